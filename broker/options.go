@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -51,6 +52,8 @@ type Options struct {
 	FlushSync       bool // what code 26 reports; the spool's option decides
 
 	Transactions transaction.Limits // of questions about half messages
+
+	Network sockets.Network // binds Listen and dials name servers; nil: the operating system's
 
 	// Listeners are served beside Listen, or instead of it. If New fails they stay the caller's.
 	Listeners []net.Listener

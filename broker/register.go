@@ -81,7 +81,7 @@ type notice struct {
 func newRegistrar(o *Options) *registrar {
 	return &registrar{
 		servers: o.NameServers, interval: o.registerInterval, log: o.Logger, changed: make(chan struct{}),
-		client: remoting.NewClient(remoting.ClientOptions{Signer: o.Signer, Logger: o.Logger}),
+		client: remoting.NewClient(remoting.ClientOptions{Network: o.Network, Signer: o.Signer, Logger: o.Logger}),
 		header: protocol.RegisterBrokerRequest{BrokerName: o.Name, ClusterName: o.Cluster, BrokerID: o.ID},
 	}
 }

@@ -3,6 +3,8 @@ package broker
 import (
 	"net"
 	"strconv"
+
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // vipChannel listens two below the broker's port, where clients with vipChannelEnabled go: Java
@@ -14,7 +16,7 @@ func vipChannel(o *Options) []net.Listener {
 	if !o.VIPChannel || port <= 2 {
 		return nil
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port-2)))
+	l, err := sockets.OrSystem(o.Network).Listen(net.JoinHostPort(host, strconv.Itoa(port-2)))
 	if err != nil {
 		o.Logger.Warn("no VIP channel: the dashboard and old Java clients will not reach this broker", "err", err)
 		return nil

@@ -51,10 +51,11 @@ func New(o Options) (*Client, error) {
 		keys:   newUniqueKeys(ip),
 	}
 	c.remote = remoting.NewClient(remoting.ClientOptions{
-		TLS:    o.TLS,
-		Unix:   slices.ContainsFunc(o.NameServers, isSocket),
-		Signer: o.Signer,
-		Logger: o.Logger,
+		TLS:     o.TLS,
+		Unix:    slices.ContainsFunc(o.NameServers, isSocket),
+		Network: o.Network,
+		Signer:  o.Signer,
+		Logger:  o.Logger,
 		Table: remoting.Table{
 			protocol.NotifyConsumerIDsChanged: {Handler: c.membersChanged, Inline: true},
 		},

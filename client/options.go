@@ -28,6 +28,8 @@ type Options struct {
 	TLS    *tls.Config       // of TCP connections; nil: plain text
 	Signer *signature.Signer // of all requests, for servers that know their users; nil: none is signed
 
+	Network sockets.Network // dials servers; nil: the operating system's
+
 	CallTimeout       time.Duration // one call whose context has no deadline; default 3 s
 	RouteInterval     time.Duration // default 30 s
 	HeartbeatInterval time.Duration // default 30 s

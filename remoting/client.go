@@ -30,6 +30,8 @@ type ClientOptions struct {
 	IdleTimeout    time.Duration     // neither read nor written and no call waits: close
 	WriteTimeout   time.Duration     // a peer that takes less than 1 MiB in this time is cut
 
+	Network sockets.Network // dials servers; nil: the operating system's
+
 	// Unix allows addresses unix:/path, which have no TLS. It is off unless asked for, since
 	// addresses come from servers, which must not lead a client to the sockets of its host.
 	Unix bool
@@ -311,7 +313,7 @@ func (c *Client) dial(addr string) (*Conn, error) {
 	if unix && !c.o.Unix {
 		return nil, errors.New("this client uses no unix sockets")
 	}
-	nc, err := sockets.Dial(ctx, addr)
+	nc, err := sockets.OrSystem(c.o.Network).Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,8 @@ type ServerOptions struct {
 	TLS     *tls.Config
 	TLSOnly bool
 
+	Network sockets.Network // binds Listen; nil: the operating system's
+
 	IdleTimeout      time.Duration // neither read nor written: close
 	WriteTimeout     time.Duration // a peer that takes less than 1 MiB in this time is cut
 	HandshakeTimeout time.Duration // of TLS
@@ -88,7 +90,7 @@ func NewServer(o ServerOptions, t Table) (*Server, error) {
 	ep.room = &bulkRoom{limit: orDefault(o.MaxBulk, debug.SetMemoryLimit(-1))}
 	listeners := o.Listeners
 	if o.Listen != "" || len(listeners) == 0 {
-		l, err := net.Listen("tcp", o.Listen)
+		l, err := sockets.OrSystem(o.Network).Listen(o.Listen)
 		if err != nil {
 			return nil, err
 		}

@@ -18,7 +18,10 @@ const DefaultMode fs.FileMode = 0o660
 
 // A Set holds the sockets that the process has inherited. A nil Set has none. Its methods are
 // safe for concurrent use.
-type Set struct{ inherited []*inherited }
+type Set struct {
+	inherited []*inherited
+	network   Network // see SetOn
+}
 
 type inherited struct {
 	file *os.File
@@ -58,6 +61,9 @@ func (s *Set) ListenMode(address string, mode fs.FileMode) (net.Listener, error)
 	}
 	if path, ok := UnixPath(address); ok {
 		return listenUnix(path, mode)
+	}
+	if s != nil && s.network != nil {
+		return s.network.Listen(address)
 	}
 	return net.Listen("tcp", address)
 }

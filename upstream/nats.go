@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // NATSOptions configure a NATS sender. Only URL is required.
@@ -25,6 +26,8 @@ type NATSOptions struct {
 	URL  string // nats://host:port, several joined by commas
 	Name string // of the connection, as the server lists it; default "sluice"
 	TLS  *tls.Config
+
+	Network sockets.Network // dials servers; nil: the operating system's
 
 	User, Password  string
 	Token           string
@@ -253,7 +256,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 func (s *NATS) connectOptions(ctx context.Context) []nats.Option {
 	opts := []nats.Option{
 		nats.Name(s.o.Name),
-		nats.SetCustomDialer(contextDialer{ctx, &s.socket}),
+		nats.SetCustomDialer(contextDialer{ctx, sockets.OrSystem(s.o.Network), &s.socket}),
 		nats.NoReconnect(),
 		nats.SkipSubjectValidation(), // withDefaults and subjectToken see to it
 		nats.PingInterval(20 * time.Second),
@@ -277,14 +280,20 @@ func (s *NATS) connectOptions(ctx context.Context) []nats.Option {
 
 // A contextDialer gives up when Run's context ends.
 type contextDialer struct {
-	ctx  context.Context
-	last *atomic.Pointer[net.Conn]
+	ctx     context.Context
+	network sockets.Network
+	last    *atomic.Pointer[net.Conn]
 }
 
-// Dial is net.Dialer's, with a time-out.
-func (d contextDialer) Dial(network, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 5 * time.Second}
-	conn, err := dialer.DialContext(d.ctx, network, address)
+// Dial connects over TCP, with a timeout.
+func (d contextDialer) Dial(_, address string) (net.Conn, error) {
+	if _, unix := sockets.UnixPath(address); unix {
+		// Servers announce addresses, and must not lead a client to the sockets of its host.
+		return nil, fmt.Errorf("cannot dial %s: not a TCP address", address)
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second)
+	defer cancel()
+	conn, err := d.network.Dial(ctx, address)
 	if err == nil {
 		d.last.Store(&conn)
 	}

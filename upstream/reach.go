@@ -11,7 +11,7 @@ import (
 
 // NewClient makes a client with the sender's addresses and credentials, for the caller to run.
 func (s *RocketMQ) NewClient() (*client.Client, error) {
-	return client.New(client.Options{NameServers: s.o.NameServers, TLS: s.o.TLS, Signer: s.o.Signer, CallTimeout: s.o.Timeout})
+	return client.New(client.Options{NameServers: s.o.NameServers, Network: s.o.Network, TLS: s.o.TLS, Signer: s.o.Signer, CallTimeout: s.o.Timeout})
 }
 
 // Dial makes a connection with the sender's addresses and credentials, for the caller to

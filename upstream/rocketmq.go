@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // RocketMQOptions configure a RocketMQ sender. Only NameServers is required.
@@ -24,6 +25,8 @@ type RocketMQOptions struct {
 	NameServers []string // host:port
 	TLS         *tls.Config
 	Signer      *signature.Signer // nil: requests are not signed
+
+	Network sockets.Network // dials servers; nil: the operating system's
 
 	// Group is the producer group; default SLUICE_SIDECAR.
 	Group string
@@ -117,7 +120,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	c, err := client.New(client.Options{
-		NameServers: o.NameServers, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
+		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
@@ -128,7 +131,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	}
 	s := &RocketMQ{
 		o: o, logger: o.Logger, client: c, producer: p, ledger: passingLedger(o.Logger),
-		remote:  remoting.NewClient(remoting.ClientOptions{TLS: o.TLS, Signer: o.Signer, Logger: o.Logger}),
+		remote:  remoting.NewClient(remoting.ClientOptions{Network: o.Network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger}),
 		links:   make(map[string]*link),
 		frames:  sync.Pool{New: func() any { return new(frame) }},
 		lanes:   make(map[Source]*lane),

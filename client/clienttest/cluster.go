@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // A Request is one that a server of the cluster received.
@@ -40,6 +41,7 @@ func Refuse(code protocol.ResponseCode, remark string) Verdict {
 // as if every broker registered at once.
 type Cluster struct {
 	t           testing.TB
+	network     sockets.Network
 	nameServers []*server
 	brokers     []*Broker
 
@@ -52,7 +54,14 @@ type Cluster struct {
 // broker-b, …; topics are created at their first message.
 func New(t testing.TB, nameServers, brokers int) *Cluster {
 	t.Helper()
+	return NewOn(t, nil, nameServers, brokers)
+}
+
+// NewOn is New with servers that listen on network.
+func NewOn(t testing.TB, network sockets.Network, nameServers, brokers int) *Cluster {
+	t.Helper()
 	c := &Cluster{
+		network:  network,
 		t:        t,
 		controls: make(map[protocol.RequestCode]func(Request) Verdict),
 		requests: make(map[protocol.RequestCode]int),
@@ -65,6 +74,9 @@ func New(t testing.TB, nameServers, brokers int) *Cluster {
 	}
 	return c
 }
+
+// Network returns the network on which clients reach the cluster; nil is the operating system's.
+func (c *Cluster) Network() sockets.Network { return c.network }
 
 // NameServers are the addresses of the name servers.
 func (c *Cluster) NameServers() []string {
@@ -141,7 +153,7 @@ func (s *server) start(listen string) {
 	for _, code := range protocol.RequestCodes() {
 		table[code] = remoting.Route{Handler: s.serve}
 	}
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: listen}, table)
+	server, err := remoting.NewServer(remoting.ServerOptions{Listen: listen, Network: s.c.network}, table)
 	if err != nil {
 		s.c.t.Fatalf("start %s: %v", s.name, err)
 	}
