@@ -27,7 +27,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"protocol/...", "sockets/..."}},
+	{"words", []string{"protocol/...", "sockets/...", "internal/textfile"}},
 }
 
 // neighbours are the arrows inside a row.
