@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/sluicemq/sluice/protocol"
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/protocol"
+)
 
 // Codes lists the request codes that a broker answers.
 func Codes() []protocol.RequestCode { return codes(&parts{delays: &delays{}, lander: &lander{}}) }
@@ -16,5 +20,6 @@ func codes(p *parts) []protocol.RequestCode {
 			codes = append(codes, code)
 		}
 	}
+	slices.Sort(codes)
 	return codes
 }

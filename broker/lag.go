@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -96,6 +97,7 @@ func (l *lag) asked(h *protocol.GetConsumeStatsRequest) []string {
 	names := []string{h.Topic}
 	if strings.TrimSpace(h.Topic) == "" {
 		names = l.offsets.Topics(h.ConsumerGroup)
+		slices.Sort(names)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return unsubscribed(l.clients, h.ConsumerGroup, name) })
 }
@@ -142,8 +144,9 @@ func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 	}
 	list := protocol.ConsumeStatsList{BrokerAddr: l.address()}
 	read, queues := l.offsets.TopicsByGroup(), 0
-	for group := range l.groups.Snapshot().Groups {
+	for _, group := range slices.Sorted(maps.Keys(l.groups.Snapshot().Groups)) {
 		behind := []protocol.ConsumeStats{}
+		slices.Sort(read[group])
 		for _, name := range read[group] {
 			topic, ok := l.topics.Get(name)
 			if !ok || h.IsOrder && !topic.Order || unsubscribed(l.clients, group, name) {

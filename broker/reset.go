@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/clients"
@@ -122,13 +124,13 @@ func (r *resetter) set(group string, targets map[string]map[int32]int64) error {
 // queue goes forward.
 func (r *resetter) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, asker protocol.Language) error {
 	committed := r.offsets.Queues(h.Topic, h.Group)
-	for id, offset := range targets {
+	for _, id := range slices.Sorted(maps.Keys(targets)) {
 		at, ok := committed[id]
 		if !ok {
 			return protocol.Errorf(protocol.SystemError, "The consumer group <%s> has read nothing of queue %d of %s", h.Group, id, h.Topic)
 		}
 		if !h.IsForce {
-			targets[id] = min(offset, at)
+			targets[id] = min(targets[id], at)
 		}
 	}
 	members := r.clients.Connected(h.Group)
@@ -155,8 +157,8 @@ func (r *resetter) pushBody(topic string, targets map[int32]int64, asker protoco
 		return protocol.Marshal(protocol.ResetOffsetBody{OffsetTable: r.table(topic, targets)})
 	}
 	var list protocol.ResetOffsetList
-	for id, offset := range targets {
-		list.OffsetTable = append(list.OffsetTable, protocol.QueueOffset{BrokerName: r.broker, Topic: topic, QueueID: id, Offset: offset})
+	for _, id := range slices.Sorted(maps.Keys(targets)) {
+		list.OffsetTable = append(list.OffsetTable, protocol.QueueOffset{BrokerName: r.broker, Topic: topic, QueueID: id, Offset: targets[id]})
 	}
 	return protocol.Marshal(list)
 }

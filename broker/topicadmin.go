@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"log/slog"
+	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -127,5 +128,6 @@ func (a *topicAdmin) system(context.Context, *remoting.Conn, *protocol.Command) 
 			list.TopicList = append(list.TopicList, name)
 		}
 	}
+	slices.Sort(list.TopicList)
 	return protocol.NewJSONResponse(nil, list)
 }

@@ -2,6 +2,7 @@ package namesrv
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/protocol"
@@ -15,5 +16,6 @@ func Codes() []protocol.RequestCode {
 	for code := range table {
 		codes = append(codes, code)
 	}
+	slices.Sort(codes)
 	return codes
 }

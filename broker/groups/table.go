@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -339,7 +341,8 @@ func check(c *protocol.SubscriptionGroupConfig) error {
 		return protocol.Errorf(protocol.InvalidParameter, "group[%s]: retryQueueNums is %d, want 0 to %d; retryMaxTimes is %d, want -1 or more",
 			c.GroupName, c.RetryQueueNums, maxRetryQueues, c.RetryMaxTimes)
 	}
-	for name := range c.Attributes {
+	if len(c.Attributes) > 0 {
+		name := slices.Min(slices.Collect(maps.Keys(c.Attributes)))
 		return protocol.Errorf(protocol.InvalidParameter, "group[%s]: attribute %q is unknown", c.GroupName, name)
 	}
 	return nil

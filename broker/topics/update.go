@@ -3,6 +3,7 @@ package topics
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -157,7 +158,8 @@ func applyAttributes(create bool, current, changes map[string]string) (map[strin
 	if next == nil {
 		next = map[string]string{}
 	}
-	for signed, value := range changes {
+	for _, signed := range slices.Sorted(maps.Keys(changes)) {
+		value := changes[signed]
 		name, add := strings.CutPrefix(signed, "+")
 		if !add {
 			var remove bool
