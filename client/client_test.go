@@ -7,12 +7,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -23,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // and returns when Run has.
 func start(t *testing.T, c *clienttest.Cluster, o client.Options) (cl *client.Client, halt func()) {
 	t.Helper()
-	o.NameServers = c.NameServers()
+	o.NameServers, o.Network = c.NameServers(), c.Network()
 	cl, err := client.New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +91,11 @@ func TestClientIDNamesHostAndInstance(t *testing.T) {
 }
 
 func TestRouteAsksForStrictJSONOfAModernVersion(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testRouteAsksForStrictJSONOfAModernVersion)
+}
+
+func testRouteAsksForStrictJSONOfAModernVersion(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 2)
 	var asked atomic.Bool
 	cluster.Control(protocol.GetRouteInfoByTopic, func(r clienttest.Request) clienttest.Verdict {
@@ -115,8 +121,10 @@ func TestRouteAsksForStrictJSONOfAModernVersion(t *testing.T) {
 	}
 }
 
-func TestRouteOfUnknownTopic(t *testing.T) {
-	c, _ := start(t, clienttest.New(t, 1, 1), client.Options{})
+func TestRouteOfUnknownTopic(t *testing.T) { synctest.Test(t, testRouteOfUnknownTopic) }
+
+func testRouteOfUnknownTopic(t *testing.T) {
+	c, _ := start(t, clienttest.NewOn(t, memnet.New(), 1, 1), client.Options{})
 	_, err := c.Route(t.Context(), "nowhere")
 	var answer *protocol.Error
 	if !errors.Is(err, client.ErrTopicNotFound) || !errors.As(err, &answer) || answer.Code != protocol.TopicNotExist {
@@ -124,8 +132,10 @@ func TestRouteOfUnknownTopic(t *testing.T) {
 	}
 }
 
-func TestRouteIsKeptFresh(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestRouteIsKeptFresh(t *testing.T) { synctest.Test(t, testRouteIsKeptFresh) }
+
+func testRouteIsKeptFresh(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 2)
 	c, _ := start(t, cluster, client.Options{RouteInterval: 5 * time.Millisecond})
 	if _, err := c.Route(t.Context(), "orders"); err != nil {
@@ -139,7 +149,11 @@ func TestRouteIsKeptFresh(t *testing.T) {
 }
 
 func TestNameServerThatFailsIsLeftForTheNext(t *testing.T) {
-	cluster := clienttest.New(t, 3, 1)
+	synctest.Test(t, testNameServerThatFailsIsLeftForTheNext)
+}
+
+func testNameServerThatFailsIsLeftForTheNext(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 3, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	c, _ := start(t, cluster, client.Options{})
 	for i := range 2 {
@@ -155,7 +169,11 @@ func TestNameServerThatFailsIsLeftForTheNext(t *testing.T) {
 }
 
 func TestSilentNameServerLeavesTimeForTheNext(t *testing.T) {
-	cluster := clienttest.New(t, 2, 1)
+	synctest.Test(t, testSilentNameServerLeavesTimeForTheNext)
+}
+
+func testSilentNameServerLeavesTimeForTheNext(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 2, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	var asked atomic.Int32
 	cluster.Control(protocol.GetRouteInfoByTopic, func(clienttest.Request) clienttest.Verdict {
@@ -170,7 +188,11 @@ func TestSilentNameServerLeavesTimeForTheNext(t *testing.T) {
 }
 
 func TestServerGoingAwayIsAskedAgainOnANewConnection(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testServerGoingAwayIsAskedAgainOnANewConnection)
+}
+
+func testServerGoingAwayIsAskedAgainOnANewConnection(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	conns := make(chan uint64, 2)
 	cluster.Control(protocol.GetRouteInfoByTopic, func(r clienttest.Request) clienttest.Verdict {
@@ -190,7 +212,11 @@ func TestServerGoingAwayIsAskedAgainOnANewConnection(t *testing.T) {
 }
 
 func TestTimedOutConnectionIsReplaced(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testTimedOutConnectionIsReplaced)
+}
+
+func testTimedOutConnectionIsReplaced(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	conns := make(chan uint64, 2)
 	cluster.Control(protocol.GetRouteInfoByTopic, func(r clienttest.Request) clienttest.Verdict {
@@ -210,7 +236,11 @@ func TestTimedOutConnectionIsReplaced(t *testing.T) {
 }
 
 func TestClientWithoutMembersSendsNoHeartbeat(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testClientWithoutMembersSendsNoHeartbeat)
+}
+
+func testClientWithoutMembersSendsNoHeartbeat(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	c, _ := start(t, cluster, client.Options{HeartbeatInterval: time.Millisecond, RouteInterval: time.Millisecond})
 	if _, err := c.Route(t.Context(), "orders"); err != nil {
@@ -224,7 +254,11 @@ func TestClientWithoutMembersSendsNoHeartbeat(t *testing.T) {
 }
 
 func TestProducerGroupIsReportedAndUnregistered(t *testing.T) {
-	cluster := clienttest.New(t, 1, 2)
+	synctest.Test(t, testProducerGroupIsReportedAndUnregistered)
+}
+
+func testProducerGroupIsReportedAndUnregistered(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 2)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	cluster.Broker("broker-b").CreateTopic("orders", 1)
 	c, halt := start(t, cluster, client.Options{HeartbeatInterval: time.Millisecond})
@@ -258,7 +292,11 @@ func TestProducerGroupIsReportedAndUnregistered(t *testing.T) {
 }
 
 func TestClosedProducerIsUnregisteredWithTheLastOfItsGroup(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testClosedProducerIsUnregisteredWithTheLastOfItsGroup)
+}
+
+func testClosedProducerIsUnregisteredWithTheLastOfItsGroup(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
 	c, _ := start(t, cluster, client.Options{})
 	first, second := producer(t, c, client.ProducerOptions{}), producer(t, c, client.ProducerOptions{})
@@ -275,8 +313,10 @@ func TestClosedProducerIsUnregisteredWithTheLastOfItsGroup(t *testing.T) {
 	}
 }
 
-func TestOffsets(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestOffsets(t *testing.T) { synctest.Test(t, testOffsets) }
+
+func testOffsets(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	b := cluster.Broker("broker-a")
 	b.CreateTopic("orders", 1)
 	c, _ := start(t, cluster, client.Options{})
@@ -312,8 +352,10 @@ func TestOffsets(t *testing.T) {
 	}
 }
 
-func TestPullStatuses(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestPullStatuses(t *testing.T) { synctest.Test(t, testPullStatuses) }
+
+func testPullStatuses(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	b := cluster.Broker("broker-a")
 	b.CreateTopic("orders", 1)
 	c, _ := start(t, cluster, client.Options{})

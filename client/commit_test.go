@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -17,40 +18,42 @@ import (
 func TestLastCommitIsNotOvertakenByAnOlderOne(t *testing.T) {
 	for _, ending := range []string{"stop", "rebalance"} {
 		t.Run(ending, func(t *testing.T) {
-			cluster, _, p := consuming(t, 1, 1)
-			c, _ := start(t, cluster, client.Options{CallTimeout: time.Minute})
-			commits, release := make(chan struct{}, 16), make(chan struct{})
-			cluster.Control(protocol.UpdateConsumerOffset, func(clienttest.Request) clienttest.Verdict {
-				commits <- struct{}{}
-				<-release
-				return clienttest.Verdict{}
+			synctest.Test(t, func(t *testing.T) {
+				cluster, _, p := consuming(t, 1, 1)
+				c, _ := start(t, cluster, client.Options{CallTimeout: time.Minute})
+				commits, release := make(chan struct{}, 16), make(chan struct{})
+				cluster.Control(protocol.UpdateConsumerOffset, func(clienttest.Request) clienttest.Verdict {
+					commits <- struct{}{}
+					<-release
+					return clienttest.Verdict{}
+				})
+				var got inbox
+				var share resigning
+				o := pushOptions(got.listen)
+				o.Strategy = &share
+				member, halt := consumer(t, c, o)
+				<-commits
+				fill(t, p, 0, 3)
+				clienttest.Await(t, "3 messages", func() bool { return got.count() >= 3 })
+				var halting sync.WaitGroup
+				if ending == "stop" {
+					halting.Go(halt)
+				} else {
+					share.resigned.Store(true)
+					member.RebalanceNow()
+				}
+				select {
+				case <-commits:
+					t.Error("the last commit was sent while an older one was under way")
+				case <-time.After(200 * time.Millisecond):
+				}
+				close(release)
+				halting.Wait()
+				halt()
+				if offset := cluster.Broker("broker-a").Offset("group", "orders", 0); offset != int64(got.count()) {
+					t.Errorf("the group is at %d, want %d", offset, got.count())
+				}
 			})
-			var got inbox
-			var share resigning
-			o := pushOptions(got.listen)
-			o.Strategy = &share
-			member, halt := consumer(t, c, o)
-			<-commits
-			fill(t, p, 0, 3)
-			clienttest.Await(t, "3 messages", func() bool { return got.count() >= 3 })
-			var halting sync.WaitGroup
-			if ending == "stop" {
-				halting.Go(halt)
-			} else {
-				share.resigned.Store(true)
-				member.RebalanceNow()
-			}
-			select {
-			case <-commits:
-				t.Error("the last commit was sent while an older one was under way")
-			case <-time.After(200 * time.Millisecond): // too short a time can hide the fault, but not feign it
-			}
-			close(release)
-			halting.Wait()
-			halt()
-			if offset := cluster.Broker("broker-a").Offset("group", "orders", 0); offset != int64(got.count()) {
-				t.Errorf("the group is at %d, want %d", offset, got.count())
-			}
 		})
 	}
 }

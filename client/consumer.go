@@ -234,8 +234,8 @@ func (p *PushConsumer) commitLoop(ctx context.Context) error {
 // commits in any order, so a queue has one under way at a time, which is waited for even when ctx
 // ends. None follows the last: the queue may be another member's by then.
 func (p *PushConsumer) commit(ctx context.Context, q *processQueue, last bool) {
-	q.committing.Lock()
-	defer q.committing.Unlock()
+	q.committing <- struct{}{}
+	defer func() { <-q.committing }()
 	if q.left || !last && ctx.Err() != nil {
 		return
 	}

@@ -8,10 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -86,7 +88,7 @@ func fill(t *testing.T, p *client.Producer, from, to int) {
 // consuming is a cluster with a topic, and a client and a producer on it.
 func consuming(t *testing.T, brokers, queues int) (*clienttest.Cluster, *client.Client, *client.Producer) {
 	t.Helper()
-	cluster := clienttest.New(t, 1, brokers)
+	cluster := clienttest.NewOn(t, memnet.New(), 1, brokers)
 	for i := range brokers {
 		cluster.Broker("broker-"+string(rune('a'+i))).CreateTopic("orders", queues)
 	}
@@ -95,6 +97,10 @@ func consuming(t *testing.T, brokers, queues int) (*clienttest.Cluster, *client.
 }
 
 func TestPushConsumerConsumesEverythingOnce(t *testing.T) {
+	synctest.Test(t, testPushConsumerConsumesEverythingOnce)
+}
+
+func testPushConsumerConsumesEverythingOnce(t *testing.T) {
 	_, c, p := consuming(t, 2, 3)
 	fill(t, p, 0, 100)
 	var got inbox
@@ -107,7 +113,9 @@ func TestPushConsumerConsumesEverythingOnce(t *testing.T) {
 	}
 }
 
-func TestQueueIsConsumedInOrder(t *testing.T) {
+func TestQueueIsConsumedInOrder(t *testing.T) { synctest.Test(t, testQueueIsConsumedInOrder) }
+
+func testQueueIsConsumedInOrder(t *testing.T) {
 	_, c, p := consuming(t, 1, 3)
 	var got inbox
 	o := pushOptions(got.listen)
@@ -123,6 +131,10 @@ func TestQueueIsConsumedInOrder(t *testing.T) {
 }
 
 func TestConsumerGoesOnWhereItStopped(t *testing.T) {
+	synctest.Test(t, testConsumerGoesOnWhereItStopped)
+}
+
+func testConsumerGoesOnWhereItStopped(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 2)
 	fill(t, p, 0, 20)
 	var first, second inbox
@@ -148,6 +160,10 @@ func TestConsumerGoesOnWhereItStopped(t *testing.T) {
 }
 
 func TestMembersShareQueuesAsSoonAsTheyCome(t *testing.T) {
+	synctest.Test(t, testMembersShareQueuesAsSoonAsTheyCome)
+}
+
+func testMembersShareQueuesAsSoonAsTheyCome(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 4)
 	var first, second inbox
 	one, _ := consumer(t, c, pushOptions(first.listen))
@@ -173,6 +189,10 @@ func queuesOf(p *client.PushConsumer, topic string) []protocol.MessageQueue {
 }
 
 func TestFailedBatchComesAgainBeforeWhatFollows(t *testing.T) {
+	synctest.Test(t, testFailedBatchComesAgainBeforeWhatFollows)
+}
+
+func testFailedBatchComesAgainBeforeWhatFollows(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	fill(t, p, 0, 10)
 	var got inbox
@@ -207,6 +227,10 @@ func TestFailedBatchComesAgainBeforeWhatFollows(t *testing.T) {
 }
 
 func TestOnlyTheConsumedPrefixIsCommittedAtStop(t *testing.T) {
+	synctest.Test(t, testOnlyTheConsumedPrefixIsCommittedAtStop)
+}
+
+func testOnlyTheConsumedPrefixIsCommittedAtStop(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	fill(t, p, 0, 10)
 	o := pushOptions(func(ctx context.Context, ms []*message.Message) error {
@@ -234,6 +258,10 @@ func TestOnlyTheConsumedPrefixIsCommittedAtStop(t *testing.T) {
 }
 
 func TestPullingPausesWhileTheQueueIsFull(t *testing.T) {
+	synctest.Test(t, testPullingPausesWhileTheQueueIsFull)
+}
+
+func testPullingPausesWhileTheQueueIsFull(t *testing.T) {
 	for _, limit := range []client.PushOptions{{MaxQueueMessages: 8}, {MaxQueueBytes: 8 * (4 + 42)}} {
 		cluster, c, p := consuming(t, 1, 1)
 		fill(t, p, 0, 100)
@@ -270,6 +298,10 @@ func TestPullingPausesWhileTheQueueIsFull(t *testing.T) {
 }
 
 func TestConsumerMovesToWhereTheBrokerSays(t *testing.T) {
+	synctest.Test(t, testConsumerMovesToWhereTheBrokerSays)
+}
+
+func testConsumerMovesToWhereTheBrokerSays(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	b := cluster.Broker("broker-a")
 	fill(t, p, 0, 10)
@@ -300,25 +332,31 @@ func TestFromWhere(t *testing.T) {
 		{"in an hour", client.FromTimestamp, time.Now().Add(time.Hour), "0010"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			cluster, c, p := consuming(t, 1, 1)
-			fill(t, p, 0, 10)
-			var got inbox
-			o := pushOptions(got.listen)
-			o.FromWhere, o.FromTime = tt.from, tt.at
-			one, _ := consumer(t, c, o)
-			clienttest.Await(t, "the queue", func() bool { return len(queuesOf(one, "orders")) == 1 })
-			// The start is committed even when nothing has been consumed yet.
-			clienttest.Await(t, "a commit", func() bool { return cluster.Broker("broker-a").Offset("group", "orders", 0) >= 0 })
-			fill(t, p, 10, 11)
-			clienttest.Await(t, "the newest message", func() bool { return slices.Contains(got.all(), "0010") })
-			if first := got.all()[0]; first != tt.want {
-				t.Errorf("first message %s, want %s", first, tt.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				cluster, c, p := consuming(t, 1, 1)
+				fill(t, p, 0, 10)
+				var got inbox
+				o := pushOptions(got.listen)
+				o.FromWhere, o.FromTime = tt.from, tt.at
+				one, _ := consumer(t, c, o)
+				clienttest.Await(t, "the queue", func() bool { return len(queuesOf(one, "orders")) == 1 })
+				// The start is committed even when nothing has been consumed yet.
+				clienttest.Await(t, "a commit", func() bool { return cluster.Broker("broker-a").Offset("group", "orders", 0) >= 0 })
+				fill(t, p, 10, 11)
+				clienttest.Await(t, "the newest message", func() bool { return slices.Contains(got.all(), "0010") })
+				if first := got.all()[0]; first != tt.want {
+					t.Errorf("first message %s, want %s", first, tt.want)
+				}
+			})
 		})
 	}
 }
 
 func TestConsumerOutlivesABrokerRestart(t *testing.T) {
+	synctest.Test(t, testConsumerOutlivesABrokerRestart)
+}
+
+func testConsumerOutlivesABrokerRestart(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 2)
 	var got inbox
 	o := pushOptions(got.listen)
@@ -336,7 +374,9 @@ func TestConsumerOutlivesABrokerRestart(t *testing.T) {
 	}
 }
 
-func TestTagsAreComparedByText(t *testing.T) {
+func TestTagsAreComparedByText(t *testing.T) { synctest.Test(t, testTagsAreComparedByText) }
+
+func testTagsAreComparedByText(t *testing.T) {
 	_, c, p := consuming(t, 1, 1)
 	// "Aa" and "BB" have the same hash, so a broker takes one for the other.
 	for _, tag := range []string{"Aa", "BB", "C", ""} {
@@ -357,6 +397,10 @@ func TestTagsAreComparedByText(t *testing.T) {
 }
 
 func TestFilteredMessagesAreCommittedAsConsumed(t *testing.T) {
+	synctest.Test(t, testFilteredMessagesAreCommittedAsConsumed)
+}
+
+func testFilteredMessagesAreCommittedAsConsumed(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	fill(t, p, 0, 5) // without tags
 	var got inbox
@@ -370,6 +414,10 @@ func TestFilteredMessagesAreCommittedAsConsumed(t *testing.T) {
 }
 
 func TestCompressedBodiesArriveAsSent(t *testing.T) {
+	synctest.Test(t, testCompressedBodiesArriveAsSent)
+}
+
+func testCompressedBodiesArriveAsSent(t *testing.T) {
 	_, c, p := consuming(t, 1, 1)
 	long := string(make([]byte, 10000))
 	if _, err := p.Send(t.Context(), textMessage("orders", long)); err != nil {
@@ -384,6 +432,10 @@ func TestCompressedBodiesArriveAsSent(t *testing.T) {
 }
 
 func TestRetriedMessagesKeepTheirTopic(t *testing.T) {
+	synctest.Test(t, testRetriedMessagesKeepTheirTopic)
+}
+
+func testRetriedMessagesKeepTheirTopic(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	cluster.Broker("broker-a").CreateTopic("%RETRY%group", 1)
 	m := textMessage("%RETRY%group", "again")
@@ -399,8 +451,10 @@ func TestRetriedMessagesKeepTheirTopic(t *testing.T) {
 	}
 }
 
-func TestConsumerWaitsForItsTopic(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestConsumerWaitsForItsTopic(t *testing.T) { synctest.Test(t, testConsumerWaitsForItsTopic) }
+
+func testConsumerWaitsForItsTopic(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	c, _ := start(t, cluster, client.Options{})
 	var got inbox
 	consumer(t, c, pushOptions(got.listen))
@@ -410,7 +464,9 @@ func TestConsumerWaitsForItsTopic(t *testing.T) {
 	clienttest.Await(t, "the messages", func() bool { return got.count() == 3 })
 }
 
-func TestPullGoesOnAfterErrors(t *testing.T) {
+func TestPullGoesOnAfterErrors(t *testing.T) { synctest.Test(t, testPullGoesOnAfterErrors) }
+
+func testPullGoesOnAfterErrors(t *testing.T) {
 	cluster, c, p := consuming(t, 1, 1)
 	fill(t, p, 0, 3)
 	var pulls atomic.Int32
@@ -431,6 +487,10 @@ func TestPullGoesOnAfterErrors(t *testing.T) {
 }
 
 func TestSecondConsumerOfAGroupOnOneClientIsRefused(t *testing.T) {
+	synctest.Test(t, testSecondConsumerOfAGroupOnOneClientIsRefused)
+}
+
+func testSecondConsumerOfAGroupOnOneClientIsRefused(t *testing.T) {
 	_, c, _ := consuming(t, 1, 1)
 	var got inbox
 	one, _ := consumer(t, c, pushOptions(got.listen))
@@ -445,9 +505,13 @@ func TestSecondConsumerOfAGroupOnOneClientIsRefused(t *testing.T) {
 }
 
 func TestClientWaitsForConsumersWhenItStops(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testClientWaitsForConsumersWhenItStops)
+}
+
+func testClientWaitsForConsumersWhenItStops(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Broker("broker-a").CreateTopic("orders", 1)
-	c, err := client.New(client.Options{NameServers: cluster.NameServers()})
+	c, err := client.New(client.Options{NameServers: cluster.NameServers(), Network: cluster.Network()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -474,7 +538,9 @@ func TestClientWaitsForConsumersWhenItStops(t *testing.T) {
 	clienttest.Await(t, "the commit", func() bool { return cluster.Broker("broker-a").Offset("group", "orders", 0) >= 4 })
 }
 
-func TestPushOptionsAreChecked(t *testing.T) {
+func TestPushOptionsAreChecked(t *testing.T) { synctest.Test(t, testPushOptionsAreChecked) }
+
+func testPushOptionsAreChecked(t *testing.T) {
 	_, c, _ := consuming(t, 1, 1)
 	good := pushOptions(func(context.Context, []*message.Message) error { return nil })
 	for name, change := range map[string]func(*client.PushOptions){

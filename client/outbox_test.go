@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -16,6 +17,10 @@ import (
 )
 
 func TestOutboxKeepsOrderAndIDsThroughRefusals(t *testing.T) {
+	synctest.Test(t, testOutboxKeepsOrderAndIDsThroughRefusals)
+}
+
+func testOutboxKeepsOrderAndIDsThroughRefusals(t *testing.T) {
 	cluster, c, _ := consuming(t, 1, 1)
 	var attempts atomic.Int32
 	cluster.Control(protocol.SendMessageV2, func(clienttest.Request) clienttest.Verdict {
@@ -57,6 +62,10 @@ func TestOutboxKeepsOrderAndIDsThroughRefusals(t *testing.T) {
 }
 
 func TestOutboxIsBoundedAndTellsWhatIsLeft(t *testing.T) {
+	synctest.Test(t, testOutboxIsBoundedAndTellsWhatIsLeft)
+}
+
+func testOutboxIsBoundedAndTellsWhatIsLeft(t *testing.T) {
 	_, _, p := consuming(t, 1, 1)
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()

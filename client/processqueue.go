@@ -25,8 +25,8 @@ type processQueue struct {
 	revoked     bool // ending: its place in the table is not free yet
 	wantedAgain bool // allotted again while it was ending
 
-	committing sync.Mutex // held over the call
-	left       bool       // the last commit is made; guarded by committing
+	committing chan struct{} // lock held over the call; waiting for a mutex would stall virtual time in tests
+	left       bool          // the last commit is made; guarded by committing
 
 	// Each channel holds one token: something changed for the one who waits.
 	work chan struct{} // for the consuming side: pending grew
@@ -44,7 +44,8 @@ type processQueue struct {
 func newProcessQueue(queue protocol.MessageQueue, offset int64, cancel context.CancelFunc) *processQueue {
 	return &processQueue{
 		queue: queue, cancel: cancel,
-		work: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		committing: make(chan struct{}, 1),
+		work:       make(chan struct{}, 1), room: make(chan struct{}, 1),
 		next: offset, consumed: offset, committed: -1,
 	}
 }

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -19,7 +21,7 @@ import (
 // sending is a producer on a cluster whose brokers have the topic "orders".
 func sending(t *testing.T, brokers, queues int, o client.ProducerOptions) (*clienttest.Cluster, *client.Producer) {
 	t.Helper()
-	cluster := clienttest.New(t, 1, brokers)
+	cluster := clienttest.NewOn(t, memnet.New(), 1, brokers)
 	for i := range brokers {
 		cluster.Broker("broker-"+string(rune('a'+i))).CreateTopic("orders", queues)
 	}
@@ -27,7 +29,9 @@ func sending(t *testing.T, brokers, queues int, o client.ProducerOptions) (*clie
 	return cluster, producer(t, c, o)
 }
 
-func TestSendGoesRoundAllQueues(t *testing.T) {
+func TestSendGoesRoundAllQueues(t *testing.T) { synctest.Test(t, testSendGoesRoundAllQueues) }
+
+func testSendGoesRoundAllQueues(t *testing.T) {
 	cluster, p := sending(t, 2, 3, client.ProducerOptions{})
 	for range 12 {
 		if _, err := p.Send(t.Context(), textMessage("orders", "x")); err != nil {
@@ -43,7 +47,9 @@ func TestSendGoesRoundAllQueues(t *testing.T) {
 	}
 }
 
-func TestSendResultSaysWhere(t *testing.T) {
+func TestSendResultSaysWhere(t *testing.T) { synctest.Test(t, testSendResultSaysWhere) }
+
+func testSendResultSaysWhere(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{})
 	for i := range int64(3) {
 		r, err := p.Send(t.Context(), textMessage("orders", "x"))
@@ -68,26 +74,32 @@ func TestSendRetriesOnAnotherBroker(t *testing.T) {
 		protocol.TopicNotExist, protocol.NoBuyerID, protocol.NotInCurrentUnit,
 	} {
 		t.Run(code.String(), func(t *testing.T) {
-			cluster, p := sending(t, 2, 4, client.ProducerOptions{})
-			var failed atomic.Value
-			cluster.Control(protocol.SendMessageV2, func(r clienttest.Request) clienttest.Verdict {
-				if failed.CompareAndSwap(nil, r.Broker) {
-					return clienttest.Refuse(code, "no")
+			synctest.Test(t, func(t *testing.T) {
+				cluster, p := sending(t, 2, 4, client.ProducerOptions{})
+				var failed atomic.Value
+				cluster.Control(protocol.SendMessageV2, func(r clienttest.Request) clienttest.Verdict {
+					if failed.CompareAndSwap(nil, r.Broker) {
+						return clienttest.Refuse(code, "no")
+					}
+					return clienttest.Verdict{}
+				})
+				r, err := p.Send(t.Context(), textMessage("orders", "x"))
+				if err != nil {
+					t.Fatal(err)
 				}
-				return clienttest.Verdict{}
+				if r.Queue.BrokerName == failed.Load() {
+					t.Errorf("the attempt after the failure went to %s again", failed.Load())
+				}
 			})
-			r, err := p.Send(t.Context(), textMessage("orders", "x"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if r.Queue.BrokerName == failed.Load() {
-				t.Errorf("the attempt after the failure went to %s again", failed.Load())
-			}
 		})
 	}
 }
 
 func TestSendRetriesAfterBrokenConnectionWithTheSameKey(t *testing.T) {
+	synctest.Test(t, testSendRetriesAfterBrokenConnectionWithTheSameKey)
+}
+
+func testSendRetriesAfterBrokenConnectionWithTheSameKey(t *testing.T) {
 	cluster, p := sending(t, 2, 1, client.ProducerOptions{})
 	var first atomic.Bool
 	cluster.Control(protocol.SendMessageV2, func(clienttest.Request) clienttest.Verdict {
@@ -109,6 +121,10 @@ func TestSendRetriesAfterBrokenConnectionWithTheSameKey(t *testing.T) {
 }
 
 func TestSendStopsAtRetriesAndAtFinalAnswers(t *testing.T) {
+	synctest.Test(t, testSendStopsAtRetriesAndAtFinalAnswers)
+}
+
+func testSendStopsAtRetriesAndAtFinalAnswers(t *testing.T) {
 	for _, tt := range []struct {
 		code    protocol.ResponseCode
 		retries int
@@ -135,7 +151,9 @@ func TestSendStopsAtRetriesAndAtFinalAnswers(t *testing.T) {
 	}
 }
 
-func TestSendEndsWithItsTimeout(t *testing.T) {
+func TestSendEndsWithItsTimeout(t *testing.T) { synctest.Test(t, testSendEndsWithItsTimeout) }
+
+func testSendEndsWithItsTimeout(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{Timeout: time.Second})
 	if _, err := p.Route(t.Context(), "orders"); err != nil {
 		t.Fatal(err)
@@ -151,7 +169,9 @@ func TestSendEndsWithItsTimeout(t *testing.T) {
 	}
 }
 
-func TestSendStatusesAllMeanStored(t *testing.T) {
+func TestSendStatusesAllMeanStored(t *testing.T) { synctest.Test(t, testSendStatusesAllMeanStored) }
+
+func testSendStatusesAllMeanStored(t *testing.T) {
 	for code, want := range map[protocol.ResponseCode]client.SendStatus{
 		protocol.FlushDiskTimeout:  client.FlushDiskTimeout,
 		protocol.FlushSlaveTimeout: client.FlushSlaveTimeout,
@@ -169,6 +189,10 @@ func TestSendStatusesAllMeanStored(t *testing.T) {
 }
 
 func TestStoredMessageIsNotSentAgainForAMalformedAnswer(t *testing.T) {
+	synctest.Test(t, testStoredMessageIsNotSentAgainForAMalformedAnswer)
+}
+
+func testStoredMessageIsNotSentAgainForAMalformedAnswer(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{})
 	cluster.Control(protocol.SendMessageV2, func(clienttest.Request) clienttest.Verdict {
 		return clienttest.Verdict{Answer: protocol.NewResponse(protocol.Success, "", nil, nil)}
@@ -180,8 +204,12 @@ func TestStoredMessageIsNotSentAgainForAMalformedAnswer(t *testing.T) {
 }
 
 func TestSendCreatesTopicWithTheTemplatesQueues(t *testing.T) {
+	synctest.Test(t, testSendCreatesTopicWithTheTemplatesQueues)
+}
+
+func testSendCreatesTopicWithTheTemplatesQueues(t *testing.T) {
 	for _, tt := range []struct{ asked, want int }{{0, 4}, {2, 2}, {50, 8}} {
-		cluster := clienttest.New(t, 1, 1)
+		cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 		c, _ := start(t, cluster, client.Options{})
 		p := producer(t, c, client.ProducerOptions{DefaultQueues: tt.asked})
 		for range 20 {
@@ -197,7 +225,11 @@ func TestSendCreatesTopicWithTheTemplatesQueues(t *testing.T) {
 }
 
 func TestSendToUnknownTopicWithoutTemplateFails(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testSendToUnknownTopicWithoutTemplateFails)
+}
+
+func testSendToUnknownTopicWithoutTemplateFails(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	c, _ := start(t, cluster, client.Options{})
 	p := producer(t, c, client.ProducerOptions{DefaultTopic: "-"})
 	if _, err := p.Send(t.Context(), textMessage("new", "x")); !errors.Is(err, client.ErrTopicNotFound) {
@@ -210,7 +242,9 @@ func TestSendToUnknownTopicWithoutTemplateFails(t *testing.T) {
 	}
 }
 
-func TestDeletedTopicIsCreatedAgain(t *testing.T) {
+func TestDeletedTopicIsCreatedAgain(t *testing.T) { synctest.Test(t, testDeletedTopicIsCreatedAgain) }
+
+func testDeletedTopicIsCreatedAgain(t *testing.T) {
 	cluster, p := sending(t, 1, 2, client.ProducerOptions{})
 	if _, err := p.Send(t.Context(), textMessage("orders", "x")); err != nil {
 		t.Fatal(err)
@@ -232,7 +266,9 @@ func TestDeletedTopicIsCreatedAgain(t *testing.T) {
 	}
 }
 
-func TestReadOnlyQueuesGetNoMessages(t *testing.T) {
+func TestReadOnlyQueuesGetNoMessages(t *testing.T) { synctest.Test(t, testReadOnlyQueuesGetNoMessages) }
+
+func testReadOnlyQueuesGetNoMessages(t *testing.T) {
 	cluster, p := sending(t, 2, 2, client.ProducerOptions{})
 	cluster.Broker("broker-a").SetPerm("orders", 4)
 	for range 8 {
@@ -245,7 +281,9 @@ func TestReadOnlyQueuesGetNoMessages(t *testing.T) {
 	}
 }
 
-func TestSendLeavesTheMessageAlone(t *testing.T) {
+func TestSendLeavesTheMessageAlone(t *testing.T) { synctest.Test(t, testSendLeavesTheMessageAlone) }
+
+func testSendLeavesTheMessageAlone(t *testing.T) {
 	_, p := sending(t, 1, 1, client.ProducerOptions{})
 	buffer := append(message.AppendProperty(nil, message.PropertyTags, "tag"), "the caller's own"...)
 	m := message.Message{Topic: "orders", Body: bytes.Repeat([]byte("x"), 9000)}
@@ -262,7 +300,9 @@ func TestSendLeavesTheMessageAlone(t *testing.T) {
 	}
 }
 
-func TestSendKeepsUniqueKey(t *testing.T) {
+func TestSendKeepsUniqueKey(t *testing.T) { synctest.Test(t, testSendKeepsUniqueKey) }
+
+func testSendKeepsUniqueKey(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{})
 	m := textMessage("orders", "x")
 	m.SetProperty(message.PropertyUniqueKey, "MINE")
@@ -301,25 +341,29 @@ func TestLargeBodiesAreCompressed(t *testing.T) {
 		{"what does not shrink", client.ProducerOptions{}, random, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			cluster, p := sending(t, 1, 1, tt.o)
-			if _, err := p.Send(t.Context(), &message.Message{Topic: "orders", Body: tt.body}); err != nil {
-				t.Fatal(err)
-			}
-			stored := cluster.Broker("broker-a").Messages("orders", 0)[0]
-			if stored.SysFlag != tt.want {
-				t.Errorf("flag %#x, want %#x", stored.SysFlag, tt.want)
-			}
-			if plain, err := message.Decompress(stored.SysFlag, stored.Body, 1<<20); err != nil || !bytes.Equal(plain, tt.body) {
-				t.Errorf("body does not come back: %v", err)
-			}
-			if tt.want != 0 && len(stored.Body) >= len(tt.body) {
-				t.Errorf("%d bytes became %d", len(tt.body), len(stored.Body))
-			}
+			synctest.Test(t, func(t *testing.T) {
+				cluster, p := sending(t, 1, 1, tt.o)
+				if _, err := p.Send(t.Context(), &message.Message{Topic: "orders", Body: tt.body}); err != nil {
+					t.Fatal(err)
+				}
+				stored := cluster.Broker("broker-a").Messages("orders", 0)[0]
+				if stored.SysFlag != tt.want {
+					t.Errorf("flag %#x, want %#x", stored.SysFlag, tt.want)
+				}
+				if plain, err := message.Decompress(stored.SysFlag, stored.Body, 1<<20); err != nil || !bytes.Equal(plain, tt.body) {
+					t.Errorf("body does not come back: %v", err)
+				}
+				if tt.want != 0 && len(stored.Body) >= len(tt.body) {
+					t.Errorf("%d bytes became %d", len(tt.body), len(stored.Body))
+				}
+			})
 		})
 	}
 }
 
-func TestSendRefusesIllegalMessages(t *testing.T) {
+func TestSendRefusesIllegalMessages(t *testing.T) { synctest.Test(t, testSendRefusesIllegalMessages) }
+
+func testSendRefusesIllegalMessages(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{MaxMessageBytes: 100})
 	long := textMessage("orders", "x")
 	long.SetProperty("p", strings.Repeat("v", message.MaxPropertiesLen))
@@ -341,6 +385,10 @@ func TestSendRefusesIllegalMessages(t *testing.T) {
 }
 
 func TestSendToStoresABatchInOneRequest(t *testing.T) {
+	synctest.Test(t, testSendToStoresABatchInOneRequest)
+}
+
+func testSendToStoresABatchInOneRequest(t *testing.T) {
 	cluster, p := sending(t, 1, 2, client.ProducerOptions{})
 	mq := protocol.MessageQueue{Topic: "orders", BrokerName: "broker-a", QueueID: 1}
 	ms := []message.Message{*textMessage("orders", "a"), *textMessage("orders", "b"), *textMessage("orders", "c")}
@@ -374,7 +422,9 @@ func TestSendToStoresABatchInOneRequest(t *testing.T) {
 	}
 }
 
-func TestSendToRefusesMixedBatches(t *testing.T) {
+func TestSendToRefusesMixedBatches(t *testing.T) { synctest.Test(t, testSendToRefusesMixedBatches) }
+
+func testSendToRefusesMixedBatches(t *testing.T) {
 	_, p := sending(t, 1, 1, client.ProducerOptions{MaxMessageBytes: 1000})
 	mq := protocol.MessageQueue{Topic: "orders", BrokerName: "broker-a"}
 	with := func(change func(*message.Message)) message.Message {
@@ -401,6 +451,10 @@ func TestSendToRefusesMixedBatches(t *testing.T) {
 }
 
 func TestSendWhileAllBrokersAreDownAndAfterwards(t *testing.T) {
+	synctest.Test(t, testSendWhileAllBrokersAreDownAndAfterwards)
+}
+
+func testSendWhileAllBrokersAreDownAndAfterwards(t *testing.T) {
 	cluster, p := sending(t, 1, 1, client.ProducerOptions{})
 	cluster.Broker("broker-a").Stop()
 	if _, err := p.Send(t.Context(), textMessage("orders", "x")); !errors.Is(err, client.ErrUnavailable) {

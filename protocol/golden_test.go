@@ -26,9 +26,6 @@ type recorded struct {
 func recordedFrames(t *testing.T) []recorded {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "frames", "index.json"))
-	if os.IsNotExist(err) {
-		t.Skip("no recorded frames: test/vectors makes them")
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

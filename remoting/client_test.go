@@ -4,26 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
-func TestCallAsyncAndOneWay(t *testing.T) {
+func TestCallAsyncAndOneWay(t *testing.T) { synctest.Test(t, testCallAsyncAndOneWay) }
+
+func testCallAsyncAndOneWay(t *testing.T) {
 	got := make(chan string, 1)
-	s := start(t, ServerOptions{}, Table{
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{
 		codeEcho: {Handler: echo},
 		codeOther: {Handler: func(_ context.Context, _ *Conn, req *protocol.Command) (*protocol.Command, error) {
 			got <- string(req.Body)
 			return &protocol.Command{}, nil
 		}},
 	})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	addr := s.Addr().String()
 	cmd := protocol.NewRequest(codeEcho, nil, []byte("sync"))
 	resp, err := c.Call(t.Context(), addr, cmd)
@@ -50,8 +52,12 @@ func TestCallAsyncAndOneWay(t *testing.T) {
 }
 
 func TestFirstCallsShareOneConnection(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: echo}})
-	c := startClient(t, ClientOptions{})
+	synctest.Test(t, testFirstCallsShareOneConnection)
+}
+
+func testFirstCallsShareOneConnection(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: echo}})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	var wg sync.WaitGroup
 	for range 50 {
 		wg.Go(func() {
@@ -66,13 +72,15 @@ func TestFirstCallsShareOneConnection(t *testing.T) {
 	}
 }
 
-func TestAsynchronousCallsAreBounded(t *testing.T) {
+func TestAsynchronousCallsAreBounded(t *testing.T) { synctest.Test(t, testAsynchronousCallsAreBounded) }
+
+func testAsynchronousCallsAreBounded(t *testing.T) {
 	release := make(chan struct{})
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
 		<-release
 		return echo(ctx, c, req)
 	}}})
-	c := startClient(t, ClientOptions{MaxAsync: 2})
+	c := startClient(t, ClientOptions{Network: s.o.Network, MaxAsync: 2})
 	results := make(chan error, 4)
 	call := func() {
 		c.CallAsync(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil), func(_ *protocol.Command, err error) { results <- err })
@@ -114,12 +122,16 @@ func TestOneWayRequestsAreBounded(t *testing.T) {
 }
 
 func TestTimedOutCallLeavesTheTableAndTheConnection(t *testing.T) {
+	synctest.Test(t, testTimedOutCallLeavesTheTableAndTheConnection)
+}
+
+func testTimedOutCallLeavesTheTableAndTheConnection(t *testing.T) {
 	release := make(chan struct{})
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
 		<-release
 		return echo(ctx, c, req)
 	}}, codeStream: {Stream: echoStreams()}})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	addr := s.Addr().String()
 	if _, err := c.conn(t.Context(), addr); err != nil { // the time must not run out while it dials
 		t.Fatal(err)
@@ -147,14 +159,16 @@ func TestTimedOutCallLeavesTheTableAndTheConnection(t *testing.T) {
 	}
 }
 
-func TestCancelledCallSaysSo(t *testing.T) {
+func TestCancelledCallSaysSo(t *testing.T) { synctest.Test(t, testCancelledCallSaysSo) }
+
+func testCancelledCallSaysSo(t *testing.T) {
 	entered := make(chan struct{})
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: func(ctx context.Context, _ *Conn, _ *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: func(ctx context.Context, _ *Conn, _ *protocol.Command) (*protocol.Command, error) {
 		close(entered)
 		<-ctx.Done()
 		return nil, nil
 	}}})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { <-entered; cancel() }()
 	if _, err := c.Call(ctx, s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil)); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnknown) {
@@ -165,14 +179,11 @@ func TestCancelledCallSaysSo(t *testing.T) {
 	}
 }
 
-func TestRefusedConnectionIsNotSent(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
-	c := startClient(t, ClientOptions{})
+func TestRefusedConnectionIsNotSent(t *testing.T) { synctest.Test(t, testRefusedConnectionIsNotSent) }
+
+func testRefusedConnectionIsNotSent(t *testing.T) {
+	const addr = "127.0.0.1:9876"
+	c := startClient(t, ClientOptions{Network: memnet.New()})
 	if _, err := c.Call(t.Context(), addr, protocol.NewRequest(codeEcho, nil, nil)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("Call: %v", err)
 	}
@@ -184,9 +195,13 @@ func TestRefusedConnectionIsNotSent(t *testing.T) {
 }
 
 func TestBrokenConnectionFailsItsCallsAtOnce(t *testing.T) {
+	synctest.Test(t, testBrokenConnectionFailsItsCallsAtOnce)
+}
+
+func testBrokenConnectionFailsItsCallsAtOnce(t *testing.T) {
 	const n = 100
 	var seen atomic.Int32
-	s := start(t, ServerOptions{}, Table{
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{
 		codeEcho: {Handler: func(ctx context.Context, c *Conn, _ *protocol.Command) (*protocol.Command, error) {
 			if seen.Add(1) == n {
 				c.Close()
@@ -196,7 +211,7 @@ func TestBrokenConnectionFailsItsCallsAtOnce(t *testing.T) {
 		}},
 		codeStream: {Stream: echoStreams()},
 	})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	addr := s.Addr().String()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
 	defer cancel()
@@ -214,9 +229,11 @@ func TestBrokenConnectionFailsItsCallsAtOnce(t *testing.T) {
 	}
 }
 
-func TestDoneMaySendAgain(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: echo}})
-	c := startClient(t, ClientOptions{MaxAsync: 1})
+func TestDoneMaySendAgain(t *testing.T) { synctest.Test(t, testDoneMaySendAgain) }
+
+func testDoneMaySendAgain(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: echo}})
+	c := startClient(t, ClientOptions{Network: s.o.Network, MaxAsync: 1})
 	finished := make(chan error, 1)
 	var step func(left int) func(*protocol.Command, error)
 	step = func(left int) func(*protocol.Command, error) {
@@ -235,8 +252,12 @@ func TestDoneMaySendAgain(t *testing.T) {
 }
 
 func TestCloseConnMakesANewConnection(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: echo}})
-	c := startClient(t, ClientOptions{})
+	synctest.Test(t, testCloseConnMakesANewConnection)
+}
+
+func testCloseConnMakesANewConnection(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: echo}})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	for range 3 {
 		if _, err := c.Call(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil)); err != nil {
 			t.Fatal(err)
@@ -249,14 +270,16 @@ func TestCloseConnMakesANewConnection(t *testing.T) {
 	}
 }
 
-func TestStoppedClientFailsCalls(t *testing.T) {
+func TestStoppedClientFailsCalls(t *testing.T) { synctest.Test(t, testStoppedClientFailsCalls) }
+
+func testStoppedClientFailsCalls(t *testing.T) {
 	entered := make(chan struct{})
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: func(ctx context.Context, _ *Conn, _ *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: func(ctx context.Context, _ *Conn, _ *protocol.Command) (*protocol.Command, error) {
 		close(entered)
 		<-ctx.Done()
 		return nil, nil
 	}}})
-	c := NewClient(ClientOptions{})
+	c := NewClient(ClientOptions{Network: s.o.Network})
 	stop := runUntilEnd(t, c.Run)
 	failed := make(chan error, 1)
 	c.CallAsync(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil), func(_ *protocol.Command, err error) { failed <- err })
@@ -274,13 +297,17 @@ func TestStoppedClientFailsCalls(t *testing.T) {
 }
 
 func TestClientWritesWhatIsQueuedBeforeItStops(t *testing.T) {
+	synctest.Test(t, testClientWritesWhatIsQueuedBeforeItStops)
+}
+
+func testClientWritesWhatIsQueuedBeforeItStops(t *testing.T) {
 	const n = 500
 	got := make(chan struct{}, n)
-	s := start(t, ServerOptions{}, Table{codeEcho: {Inline: true, Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Inline: true, Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
 		got <- struct{}{}
 		return nil, nil
 	}}})
-	c := NewClient(ClientOptions{})
+	c := NewClient(ClientOptions{Network: s.o.Network})
 	stop := runUntilEnd(t, c.Run)
 	for range n {
 		if err := c.OneWay(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, make([]byte, 1000))); err != nil {

@@ -2,7 +2,9 @@ package remoting
 
 import (
 	"testing"
+	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -22,11 +24,15 @@ func (d doorman) Admit(req *protocol.Command) *protocol.Error {
 // TestGuardDecidesBeforeAnyHandler: whatever kind of route a request has, and one that is turned
 // away costs its connection nothing.
 func TestGuardDecidesBeforeAnyHandler(t *testing.T) {
+	synctest.Test(t, testGuardDecidesBeforeAnyHandler)
+}
+
+func testGuardDecidesBeforeAnyHandler(t *testing.T) {
 	streams := &StreamFactory{New: func(*Conn) Stream { return greeter{} }}
-	s := start(t, ServerOptions{Guard: func(c *Conn) Guard { return doorman{c} }}, Table{
+	s := start(t, ServerOptions{Network: memnet.New(), Guard: func(c *Conn) Guard { return doorman{c} }}, Table{
 		codeEcho: {Handler: echo}, codeOther: {Handler: echo, Inline: true}, codeStream: {Stream: streams},
 	})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	for _, code := range []protocol.RequestCode{codeEcho, codeOther, codeStream} {
 		for _, tt := range []struct {
 			body string

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -84,7 +85,7 @@ type peer struct {
 
 func dialPeer(t testing.TB, s *Server) *peer {
 	t.Helper()
-	nc, err := net.Dial("tcp", s.Addr().String())
+	nc, err := sockets.OrSystem(s.o.Network).Dial(t.Context(), s.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

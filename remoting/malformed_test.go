@@ -9,8 +9,10 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -86,8 +88,12 @@ func oddFrames() map[string][]byte {
 
 // TestMalformedFramesEndOnlyTheirConnection (fault F54): whatever a length or header says.
 func TestMalformedFramesEndOnlyTheirConnection(t *testing.T) {
+	synctest.Test(t, testMalformedFramesEndOnlyTheirConnection)
+}
+
+func testMalformedFramesEndOnlyTheirConnection(t *testing.T) {
 	var log logBook
-	s := start(t, ServerOptions{Logger: log.logger()}, Table{codeEcho: {Handler: echo}})
+	s := start(t, ServerOptions{Network: memnet.New(), Logger: log.logger()}, Table{codeEcho: {Handler: echo}})
 	witness := dialPeer(t, s)
 	for name, frame := range malformedFrames() {
 		p := dialPeer(t, s)
@@ -214,8 +220,10 @@ func waitFor(t *testing.T, what string, condition func() bool) {
 
 // Large frames share the room that there is: one waits while another holds it,
 // small ones do not, and in the end everybody is served.
-func TestLargeFramesTakeTurns(t *testing.T) {
-	s := start(t, ServerOptions{MaxBulk: 3 << 20}, Table{codeEcho: {Handler: echo}})
+func TestLargeFramesTakeTurns(t *testing.T) { synctest.Test(t, testLargeFramesTakeTurns) }
+
+func testLargeFramesTakeTurns(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New(), MaxBulk: 3 << 20}, Table{codeEcho: {Handler: echo}})
 	big := request(codeEcho, 1, strings.Repeat("x", 1<<20)) // its buffer takes 2 MiB
 	holder, second, small := dialPeer(t, s), dialPeer(t, s), dialPeer(t, s)
 	holder.send(big[:len(big)-1])

@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -132,38 +134,43 @@ func TestExcessRequestsGetSystemBusy(t *testing.T) {
 		max   int
 	}{"route": {2, 0}, "server": {0, 2}} {
 		t.Run(name, func(t *testing.T) {
-			release, entered := make(chan struct{}), make(chan struct{}, 9)
-			hold := func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
-				entered <- struct{}{}
-				<-release
-				return &protocol.Command{}, nil
-			}
-			s := start(t, ServerOptions{MaxCalls: o.max}, Table{codeEcho: {Handler: hold, Limit: o.route}})
-			p := dialPeer(t, s)
-			p.send(request(codeEcho, 1, ""), request(codeEcho, 2, ""))
-			<-entered
-			<-entered
-			p.send(request(codeEcho, 3, ""))
-			if resp := p.next(); resp.Opaque != 3 || resp.ResponseCode() != protocol.SystemBusy || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
-				t.Errorf("answer %+v", resp)
-			}
-			close(release)
-			p.next()
-			p.next()
-			p.send(request(codeEcho, 4, ""))
-			if resp := p.next(); resp.Opaque != 4 || resp.Code != 0 {
-				t.Errorf("after the others ended: answer %+v", resp)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				release, entered := make(chan struct{}), make(chan struct{}, 9)
+				hold := func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
+					entered <- struct{}{}
+					<-release
+					return &protocol.Command{}, nil
+				}
+				s := start(t, ServerOptions{Network: memnet.New(), MaxCalls: o.max}, Table{codeEcho: {Handler: hold, Limit: o.route}})
+				p := dialPeer(t, s)
+				p.send(request(codeEcho, 1, ""), request(codeEcho, 2, ""))
+				<-entered
+				<-entered
+				p.send(request(codeEcho, 3, ""))
+				if resp := p.next(); resp.Opaque != 3 || resp.ResponseCode() != protocol.SystemBusy || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
+					t.Errorf("answer %+v", resp)
+				}
+				close(release)
+				p.next()
+				p.next()
+				synctest.Wait()
+				p.send(request(codeEcho, 4, ""))
+				if resp := p.next(); resp.Opaque != 4 || resp.Code != 0 {
+					t.Errorf("after the others ended: answer %+v", resp)
+				}
+			})
 		})
 	}
 }
 
 // TestSlowReaderKeepsNoPlaces: answers that nobody takes are not work, so others are
 // served meanwhile.
-func TestSlowReaderKeepsNoPlaces(t *testing.T) {
+func TestSlowReaderKeepsNoPlaces(t *testing.T) { synctest.Test(t, testSlowReaderKeepsNoPlaces) }
+
+func testSlowReaderKeepsNoPlaces(t *testing.T) {
 	entered := make(chan struct{}, 9)
 	large := protocol.NewResponse(protocol.Success, "", nil, make([]byte, 8<<20)) // more than waits for a peer without holding up who sends it
-	s := start(t, ServerOptions{}, Table{codeEcho: {Limit: 4, Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Limit: 4, Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
 		entered <- struct{}{}
 		return large, nil
 	}}})
@@ -171,6 +178,7 @@ func TestSlowReaderKeepsNoPlaces(t *testing.T) {
 	for i := range int32(12) {
 		slow.send(request(codeEcho, i, ""))
 		await(t, entered, "handler")
+		synctest.Wait()
 	}
 	other := dialPeer(t, s)
 	other.send(request(codeEcho, 1, ""))
@@ -212,12 +220,14 @@ func TestOneConnectionDoesNotTakeAllPlaces(t *testing.T) {
 	}
 }
 
-func TestServerCallsItsClient(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
+func TestServerCallsItsClient(t *testing.T) { synctest.Test(t, testServerCallsItsClient) }
+
+func testServerCallsItsClient(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
 		// The same opaque is under way in both directions.
 		return c.Call(ctx, protocol.NewRequest(codeOther, nil, append(req.Body, '!')))
 	}}})
-	c := startClient(t, ClientOptions{Table: Table{codeOther: {Handler: func(_ context.Context, _ *Conn, req *protocol.Command) (*protocol.Command, error) {
+	c := startClient(t, ClientOptions{Network: s.o.Network, Table: Table{codeOther: {Handler: func(_ context.Context, _ *Conn, req *protocol.Command) (*protocol.Command, error) {
 		return protocol.NewResponse(protocol.Success, "", nil, append(req.Body, '?')), nil
 	}}}})
 	resp, err := c.Call(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, []byte("who")))
@@ -226,12 +236,14 @@ func TestServerCallsItsClient(t *testing.T) {
 	}
 }
 
-func TestServerPushesOneWay(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Inline: true, Handler: func(_ context.Context, c *Conn, _ *protocol.Command) (*protocol.Command, error) {
+func TestServerPushesOneWay(t *testing.T) { synctest.Test(t, testServerPushesOneWay) }
+
+func testServerPushesOneWay(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Inline: true, Handler: func(_ context.Context, c *Conn, _ *protocol.Command) (*protocol.Command, error) {
 		return nil, c.OneWay(protocol.NewRequest(codeOther, nil, []byte("news")))
 	}}})
 	got := make(chan string, 1)
-	c := startClient(t, ClientOptions{Table: Table{codeOther: {Handler: func(_ context.Context, _ *Conn, req *protocol.Command) (*protocol.Command, error) {
+	c := startClient(t, ClientOptions{Network: s.o.Network, Table: Table{codeOther: {Handler: func(_ context.Context, _ *Conn, req *protocol.Command) (*protocol.Command, error) {
 		got <- string(req.Body)
 		return protocol.NewResponse(protocol.Success, "must not be sent", nil, nil), nil
 	}}}})
@@ -314,9 +326,11 @@ func (l *tiredListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestAcceptErrorsPass(t *testing.T) {
+func TestAcceptErrorsPass(t *testing.T) { synctest.Test(t, testAcceptErrorsPass) }
+
+func testAcceptErrorsPass(t *testing.T) {
 	var log logBook
-	s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0", Logger: log.logger()}, Table{codeEcho: {Handler: echo}})
+	s, err := NewServer(ServerOptions{Network: memnet.New(), Listen: "127.0.0.1:0", Logger: log.logger()}, Table{codeEcho: {Handler: echo}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,8 +364,12 @@ func TestServerOptionsAreChecked(t *testing.T) {
 }
 
 func TestConcurrentRepliesAreWholeFrames(t *testing.T) {
-	s := start(t, ServerOptions{}, Table{codeEcho: {Handler: echo}, codeStream: {Stream: echoStreams()}})
-	c := startClient(t, ClientOptions{})
+	synctest.Test(t, testConcurrentRepliesAreWholeFrames)
+}
+
+func testConcurrentRepliesAreWholeFrames(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{codeEcho: {Handler: echo}, codeStream: {Stream: echoStreams()}})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	var wg sync.WaitGroup
 	for g := range 16 {
 		wg.Go(func() {
@@ -428,10 +446,14 @@ func TestAnswersMayBeWrittenLater(t *testing.T) {
 }
 
 func TestFramesAboveTheLimitAreNotSent(t *testing.T) {
-	s := start(t, ServerOptions{MaxFrame: 1000}, Table{codeEcho: {Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
+	synctest.Test(t, testFramesAboveTheLimitAreNotSent)
+}
+
+func testFramesAboveTheLimitAreNotSent(t *testing.T) {
+	s := start(t, ServerOptions{Network: memnet.New(), MaxFrame: 1000}, Table{codeEcho: {Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
 		return &protocol.Command{Body: make([]byte, 1000)}, nil
 	}}})
-	c := startClient(t, ClientOptions{MaxFrame: 500})
+	c := startClient(t, ClientOptions{Network: s.o.Network, MaxFrame: 500})
 	addr := s.Addr().String()
 	if _, err := c.Call(t.Context(), addr, protocol.NewRequest(codeEcho, nil, make([]byte, 500))); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotSent) {
 		t.Errorf("request above the limit: %v", err)

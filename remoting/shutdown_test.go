@@ -4,14 +4,20 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestStopLetsHandlersAnswerAndTurnsNewRequestsAway(t *testing.T) {
+	synctest.Test(t, testStopLetsHandlersAnswerAndTurnsNewRequestsAway)
+}
+
+func testStopLetsHandlersAnswerAndTurnsNewRequestsAway(t *testing.T) {
 	entered, release := make(chan struct{}, 2), make(chan struct{})
-	s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0"}, Table{
+	s, err := NewServer(ServerOptions{Network: memnet.New(), Listen: "127.0.0.1:0"}, Table{
 		codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
 			entered <- struct{}{}
 			<-release // works on
@@ -63,8 +69,12 @@ func TestStopLetsHandlersAnswerAndTurnsNewRequestsAway(t *testing.T) {
 }
 
 func TestStopDoesNotWaitForHandlersBeyondGrace(t *testing.T) {
+	synctest.Test(t, testStopDoesNotWaitForHandlersBeyondGrace)
+}
+
+func testStopDoesNotWaitForHandlersBeyondGrace(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0", Grace: 20 * time.Millisecond}, Table{
+	s, err := NewServer(ServerOptions{Network: memnet.New(), Listen: "127.0.0.1:0", Grace: 20 * time.Millisecond}, Table{
 		codeEcho: {Handler: func(context.Context, *Conn, *protocol.Command) (*protocol.Command, error) {
 			close(entered)
 			<-release
@@ -130,7 +140,11 @@ func TestStopDuringALoadAnswersAllItHandled(t *testing.T) {
 }
 
 func TestEndedContextGivesThePortBack(t *testing.T) {
-	s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0"}, nil)
+	synctest.Test(t, testEndedContextGivesThePortBack)
+}
+
+func testEndedContextGivesThePortBack(t *testing.T) {
+	s, err := NewServer(ServerOptions{Network: memnet.New(), Listen: "127.0.0.1:0"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,16 +153,18 @@ func TestEndedContextGivesThePortBack(t *testing.T) {
 	if err := s.Run(ctx); err != nil {
 		t.Error(err)
 	}
-	again, err := NewServer(ServerOptions{Listen: s.Addr().String()}, nil)
+	again, err := NewServer(ServerOptions{Network: s.o.Network, Listen: s.Addr().String()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	again.listeners[0].Close()
 }
 
-func TestCallsFromAStoppingServerEnd(t *testing.T) {
+func TestCallsFromAStoppingServerEnd(t *testing.T) { synctest.Test(t, testCallsFromAStoppingServerEnd) }
+
+func testCallsFromAStoppingServerEnd(t *testing.T) {
 	result := make(chan error, 1)
-	s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0"}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, _ *protocol.Command) (*protocol.Command, error) {
+	s, err := NewServer(ServerOptions{Network: memnet.New(), Listen: "127.0.0.1:0"}, Table{codeEcho: {Handler: func(ctx context.Context, c *Conn, _ *protocol.Command) (*protocol.Command, error) {
 		_, err := c.Call(ctx, protocol.NewRequest(codeOther, nil, nil))
 		result <- err
 		return nil, err

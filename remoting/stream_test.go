@@ -12,7 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -178,16 +180,18 @@ func TestFramesOneByteAtATime(t *testing.T) {
 	}
 }
 
-func TestAnswersMayComeOutOfOrder(t *testing.T) {
+func TestAnswersMayComeOutOfOrder(t *testing.T) { synctest.Test(t, testAnswersMayComeOutOfOrder) }
+
+func testAnswersMayComeOutOfOrder(t *testing.T) {
 	release := make(chan struct{})
-	s := start(t, ServerOptions{}, Table{
+	s := start(t, ServerOptions{Network: memnet.New()}, Table{
 		codeEcho: {Handler: func(ctx context.Context, c *Conn, req *protocol.Command) (*protocol.Command, error) {
 			<-release
 			return echo(ctx, c, req)
 		}},
 		codeStream: {Stream: echoStreams()},
 	})
-	c := startClient(t, ClientOptions{})
+	c := startClient(t, ClientOptions{Network: s.o.Network})
 	slow, fast := make(chan string, 1), make(chan string, 1)
 	report := func(to chan string) func(*protocol.Command, error) {
 		return func(resp *protocol.Command, err error) {

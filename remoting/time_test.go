@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -163,10 +164,12 @@ func TestPeerThatTakesNothingIsCut(t *testing.T) {
 
 // A reader of long pulls that never reads: its connection is cut, memory stays
 // bounded, others are served.
-func TestSlowReadersAreCut(t *testing.T) {
+func TestSlowReadersAreCut(t *testing.T) { synctest.Test(t, testSlowReadersAreCut) }
+
+func testSlowReadersAreCut(t *testing.T) {
 	const conns = 20
 	most, closed := 0, make(chan *Conn, conns)
-	s := start(t, ServerOptions{WriteTimeout: 200 * time.Millisecond, OnClose: func(c *Conn) { closed <- c }}, Table{
+	s := start(t, ServerOptions{Network: memnet.New(), WriteTimeout: 200 * time.Millisecond, OnClose: func(c *Conn) { closed <- c }}, Table{
 		codeStream: {Stream: &StreamFactory{New: func(*Conn) Stream {
 			return &bulkStream{body: make([]byte, 256<<10), most: new(int)}
 		}}},

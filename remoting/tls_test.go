@@ -12,8 +12,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -44,13 +46,18 @@ func selfSigned(t testing.TB) (server, client *tls.Config) {
 }
 
 func TestOnePortSpeaksTLSAndPlainText(t *testing.T) {
+	synctest.Test(t, testOnePortSpeaksTLSAndPlainText)
+}
+
+func testOnePortSpeaksTLSAndPlainText(t *testing.T) {
 	serverTLS, clientTLS := selfSigned(t)
-	s := start(t, ServerOptions{TLS: serverTLS}, Table{codeEcho: {Handler: echo}, codeStream: {Stream: echoStreams()}})
+	s := start(t, ServerOptions{Network: memnet.New(), TLS: serverTLS}, Table{codeEcho: {Handler: echo}, codeStream: {Stream: echoStreams()}})
 	// Somebody who begins a handshake and does not go on keeps nobody waiting.
 	stuck := dialPeer(t, s)
 	stuck.send([]byte{tlsRecord})
 	var wg sync.WaitGroup
 	for name, o := range map[string]ClientOptions{"TLS": {TLS: clientTLS}, "plain": {}} {
+		o.Network = s.o.Network
 		c := startClient(t, o)
 		for _, code := range []protocol.RequestCode{codeEcho, codeStream} {
 			wg.Go(func() {
@@ -66,31 +73,39 @@ func TestOnePortSpeaksTLSAndPlainText(t *testing.T) {
 }
 
 func TestHandshakeThatDoesNotGoOnIsCut(t *testing.T) {
+	synctest.Test(t, testHandshakeThatDoesNotGoOnIsCut)
+}
+
+func testHandshakeThatDoesNotGoOnIsCut(t *testing.T) {
 	serverTLS, _ := selfSigned(t)
 	var log logBook
-	s := start(t, ServerOptions{TLS: serverTLS, HandshakeTimeout: 50 * time.Millisecond, Logger: log.logger()}, nil)
+	s := start(t, ServerOptions{Network: memnet.New(), TLS: serverTLS, HandshakeTimeout: 50 * time.Millisecond, Logger: log.logger()}, nil)
 	p := dialPeer(t, s)
 	p.send([]byte{tlsRecord, 3, 1})
 	p.wantClosed()
 }
 
-func TestTLSOnlyRefusesPlainText(t *testing.T) {
+func TestTLSOnlyRefusesPlainText(t *testing.T) { synctest.Test(t, testTLSOnlyRefusesPlainText) }
+
+func testTLSOnlyRefusesPlainText(t *testing.T) {
 	serverTLS, clientTLS := selfSigned(t)
-	s := start(t, ServerOptions{TLS: serverTLS, TLSOnly: true}, Table{codeEcho: {Handler: echo}})
+	s := start(t, ServerOptions{Network: memnet.New(), TLS: serverTLS, TLSOnly: true}, Table{codeEcho: {Handler: echo}})
 	p := dialPeer(t, s)
 	p.send(request(codeEcho, 1, "secret"))
 	p.wantClosed()
-	c := startClient(t, ClientOptions{TLS: clientTLS})
+	c := startClient(t, ClientOptions{Network: s.o.Network, TLS: clientTLS})
 	if _, err := c.Call(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil)); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestClientChecksTheCertificate(t *testing.T) {
+func TestClientChecksTheCertificate(t *testing.T) { synctest.Test(t, testClientChecksTheCertificate) }
+
+func testClientChecksTheCertificate(t *testing.T) {
 	serverTLS, _ := selfSigned(t)
 	_, strangerTLS := selfSigned(t)
-	s := start(t, ServerOptions{TLS: serverTLS}, Table{codeEcho: {Handler: echo}})
-	c := startClient(t, ClientOptions{TLS: strangerTLS})
+	s := start(t, ServerOptions{Network: memnet.New(), TLS: serverTLS}, Table{codeEcho: {Handler: echo}})
+	c := startClient(t, ClientOptions{Network: s.o.Network, TLS: strangerTLS})
 	_, err := c.Call(t.Context(), s.Addr().String(), protocol.NewRequest(codeEcho, nil, nil))
 	if err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("error %v", err)

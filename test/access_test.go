@@ -4,15 +4,18 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -29,15 +32,18 @@ func TestEveryServedCodeHasRights(t *testing.T) {
 
 // TestEveryCodeAsksWhoItIs (fault F62): with users, no server answers any request without the
 // signature of one who may, and who may only look changes nothing.
-func TestEveryCodeAsksWhoItIs(t *testing.T) {
+func TestEveryCodeAsksWhoItIs(t *testing.T) { synctest.Test(t, testEveryCodeAsksWhoItIs) }
+
+func testEveryCodeAsksWhoItIs(t *testing.T) {
+	network := memnet.New()
 	users, err := access.Open(t.TempDir(), access.Options{Settings: access.Settings{
 		Authentication: true, Authorization: true, Supers: []access.Login{{Name: "root", Password: "r"}},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	servers := startRoles(t, users)
-	root, stranger, onlooker := callAs(t, "root", "r"), callAs(t, "", ""), callAs(t, "onlooker", "o")
+	servers := startRoles(t, network, users)
+	root, stranger, onlooker := callAs(t, network, "root", "r"), callAs(t, network, "", ""), callAs(t, network, "onlooker", "o")
 	user := protocol.UserInfo{Password: "o", UserType: "Normal"}
 	rules := protocol.ACLInfo{Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
 		{Resource: "*", Actions: []string{"Get", "List", "Sub"}, Decision: "Allow"},
@@ -74,7 +80,7 @@ func changes(r *rights.Rights) bool {
 }
 
 // startRoles runs one server of each kind and returns their addresses.
-func startRoles(t *testing.T, users *access.Control) map[string]string {
+func startRoles(t *testing.T, network sockets.Network, users *access.Control) map[string]string {
 	t.Helper()
 	store := func() (string, *spool.Spool) {
 		dir := t.TempDir()
@@ -85,19 +91,19 @@ func startRoles(t *testing.T, users *access.Control) map[string]string {
 		background(t, sp.Run)
 		return dir, sp
 	}
-	names, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0", Access: users})
+	names, err := namesrv.New(namesrv.Options{Server: remoting.ServerOptions{Network: network}, Listen: "127.0.0.1:0", Access: users})
 	if err != nil {
 		t.Fatal(err)
 	}
 	background(t, names.Run)
 	dir, sp := store()
-	core, err := broker.New(broker.Options{Listen: "127.0.0.1:0", Dir: dir, Access: users}, sp)
+	core, err := broker.New(broker.Options{Network: network, Listen: "127.0.0.1:0", Dir: dir, Access: users}, sp)
 	if err != nil {
 		t.Fatal(err)
 	}
 	background(t, core.Run)
 	dir, sp = store()
-	edge, err := sidecar.New(sidecar.Options{Dir: dir, RocketMQ: sidecar.RocketMQDoor{Listen: "127.0.0.1:0"}, Access: users}, sp)
+	edge, err := sidecar.New(sidecar.Options{Sockets: sockets.SetOn(network), Dir: dir, RocketMQ: sidecar.RocketMQDoor{Listen: "127.0.0.1:0"}, Access: users}, sp)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,9 +124,10 @@ func background(t *testing.T, run func(context.Context) error) {
 
 type call func(addr string, code protocol.RequestCode, h protocol.Header, body any) *protocol.Command
 
-func callAs(t *testing.T, name, secret string) call {
+func callAs(t *testing.T, network sockets.Network, name, secret string) call {
 	client := remoting.NewClient(remoting.ClientOptions{
-		Signer: signature.NewSigner(signature.Credentials{AccessKey: name, SecretKey: secret}),
+		Network: network,
+		Signer:  signature.NewSigner(signature.Credentials{AccessKey: name, SecretKey: secret}),
 	})
 	background(t, client.Run)
 	return func(addr string, code protocol.RequestCode, h protocol.Header, body any) *protocol.Command {

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -18,7 +20,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func start(t *testing.T, cluster *clienttest.Cluster) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Options{NameServers: cluster.NameServers()})
+	c, err := client.New(client.Options{NameServers: cluster.NameServers(), Network: cluster.Network()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +37,11 @@ func start(t *testing.T, cluster *clienttest.Cluster) *client.Client {
 }
 
 func TestTopicsAreCreatedListedAndDeleted(t *testing.T) {
-	cluster := clienttest.New(t, 2, 2)
+	synctest.Test(t, testTopicsAreCreatedListedAndDeleted)
+}
+
+func testTopicsAreCreatedListedAndDeleted(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 2, 2)
 	c, ctx := start(t, cluster), t.Context()
 	masters, err := admin.Masters(ctx, c, "")
 	if err != nil || len(masters) != 2 {
@@ -71,8 +77,10 @@ func TestTopicsAreCreatedListedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestClusterGroupAndRuntimeInfo(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestClusterGroupAndRuntimeInfo(t *testing.T) { synctest.Test(t, testClusterGroupAndRuntimeInfo) }
+
+func testClusterGroupAndRuntimeInfo(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	c, ctx := start(t, cluster), t.Context()
 	info, err := admin.Cluster(ctx, c)
 	if err != nil || !slices.Equal(info.ClusterAddrTable["DefaultCluster"], []string{"broker-a"}) {
@@ -94,8 +102,10 @@ func TestClusterGroupAndRuntimeInfo(t *testing.T) {
 	}
 }
 
-func TestRefusalsKeepTheirCode(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+func TestRefusalsKeepTheirCode(t *testing.T) { synctest.Test(t, testRefusalsKeepTheirCode) }
+
+func testRefusalsKeepTheirCode(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	cluster.Control(protocol.UpdateAndCreateTopic, func(clienttest.Request) clienttest.Verdict {
 		return clienttest.Refuse(protocol.InvalidParameter, "bad name")
 	})

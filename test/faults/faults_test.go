@@ -18,6 +18,8 @@ import (
 
 var outage = flag.Duration("outage", 8*time.Second, "how long each fault lasts")
 
+var seed = flag.Uint64("seed", 1, "seed of packet loss and of the pauses between faults")
+
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // faults each spoil a site for the time of an outage, and put it right.
@@ -85,9 +87,10 @@ func (s *site) carryOn() {
 
 // often strikes at random moments, over a link so slow that something is always under way.
 func (s *site) often(longestPause time.Duration, strike func()) {
+	rng := rand.New(rand.NewPCG(*seed, 1))
 	s.over(quality{delay: 15 * time.Millisecond}, func() {
 		for began := time.Now(); time.Since(began) < *outage; strike() {
-			<-time.After(rand.N(longestPause))
+			<-time.After(time.Duration(rng.Int64N(int64(longestPause))))
 		}
 	})
 }

@@ -153,12 +153,13 @@ func connect(t *testing.T, a, b *host) *link {
 func (l *link) take(wire *os.File, underWay chan<- packet) {
 	defer close(underWay)
 	buf := make([]byte, 64<<10)
+	rng := rand.New(rand.NewPCG(*seed, 0))
 	for {
 		n, err := wire.Read(buf)
 		if err != nil {
 			return
 		}
-		if q := l.quality.Load(); rand.Float64() >= q.loss {
+		if q := l.quality.Load(); rng.Float64() >= q.loss {
 			underWay <- packet{time.Now().Add(q.delay), bytes.Clone(buf[:n])}
 		} else {
 			l.lost.Add(1)

@@ -5,6 +5,7 @@ package interop
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,8 @@ func rebalance(t *testing.T, namesrv string) {
 	const topic, group = "Shared", "sharers"
 	first := java540.produce(t, "--namesrv", namesrv, "--topic", topic, "--count", "40")
 	queues := queueIDs(first)
+	// With the periodic rebalance an hour away, only the broker's notification can move a queue.
+	t.Setenv("JAVA_TOOL_OPTIONS", os.Getenv("JAVA_TOOL_OPTIONS")+" -Drocketmq.client.rebalance.waitInterval=3600000")
 	member := func(name string) *process {
 		return java540.start(t, "consume", "--namesrv", namesrv, "--topic", topic, "--group", group, "--instance", name, "--stay", "true",
 			"--timeout", "120")
@@ -42,14 +45,10 @@ func rebalance(t *testing.T, namesrv string) {
 	if err := b.stdin.Close(); err != nil {
 		t.Fatal(err)
 	}
-	left := time.Now()
 	if err := b.wait(30 * time.Second); err != nil {
 		t.Fatalf("b: %v\n%s", err, tail(b))
 	}
 	awaitAssigned(t, a, queues)
-	if took := time.Since(left); took > 15*time.Second { // the members' own timer runs out after 20 s
-		t.Errorf("the other member took over after %v", took)
-	}
 	third := java540.produce(t, "--namesrv", namesrv, "--topic", topic, "--first", "2000", "--count", "40")
 	awaitDelivered(t, third, a)
 	awaitDelivered(t, first, a, b)
