@@ -37,6 +37,8 @@ var elsewhere = regexp.MustCompile(`/(dledger|tls|lmq)/|BaseBroadCastIT`)
 func TestApache(t *testing.T) {
 	classpath := prepare(t)
 	namesrv := startCluster(t)
+	var results report
+	t.Cleanup(func() { fmt.Print(results.String()) })
 	for _, class := range classes(t) {
 		name := strings.TrimPrefix(class, "org.apache.rocketmq.test.")
 		t.Run(name, func(t *testing.T) {
@@ -44,13 +46,14 @@ func TestApache(t *testing.T) {
 			for try := 1; ; try++ {
 				out, err := runClass(t.Context(), classpath, namesrv, class)
 				if err == nil {
+					results.pass(name, out)
 					break
 				}
-				keep(t, class, out)
+				keep(t, fmt.Sprintf("%s.%d", class, try), out)
 				if try == tries {
 					t.Fatalf("%v\n%s", err, failures(out))
 				}
-				t.Logf("again: %s", failures(out))
+				results.retry(name, try, err, out)
 			}
 		})
 	}
