@@ -1,11 +1,8 @@
 version: "2"
 linters:
-  default: none
-  enable: [depguard, errorlint, govet, ineffassign, staticcheck, unused]
+  default: standard
+  enable: [depguard, errorlint]
   settings:
-    staticcheck:
-      # Not: matters of taste, and the empty critical section that waits for the one under way.
-      checks: [all, -QF*, -ST*, -SA2001]
     depguard:
       rules:
         # The whole table of layers is checked by test/imports_test.go.
@@ -28,5 +25,8 @@ linters:
     rules:
       # A test may ask for the very error that it passed in.
       - {path: "(_test\\.go$|^test/)", linters: [errorlint]}
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
 run:
-  build-tags: [interop]
+  build-tags: [system, release, interop, conformance, service, faults, crash, scale]

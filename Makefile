@@ -1,7 +1,7 @@
 # One short target for each kind of proof. `make test` needs nothing but Go.
 
 GO      ?= go
-GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+GOLANGCI ?= bin/golangci-lint
 TARGETS := amd64 arm64 arm riscv64
 # Largest amd64 binary, in bytes.
 LIMIT   := 30000000
@@ -11,32 +11,49 @@ FUZZ    ?= 20s
 KILLS   ?= 1000
 # Messages in the store of the tests of scale.
 SCALE_GB ?= 50
-# Of packages: the tag of this commit, or else one that rises with every commit.
+# Of binaries and packages: the tag of this commit, or else one that rises with every commit.
 VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(git rev-list --count HEAD 2>/dev/null || echo 0))
+LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/version.stamp=$(VERSION)
 PACKAGED := amd64 arm64 arm
 PACKAGE_DIR := bin
 NFPM    := bin/nfpm
 
-.PHONY: build test race vet lint vectors interop conformance faults cross bench fuzz crash scale packages service
+# The system stage runs the tests that are declared in files with the build tag "system".
+SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
+SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
+
+.PHONY: build test system release-check race vet lint vectors interop conformance faults cross bench fuzz crash scale packages service
 
 build:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-s -w" -o bin/sluice ./cmd/sluice
+	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
 
 test:
 	$(GO) test -timeout 10m ./...
 
-race:
-	CGO_ENABLED=1 $(GO) test -race -timeout 15m ./...
+# Tests that start processes or mount file systems, and exhaustive sweeps. Mounts need root and /dev/fuse.
+system:
+	@$(GO) test -tags system -count=1 -timeout 15m -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
 
-# Formatting and what the compiler's own checker says. Needs nothing but Go.
+# The API, the interfaces and the stored data of the first release against this tree. Needs the git history.
+release-check:
+	$(GO) test -tags release -count=1 -timeout 15m ./test/release
+
+# The tests of "test" and "system" under the race detector. Needs a C compiler.
+race:
+	CGO_ENABLED=1 $(GO) test -race -tags system -timeout 20m ./...
+
+# Checks formatting, and type-checks and vets the source with and without build tags. Needs nothing but Go.
 vet:
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
 	$(GO) vet ./...
-	$(GO) vet -tags interop,conformance,service,faults,crash,scale ./test/...
+	$(GO) vet -tags system,release,interop,conformance,service,faults,crash,scale ./...
 
-# The linter is built from its Go module.
-lint: vet
-	$(GOLANGCI) run --timeout 10m
+# golangci-lint on the files added since the first release. Needs the git history.
+lint: vet $(filter bin/%,$(GOLANGCI))
+	.ci/lint $(GOLANGCI)
+
+bin/golangci-lint:
+	GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 # Records the golden bytes anew from the real Java client, name server and broker.
 vectors:
@@ -57,13 +74,13 @@ faults:
 
 cross:
 	@for arch in $(TARGETS); do \
-		GOOS=linux GOARCH=$$arch GOARM=7 CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-s -w" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
+		GOOS=linux GOARCH=$$arch GOARM=7 CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
 		printf '%-8s %10d bytes\n' $$arch $$(wc -c < bin/sluice-linux-$$arch); \
 	done
 	@test $$(wc -c < bin/sluice-linux-amd64) -le $(LIMIT) || { echo "the amd64 binary is larger than $(LIMIT) bytes"; exit 1; }
 
 bench:
-	$(GO) test -run '^$$' -bench . -benchmem ./...
+	$(GO) test -tags system -run '^$$' -bench . -benchmem ./...
 
 # Every fuzz target for $(FUZZ).
 fuzz:
@@ -76,11 +93,11 @@ fuzz:
 
 # The binary killed, and the power of its disk cut, $(KILLS) times in each role and flush mode. The cuts need /dev/fuse.
 crash:
-	$(GO) test ./test/crash -tags crash -count=1 -timeout 3h -v -run 'Loop|Cuts' -kills $(KILLS)
+	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Loop|Cuts' -kills $(KILLS)
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:
-	SCALE_GB=$(SCALE_GB) $(GO) test ./test/scale -tags scale -count=1 -timeout 1h -v -run Scale
+	SCALE_GB=$(SCALE_GB) $(GO) test ./test/scale -tags system,scale -count=1 -timeout 1h -v -run Scale
 
 # A deb and an rpm in $(PACKAGE_DIR) for each of $(PACKAGED), from the binaries there.
 packages: cross $(NFPM)

@@ -1,3 +1,5 @@
+//go:build system
+
 package doors
 
 import (
@@ -58,7 +60,7 @@ func (h *host) command(t *testing.T, args ...string) *exec.Cmd {
 func TestExamplesWorkWhileTheUpstreamIsAway(t *testing.T) {
 	for _, tool := range []string{"python3", "curl"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(err)
+			t.Fatal(err)
 		}
 	}
 	h, bin := newHost(t), t.TempDir()
