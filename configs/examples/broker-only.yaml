@@ -14,5 +14,5 @@ broker:
   store: {segment: 1GiB, max_bytes: 200GiB, max_age: 72h}
   auto_create_topic: false
 
-# To know your users, here and on every other server (see "Who may do what" in the README):
+# To know your users, here and on every other server (see docs/ACCESS.md):
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}

@@ -4,5 +4,5 @@ roles: [namesrv]
 namesrv:
   listen: 0.0.0.0:9876
 
-# To know your users, here and on every other server (see "Who may do what" in the README):
+# To know your users, here and on every other server (see docs/ACCESS.md):
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}
