@@ -22,17 +22,18 @@ var rows = []struct {
 	name     string
 	packages []string
 }{
-	{"wiring", []string{"examples/...", "cmd/sluice", "reload", "configs"}},
+	{"wiring", []string{"examples/...", "cmd/sluice", "internal/node", "reload", "configs"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "console/..."}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"protocol/...", "sockets/...", "internal/textfile"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile"}},
 }
 
 // neighbours are the arrows inside a row.
 var neighbours = map[string][]string{
-	"cmd/sluice":         {"configs", "reload"},
+	"cmd/sluice":         {"configs", "internal/node", "reload"},
+	"internal/node":      {"configs", "reload"},
 	"reload":             {"configs"},
 	"spool/replica":      {"spool", "spool/segment"},
 	"spool":              {"spool/held", "spool/index", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
@@ -81,7 +82,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/memnet"}
+var outside = []string{"test/...", "internal/memnet", "internal/node/nodetest"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {
@@ -107,7 +108,7 @@ func TestImportsPointDown(t *testing.T) {
 // TestOnlyTheWiringKnowsConfigs keeps the roles usable without a configuration file.
 func TestOnlyTheWiringKnowsConfigs(t *testing.T) {
 	for _, e := range imports(t) {
-		if e.to == "configs" && e.from != "cmd/sluice" && e.from != "reload" && !matchAny(outside, e.from) {
+		if e.to == "configs" && e.from != "cmd/sluice" && e.from != "internal/node" && e.from != "reload" && !matchAny(outside, e.from) {
 			t.Errorf("%s imports configs", e.file)
 		}
 	}

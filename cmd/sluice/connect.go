@@ -1,17 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/protocol/signature"
 )
 
@@ -25,10 +28,11 @@ type reach struct {
 	warn        bool // log warnings even so: for commands that would else wait in silence
 }
 
-func addReachFlags(cmd *cobra.Command) *reach {
+func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	r := &reach{}
-	cmd.Flags().StringSliceVarP(&r.nameServers, "namesrv", "n", []string{"127.0.0.1:9876"},
-		"name server `ADDR` (host:port or unix:/path), repeatable or comma separated; a sidecar's RocketMQ door serves as one")
+	fallback := cmp.Or(strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable("NAMESRV_ADDR")), "127.0.0.1:9876")
+	cmd.Flags().StringSliceVarP(&r.nameServers, "namesrv", "n", []string{fallback},
+		"name server `ADDR` (host:port or unix:/path), repeatable or separated by ',' or ';'; $NAMESRV_ADDR sets the default; a sidecar's RocketMQ door serves as one")
 	cmd.Flags().DurationVar(&r.timeout, "timeout", 3*time.Second, "of one call")
 	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "`USER` that signs the requests, for servers that know their users")
 	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` with that user's secret key")
@@ -50,12 +54,15 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 		}
 		log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
 	}
-	secret, err := readSecret("", r.secretFile)
-	if err != nil {
-		return usagef("--secret-key-file: %v", err)
+	var secret string
+	if r.secretFile != "" {
+		var err error
+		if secret, err = configs.ReadSecret(r.secretFile); err != nil {
+			return usagef("--secret-key-file: %v", err)
+		}
 	}
 	signer := signature.NewSigner(signature.Credentials{AccessKey: r.accessKey, SecretKey: secret})
-	c, err := client.New(client.Options{NameServers: r.nameServers, CallTimeout: r.timeout, Signer: signer, Logger: log})
+	c, err := client.New(client.Options{NameServers: splitAddresses(r.nameServers), CallTimeout: r.timeout, Signer: signer, Logger: log})
 	if err != nil {
 		return usageError{err}
 	}
@@ -66,6 +73,18 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 	err = f(ctx, c)
 	stop()
 	return errors.Join(err, <-ended)
+}
+
+// splitAddresses flattens lists such as "a:9876;b:9876" and drops empty entries.
+func splitAddresses(lists []string) (addresses []string) {
+	for _, list := range lists {
+		for address := range strings.SplitSeq(strings.ReplaceAll(list, ",", ";"), ";") {
+			if address = strings.TrimSpace(address); address != "" {
+				addresses = append(addresses, address)
+			}
+		}
+	}
+	return addresses
 }
 
 // table writes rows as aligned columns.

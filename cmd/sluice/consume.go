@@ -23,7 +23,7 @@ type consuming struct {
 	asJSON                  bool
 }
 
-func newConsume() *cobra.Command {
+func newConsume(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print messages as a member of a consumer group",
@@ -39,7 +39,7 @@ a duration that lies back (15m).`,
   sluice consume orders --group local -n unix:/run/sluice/rocketmq.sock`,
 		Args: cobra.ExactArgs(1),
 	}
-	o := &consuming{reach: addReachFlags(cmd)}
+	o := &consuming{reach: addReachFlags(cmd, s)}
 	o.warn = true
 	cmd.Flags().StringVarP(&o.group, "group", "g", "", "consumer `GROUP` (required)")
 	cmd.Flags().StringVar(&o.from, "from", "last", "where a new group starts: `first|last|TIME`")

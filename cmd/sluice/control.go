@@ -14,42 +14,8 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/node"
 )
-
-// controlSockets name the socket by the first of these roles that a process has: processes with
-// different roles may share a data directory.
-var controlSockets = []struct{ role, file string }{
-	{configs.RoleSidecar, "control.sock"}, {configs.RoleBroker, "control-broker.sock"}, {configs.RoleNamesrv, "control-namesrv.sock"},
-}
-
-// addControl binds the control socket and returns its routes. Messages flow without it, so a
-// disk that takes no socket is no reason not to start.
-func (p *process) addControl(c *configs.Config) *http.ServeMux {
-	mux := http.NewServeMux()
-	if p.sidecar != nil {
-		p.sidecar.Mount(mux)
-	}
-	socket, err := listenForControl(c)
-	if err != nil {
-		p.log.Warn("no control socket: commands such as 'sluice status' will not reach this process", "err", err)
-		return mux
-	}
-	p.closers = append(p.closers, socket)
-	p.roles = append(p.roles, part{"control socket", func(ctx context.Context) error { return socket.Run(ctx, mux) }})
-	return mux
-}
-
-func listenForControl(c *configs.Config) (*control.Socket, error) {
-	if err := os.MkdirAll(c.Data, 0o750); err != nil {
-		return nil, err
-	}
-	for _, s := range controlSockets {
-		if c.Has(s.role) {
-			return control.Listen(filepath.Join(c.Data, s.file))
-		}
-	}
-	return nil, errors.New("no role")
-}
 
 // controlFlags say which running process a command talks to.
 type controlFlags struct {
@@ -77,9 +43,7 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 	}
 	var client control.Client
 	for _, dir := range dirs {
-		for _, s := range controlSockets {
-			client.Sockets = append(client.Sockets, filepath.Join(dir, s.file))
-		}
+		client.Sockets = append(client.Sockets, node.ControlSockets(dir)...)
 	}
 	err = client.Call(ctx, method, path, in, out)
 	if errors.Is(err, control.ErrNobody) {

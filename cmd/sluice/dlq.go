@@ -16,15 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
-
-func deadLetterSettings(c *configs.Config) deadletters.Settings {
-	d := c.Sidecar.DeadLetters
-	return deadletters.Settings{MaxBytes: int64(d.MaxBytes), MaxMessages: int(d.MaxMessages), NoticeTopic: d.ForwardTopic}
-}
 
 func newDLQ() *cobra.Command {
 	cmd := group("dlq", "List, show, replay and drop the messages that upstreams refused for good",

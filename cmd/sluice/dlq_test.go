@@ -9,6 +9,7 @@ import (
 
 // TestPoisonFromRefusalToReplay follows docs/DEAD-LETTERS.md with a broker that takes small messages only.
 func TestPoisonFromRefusalToReplay(t *testing.T) {
+	t.Parallel()
 	dir, large := t.TempDir(), strings.Repeat("x", 5000)
 	sets := []string{"--set", "sidecar.streams=[{name: orders, topics: [orders], poison: block-key}]"}
 	r := startAll(t, dir, append(sets, "--set", "broker.max_message=4KiB")...)

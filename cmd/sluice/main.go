@@ -117,7 +117,7 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.SetIn(s.in)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
-	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(), newTopic(), newRoute(), newQuery(), newGaps(), newSpool(), newSimulate(s), newConfig(s), newVersion())
+	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(), newSimulate(s), newConfig(s), newVersion())
 	root.AddCommand(newStatus(), newDLQ(), newReconcile(), newUpstream())
 	return root
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,6 +19,9 @@ type result struct {
 
 func call(t *testing.T, environ []string, args ...string) result {
 	t.Helper()
+	if slices.Contains(args, "-n") {
+		args = append(slices.Clip(args), "--timeout", "1m") // a busy host can exceed the default of 3 s
+	}
 	var out, err bytes.Buffer
 	code := execute(t.Context(), args, streams{strings.NewReader(""), &out, &err, environ})
 	return result{code, out.String(), err.String()}

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"regexp"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
-func TestProgressBar(t *testing.T) {
+func TestProgressBar(t *testing.T) { synctest.Test(t, testProgressBar) }
+
+func testProgressBar(t *testing.T) {
 	var screen bytes.Buffer
 	bar := &progressBar{w: &screen, began: time.Now().Add(-10 * time.Second)}
 	out := besideBar{&screen, bar}

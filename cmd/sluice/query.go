@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-func newQuery() *cobra.Command {
+func newQuery(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "query",
 		Short: "Find messages by key, unique key, tag or offset id",
@@ -24,7 +24,7 @@ The offset id is the one that the broker gave the message, 32 hexadecimal digits
   sluice query --id 7F00000100002A9F00000000000003E8`,
 		Args: cobra.NoArgs,
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	var q admin.KeyQuery
 	cmd.Flags().StringVar(&q.Topic, "topic", "", "the messages' topic")
 	key := cmd.Flags().String("key", "", "one of the messages' keys, or the unique key")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/sluicemq/sluice/internal/node/nodetest"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -25,10 +26,11 @@ type outpost struct {
 	stop                 func()
 }
 
-const unreachable = "url: 'nats://127.0.0.1:1'"
+// unreachable returns the URL of a reserved port on which nothing listens.
+func unreachable(t *testing.T) string { return "url: 'nats://" + harness.FreeAddr(t) + "'" }
 
 func newOutpost(t *testing.T) *outpost {
-	cert, key := newCertificate(t)
+	cert, key := nodetest.Certificate(t)
 	o := &outpost{t: t, file: filepath.Join(t.TempDir(), "sluice.yaml"), data: t.TempDir(), door: harness.FreeAddr(t), ca: cert}
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	o.must(err)
@@ -74,7 +76,7 @@ sidecar:
 func (o *outpost) start() {
 	o.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	logs, ended := &lockedBuffer{}, make(chan int)
+	logs, ended := new(nodetest.Log), make(chan int)
 	go func() { ended <- execute(ctx, []string{"run", "-c", o.file}, streams{nil, logs, logs, nil}) }()
 	o.stop = sync.OnceFunc(func() {
 		cancel()
@@ -119,8 +121,9 @@ func (o *outpost) arrived(n uint64) {
 }
 
 func TestAddressAndCredentialsChangeUnderABacklog(t *testing.T) {
+	t.Parallel()
 	o := newOutpost(t)
-	o.configure("core", unreachable, "")
+	o.configure("core", unreachable(t), "")
 	o.start()
 	o.send(3)
 	o.configure("core", o.toHub("sesame", o.ca), "")
@@ -130,8 +133,9 @@ func TestAddressAndCredentialsChangeUnderABacklog(t *testing.T) {
 }
 
 func TestFilesWithTokenAndAuthorityAreReloaded(t *testing.T) {
+	t.Parallel()
 	o := newOutpost(t)
-	ca, _ := newCertificate(t)
+	ca, _ := nodetest.Certificate(t)
 	token := filepath.Join(t.TempDir(), "token")
 	o.must(os.WriteFile(token, []byte("wrong"), 0o600))
 	o.configure("core", o.toHub("${file:"+token+"}", ca), "")
@@ -144,33 +148,33 @@ func TestFilesWithTokenAndAuthorityAreReloaded(t *testing.T) {
 }
 
 func TestReloadExitsWithTheTruth(t *testing.T) {
+	t.Parallel()
 	o := newOutpost(t)
 	o.configure("core", o.toHub("sesame", o.ca), "")
 	o.must(o.ask("reload", exitFailure, "no running process"))
 	o.start()
 	for more, why := range map[string]string{"flsh: sync": "unknown key", "flush: async": "restart to apply"} {
-		o.configure("core", unreachable, more)
+		o.configure("core", unreachable(t), more)
 		o.must(o.ask("config diff "+o.file, exitUsage, why))
 		o.must(o.ask("reload", exitUsage, why))
 	}
 	o.configure("core", o.toHub("sesame", "/none"), "streams: [{name: logs, topics: [logs]}]")
 	o.must(o.ask("reload", exitUsage, "load the CA"))
-	// Again if the host was too busy for the upstream to count as working before.
-	o.must(harness.Eventually(func(context.Context) error {
-		o.configure("core", o.toHub("sesame", o.ca), "")
-		o.must(o.ask("reload", exitOK, "in force"))
-		o.configure("core", o.toHub("wrong", o.ca), "")
-		return o.ask("reload --window 1ms", exitFailure, "rolled back", "upstream core worked before")
-	}))
+	// A delivery proves that the upstream works before the reload that breaks it.
+	o.send(1)
+	o.must(o.ask("upstream drain core", exitOK, "drained"))
+	o.configure("core", o.toHub("wrong", o.ca), "")
+	o.must(o.ask("reload --window 1ms", exitFailure, "rolled back", "upstream core worked before"))
 	o.send(2)
-	o.arrived(2)
+	o.arrived(3)
 	o.configure("core", o.toHub("sesame", o.ca), "")
 	o.must(o.ask("reload", exitOK, "in force already"))
 }
 
 func TestRemovingWhatHoldsMessagesNeedsAnOrder(t *testing.T) {
+	t.Parallel()
 	o := newOutpost(t)
-	o.configure("old", unreachable, "streams: [{name: demos, topics: [demo]}]")
+	o.configure("old", unreachable(t), "streams: [{name: demos, topics: [demo]}]")
 	o.start()
 	o.send(3)
 	o.configure("new", o.toHub("sesame", o.ca), "")
@@ -184,14 +188,15 @@ func TestRemovingWhatHoldsMessagesNeedsAnOrder(t *testing.T) {
 }
 
 func TestRestartsWithWrongFilesKeepTheBacklog(t *testing.T) {
+	t.Parallel()
 	o := newOutpost(t)
-	o.configure("core", unreachable, "streams: [{name: demos, topics: [demo]}]")
+	o.configure("core", unreachable(t), "streams: [{name: demos, topics: [demo]}]")
 	o.start()
 	o.send(3)
 	o.stop()
-	o.configure("core", unreachable, "flsh: sync")
+	o.configure("core", unreachable(t), "flsh: sync")
 	o.must(o.ask("run", exitUsage, "unknown key"))
-	o.configure("other", unreachable, "streams: [{name: tiny, topics: ['*'], max_messages: 1, when_full: drop-oldest}]")
+	o.configure("other", unreachable(t), "streams: [{name: tiny, topics: ['*'], max_messages: 1, when_full: drop-oldest}]")
 	o.start()
 	o.configure("core", o.toHub("sesame", o.ca), "streams: [{name: demos, topics: [demo]}]")
 	o.await("config diff", exitUsage, "upstream core: 3 messages get a lane")

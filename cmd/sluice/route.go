@@ -15,14 +15,14 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-func newRoute() *cobra.Command {
+func newRoute(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "route TOPIC",
 		Short:   "Print where a topic's queues are, as a name server answers it",
 		Example: "  sluice route orders\n  sluice route orders -n 127.0.0.1:9800 --json",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	asJSON := cmd.Flags().Bool("json", false, "print the whole answer")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {

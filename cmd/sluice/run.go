@@ -1,25 +1,20 @@
 package main
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
+	"net/netip"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/reload"
+	"github.com/sluicemq/sluice/internal/node"
+	"github.com/sluicemq/sluice/internal/version"
 )
-
-// stopWithin bounds a clean stop. What has not ended by then is left as a crash would leave it.
-const stopWithin = 10 * time.Second
 
 func newRun(s streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -38,95 +33,38 @@ A change of the file, SIGHUP and 'sluice reload' each put a new configuration in
 	profile := cmd.Flags().String("pprof", "", "serve profiles on the loopback `ADDR` (host:port)")
 	lastGood := cmd.Flags().String("last-good", "", "keep the last good configuration in `FILE`, and start with it when the file is wrong")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		r, err := reload.Open(reload.Options{Loader: loader(), LastGood: *lastGood})
-		if err != nil {
+		o := node.Options{Loader: loader(), LastGood: *lastGood, Log: cmd.ErrOrStderr()}
+		if *profile != "" {
+			var err error
+			// Profiles expose the contents of memory.
+			if o.Pprof, err = netip.ParseAddrPort(*profile); err != nil || !o.Pprof.Addr().IsLoopback() {
+				return usagef("--pprof: %q is not a loopback address such as 127.0.0.1:6060", *profile)
+			}
+		}
+		err := node.RunService(cmd.Context(), o, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n) })
+		if _, ok := errors.AsType[node.ConfigError](err); ok {
 			return usageError{err}
 		}
-		return run(cmd.Context(), r, *profile, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return err
 	}
 	return cmd
 }
 
-// run is the life of a process: build, say ready, serve until ctx ends, stop.
-func run(ctx context.Context, r *reload.Reloader, profile string, out, logs io.Writer) error {
-	hangups := make(chan os.Signal, 1) // from the beginning: unheard, one would end a recovery
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
-	c := r.Config()
-	limitMemory(c, os.LookupEnv)
-	level, log := newLogger(c.Log, logs)
-	note := newNotifier(log)
-	for _, line := range c.Notes() {
-		log.Warn("configuration", "note", line)
-	}
-
-	p := &process{log: log, level: level}
-	if profile != "" {
-		if err := p.addProfiles(profile); err != nil {
-			return err
-		}
-	}
-	recovered := note.whileStarting()
-	err := p.build(c)
-	recovered()
-	if err != nil {
-		p.close()
-		return err
-	}
-	r.Attach(p, log)
-	r.Mount(p.addControl(c))
-	s := p.supervised(r)
-	p.roles = append(p.roles, part{"reload", r.Run},
-		part{"signals", func(ctx context.Context) error { return note.reloadOn(ctx, hangups, s) }})
-	if note.heard {
-		p.roles = append(p.roles, part{"watchdog", func(ctx context.Context) error { return note.feed(ctx, s) }})
-	}
-
-	note.tell("READY=1")
-	printBanner(out, c, p)
-	context.AfterFunc(ctx, func() {
-		log.Info("stopping", "within", stopWithin)
-		note.tell("STOPPING=1")
-	})
-	if err := p.run(ctx, stopWithin); err != nil {
-		return err
-	}
-	log.Info("stopped")
-	return nil
-}
-
-// newLogger writes to w, at a level that a reload can change.
-func newLogger(o configs.Log, w io.Writer) (*slog.LevelVar, *slog.Logger) {
-	level := new(slog.LevelVar)
-	level.Set(levelOf(o.Level))
-	options := &slog.HandlerOptions{Level: level}
-	if o.Format == "json" {
-		return level, slog.New(slog.NewJSONHandler(w, options))
-	}
-	return level, slog.New(slog.NewTextHandler(w, options))
-}
-
-// levelOf reads a name that the configuration has checked.
-func levelOf(name string) slog.Level {
-	var level slog.Level
-	_ = level.UnmarshalText([]byte(name))
-	return level
-}
-
 // printBanner says what runs where and, when the whole chain runs, what to try.
-func printBanner(w io.Writer, c *configs.Config, p *process) {
-	fmt.Fprintln(w, versionLine())
-	for _, a := range p.addresses {
-		fmt.Fprintf(w, "  %-18s %s\n", a.name, a.address)
+func printBanner(w io.Writer, n *node.Node) {
+	c := n.Config()
+	fmt.Fprintln(w, version.Get())
+	for _, a := range n.Listeners() {
+		fmt.Fprintf(w, "  %-18s %s\n", a.Name, a.Addr)
 	}
 	fmt.Fprintf(w, "  %-18s %s\n", "data", c.Data)
-	door := p.address("sidecar http")
+	door := n.Addr(node.SidecarHTTP)
 	if door == "" || c.Access.Authentication || !c.Has(configs.RoleBroker) || !c.Has(configs.RoleNamesrv) {
 		return
 	}
 	consume := ownName() + " consume demo --group try --from first"
-	if _, port, err := net.SplitHostPort(p.address("namesrv")); err == nil && port != "9876" {
-		consume += " -n " + p.address("namesrv")
+	if _, port, err := net.SplitHostPort(n.Addr(node.Namesrv)); err == nil && port != "9876" {
+		consume += " -n " + n.Addr(node.Namesrv)
 	}
 	fmt.Fprintf(w, "\ntry, in another terminal:\n  curl -d 'hello' http://%s/v1/topics/demo/messages\n  %s\n\n", door, consume)
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,8 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/sluicemq/sluice/internal/node/nodetest"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -26,50 +27,15 @@ type running struct {
 	t                            *testing.T
 	namesrv, broker, door, http_ string
 	file                         string
-	logs                         *lockedBuffer
+	logs                         *nodetest.Log
 	stop                         func() int
-}
-
-// lockedBuffer takes the log of a process while the test reads it.
-type lockedBuffer struct {
-	mu   sync.Mutex
-	b    bytes.Buffer
-	more chan struct{}
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	select {
-	case l.more <- struct{}{}:
-	default:
-	}
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-// wait returns once the log holds the text.
-func (l *lockedBuffer) wait(ctx context.Context, t *testing.T, text string) {
-	t.Helper()
-	for !strings.Contains(l.String(), text) {
-		select {
-		case <-l.more:
-		case <-ctx.Done():
-			t.Fatalf("no %q in the log:\n%s", text, l)
-		}
-	}
 }
 
 // startAll runs the default chain, with small stores, and returns when it says that it is ready.
 func startAll(t *testing.T, dir string, flags ...string) *running {
 	t.Helper()
 	r := &running{t: t, namesrv: harness.FreeAddr(t), broker: harness.FreeAddr(t), door: harness.FreeAddr(t), http_: harness.FreeAddr(t),
-		file: filepath.Join(dir, "sluice.yaml"), logs: &lockedBuffer{more: make(chan struct{}, 1)}}
+		file: filepath.Join(dir, "sluice.yaml"), logs: new(nodetest.Log)}
 	r.configure("info", "core")
 	ctx, cancel := context.WithCancel(context.Background())
 	banner, out := io.Pipe()
@@ -85,7 +51,7 @@ func startAll(t *testing.T, dir string, flags ...string) *running {
 	for lines.Scan() {
 		if strings.Contains(lines.Text(), "consume demo") {
 			go io.Copy(io.Discard, banner)
-			r.logs.wait(t.Context(), t, "broker registered")
+			r.logs.Wait(t, "broker registered")
 			return r
 		}
 	}
@@ -105,11 +71,19 @@ sidecar:
   upstreams: {core: {kind: rocketmq, namesrv: [%q]}}
   lanes: [{topics: ["*"], upstream: %s}]
 `, level, r.namesrv, r.broker, r.namesrv, r.door, r.http_, r.namesrv, lane)
-	// The watcher must never see half a file.
-	if err := os.WriteFile(r.file+".new", []byte(text), 0o600); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := os.Rename(r.file+".new", r.file); err != nil {
+	nodetest.WriteFile(r.t, r.file, text)
+}
+
+// awaitRoute returns once the broker has registered a new topic with the name server.
+func (r *running) awaitRoute(topic string) {
+	r.t.Helper()
+	err := harness.Eventually(func(context.Context) error {
+		if got := call(r.t, nil, "route", topic, "-n", r.namesrv); got.code != exitOK {
+			return errors.New(got.err)
+		}
+		return nil
+	})
+	if err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -117,9 +91,11 @@ sidecar:
 // TestRunTheMainJob follows the README: post a message to the sidecar, read it from the broker,
 // stop, and look into both stores.
 func TestRunTheMainJob(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir)
 	post(t, "http://"+r.http_+"/v1/topics/demo/messages", "hello")
+	r.awaitRoute("demo")
 	got := call(t, nil, "consume", "demo", "-n", r.namesrv, "--group", "try", "--from", "first", "--count", "1")
 	if got.code != exitOK || got.out != "hello\n" {
 		t.Fatalf("consume: exit %d, %q, %s", got.code, got.out, got.err)
@@ -128,6 +104,7 @@ func TestRunTheMainJob(t *testing.T) {
 	if got.code != exitOK || !strings.HasPrefix(got.out, "SEND_OK ") {
 		t.Fatalf("send: exit %d, %q, %s", got.code, got.out, got.err)
 	}
+	r.awaitRoute("orders")
 	got = call(t, nil, "consume", "orders", "-n", r.namesrv, "--group", "try", "--from", "first", "--count", "1", "--json")
 	if got.code != exitOK || !strings.Contains(got.out, `"body":"by remoting"`) || !strings.Contains(got.out, `"shop":"7"`) {
 		t.Fatalf("consume: exit %d, %q, %s", got.code, got.out, got.err)
@@ -147,6 +124,7 @@ func TestRunTheMainJob(t *testing.T) {
 }
 
 func TestTopicCommands(t *testing.T) {
+	t.Parallel()
 	r := startAll(t, t.TempDir())
 	at := []string{"-n", r.namesrv}
 	for _, tt := range []struct {
@@ -171,11 +149,10 @@ func TestTopicCommands(t *testing.T) {
 		{[]string{"consume", "orders"}, exitUsage, "group"},
 		{[]string{"consume", "orders", "-g", "g", "--from", "yesterday"}, exitUsage, "yesterday"},
 	} {
-		got := call(t, nil, append(tt.args, at...)...)
-		// The broker tells the name server of a new topic a moment later.
-		for end := time.Now().Add(20 * time.Second); slices.Equal(tt.args, []string{"topic", "list"}) && !strings.Contains(got.out, tt.want) && time.Now().Before(end); {
-			got = call(t, nil, append(tt.args, at...)...)
+		if slices.Equal(tt.args, []string{"topic", "list"}) {
+			r.awaitRoute("orders")
 		}
+		got := call(t, nil, append(tt.args, at...)...)
 		if got.code != tt.code || !strings.Contains(got.out+got.err, tt.want) {
 			t.Errorf("%v: exit %d, %q, %q; want %d, %q", tt.args, got.code, got.out, got.err, tt.code, tt.want)
 		}
@@ -186,13 +163,15 @@ func TestTopicCommands(t *testing.T) {
 }
 
 func TestSendEveryLineOfStdin(t *testing.T) {
+	t.Parallel()
 	r := startAll(t, t.TempDir())
 	var out, err bytes.Buffer
-	code := execute(t.Context(), []string{"send", "lines", "-", "-q", "-n", r.namesrv},
+	code := execute(t.Context(), []string{"send", "lines", "-", "-q", "--timeout", "1m", "-n", r.namesrv},
 		streams{strings.NewReader("a\n\nb\nc"), &out, &err, nil})
 	if code != exitOK || out.String() != "3 stored\n" {
 		t.Fatalf("exit %d, %q, %s", code, out.String(), err.String())
 	}
+	r.awaitRoute("lines")
 	got := call(t, nil, "consume", "lines", "-n", r.namesrv, "-g", "g", "--from", "first", "--count", "3")
 	for _, line := range []string{"a\n", "b\n", "c\n"} {
 		if !strings.Contains(got.out, line) {
@@ -203,12 +182,10 @@ func TestSendEveryLineOfStdin(t *testing.T) {
 
 func TestReloadWhileRunning(t *testing.T) {
 	r := startAll(t, t.TempDir())
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
 	r.configure("debug", "core")
-	r.logs.wait(ctx, t, "changed=[log.level]")
+	r.logs.Wait(t, "changed=[log.level]")
 	r.configure("debug", "cor")
-	r.logs.wait(ctx, t, `the nearest is core`)
+	r.logs.Wait(t, `the nearest is core`)
 	r.configure("warn", "core")
 	// A signal reads the file at once; without a change since, nothing is applied twice.
 	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
@@ -219,6 +196,7 @@ func TestReloadWhileRunning(t *testing.T) {
 
 // TestRunRefuses (fault F82): who starts it reads in one line why it does not.
 func TestRunRefuses(t *testing.T) {
+	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -240,7 +218,7 @@ func TestRunRefuses(t *testing.T) {
 		err  string
 	}{
 		{[]string{"--set", "roles=namesrv", "--set", "namesrv.listen=" + busy.Addr().String()}, exitFailure, "sluice: namesrv.listen: listen tcp"},
-		{[]string{"--set", "roles=sidecar", "--set", "sidecar.doors.http.listen=" + busy.Addr().String()}, exitFailure, "sluice: sidecar.doors.http.listen: listen tcp"},
+		{[]string{"--set", "roles=sidecar", "--set", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "--set", "sidecar.doors.http.listen=" + busy.Addr().String()}, exitFailure, "sluice: sidecar.doors.http.listen: listen tcp"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + used}, exitFailure, "in use by process"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + file}, exitFailure, "not a directory"},
 		{[]string{"--set", "rols=x"}, exitUsage, "the nearest known key is roles"},

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/node"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 	policies "github.com/sluicemq/sluice/sidecar/streams"
@@ -40,7 +41,7 @@ func newScenario(c *configs.Sidecar, link int64, ratio float64) *scenario {
 // complete adds the links.
 func (s *scenario) complete() simulate.Scenario {
 	for name, u := range s.config.Upstreams {
-		limits := laneUpstream(name, u, nil).Profiles[cmp.Or(s.profiles[name], u.Profile)]
+		limits := node.LinkProfiles(u)[cmp.Or(s.profiles[name], u.Profile)]
 		s.Links = append(s.Links, simulate.Link{Name: name, Rate: min(s.link, cmp.Or(limits.Rate, s.link)), DailyBudget: limits.DailyBudget})
 	}
 	return s.Scenario

@@ -40,7 +40,7 @@ level that it has reached if a sidecar took it.`,
   sluice send -n unix:/run/sluice/rocketmq.sock --ordering-key pump-7 readings 21.5`,
 		Args: cobra.RangeArgs(1, 2),
 	}
-	o := &sending{reach: addReachFlags(cmd)}
+	o := &sending{reach: addReachFlags(cmd, s)}
 	cmd.Flags().StringVar(&o.group, "group", "sluice-cli", "producer `GROUP`")
 	cmd.Flags().StringVar(&o.tag, "tag", "", "tag that consumers can filter by")
 	cmd.Flags().StringVar(&o.orderingKey, "ordering-key", "", "messages of one `KEY` share a queue and so keep their order")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/internal/node"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/offline"
@@ -82,7 +83,7 @@ func withoutTime(groups []string, a slog.Attr) slog.Attr {
 // indexOf is the geometry of the key index that a store has, so that it goes on
 // with it.
 func indexOf(dir string) index.Geometry {
-	for name, g := range map[string]index.Geometry{"index": index.RocketMQ, "keyindex": sidecarIndex} {
+	for name, g := range map[string]index.Geometry{"index": index.RocketMQ, "keyindex": node.SidecarIndex} {
 		if entries, err := os.ReadDir(filepath.Join(dir, name)); err == nil && len(entries) > 0 {
 			return g
 		}

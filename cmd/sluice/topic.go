@@ -14,9 +14,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-func newTopic() *cobra.Command {
+func newTopic(s streams) *cobra.Command {
 	cmd := group("topic", "List, create, delete and describe topics", "  sluice topic list\n  sluice topic create orders --queues 8")
-	cmd.AddCommand(newTopicList(), newTopicCreate(), newTopicDelete(), newTopicDescribe())
+	cmd.AddCommand(newTopicList(s), newTopicCreate(s), newTopicDelete(s), newTopicDescribe(s))
 	return cmd
 }
 
@@ -35,14 +35,14 @@ func checkTopics(n int) cobra.PositionalArgs {
 	}
 }
 
-func newTopicList() *cobra.Command {
+func newTopicList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "Print the topics that a name server knows",
 		Example: "  sluice topic list\n  sluice topic list --system -n 10.0.0.11:9876",
 		Args:    cobra.NoArgs,
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	system := cmd.Flags().Bool("system", false, "also system, retry and dead-letter topics")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
@@ -83,7 +83,7 @@ func users(topic string, info *protocol.ClusterInfo) bool {
 		!strings.HasPrefix(topic, message.DeadLetterPrefix)
 }
 
-func newTopicCreate() *cobra.Command {
+func newTopicCreate(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create TOPIC",
 		Short: "Create a topic, or change its queues and permission",
@@ -91,7 +91,7 @@ func newTopicCreate() *cobra.Command {
   sluice topic create orders --broker 10.0.0.21:10911 --perm r`,
 		Args: checkTopics(1),
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	queues := cmd.Flags().Int32("queues", 8, "queues on each broker")
 	perm := cmd.Flags().String("perm", "rw", "`rw|r|w`: what clients may do")
 	where := addWhereFlags(cmd)
@@ -131,7 +131,7 @@ func permission(text string) (int32, error) {
 	return 0, usagef("--perm: %q is none of rw, r, w", text)
 }
 
-func newTopicDelete() *cobra.Command {
+func newTopicDelete(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC",
 		Short:   "Delete a topic with its messages",
@@ -139,7 +139,7 @@ func newTopicDelete() *cobra.Command {
 		Example: "  sluice topic delete orders",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	where := addWhereFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
@@ -190,14 +190,14 @@ func (w *where) each(ctx context.Context, c *client.Client, f func(addr string) 
 	return errors.Join(failures...)
 }
 
-func newTopicDescribe() *cobra.Command {
+func newTopicDescribe(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC",
 		Short:   "Print a topic's queues with their offsets",
 		Example: "  sluice topic describe orders",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd)
+	r := addReachFlags(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			route, err := c.Route(ctx, args[0])

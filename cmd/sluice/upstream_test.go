@@ -7,6 +7,7 @@ import (
 )
 
 func TestUpstreamCommands(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir, "--set", "sidecar.default_queues=1",
 		"--set", "sidecar.upstreams.core.profiles=[{name: drip, rate: 1, daily_budget: 1GiB}]")

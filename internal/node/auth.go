@@ -1,0 +1,114 @@
+package node
+
+import (
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"slices"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/protocol/signature"
+)
+
+// auth is the authentication state that the roles of a node share.
+type auth struct {
+	control *access.Control   // checks requests on all RocketMQ listeners
+	signer  *signature.Signer // signs the node's own requests
+	current credentials       // used by reloads only, which run one at a time
+}
+
+// credentials are the access section of a configuration, with its password files read.
+type credentials struct {
+	server access.Settings
+	client signature.Credentials
+}
+
+func (n *Node) openAuth(c *configs.Config) error {
+	dir, err := n.userTableDir(c)
+	if err != nil {
+		return err
+	}
+	initial, err := readCredentials(&c.Access)
+	if err != nil {
+		return err
+	}
+	users, err := access.Open(dir, access.Options{Settings: initial.server, Cluster: c.Broker.Cluster, Logger: n.log})
+	if err != nil {
+		return fmt.Errorf("access: %w", err)
+	}
+	n.auth = &auth{control: users, signer: new(signature.Signer)}
+	return n.auth.update(&c.Access)
+}
+
+// userTableDir returns the directory of the user table: the broker's, else the name server's, else the
+// sidecar's. If it is inside a store, that store is opened first, as its lock excludes other processes.
+func (n *Node) userTableDir(c *configs.Config) (string, error) {
+	role, store, open := configs.RoleSidecar, c.Sidecar.Store, n.sidecarStore
+	switch {
+	case c.Has(configs.RoleBroker):
+		role, store, open = configs.RoleBroker, c.Broker.Store, n.brokerStore
+	case c.Has(configs.RoleNamesrv):
+		return filepath.Join(c.Data, "namesrv"), nil
+	}
+	if _, err := open(c); err != nil {
+		return "", roleError(c, role, err)
+	}
+	return filepath.Join(storeDir(c, role, store), "config"), nil
+}
+
+// update applies an access section. On error nothing has changed.
+func (a *auth) update(section *configs.Access) error {
+	next, err := readCredentials(section)
+	if err != nil || reflect.DeepEqual(next, a.current) {
+		return err
+	}
+	if err := a.control.Configure(next.server); err != nil {
+		return fmt.Errorf("access: %w", err)
+	}
+	a.signer.Set(next.client)
+	a.current = next
+	return nil
+}
+
+// upstreamSigner returns the signer of requests to a RocketMQ upstream.
+func (a *auth) upstreamSigner(c *configs.Config, u configs.Upstream) (*signature.Signer, error) {
+	if u.AccessKey == "" && c.Has(configs.RoleNamesrv) && slices.Equal(u.Namesrv, []string{c.Namesrv.Listen}) {
+		return a.signer, nil // the upstream is this node
+	}
+	secret, err := readSecret(u.SecretKey, u.SecretKeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("secret_key_file: %w", err)
+	}
+	return signature.NewSigner(signature.Credentials{AccessKey: u.AccessKey, SecretKey: secret}), nil
+}
+
+// readCredentials reads the password files. The node signs as access.inner, or else as access.admin.
+func readCredentials(a *configs.Access) (credentials, error) {
+	c := credentials{server: access.Settings{
+		Authentication: a.Authentication, Authorization: a.Authorization, UnsignedRemoteOperators: a.UnsignedRemoteOperators,
+	}}
+	for _, login := range []struct {
+		key string
+		configs.Login
+	}{{"admin", a.Admin}, {"inner", a.Inner}} {
+		if login.User == "" {
+			continue
+		}
+		password, err := readSecret(login.Password, login.PasswordFile)
+		if err != nil {
+			return credentials{}, fmt.Errorf("access.%s.password_file: %w", login.key, err)
+		}
+		c.server.Supers = append(c.server.Supers, access.Login{Name: login.User, Password: password})
+		c.client = signature.Credentials{AccessKey: login.User, SecretKey: password}
+	}
+	return c, nil
+}
+
+// readSecret returns the secret in file, or value if no file is named.
+func readSecret(value, file string) (string, error) {
+	if file == "" {
+		return value, nil
+	}
+	return configs.ReadSecret(file)
+}

@@ -1,0 +1,67 @@
+package node
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+func (n *Node) openBroker(c *configs.Config) error {
+	b := &c.Broker
+	tlsConfig, err := n.certs.serverConfig(b.TLS)
+	if err != nil {
+		return err
+	}
+	if b.ID > 0 {
+		n.log.Warn("clients send to the broker with id 0 only, and its messages are not replicated to this broker",
+			"role", configs.RoleBroker, "broker", b.Name, "id", b.ID)
+	}
+	store, err := n.brokerStore(c)
+	if err != nil {
+		return err
+	}
+	levels, err := message.ParseDelayLevels(b.DelayLevels)
+	if err != nil {
+		return err
+	}
+	engine, err := broker.New(broker.Options{
+		Listen: b.Listen, VIPChannel: vipChannelEnabled(c), Advertise: b.Advertise, Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
+		Dir: storeDir(c, configs.RoleBroker, b.Store), Access: n.auth.control, Signer: n.auth.signer,
+		AutoCreateTopics: b.AutoCreateTopic, DefaultQueues: int(b.DefaultQueues), TagsOnly: !b.PropertyFilter,
+		DelayLevels: levels, MaxDelay: time.Duration(b.MaxDelay), NoRecall: !b.Recall,
+		LightQueues: b.LightQueues, SlaveReads: b.SlaveReads, TraceTopic: b.TraceTopic, StoreReplies: b.StoreReplies,
+		Transactions: transaction.Limits{
+			Timeout: time.Duration(b.Transactions.Timeout), CheckInterval: time.Duration(b.Transactions.CheckInterval),
+			MaxChecks: int(b.Transactions.MaxChecks),
+		},
+		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig,
+		Network: n.options.Network, Logger: n.log.With("role", configs.RoleBroker),
+	}, store)
+	if err != nil {
+		return err
+	}
+	n.closers = append(n.closers, func() error { engine.Close(); return nil })
+	n.supervisor.add(configs.RoleBroker, engine.Run)
+	n.addListener(Broker, engine.Addr().String())
+	return nil
+}
+
+// vipChannelEnabled reports whether the broker also listens two ports below its own. A sidecar input
+// that is configured with that port takes precedence.
+func vipChannelEnabled(c *configs.Config) bool {
+	port := func(address string) int {
+		_, text, _ := net.SplitHostPort(address)
+		n, _ := strconv.Atoi(text)
+		return n
+	}
+	d := &c.Sidecar.Doors
+	inputs := []int{port(d.RocketMQ.Listen), port(d.HTTP.Listen), port(d.MQTT.Listen), port(d.Syslog.TCP)}
+	taken := c.Has(configs.RoleSidecar) && slices.Contains(inputs, port(c.Broker.Listen)-2)
+	return c.Broker.VIPChannel && !taken
+}

@@ -1,0 +1,53 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/control"
+)
+
+// controlSockets names the control socket after the first of these roles that a node has, because nodes
+// with different roles may share a data directory.
+var controlSockets = []struct{ role, file string }{
+	{configs.RoleSidecar, "control.sock"},
+	{configs.RoleBroker, "control-broker.sock"},
+	{configs.RoleNamesrv, "control-namesrv.sock"},
+}
+
+// ControlSockets returns the possible control sockets of a data directory, in the order to try them.
+func ControlSockets(dataDir string) (paths []string) {
+	for _, s := range controlSockets {
+		paths = append(paths, filepath.Join(dataDir, s.file))
+	}
+	return paths
+}
+
+// ControlHandler returns the API that the control socket serves. It does not authenticate callers.
+func (n *Node) ControlHandler() http.Handler { return &n.routes }
+
+// openControlSocket binds the control socket. Messages flow without it, so a failure is only logged.
+func (n *Node) openControlSocket(c *configs.Config) {
+	socket, err := listenForControl(c)
+	if err != nil {
+		n.log.Warn("no control socket: commands such as 'sluice status' will not reach this process", "err", err)
+		return
+	}
+	n.supervisor.add("control socket", func(ctx context.Context) error { return socket.Run(ctx, n.ControlHandler()) })
+}
+
+func listenForControl(c *configs.Config) (*control.Socket, error) {
+	if err := os.MkdirAll(c.Data, 0o750); err != nil {
+		return nil, err
+	}
+	for _, s := range controlSockets {
+		if c.Has(s.role) {
+			return control.Listen(filepath.Join(c.Data, s.file))
+		}
+	}
+	return nil, errors.New("no role is configured")
+}

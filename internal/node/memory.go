@@ -1,0 +1,77 @@
+package node
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+
+	"github.com/sluicemq/sluice/configs"
+)
+
+// baseMemoryLimit keeps all anonymous memory below 96 MB under load. Stored messages are read from
+// mapped files, which do not count.
+const baseMemoryLimit = 84 << 20
+
+// limitMemory manages the Go runtime's soft memory limit until restore is called. It does nothing if
+// GOMEMLIMIT is set. The limit always has space for 16 messages of the maximum size.
+func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (restore func()) {
+	if _, set := lookupEnv("GOMEMLIMIT"); set {
+		return func() {}
+	}
+	floor := max(baseMemoryLimit, 16*int64(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)))
+	previous := debug.SetMemoryLimit(floor)
+	stop := afterEachGC(func() { debug.SetMemoryLimit(memoryLimit(floor, liveMemory())) })
+	return func() {
+		stop()
+		debug.SetMemoryLimit(previous)
+	}
+}
+
+// memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000
+// topics, the garbage collector would run continuously.
+func memoryLimit(floor, live int64) int64 { return max(floor, live+live/4+floor/2) }
+
+// liveMemory returns the bytes that the garbage collector cannot free. That includes stacks, which
+// exceed the heap when there are many forwarders.
+func liveMemory() (sum int64) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/memory/classes/metadata/other:bytes"},
+	}
+	metrics.Read(samples)
+	for _, s := range samples {
+		if s.Value.Kind() == metrics.KindUint64 {
+			sum += int64(s.Value.Uint64())
+		}
+	}
+	return sum
+}
+
+// afterEachGC calls f after every garbage collection. No call is running or follows once stop returns.
+func afterEachGC(f func()) (stop func()) {
+	hook := &gcHook{f: f}
+	hook.arm()
+	return func() {
+		hook.mu.Lock()
+		defer hook.mu.Unlock()
+		hook.f = nil
+	}
+}
+
+type gcHook struct {
+	mu sync.Mutex
+	f  func() // nil once stopped
+}
+
+// arm allocates an unreachable object, whose cleanup runs after the next collection. The object is a
+// pointer because the runtime batches small objects without pointers.
+func (h *gcHook) arm() { runtime.AddCleanup(new(*byte), (*gcHook).fire, h) }
+
+func (h *gcHook) fire() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.f != nil {
+		h.arm()
+		h.f()
+	}
+}

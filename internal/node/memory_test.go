@@ -1,0 +1,80 @@
+package node
+
+import (
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"testing"
+
+	"github.com/sluicemq/sluice/configs"
+)
+
+func TestMemoryLimit(t *testing.T) {
+	before := debug.SetMemoryLimit(-1)
+	limit := func(maxMessage configs.Size, inEnvironment bool) int64 {
+		var c configs.Config
+		c.Sidecar.MaxMessage = maxMessage
+		defer limitMemory(&c, func(string) (string, bool) { return "1GiB", inEnvironment })()
+		return debug.SetMemoryLimit(-1)
+	}
+	if got := limit(4<<20, true); got != before {
+		t.Errorf("GOMEMLIMIT was overridden with %d", got)
+	}
+	if got := limit(4<<20, false); got < baseMemoryLimit || got == before {
+		t.Errorf("limit %d with the default message size", got)
+	}
+	if got := limit(12<<20, false); got < 192<<20 || got == before {
+		t.Errorf("limit %d with messages of 12 MiB", got)
+	}
+	if got := debug.SetMemoryLimit(-1); got != before {
+		t.Errorf("limit %d after restore, want %d", got, before)
+	}
+}
+
+func TestMemoryLimitFollowsTheHeap(t *testing.T) {
+	if got := memoryLimit(baseMemoryLimit, 20<<20); got != baseMemoryLimit {
+		t.Errorf("%d with 20 MiB in use", got)
+	}
+	if got := memoryLimit(baseMemoryLimit, 300<<20); got < 360<<20 || got > 450<<20 {
+		t.Errorf("%d with 300 MiB in use", got)
+	}
+	called := make(chan struct{}, 16)
+	stop := afterEachGC(func() {
+		select {
+		case called <- struct{}{}:
+		default:
+		}
+	})
+	defer stop()
+	for range 2 { // the hook must rearm itself
+		runtime.GC()
+		<-called
+	}
+	if liveMemory() == 0 {
+		t.Error("nothing is in use")
+	}
+}
+
+func TestStacksAreInUse(t *testing.T) {
+	const stacks, size = 100, 128 << 10
+	// Keep the live heap, which only a collection updates, out of the difference.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	runtime.GC()
+	before := liveMemory()
+	ready, end := make(chan struct{}), make(chan struct{})
+	var all sync.WaitGroup
+	for range stacks {
+		all.Go(func() {
+			var frame [size]byte
+			ready <- struct{}{}
+			<-end
+			runtime.KeepAlive(&frame)
+		})
+		<-ready
+	}
+	if got := liveMemory() - before; got < stacks*size/2 {
+		t.Errorf("%d bytes more with stacks of %d", got, stacks*size)
+	}
+	close(end)
+	all.Wait()
+}

@@ -1,0 +1,63 @@
+// Package nodetest runs nodes inside a test process.
+package nodetest
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/node"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// A Node is a running node.
+type Node struct {
+	*node.Node
+	Log *Log
+	// Stop shuts the node down and fails the test unless that was clean. It also runs when the test ends.
+	Stop func()
+}
+
+// Start opens and runs a node on network, or on real sockets if that is nil. The node has the default
+// configuration with small stores under dataDir, overridden by settings of the form key=value.
+func Start(t testing.TB, network sockets.Network, dataDir string, settings ...string) *Node {
+	t.Helper()
+	return StartWith(t, Options(network, dataDir, settings...))
+}
+
+// Options returns the options that Start uses.
+func Options(network sockets.Network, dataDir string, settings ...string) node.Options {
+	set := []string{"data=" + dataDir}
+	for _, role := range []string{configs.RoleBroker, configs.RoleSidecar} {
+		set = append(set, role+".store.segment=1MiB", role+".store.index=false", role+".max_message=64KiB")
+	}
+	return node.Options{Network: network, Loader: configs.Loader{Set: append(set, settings...)}}
+}
+
+// StartWith opens and runs a node. It replaces o.Log, and prints the log if the test fails.
+func StartWith(t testing.TB, o node.Options) *Node {
+	t.Helper()
+	log := new(Log)
+	o.Log = log
+	n, err := node.Open(o)
+	if err != nil {
+		t.Fatalf("cannot open the node: %v\n%s", err, log)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- n.Run(ctx) }()
+	stop := sync.OnceFunc(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Errorf("the node failed: %v", err)
+		}
+	})
+	t.Cleanup(func() {
+		stop()
+		if t.Failed() {
+			t.Logf("log of %v:\n%s", n.Config().Roles, log)
+		}
+	})
+	return &Node{n, log, stop}
+}

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/reload"
+	"github.com/sluicemq/sluice/sidecar"
+)
+
+// Reload reads the configuration and the certificates again, and applies all changes or none. Unlike
+// SIGHUP and the control API it opens no health window, so the result is final.
+func (n *Node) Reload(ctx context.Context) (reload.Plan, error) {
+	outcome, err := n.reloader.Reload(ctx, new(time.Duration(0)))
+	return outcome.Plan, err
+}
+
+// reloadTarget implements reload.Process.
+type reloadTarget struct{ *Node }
+
+// Check reports whether next can be applied, and its effects on stored data.
+func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err error) {
+	if _, err := readCredentials(&next.Access); err != nil || t.sidecar == nil {
+		return nil, err
+	}
+	settings, err := t.nextSidecarSettings(next, configs.Diff(old, next))
+	if err != nil {
+		return nil, err
+	}
+	return t.sidecar.Check(settings)
+}
+
+// Apply puts next into force. It is atomic because, of the steps that can fail, only the last one
+// changes anything.
+func (t reloadTarget) Apply(old, next *configs.Config) (err error) {
+	changes := configs.Diff(old, next)
+	sidecarChanged := t.sidecar != nil && changes.Touch("sidecar")
+	var settings sidecar.Settings
+	if sidecarChanged {
+		if settings, err = t.nextSidecarSettings(next, changes); err != nil {
+			return err
+		}
+	}
+	if err := t.auth.update(&next.Access); err != nil {
+		return err
+	}
+	if sidecarChanged {
+		t.sidecar.Apply(settings)
+	}
+	t.logLevel.Set(parseLogLevel(next.Log.Level))
+	t.certs.reload()
+	return nil
+}
+
+// Vitals runs the health checks. It skips upstreams that changes do not affect, so that an unrelated
+// outage causes no rollback.
+func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reload.Vitals {
+	if t.sidecar == nil || !changes.Touch("sidecar") {
+		return nil
+	}
+	return t.sidecar.Vitals(ctx, func(upstream string) bool {
+		return changes.Touch("sidecar.lanes", "sidecar.downlinks", "sidecar.upstreams."+upstream)
+	})
+}
+
+// nextSidecarSettings reuses the senders that changes do not affect. A new sender must reconnect and
+// resend the batch in flight, which an upstream without deduplication then stores twice.
+func (t reloadTarget) nextSidecarSettings(next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
+	settings, err := t.sidecarSettings(next)
+	if err != nil {
+		return sidecar.Settings{}, err
+	}
+	for name, current := range t.sidecar.Settings().Upstreams {
+		if u, ok := settings.Upstreams[name]; ok && !needsNewSender(changes, name) {
+			u.Sender = current.Sender
+			settings.Upstreams[name] = u
+		}
+	}
+	return settings, nil
+}

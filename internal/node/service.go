@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// RunService opens and runs a node that owns its process. In addition to Open and Run, it reloads on
+// SIGHUP, manages the Go memory limit, uses the sockets that systemd has passed, and reports to systemd.
+// It calls ready once all listeners are bound.
+func RunService(ctx context.Context, o Options, ready func(*Node)) error {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // first, because an unhandled SIGHUP would kill a recovery
+	defer signal.Stop(hangups)
+
+	n, err := load(o)
+	if err != nil {
+		return err
+	}
+	defer limitMemory(n.Config(), os.LookupEnv)()
+	systemd := newNotifier(n.log)
+	stopExtending := systemd.extendStartTimeout()
+	err = n.openWithInheritedSockets()
+	stopExtending()
+	if err != nil {
+		return err
+	}
+
+	n.supervisor.add("signals", func(ctx context.Context) error {
+		for {
+			select {
+			case <-ctx.Done():
+				systemd.send(daemon.SdNotifyStopping)
+				return nil
+			case <-hangups:
+				// The reloader logs a failure, and the status line shows it.
+				systemd.reportReload(func() { _, _ = n.reloader.Reload(ctx, nil) })
+			}
+		}
+	})
+	if systemd.enabled {
+		roles := n.Config().Roles // read once: Config blocks during a reload
+		n.supervisor.add("watchdog", func(ctx context.Context) error {
+			systemd.reportHealth(ctx, n.checkProgress, func() string { return n.statusLine(roles) })
+			return nil
+		})
+	}
+	systemd.send(daemon.SdNotifyReady)
+	ready(n)
+	return n.Run(ctx)
+}
+
+func (n *Node) openWithInheritedSockets() error {
+	if n.options.Network != nil || !n.Config().Has(configs.RoleSidecar) {
+		return n.open(sockets.SetOn(n.options.Network))
+	}
+	inherited, err := sockets.Inherit()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = inherited.Close() }() // the inputs hold duplicates of the descriptors
+	if err := n.open(inherited); err != nil {
+		return err
+	}
+	for _, address := range inherited.Unused() {
+		n.log.Warn("no door has the address of an inherited socket, so its clients get no response; "+
+			"configure it under sidecar.doors or remove it from the socket unit", "address", address)
+	}
+	return nil
+}
+
+// checkProgress returns an error if the node is stuck in a way that a restart may fix.
+func (n *Node) checkProgress() error {
+	if n.sidecar == nil {
+		return nil
+	}
+	return n.sidecar.Progressing()
+}
+
+// statusLine returns the summary that `systemctl status` shows.
+func (n *Node) statusLine(roles []string) string {
+	line := "serving as " + strings.Join(roles, ", ")
+	if n.sidecar != nil {
+		line = n.sidecar.Status().Line()
+	}
+	if err := n.reloader.Trouble(); err != nil {
+		line += "; the configuration file is not in force: " + err.Error()
+	}
+	return line
+}

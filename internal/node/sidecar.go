@@ -1,0 +1,82 @@
+package node
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
+	s := &c.Sidecar
+	settings, err := n.sidecarSettings(c)
+	if err != nil {
+		return err
+	}
+	o := sidecar.Options{
+		Dir: storeDir(c, configs.RoleSidecar, s.Store), EdgeID: s.EdgeID,
+		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage),
+		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
+		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
+		Sockets: inputs, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
+	}
+	if err := n.setInputOptions(&o, &s.Doors); err != nil {
+		return err
+	}
+	store, err := n.sidecarStore(c)
+	if err != nil {
+		return err
+	}
+	if n.sidecar, err = sidecar.New(o, store); err != nil {
+		return err
+	}
+	n.sidecar.Mount(&n.routes)
+	n.supervisor.add(configs.RoleSidecar, n.sidecar.Run)
+	n.addInputListeners(&s.Doors)
+	return nil
+}
+
+// sidecarSettings returns the options that a reload can change. Its senders have not connected yet.
+func (n *Node) sidecarSettings(c *configs.Config) (sidecar.Settings, error) {
+	upstreams, err := n.newUpstreams(c)
+	if err != nil {
+		return sidecar.Settings{}, err
+	}
+	inputs, err := ingestSettings(c)
+	if err != nil {
+		return sidecar.Settings{}, err
+	}
+	return sidecar.Settings{
+		Ingest: inputs, Streams: c.Sidecar.StreamSettings(), Lanes: laneRules(c), Upstreams: upstreams,
+		MQTT: mqttOptions(&c.Sidecar.Doors.MQTT).Settings, DeadLetters: deadLetterSettings(c), Downlinks: downlinkSettings(c),
+	}, nil
+}
+
+func laneRules(c *configs.Config) []lanes.Rule {
+	rules := make([]lanes.Rule, len(c.Sidecar.Lanes))
+	for i, lane := range c.Sidecar.Lanes {
+		rules[i] = lanes.Rule(lane)
+	}
+	return rules
+}
+
+func deadLetterSettings(c *configs.Config) deadletters.Settings {
+	d := c.Sidecar.DeadLetters
+	return deadletters.Settings{MaxBytes: int64(d.MaxBytes), MaxMessages: int(d.MaxMessages), NoticeTopic: d.ForwardTopic}
+}
+
+func downlinkSettings(c *configs.Config) downlink.Settings {
+	all := downlink.Settings{}
+	for name, d := range c.Sidecar.Downlinks {
+		all[name] = downlink.Subscription{
+			Upstream: d.Upstream, From: d.From, To: d.To, Tags: d.Tags, Group: d.Group, TTL: time.Duration(d.TTL),
+			Stream: cmp.Or(d.Stream, c.Sidecar.Upstreams[d.Upstream].Stream),
+		}
+	}
+	return all
+}

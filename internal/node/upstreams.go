@@ -1,0 +1,90 @@
+package node
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+func (n *Node) newUpstreams(c *configs.Config) (map[string]sidecar.Upstream, error) {
+	s := &c.Sidecar
+	upstreams := map[string]sidecar.Upstream{}
+	for _, name := range slices.Sorted(maps.Keys(s.Upstreams)) {
+		sender, err := n.newSender(c, name)
+		if err != nil {
+			return nil, fmt.Errorf("upstream %s: %w", name, err)
+		}
+		upstreams[name] = forwardingOptions(name, s.Upstreams[name], sender)
+	}
+	return upstreams, nil
+}
+
+func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
+	u, log := c.Sidecar.Upstreams[name], n.log.With("upstream", name)
+	tlsConfig, err := n.certs.clientConfig(u.TLS)
+	if err != nil {
+		return nil, err
+	}
+	if u.Kind == configs.KindRocketMQ {
+		signer, err := n.auth.upstreamSigner(c, u)
+		if err != nil {
+			return nil, err
+		}
+		return upstream.NewRocketMQ(upstream.RocketMQOptions{
+			NameServers: u.Namesrv, TLS: tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
+			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
+		})
+	}
+	o := upstream.NATSOptions{
+		URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
+		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
+		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
+	}
+	if u.CreateStream {
+		o.Create = &upstream.StreamOptions{Replicas: int(u.Replicas), Duplicates: time.Duration(u.DuplicateWindow)}
+	}
+	return upstream.NewNATS(o)
+}
+
+// LinkProfiles returns the rate limits and daily budgets of an upstream by profile name.
+func LinkProfiles(u configs.Upstream) map[string]lanes.Profile {
+	profiles := map[string]lanes.Profile{lanes.DefaultProfile: {Rate: int64(u.Rate), DailyBudget: int64(u.DailyBudget)}}
+	for _, p := range u.Profiles {
+		profiles[p.Name] = lanes.Profile{Rate: int64(p.Rate), DailyBudget: int64(p.DailyBudget)}
+	}
+	return profiles
+}
+
+func forwardingOptions(name string, u configs.Upstream, sender upstream.Sender) lanes.Upstream {
+	return lanes.Upstream{
+		Name: name, Sender: sender,
+		Limit:    spool.Limit{Messages: int(u.Batch.Messages), Bytes: int(u.Batch.Bytes)},
+		Backoff:  upstream.Backoff{Min: time.Duration(u.Backoff.Min), Max: time.Duration(u.Backoff.Max)},
+		Profiles: LinkProfiles(u), Profile: u.Profile, FreshShare: float64(u.FreshShare) / 100,
+		StallAfter:    time.Duration(max(u.StallAfter, u.Timeout)), // the default must not cut a long timeout short
+		FailoverAfter: time.Duration(u.FailoverAfter),
+	}
+}
+
+// forwardingKeys are the keys of an upstream that forwardingOptions reads and newSender does not.
+var forwardingKeys = []string{
+	"rate", "daily_budget", "profiles", "profile", "fresh_share", "stall_after", "failover_after",
+	"batch.messages", "backoff.min", "backoff.max",
+}
+
+// needsNewSender reports whether changes affect the sender of the named upstream.
+func needsNewSender(changes configs.Changes, name string) bool {
+	return slices.ContainsFunc(changes, func(c configs.Change) bool {
+		key, ok := strings.CutPrefix(c.Key, "sidecar.upstreams."+name+".")
+		key, _, _ = strings.Cut(key, "[")
+		return ok && !slices.Contains(forwardingKeys, key)
+	})
+}
