@@ -16,7 +16,9 @@ import (
 )
 
 // TestDoorsAskForTheSameUsers: who must sign at one door gives name and password at the other.
-func TestDoorsAskForTheSameUsers(t *testing.T) {
+func TestDoorsAskForTheSameUsers(t *testing.T) { bubble(t, testDoorsAskForTheSameUsers) }
+
+func testDoorsAskForTheSameUsers(t *testing.T) {
 	users, err := access.Open(t.TempDir(), access.Options{Settings: access.Settings{
 		Authentication: true, Supers: []access.Login{{Name: "root", Password: "secret"}},
 	}})
@@ -49,6 +51,10 @@ func TestDoorsAskForTheSameUsers(t *testing.T) {
 // TestPostedMessagesReachNoOtherTopic: the right to send to one topic is none to light queues that
 // an upstream may have.
 func TestPostedMessagesReachNoOtherTopic(t *testing.T) {
+	bubble(t, testPostedMessagesReachNoOtherTopic)
+}
+
+func testPostedMessagesReachNoOtherTopic(t *testing.T) {
 	dir := t.TempDir()
 	const table = `{"userTable":{"root":{"password":"r","userType":"Super"},"app":{"password":"a","policies":[{"entries":[
 		{"resource":"Topic:orders","actions":["Pub"],"decision":"Allow"},{"resource":"Topic:%LMQ%mine","actions":["Pub"],"decision":"Allow"}]}]}}}`
@@ -74,7 +80,9 @@ func TestPostedMessagesReachNoOtherTopic(t *testing.T) {
 }
 
 // TestPagesOfOtherSitesSendNothing: a browser on this host reaches doors on loopback.
-func TestPagesOfOtherSitesSendNothing(t *testing.T) {
+func TestPagesOfOtherSitesSendNothing(t *testing.T) { bubble(t, testPagesOfOtherSitesSendNothing) }
+
+func testPagesOfOtherSitesSendNothing(t *testing.T) {
 	s, up := upstreamOf(t, oneQueue(10))
 	for origin, want := range map[string]int{"https://example.org": http.StatusForbidden, s.http: http.StatusOK} {
 		req, err := http.NewRequest(http.MethodPost, s.http+"/v1/topics/orders/messages", strings.NewReader("x"))

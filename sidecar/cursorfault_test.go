@@ -13,7 +13,9 @@ import (
 
 // A list of cursors that has no room ends neither the sidecar nor its start: only what is
 // forwarded can make room.
-func TestNoRoomForANewLane(t *testing.T) {
+func TestNoRoomForANewLane(t *testing.T) { bubble(t, testNoRoomForANewLane) }
+
+func testNoRoomForANewLane(t *testing.T) {
 	dir := t.TempDir()
 	ffs, err := faultfs.New(dir)
 	if err != nil {

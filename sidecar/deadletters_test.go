@@ -11,6 +11,10 @@ import (
 )
 
 func TestRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
+	bubble(t, testRefusalIsForwardedAndItsReplayGoesToOneUpstream)
+}
+
+func testRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
 	easy, picky := newScript(nil), newScript(func(int, string, []message.Message) verdict {
 		return verdict{err: &upstream.RejectedError{Reason: "nothing pleases"}}
 	})

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,8 +56,14 @@ func completes(t *testing.T, tokens ...paho3.Token) {
 	}
 }
 
-func connect311(t *testing.T, url string, secure *tls.Config) paho3.Client {
-	c := paho3.NewClient(paho3.NewClientOptions().AddBroker(url).SetTLSConfig(secure).SetProtocolVersion(4).SetAutoReconnect(false))
+func connect311(t *testing.T, address string, secure *tls.Config) paho3.Client {
+	o := paho3.NewClientOptions().AddBroker(address).SetProtocolVersion(4).SetAutoReconnect(false)
+	c := paho3.NewClient(o.SetCustomOpenConnectionFn(func(to *url.URL, _ paho3.ClientOptions) (net.Conn, error) {
+		if secure != nil {
+			return tls.Dial("tcp", to.Host, secure)
+		}
+		return network.Dial(t.Context(), to.Host)
+	}))
 	completes(t, c.Connect())
 	t.Cleanup(func() { c.Disconnect(60_000) })
 	return c
@@ -64,7 +71,7 @@ func connect311(t *testing.T, url string, secure *tls.Config) paho3.Client {
 
 // connect5 returns a client that has subscribed to everything, and what waits for its next message.
 func connect5(t *testing.T, i *instance) (*paho.Client, func() *paho.Publish) {
-	conn, err := net.Dial("tcp", i.sidecar.MQTTAddr().String())
+	conn, err := network.Dial(t.Context(), i.sidecar.MQTTAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +112,10 @@ func TestMQTTIsBufferedThroughAnOutageByDefaultAndSubscribersGoOn(t *testing.T) 
 }
 
 func TestPubackAtTheLevelUpstreamOutwaitsAnOutage(t *testing.T) {
+	bubble(t, testPubackAtTheLevelUpstreamOutwaitsAnOutage)
+}
+
+func testPubackAtTheLevelUpstreamOutwaitsAnOutage(t *testing.T) {
 	up := unreachable()
 	i := withMQTT(t, up, streams.Policy{Ack: protocol.LevelUpstream, AckTimeout: time.Millisecond}, nil)
 	_, next := connect5(t, i)
@@ -112,6 +123,7 @@ func TestPubackAtTheLevelUpstreamOutwaitsAnOutage(t *testing.T) {
 	token := c.Publish("plant/alarm", 1, false, "fire")
 	next()
 	completes(t, c.Subscribe("other", 0, nil)) // a PUBACK that is not held comes before SUBACK
+	time.Sleep(time.Second)                    // far beyond AckTimeout
 	select {
 	case <-token.Done():
 		t.Fatalf("answered without the upstream: %v", token.Error())
@@ -123,6 +135,10 @@ func TestPubackAtTheLevelUpstreamOutwaitsAnOutage(t *testing.T) {
 }
 
 func TestMQTT5PropertiesAreForwardedAndAFullStreamIsAReasonCode(t *testing.T) {
+	bubble(t, testMQTT5PropertiesAreForwardedAndAFullStreamIsAReasonCode)
+}
+
+func testMQTT5PropertiesAreForwardedAndAFullStreamIsAReasonCode(t *testing.T) {
 	up := unreachable()
 	i := withMQTT(t, up, streams.Policy{MaxMessages: 1}, nil)
 	c, next := connect5(t, i)
@@ -150,6 +166,10 @@ func TestMQTT5PropertiesAreForwardedAndAFullStreamIsAReasonCode(t *testing.T) {
 }
 
 func TestFeedPublishesWhatOtherDoorsStoreAndNothingTwice(t *testing.T) {
+	bubble(t, testFeedPublishesWhatOtherDoorsStoreAndNothingTwice)
+}
+
+func testFeedPublishesWhatOtherDoorsStoreAndNothingTwice(t *testing.T) {
 	i := withMQTT(t, unreachable(), streams.Policy{}, func(s *setup) { s.MQTT.Feeds = []mqtt.Feed{{Topic: "plant", Publish: "to/{key}"}} })
 	c, next := connect5(t, i)
 	if _, err := c.Publish(t.Context(), &paho.Publish{Topic: "plant/own", QoS: 2, Payload: []byte("a")}); err != nil {

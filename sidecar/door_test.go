@@ -22,6 +22,10 @@ func deadline(t testing.TB) context.Context {
 
 // TestProducerNeedsOnlyTheSidecarsAddress uses it as a name server's.
 func TestProducerNeedsOnlyTheSidecarsAddress(t *testing.T) {
+	bubble(t, testProducerNeedsOnlyTheSidecarsAddress)
+}
+
+func testProducerNeedsOnlyTheSidecarsAddress(t *testing.T) {
 	s, up := upstreamOf(t, oneQueue(10))
 	p := newProducer(t, s.sidecar.RocketMQAddr().String())
 	var bodies, keys []string
@@ -58,7 +62,9 @@ func TestProducerNeedsOnlyTheSidecarsAddress(t *testing.T) {
 	}
 }
 
-func TestConsumersReadTheLocalTopic(t *testing.T) {
+func TestConsumersReadTheLocalTopic(t *testing.T) { bubble(t, testConsumersReadTheLocalTopic) }
+
+func testConsumersReadTheLocalTopic(t *testing.T) {
 	s, _ := upstreamOf(t, oneQueue(10))
 	s.mustLines("orders", "", numbered("m", 5)...)
 	c := newClient(t, s.sidecar.RocketMQAddr().String())
@@ -83,6 +89,10 @@ func TestConsumersReadTheLocalTopic(t *testing.T) {
 // TestLocalTopicHasTheUpstreamsQueues so that one local queue feeds one queue
 // upstream, also when that is more than the default.
 func TestLocalTopicHasTheUpstreamsQueues(t *testing.T) {
+	bubble(t, testLocalTopicHasTheUpstreamsQueues)
+}
+
+func testLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 	up := newScript(nil)
 	up.queues = map[string]int{"narrow": 2, "wide": 24, "posted": 24}
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
@@ -114,6 +124,10 @@ func TestLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 // TestTopicWithoutAnUpstreamIsTakenAtOnce: a queue count that nobody tells must
 // not hold up producers.
 func TestTopicIsTakenWhileItsUpstreamIsSilent(t *testing.T) {
+	bubble(t, testTopicIsTakenWhileItsUpstreamIsSilent)
+}
+
+func testTopicIsTakenWhileItsUpstreamIsSilent(t *testing.T) {
 	up := &silent{script: newScript(down)}
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
 	p := newProducer(t, s.sidecar.RocketMQAddr().String())
@@ -131,7 +145,9 @@ func (s *silent) Queues(ctx context.Context, _ string) (int, error) {
 	return 0, ctx.Err()
 }
 
-func TestAdminsFindTheSidecar(t *testing.T) {
+func TestAdminsFindTheSidecar(t *testing.T) { bubble(t, testAdminsFindTheSidecar) }
+
+func testAdminsFindTheSidecar(t *testing.T) {
 	s, _ := upstreamOf(t, nil)
 	s.must("orders", "x")
 	addr := s.sidecar.RocketMQAddr().String()
@@ -153,7 +169,9 @@ func TestAdminsFindTheSidecar(t *testing.T) {
 
 // TestOldClientGetsARouteThatItsParserTakes: before 4.9.4 keys of maps were
 // written without quotes.
-func TestOldClientGetsItsFormOfRoute(t *testing.T) {
+func TestOldClientGetsItsFormOfRoute(t *testing.T) { bubble(t, testOldClientGetsItsFormOfRoute) }
+
+func testOldClientGetsItsFormOfRoute(t *testing.T) {
 	s, _ := upstreamOf(t, nil)
 	s.must("orders", "x")
 	answer := s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "orders", AcceptStandardJSONOnly: true}, nil)
@@ -166,7 +184,9 @@ func TestOldClientGetsItsFormOfRoute(t *testing.T) {
 	}
 }
 
-func TestShutDoorsAreShut(t *testing.T) {
+func TestShutDoorsAreShut(t *testing.T) { bubble(t, testShutDoorsAreShut) }
+
+func testShutDoorsAreShut(t *testing.T) {
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": newScript(nil)}, func(o *setup) { o.HTTP.Listen = "" })
 	if addr := s.sidecar.HTTPAddr(); addr != "" {
 		t.Errorf("the HTTP door is open at %s", addr)
@@ -186,6 +206,10 @@ func TestShutDoorsAreShut(t *testing.T) {
 // TestOrderingKeyOfANewTopicAsksForItsQueuesOnce: an upstream that answers the
 // first question only must not leave a message between two queue counts.
 func TestOrderingKeyOfANewTopicAsksForItsQueuesOnce(t *testing.T) {
+	bubble(t, testOrderingKeyOfANewTopicAsksForItsQueuesOnce)
+}
+
+func testOrderingKeyOfANewTopicAsksForItsQueuesOnce(t *testing.T) {
 	up := &fickle{script: newScript(nil)}
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
 	for range 2 {

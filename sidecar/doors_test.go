@@ -39,7 +39,7 @@ func basicAuth(user, password string) string {
 func signedProducer(t *testing.T, address, user, password string) *client.Producer {
 	t.Helper()
 	signer := signature.NewSigner(signature.Credentials{AccessKey: user, SecretKey: password})
-	c, err := client.New(client.Options{NameServers: []string{address}, Signer: signer, CallTimeout: patience})
+	c, err := client.New(client.Options{NameServers: []string{address}, Network: network, Signer: signer, CallTimeout: patience})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,6 +62,10 @@ func wantSendCode(t *testing.T, p *client.Producer, n int, want protocol.Respons
 }
 
 func TestRocketMQDoorHasUsersAndRatesThatReload(t *testing.T) {
+	bubble(t, testRocketMQDoorHasUsersAndRatesThatReload)
+}
+
+func testRocketMQDoorHasUsersAndRatesThatReload(t *testing.T) {
 	s, _ := upstreamOf(t, nil)
 	address := s.sidecar.RocketMQAddr().String()
 	nobody, slow, fast := signedProducer(t, address, "", ""), signedProducer(t, address, "slow", "s"), signedProducer(t, address, "fast", "f")

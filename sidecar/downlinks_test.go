@@ -45,7 +45,7 @@ func rocketCommander(t *testing.T) commander {
 	return commander{
 		sub: downlink.Subscription{Upstream: "core", From: "commands", Group: "edge"},
 		sender: func() upstream.Sender {
-			return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}}))
+			return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network}))
 		},
 		publish: func(body, ttl string) {
 			sure(p.SendTo(deadline(t), queue, message.Message{Topic: "commands", Body: []byte(body), Properties: message.AppendProperty(nil, downlink.PropertyTTL, ttl)}))
@@ -57,15 +57,15 @@ func rocketCommander(t *testing.T) commander {
 
 func natsCommander(t *testing.T) commander {
 	j := startJetStream(t)
-	conn := sure(nats.Connect(j.url()))
-	t.Cleanup(conn.Close)
-	js := sure(jetstream.New(conn))
+	js := sure(jetstream.New(j.Connect()))
 	stream := sync.OnceValue(func() jetstream.Stream {
 		return sure(js.CreateStream(deadline(t), jetstream.StreamConfig{Name: "S", Subjects: []string{"sluice.>"}}))
 	})
 	return commander{
 		js: js, sub: downlink.Subscription{Upstream: "core", Stream: "S", From: "sluice.commands", To: "commands", Group: "edge"},
-		sender: func() upstream.Sender { return sure(upstream.NewNATS(upstream.NATSOptions{URL: j.url()})) },
+		sender: func() upstream.Sender {
+			return sure(upstream.NewNATS(upstream.NATSOptions{URL: j.URL(), Network: network}))
+		},
 		publish: func(body, ttl string) {
 			stream()
 			sure(js.PublishMsg(deadline(t), &nats.Msg{Subject: "sluice.commands", Data: []byte(body), Header: nats.Header{downlink.PropertyTTL: {ttl}}}))
@@ -76,8 +76,8 @@ func natsCommander(t *testing.T) commander {
 }
 
 func withCommanders(t *testing.T, test func(*testing.T, commander)) {
-	t.Run("rocketmq", func(t *testing.T) { test(t, rocketCommander(t)) })
-	t.Run("nats", func(t *testing.T) { test(t, natsCommander(t)) })
+	t.Run("rocketmq", func(t *testing.T) { bubble(t, func(t *testing.T) { test(t, rocketCommander(t)) }) })
+	t.Run("nats", func(t *testing.T) { bubble(t, func(t *testing.T) { test(t, natsCommander(t)) }) })
 }
 
 func (c commander) startEdge(t *testing.T, dir string) *instance {
@@ -130,6 +130,7 @@ func TestDownlinkStartsOfflineKeepsOrderAndPassesBadAndExpiredMessages(t *testin
 				c.publish("late", "1ns")
 			}
 		}
+		time.Sleep(time.Millisecond) // the TTL of "late" passes
 		s = c.startEdge(t, dir)
 		s.wantCommands(bodies...)
 		await(t, "the counts", func() bool {
@@ -158,7 +159,7 @@ func TestDownlinkAcknowledgesOnlyWhatIsFlushed(t *testing.T) {
 	withCommanders(t, func(t *testing.T, c commander) {
 		c.publish("one", "")
 		var flushes atomic.Int64
-		c.sub.Sender, c.sub.MinBackoff = c.sender(), time.Millisecond
+		c.sub.Sender, c.sub.MinBackoff, c.sub.MaxBackoff = c.sender(), time.Millisecond, time.Millisecond
 		set := sure(downlink.New(downlink.Options{
 			Settings: downlink.Settings{"d": c.sub}, Edge: "e",
 			Put:   func(context.Context, string, []ingest.Message) error { return nil },
@@ -172,7 +173,9 @@ func TestDownlinkAcknowledgesOnlyWhatIsFlushed(t *testing.T) {
 	})
 }
 
-func TestDownlinkIsChangedByAReload(t *testing.T) {
+func TestDownlinkIsChangedByAReload(t *testing.T) { bubble(t, testDownlinkIsChangedByAReload) }
+
+func testDownlinkIsChangedByAReload(t *testing.T) {
 	c := rocketCommander(t)
 	c.publish("before", "")
 	c.sub.To = "elsewhere"
@@ -204,6 +207,10 @@ func (b *brittle) Dial(ctx context.Context) (*nats.Conn, error) {
 }
 
 func TestSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
+	bubble(t, testSubscriptionComesBackInOrderAfterEachLostConnection)
+}
+
+func testSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 	c, bodies := natsCommander(t), numbered("c", 12)
 	for _, body := range bodies {
 		c.publish(body, "")
@@ -212,7 +219,7 @@ func TestSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 	sure(durable.Next()) // delivered, and lost on the way
 	up, flushes := &brittle{NATS: c.sender().(*upstream.NATS)}, 0
 	var got []string
-	c.sub.Sender, c.sub.MinBackoff = up, time.Millisecond
+	c.sub.Sender, c.sub.MinBackoff, c.sub.MaxBackoff = up, time.Millisecond, time.Millisecond
 	stop := running(t, sure(downlink.New(downlink.Options{
 		Settings: downlink.Settings{"d": c.sub}, Edge: "e",
 		Put: func(_ context.Context, _ string, messages []ingest.Message) error {
@@ -235,9 +242,14 @@ func TestSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 }
 
 func TestOurBrokerTellsItsTimeToTheMillisecond(t *testing.T) {
+	bubble(t, testOurBrokerTellsItsTimeToTheMillisecond)
+}
+
+func testOurBrokerTellsItsTimeToTheMillisecond(t *testing.T) {
 	c := startCluster(t)
 	reader := newClient(t, c.namesrv)
 	queue := sure(reader.Route(deadline(t), message.TopicAutoCreate)).Read[0]
+	time.Sleep(123 * time.Millisecond) // virtual time starts at a whole second
 	before := time.Now().Truncate(time.Millisecond)
 	if said := sure(reader.BrokerTime(deadline(t), queue)); said.Before(before) || said.After(time.Now()) {
 		t.Errorf("it says %v, asked at %v", said, before)

@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -30,7 +29,7 @@ func (i *instance) events(query, lastID string) *events {
 		i.t.Fatal(err)
 	}
 	req.Header.Set("Last-Event-ID", lastID)
-	resp, err := (&http.Client{Timeout: time.Minute}).Do(req)
+	resp, err := newHTTPClient().Do(req)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		i.t.Fatalf("events%s: %v %v", query, resp, err)
 	}
@@ -78,7 +77,9 @@ func (i *instance) commitEvents(group, id string, want int) {
 	}
 }
 
-func TestEventsGoOnBehindTheLastEventID(t *testing.T) {
+func TestEventsGoOnBehindTheLastEventID(t *testing.T) { bubble(t, testEventsGoOnBehindTheLastEventID) }
+
+func testEventsGoOnBehindTheLastEventID(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, dir, map[string]upstream.Sender{"up": newScript(nil)}, nil)
 	early := s.events("", "") // before there is a topic
@@ -105,6 +106,10 @@ func TestEventsGoOnBehindTheLastEventID(t *testing.T) {
 }
 
 func TestEventsCarryAttributesAndPlainBodies(t *testing.T) {
+	bubble(t, testEventsCarryAttributesAndPlainBodies)
+}
+
+func testEventsCarryAttributesAndPlainBodies(t *testing.T) {
 	s, _ := upstreamOf(t, oneQueue(10))
 	s.post("/v1/topics/orders/messages?id=I&key=K&tag=T&ordering_key=O&property.Site=7", "", "\xff\n")
 	e := s.events("?from=first", "")
@@ -125,7 +130,9 @@ func TestEventsCarryAttributesAndPlainBodies(t *testing.T) {
 	}
 }
 
-func TestGroupGoesOnFromWhatItCommitted(t *testing.T) {
+func TestGroupGoesOnFromWhatItCommitted(t *testing.T) { bubble(t, testGroupGoesOnFromWhatItCommitted) }
+
+func testGroupGoesOnFromWhatItCommitted(t *testing.T) {
 	s, _ := upstreamOf(t, oneQueue(10))
 	s.mustLines("orders", "", "a", "b", "c")
 	s.events("?group=g", "").want("a", "b", "c") // reading commits nothing
@@ -145,7 +152,9 @@ func TestGroupGoesOnFromWhatItCommitted(t *testing.T) {
 	await(t, "the commit", func() bool { offset, _ := table.Query("orders", "g", 0); return offset == 3 })
 }
 
-func TestEventsEndWithTheRightToRead(t *testing.T) {
+func TestEventsEndWithTheRightToRead(t *testing.T) { bubble(t, testEventsEndWithTheRightToRead) }
+
+func testEventsEndWithTheRightToRead(t *testing.T) {
 	s, _ := upstreamOf(t, oneQueue(10))
 	s.must("orders", "public")
 	e := s.events("?from=first", "")
@@ -159,6 +168,10 @@ func TestEventsEndWithTheRightToRead(t *testing.T) {
 }
 
 func TestStreamRetainsUntilAGroupOfEventsHasCommitted(t *testing.T) {
+	bubble(t, testStreamRetainsUntilAGroupOfEventsHasCommitted)
+}
+
+func testStreamRetainsUntilAGroupOfEventsHasCommitted(t *testing.T) {
 	s, _ := upstreamOf(t, func(s *setup) {
 		s.Streams.Policies = []streams.Policy{{Name: "kept", Topics: []string{"orders"}, MaxMessages: 2, OrderingKey: "airport", RetainFor: []string{"g"}}}
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -16,15 +17,37 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/web"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// network carries the connections of the running test. It is in memory inside bubble, and the
+// operating system's otherwise, so the tests of this package must not run in parallel.
+var network = sockets.OrSystem(nil)
+
+// bubble runs a test on virtual time and an in-memory network.
+func bubble(t *testing.T, test func(*testing.T)) {
+	defer func() { network = sockets.OrSystem(nil) }()
+	natstest.Bubble(t, func(t *testing.T) {
+		network = memnet.New()
+		test(t)
+	})
+}
+
+func newHTTPClient() *http.Client {
+	on := network
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return on.Dial(ctx, address) }
+	return &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: patience}
+}
 
 // patience bounds every wait of a test; nothing takes nearly as long.
 const patience = 30 * time.Second
@@ -68,14 +91,14 @@ func start(t testing.TB, dir string, ups map[string]upstream.Sender, change func
 	s := setup{
 		Options: Options{
 			Dir: dir, RocketMQ: RocketMQDoor{Listen: "127.0.0.1:0"}, HTTP: HTTPDoor{Listen: "127.0.0.1:0"},
-			Upstreams: map[string]Upstream{}, Logger: slog.New(slog.DiscardHandler),
+			Sockets: sockets.SetOn(network), Upstreams: map[string]Upstream{}, Logger: slog.New(slog.DiscardHandler),
 		},
 		Spool: spool.Options{Dir: dir, SegmentBytes: 1 << 20, MaxMessageBytes: 256 << 10, KeepUnread: true},
 	}
 	for name, sender := range ups {
 		s.Upstreams[name] = Upstream{
 			Name: name, Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
-			Backoff: upstream.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
+			Backoff: upstream.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond, Random: func() float64 { return 0.5 }},
 		}
 		s.Lanes = append(s.Lanes, LaneRule{Topics: []string{"*"}, Upstream: name})
 	}
@@ -146,8 +169,7 @@ func (i *instance) get(path string) (int, string) {
 
 func (i *instance) do(req *http.Request) (int, string) {
 	i.t.Helper()
-	transport := &http.Transport{DisableKeepAlives: true}
-	resp, err := (&http.Client{Transport: transport, Timeout: patience}).Do(req)
+	resp, err := newHTTPClient().Do(req)
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -244,7 +266,7 @@ func (i *instance) parked(upstream string, n int) (all []deadletters.Contents) {
 // newClient runs a RocketMQ client until the test ends.
 func newClient(t testing.TB, nameServer string) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Options{NameServers: []string{nameServer}})
+	c, err := client.New(client.Options{NameServers: []string{nameServer}, Network: network})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +300,7 @@ func running(t testing.TB, run func(context.Context) error) (stop func()) {
 // request asks the RocketMQ door one question.
 func (i *instance) request(code protocol.RequestCode, h protocol.Header, body []byte) *protocol.Command {
 	i.t.Helper()
-	c := remoting.NewClient(remoting.ClientOptions{})
+	c := remoting.NewClient(remoting.ClientOptions{Network: network})
 	defer running(i.t, c.Run)()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

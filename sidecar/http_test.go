@@ -25,6 +25,10 @@ func upstreamOf(t *testing.T, change func(*setup)) (*instance, *script) {
 }
 
 func TestPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
+	bubble(t, testPostTakesAttributesFromHeadersAndQuery)
+}
+
+func testPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
 	s, up := upstreamOf(t, oneQueue(10))
 	due := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
 	binary := "a\x00b\xff\xfe" // bodies are bytes
@@ -33,6 +37,7 @@ func TestPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
 	if want := (web.Receipt{ID: "ID-1", Queue: 0, Offset: 0, Level: protocol.LevelFlushed}); stored != want {
 		t.Errorf("answer is %+v, want %+v", stored, want)
 	}
+	posted := time.Now().Truncate(time.Millisecond)
 	status, text := s.post("/v1/topics/orders/messages?id=ID-2&key=k3&tag=blue&ordering_key=truck%208&delay=90s", "", "second", "X-Sluice-Tag", "green")
 	if status != http.StatusOK || !strings.Contains(text, `"ID-2"`) {
 		t.Fatalf("post with a query: %d %s", status, text)
@@ -55,12 +60,14 @@ func TestPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
 	// A delay counts from the moment the message was taken, however long the
 	// upstream is away.
 	at, err := strconv.ParseInt(got[1].props[message.PropertyTimerDeliverMillis], 10, 64)
-	if off := time.Until(time.UnixMilli(at)); err != nil || off > 90*time.Second || off < 30*time.Second {
+	if off := time.UnixMilli(at).Sub(posted); err != nil || off != 90*time.Second {
 		t.Errorf("a delay of 90s is due in %v (%v)", off, err)
 	}
 }
 
-func TestPostMakesAUniqueKeyOfItsOwn(t *testing.T) {
+func TestPostMakesAUniqueKeyOfItsOwn(t *testing.T) { bubble(t, testPostMakesAUniqueKeyOfItsOwn) }
+
+func testPostMakesAUniqueKeyOfItsOwn(t *testing.T) {
 	s, up := upstreamOf(t, oneQueue(10))
 	first, second := s.must("orders", "a"), s.must("orders", "b")
 	if first.ID == "" || first.ID == second.ID {
@@ -74,7 +81,9 @@ func TestPostMakesAUniqueKeyOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestLinesTakeEveryFormOfBody(t *testing.T) {
+func TestLinesTakeEveryFormOfBody(t *testing.T) { bubble(t, testLinesTakeEveryFormOfBody) }
+
+func testLinesTakeEveryFormOfBody(t *testing.T) {
 	s, up := upstreamOf(t, oneQueue(10))
 	batch := strings.Join([]string{
 		`{"body":"text \u00e9"}`,
@@ -168,7 +177,9 @@ func TestBadPostsAreRefusedWhole(t *testing.T) {
 	}
 }
 
-func TestMisspeltHeaderIsRefused(t *testing.T) {
+func TestMisspeltHeaderIsRefused(t *testing.T) { bubble(t, testMisspeltHeaderIsRefused) }
+
+func testMisspeltHeaderIsRefused(t *testing.T) {
 	s, _ := upstreamOf(t, oneQueue(10))
 	status, text := s.post("/v1/topics/orders/messages", "", "x", "X-Sluice-OrderingKey", "k")
 	if status != http.StatusBadRequest || !strings.Contains(text, "header X-Sluice-Orderingkey: known are") {
@@ -178,7 +189,9 @@ func TestMisspeltHeaderIsRefused(t *testing.T) {
 
 // TestBadTopicNamesReachNoFile is fault F59 for both doors: no name leads
 // outside of the store.
-func TestBadTopicNamesReachNoFile(t *testing.T) {
+func TestBadTopicNamesReachNoFile(t *testing.T) { bubble(t, testBadTopicNamesReachNoFile) }
+
+func testBadTopicNamesReachNoFile(t *testing.T) {
 	dir := t.TempDir()
 	inside := filepath.Join(dir, "store")
 	s := start(t, inside, map[string]upstream.Sender{"up": newScript(nil)}, nil)
@@ -228,6 +241,10 @@ func pathEscape(name string) string {
 }
 
 func TestOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
+	bubble(t, testOrderingKeyChoosesTheQueueAsJavaDoes)
+}
+
+func testOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
 	up := newScript(nil)
 	up.queues["orders"] = 16
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
@@ -250,6 +267,10 @@ func TestOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
 }
 
 func TestOtherMethodsAndPathsAreNotServed(t *testing.T) {
+	bubble(t, testOtherMethodsAndPathsAreNotServed)
+}
+
+func testOtherMethodsAndPathsAreNotServed(t *testing.T) {
 	s, _ := upstreamOf(t, nil)
 	for path, want := range map[string]int{"/": 404, "/v1/topics/orders/messages": 405, "/v1/topics": 404} {
 		if status, text := s.get(path); status != want {

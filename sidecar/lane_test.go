@@ -26,7 +26,9 @@ func oneQueue(n int) func(*setup) {
 
 // TestOrderIsKeptWhateverFailsWhere fails a batch of five at each position, in
 // each way, with more messages behind it.
-func TestOrderIsKeptWhateverFailsWhere(t *testing.T) {
+func TestOrderIsKeptWhateverFailsWhere(t *testing.T) { bubble(t, testOrderIsKeptWhateverFailsWhere) }
+
+func testOrderIsKeptWhateverFailsWhere(t *testing.T) {
 	const size = 5
 	type fault struct {
 		name string
@@ -74,6 +76,10 @@ func TestOrderIsKeptWhateverFailsWhere(t *testing.T) {
 }
 
 func TestCursorMovesOnlyWithAcknowledgement(t *testing.T) {
+	bubble(t, testCursorMovesOnlyWithAcknowledgement)
+}
+
+func testCursorMovesOnlyWithAcknowledgement(t *testing.T) {
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict {
 		if len(batch) < 2 {
 			return verdict{err: errScripted}
@@ -121,9 +127,12 @@ func TestCursorMovesOnlyWithAcknowledgement(t *testing.T) {
 // TestNothingIsLostWhenStoppedAtAnyMoment stops the sidecar again and again
 // while messages come in and an unreliable upstream takes them.
 func TestNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
+	bubble(t, testNothingIsLostWhenStoppedAtAnyMoment)
+}
+
+func testNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
 	const size, rounds, queues = 7, 20, 3
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	const seed = 1
 	random := rand.New(rand.NewPCG(seed, 0))
 	// The upstream's own dice: it throws them while the test throws its.
 	dice := rand.New(rand.NewPCG(seed, 1))
@@ -184,6 +193,10 @@ func TestNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
 }
 
 func TestRejectedMessageIsParkedAndTheRestGoesOn(t *testing.T) {
+	bubble(t, testRejectedMessageIsParkedAndTheRestGoesOn)
+}
+
+func testRejectedMessageIsParkedAndTheRestGoesOn(t *testing.T) {
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict {
 		for i := range batch {
 			if strings.HasPrefix(string(batch[i].Body), "bad") {
@@ -211,6 +224,10 @@ func TestRejectedMessageIsParkedAndTheRestGoesOn(t *testing.T) {
 
 // TestRejectedMessageWithFullPropertiesIsParked leaves no room for the reason.
 func TestRejectedMessageWithFullPropertiesIsParked(t *testing.T) {
+	bubble(t, testRejectedMessageWithFullPropertiesIsParked)
+}
+
+func testRejectedMessageWithFullPropertiesIsParked(t *testing.T) {
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict {
 		if string(batch[0].Body) == "bad" {
 			return verdict{err: &upstream.RejectedError{Reason: strings.Repeat("no ", 1000)}}
@@ -228,7 +245,9 @@ func TestRejectedMessageWithFullPropertiesIsParked(t *testing.T) {
 
 // TestDeletedTopicStartsAnew deletes a topic that was forwarded; its offsets
 // begin at 0 again, and so must its lanes.
-func TestDeletedTopicStartsAnew(t *testing.T) {
+func TestDeletedTopicStartsAnew(t *testing.T) { bubble(t, testDeletedTopicStartsAnew) }
+
+func testDeletedTopicStartsAnew(t *testing.T) {
 	up := newScript(nil)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, oneQueue(5))
 	before := numbered("before", 4)
@@ -257,7 +276,9 @@ func TestDeletedTopicStartsAnew(t *testing.T) {
 // first message that it then refuses for good must not hold up the rest: a full
 // spool drains in no other way. It happens three times, so the room for it must
 // be there again.
-func TestParkingGoesOnInAFullSpool(t *testing.T) {
+func TestParkingGoesOnInAFullSpool(t *testing.T) { bubble(t, testParkingGoesOnInAFullSpool) }
+
+func testParkingGoesOnInAFullSpool(t *testing.T) {
 	const segment, limit = 64 << 10, 192 << 10
 	up := newScript(down)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, func(o *setup) {

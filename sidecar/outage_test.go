@@ -55,6 +55,10 @@ func (i *instance) health() (int, status.Report) {
 }
 
 func TestProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
+	bubble(t, testProducersDoNotFeelAnUpstreamThatIsAway)
+}
+
+func testProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 	up := newScript(down)
 	dir := t.TempDir()
 	s := start(t, dir, map[string]upstream.Sender{"core": up}, oneQueue(50))
@@ -94,6 +98,10 @@ func TestProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 }
 
 func TestFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
+	bubble(t, testFullSpoolRefusesAndTakesAgainOnceDrained)
+}
+
+func testFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
 	const limit = 256 << 10
 	up := newScript(down)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, func(o *setup) {
@@ -158,6 +166,10 @@ func TestFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
 }
 
 func TestEachUpstreamGetsAllAndWaitsForNoOther(t *testing.T) {
+	bubble(t, testEachUpstreamGetsAllAndWaitsForNoOther)
+}
+
+func testEachUpstreamGetsAllAndWaitsForNoOther(t *testing.T) {
 	quick, slow := newScript(nil), newScript(down)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"quick": quick, "slow": slow}, oneQueue(10))
 	bodies := numbered("m", 30)
@@ -179,6 +191,10 @@ func TestEachUpstreamGetsAllAndWaitsForNoOther(t *testing.T) {
 }
 
 func TestReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
+	bubble(t, testReloadedLanesTakeOverWhereTheOldOnesStopped)
+}
+
+func testReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
 	first, second := newScript(nil), newScript(nil)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"first": first, "second": second}, func(o *setup) {
 		oneQueue(5)(o)

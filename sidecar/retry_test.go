@@ -12,6 +12,10 @@ import (
 // TestLocalGroupsTryAgainWhileTheUpstreamIsAway: what they fail to consume waits here, ends as
 // a dead letter here, and never goes upstream.
 func TestLocalGroupsTryAgainWhileTheUpstreamIsAway(t *testing.T) {
+	bubble(t, testLocalGroupsTryAgainWhileTheUpstreamIsAway)
+}
+
+func testLocalGroupsTryAgainWhileTheUpstreamIsAway(t *testing.T) {
 	up := newScript(down)
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, oneQueue(50))
 	s.must("orders", "broken")
@@ -37,7 +41,7 @@ func TestLocalGroupsTryAgainWhileTheUpstreamIsAway(t *testing.T) {
 	first := next("orders")
 	giveBack(first, 1)
 	again := next("%RETRY%local")
-	if waited := again.StoreTimestamp - first.StoreTimestamp; waited < 1000 || again.ReconsumeTimes != 1 {
+	if waited := again.StoreTimestamp - first.StoreTimestamp; waited < 1000 || waited > 1100 || again.ReconsumeTimes != 1 {
 		t.Errorf("it came again after %d ms, as number %d", waited, again.ReconsumeTimes)
 	}
 	giveBack(again, -1)

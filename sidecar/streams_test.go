@@ -14,6 +14,10 @@ import (
 )
 
 func TestWhatAnOutageDroppedIsReportedUpstream(t *testing.T) {
+	bubble(t, testWhatAnOutageDroppedIsReportedUpstream)
+}
+
+func testWhatAnOutageDroppedIsReportedUpstream(t *testing.T) {
 	var online atomic.Bool
 	var forwarded, reported atomic.Int64
 	core := newScript(func(_ int, topic string, batch []message.Message) verdict {

@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -36,7 +37,7 @@ type cluster struct {
 
 func startCluster(t testing.TB) *cluster {
 	t.Helper()
-	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0"})
+	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0", Server: remoting.ServerOptions{Network: network}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func (c *cluster) start() {
 		c.t.Fatal(err)
 	}
 	b, err := broker.New(broker.Options{
-		Listen: c.address.String(), Dir: c.dir, NameServers: []string{c.namesrv}, AutoCreateTopics: true,
+		Listen: c.address.String(), Network: network, Dir: c.dir, NameServers: []string{c.namesrv}, AutoCreateTopics: true,
 		MaxMessageBytes: 64 << 10, FlushSync: true, Logger: slog.New(slog.DiscardHandler),
 	}, sp)
 	if err != nil {
@@ -100,48 +101,21 @@ func (c *cluster) read(topic string) map[int32][]*message.Message {
 	return all
 }
 
-// A jetStreamServer is a NATS server in this process that can stop and start
-// again with its files at its port.
+// A jetStreamServer is a NATS server with a helper that reads its streams.
 type jetStreamServer struct {
-	t       testing.TB
-	options server.Options
-	stop    func()
+	*natstest.Server
+	t testing.TB
 }
 
 func startJetStream(t testing.TB) *jetStreamServer {
 	t.Helper()
-	j := &jetStreamServer{t: t, options: server.Options{
-		Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
-	}}
-	j.start()
-	return j
+	return &jetStreamServer{natstest.Start(t, network, &server.Options{JetStream: true}), t}
 }
-
-func (j *jetStreamServer) start() {
-	j.t.Helper()
-	o := j.options
-	s, err := server.NewServer(&o)
-	if err != nil {
-		j.t.Fatal(err)
-	}
-	s.Start()
-	j.stop = sync.OnceFunc(func() { s.Shutdown(); s.WaitForShutdown() })
-	j.t.Cleanup(j.stop)
-	if !s.ReadyForConnections(patience) {
-		j.t.Fatal("the NATS server does not start")
-	}
-	j.options.Port = o.Port
-}
-
-func (j *jetStreamServer) url() string { return fmt.Sprintf("nats://127.0.0.1:%d", j.options.Port) }
 
 // read returns what the stream holds, in order.
 func (j *jetStreamServer) read(stream string) (all []*jetstream.RawStreamMsg) {
 	j.t.Helper()
-	nc, err := nats.Connect(j.url())
-	if err != nil {
-		j.t.Fatal(err)
-	}
+	nc := j.Connect()
 	defer nc.Close()
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -178,11 +152,11 @@ func (o sentOrder) note(t *testing.T, key, body string, queue int32, offset int6
 
 // produce sends n messages through either door at random, and single ones as
 // well as batches.
-func (o sentOrder) produce(t *testing.T, s *instance, p *client.Producer, n int) {
+func (o sentOrder) produce(t *testing.T, random *rand.Rand, s *instance, p *client.Producer, n int) {
 	t.Helper()
 	for range n {
-		name := fmt.Sprintf("m-%d", rand.Uint64())
-		switch rand.IntN(3) {
+		name := fmt.Sprintf("m-%d", random.Uint64())
+		switch random.IntN(3) {
 		case 0:
 			r, err := p.Send(deadline(t), &message.Message{Topic: "orders", Body: []byte(name)})
 			if err != nil {
@@ -205,28 +179,32 @@ func (o sentOrder) produce(t *testing.T, s *instance, p *client.Producer, n int)
 // and both kinds of upstream, each of which is away for a while, and restarts
 // the sidecar in between.
 func TestRealUpstreamsGetEverythingInOrder(t *testing.T) {
+	bubble(t, testRealUpstreamsGetEverythingInOrder)
+}
+
+func testRealUpstreamsGetEverythingInOrder(t *testing.T) {
 	core, jet, dir := startCluster(t), startJetStream(t), t.TempDir()
 	senders := func() map[string]upstream.Sender {
-		toCore, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Timeout: 3 * time.Second})
+		toCore, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network, Timeout: 3 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
-		toJet, err := upstream.NewNATS(upstream.NATSOptions{URL: jet.url(), Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{}})
+		toJet, err := upstream.NewNATS(upstream.NATSOptions{URL: jet.URL(), Network: network, Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return map[string]upstream.Sender{"core": toCore, "jet": toJet}
 	}
-	sent := sentOrder{}
+	sent, random := sentOrder{}, rand.New(rand.NewPCG(1, 0))
 	s := start(t, dir, senders(), nil)
 	produce := func(n int) {
 		t.Helper()
-		sent.produce(t, s, newProducer(t, s.sidecar.RocketMQAddr().String()), n)
+		sent.produce(t, random, s, newProducer(t, s.sidecar.RocketMQAddr().String()), n)
 	}
 	produce(60)
 	core.stop()
 	produce(60)
-	jet.stop()
+	jet.Stop()
 	produce(30)
 	if status, text := s.get("/readyz"); status != 200 {
 		t.Errorf("not ready although only the upstreams are away: %s", text)
@@ -235,7 +213,7 @@ func TestRealUpstreamsGetEverythingInOrder(t *testing.T) {
 	s = start(t, dir, senders(), nil)
 	produce(30)
 	core.start()
-	jet.start()
+	jet.Restart()
 	produce(60)
 	s.drained("core", "orders")
 	s.drained("jet", "orders")
@@ -289,9 +267,11 @@ func checkStream(t *testing.T, stored []*jetstream.RawStreamMsg, sent sentOrder)
 
 // TestBrokersRefusalsAreParked lets a real broker refuse what is larger than it
 // takes.
-func TestBrokersRefusalsAreParked(t *testing.T) {
+func TestBrokersRefusalsAreParked(t *testing.T) { bubble(t, testBrokersRefusalsAreParked) }
+
+func testBrokersRefusalsAreParked(t *testing.T) {
 	core := startCluster(t)
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}})
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -315,6 +295,10 @@ func TestBrokersRefusalsAreParked(t *testing.T) {
 // TestSidecarStopsWhileItsUpstreamHangs: an upstream that takes connections and
 // never answers must not keep a process from stopping.
 func TestSidecarStopsWhileItsUpstreamHangs(t *testing.T) {
+	bubble(t, testSidecarStopsWhileItsUpstreamHangs)
+}
+
+func testSidecarStopsWhileItsUpstreamHangs(t *testing.T) {
 	up := newScript(func(int, string, []message.Message) verdict { return verdict{hang: true} })
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
 	s.must("orders", "x")

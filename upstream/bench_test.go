@@ -52,7 +52,7 @@ func BenchmarkRocketMQSend(b *testing.B) {
 
 // BenchmarkNATSSend drains into a JetStream server in this process.
 func BenchmarkNATSSend(b *testing.B) {
-	j := startJetStream(b)
+	j := startJetStreamOnTCP(b)
 	s := edge(b, j)
 	next := 0
 	b.ReportAllocs()

@@ -3,7 +3,9 @@ package upstream
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -25,6 +27,10 @@ func sendCompressed(t *testing.T, s Sender, from int, kind Compression) []messag
 }
 
 func TestPlainSendsCompressByRocketMQsFlags(t *testing.T) {
+	synctest.Test(t, testPlainSendsCompressByRocketMQsFlags)
+}
+
+func testPlainSendsCompressByRocketMQsFlags(t *testing.T) {
 	for kind, format := range formats {
 		cluster, b := oneQueue(t)
 		for i, sent := range sendCompressed(t, rocketMQ(t, cluster, RocketMQOptions{}), 0, kind) {
@@ -41,6 +47,10 @@ func TestPlainSendsCompressByRocketMQsFlags(t *testing.T) {
 }
 
 func TestNATSCompressesOnlyForReadersThatTakeIt(t *testing.T) {
+	natstest.Bubble(t, testNATSCompressesOnlyForReadersThatTakeIt)
+}
+
+func testNATSCompressesOnlyForReadersThatTakeIt(t *testing.T) {
 	j, from := startJetStream(t), 0
 	for kind, format := range formats {
 		for _, takes := range []bool{false, true} {

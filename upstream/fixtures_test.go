@@ -8,10 +8,17 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The shared zstd encoder creates a channel on first use, which must not belong to a bubble.
+	if _, err := cargo.Compress(nil, cargo.Zstd, []byte("x")); err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // running keeps s running until the test ends.
 func running(t testing.TB, s Sender) {

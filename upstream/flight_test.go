@@ -7,11 +7,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/natstest"
 )
 
 const (
@@ -33,14 +34,10 @@ type scriptedStream struct {
 
 func startScripted(t testing.TB, j *jetStreamServer) *scriptedStream {
 	t.Helper()
-	nc, err := nats.Connect(j.url())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
+	nc := j.Connect()
 	s := &scriptedStream{t: t, nc: nc}
 	s.play(func(_ string, m *nats.Msg) { s.answer(m, answerStored) })
-	_, err = nc.Subscribe("sluice.>", func(m *nats.Msg) {
+	_, err := nc.Subscribe("sluice.>", func(m *nats.Msg) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.bodies = append(s.bodies, string(m.Data))
@@ -77,7 +74,7 @@ func (s *scriptedStream) answer(m *nats.Msg, answer string) {
 func TestNATSAcceptsAPrefixOfASlidingWindow(t *testing.T) {
 	const count = 40
 	ms := spooled(0, count)
-	j := startJetStream(t)
+	j := startJetStreamOnTCP(t)
 	stream := startScripted(t, j)
 	for _, window := range []int{1, 8, 4096} {
 		for position := range count {
@@ -108,43 +105,47 @@ func TestNATSAcceptsAPrefixOfASlidingWindow(t *testing.T) {
 func TestNATSTakesALostAnswerForNotStored(t *testing.T) {
 	const count = 24
 	ms := spooled(0, count)
-	j := startJetStream(t)
-	stream := startScripted(t, j)
 	for _, position := range []int{0, 7, 8, count - 1} {
 		t.Run(fmt.Sprintf("message %d", position), func(t *testing.T) {
-			s := toNATS(t, j, NATSOptions{MaxPending: 8, AckTimeout: time.Second})
-			silent := s.conn.Load()
-			var late *nats.Msg
-			stream.play(func(body string, m *nats.Msg) {
-				switch body {
-				case string(ms[position].Body):
-					late = m
-				case fmt.Sprintf("%05d", position+1):
-					stream.answer(m, answerTooLong) // for good, but not the first that is missing
-				default:
-					stream.answer(m, answerStored)
+			natstest.Bubble(t, func(t *testing.T) {
+				j := startJetStream(t)
+				stream := startScripted(t, j)
+				s := toNATS(t, j, NATSOptions{MaxPending: 8, AckTimeout: time.Second})
+				silent := s.conn.Load()
+				var late *nats.Msg
+				stream.play(func(body string, m *nats.Msg) {
+					switch body {
+					case string(ms[position].Body):
+						late = m
+					case fmt.Sprintf("%05d", position+1):
+						stream.answer(m, answerTooLong) // for good, but not the first that is missing
+					default:
+						stream.answer(m, answerStored)
+					}
+				})
+				n, err := s.Send(t.Context(), orders(0, ms))
+				if rejected := (*RejectedError)(nil); n != position || !errors.Is(err, ErrUnavailable) || errors.As(err, &rejected) {
+					t.Fatalf("accepted %d: %v", n, err)
+				}
+				if awaitConnected(t, s); !errors.Is(err, ErrUnanswered) || s.conn.Load() == silent {
+					t.Fatalf("the connection is kept after: %v", err)
+				}
+				// The late answer is none to the message that comes again.
+				stream.play(func(_ string, m *nats.Msg) {
+					stream.answer(late, answerStored)
+					stream.answer(m, answerFull)
+				})
+				if n, err := s.Send(t.Context(), orders(0, ms[position:position+1])); n != 0 || !strings.Contains(fmt.Sprint(err), "full") {
+					t.Errorf("again: accepted %d: %v", n, err)
 				}
 			})
-			n, err := s.Send(t.Context(), orders(0, ms))
-			if rejected := (*RejectedError)(nil); n != position || !errors.Is(err, ErrUnavailable) || errors.As(err, &rejected) {
-				t.Fatalf("accepted %d: %v", n, err)
-			}
-			if awaitConnected(t, s); !errors.Is(err, ErrUnanswered) || s.conn.Load() == silent {
-				t.Fatalf("the connection is kept after: %v", err)
-			}
-			// The late answer is none to the message that comes again.
-			stream.play(func(_ string, m *nats.Msg) {
-				stream.answer(late, answerStored)
-				stream.answer(m, answerFull)
-			})
-			if n, err := s.Send(t.Context(), orders(0, ms[position:position+1])); n != 0 || !strings.Contains(fmt.Sprint(err), "full") {
-				t.Errorf("again: accepted %d: %v", n, err)
-			}
 		})
 	}
 }
 
-func TestNATSWaitsOutWhatIsUnderWay(t *testing.T) {
+func TestNATSWaitsOutWhatIsUnderWay(t *testing.T) { natstest.Bubble(t, testNATSWaitsOutWhatIsUnderWay) }
+
+func testNATSWaitsOutWhatIsUnderWay(t *testing.T) {
 	j := startJetStream(t)
 	stream := startScripted(t, j)
 	s := toNATS(t, j, NATSOptions{MaxPending: 64})
@@ -168,6 +169,7 @@ func TestNATSWaitsOutWhatIsUnderWay(t *testing.T) {
 	// Answers come in the opposite order, the failure among the first.
 	slices.Reverse(held)
 	for i, m := range held {
+		synctest.Wait()
 		select {
 		case r := <-done:
 			t.Fatalf("after %d answers: %+v", i, r)
@@ -184,7 +186,9 @@ func TestNATSWaitsOutWhatIsUnderWay(t *testing.T) {
 	}
 }
 
-func TestNATSKeepsToItsWindow(t *testing.T) {
+func TestNATSKeepsToItsWindow(t *testing.T) { natstest.Bubble(t, testNATSKeepsToItsWindow) }
+
+func testNATSKeepsToItsWindow(t *testing.T) {
 	const window = 16
 	j := startJetStream(t)
 	stream := startScripted(t, j)
@@ -201,14 +205,10 @@ func TestNATSKeepsToItsWindow(t *testing.T) {
 		})
 	}
 	c := s.conn.Load()
-	clienttest.Await(t, "a window without room", func() bool {
-		room := c.window.TryAcquire(1)
-		if room {
-			c.window.Release(1)
-		}
-		return !room
-	})
-	clienttest.Await(t, "the messages under way", func() bool { return len(stream.came()) == window })
+	synctest.Wait()
+	if n := len(stream.came()); n != window || c.window.TryAcquire(1) {
+		t.Errorf("%d messages are in flight, want a full window of %d", n, window)
+	}
 	stream.mu.Lock()
 	for _, m := range slices.Backward(held) {
 		stream.answer(m, answerStored)
@@ -222,6 +222,10 @@ func TestNATSKeepsToItsWindow(t *testing.T) {
 }
 
 func TestNATSCarriesNothingOverToTheNextConnection(t *testing.T) {
+	natstest.Bubble(t, testNATSCarriesNothingOverToTheNextConnection)
+}
+
+func testNATSCarriesNothingOverToTheNextConnection(t *testing.T) {
 	const answered = 10
 	j := startJetStream(t)
 	stream := startScripted(t, j)
@@ -240,11 +244,7 @@ func TestNATSCarriesNothingOverToTheNextConnection(t *testing.T) {
 	})
 	go func() {
 		<-full
-		id, err := s.conn.Load().nc.GetClientID()
-		if err == nil {
-			err = j.s.DisconnectClientByID(id)
-		}
-		if err != nil {
+		if err := j.Disconnect(s.conn.Load().nc); err != nil {
 			t.Error(err)
 		}
 	}()

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,61 +14,35 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 )
 
-// A jetStreamServer is a NATS server in this process that can stop and start
-// again with its files at its port.
+// A jetStreamServer is a NATS server with helpers for its streams.
 type jetStreamServer struct {
-	t       testing.TB
-	options server.Options
-	s       *server.Server
+	*natstest.Server
+	t testing.TB
 }
 
-func startJetStream(t testing.TB) *jetStreamServer {
-	t.Helper()
-	j := &jetStreamServer{t: t, options: server.Options{
-		Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
-		MaxPayload: 64 << 10,
-	}}
-	j.start()
-	t.Cleanup(j.stop)
-	return j
-}
+// startJetStream starts a server on an in-memory network, for a test inside natstest.Bubble.
+func startJetStream(t testing.TB) *jetStreamServer { return startJetStreamOn(t, memnet.New()) }
 
-func (j *jetStreamServer) start() {
-	j.t.Helper()
-	o := j.options
-	s, err := server.NewServer(&o)
-	if err != nil {
-		j.t.Fatal(err)
-	}
-	s.Start()
-	if !s.ReadyForConnections(time.Minute) {
-		j.t.Fatal("nats server does not start")
-	}
-	j.s = s
-	j.options.Port = o.Port
-}
+// startJetStreamOnTCP starts a server for a test that neither restarts it nor waits for a timeout.
+func startJetStreamOnTCP(t testing.TB) *jetStreamServer { return startJetStreamOn(t, nil) }
 
-func (j *jetStreamServer) stop() {
-	j.s.Shutdown()
-	j.s.WaitForShutdown()
+func startJetStreamOn(t testing.TB, network sockets.Network) *jetStreamServer {
+	return &jetStreamServer{natstest.Start(t, network, &server.Options{JetStream: true, MaxPayload: 64 << 10}), t}
 }
-
-func (j *jetStreamServer) url() string { return fmt.Sprintf("nats://127.0.0.1:%d", j.options.Port) }
 
 // admin calls f with a connection of its own.
 func (j *jetStreamServer) admin(f func(ctx context.Context, js jetstream.JetStream)) {
 	j.t.Helper()
-	nc, err := nats.Connect(j.url())
-	if err != nil {
-		j.t.Fatal(err)
-	}
+	nc := j.Connect()
 	defer nc.Close()
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -118,7 +93,8 @@ func (j *jetStreamServer) bodies(stream string) (list []string) {
 // toNATS is a sender that runs and is connected.
 func toNATS(t testing.TB, j *jetStreamServer, o NATSOptions) *NATS {
 	t.Helper()
-	o.URL, o.ReconnectWait = j.url(), 10*time.Millisecond
+	o.URL, o.Network, o.ReconnectWait = j.URL(), j.Network(), 10*time.Millisecond
+	o.AckTimeout = cmp.Or(o.AckTimeout, time.Minute)
 	s, err := NewNATS(o)
 	if err != nil {
 		t.Fatal(err)
@@ -142,6 +118,10 @@ func edge(t testing.TB, j *jetStreamServer) *NATS {
 }
 
 func TestNATSCarriesMessageIDHeadersAndProperties(t *testing.T) {
+	natstest.Bubble(t, testNATSCarriesMessageIDHeadersAndProperties)
+}
+
+func testNATSCarriesMessageIDHeadersAndProperties(t *testing.T) {
 	j := startJetStream(t)
 	s := edge(t, j)
 	m := spooled(7, 8)[0]
@@ -204,6 +184,10 @@ func TestNATSSubjectTemplate(t *testing.T) {
 }
 
 func TestNATSDuplicatesAreStoredOnceAndCounted(t *testing.T) {
+	natstest.Bubble(t, testNATSDuplicatesAreStoredOnceAndCounted)
+}
+
+func testNATSDuplicatesAreStoredOnceAndCounted(t *testing.T) {
 	j := startJetStream(t)
 	var heard atomic.Int32
 	s := toNATS(t, j, NATSOptions{
@@ -225,7 +209,9 @@ func TestNATSDuplicatesAreStoredOnceAndCounted(t *testing.T) {
 	}
 }
 
-func TestNATSWithoutStreamSaysSo(t *testing.T) {
+func TestNATSWithoutStreamSaysSo(t *testing.T) { natstest.Bubble(t, testNATSWithoutStreamSaysSo) }
+
+func testNATSWithoutStreamSaysSo(t *testing.T) {
 	j := startJetStream(t)
 	s := toNATS(t, j, NATSOptions{Stream: "EDGE"})
 	n, err := s.Send(t.Context(), orders(0, spooled(0, 3)))
@@ -244,6 +230,10 @@ func TestNATSWithoutStreamSaysSo(t *testing.T) {
 }
 
 func TestNATSLeavesAnExistingStreamAsItIs(t *testing.T) {
+	natstest.Bubble(t, testNATSLeavesAnExistingStreamAsItIs)
+}
+
+func testNATSLeavesAnExistingStreamAsItIs(t *testing.T) {
 	j := startJetStream(t)
 	j.update(jetstream.StreamConfig{Name: "EDGE", Subjects: []string{"sluice.>"}, MaxMsgs: 1000, Duplicates: time.Minute})
 	s := edge(t, j)
@@ -259,7 +249,9 @@ func TestNATSLeavesAnExistingStreamAsItIs(t *testing.T) {
 	})
 }
 
-func TestNATSCreatesStreamInFiles(t *testing.T) {
+func TestNATSCreatesStreamInFiles(t *testing.T) { natstest.Bubble(t, testNATSCreatesStreamInFiles) }
+
+func testNATSCreatesStreamInFiles(t *testing.T) {
 	j := startJetStream(t)
 	s := toNATS(t, j, NATSOptions{
 		Stream: "EDGE", Subject: "site.{topic}.{queue}",
@@ -281,7 +273,7 @@ func TestNATSCreatesStreamInFiles(t *testing.T) {
 
 func TestNATSAcceptsAPrefixWhereverItFails(t *testing.T) {
 	const count = 12
-	j := startJetStream(t)
+	j := startJetStreamOnTCP(t)
 	for _, window := range []int{4096, 5} {
 		for position := 1; position < count; position++ {
 			t.Run(fmt.Sprintf("window %d, message %d", window, position), func(t *testing.T) {
@@ -313,7 +305,7 @@ func TestNATSAcceptsAPrefixWhereverItFails(t *testing.T) {
 }
 
 func TestNATSRejectsWhatIsTooLarge(t *testing.T) {
-	j := startJetStream(t)
+	j := startJetStreamOnTCP(t)
 	for name, limit := range map[string]int32{"server": -1, "stream": 1000} {
 		for _, bad := range []int{0, 3, 9} {
 			t.Run(fmt.Sprintf("%s, message %d", name, bad), func(t *testing.T) {
@@ -344,8 +336,10 @@ func TestNATSRejectsWhatIsTooLarge(t *testing.T) {
 }
 
 // TestNATSErrorsTellNoPassword: they go to the log.
-func TestNATSErrorsTellNoPassword(t *testing.T) {
-	s, err := NewNATS(NATSOptions{URL: "nats://app:geheim@127.0.0.1:1,nats://geheim@127.0.0.1:2", Stream: "EDGE"})
+func TestNATSErrorsTellNoPassword(t *testing.T) { natstest.Bubble(t, testNATSErrorsTellNoPassword) }
+
+func testNATSErrorsTellNoPassword(t *testing.T) {
+	s, err := NewNATS(NATSOptions{URL: "nats://app:geheim@127.0.0.1:1,nats://geheim@127.0.0.1:2", Network: memnet.New(), Stream: "EDGE"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -360,10 +354,14 @@ func TestNATSErrorsTellNoPassword(t *testing.T) {
 }
 
 func TestNATSFailsAtOnceWhileDisconnected(t *testing.T) {
+	natstest.Bubble(t, testNATSFailsAtOnceWhileDisconnected)
+}
+
+func testNATSFailsAtOnceWhileDisconnected(t *testing.T) {
 	j := startJetStream(t)
 	s := edge(t, j)
 	sendAll(t, s, spooled(0, 3))
-	j.stop()
+	j.Stop()
 	clienttest.Await(t, "the loss of the connection", func() bool {
 		_, err := s.connected()
 		return err != nil
@@ -371,7 +369,7 @@ func TestNATSFailsAtOnceWhileDisconnected(t *testing.T) {
 	if n, err := s.Send(t.Context(), orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, ErrUnavailable) {
 		t.Errorf("%d, %v", n, err)
 	}
-	j.start()
+	j.Restart()
 	awaitConnected(t, s)
 	sendAll(t, s, spooled(3, 6))
 	if got := j.bodies("EDGE"); !slices.Equal(got, bodies(spooled(0, 6))) {
@@ -380,6 +378,10 @@ func TestNATSFailsAtOnceWhileDisconnected(t *testing.T) {
 }
 
 func TestNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
+	natstest.Bubble(t, testNATSKeepsOrderAcrossRestartsOfTheServer)
+}
+
+func testNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
 	j := startJetStream(t)
 	s := edge(t, j)
 	ms := spooled(0, 20000)
@@ -387,8 +389,7 @@ func TestNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
 	go func() {
 		defer close(restarted)
 		for range kill { // while the sender goes on
-			j.stop()
-			j.start()
+			j.Restart()
 		}
 	}()
 	kills := []int{6000, 12000}
@@ -434,9 +435,13 @@ func TestNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
 }
 
 func TestNATSRunsBeforeTheServerDoes(t *testing.T) {
+	natstest.Bubble(t, testNATSRunsBeforeTheServerDoes)
+}
+
+func testNATSRunsBeforeTheServerDoes(t *testing.T) {
 	j := startJetStream(t)
-	j.stop()
-	s, err := NewNATS(NATSOptions{URL: j.url(), ReconnectWait: 10 * time.Millisecond, Stream: "EDGE", Create: &StreamOptions{}})
+	j.Stop()
+	s, err := NewNATS(NATSOptions{URL: j.URL(), Network: j.Network(), ReconnectWait: 10 * time.Millisecond, Stream: "EDGE", Create: &StreamOptions{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -447,13 +452,13 @@ func TestNATSRunsBeforeTheServerDoes(t *testing.T) {
 	if n, err := s.Send(t.Context(), orders(0, spooled(0, 1))); n != 0 || !errors.Is(err, ErrUnavailable) {
 		t.Errorf("no server: %d, %v", n, err)
 	}
-	j.start()
+	j.Restart()
 	awaitConnected(t, s)
 	sendAll(t, s, spooled(0, 3))
 }
 
 func TestNATSSendsManyQueuesAtOnce(t *testing.T) {
-	j := startJetStream(t)
+	j := startJetStreamOnTCP(t)
 	s := toNATS(t, j, NATSOptions{
 		Stream: "EDGE", Subject: "sluice.{topic}.{queue}", MaxPending: 64, Create: &StreamOptions{},
 	})
@@ -483,7 +488,9 @@ func TestNATSSendsManyQueuesAtOnce(t *testing.T) {
 	}
 }
 
-func TestNATSSendEndsWithItsContext(t *testing.T) {
+func TestNATSSendEndsWithItsContext(t *testing.T) { natstest.Bubble(t, testNATSSendEndsWithItsContext) }
+
+func testNATSSendEndsWithItsContext(t *testing.T) {
 	j := startJetStream(t)
 	s := edge(t, j)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -4,9 +4,15 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/natstest"
 )
 
 func TestNATSHoldsTheDuplicateWindowAgainstTheOutage(t *testing.T) {
+	natstest.Bubble(t, testNATSHoldsTheDuplicateWindowAgainstTheOutage)
+}
+
+func testNATSHoldsTheDuplicateWindowAgainstTheOutage(t *testing.T) {
 	j := startJetStream(t)
 	o := NATSOptions{Stream: "EDGE", Create: &StreamOptions{Duplicates: time.Hour}}
 	for i, tt := range []struct {
@@ -41,6 +47,10 @@ func TestNATSHoldsTheDuplicateWindowAgainstTheOutage(t *testing.T) {
 }
 
 func TestMessagesWithoutAKeyAtAnOldPlaceGetANewID(t *testing.T) {
+	natstest.Bubble(t, testMessagesWithoutAKeyAtAnOldPlaceGetANewID)
+}
+
+func testMessagesWithoutAKeyAtAnOldPlaceGetANewID(t *testing.T) {
 	j := startJetStream(t)
 	s, ms := edge(t, j), spooled(0, 1)
 	ms[0].Properties = nil
@@ -53,6 +63,10 @@ func TestMessagesWithoutAKeyAtAnOldPlaceGetANewID(t *testing.T) {
 }
 
 func TestResetMakesANewNATSConnection(t *testing.T) {
+	natstest.Bubble(t, testResetMakesANewNATSConnection)
+}
+
+func testResetMakesANewNATSConnection(t *testing.T) {
 	s := edge(t, startJetStream(t))
 	old := s.conn.Load()
 	s.Reset(Resolve)

@@ -10,16 +10,18 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func rocketMQ(t *testing.T, cluster *clienttest.Cluster, o RocketMQOptions) *RocketMQ {
 	t.Helper()
-	o.NameServers = cluster.NameServers()
+	o.NameServers, o.Network = cluster.NameServers(), cluster.Network()
 	s, err := NewRocketMQ(o)
 	if err != nil {
 		t.Fatal(err)
@@ -31,13 +33,17 @@ func rocketMQ(t *testing.T, cluster *clienttest.Cluster, o RocketMQOptions) *Roc
 // oneQueue is a cluster with one upstream queue of "orders".
 func oneQueue(t *testing.T) (*clienttest.Cluster, *clienttest.Broker) {
 	t.Helper()
-	cluster := clienttest.New(t, 1, 1)
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	b := cluster.Broker("broker-a")
 	b.CreateTopic("orders", 1)
 	return cluster, b
 }
 
 func TestRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
+	synctest.Test(t, testRocketMQKeepsMessagesAsTheyAre)
+}
+
+func testRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	ms := spooled(0, 5)
@@ -69,7 +75,9 @@ func TestRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
 	}
 }
 
-func TestRocketMQCutsBatchesBySize(t *testing.T) {
+func TestRocketMQCutsBatchesBySize(t *testing.T) { synctest.Test(t, testRocketMQCutsBatchesBySize) }
+
+func testRocketMQCutsBatchesBySize(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{MaxBatchBytes: 8 << 10})
 	var largest atomic.Int64
@@ -95,6 +103,10 @@ func TestRocketMQCutsBatchesBySize(t *testing.T) {
 }
 
 func TestRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
+	synctest.Test(t, testRocketMQSendsAloneWhatMustNotShareARequest)
+}
+
+func testRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	ms := spooled(0, 12)
@@ -124,6 +136,10 @@ func TestRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
 }
 
 func TestRocketMQWithoutUniqueKeyUsesTheSameOneEachTime(t *testing.T) {
+	synctest.Test(t, testRocketMQWithoutUniqueKeyUsesTheSameOneEachTime)
+}
+
+func testRocketMQWithoutUniqueKeyUsesTheSameOneEachTime(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	m := spooled(3, 4)[0]
@@ -159,46 +175,51 @@ func TestRocketMQAcceptsAPrefixWhereverItFails(t *testing.T) {
 	for _, f := range failures {
 		for position := range frames {
 			t.Run(fmt.Sprintf("%s at request %d", f.name, position), func(t *testing.T) {
-				t.Parallel()
-				cluster, b := oneQueue(t)
-				s := rocketMQ(t, cluster, RocketMQOptions{MaxBatchBytes: 4 << 10, Timeout: 2 * time.Second})
-				var requests atomic.Int32
-				cluster.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict {
-					if requests.Add(1) == int32(position)+1 {
-						return f.verdict
+				synctest.Test(t, func(t *testing.T) {
+					cluster, b := oneQueue(t)
+					s := rocketMQ(t, cluster, RocketMQOptions{MaxBatchBytes: 4 << 10, Timeout: 2 * time.Second})
+					var requests atomic.Int32
+					cluster.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict {
+						if requests.Add(1) == int32(position)+1 {
+							return f.verdict
+						}
+						return clienttest.Verdict{}
+					})
+					ms := spooled(0, frames*perFrame)
+					for i := range ms { // three to a request
+						ms[i].Body = append(ms[i].Body, make([]byte, 1200)...)
 					}
-					return clienttest.Verdict{}
+					n, err := s.Send(t.Context(), orders(0, ms))
+					var rejected *RejectedError
+					if n != position*perFrame || !errors.Is(err, ErrUnavailable) || errors.As(err, &rejected) {
+						t.Fatalf("accepted %d: %v", n, err)
+					}
+					sendAll(t, s, ms[n:])
+					stored := bodies(b.Messages("orders", 0))
+					if !slices.Equal(firsts(stored), bodies(ms)) {
+						t.Errorf("stored in another order or not at all")
+					}
+					doubles := 0
+					if f.stored {
+						doubles = perFrame
+					}
+					if len(stored) != len(ms)+doubles {
+						t.Errorf("%d doubles, want %d", len(stored)-len(ms), doubles)
+					}
+					if st := s.Stats(); st.Resent != perFrame || st.Stored != uint64(len(ms)) {
+						t.Errorf("stats %+v", st)
+					}
 				})
-				ms := spooled(0, frames*perFrame)
-				for i := range ms { // three to a request
-					ms[i].Body = append(ms[i].Body, make([]byte, 1200)...)
-				}
-				n, err := s.Send(t.Context(), orders(0, ms))
-				var rejected *RejectedError
-				if n != position*perFrame || !errors.Is(err, ErrUnavailable) || errors.As(err, &rejected) {
-					t.Fatalf("accepted %d: %v", n, err)
-				}
-				sendAll(t, s, ms[n:])
-				stored := bodies(b.Messages("orders", 0))
-				if !slices.Equal(firsts(stored), bodies(ms)) {
-					t.Errorf("stored in another order or not at all")
-				}
-				doubles := 0
-				if f.stored {
-					doubles = perFrame
-				}
-				if len(stored) != len(ms)+doubles {
-					t.Errorf("%d doubles, want %d", len(stored)-len(ms), doubles)
-				}
-				if st := s.Stats(); st.Resent != perFrame || st.Stored != uint64(len(ms)) {
-					t.Errorf("stats %+v", st)
-				}
 			})
 		}
 	}
 }
 
 func TestRocketMQCountsAnswers10To12AsStored(t *testing.T) {
+	synctest.Test(t, testRocketMQCountsAnswers10To12AsStored)
+}
+
+func testRocketMQCountsAnswers10To12AsStored(t *testing.T) {
 	for _, code := range []protocol.ResponseCode{protocol.FlushDiskTimeout, protocol.SlaveNotAvailable, protocol.FlushSlaveTimeout} {
 		cluster, _ := oneQueue(t)
 		s := rocketMQ(t, cluster, RocketMQOptions{})
@@ -212,6 +233,10 @@ func TestRocketMQCountsAnswers10To12AsStored(t *testing.T) {
 }
 
 func TestRocketMQKeepsOrderUnderRandomFailures(t *testing.T) {
+	synctest.Test(t, testRocketMQKeepsOrderUnderRandomFailures)
+}
+
+func testRocketMQKeepsOrderUnderRandomFailures(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{MaxBatchBytes: 4 << 10, Timeout: 30 * time.Millisecond})
 	var x atomic.Uint32
@@ -241,42 +266,48 @@ func TestRocketMQFindsTheIllegalMessage(t *testing.T) {
 	const count = 500
 	for _, bad := range []int{0, 1, 250, 498, 499} {
 		t.Run(fmt.Sprint(bad), func(t *testing.T) {
-			cluster, b := oneQueue(t)
-			s := rocketMQ(t, cluster, RocketMQOptions{})
-			refuse := func(r clienttest.Request) clienttest.Verdict {
-				if bytes.Contains(r.Command.Body, []byte("poison")) {
-					return clienttest.Refuse(protocol.MessageIllegal, "the message is illegal")
+			synctest.Test(t, func(t *testing.T) {
+				cluster, b := oneQueue(t)
+				s := rocketMQ(t, cluster, RocketMQOptions{})
+				refuse := func(r clienttest.Request) clienttest.Verdict {
+					if bytes.Contains(r.Command.Body, []byte("poison")) {
+						return clienttest.Refuse(protocol.MessageIllegal, "the message is illegal")
+					}
+					return clienttest.Verdict{}
 				}
-				return clienttest.Verdict{}
-			}
-			cluster.Control(protocol.SendBatchMessage, refuse)
-			cluster.Control(protocol.SendMessageV2, refuse)
-			ms := spooled(0, count)
-			ms[bad].Body = []byte("poison")
-			n, err := s.Send(t.Context(), orders(0, ms))
-			var rejected *RejectedError
-			if n != bad || !errors.As(err, &rejected) || errors.Is(err, ErrUnavailable) {
-				t.Fatalf("accepted %d: %v", n, err)
-			}
-			if !strings.Contains(rejected.Reason, "the message is illegal") {
-				t.Errorf("reason %q", rejected.Reason)
-			}
-			if requests := cluster.Requests(protocol.SendBatchMessage) + cluster.Requests(protocol.SendMessageV2); requests > 20 {
-				t.Errorf("%d requests to find it", requests)
-			}
-			sendAll(t, s, ms[bad+1:])
-			want := bodies(slices.Delete(slices.Clone(ms), bad, bad+1))
-			if got := bodies(b.Messages("orders", 0)); !slices.Equal(got, want) {
-				t.Errorf("%d messages stored, want %d", len(got), len(want))
-			}
-			if st := s.Stats(); st.Rejected != 1 || st.Stored != count-1 {
-				t.Errorf("stats %+v", st)
-			}
+				cluster.Control(protocol.SendBatchMessage, refuse)
+				cluster.Control(protocol.SendMessageV2, refuse)
+				ms := spooled(0, count)
+				ms[bad].Body = []byte("poison")
+				n, err := s.Send(t.Context(), orders(0, ms))
+				var rejected *RejectedError
+				if n != bad || !errors.As(err, &rejected) || errors.Is(err, ErrUnavailable) {
+					t.Fatalf("accepted %d: %v", n, err)
+				}
+				if !strings.Contains(rejected.Reason, "the message is illegal") {
+					t.Errorf("reason %q", rejected.Reason)
+				}
+				if requests := cluster.Requests(protocol.SendBatchMessage) + cluster.Requests(protocol.SendMessageV2); requests > 20 {
+					t.Errorf("%d requests to find it", requests)
+				}
+				sendAll(t, s, ms[bad+1:])
+				want := bodies(slices.Delete(slices.Clone(ms), bad, bad+1))
+				if got := bodies(b.Messages("orders", 0)); !slices.Equal(got, want) {
+					t.Errorf("%d messages stored, want %d", len(got), len(want))
+				}
+				if st := s.Stats(); st.Rejected != 1 || st.Stored != count-1 {
+					t.Errorf("stats %+v", st)
+				}
+			})
 		})
 	}
 }
 
 func TestRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
+	synctest.Test(t, testRocketMQLearnsWhatSizeTheBrokerTakes)
+}
+
+func testRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	var refused atomic.Int32
@@ -299,8 +330,10 @@ func TestRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
 	}
 }
 
-func TestRocketMQMapsQueuesByNumber(t *testing.T) {
-	cluster := clienttest.New(t, 1, 2)
+func TestRocketMQMapsQueuesByNumber(t *testing.T) { synctest.Test(t, testRocketMQMapsQueuesByNumber) }
+
+func testRocketMQMapsQueuesByNumber(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 2)
 	cluster.Broker("broker-a").CreateTopic("orders", 2)
 	cluster.Broker("broker-b").CreateTopic("orders", 2)
 	s := rocketMQ(t, cluster, RocketMQOptions{RouteInterval: 2 * time.Millisecond})
@@ -334,6 +367,10 @@ func TestRocketMQMapsQueuesByNumber(t *testing.T) {
 }
 
 func TestRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
+	synctest.Test(t, testRocketMQHasOneRequestUnderWayPerUpstreamQueue)
+}
+
+func testRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	var under, most atomic.Int32
@@ -341,9 +378,7 @@ func TestRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
 		n := under.Add(1)
 		most.Store(max(most.Load(), n))
 		// Others would come in meanwhile, if they could.
-		for range 100 {
-			_ = len(b.Messages("orders", 0))
-		}
+		time.Sleep(time.Millisecond)
 		under.Add(-1)
 		return clienttest.Verdict{}
 	})
@@ -367,7 +402,11 @@ func TestRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
 }
 
 func TestRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
-	cluster := clienttest.New(t, 1, 1)
+	synctest.Test(t, testRocketMQTopicsAreCreatedByTheirFirstMessage)
+}
+
+func testRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
 	b := cluster.Broker("broker-a")
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	if n, err := s.Queues(t.Context(), "orders"); n != 0 || err != nil {
@@ -387,7 +426,11 @@ func TestRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
 }
 
 func TestRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
-	cluster := clienttest.New(t, 1, 2)
+	synctest.Test(t, testRocketMQFindsTheTopicWhereItIsNow)
+}
+
+func testRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
+	cluster := clienttest.NewOn(t, memnet.New(), 1, 2)
 	a, b := cluster.Broker("broker-a"), cluster.Broker("broker-b")
 	a.CreateTopic("orders", 1)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
@@ -401,6 +444,10 @@ func TestRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
 }
 
 func TestRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
+	synctest.Test(t, testRocketMQOutlivesARestartOfTheBroker)
+}
+
+func testRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
 	cluster, b := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	ms := spooled(0, 20)
@@ -424,6 +471,10 @@ func TestRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
 }
 
 func TestRocketMQSendEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, testRocketMQSendEndsWithItsContext)
+}
+
+func testRocketMQSendEndsWithItsContext(t *testing.T) {
 	cluster, _ := oneQueue(t)
 	s := rocketMQ(t, cluster, RocketMQOptions{})
 	ctx, cancel := context.WithCancel(t.Context())

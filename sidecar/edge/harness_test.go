@@ -14,15 +14,28 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The shared zstd encoder and decoder create channels on first use, which must not belong to a bubble.
+	packed, err := cargo.Compress(nil, cargo.Zstd, []byte("x"))
+	if err == nil {
+		_, err = cargo.Decompress(nil, cargo.Zstd, packed, 1)
+	}
+	if err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 const patience = time.Minute
 
@@ -58,12 +71,12 @@ func running(t testing.TB, parts ...func(context.Context) error) (stop func()) {
 	return stop
 }
 
-func serve(t testing.TB, h remoting.Handler, codes ...protocol.RequestCode) (addr string) {
+func serve(t testing.TB, network sockets.Network, h remoting.Handler, codes ...protocol.RequestCode) (addr string) {
 	table := remoting.Table{}
 	for _, code := range codes {
 		table[code] = remoting.Route{Handler: h, Inline: true}
 	}
-	s, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0"}, table)
+	s, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Network: network}, table)
 	must(t, err)
 	running(t, s.Run)
 	return s.Addr().String()
@@ -81,6 +94,7 @@ func readAll(t testing.TB, sp *spool.Spool, from int64) (ms []message.Message) {
 // A core is a real broker behind a relay, with which a test can meddle.
 type core struct {
 	t          testing.TB
+	network    sockets.Network
 	name, addr string
 	spool      *spool.Spool
 	stop       func()
@@ -89,11 +103,11 @@ type core struct {
 	meddlers   sync.Map // remoting.Handler by request code
 }
 
-func newCore(t testing.TB, name string) *core {
-	c := &core{t: t, name: name, client: remoting.NewClient(remoting.ClientOptions{})}
+func newCore(t testing.TB, network sockets.Network, name string) *core {
+	c := &core{t: t, network: network, name: name, client: remoting.NewClient(remoting.ClientOptions{Network: network})}
 	running(t, c.client.Run)
 	c.start(spool.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20})
-	c.addr = serve(t, func(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	c.addr = serve(t, network, func(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 		if h, ok := c.meddlers.Load(req.RequestCode()); ok {
 			return h.(remoting.Handler)(ctx, conn, req)
 		}
@@ -105,7 +119,7 @@ func newCore(t testing.TB, name string) *core {
 func (c *core) start(o spool.Options) {
 	sp, err := spool.Open(o)
 	must(c.t, err)
-	b, err := broker.New(broker.Options{Listen: "127.0.0.1:0", Dir: o.Dir, AutoCreateTopics: true, MaxMessageBytes: 100 << 10}, sp)
+	b, err := broker.New(broker.Options{Listen: "127.0.0.1:0", Network: c.network, Dir: o.Dir, AutoCreateTopics: true, MaxMessageBytes: 100 << 10}, sp)
 	must(c.t, err)
 	c.broker.Store(b)
 	c.spool, c.stop = sp, running(c.t, sp.Run, b.Run)
@@ -163,20 +177,20 @@ type site struct {
 func newSite(t testing.TB, to *core, dir string) *site {
 	s := &site{t: t, dir: dir}
 	s.route.Store(to)
-	names := serve(t, func(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+	names := serve(t, to.network, func(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 		c := s.route.Load()
 		return protocol.NewJSONResponse(nil, &protocol.TopicRouteData{
 			BrokerDatas: []protocol.BrokerData{{BrokerName: c.name, BrokerAddrs: map[int64]string{0: c.addr}}},
 			QueueDatas:  []protocol.QueueData{{BrokerName: c.name, ReadQueueNums: 4, WriteQueueNums: 4, Perm: protocol.PermRead | protocol.PermWrite}},
 		})
 	}, protocol.GetRouteInfoByTopic)
-	s.options = upstream.RocketMQOptions{NameServers: []string{names}, Timeout: patience, RerouteAfter: time.Hour}
+	s.options = upstream.RocketMQOptions{NameServers: []string{names}, Network: to.network, Timeout: patience, RerouteAfter: time.Hour}
 	s.start()
 	return s
 }
 
 func pair(t testing.TB) (*site, *core) {
-	c := newCore(t, "a")
+	c := newCore(t, memnet.New(), "a")
 	return newSite(t, c, t.TempDir()), c
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -18,6 +19,10 @@ import (
 )
 
 func TestLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
+	synctest.Test(t, testLostAnswersAndCrashesMakeNoDoubles)
+}
+
+func testLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c d e f")
 	c.loseAnswer(protocol.LandMessages)
@@ -30,7 +35,9 @@ func TestLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
 	s.reports()
 }
 
-func TestTracksHaveCursorsOfTheirOwn(t *testing.T) {
+func TestTracksHaveCursorsOfTheirOwn(t *testing.T) { synctest.Test(t, testTracksHaveCursorsOfTheirOwn) }
+
+func testTracksHaveCursorsOfTheirOwn(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c d")
 	live := s.batch(2, 4)
@@ -42,7 +49,9 @@ func TestTracksHaveCursorsOfTheirOwn(t *testing.T) {
 	c.has("c d a b")
 }
 
-func TestAStandInHasCursorsOfItsOwn(t *testing.T) {
+func TestAStandInHasCursorsOfItsOwn(t *testing.T) { synctest.Test(t, testAStandInHasCursorsOfItsOwn) }
+
+func testAStandInHasCursorsOfItsOwn(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c")
 	s.send(0, 1)
@@ -67,6 +76,10 @@ func padded(words string) string {
 }
 
 func TestPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
+	synctest.Test(t, testPipelinedRequestsDoNotLandBehindOneThatFailed)
+}
+
+func testPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 	s, c := pair(t)
 	s.put(padded("a b c d"))
 	var requests atomic.Int32
@@ -90,6 +103,10 @@ func TestPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 }
 
 func TestPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
+	synctest.Test(t, testPoisonIsNamedAndTheRestGoesOn)
+}
+
+func testPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b " + strings.Repeat("x", 101<<10) + " c")
 	n, err := s.sender.Send(t.Context(), s.batch(0, 4))
@@ -101,7 +118,9 @@ func TestPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
 	s.reports()
 }
 
-func TestCompressedRequestsLandPlain(t *testing.T) {
+func TestCompressedRequestsLandPlain(t *testing.T) { synctest.Test(t, testCompressedRequestsLandPlain) }
+
+func testCompressedRequestsLandPlain(t *testing.T) {
 	s, c := pair(t)
 	s.put(padded("a b"))
 	for i, kind := range []upstream.Compression{upstream.LZ4, upstream.Zstd} {
@@ -128,23 +147,27 @@ func TestNewMessagesAtOldOffsetsAreNeverTakenForDoubles(t *testing.T) {
 	} {
 		for _, words := range []string{"a", "a b c"} { // short of the cursor, and beyond it
 			t.Run(name+"/"+words, func(t *testing.T) {
-				s, c := pair(t)
-				s.put("a b")
-				s.send(0, 2)
-				s = again(s)
-				s.put(words)
-				for i := range strings.Fields(words) {
-					s.send(i, i+1)
-				}
-				s.restart()
-				s.send(0, 1)
-				c.has("a b " + words)
+				synctest.Test(t, func(t *testing.T) {
+					s, c := pair(t)
+					s.put("a b")
+					s.send(0, 2)
+					s = again(s)
+					s.put(words)
+					for i := range strings.Fields(words) {
+						s.send(i, i+1)
+					}
+					s.restart()
+					s.send(0, 1)
+					c.has("a b " + words)
+				})
 			})
 		}
 	}
 }
 
-func TestACopiedSpoolGetsANewEpoch(t *testing.T) {
+func TestACopiedSpoolGetsANewEpoch(t *testing.T) { synctest.Test(t, testACopiedSpoolGetsANewEpoch) }
+
+func testACopiedSpoolGetsANewEpoch(t *testing.T) {
 	s, c := pair(t)
 	s.put("a")
 	s.send(0, 1)
@@ -165,6 +188,10 @@ func TestACopiedSpoolGetsANewEpoch(t *testing.T) {
 }
 
 func TestWhatWasNeverSentIsNotPassedOver(t *testing.T) {
+	synctest.Test(t, testWhatWasNeverSentIsNotPassedOver)
+}
+
+func testWhatWasNeverSentIsNotPassedOver(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c")
 	s.send(2, 3)
@@ -173,6 +200,10 @@ func TestWhatWasNeverSentIsNotPassedOver(t *testing.T) {
 }
 
 func TestAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
+	synctest.Test(t, testAPassingReadErrorIsNoReasonForANewEpoch)
+}
+
+func testAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c")
 	s.send(0, 3)
@@ -194,6 +225,10 @@ func TestAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
 }
 
 func TestAFullDiskDoesNotStopForwarding(t *testing.T) {
+	synctest.Test(t, testAFullDiskDoesNotStopForwarding)
+}
+
+func testAFullDiskDoesNotStopForwarding(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b")
 	s.disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
@@ -211,6 +246,10 @@ func TestAFullDiskDoesNotStopForwarding(t *testing.T) {
 }
 
 func TestAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
+	synctest.Test(t, testAnUpstreamWithAnEmptyDiskIsReportedAndServed)
+}
+
+func testAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b c")
 	s.send(0, 2)
@@ -223,8 +262,12 @@ func TestAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
 }
 
 func TestANewRouteAsksTheOldBrokerFirst(t *testing.T) {
+	synctest.Test(t, testANewRouteAsksTheOldBrokerFirst)
+}
+
+func testANewRouteAsksTheOldBrokerFirst(t *testing.T) {
 	s, a := pair(t)
-	b := newCore(t, "b")
+	b := newCore(t, a.network, "b")
 	s.put("a b c d e")
 	a.loseAnswer(protocol.LandMessages)
 	_ = s.fail(0, 2)
@@ -240,8 +283,12 @@ func TestANewRouteAsksTheOldBrokerFirst(t *testing.T) {
 }
 
 func TestAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
+	synctest.Test(t, testAnOldBrokerThatStaysAwayLeavesAnUncertainRange)
+}
+
+func testAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
 	s, a := pair(t)
-	b := newCore(t, "b")
+	b := newCore(t, a.network, "b")
 	s.put("a b c")
 	s.send(0, 1)
 	s.route.Store(b) // which the failure makes known
@@ -259,6 +306,10 @@ func TestAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
 }
 
 func TestOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
+	synctest.Test(t, testOnlyNotSupportedLeadsToPlainSends)
+}
+
+func testOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
 	s, c := pair(t)
 	s.put("a")
 	for _, code := range []protocol.ResponseCode{protocol.SystemError, protocol.SystemBusy, protocol.NoPermission, protocol.GoAway} {
@@ -274,6 +325,10 @@ func TestOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
 }
 
 func TestPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
+	synctest.Test(t, testPlainSendsReportWhatIsUncertainAlsoAfterACrash)
+}
+
+func testPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
 	s, c := pair(t)
 	c.refuse(protocol.OpenLanding, protocol.RequestCodeNotSupported)
 	s.put("a b c d e")
@@ -290,21 +345,22 @@ func TestPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
 	s.reports("unanswered 0-2", "restart 4-5")
 }
 
-func TestASilentConnectionIsDropped(t *testing.T) {
+func TestASilentConnectionIsDropped(t *testing.T) { synctest.Test(t, testASilentConnectionIsDropped) }
+
+func testASilentConnectionIsDropped(t *testing.T) {
 	s, c := pair(t)
 	s.put("a")
 	s.options.Timeout = 200 * time.Millisecond
 	s.restart()
-	silent := make(chan *remoting.Conn, 1000)
+	silent := make(chan *remoting.Conn, 2)
 	c.meddle(protocol.LandMessages, func(_ context.Context, conn *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
 		silent <- conn
 		return nil, nil
 	})
-	for began, unanswered := time.Now(), 0; len(silent) < 2 || unanswered < 2; { // on a busy machine the route or the dial times out too
-		if err := s.fail(0, 1); time.Since(began) > patience {
-			t.Fatal(err)
-		} else if errors.Is(err, upstream.ErrUnanswered) {
-			unanswered++
+	for range 2 {
+		began := time.Now()
+		if err := s.fail(0, 1); !errors.Is(err, upstream.ErrUnanswered) || time.Since(began) != s.options.Timeout {
+			t.Fatalf("after %s: %v; want a timeout after %s", time.Since(began), err, s.options.Timeout)
 		}
 	}
 	if first, second := <-silent, <-silent; first == second {
@@ -313,6 +369,10 @@ func TestASilentConnectionIsDropped(t *testing.T) {
 }
 
 func TestAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
+	synctest.Test(t, testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends)
+}
+
+func testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
 	s, c := pair(t)
 	s.put("a")
 	s.options.Timeout = 300 * time.Millisecond
@@ -323,14 +383,15 @@ func TestAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
 	c.meddle(protocol.GetMaxOffset, func(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 		return nil, conn.Write((&protocol.Command{Opaque: req.Opaque, Flag: protocol.FlagResponse, Language: protocol.LanguageJava}).AppendTo)
 	})
-	for began := time.Now(); s.sender.Stats().Stored == 0; {
-		if _, err := s.sender.Send(t.Context(), s.batch(0, 1)); time.Since(began) > patience {
-			t.Fatal(err)
-		}
-	}
+	s.send(0, 1)
+	c.has("a")
 }
 
 func TestAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
+	synctest.Test(t, testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends)
+}
+
+func testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
 	s, c := pair(t)
 	s.put("a")
 	c.meddle(protocol.OpenLanding, func(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
@@ -341,9 +402,11 @@ func TestAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
 	c.has("a")
 }
 
-func TestResolveForgetsTheRoute(t *testing.T) {
-	s, _ := pair(t)
-	b := newCore(t, "b")
+func TestResolveForgetsTheRoute(t *testing.T) { synctest.Test(t, testResolveForgetsTheRoute) }
+
+func testResolveForgetsTheRoute(t *testing.T) {
+	s, a := pair(t)
+	b := newCore(t, a.network, "b")
 	s.put("a b")
 	s.send(0, 1)
 	s.route.Store(b)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -24,6 +25,10 @@ func (s *site) reconciles(rewrites bool, want string) {
 }
 
 func TestReconcileAccountsForEveryMessage(t *testing.T) {
+	synctest.Test(t, testReconcileAccountsForEveryMessage)
+}
+
+func testReconcileAccountsForEveryMessage(t *testing.T) {
 	s, c := pair(t)
 	s.put("old a b skip lost changed letter live")
 	b := s.batch(1, 6)
@@ -46,6 +51,10 @@ func TestReconcileAccountsForEveryMessage(t *testing.T) {
 }
 
 func TestReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
+	synctest.Test(t, testReconcileTellsEdgesApartAndSpansRuns)
+}
+
+func testReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
 	s, c := pair(t)
 	other := newSite(t, c, t.TempDir())
 	s.put(strings.Repeat("a ", 1100))

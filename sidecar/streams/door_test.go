@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -21,10 +23,10 @@ type producer struct {
 }
 
 func connect(t *testing.T, u setup) *producer {
-	u.door = true
+	u.network = memnet.New()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	p := &producer{start(t, u), remoting.NewClient(remoting.ClientOptions{}), ctx}
+	p := &producer{start(t, u), remoting.NewClient(remoting.ClientOptions{Network: u.network}), ctx}
 	t.Cleanup(run(p.client.Run))
 	return p
 }
@@ -60,7 +62,9 @@ func (p *producer) call(code protocol.RequestCode, h protocol.Header) {
 	p.begin(protocol.NewRequest(code, h, nil))(protocol.Success, "")
 }
 
-func TestAnswerSaysTheLevelReached(t *testing.T) {
+func TestAnswerSaysTheLevelReached(t *testing.T) { synctest.Test(t, testAnswerSaysTheLevelReached) }
+
+func testAnswerSaysTheLevelReached(t *testing.T) {
 	const noWait = "WAIT\x01false\x02"
 	for _, tt := range []struct {
 		ack         protocol.Level
@@ -83,6 +87,10 @@ func TestAnswerSaysTheLevelReached(t *testing.T) {
 }
 
 func TestWaitForAnUpstreamHoldsUpNeitherConnectionNorStop(t *testing.T) {
+	synctest.Test(t, testWaitForAnUpstreamHoldsUpNeitherConnectionNorStop)
+}
+
+func testWaitForAnUpstreamHoldsUpNeitherConnectionNorStop(t *testing.T) {
 	p := connect(t, with(Policy{Ack: protocol.LevelUpstream, AckTimeout: time.Hour}))
 	first := p.begin(sendTo("t", "", 0))
 	must(t, p.queue("t").Wait(p.ctx, 0))
@@ -138,7 +146,9 @@ func TestBurstIsJudgedSendBySendAndWaitsOnce(t *testing.T) {
 	})
 }
 
-func TestCommitCountsAndIsNotRefused(t *testing.T) {
+func TestCommitCountsAndIsNotRefused(t *testing.T) { synctest.Test(t, testCommitCountsAndIsNotRefused) }
+
+func testCommitCountsAndIsNotRefused(t *testing.T) {
 	p := connect(t, with(Policy{MaxMessages: 1}))
 	const half = "TRAN_MSG\x01true\x02PGROUP\x01p\x02"
 	p.begin(sendTo("t", half, message.TransactionPrepared))(protocol.Success, "flushed")
@@ -153,6 +163,10 @@ func TestCommitCountsAndIsNotRefused(t *testing.T) {
 }
 
 func TestMessagesAreHeldUntilTheGroupHasConsumedThem(t *testing.T) {
+	synctest.Test(t, testMessagesAreHeldUntilTheGroupHasConsumedThem)
+}
+
+func testMessagesAreHeldUntilTheGroupHasConsumedThem(t *testing.T) {
 	p := connect(t, with(Policy{RetainFor: []string{"g"}}))
 	_, err := p.broker.Groups().Ensure("g")
 	must(t, err)

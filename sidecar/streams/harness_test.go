@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -35,9 +36,9 @@ type site struct {
 type setup struct {
 	Settings
 	store   spool.Options
-	readers []string // of all topics but "local"; core
-	door    bool     // the engine listens and runs, which synctest does not allow
-	paused  bool     // the Table does not run
+	readers []string        // of all topics but "local"; core
+	network sockets.Network // if set, the engine listens on it and runs
+	paused  bool            // the Table does not run
 }
 
 // with is a setup of one stream, s, that has the topics t and t-*.
@@ -73,14 +74,14 @@ func start(t testing.TB, u setup) *site {
 	}})
 	must(t, err)
 	o := broker.Options{Dir: u.store.Dir, FS: u.store.FS, AutoCreateTopics: true, Gate: s.Table}
-	if u.door {
-		o.Listen = "127.0.0.1:0"
+	if u.network != nil {
+		o.Listen, o.Network = "127.0.0.1:0", u.network
 	}
 	s.broker, err = broker.New(o, sp)
 	must(t, err)
 	must(t, s.Attach(s.broker))
 	stopStore, stopEngine, stopTable := run(sp.Run), s.broker.Close, func() {}
-	if u.door {
+	if u.network != nil {
 		stopEngine = run(s.broker.Run)
 	}
 	if !u.paused {

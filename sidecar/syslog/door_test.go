@@ -11,13 +11,17 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/sockets/socketstest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -47,6 +51,19 @@ func send(t *testing.T, to net.Addr, lines ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	writeLines(t, conn, lines)
+}
+
+// sendOn is send for a stream on an in-memory network.
+func sendOn(t *testing.T, network *memnet.Network, to net.Addr, lines ...string) {
+	conn, err := network.Dial(t.Context(), to.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeLines(t, conn, lines)
+}
+
+func writeLines(t *testing.T, conn net.Conn, lines []string) {
 	t.Cleanup(func() { _ = conn.Close() })
 	for _, line := range lines {
 		if _, err := fmt.Fprintln(conn, line); err != nil {
@@ -70,7 +87,7 @@ func hold(t *testing.T, e *ingesttest.Engine) (release func()) {
 }
 
 func TestEveryKindOfSocket(t *testing.T) {
-	dir := t.TempDir()
+	dir := socketstest.Dir(t)
 	d, e := open(t, Options{Datagrams: append(anyPort, "unix:"+dir+"/d"), Streams: append(anyPort, "unix:"+dir+"/s"), MaxMessage: 100})
 	run(t, d)
 	props := map[string]string{
@@ -115,37 +132,47 @@ func TestDatagramsThatTheKernelDropsAreCounted(t *testing.T) {
 }
 
 func TestStreamWaitsForAFullSpoolAndGoesOnByItself(t *testing.T) {
-	d, e := open(t, Options{Streams: anyPort, BufferMessages: 10, MaxConnections: 1})
+	synctest.Test(t, testStreamWaitsForAFullSpoolAndGoesOnByItself)
+}
+
+func testStreamWaitsForAFullSpoolAndGoesOnByItself(t *testing.T) {
+	network := memnet.New()
+	d, e := open(t, Options{Sockets: sockets.SetOn(network), Streams: anyPort, BufferMessages: 10, MaxConnections: 1})
 	e.Fail(protocol.Errorf(protocol.ServiceNotAvailable, "full"))
 	run(t, d)
-	send(t, d.Addrs()[0], numbered(100)...)
+	sendOn(t, network, d.Addrs()[0], numbered(100)...)
 	ingesttest.Await(t, "a full buffer", func() bool { f := d.Figures(); return f.Problem != "" && f.WaitingBytes == 50 })
 	e.Fail(nil)
 	e.Expect(t, numbered(100)...)
-	send(t, d.Addrs()[0])
+	sendOn(t, network, d.Addrs()[0])
 	ingesttest.Await(t, "a second connection to be turned away", func() bool { return d.Figures().TurnedAway == 1 })
 }
 
-func TestOneRefusedLineCostsNoOther(t *testing.T) {
-	d, e := open(t, Options{Streams: anyPort})
+func TestOneRefusedLineCostsNoOther(t *testing.T) { synctest.Test(t, testOneRefusedLineCostsNoOther) }
+
+func testOneRefusedLineCostsNoOther(t *testing.T) {
+	network := memnet.New()
+	d, e := open(t, Options{Sockets: sockets.SetOn(network), Streams: anyPort})
 	e.Before(func(_ context.Context, batch []message.Message) error {
 		if slices.Contains(ingesttest.Bodies(batch), "bad") {
 			return protocol.Errorf(protocol.MessageIllegal, "no")
 		}
 		return nil
 	})
-	send(t, d.Addrs()[0], "a", "b", "bad", "c")
+	sendOn(t, network, d.Addrs()[0], "a", "b", "bad", "c")
 	run(t, d)
 	if e.Expect(t, "a", "b", "c"); d.Figures().Dropped["refused"] != 1 {
 		t.Errorf("figures %+v", d.Figures())
 	}
 }
 
-func TestStopStoresTheBuffer(t *testing.T) {
-	d, e := open(t, Options{Streams: anyPort})
-	d.grace = ingesttest.Patience
+func TestStopStoresTheBuffer(t *testing.T) { synctest.Test(t, testStopStoresTheBuffer) }
+
+func testStopStoresTheBuffer(t *testing.T) {
+	network := memnet.New()
+	d, e := open(t, Options{Sockets: sockets.SetOn(network), Streams: anyPort})
 	release, stop := hold(t, e), run(t, d)
-	send(t, d.Addrs()[0], numbered(2000)...)
+	sendOn(t, network, d.Addrs()[0], numbered(2000)...)
 	ingesttest.Await(t, "the lines", func() bool { return d.Figures().WaitingBytes == 20000 })
 	go stop()
 	ingesttest.Await(t, "the connection's end", func() bool { return d.Figures().Sources == 0 })

@@ -1,0 +1,23 @@
+package natstest
+
+import (
+	"runtime"
+	"testing"
+	"testing/synctest"
+)
+
+// Bubble is synctest.Test for tests that use the NATS client. The client keeps timers in a global
+// sync.Pool, and a timer must not enter or leave a bubble, so Bubble empties the pool before and
+// after the test. No other test may use NATS in parallel.
+func Bubble(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	emptyPools()
+	defer emptyPools()
+	synctest.Test(t, test)
+}
+
+// emptyPools empties every sync.Pool. A pooled item survives one collection.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
