@@ -127,7 +127,7 @@ type NATS struct {
 	logger *slog.Logger
 
 	conn   atomic.Pointer[natsConn] // nil while there is none
-	socket atomic.Pointer[net.Conn] // the last one dialled
+	socket atomic.Pointer[net.Conn] // the last one that Run dialled
 	down   atomic.Pointer[error]    // why there is none
 
 	encoders sync.Pool // of *encoder
@@ -174,7 +174,7 @@ func (s *NATS) Run(ctx context.Context) error {
 		if s.forget.Swap(false) {
 			servers = s.o.URL
 		}
-		nc, err := nats.Connect(servers, s.connectOptions(ctx)...)
+		nc, err := nats.Connect(servers, s.connectOptions(ctx, &s.socket)...)
 		if err == nil {
 			servers = withDiscovered(s.o.URL, nc)
 			failures = 0
@@ -253,10 +253,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (s *NATS) connectOptions(ctx context.Context) []nats.Option {
+// connectOptions returns the options of one connection, whose socket is stored in socket.
+func (s *NATS) connectOptions(ctx context.Context, socket *atomic.Pointer[net.Conn]) []nats.Option {
 	opts := []nats.Option{
 		nats.Name(s.o.Name),
-		nats.SetCustomDialer(contextDialer{ctx, sockets.OrSystem(s.o.Network), &s.socket}),
+		nats.SetCustomDialer(contextDialer{ctx, sockets.OrSystem(s.o.Network), socket}),
 		nats.NoReconnect(),
 		nats.SkipSubjectValidation(), // withDefaults and subjectToken see to it
 		nats.PingInterval(20 * time.Second),
