@@ -274,7 +274,7 @@ func (s *NATS) connectOptions(ctx context.Context, socket *atomic.Pointer[net.Co
 		opts = append(opts, nats.Token(s.o.Token))
 	}
 	if s.o.CredentialsFile != "" {
-		opts = append(opts, nats.UserCredentials(s.o.CredentialsFile))
+		opts = append(opts, credentialsFrom(s.o.CredentialsFile))
 	}
 	return opts
 }
