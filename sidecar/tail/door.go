@@ -110,9 +110,11 @@ func (d *Door) Close() {
 }
 
 // Run follows the files until ctx ends. Beside the caller's goroutine there is only fsnotify's.
-func (d *Door) Run(ctx context.Context) {
+func (d *Door) Run(ctx context.Context) { d.run(ctx, openSystemNotifier) }
+
+func (d *Door) run(ctx context.Context, openNotifier func() (notifier, error)) {
 	defer d.Close()
-	w := newWatch(d.o)
+	w := newWatch(d.o, openNotifier)
 	defer w.close()
 	// Lines that are being stored at a stop get a moment, so that a restart does not double them.
 	storing, giveUp := context.WithCancel(context.WithoutCancel(ctx))

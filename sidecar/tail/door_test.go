@@ -367,12 +367,14 @@ func TestDamagedPositionsNeitherStopTheStartNorSkipLines(t *testing.T) {
 	h.expect("a")
 }
 
-func (h *host) run() (stop func()) {
+func (h *host) run() (stop func()) { return h.runWith(openSystemNotifier) }
+
+func (h *host) runWith(openNotifier func() (notifier, error)) (stop func()) {
 	door, err := New(h.o)
 	h.must(err)
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { door.Run(ctx) })
+	running.Go(func() { door.run(ctx, openNotifier) })
 	h.t.Cleanup(running.Wait)
 	return func() { cancel(); running.Wait() }
 }

@@ -2,7 +2,10 @@ package tail
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -11,33 +14,35 @@ import (
 // A watch says when to look. Events only make that sooner: they are missing for directories that
 // are not there yet, for the targets of links, on network file systems, and when inotify is used up.
 type watch struct {
-	sources []Source
-	poll    *time.Ticker
-	watcher *fsnotify.Watcher // may be nil, and then the channels are
-	events  <-chan fsnotify.Event
-	errors  <-chan error
+	sources  []Source
+	poll     *time.Ticker
+	notifier notifier // the zero value if none could be opened
+	log      *slog.Logger
+	warned   bool // the watch limit has been logged
 }
 
-func newWatch(o Options) *watch {
-	w := &watch{sources: o.Sources, poll: time.NewTicker(o.Poll)}
-	watcher, err := fsnotify.NewWatcher()
-	if err != nil {
-		o.Logger.Warn("files are only polled; see fs.inotify.max_user_instances", "every", o.Poll, "err", err)
-		return w
+func newWatch(o Options, open func() (notifier, error)) *watch {
+	w := &watch{sources: o.Sources, poll: time.NewTicker(o.Poll), log: o.Logger.With("every", o.Poll)}
+	var err error
+	if w.notifier, err = open(); err != nil {
+		w.log.Warn("cannot watch log files; polling them instead (check fs.inotify.max_user_instances)", "err", err)
 	}
-	w.watcher, w.events, w.errors = watcher, watcher.Events, watcher.Errors
 	return w
 }
 
 // cover watches the directories that there are now.
 func (w *watch) cover() {
-	if w.watcher == nil {
+	if w.notifier.add == nil {
 		return
 	}
 	for _, s := range w.sources {
 		for _, pattern := range s.Paths {
 			for _, dir := range directories(pattern) {
-				_ = w.watcher.Add(dir) // else the poll finds it
+				// Polling covers a directory that cannot be watched, and each scan tries it again.
+				if err := w.notifier.add(dir); errors.Is(err, syscall.ENOSPC) && !w.warned {
+					w.warned = true
+					w.log.Warn("cannot watch a log directory; polling it instead (raise fs.inotify.max_user_watches)", "dir", dir)
+				}
 			}
 		}
 	}
@@ -61,9 +66,9 @@ func (w *watch) wait(ctx context.Context, soonest, latest time.Duration, follows
 			return rescan
 		case <-w.poll.C:
 			rescan = true
-		case <-w.errors: // events were lost
+		case <-w.notifier.errors: // events were lost
 			rescan = true
-		case e := <-w.events:
+		case e := <-w.notifier.events:
 			if e.Op == fsnotify.Write && (woken || !follows(e.Name)) {
 				continue
 			}
@@ -78,7 +83,7 @@ func (w *watch) wait(ctx context.Context, soonest, latest time.Duration, follows
 
 func (w *watch) close() {
 	w.poll.Stop()
-	if w.watcher != nil {
-		_ = w.watcher.Close()
+	if w.notifier.close != nil {
+		_ = w.notifier.close()
 	}
 }

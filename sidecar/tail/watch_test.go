@@ -1,0 +1,51 @@
+package tail
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
+)
+
+func TestFilesArePolledWhenInotifyIsExhausted(t *testing.T) {
+	for _, tt := range []struct {
+		limit string
+		open  func() (notifier, error)
+	}{
+		{"fs.inotify.max_user_instances", func() (notifier, error) { return notifier{}, syscall.EMFILE }},
+		{"fs.inotify.max_user_watches", func() (notifier, error) {
+			return notifier{add: func(string) error { return syscall.ENOSPC }, close: func() error { return nil }}, nil
+		}},
+	} {
+		t.Run(tt.limit, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				h := newHost(t, "*.log")
+				h.o.Poll, h.o.Logger = 10*time.Second, slog.New(slog.NewTextHandler(&log, nil))
+				stop := h.runWith(tt.open)
+				time.Sleep(time.Second) // changes happen between polls
+				var want []string
+				for _, change := range []string{"created", "appended", "rotated"} {
+					if change == "rotated" {
+						h.rename()
+					}
+					h.write("app.log", change+"\n")
+					want = append(want, change)
+					time.Sleep(h.o.Poll)
+					if got := ingesttest.Bodies(h.Stored()); !slices.Equal(got, want) {
+						t.Fatalf("stored %q after one poll, want %q", got, want)
+					}
+				}
+				stop()
+				if strings.Count(log.String(), tt.limit) != 1 {
+					t.Errorf("want one warning that names the limit, got:\n%s", &log)
+				}
+			})
+		})
+	}
+}
