@@ -1,6 +1,8 @@
 package sidecar
 
 import (
+	"slices"
+
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -11,5 +13,6 @@ func Codes() []protocol.RequestCode {
 	for code := range new(rocketDoor).routes() {
 		codes = append(codes, code)
 	}
+	slices.Sort(codes)
 	return codes
 }

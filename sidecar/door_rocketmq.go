@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"net"
+	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -84,5 +85,6 @@ func (d *rocketDoor) topicList(context.Context, *remoting.Conn, *protocol.Comman
 	for name := range configs {
 		list.TopicList = append(list.TopicList, name)
 	}
+	slices.Sort(list.TopicList)
 	return protocol.NewJSONResponse(nil, list)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -161,6 +162,9 @@ func testAdminsFindTheSidecar(t *testing.T) {
 	answer = s.request(protocol.GetAllTopicListFromNameServer, nil, nil)
 	if err := protocol.Unmarshal(answer.Body, &list); err != nil || !strings.Contains(strings.Join(list.TopicList, " "), "orders") {
 		t.Errorf("topic list is %s (%v)", answer.Body, err)
+	}
+	if !slices.IsSorted(list.TopicList) {
+		t.Errorf("topic list is not sorted: %q", list.TopicList)
 	}
 	if answer := s.request(protocol.RequestCode(9999), nil, nil); answer.ResponseCode() != protocol.RequestCodeNotSupported {
 		t.Errorf("an unknown request is answered with code %d", answer.Code)

@@ -51,7 +51,8 @@ func New(o Options) (*Set, error) {
 
 // Check tells whether Apply can take the settings.
 func (s *Set) Check(to Settings) error {
-	for name, sub := range to {
+	for _, name := range slices.Sorted(maps.Keys(to)) {
+		sub := to[name]
 		if err := sub.withDefaults(name, s.o.Edge).check(); err != nil {
 			return fmt.Errorf("downlink %s: %w", name, err)
 		}

@@ -89,7 +89,8 @@ func (p *Path) Door(name string) *Door {
 
 // Check says what is wrong with settings, and changes nothing.
 func (p *Path) Check(s Settings) error {
-	for name, door := range s {
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		door := s[name]
 		if err := door.check(); err != nil {
 			return fmt.Errorf("door %s: %w", name, err)
 		}

@@ -3,7 +3,9 @@ package ingest
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/sockets"
@@ -36,7 +38,8 @@ func (s DoorSettings) check() error {
 	if s.Limits.Door.negative() || s.Limits.Client.negative() {
 		return errors.New("a rate is negative; 0 is no limit")
 	}
-	for name, u := range s.Users {
+	for _, name := range slices.Sorted(maps.Keys(s.Users)) {
+		u := s.Users[name]
 		if name == "" || u.Rate.negative() {
 			return fmt.Errorf("user %q: want a name, and no negative rate", name)
 		}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/spool"
@@ -83,7 +85,8 @@ func (u Upstream) check() error {
 
 // compile checks the settings and returns their rules, ready for use.
 func (s Settings) compile() (rules, error) {
-	for name, u := range s.Upstreams {
+	for _, name := range slices.Sorted(maps.Keys(s.Upstreams)) {
+		u := s.Upstreams[name]
 		if err := u.withDefaults().check(); err != nil {
 			return nil, fmt.Errorf("upstream %s: %w", name, err)
 		}

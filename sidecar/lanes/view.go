@@ -175,7 +175,7 @@ func (s *Set) Status() Status {
 	status := Status{Lanes: []LaneStatus{}, Upstreams: []UpstreamStatus{}}
 	lanes, plan := s.ruled(), s.plan.Load()
 	slices.SortFunc(lanes, func(a, b *lane) int {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.queue.Topic(), b.queue.Topic()))
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.queue.Topic(), b.queue.Topic()), cmp.Compare(a.queue.ID(), b.queue.ID()))
 	})
 	for i, l := range lanes {
 		if topic := l.queue.Topic(); i == 0 || l.name != lanes[i-1].name || topic != lanes[i-1].queue.Topic() {

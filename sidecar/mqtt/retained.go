@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -125,10 +126,15 @@ func (r *retained) each(filter string, f func(*publication)) {
 		}
 		return
 	}
-	for name, p := range r.byName {
+	var names []string
+	for name := range r.byName {
 		if matches(filter, name) {
-			f(p)
+			names = append(names, name)
 		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		f(r.byName[name])
 	}
 }
 

@@ -111,3 +111,13 @@ func TestRetainedMessagesAreBounded(t *testing.T) {
 		s.Expect(t, "0", "1", "3", "too long to be retained")
 	})
 }
+
+func TestRetainedMessagesAreSentInTopicOrder(t *testing.T) {
+	bubble(t, func(_ *testing.T, s *site) {
+		p := s.connect(4, "p")
+		for _, name := range []string{"d", "b", "e", "a", "c"} {
+			p.publish(0, 0, name, name, retain)
+		}
+		s.retains("#", "a", "b", "c", "d", "e")
+	})
+}

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	mochi "github.com/mochi-mqtt/server/v2"
@@ -29,6 +30,7 @@ func (s subscriber) offer(p *publication, sub packets.Subscription, retain bool)
 			d.subscriptions = append(d.subscriptions, id)
 		}
 	}
+	slices.Sort(d.subscriptions)
 	s.outbox.push(d)
 }
 

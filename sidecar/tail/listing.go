@@ -55,7 +55,7 @@ func (d *Door) listOnce() listing {
 func (l listing) claim(info fs.FileInfo, preferred string) (name string) {
 	for path, other := range l {
 		if os.SameFile(info, other) {
-			if delete(l, path); name == "" || path == preferred {
+			if delete(l, path); name == "" || path == preferred || name != preferred && path < name {
 				name = path
 			}
 		}

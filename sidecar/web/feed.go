@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -79,7 +81,7 @@ func (f *feed) readQuery(r *http.Request) (from string, err error) {
 	if err != nil {
 		return "", invalid("query: %v", err)
 	}
-	for name := range query {
+	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if name != "from" && name != "group" && name != "commit" {
 			return "", invalid("query parameter %q: known are from, group, commit", name)
 		}

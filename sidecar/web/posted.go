@@ -87,6 +87,7 @@ func parse(r *http.Request, body []byte, batch bool) ([]ingest.Message, error) {
 			m.Properties = append(m.Properties, ingest.Property{Name: name, Value: query.Get(key)})
 		}
 	}
+	slices.SortFunc(m.Properties, func(a, b ingest.Property) int { return cmp.Compare(a.Name, b.Name) })
 	m.Due, err = dueTime(get("delay"), time.Now())
 	return []ingest.Message{m}, err
 }
@@ -98,15 +99,19 @@ func checkAttributes(r *http.Request, query url.Values, batch bool) error {
 	if batch {
 		where = "attributes of a batch are in its lines"
 	}
+	var unknown []string
 	for name := range query {
 		if batch || !slices.Contains(attributeNames, name) && !strings.HasPrefix(name, propertyPrefix) {
-			return fmt.Errorf("query parameter %q: %s", name, where)
+			unknown = append(unknown, fmt.Sprintf("query parameter %q", name))
 		}
 	}
 	for name := range r.Header {
 		if strings.HasPrefix(name, "X-Sluice-") && (batch || !slices.Contains(attributeHeaders, name)) {
-			return fmt.Errorf("header %s: %s", name, where)
+			unknown = append(unknown, "header "+name)
 		}
+	}
+	if len(unknown) > 0 {
+		return fmt.Errorf("%s: %s", slices.Min(unknown), where)
 	}
 	return nil
 }
