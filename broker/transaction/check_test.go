@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -44,8 +45,11 @@ func (p *producer) questions(t *testing.T) (keys []string, ends []half) {
 // message, the others every 30 s, 15 of them; then the message is where an operator finds it,
 // who may have it checked again.
 func TestHalfMessageIsCheckedThenGivenUp(t *testing.T) {
+	synctest.Test(t, testHalfMessageIsCheckedThenGivenUp)
+}
+
+func testHalfMessageIsCheckedThenGivenUp(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
-	b.freeze()
 	p := b.join(1)
 	h := b.begin("h")
 	b.rounds(5)
@@ -102,6 +106,10 @@ func TestHalfMessageIsCheckedThenGivenUp(t *testing.T) {
 
 // TestLateDecisionOnAMessageGivenUp is taken: nobody decided before.
 func TestLateDecisionOnAMessageGivenUp(t *testing.T) {
+	synctest.Test(t, testLateDecisionOnAMessageGivenUp)
+}
+
+func testLateDecisionOnAMessageGivenUp(t *testing.T) {
 	b := start(t, t.TempDir(), func(_ *spool.Options, o *Options) { o.MaxChecks = 1 })
 	b.join(1)
 	h := b.begin("h")
@@ -118,7 +126,9 @@ func TestLateDecisionOnAMessageGivenUp(t *testing.T) {
 
 // TestChecksCountOnlyWhenSent (fault F69): without a producer nothing is counted or written,
 // however many transactions are open, and the first one who comes is asked about all.
-func TestChecksCountOnlyWhenSent(t *testing.T) {
+func TestChecksCountOnlyWhenSent(t *testing.T) { synctest.Test(t, testChecksCountOnlyWhenSent) }
+
+func testChecksCountOnlyWhenSent(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	const n = 1200
 	for i := range n {
@@ -145,9 +155,10 @@ func TestChecksCountOnlyWhenSent(t *testing.T) {
 }
 
 // TestImmunity (fault F69): a message says itself from when on it may be asked about.
-func TestImmunity(t *testing.T) {
+func TestImmunity(t *testing.T) { synctest.Test(t, testImmunity) }
+
+func testImmunity(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
-	b.freeze()
 	p := b.join(1)
 	b.begin("long", "CHECK_IMMUNITY_TIME_IN_SECONDS", "600")
 	b.begin("default", "CHECK_IMMUNITY_TIME_IN_SECONDS", "-1")
@@ -173,6 +184,10 @@ func TestImmunity(t *testing.T) {
 
 // TestAnyProducerOfTheGroupIsAsked, in turn, but for those who have gone or take nothing.
 func TestAnyProducerOfTheGroupIsAsked(t *testing.T) {
+	synctest.Test(t, testAnyProducerOfTheGroupIsAsked)
+}
+
+func testAnyProducerOfTheGroupIsAsked(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	one, two, gone, full := b.join(1), b.join(2), b.join(3), b.join(4)
 	ended, end := context.WithCancel(context.Background())
@@ -192,6 +207,10 @@ func TestAnyProducerOfTheGroupIsAsked(t *testing.T) {
 
 // TestNumberOfChecksSurvivesARestart: 15 are the most, not 15 for each start.
 func TestNumberOfChecksSurvivesARestart(t *testing.T) {
+	synctest.Test(t, testNumberOfChecksSurvivesARestart)
+}
+
+func testNumberOfChecksSurvivesARestart(t *testing.T) {
 	b := start(t, t.TempDir(), func(_ *spool.Options, o *Options) { o.MaxChecks = 2 })
 	b.join(1)
 	b.begin("h")
@@ -209,6 +228,10 @@ func TestNumberOfChecksSurvivesARestart(t *testing.T) {
 // TestOpenMessagesOutliveRetention: they are stored anew before the log's beginning goes, and
 // a producer who knows the old place still decides.
 func TestOpenMessagesOutliveRetention(t *testing.T) {
+	synctest.Test(t, testOpenMessagesOutliveRetention)
+}
+
+func testOpenMessagesOutliveRetention(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.MaxBytes = 12 * 64 << 10 })
 	h := b.begin("h")
 	for range 400 {
@@ -236,6 +259,10 @@ func TestOpenMessagesOutliveRetention(t *testing.T) {
 // TestRetentionWaitsForOpenMessages: a small log that fills up between two rounds, or whose
 // messages were all too old when it was opened, keeps what is open until it was stored anew.
 func TestRetentionWaitsForOpenMessages(t *testing.T) {
+	synctest.Test(t, testRetentionWaitsForOpenMessages)
+}
+
+func testRetentionWaitsForOpenMessages(t *testing.T) {
 	small := func(so *spool.Options, _ *Options) { so.MaxBytes = 4 * 64 << 10 }
 	b := start(t, t.TempDir(), small)
 	h := b.begin("h")
@@ -276,7 +303,9 @@ func TestRetentionWaitsForOpenMessages(t *testing.T) {
 }
 
 // TestLostHalfMessageIsCounted: one that is damaged does not vanish silently.
-func TestLostHalfMessageIsCounted(t *testing.T) {
+func TestLostHalfMessageIsCounted(t *testing.T) { synctest.Test(t, testLostHalfMessageIsCounted) }
+
+func testLostHalfMessageIsCounted(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	h := b.begin("h")
 	b.rounds(1)
@@ -297,6 +326,10 @@ func TestLostHalfMessageIsCounted(t *testing.T) {
 // TestOldMessagesDoNotHoldTheGroupBack (fault F69): where the group is in both topics goes on
 // though a transaction stays open, and nothing is given up before its time.
 func TestOldMessagesDoNotHoldTheGroupBack(t *testing.T) {
+	synctest.Test(t, testOldMessagesDoNotHoldTheGroupBack)
+}
+
+func testOldMessagesDoNotHoldTheGroupBack(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	b.begin("open")
 	for i := range 100 {

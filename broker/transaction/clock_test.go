@@ -2,6 +2,7 @@ package transaction
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -10,7 +11,9 @@ import (
 
 // TestClockThatWasWrong (fault F44): a transaction that began while the clock was far ahead is
 // asked about as soon as any other, once a broker has started with the right time.
-func TestClockThatWasWrong(t *testing.T) {
+func TestClockThatWasWrong(t *testing.T) { synctest.Test(t, testClockThatWasWrong) }
+
+func testClockThatWasWrong(t *testing.T) {
 	const ahead = 25 * 365 * 24 * time.Hour
 	for _, rounds := range []int{0, 3, 10} { // not in the table, in it, and asked about already
 		b := start(t, t.TempDir(), func(so *spool.Options, o *Options) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -14,6 +15,10 @@ import (
 
 // TestEndsAsApachesBrokerWritesThem compares what is stored, field by field.
 func TestEndsAsApachesBrokerWritesThem(t *testing.T) {
+	synctest.Test(t, testEndsAsApachesBrokerWritesThem)
+}
+
+func testEndsAsApachesBrokerWritesThem(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	kept, dropped := b.begin("kept", "TAGS", "x"), b.begin("dropped")
 	halves := b.messages(message.TopicTransactionHalf, 0)
@@ -51,7 +56,9 @@ func TestEndsAsApachesBrokerWritesThem(t *testing.T) {
 
 // TestFirstDecisionCounts, before and after a restart of either kind: the same again is
 // fine, the other is refused with a code that says so.
-func TestFirstDecisionCounts(t *testing.T) {
+func TestFirstDecisionCounts(t *testing.T) { synctest.Test(t, testFirstDecisionCounts) }
+
+func testFirstDecisionCounts(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	yes, no := b.begin("yes"), b.begin("no")
 	b.end(yes, committed, protocol.Success)
@@ -75,7 +82,9 @@ func TestFirstDecisionCounts(t *testing.T) {
 }
 
 // TestDecisionsOfOneBurst: a burst has one append, and its first decision counts.
-func TestDecisionsOfOneBurst(t *testing.T) {
+func TestDecisionsOfOneBurst(t *testing.T) { synctest.Test(t, testDecisionsOfOneBurst) }
+
+func testDecisionsOfOneBurst(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	one, two := b.begin("one"), b.begin("two")
 	got := b.ask(request(one, committed), request(one, committed), request(one, rolledBack), request(two, committed))
@@ -94,6 +103,10 @@ func TestDecisionsOfOneBurst(t *testing.T) {
 // TestNobodyWaitsForOneWayRequests, which are most: they need no flush of their own, and the
 // first decision counts from when it is in the log.
 func TestNobodyWaitsForOneWayRequests(t *testing.T) {
+	synctest.Test(t, testNobodyWaitsForOneWayRequests)
+}
+
+func testNobodyWaitsForOneWayRequests(t *testing.T) {
 	dir := t.TempDir()
 	disk, err := faultfs.New(dir)
 	if err != nil {
@@ -127,7 +140,9 @@ func TestNobodyWaitsForOneWayRequests(t *testing.T) {
 }
 
 // TestWrongRequests: what names no half message, or another one than it says, ends nothing.
-func TestWrongRequests(t *testing.T) {
+func TestWrongRequests(t *testing.T) { synctest.Test(t, testWrongRequests) }
+
+func testWrongRequests(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	plain := b.put(message.Message{Topic: "t", QueueID: 2, Body: []byte("x"), Properties: []byte("PGROUP\x01p\x02")})
 	h := b.begin("h")
@@ -159,6 +174,10 @@ func TestWrongRequests(t *testing.T) {
 
 // TestRefusedStoreLeavesTransactionsOpen: nothing is lost when the store takes nothing.
 func TestRefusedStoreLeavesTransactionsOpen(t *testing.T) {
+	synctest.Test(t, testRefusedStoreLeavesTransactionsOpen)
+}
+
+func testRefusedStoreLeavesTransactionsOpen(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	one, two := b.begin("one"), b.begin("two")
 	b.refuse = errors.New("full")
@@ -175,6 +194,10 @@ func TestRefusedStoreLeavesTransactionsOpen(t *testing.T) {
 
 // TestOneBadEndDoesNotSpoilItsBurst: the others are stored without it.
 func TestOneBadEndDoesNotSpoilItsBurst(t *testing.T) {
+	synctest.Test(t, testOneBadEndDoesNotSpoilItsBurst)
+}
+
+func testOneBadEndDoesNotSpoilItsBurst(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	one, bad, two := b.begin("one"), b.begin("bad"), b.begin("two")
 	good := b.o.Append

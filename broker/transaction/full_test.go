@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -13,7 +14,9 @@ import (
 
 // TestStoreFullOfHalfMessages: a log that has nothing but open half messages refuses others,
 // and takes messages again once those were decided.
-func TestStoreFullOfHalfMessages(t *testing.T) {
+func TestStoreFullOfHalfMessages(t *testing.T) { synctest.Test(t, testStoreFullOfHalfMessages) }
+
+func testStoreFullOfHalfMessages(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.MaxBytes = 4<<20, 16<<20 })
 	var halves []half
 	body := make([]byte, 4000)

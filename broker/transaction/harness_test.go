@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -38,8 +39,7 @@ type bench struct {
 	offsets *offsets.Table
 	topics  *topics.Table
 	clients *clients.Table
-	ahead   atomic.Int64              // of the real clock, as a time.Duration
-	frozen  atomic.Pointer[time.Time] // where set, it stands for the real clock
+	ahead   atomic.Int64 // of the virtual clock, as a time.Duration
 	stop    func()
 	// refuse, where set, is what Append answers.
 	refuse error
@@ -104,13 +104,9 @@ func start(t *testing.T, dir string, change func(*spool.Options, *Options)) *ben
 // crash leaves the store as a kill of the process would and goes on with a copy of it.
 func (b *bench) crash(change func(*spool.Options, *Options)) *bench {
 	b.t.Helper()
+	synctest.Wait() // every other goroutine is blocked and no timer fires during the copy
 	to := b.t.TempDir()
-	err := os.CopyFS(to, os.DirFS(b.dir))
-	for try := 0; errors.Is(err, os.ErrNotExist) && try < 20; try++ { // a file was renamed or removed meanwhile
-		to = b.t.TempDir()
-		err = os.CopyFS(to, os.DirFS(b.dir))
-	}
-	if err != nil {
+	if err := os.CopyFS(to, os.DirFS(b.dir)); err != nil {
 		b.t.Fatal(err)
 	}
 	return start(b.t, to, change)
@@ -146,6 +142,7 @@ func (b *bench) put(m message.Message) spool.Result {
 
 func (b *bench) dispatched(end int64) {
 	b.t.Helper()
+	synctest.Wait()
 	for deadline := time.Now().Add(20 * time.Second); b.spool.Dispatched() < end; time.Sleep(100 * time.Microsecond) {
 		if time.Now().After(deadline) {
 			b.t.Fatal("the dispatcher does not come")
@@ -242,27 +239,17 @@ func (b *bench) end(h half, to state, want protocol.ResponseCode) {
 	}
 }
 
-func (b *bench) clock() time.Time {
-	now := time.Now()
-	if at := b.frozen.Load(); at != nil {
-		now = *at
-	}
-	return now.Add(time.Duration(b.ahead.Load()))
-}
-
-// freeze lets only the test move the clock, however long its rounds take.
-func (b *bench) freeze() {
-	now := time.Now()
-	b.frozen.Store(&now)
-}
+func (b *bench) clock() time.Time { return time.Now().Add(time.Duration(b.ahead.Load())) }
 
 func (b *bench) pass(d time.Duration) { b.ahead.Add(int64(d)) }
 
 // rounds lets time pass and goes through rounds, one a second.
 func (b *bench) rounds(n int) {
+	synctest.Wait()
 	for range n {
 		b.pass(time.Second)
 		b.round(context.Background())
+		synctest.Wait() // the spool flushes and dispatches between rounds
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -79,40 +80,44 @@ func powerCuts(t *testing.T, mode spool.FlushMode) {
 		list = append(list, c)
 		return nil
 	})
-	b := start(t, live, func(so *spool.Options, o *Options) {
-		so.FS, o.FS, so.Flush, so.FlushInterval = disk, disk, mode, 5*time.Millisecond
-	})
-	choice := rand.New(rand.NewPCG(2, 3))
-	for i := 0; ; i++ {
-		mu.Lock()
-		done := len(list) == cuts
-		mu.Unlock()
-		if done {
-			break
-		}
-		h := b.begin(fmt.Sprint(i))
-		told.tell(h, 0, open)
-		if to := []state{0, committed, committed, rolledBack}[choice.IntN(4)]; to != 0 {
-			told.tell(h, to, 0)
-			if choice.IntN(3) == 0 {
-				b.tell(request(h, to))
-				continue
+	synctest.Test(t, func(t *testing.T) {
+		b := start(t, live, func(so *spool.Options, o *Options) {
+			so.FS, o.FS, so.Flush, so.FlushInterval = disk, disk, mode, 5*time.Millisecond
+		})
+		choice := rand.New(rand.NewPCG(2, 3))
+		for i := 0; ; i++ {
+			mu.Lock()
+			done := len(list) == cuts
+			mu.Unlock()
+			if done {
+				break
 			}
-			b.end(h, to, protocol.Success)
-			told.tell(h, 0, to)
+			time.Sleep(time.Millisecond) // lets the periodic flush run
+			h := b.begin(fmt.Sprint(i))
+			told.tell(h, 0, open)
+			if to := []state{0, committed, committed, rolledBack}[choice.IntN(4)]; to != 0 {
+				told.tell(h, to, 0)
+				if choice.IntN(3) == 0 {
+					b.tell(request(h, to))
+					continue
+				}
+				b.end(h, to, protocol.Success)
+				told.tell(h, 0, to)
+			}
+			if i%5 == 0 {
+				b.rounds(1)
+			}
 		}
-		if i%5 == 0 {
-			b.rounds(1)
-		}
-	}
-	b.stop()
+	})
 	for _, c := range list {
 		t.Run(filepath.Base(c.dir), func(t *testing.T) {
-			if mode == spool.FlushAsync {
-				checkOnce(t, c.dir, c.begun)
-				return
-			}
-			checkAfterCut(t, c.dir, c.begun, c.tried)
+			synctest.Test(t, func(t *testing.T) {
+				if mode == spool.FlushAsync {
+					checkOnce(t, c.dir, c.begun)
+					return
+				}
+				checkAfterCut(t, c.dir, c.begun, c.tried)
+			})
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -17,7 +18,9 @@ import (
 
 // TestTornCommitIsFinished: of a commit that a power cut tore, the message is there and its op
 // record is not. It is committed, once, for Apache's broker too.
-func TestTornCommitIsFinished(t *testing.T) {
+func TestTornCommitIsFinished(t *testing.T) { synctest.Test(t, testTornCommitIsFinished) }
+
+func testTornCommitIsFinished(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	h, other := b.begin("h"), b.begin("other")
 	b.rounds(3)
@@ -63,54 +66,62 @@ func TestApachesStoreIsTakenOver(t *testing.T) {
 	for _, had := range []bool{false, true} {
 		for _, long := range []bool{false, true} {
 			t.Run(fmt.Sprintf("table=%v long=%v", had, long), func(t *testing.T) {
-				b := start(t, t.TempDir(), nil)
-				older := b.begin("older")
-				if had {
-					b.rounds(3)
-				}
-				// Apache's broker goes on: it ends some, in op records of two forms.
-				done, checked, waits := b.begin("done"), b.begin("checked"), b.begin("waits", "CHECK_IMMUNITY_TIME_IN_SECONDS", "1000")
-				waitedFor := b.begin("waited for", "CHECK_IMMUNITY_TIME_IN_SECONDS", "1000")
-				b.op("1,")
-				// It asks about one, gives it a new place, and passes the old one.
-				asked := b.anew(checked, message.PropertyTransactionCheckTimes, "15")
-				again := b.anew(waits, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waits.QueueOffset, 10))
-				b.anew(waitedFor, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waitedFor.QueueOffset, 10))
-				b.op(fmt.Sprint(waitedFor.QueueOffset, ",", older.QueueOffset, ","))
-				if err := b.offsets.Commit(message.TopicTransactionHalf, Group, 0, waitedFor.QueueOffset+1); err != nil {
-					t.Fatal(err)
-				}
-				if err := b.offsets.Save(); err != nil {
-					t.Fatal(err)
-				}
-				if long {
-					defer func(was int64) { maxReplay = was }(maxReplay)
-					maxReplay = 100
-				}
-				b = b.crash(nil)
-				b.end(done, committed, protocol.IllegalOperation)
-				b.end(older, committed, protocol.IllegalOperation)
-				if got := b.Stats().Open; got != 2 {
-					t.Errorf("%d transactions are open, want those with a new place", got)
-				}
-				b.end(again, committed, protocol.Success)
-				p := b.join(1)
-				b.rounds(10) // asked 15 times by the other broker
-				if got, _ := p.questions(t); len(got) > 0 || b.Stats().GivenUp != 1 {
-					t.Errorf("asked about %q, %+v", got, b.Stats())
-				}
-				b.end(asked, committed, protocol.Success)
-				if got := b.keys("t", 2); !slices.Equal(got, []string{"waits", "checked"}) {
-					t.Errorf("delivered: %q", got)
-				}
+				synctest.Test(t, func(t *testing.T) { testApachesStoreIsTakenOver(t, had, long) })
 			})
 		}
+	}
+}
+
+func testApachesStoreIsTakenOver(t *testing.T, had, long bool) {
+	b := start(t, t.TempDir(), nil)
+	older := b.begin("older")
+	if had {
+		b.rounds(3)
+	}
+	// Apache's broker goes on: it ends some, in op records of two forms.
+	done, checked, waits := b.begin("done"), b.begin("checked"), b.begin("waits", "CHECK_IMMUNITY_TIME_IN_SECONDS", "1000")
+	waitedFor := b.begin("waited for", "CHECK_IMMUNITY_TIME_IN_SECONDS", "1000")
+	b.op("1,")
+	// It asks about one, gives it a new place, and passes the old one.
+	asked := b.anew(checked, message.PropertyTransactionCheckTimes, "15")
+	again := b.anew(waits, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waits.QueueOffset, 10))
+	b.anew(waitedFor, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waitedFor.QueueOffset, 10))
+	b.op(fmt.Sprint(waitedFor.QueueOffset, ",", older.QueueOffset, ","))
+	if err := b.offsets.Commit(message.TopicTransactionHalf, Group, 0, waitedFor.QueueOffset+1); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.offsets.Save(); err != nil {
+		t.Fatal(err)
+	}
+	if long {
+		defer func(was int64) { maxReplay = was }(maxReplay)
+		maxReplay = 100
+	}
+	b = b.crash(nil)
+	b.end(done, committed, protocol.IllegalOperation)
+	b.end(older, committed, protocol.IllegalOperation)
+	if got := b.Stats().Open; got != 2 {
+		t.Errorf("%d transactions are open, want those with a new place", got)
+	}
+	b.end(again, committed, protocol.Success)
+	p := b.join(1)
+	b.rounds(10) // asked 15 times by the other broker
+	if got, _ := p.questions(t); len(got) > 0 || b.Stats().GivenUp != 1 {
+		t.Errorf("asked about %q, %+v", got, b.Stats())
+	}
+	b.end(asked, committed, protocol.Success)
+	if got := b.keys("t", 2); !slices.Equal(got, []string{"waits", "checked"}) {
+		t.Errorf("delivered: %q", got)
 	}
 }
 
 // TestKilledApachesStoreIsTakenOver: it was asking about a message, had stored it anew, and
 // not yet noted that it passed the first one.
 func TestKilledApachesStoreIsTakenOver(t *testing.T) {
+	synctest.Test(t, testKilledApachesStoreIsTakenOver)
+}
+
+func testKilledApachesStoreIsTakenOver(t *testing.T) {
 	for _, long := range []bool{false, true} {
 		b := start(t, t.TempDir(), nil)
 		zero := b.begin("zero") // where the log begins
@@ -154,6 +165,10 @@ func TestKilledApachesStoreIsTakenOver(t *testing.T) {
 // Apache's broker asks about a message until it has noted its end, and makes a copy of the last
 // copy each time. None of them opens the transaction again.
 func TestCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
+	synctest.Test(t, testCopiesOfAnEndedTransactionStayEnded)
+}
+
+func testCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
 	defer func(was int64) { maxReplay = was }(maxReplay)
 	for _, maxReplay = range []int64{maxReplay, 100} {
 		b := start(t, t.TempDir(), nil)
@@ -175,7 +190,9 @@ func TestCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
 
 // TestStoreIsLeftForApachesBroker: its rule, that a half message is open from where the group
 // is on unless an op record from there on names it, finds what is open.
-func TestStoreIsLeftForApachesBroker(t *testing.T) {
+func TestStoreIsLeftForApachesBroker(t *testing.T) { synctest.Test(t, testStoreIsLeftForApachesBroker) }
+
+func testStoreIsLeftForApachesBroker(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	var open []int64
 	for i := range 200 {
@@ -224,7 +241,9 @@ func (b *bench) old(key string, flag message.SysFlag, of int64) half {
 
 // TestTransactionsOfRocketMQ3: half messages that are in no queue are found, once, and can be
 // decided and checked like others.
-func TestTransactionsOfRocketMQ3(t *testing.T) {
+func TestTransactionsOfRocketMQ3(t *testing.T) { synctest.Test(t, testTransactionsOfRocketMQ3) }
+
+func testTransactionsOfRocketMQ3(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	done := b.old("done", message.TransactionPrepared, 0)
 	b.old("done", message.TransactionCommit, done.PhysicalOffset)
@@ -276,12 +295,6 @@ func TestTransactionsOfRocketMQ3(t *testing.T) {
 
 // TestDamagedFilesAreMadeAnew: whatever the files say, what is open comes from the log.
 func TestDamagedFilesAreMadeAnew(t *testing.T) {
-	b := start(t, t.TempDir(), nil)
-	yes, no, open := b.begin("yes"), b.begin("no"), b.begin("open")
-	b.end(yes, committed, protocol.Success)
-	b.rounds(3)
-	b.end(no, rolledBack, protocol.Success)
-	b.rounds(3)
 	damage := map[string]func([]byte) []byte{
 		"flipped": func(text []byte) []byte { text[len(text)/2] ^= 0x10; return text },
 		"cut":     func(text []byte) []byte { return text[:len(text)*2/3] },
@@ -292,37 +305,47 @@ func TestDamagedFilesAreMadeAnew(t *testing.T) {
 	for what, change := range damage {
 		for _, files := range [][]string{{"table"}, {"redo"}, {"table", "redo"}, {"table", "table.bak", "redo"}} {
 			t.Run(fmt.Sprint(what, files), func(t *testing.T) {
-				again := b.crash(func(_ *spool.Options, o *Options) {
-					for _, name := range files {
-						path := filepath.Join(o.Dir, name)
-						text, err := os.ReadFile(path)
-						if name == "table.bak" && os.IsNotExist(err) {
-							continue
-						}
-						if err != nil {
-							t.Fatal(err)
-						}
-						if err := os.WriteFile(path, change(text), 0o644); err != nil {
-							t.Fatal(err)
-						}
-					}
-				})
-				again.t = t
-				again.end(yes, rolledBack, protocol.IllegalOperation)
-				again.end(no, committed, protocol.IllegalOperation)
-				again.end(open, committed, protocol.Success)
-				if got := again.keys("t", 2); !slices.Equal(got, []string{"yes", "open"}) {
-					t.Errorf("delivered: %q", got)
-				}
-				again.stop()
+				synctest.Test(t, func(t *testing.T) { testDamagedFilesAreMadeAnew(t, files, change) })
 			})
 		}
 	}
 }
 
+func testDamagedFilesAreMadeAnew(t *testing.T, files []string, change func([]byte) []byte) {
+	b := start(t, t.TempDir(), nil)
+	yes, no, open := b.begin("yes"), b.begin("no"), b.begin("open")
+	b.end(yes, committed, protocol.Success)
+	b.rounds(3)
+	b.end(no, rolledBack, protocol.Success)
+	b.rounds(3)
+	again := b.crash(func(_ *spool.Options, o *Options) {
+		for _, name := range files {
+			path := filepath.Join(o.Dir, name)
+			text, err := os.ReadFile(path)
+			if name == "table.bak" && os.IsNotExist(err) {
+				continue
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, change(text), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	again.end(yes, rolledBack, protocol.IllegalOperation)
+	again.end(no, committed, protocol.IllegalOperation)
+	again.end(open, committed, protocol.Success)
+	if got := again.keys("t", 2); !slices.Equal(got, []string{"yes", "open"}) {
+		t.Errorf("delivered: %q", got)
+	}
+}
+
 // TestStartReadsWhatIsNew: a start with a table reads the log from its last mark on, and a log
 // without transactions is marked, too.
-func TestStartReadsWhatIsNew(t *testing.T) {
+func TestStartReadsWhatIsNew(t *testing.T) { synctest.Test(t, testStartReadsWhatIsNew) }
+
+func testStartReadsWhatIsNew(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
 	b.begin("open")
 	b.rounds(3)
@@ -334,6 +357,7 @@ func TestStartReadsWhatIsNew(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the last mark is at %d", b.progress.read)
 		}
+		time.Sleep(100 * time.Millisecond) // a mark waits for the periodic flush
 	}
 }
 
@@ -366,7 +390,9 @@ func TestManyDecisions(t *testing.T) {
 }
 
 // TestTornMoveIsOneTransaction: a power cut took the op record that ends the old place.
-func TestTornMoveIsOneTransaction(t *testing.T) {
+func TestTornMoveIsOneTransaction(t *testing.T) { synctest.Test(t, testTornMoveIsOneTransaction) }
+
+func testTornMoveIsOneTransaction(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
 	first, h := b.begin("first"), b.begin("h") // the first is where "not said" is written, too
 	b.rounds(3)
@@ -398,6 +424,10 @@ func TestTornMoveIsOneTransaction(t *testing.T) {
 // TestMovesAndGivingUpAreFoundAgain without the table: the op records tell them from
 // decisions.
 func TestMovesAndGivingUpAreFoundAgain(t *testing.T) {
+	synctest.Test(t, testMovesAndGivingUpAreFoundAgain)
+}
+
+func testMovesAndGivingUpAreFoundAgain(t *testing.T) {
 	b := start(t, t.TempDir(), func(_ *spool.Options, o *Options) { o.MaxChecks = 1 })
 	var halves []half
 	for i := range 300 {
@@ -449,6 +479,10 @@ func TestMovesAndGivingUpAreFoundAgain(t *testing.T) {
 
 // TestMessageTakenUpAgainSurvivesACrash that comes before the table's files know of it.
 func TestMessageTakenUpAgainSurvivesACrash(t *testing.T) {
+	synctest.Test(t, testMessageTakenUpAgainSurvivesACrash)
+}
+
+func testMessageTakenUpAgainSurvivesACrash(t *testing.T) {
 	b := start(t, t.TempDir(), func(_ *spool.Options, o *Options) { o.MaxChecks = 1 })
 	b.join(1)
 	b.begin("h")
