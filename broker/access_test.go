@@ -14,6 +14,10 @@ import (
 // TestMessagesAreNotReadByTheirPlace (fault F62): who may read one topic gets no message of
 // another by its place in the log, nor by sending it back to the own group.
 func TestMessagesAreNotReadByTheirPlace(t *testing.T) {
+	simulate(t, testMessagesAreNotReadByTheirPlace)
+}
+
+func testMessagesAreNotReadByTheirPlace(t *testing.T) {
 	e, root, spy := spied(t, nil)
 	root.want(root.send("secret", 0, "", "x"), protocol.Success) // at the log's start
 	root.want(root.send("open", 0, "", "y"), protocol.Success)
@@ -39,7 +43,9 @@ func TestMessagesAreNotReadByTheirPlace(t *testing.T) {
 
 // TestMessagesReachNoOtherTopic: the right to send to one topic is none to put messages into light
 // queues, nor to decide about other topics' transactions.
-func TestMessagesReachNoOtherTopic(t *testing.T) {
+func TestMessagesReachNoOtherTopic(t *testing.T) { simulate(t, testMessagesReachNoOtherTopic) }
+
+func testMessagesReachNoOtherTopic(t *testing.T) {
 	_, root, spy := spied(t, light)
 	root.want(root.send("open", 0, also("%LMQ%a"), "x"), protocol.Success)
 	spy.want(spy.send("open", 0, also("%LMQ%a"), "x"), protocol.NoPermission)
@@ -62,6 +68,10 @@ func TestMessagesReachNoOtherTopic(t *testing.T) {
 // TestHalfMessagesAreNotShownToStrangers: whoever calls itself a producer of a group is not told
 // what others of it have sent to topics of theirs.
 func TestHalfMessagesAreNotShownToStrangers(t *testing.T) {
+	simulate(t, testHalfMessagesAreNotShownToStrangers)
+}
+
+func testHalfMessagesAreNotShownToStrangers(t *testing.T) {
 	_, root, spy := spied(t, func(o *Options, _ *spool.Options) {
 		o.Transactions.Timeout, o.Transactions.CheckInterval = time.Millisecond, time.Millisecond
 	})
@@ -82,7 +92,9 @@ func TestHalfMessagesAreNotShownToStrangers(t *testing.T) {
 }
 
 // TestLagOfOtherTopicsIsNotTold: nor is a topic looked at as often as it is named.
-func TestLagOfOtherTopicsIsNotTold(t *testing.T) {
+func TestLagOfOtherTopicsIsNotTold(t *testing.T) { simulate(t, testLagOfOtherTopicsIsNotTold) }
+
+func testLagOfOtherTopicsIsNotTold(t *testing.T) {
 	_, root, spy := spied(t, nil)
 	root.createTopic("secret", 1)
 	root.createTopic("open", 1)

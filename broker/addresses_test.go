@@ -12,6 +12,10 @@ import (
 // TestPropertiesDoNotAddressMessages (faults F59, F60): a message that waits says in its properties
 // where it belongs. What its producer wrote there leads nowhere.
 func TestPropertiesDoNotAddressMessages(t *testing.T) {
+	simulate(t, testPropertiesDoNotAddressMessages)
+}
+
+func testPropertiesDoNotAddressMessages(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) { soon(o, so); o.LightQueues = true })
 	e.createTopic("t", 2)
 	e.createTopic("other", 2)

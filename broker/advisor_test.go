@@ -9,7 +9,9 @@ import (
 
 // TestGroupsAreToldWhereToRead: a group's settings name a broker for messages in memory and one for
 // older ones; they count only where slaves may be read.
-func TestGroupsAreToldWhereToRead(t *testing.T) {
+func TestGroupsAreToldWhereToRead(t *testing.T) { simulate(t, testGroupsAreToldWhereToRead) }
+
+func testGroupsAreToldWhereToRead(t *testing.T) {
 	for reads, want := range map[bool]int64{false: 0, true: 2} {
 		e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.SlaveReads = reads })
 		config := protocol.NewSubscriptionGroupConfig("g")

@@ -18,7 +18,9 @@ import (
 // TestEveryAnswerIsWhole (faults F57, F83): whatever is asked, in either coding, the answer comes in
 // that coding with the request's opaque, says that it is one and who speaks, and gives a reason
 // unless it is a success. In the binary coding codes have 16 bits, of which pops need more.
-func TestEveryAnswerIsWhole(t *testing.T) {
+func TestEveryAnswerIsWhole(t *testing.T) { simulate(t, testEveryAnswerIsWhole) }
+
+func testEveryAnswerIsWhole(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	w := e.dial(t)
 	codes := append(Codes(), 31999)
@@ -47,14 +49,16 @@ func TestEveryAnswerIsWhole(t *testing.T) {
 }
 
 // patterned is a body that shows when a byte of it is another's.
-func patterned(connection, number int) []byte {
+func patterned(rng *rand.Rand, connection, number int) []byte {
 	word := fmt.Sprintf("<%d.%d>", connection, number)
-	return bytes.Repeat([]byte(word), 1+rand.IntN(600))
+	return bytes.Repeat([]byte(word), 1+rng.IntN(600))
 }
 
 // TestStoredBodiesNeverMix (fault F56): many connections send at once while others read, and each
 // message is stored and read as it was sent.
-func TestStoredBodiesNeverMix(t *testing.T) {
+func TestStoredBodiesNeverMix(t *testing.T) { simulate(t, testStoredBodiesNeverMix) }
+
+func testStoredBodiesNeverMix(t *testing.T) {
 	const connections, each = 16, 200
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes = 4 << 20 })
 	e.createTopic("t", connections)
@@ -62,9 +66,10 @@ func TestStoredBodiesNeverMix(t *testing.T) {
 	for c := range connections {
 		w := e.dial(t)
 		sending.Go(func() {
+			rng := rand.New(rand.NewPCG(uint64(c), 1))
 			var frames []byte
 			for i := range each {
-				request := sendRequest("t", int32(c), "", patterned(c, i))
+				request := sendRequest("t", int32(c), "", patterned(rng, c, i))
 				request.Coding = protocol.Coding(i % 2)
 				frames = request.AppendTo(frames)
 			}
@@ -90,7 +95,9 @@ func TestStoredBodiesNeverMix(t *testing.T) {
 
 // TestPropertiesOfAnyText: what a client says of its messages is stored and read as it wrote it,
 // in any language, and whether its JSON escapes characters or not.
-func TestPropertiesOfAnyText(t *testing.T) {
+func TestPropertiesOfAnyText(t *testing.T) { simulate(t, testPropertiesOfAnyText) }
+
+func testPropertiesOfAnyText(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	const text = `中文 «тест» "quoted" \back/ 😀 é`

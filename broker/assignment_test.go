@@ -1,31 +1,14 @@
 package broker
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
-	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
-
-// startNamesrv runs a name server until the test ends, and returns its address.
-func startNamesrv(t *testing.T) string {
-	t.Helper()
-	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { _ = n.Run(ctx) })
-	t.Cleanup(func() { cancel(); running.Wait() })
-	return n.Addr().String()
-}
 
 // assigned asks which queues a client has, as "mode broker/queue".
 func (p *peer) assigned(client, strategy string, model protocol.MessageModel) (list []string, ok bool) {
@@ -58,7 +41,9 @@ func (p *peer) setMode(topic string, mode protocol.RequestMode, share int32) *pr
 
 // TestDeletedNamesLeaveNoMode: who takes the name of a topic or group that was deleted pulls, as
 // everybody does at first, also after a start.
-func TestDeletedNamesLeaveNoMode(t *testing.T) {
+func TestDeletedNamesLeaveNoMode(t *testing.T) { simulate(t, testDeletedNamesLeaveNoMode) }
+
+func testDeletedNamesLeaveNoMode(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	left := func(e *engine) string { return string(e.must(protocol.GetAllMessageRequestMode, nil, nil).Body) }
@@ -82,8 +67,10 @@ func TestDeletedNamesLeaveNoMode(t *testing.T) {
 
 // TestAssignment: the broker divides the queues of all brokers among the members that it
 // knows, and lets those pop that an operator wants to.
-func TestAssignment(t *testing.T) {
-	server := startNamesrv(t)
+func TestAssignment(t *testing.T) { simulate(t, testAssignment) }
+
+func testAssignment(t *testing.T) {
+	server := startNameServer(t)
 	onServer := func(name string) func(*Options, *spool.Options) {
 		return func(o *Options, _ *spool.Options) { o.Name, o.NameServers = name, []string{server} }
 	}

@@ -33,7 +33,9 @@ func propertiesOf(n int, unique bool) string {
 
 // TestPropertiesLimit (fault F13): the length field has 15 bits. What fits comes
 // back exactly, what does not is refused with 13 and leaves nothing.
-func TestPropertiesLimit(t *testing.T) {
+func TestPropertiesLimit(t *testing.T) { simulate(t, testPropertiesLimit) }
+
+func testPropertiesLimit(t *testing.T) {
 	const limit = 32767
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("single", 1)
@@ -81,7 +83,9 @@ func TestPropertiesLimit(t *testing.T) {
 // TestBatchKeepsMessagesApart (fault F14): three messages in one request are
 // three records of their own, side by side, whether or not the last separator of
 // their properties is there.
-func TestBatchKeepsMessagesApart(t *testing.T) {
+func TestBatchKeepsMessagesApart(t *testing.T) { simulate(t, testBatchKeepsMessagesApart) }
+
+func testBatchKeepsMessagesApart(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for round, end := range []string{"\x02", ""} {
@@ -141,7 +145,9 @@ func checkBatch(t *testing.T, e *engine, answer *protocol.Command, first int64, 
 
 // TestSingleMessageProperties: the broker's own properties are set, whatever the
 // client wrote there, and a missing unique key is made.
-func TestSingleMessageProperties(t *testing.T) {
+func TestSingleMessageProperties(t *testing.T) { simulate(t, testSingleMessageProperties) }
+
+func testSingleMessageProperties(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for _, end := range []string{"\x02", ""} {
 		sent := e.mustSend("t", 0, "MSG_REGION\x01mine\x02POP_CK\x01x\x02KEYS\x01a b\x02TAGS\x01tag"+end, "x")
@@ -165,7 +171,9 @@ func TestSingleMessageProperties(t *testing.T) {
 }
 
 // TestBatchesThatMakeNoSense are refused whole.
-func TestBatchesThatMakeNoSense(t *testing.T) {
+func TestBatchesThatMakeNoSense(t *testing.T) { simulate(t, testBatchesThatMakeNoSense) }
+
+func testBatchesThatMakeNoSense(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.createGroup("g")

@@ -2,17 +2,16 @@ package broker
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/test/harness"
 )
 
 // TestDashboardGetsItsAnswers replays what the pages of Apache's dashboard ask beyond the exporter,
 // as recorded from its library, and where it asks: on the VIP channel.
-func TestDashboardGetsItsAnswers(t *testing.T) {
-	port := harness.FreePort(t)
+func TestDashboardGetsItsAnswers(t *testing.T) { simulate(t, testDashboardGetsItsAnswers) }
+
+func testDashboardGetsItsAnswers(t *testing.T) {
+	const port = 10911
 	e := startRecorded(t, func(o *Options) { o.Listen, o.VIPChannel = fmt.Sprint("127.0.0.1:", port), true })
 	e.createTopic("NewPlain", 4)
 	e.mustSend("NewPlain", 3, "KEYS\x01key-1\x02", "found by key")
@@ -62,8 +61,12 @@ func TestDashboardGetsItsAnswers(t *testing.T) {
 }
 
 func TestBrokerServesThoughItsVIPChannelIsTaken(t *testing.T) {
-	port := harness.FreePort(t)
-	taken, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port-2))
+	simulate(t, testBrokerServesThoughItsVIPChannelIsTaken)
+}
+
+func testBrokerServesThoughItsVIPChannelIsTaken(t *testing.T) {
+	const port = 10911
+	taken, err := network.Listen(fmt.Sprint("127.0.0.1:", port-2))
 	if err != nil {
 		t.Fatal(err)
 	}

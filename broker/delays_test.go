@@ -14,7 +14,9 @@ import (
 
 // TestDelayedMessages: messages on a level and at a time come when they are due, as they
 // were sent, and the answers to their sends are as for others.
-func TestDelayedMessages(t *testing.T) {
+func TestDelayedMessages(t *testing.T) { simulate(t, testDelayedMessages) }
+
+func testDelayedMessages(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) {
 		o.DelayLevels = message.DelayLevels{50 * time.Millisecond, 100 * time.Millisecond}
 		so.DelayLevels = o.DelayLevels
@@ -32,7 +34,7 @@ func TestDelayedMessages(t *testing.T) {
 	}
 	e.awaitMax("t", 2, 3)
 	for _, m := range e.pullAll("t", 2, 0) {
-		if after := time.UnixMilli(m.StoreTimestamp).Sub(began); after < wait[string(m.Body)]-time.Millisecond {
+		if after := time.UnixMilli(m.StoreTimestamp).Sub(began); after != wait[string(m.Body)] {
 			t.Errorf("%s came after %v", m.Body, after)
 		}
 		if property(&m, "TAGS") != "a" || property(&m, "DELAY") != "" || property(&m, "UNIQ_KEY") == "" || m.BornTimestamp != 1 {
@@ -42,7 +44,9 @@ func TestDelayedMessages(t *testing.T) {
 }
 
 // TestRecall: a message that is taken back never comes, and who asks learns what became of it.
-func TestRecall(t *testing.T) {
+func TestRecall(t *testing.T) { simulate(t, testRecall) }
+
+func testRecall(t *testing.T) {
 	e := start(t, t.TempDir(), withIndex)
 	e.createTopic("t", 1)
 	e.createTopic("u", 1)
@@ -93,6 +97,10 @@ func TestRecall(t *testing.T) {
 
 // TestDelayProgressIsToldAsApacheDoes: what followers and tools ask about delayed messages.
 func TestDelayProgressIsToldAsApacheDoes(t *testing.T) {
+	simulate(t, testDelayProgressIsToldAsApacheDoes)
+}
+
+func testDelayProgressIsToldAsApacheDoes(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.mustSend("t", 0, "DELAY\x013\x02", "x")
@@ -127,7 +135,9 @@ func TestDelayProgressIsToldAsApacheDoes(t *testing.T) {
 }
 
 // TestDelayedMessagesInLightQueues: a message is in its light queues when it is due, not before.
-func TestDelayedMessagesInLightQueues(t *testing.T) {
+func TestDelayedMessagesInLightQueues(t *testing.T) { simulate(t, testDelayedMessagesInLightQueues) }
+
+func testDelayedMessagesInLightQueues(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) {
 		light(o, so)
 		o.DelayLevels = message.DelayLevels{50 * time.Millisecond}
@@ -138,9 +148,7 @@ func TestDelayedMessagesInLightQueues(t *testing.T) {
 	e.mustSend("t", 0, also("%LMQ%a")+"DELAY\x011\x02", "x")
 	e.mustSend("t", 0, also("%LMQ%a")+"TIMER_DELAY_MS\x0150\x02", "x")
 	e.awaitMax("%LMQ%a", 0, 2)
-	if after := time.Since(began); after < 49*time.Millisecond { // times are whole ms
-		t.Errorf("they came after %v", after)
-	}
+	wantElapsed(t, "delivery", began, 50*time.Millisecond)
 	if got := e.pull(e.pullLight("%LMQ%a", 0, 0)); len(got.messages) != 2 || got.messages[0].Topic != "t" || got.messages[1].Topic != "t" {
 		t.Errorf("code %d, %+v", got.code, got.messages)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -53,6 +54,10 @@ func blockFlush(disk *faultfs.FS) (release func()) {
 // of a message hangs, its sender waits, and no reader sees it, not even one that
 // waits for it.
 func TestUndurableMessageIsNeitherAcknowledgedNorRead(t *testing.T) {
+	simulate(t, testUndurableMessageIsNeitherAcknowledgedNorRead)
+}
+
+func testUndurableMessageIsNeitherAcknowledgedNorRead(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -68,6 +73,7 @@ func TestUndurableMessageIsNeitherAcknowledgedNorRead(t *testing.T) {
 		e.offset(protocol.GetMaxOffset, "t", 0)
 		return e.spool.Stats().MaxOffset != before
 	})
+	synctest.Wait()
 	// It is in the log now. Many round trips later nobody has been told.
 	for range 50 {
 		if got := e.offset(protocol.GetMaxOffset, "t", 0); got != 0 {
@@ -95,7 +101,9 @@ func TestUndurableMessageIsNeitherAcknowledgedNorRead(t *testing.T) {
 
 // TestSendThatNeedNotWait: WAIT=false asks for an answer before the flush. The
 // message is no more readable for it.
-func TestSendThatNeedNotWait(t *testing.T) {
+func TestSendThatNeedNotWait(t *testing.T) { simulate(t, testSendThatNeedNotWait) }
+
+func testSendThatNeedNotWait(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -116,7 +124,9 @@ func TestSendThatNeedNotWait(t *testing.T) {
 // TestFailedFlushStopsSends: after a flush that failed nothing is known about
 // the disk, so sends are refused with the code that sends clients elsewhere,
 // and reads go on.
-func TestFailedFlushStopsSends(t *testing.T) {
+func TestFailedFlushStopsSends(t *testing.T) { simulate(t, testFailedFlushStopsSends) }
+
+func testFailedFlushStopsSends(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -135,7 +145,9 @@ func TestFailedFlushStopsSends(t *testing.T) {
 // TestRefusedSendsAreNotStored (fault F51): whatever the disk does, a message
 // whose send was answered with an error is not in the log, one that was
 // acknowledged is there once, and so it stays after a restart and after a crash.
-func TestRefusedSendsAreNotStored(t *testing.T) {
+func TestRefusedSendsAreNotStored(t *testing.T) { restartAndCrash(t, testRefusedSendsAreNotStored) }
+
+func testRefusedSendsAreNotStored(t *testing.T, crash bool) {
 	const senders, each = 4, 60
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
@@ -174,14 +186,12 @@ func TestRefusedSendsAreNotStored(t *testing.T) {
 	if refused == 0 || refused == senders*each {
 		t.Fatalf("%d of %d sends were refused: the test tests nothing", refused, senders*each)
 	}
-	crashed := e.crashCopy(t)
+	if crash {
+		dir = e.crashCopy(t)
+	}
 	checkOutcome(t, e, outcome)
 	e.stop()
-	for name, at := range map[string]string{"restart": dir, "crash": crashed} {
-		t.Run(name, func(t *testing.T) {
-			checkOutcome(t, start(t, at, func(_ *Options, so *spool.Options) { so.SegmentBytes = 256 << 10 }), outcome)
-		})
-	}
+	checkOutcome(t, start(t, dir, func(_ *Options, so *spool.Options) { so.SegmentBytes = 256 << 10 }), outcome)
 }
 
 // sendMany sends single messages and batches of three and says which bodies
@@ -237,6 +247,10 @@ func checkOutcome(t *testing.T, e *engine, outcome []map[string]bool) {
 // and what is stored stays readable; when there is room sends go on without a
 // restart.
 func TestFullDiskRefusesUntilThereIsRoom(t *testing.T) {
+	simulate(t, testFullDiskRefusesUntilThereIsRoom)
+}
+
+func testFullDiskRefusesUntilThereIsRoom(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -260,6 +274,10 @@ func TestFullDiskRefusesUntilThereIsRoom(t *testing.T) {
 // TestBrokenTableDoesNotSwallowAChange: a change whose file cannot be written is
 // refused and not half there.
 func TestBrokenTableDoesNotSwallowAChange(t *testing.T) {
+	simulate(t, testBrokenTableDoesNotSwallowAChange)
+}
+
+func testBrokenTableDoesNotSwallowAChange(t *testing.T) {
 	dir := t.TempDir()
 	disk, _ := faultyDisk(t, dir)
 	e := start(t, dir, func(o *Options, _ *spool.Options) { o.FS = disk })
@@ -286,7 +304,9 @@ func TestBrokenTableDoesNotSwallowAChange(t *testing.T) {
 // takes, each acknowledged message is there once and in order, topics and groups
 // are as they were answered, no group is beyond its queue's end for good, and
 // the broker goes on.
-func TestPowerCut(t *testing.T) {
+func TestPowerCut(t *testing.T) { simulate(t, testPowerCut) }
+
+func testPowerCut(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, func(o *Options, so *spool.Options) {

@@ -24,7 +24,9 @@ func (p *peer) sendPriced(topic string, price int) {
 
 // TestPullByExpression: an expression over the properties decides what a consumer gets,
 // whether it comes with the pull or came with a heartbeat.
-func TestPullByExpression(t *testing.T) {
+func TestPullByExpression(t *testing.T) { simulate(t, testPullByExpression) }
+
+func testPullByExpression(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for i := range 10 {
@@ -54,7 +56,9 @@ func TestPullByExpression(t *testing.T) {
 
 // TestHeldPullWaitsForItsExpression (fault F48): a consumer that waits is not woken by
 // what it does not want, and not passed by what it does.
-func TestHeldPullWaitsForItsExpression(t *testing.T) {
+func TestHeldPullWaitsForItsExpression(t *testing.T) { simulate(t, testHeldPullWaitsForItsExpression) }
+
+func testHeldPullWaitsForItsExpression(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync })
 	e.createTopic("t", 1)
 	sender := e.join(t)
@@ -81,7 +85,9 @@ func TestHeldPullWaitsForItsExpression(t *testing.T) {
 
 // TestCheckClientConfig: a consumer learns before it starts what is wrong with its
 // expression, and where.
-func TestCheckClientConfig(t *testing.T) {
+func TestCheckClientConfig(t *testing.T) { simulate(t, testCheckClientConfig) }
+
+func testCheckClientConfig(t *testing.T) {
 	for _, tagsOnly := range []bool{false, true} {
 		e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.TagsOnly = tagsOnly })
 		for _, c := range []struct {

@@ -14,7 +14,9 @@ import (
 
 // TestNamespaces: a client's namespace stands before the names of its topics and groups, and inside
 // those that are derived from them.
-func TestNamespaces(t *testing.T) {
+func TestNamespaces(t *testing.T) { simulate(t, testNamespaces) }
+
+func testNamespaces(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	e.mustSend("ns%t", 0, "", "body")
 	consumer := e.join(t)
@@ -31,7 +33,9 @@ func TestNamespaces(t *testing.T) {
 }
 
 // TestUnitsMarkTheirTopics: operators list topics by these marks.
-func TestUnitsMarkTheirTopics(t *testing.T) {
+func TestUnitsMarkTheirTopics(t *testing.T) { simulate(t, testUnitsMarkTheirTopics) }
+
+func testUnitsMarkTheirTopics(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	for _, topic := range []string{"t", "%RETRY%g"} {
 		h := sendHeader(topic, 0, "")
@@ -49,7 +53,9 @@ func TestUnitsMarkTheirTopics(t *testing.T) {
 
 // TestTracesAreFoundByMessage: clients write what became of a message to a topic of its own, under the
 // message's id and keys.
-func TestTracesAreFoundByMessage(t *testing.T) {
+func TestTracesAreFoundByMessage(t *testing.T) { simulate(t, testTracesAreFoundByMessage) }
+
+func testTracesAreFoundByMessage(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, func(o *Options, so *spool.Options) { withIndex(o, so); o.TraceTopic, o.AutoCreateTopics = true, false })
 	const id = "7F0000010007D2A1B2C300000000000A"
@@ -70,7 +76,9 @@ func TestTracesAreFoundByMessage(t *testing.T) {
 
 // TestCompressedBodiesStayAsTheyAre (fault F52): a broker that looked inside could make them larger
 // than it stores.
-func TestCompressedBodiesStayAsTheyAre(t *testing.T) {
+func TestCompressedBodiesStayAsTheyAre(t *testing.T) { simulate(t, testCompressedBodiesStayAsTheyAre) }
+
+func testCompressedBodiesStayAsTheyAre(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	for i, kind := range []message.SysFlag{0, message.CompressionLZ4, message.CompressionZstd, message.CompressionZlib} {
 		flag := message.Compressed | kind

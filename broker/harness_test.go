@@ -11,14 +11,17 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -29,6 +32,36 @@ const patience = 20 * time.Second
 
 // ample is a time that a test waits out, and that must not be over during its next few requests.
 const ample = 2 * time.Second
+
+// network carries the connections of the running test. It is the operating system's, except
+// during simulate. Tests in this package therefore cannot run in parallel.
+var network = sockets.OrSystem(nil)
+
+// simulate runs a test on virtual time and an in-memory network. Requests and disk I/O take no
+// time, so a loop that waits for a timer must sleep.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	defer func(system sockets.Network) { network = system }(network)
+	synctest.Test(t, func(t *testing.T) {
+		network = memnet.New()
+		test(t)
+	})
+}
+
+// restartAndCrash simulates a test twice: with a clean shutdown, and with a crash.
+func restartAndCrash(t *testing.T, test func(t *testing.T, crash bool)) {
+	for _, name := range []string{"restart", "crash"} {
+		t.Run(name, func(t *testing.T) { simulate(t, func(t *testing.T) { test(t, name == "crash") }) })
+	}
+}
+
+// wantElapsed checks that exactly the wanted virtual time has passed since began.
+func wantElapsed(t *testing.T, what string, began time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(began); got != want {
+		t.Errorf("%s took %v, want %v", what, got, want)
+	}
+}
 
 // engine is a running broker on a store of its own, and a client of it.
 type engine struct {
@@ -45,7 +78,7 @@ type engine struct {
 // start runs an engine in dir until the test ends or stop is called.
 func start(t testing.TB, dir string, change func(*Options, *spool.Options)) *engine {
 	t.Helper()
-	o := Options{Listen: "127.0.0.1:0", Dir: dir, AutoCreateTopics: true, Logger: slog.New(slog.DiscardHandler)}
+	o := Options{Network: network, Listen: "127.0.0.1:0", Dir: dir, AutoCreateTopics: true, Logger: slog.New(slog.DiscardHandler)}
 	so := spool.Options{Dir: dir, SegmentBytes: 1 << 20}
 	if change != nil {
 		change(&o, &so)
@@ -83,17 +116,13 @@ func start(t testing.TB, dir string, change func(*Options, *spool.Options)) *eng
 	return e
 }
 
-// crashCopy copies the store as it is now, while the engine runs: what a kill
-// of the process would leave.
+// crashCopy returns a copy of the store as a kill of the process would leave it. It requires
+// simulate: every other goroutine is blocked and no timer fires while the files are copied.
 func (e *engine) crashCopy(t *testing.T) string {
 	t.Helper()
+	synctest.Wait()
 	to := t.TempDir()
-	err := os.CopyFS(to, os.DirFS(e.dir))
-	for try := 0; errors.Is(err, os.ErrNotExist) && try < 20; try++ { // a file was renamed or removed meanwhile
-		to = t.TempDir()
-		err = os.CopyFS(to, os.DirFS(e.dir))
-	}
-	if err != nil {
+	if err := os.CopyFS(to, os.DirFS(e.dir)); err != nil {
 		t.Fatal(err)
 	}
 	return to
@@ -102,6 +131,7 @@ func (e *engine) crashCopy(t *testing.T) string {
 // configFiles reads the files of the tables; that of the timer is written in its own time.
 func configFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
+	synctest.Wait()
 	files := map[string]string{}
 	err := filepath.WalkDir(filepath.Join(dir, "config"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || d.Name() == "timercheck" {
@@ -109,11 +139,11 @@ func configFiles(t *testing.T, dir string) map[string]string {
 		}
 		text, err := os.ReadFile(path)
 		info, infoErr := d.Info()
-		if errors.Is(errors.Join(err, infoErr), fs.ErrNotExist) { // renamed meanwhile
-			return nil
+		if err := errors.Join(err, infoErr); err != nil {
+			return err
 		}
 		files[path] = info.ModTime().String() + string(text)
-		return errors.Join(err, infoErr)
+		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -149,7 +179,7 @@ func connect(t testing.TB, addr string, answers ...remoting.Table) *peer {
 	for _, more := range answers {
 		maps.Copy(table, more)
 	}
-	p.client = remoting.NewClient(remoting.ClientOptions{Table: table, Signer: p.signer})
+	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Table: table, Signer: p.signer})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.client.Run(ctx) })
@@ -215,7 +245,7 @@ func receive[T any](t testing.TB, from <-chan T, what string) (got T) {
 // eventually asks until it is so.
 func eventually(t testing.TB, what string, so func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !so(); {
+	for deadline := time.Now().Add(patience); !so(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within %v: %s", patience, what)
 		}

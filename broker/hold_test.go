@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +41,9 @@ func (w *wire) pulls(topic string, queues int, hold time.Duration) {
 
 // TestHeldPullsAreCheap: ten thousand consumers that wait cost little memory, and each
 // gets its message at once.
-func TestHeldPullsAreCheap(t *testing.T) {
+func TestHeldPullsAreCheap(t *testing.T) { simulate(t, testHeldPullsAreCheap) }
+
+func testHeldPullsAreCheap(t *testing.T) {
 	const conns, queues = 100, 100
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync })
 	wires := make([]*wire, conns)
@@ -61,25 +62,21 @@ func TestHeldPullsAreCheap(t *testing.T) {
 	if cost > 25<<20 {
 		t.Errorf("%d held pulls take %d bytes", conns*queues, cost)
 	}
-	var late []time.Duration
 	for i, w := range wires {
+		sent := time.Now()
 		e.mustSend(fmt.Sprint("t", i), int32(i), "", "x")
-		answered := time.Now()
 		if got := w.read(); got.Opaque != int32(i+1) || got.Code != 0 {
 			t.Fatalf("answer to pull %d with code %d, want one to %d", got.Opaque, got.Code, i+1)
 		}
-		late = append(late, time.Since(answered))
-	}
-	slices.Sort(late)
-	t.Logf("delivered %v after the answer to the send, at worst %v", late[conns/2], late[conns-1])
-	if late[conns/2] > 50*time.Millisecond {
-		t.Errorf("the median message is delivered %v after its send was answered", late[conns/2])
+		wantElapsed(t, "delivery to a long-polling pull", sent, 0)
 	}
 }
 
 // TestHeldPullsAreBounded: beyond the limit a pull is told why it cannot wait, and the
 // places of a consumer that has gone are free for others.
-func TestHeldPullsAreBounded(t *testing.T) {
+func TestHeldPullsAreBounded(t *testing.T) { simulate(t, testHeldPullsAreBounded) }
+
+func testHeldPullsAreBounded(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.maxHeldPulls = 10 })
 	e.createTopic("t", 10)
 	first, second := e.dial(t), e.dial(t)
@@ -104,7 +101,9 @@ func TestHeldPullsAreBounded(t *testing.T) {
 
 // TestManyConsumersOfOneQueue: all that wait for the same message get it, each once, and
 // those whose time is over while it comes get one answer, too.
-func TestManyConsumersOfOneQueue(t *testing.T) {
+func TestManyConsumersOfOneQueue(t *testing.T) { simulate(t, testManyConsumersOfOneQueue) }
+
+func testManyConsumersOfOneQueue(t *testing.T) {
 	const conns, each = 20, 50
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync })
 	e.createTopic("t", 1)
@@ -123,6 +122,7 @@ func TestManyConsumersOfOneQueue(t *testing.T) {
 		}
 		wires[i].write(frames)
 	}
+	time.Sleep(5 * time.Millisecond) // some pulls have expired, and others expire now
 	e.mustSend("t", 0, "", "x")
 	for _, w := range wires {
 		seen := map[int32]bool{}

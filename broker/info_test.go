@@ -64,7 +64,9 @@ func checkRuntimeInfo(t *testing.T, info map[string]string) {
 
 // TestRuntimeInfo (fault F81): every key is there and readable from the first
 // answer on, and tells the truth later.
-func TestRuntimeInfo(t *testing.T) {
+func TestRuntimeInfo(t *testing.T) { simulate(t, testRuntimeInfo) }
+
+func testRuntimeInfo(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	info := e.runtimeInfo()
@@ -76,6 +78,7 @@ func TestRuntimeInfo(t *testing.T) {
 	}
 	for range 3 {
 		e.mustSend("t", 0, "", string(filled(1000, "x")))
+		time.Sleep(time.Millisecond) // each message has its own store time
 	}
 	e.awaitMax("t", 0, 3)
 	e.send("t", 99, "", "refused")
@@ -166,7 +169,9 @@ func TestDays(t *testing.T) {
 }
 
 // TestBrokerConfig: 26 answers properties text and a version that tools decode.
-func TestBrokerConfig(t *testing.T) {
+func TestBrokerConfig(t *testing.T) { simulate(t, testBrokerConfig) }
+
+func testBrokerConfig(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) {
 		o.Name, o.Cluster, o.FlushSync, o.MaxPullMessages = "edge-7", "Edge", true, 64
 	})

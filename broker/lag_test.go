@@ -28,13 +28,16 @@ func (e *engine) sendSome(topic string, queue int32, n int) {
 	from := e.spool.Queue(topic, queue).Max()
 	for range n {
 		e.mustSend(topic, queue, "", "x")
+		time.Sleep(time.Millisecond) // each message has its own store time
 	}
 	e.awaitMax(topic, queue, from+int64(n))
 }
 
 // TestTopicReach: how far queues reach, in the form that Java's tools read: objects as
 // keys, and a queue without messages as zeros. Tools wait for a new topic to be there.
-func TestTopicReach(t *testing.T) {
+func TestTopicReach(t *testing.T) { simulate(t, testTopicReach) }
+
+func testTopicReach(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.sendSome("t", 1, 3)
@@ -56,7 +59,9 @@ func (p *peer) lag(h *protocol.GetConsumeStatsRequest) protocol.ConsumeStats {
 
 // TestLag: a group's lag has where the queue ends, what it has committed, what it has
 // pulled, and when the last message that it consumed was stored.
-func TestLag(t *testing.T) {
+func TestLag(t *testing.T) { simulate(t, testLag) }
+
+func testLag(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.sendSome("t", 0, 5)
@@ -84,7 +89,9 @@ func TestLag(t *testing.T) {
 // TestLagOfWhat: without a topic, the lag is that of all topics that the group has read
 // and, while it is connected, subscribes to. A list is taken as it is. A group that nobody
 // knows has none, with code 0: the admin client makes "not found" of it.
-func TestLagOfWhat(t *testing.T) {
+func TestLagOfWhat(t *testing.T) { simulate(t, testLagOfWhat) }
+
+func testLagOfWhat(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for _, topic := range []string{"a", "b"} {
 		e.createTopic(topic, 1)
@@ -122,7 +129,9 @@ func TestLagOfWhat(t *testing.T) {
 }
 
 // TestLagOfAllGroups: 317 sums up what no group has consumed yet.
-func TestLagOfAllGroups(t *testing.T) {
+func TestLagOfAllGroups(t *testing.T) { simulate(t, testLagOfAllGroups) }
+
+func testLagOfAllGroups(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.createGroup("idle")
@@ -152,7 +161,9 @@ func TestLagOfAllGroups(t *testing.T) {
 }
 
 // TestConsumeTimeSpan: when messages were stored, and how old the next one is.
-func TestConsumeTimeSpan(t *testing.T) {
+func TestConsumeTimeSpan(t *testing.T) { simulate(t, testConsumeTimeSpan) }
+
+func testConsumeTimeSpan(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.createGroup("g")
@@ -167,7 +178,7 @@ func TestConsumeTimeSpan(t *testing.T) {
 	if full.MinTimeStamp != e.storedAt("t", 0, 0) || full.ConsumeTimeStamp != e.storedAt("t", 0, 1) || full.MaxTimeStamp != e.storedAt("t", 0, 2) {
 		t.Errorf("span of the full queue: %+v", full)
 	}
-	if age := time.Now().UnixMilli() - full.MaxTimeStamp; full.DelayTime < 0 || full.DelayTime > age {
+	if age := time.Now().UnixMilli() - full.MaxTimeStamp; full.DelayTime != age {
 		t.Errorf("the next message is %d ms old, at most %d were possible", full.DelayTime, age)
 	}
 	if empty.MinTimeStamp != -1 || empty.MaxTimeStamp != -1 || empty.DelayTime != 0 {
@@ -180,7 +191,9 @@ func TestConsumeTimeSpan(t *testing.T) {
 
 // TestSmallestOffsetsChangeNothing (fault F29): asking for the smallest offsets, leaving a
 // group out, takes no offset from it, now or after a restart.
-func TestSmallestOffsetsChangeNothing(t *testing.T) {
+func TestSmallestOffsetsChangeNothing(t *testing.T) { simulate(t, testSmallestOffsetsChangeNothing) }
+
+func testSmallestOffsetsChangeNothing(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 2)
@@ -230,7 +243,9 @@ func (p *peer) statistic(name, key string) (data protocol.BrokerStatsData, ok bo
 
 // TestStatistics: what the exporter and the dashboard ask for is counted, by the names and
 // keys of Apache's broker.
-func TestStatistics(t *testing.T) {
+func TestStatistics(t *testing.T) { simulate(t, testStatistics) }
+
+func testStatistics(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	names := map[string]string{

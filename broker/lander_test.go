@@ -28,6 +28,10 @@ func landEntry(sequence int64, props, body string) []byte {
 }
 
 func TestLandingAdmitsLikeASendAndStopsAtTheFirstRefusal(t *testing.T) {
+	simulate(t, testLandingAdmitsLikeASendAndStopsAtTheFirstRefusal)
+}
+
+func testLandingAdmitsLikeASendAndStopsAtTheFirstRefusal(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	body := slices.Concat(landEntry(0, "", "a"), landEntry(2, "", "b"), landEntry(5, "DELAY\x0118\x02", "later"), landEntry(6, "DELAY\x01x\x02", "bad"), landEntry(7, "", "c"))
 	answer := e.call(protocol.LandMessages, e.openLanding("t"), body)
@@ -51,6 +55,10 @@ func TestLandingAdmitsLikeASendAndStopsAtTheFirstRefusal(t *testing.T) {
 }
 
 func TestALandingLargerThanASegmentIsStoredInPieces(t *testing.T) {
+	simulate(t, testALandingLargerThanASegmentIsStoredInPieces)
+}
+
+func testALandingLargerThanASegmentIsStoredInPieces(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, o *spool.Options) { o.SegmentBytes = 64 << 10 })
 	var body []byte
 	for i := range int64(100) {
@@ -60,7 +68,9 @@ func TestALandingLargerThanASegmentIsStoredInPieces(t *testing.T) {
 	e.awaitMax("t", 0, 100)
 }
 
-func TestNobodyMovesAnotherUsersCursor(t *testing.T) {
+func TestNobodyMovesAnotherUsersCursor(t *testing.T) { simulate(t, testNobodyMovesAnotherUsersCursor) }
+
+func testNobodyMovesAnotherUsersCursor(t *testing.T) {
 	_, root, spy := spied(t, light)
 	h := root.openLanding("open")
 	spy.want(spy.call(protocol.LandMessages, h, landEntry(99, "", "x")), protocol.LandingStale)

@@ -29,7 +29,9 @@ func (p *peer) pullLight(name string, offset int64, hold time.Duration) *protoco
 // TestMessageInLightQueues: a message is stored once and read from its queue and from all
 // light ones that it names, each with offsets of its own, also by who waits, and after a
 // crash.
-func TestMessageInLightQueues(t *testing.T) {
+func TestMessageInLightQueues(t *testing.T) { simulate(t, testMessageInLightQueues) }
+
+func testMessageInLightQueues(t *testing.T) {
 	e := start(t, t.TempDir(), light)
 	e.createTopic("t", 2)
 	waiting := e.join(t)
@@ -69,7 +71,9 @@ func TestMessageInLightQueues(t *testing.T) {
 
 // TestLightQueueOffsets: readers of light queues commit like others, their offsets are in
 // Apache's file, and nobody loses offsets when light queues are switched on or off.
-func TestLightQueueOffsets(t *testing.T) {
+func TestLightQueueOffsets(t *testing.T) { simulate(t, testLightQueueOffsets) }
+
+func testLightQueueOffsets(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 1)
@@ -104,7 +108,9 @@ func TestLightQueueOffsets(t *testing.T) {
 
 // TestLightQueueNames (fault F59): what a message says of light queues reaches neither the
 // file system nor the queue of others, whether they are there or not.
-func TestLightQueueNames(t *testing.T) {
+func TestLightQueueNames(t *testing.T) { simulate(t, testLightQueueNames) }
+
+func testLightQueueNames(t *testing.T) {
 	for _, on := range []bool{false, true} {
 		dir := t.TempDir()
 		e := start(t, dir, func(o *Options, _ *spool.Options) { o.LightQueues = on })
@@ -144,7 +150,9 @@ func TestLightQueueNames(t *testing.T) {
 }
 
 // TestLightQueuesAreBounded: names alone make light queues, so there may be so many.
-func TestLightQueuesAreBounded(t *testing.T) {
+func TestLightQueuesAreBounded(t *testing.T) { simulate(t, testLightQueuesAreBounded) }
+
+func testLightQueuesAreBounded(t *testing.T) {
 	e := start(t, t.TempDir(), light)
 	e.createTopic("t", 1)
 	e.broker.light.max = 2

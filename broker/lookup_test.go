@@ -27,7 +27,9 @@ func storedBodies(t *testing.T, records []byte) (found []string) {
 	return found
 }
 
-func TestQueryByKey(t *testing.T) {
+func TestQueryByKey(t *testing.T) { simulate(t, testQueryByKey) }
+
+func testQueryByKey(t *testing.T) {
 	e := start(t, t.TempDir(), withIndex)
 	for i := range 100 {
 		key := fmt.Sprintf("k%d", i)
@@ -84,7 +86,9 @@ func TestQueryByKey(t *testing.T) {
 	}
 }
 
-func TestViewMessage(t *testing.T) {
+func TestViewMessage(t *testing.T) { simulate(t, testViewMessage) }
+
+func testViewMessage(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.mustSend("t", 0, "", "one")
 	e.mustSend("t", 0, "", "two")

@@ -71,7 +71,9 @@ func (p *peer) awaitMembers(group, want string) {
 // TestGroupMembership (fault F80): a consumer is listed after one heartbeat and
 // gone when it says so or its connection dies, and each time the others are told
 // at once.
-func TestGroupMembership(t *testing.T) {
+func TestGroupMembership(t *testing.T) { simulate(t, testGroupMembership) }
+
+func testGroupMembership(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	if got := e.members("g"); got != nil {
 		t.Fatalf("members before anyone joined: %q", got)
@@ -108,7 +110,9 @@ func TestGroupMembership(t *testing.T) {
 
 // TestReconnectWithTheSameClientID (fault F63): the end of a client's old
 // connection does not take away what its new one registered.
-func TestReconnectWithTheSameClientID(t *testing.T) {
+func TestReconnectWithTheSameClientID(t *testing.T) { simulate(t, testReconnectWithTheSameClientID) }
+
+func testReconnectWithTheSameClientID(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	old, fresh := e.join(t), e.join(t)
 	old.heartbeat("c1", "g")
@@ -129,7 +133,9 @@ func TestReconnectWithTheSameClientID(t *testing.T) {
 
 // TestClientTablesReturnToNothing (fault F63): groups of clients that are gone
 // leave nothing behind.
-func TestClientTablesReturnToNothing(t *testing.T) {
+func TestClientTablesReturnToNothing(t *testing.T) { simulate(t, testClientTablesReturnToNothing) }
+
+func testClientTablesReturnToNothing(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for i := range 50 {
 		p := e.join(t)
@@ -150,7 +156,9 @@ func TestClientTablesReturnToNothing(t *testing.T) {
 
 // TestHeartbeatAnswer: it says that fingerprints are understood, and makes the
 // group and its retry topic.
-func TestHeartbeatAnswer(t *testing.T) {
+func TestHeartbeatAnswer(t *testing.T) { simulate(t, testHeartbeatAnswer) }
+
+func testHeartbeatAnswer(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	var h protocol.HeartbeatResponse
 	e.decode(e.heartbeat("c1", "g"), &h)
@@ -188,7 +196,9 @@ func TestHeartbeatAnswer(t *testing.T) {
 
 // TestOperatorsSeeWhoIsConnected: 203, 204 and 328. A client that connects again
 // stays listed when its old connection is found dead.
-func TestOperatorsSeeWhoIsConnected(t *testing.T) {
+func TestOperatorsSeeWhoIsConnected(t *testing.T) { simulate(t, testOperatorsSeeWhoIsConnected) }
+
+func testOperatorsSeeWhoIsConnected(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	before, after := e.join(t), e.join(t)
 	for _, c := range []*peer{before, after} {
@@ -218,7 +228,7 @@ func TestOperatorsSeeWhoIsConnected(t *testing.T) {
 	var all protocol.ProducerTableInfo
 	e.unmarshal(e.must(protocol.GetAllProducerInfo, nil, nil), &all)
 	if p := all.Data["p"]; len(all.Data) != 1 || len(p) != 1 || p[0].ClientID != "c" || p[0].RemoteIP != "/"+c.ConnectionSet[0].ClientAddr ||
-		p[0].Language != "GO" || time.Since(time.UnixMilli(p[0].LastUpdateTimestamp)) > patience {
+		p[0].Language != "GO" || time.Since(time.UnixMilli(p[0].LastUpdateTimestamp)) > time.Millisecond {
 		t.Errorf("all producers %+v", all)
 	}
 	answer := e.call(protocol.GetConsumerConnectionList, &protocol.ConsumerGroupRequest{ConsumerGroup: "none"}, nil)

@@ -186,6 +186,10 @@ var refusals = []protocol.ResponseCode{
 // TestIllegalNamesAreRefusedEverywhere (fault F59): no request takes a name that
 // is no topic or group, and none makes a file or directory of it.
 func TestIllegalNamesAreRefusedEverywhere(t *testing.T) {
+	simulate(t, testIllegalNamesAreRefusedEverywhere)
+}
+
+func testIllegalNamesAreRefusedEverywhere(t *testing.T) {
 	outside := t.TempDir()
 	dir := filepath.Join(outside, "a", "b", "store")
 	e := start(t, dir, nil)
@@ -268,7 +272,9 @@ func tree(t *testing.T, dir string) []string {
 }
 
 // TestLongNamesAreTaken: the limits themselves are legal. Groups of older releases were longer.
-func TestLongNamesAreTaken(t *testing.T) {
+func TestLongNamesAreTaken(t *testing.T) { simulate(t, testLongNamesAreTaken) }
+
+func testLongNamesAreTaken(t *testing.T) {
 	dir, old := t.TempDir(), strings.Repeat("r", 248)
 	table := filepath.Join(dir, "config", "subscriptionGroup.json")
 	if err := errors.Join(os.Mkdir(filepath.Dir(table), 0o755),
@@ -291,7 +297,9 @@ func TestLongNamesAreTaken(t *testing.T) {
 
 // TestForbiddenTopics (fault F60): clients do not write where only the broker
 // does, and the broker's own topics are neither changed nor deleted.
-func TestForbiddenTopics(t *testing.T) {
+func TestForbiddenTopics(t *testing.T) { simulate(t, testForbiddenTopics) }
+
+func testForbiddenTopics(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for _, topic := range []string{
 		message.TopicSchedule, message.TopicTransactionHalf, message.TopicTransactionOp, message.TopicTransactionCheckMax,
@@ -316,7 +324,9 @@ func TestForbiddenTopics(t *testing.T) {
 
 // TestAutomaticTopics (fault F60): a topic is made in the likeness of a
 // template, and no template helps when topics are not made automatically.
-func TestAutomaticTopics(t *testing.T) {
+func TestAutomaticTopics(t *testing.T) { simulate(t, testAutomaticTopics) }
+
+func testAutomaticTopics(t *testing.T) {
 	with := func(topic, template string, queues int32) *protocol.SendMessageRequestV2 {
 		h := sendHeader(topic, -1, "")
 		h.DefaultTopic, h.DefaultTopicQueueNums = []byte(template), queues
@@ -343,7 +353,9 @@ func TestAutomaticTopics(t *testing.T) {
 }
 
 // TestSendChecks: who may write where, and to which queue.
-func TestSendChecks(t *testing.T) {
+func TestSendChecks(t *testing.T) { simulate(t, testSendChecks) }
+
+func testSendChecks(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	h := topicHeader("t", 2)
 	h.ReadQueueNums = 3
@@ -362,7 +374,9 @@ func TestSendChecks(t *testing.T) {
 
 // TestUnsupportedMessagesAreRefused: nothing here waits for a time that is none, nor for a
 // producer that cannot be asked, so such messages are not taken.
-func TestUnsupportedMessagesAreRefused(t *testing.T) {
+func TestUnsupportedMessagesAreRefused(t *testing.T) { simulate(t, testUnsupportedMessagesAreRefused) }
+
+func testUnsupportedMessagesAreRefused(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for props, want := range map[string]protocol.ResponseCode{

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -9,7 +10,9 @@ import (
 // TestNewGroupBegins (fault F46): where a group has no offset it begins at 0
 // while the queue's first message is at hand, so that nothing falls between its
 // questions; else, or when it says so, it decides itself.
-func TestNewGroupBegins(t *testing.T) {
+func TestNewGroupBegins(t *testing.T) { simulate(t, testNewGroupBegins) }
+
+func testNewGroupBegins(t *testing.T) {
 	e := start(t, t.TempDir(), limited)
 	e.createTopic("empty", 1)
 	e.createTopic("young", 1)
@@ -48,7 +51,9 @@ func TestNewGroupBegins(t *testing.T) {
 
 // TestFarFirstMessageIsNotAtHand (fault F46): what a new group gets depends on
 // how far back the first message lies.
-func TestFarFirstMessageIsNotAtHand(t *testing.T) {
+func TestFarFirstMessageIsNotAtHand(t *testing.T) { simulate(t, testFarFirstMessageIsNotAtHand) }
+
+func testFarFirstMessageIsNotAtHand(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	p := positions{topics: e.broker.topics, groups: e.broker.groups, offsets: e.broker.offsets, spool: e.spool, nearEnd: 4096}
@@ -66,7 +71,9 @@ func TestFarFirstMessageIsNotAtHand(t *testing.T) {
 
 // TestCommitChecks: only offsets of groups, topics and queues that exist are
 // kept.
-func TestCommitChecks(t *testing.T) {
+func TestCommitChecks(t *testing.T) { simulate(t, testCommitChecks) }
+
+func testCommitChecks(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.createGroup("g")
@@ -98,11 +105,14 @@ func TestCommitChecks(t *testing.T) {
 }
 
 // TestOffsetQueries: 29 to 32 answer for queues with and without messages.
-func TestOffsetQueries(t *testing.T) {
+func TestOffsetQueries(t *testing.T) { simulate(t, testOffsetQueries) }
+
+func testOffsetQueries(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	for range 3 {
 		e.mustSend("t", 0, "", "x")
+		time.Sleep(time.Millisecond) // each message has its own store time
 	}
 	e.awaitMax("t", 0, 3)
 	stored := e.pullAll("t", 0, 0)
@@ -143,7 +153,9 @@ func TestOffsetQueries(t *testing.T) {
 
 // A group that has read what the log lost since reads what takes its place, also when
 // it asks only after another crash.
-func TestOffsetBeyondTheQueue(t *testing.T) {
+func TestOffsetBeyondTheQueue(t *testing.T) { simulate(t, testOffsetBeyondTheQueue) }
+
+func testOffsetBeyondTheQueue(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.createGroup("g")
@@ -165,7 +177,9 @@ func TestOffsetBeyondTheQueue(t *testing.T) {
 }
 
 // TestAllOffsets: 43 has every group's offsets in the form of consumerOffset.json.
-func TestAllOffsets(t *testing.T) {
+func TestAllOffsets(t *testing.T) { simulate(t, testAllOffsets) }
+
+func testAllOffsets(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.createGroup("g")

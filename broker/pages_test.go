@@ -52,7 +52,9 @@ func TestTablesInPages(t *testing.T) {
 }
 
 // TestTopicsInPages: requests 21 and 201 that say where they begin.
-func TestTopicsInPages(t *testing.T) {
+func TestTopicsInPages(t *testing.T) { simulate(t, testTopicsInPages) }
+
+func testTopicsInPages(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	many := make([]protocol.TopicConfig, pageRows+10)
 	for i := range many {

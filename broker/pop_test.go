@@ -115,6 +115,9 @@ func (p *peer) popUntil(h *protocol.PopMessageRequest, n int) popped {
 		if got.code != protocol.Success && got.code != protocol.PollingTimeout {
 			p.t.Fatalf("code %d %s", got.code, got.remark)
 		}
+		if len(got.messages) == 0 {
+			time.Sleep(time.Millisecond)
+		}
 		all.messages = append(all.messages, got.messages...)
 		all.handles = append(all.handles, got.handles...)
 	}
@@ -124,6 +127,10 @@ func (p *peer) popUntil(h *protocol.PopMessageRequest, n int) popped {
 // TestUnacknowledgedMessagesComeAgain: of what was popped, exactly the half that is not
 // acknowledged comes again, once each, and counts its deliveries.
 func TestUnacknowledgedMessagesComeAgain(t *testing.T) {
+	simulate(t, testUnacknowledgedMessagesComeAgain)
+}
+
+func testUnacknowledgedMessagesComeAgain(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 4)
 	var want []string
@@ -152,9 +159,7 @@ func TestUnacknowledgedMessagesComeAgain(t *testing.T) {
 	}
 	slices.Sort(want)
 	second := e.popUntil(popHeader("T", 32, time.Minute, 5*time.Second), 16)
-	if took := time.Since(began); took < invisible-100*time.Millisecond || took > invisible+patience/4 {
-		t.Errorf("came again %v after the pop, want %v", took, invisible)
-	}
+	wantElapsed(t, "redelivery", began, invisible)
 	if got := sortedBodies(second.messages); !slices.Equal(got, want) {
 		t.Errorf("came again: %q\nwant %q", got, want)
 	}
@@ -200,7 +205,9 @@ func wantBodies(t *testing.T, what string, got []message.Message, want []string)
 
 // TestPoppedMessagesSurviveACrash: whenever the process dies, what was popped and not
 // acknowledged comes again, and what was acknowledged before the last save does not.
-func TestPoppedMessagesSurviveACrash(t *testing.T) {
+func TestPoppedMessagesSurviveACrash(t *testing.T) { simulate(t, testPoppedMessagesSurviveACrash) }
+
+func testPoppedMessagesSurviveACrash(t *testing.T) {
 	const invisible = ample
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
@@ -233,6 +240,10 @@ func TestPoppedMessagesSurviveACrash(t *testing.T) {
 // TestOffsetsAreNeverAheadOfWhatWasPopped: also when only the offsets are saved, as when a
 // topic is deleted, the messages that they pass are known.
 func TestOffsetsAreNeverAheadOfWhatWasPopped(t *testing.T) {
+	simulate(t, testOffsetsAreNeverAheadOfWhatWasPopped)
+}
+
+func testOffsetsAreNeverAheadOfWhatWasPopped(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 10, "")
@@ -246,7 +257,9 @@ func TestOffsetsAreNeverAheadOfWhatWasPopped(t *testing.T) {
 
 // TestGroupThatBeginsAtTheEnd: where a group began is known after a crash, however early
 // that comes, so that what it popped comes again.
-func TestGroupThatBeginsAtTheEnd(t *testing.T) {
+func TestGroupThatBeginsAtTheEnd(t *testing.T) { simulate(t, testGroupThatBeginsAtTheEnd) }
+
+func testGroupThatBeginsAtTheEnd(t *testing.T) {
 	e := start(t, t.TempDir(), limited)
 	e.createTopic("T", 1)
 	_, last := rollOff(e, "T") // else it would begin at the first message
@@ -265,7 +278,9 @@ func TestGroupThatBeginsAtTheEnd(t *testing.T) {
 }
 
 // TestPoppedMessagesSurviveAStop: a proper stop takes nothing back.
-func TestPoppedMessagesSurviveAStop(t *testing.T) {
+func TestPoppedMessagesSurviveAStop(t *testing.T) { simulate(t, testPoppedMessagesSurviveAStop) }
+
+func testPoppedMessagesSurviveAStop(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("T", 1)
@@ -281,7 +296,9 @@ func TestPoppedMessagesSurviveAStop(t *testing.T) {
 
 // TestDeadLettersOfPops: a message that is never acknowledged is delivered once more than
 // the group's retries, and is a dead letter then.
-func TestDeadLettersOfPops(t *testing.T) {
+func TestDeadLettersOfPops(t *testing.T) { simulate(t, testDeadLettersOfPops) }
+
+func testDeadLettersOfPops(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	group := protocol.NewSubscriptionGroupConfig("g")
@@ -325,7 +342,9 @@ func changed(handle string, h protocol.ChangeInvisibleTimeResponse) string {
 
 // TestChangeInvisibleTime: a message comes when its consumer says, whether that is sooner
 // or later, and only the newest handle counts.
-func TestChangeInvisibleTime(t *testing.T) {
+func TestChangeInvisibleTime(t *testing.T) { simulate(t, testChangeInvisibleTime) }
+
+func testChangeInvisibleTime(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 3, "")
@@ -348,7 +367,9 @@ func TestChangeInvisibleTime(t *testing.T) {
 }
 
 // TestBatchAck acknowledges single messages of a delivery by their bits.
-func TestBatchAck(t *testing.T) {
+func TestBatchAck(t *testing.T) { simulate(t, testBatchAck) }
+
+func testBatchAck(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 20, "")
@@ -392,7 +413,9 @@ func textBatch(t *testing.T, texts []string) []byte {
 
 // TestPowerCutsUnderPop: whenever the power goes, each message that nobody acknowledged
 // comes again.
-func TestPowerCutsUnderPop(t *testing.T) {
+func TestPowerCutsUnderPop(t *testing.T) { simulate(t, testPowerCutsUnderPop) }
+
+func testPowerCutsUnderPop(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -409,13 +432,13 @@ func TestPowerCutsUnderPop(t *testing.T) {
 	var acked sync.Map // bodies, noted before they are acknowledged
 	ctx, stop := context.WithCancel(t.Context())
 	var consuming sync.WaitGroup
-	for range 2 {
-		consumer := e.join(t)
+	for seed := range uint64(2) {
+		consumer, rng := e.join(t), rand.New(rand.NewPCG(seed, 2))
 		consuming.Go(func() {
 			for ctx.Err() == nil {
 				got := consumer.pop(popHeader("T", 5, 100*time.Millisecond, 100*time.Millisecond))
 				for i, m := range got.messages {
-					if rand.IntN(4) == 0 {
+					if rng.IntN(4) == 0 {
 						acked.Store(string(m.Body), true)
 						consumer.ack("T", got.handles[i])
 					}
@@ -425,8 +448,9 @@ func TestPowerCutsUnderPop(t *testing.T) {
 	}
 	defer consuming.Wait()
 	defer stop()
+	rng := rand.New(rand.NewPCG(1, 3))
 	for cut := range 6 {
-		time.Sleep(time.Duration(rand.IntN(150)) * time.Millisecond) // anywhere
+		time.Sleep(time.Duration(rng.IntN(4)) * 50 * time.Millisecond) // when pops and redeliveries are due, too
 		if err := errors.Join(e.broker.pops.Save(), e.broker.offsets.Save()); err != nil {
 			t.Fatal(err)
 		}

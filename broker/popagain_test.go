@@ -10,7 +10,9 @@ import (
 
 // TestFullMessagesAreNotLostByPops (fault F52): a message that comes again carries its handle in
 // its properties. One that has no room for it is a dead letter, with all that its producer said.
-func TestFullMessagesAreNotLostByPops(t *testing.T) {
+func TestFullMessagesAreNotLostByPops(t *testing.T) { simulate(t, testFullMessagesAreNotLostByPops) }
+
+func testFullMessagesAreNotLostByPops(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	all := map[string]bool{}
@@ -44,7 +46,9 @@ func TestFullMessagesAreNotLostByPops(t *testing.T) {
 
 // TestRetriesOfRetries: what says that it came from another topic, as dead letters do, comes again
 // all the same, also where a group pops its own retry topic.
-func TestRetriesOfRetries(t *testing.T) {
+func TestRetriesOfRetries(t *testing.T) { simulate(t, testRetriesOfRetries) }
+
+func testRetriesOfRetries(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	for _, topic := range []string{"T", "%DLQ%h", "%RETRY%g"} {
 		if topic != "%RETRY%g" { // which is made by its first message

@@ -17,6 +17,10 @@ import (
 // TestPoppedMessagesOutliveReadErrors: messages whose time is over while their queue cannot
 // be read, as when there is no memory, come again when it can.
 func TestPoppedMessagesOutliveReadErrors(t *testing.T) {
+	simulate(t, testPoppedMessagesOutliveReadErrors)
+}
+
+func testPoppedMessagesOutliveReadErrors(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -39,7 +43,9 @@ func TestPoppedMessagesOutliveReadErrors(t *testing.T) {
 }
 
 // TestPeekOfLargeMessages: what does not fit into an answer is in no other one either.
-func TestPeekOfLargeMessages(t *testing.T) {
+func TestPeekOfLargeMessages(t *testing.T) { simulate(t, testPeekOfLargeMessages) }
+
+func testPeekOfLargeMessages(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for topic, size := range map[string]int{"large": 200 << 10, "small": 10} {
 		e.createTopic(topic, 2)
@@ -60,7 +66,9 @@ func TestPeekOfLargeMessages(t *testing.T) {
 
 // TestPopsWaitForNewQueues: who waits to pop a topic hears of messages in queues that it got
 // meanwhile.
-func TestPopsWaitForNewQueues(t *testing.T) {
+func TestPopsWaitForNewQueues(t *testing.T) { simulate(t, testPopsWaitForNewQueues) }
+
+func testPopsWaitForNewQueues(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	waiting := e.later(protocol.PopMessage, popHeader("T", 8, time.Minute, patience), nil)
@@ -68,13 +76,15 @@ func TestPopsWaitForNewQueues(t *testing.T) {
 	e.createTopic("T", 4)
 	began := time.Now()
 	e.mustSend("T", 3, "", "x")
-	if got := e.decodePop("T", e.await(waiting)); len(got.messages) != 1 || time.Since(began) > patience/2 {
+	if got := e.decodePop("T", e.await(waiting)); len(got.messages) != 1 || time.Since(began) > 0 {
 		t.Errorf("code %d, %d messages after %v", got.code, len(got.messages), time.Since(began))
 	}
 }
 
 // TestPopsOfDeletedTopicEnd: all who wait are told at once, not only the first.
-func TestPopsOfDeletedTopicEnd(t *testing.T) {
+func TestPopsOfDeletedTopicEnd(t *testing.T) { simulate(t, testPopsOfDeletedTopicEnd) }
+
+func testPopsOfDeletedTopicEnd(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	var waiting [3]<-chan *protocol.Command
@@ -87,14 +97,16 @@ func TestPopsOfDeletedTopicEnd(t *testing.T) {
 	for _, answer := range waiting {
 		e.want(e.await(answer), protocol.TopicNotExist)
 	}
-	if took := time.Since(began); took > patience/2 {
+	if took := time.Since(began); took > 0 {
 		t.Errorf("told after %v", took)
 	}
 }
 
 // TestWaitingPopsAreBounded: beyond the limit a pop is not to wait, and the places of a client
 // that has gone are free for others.
-func TestWaitingPopsAreBounded(t *testing.T) {
+func TestWaitingPopsAreBounded(t *testing.T) { simulate(t, testWaitingPopsAreBounded) }
+
+func testWaitingPopsAreBounded(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.maxHeldPulls = 10 })
 	e.createTopic("T", 1)
 	gone := e.join(t)
@@ -113,7 +125,9 @@ func TestWaitingPopsAreBounded(t *testing.T) {
 
 // TestNotificationsOfWhatIsLeft: who waits to be told of messages is told of those that others
 // leave, too.
-func TestNotificationsOfWhatIsLeft(t *testing.T) {
+func TestNotificationsOfWhatIsLeft(t *testing.T) { simulate(t, testNotificationsOfWhatIsLeft) }
+
+func testNotificationsOfWhatIsLeft(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.pop(popHeader("T", 1, time.Minute, 0))
@@ -126,7 +140,7 @@ func TestNotificationsOfWhatIsLeft(t *testing.T) {
 	e.await(waiting[0])
 	e.pop(popHeader("T", 1, time.Minute, 0))
 	began := time.Now()
-	if e.await(waiting[1]); time.Since(began) > patience/2 {
+	if e.await(waiting[1]); time.Since(began) > 0 {
 		t.Errorf("told after %v", time.Since(began))
 	}
 }
@@ -146,7 +160,9 @@ func (e *engine) popsUnread(t *testing.T, count int) {
 
 // TestPopBehindOneThatIsStuck: who waits behind a client that takes no answers gets what
 // that has left.
-func TestPopBehindOneThatIsStuck(t *testing.T) {
+func TestPopBehindOneThatIsStuck(t *testing.T) { simulate(t, testPopBehindOneThatIsStuck) }
+
+func testPopBehindOneThatIsStuck(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
 	e.createTopic("T", 1)
 	const large = 100 // 20 MB, more than buffers hold
@@ -159,14 +175,16 @@ func TestPopBehindOneThatIsStuck(t *testing.T) {
 	eventually(t, "two wait", func() bool { return e.pollingNum("T") == 2 })
 	e.want(e.sendBatch("T", 0, textBatch(t, []string{"one", "two"})), protocol.Success)
 	began := time.Now()
-	if got := e.decodePop("T", e.await(waiting)); len(got.messages) != 1 || time.Since(began) > patience/2 {
+	if got := e.decodePop("T", e.await(waiting)); len(got.messages) != 1 || time.Since(began) > 0 {
 		t.Errorf("code %d, %d messages after %v", got.code, len(got.messages), time.Since(began))
 	}
 }
 
 // TestPopsBesideManyThatAreStuck: a client that waits with thousands of pops and takes no
 // answers leaves the others their turn.
-func TestPopsBesideManyThatAreStuck(t *testing.T) {
+func TestPopsBesideManyThatAreStuck(t *testing.T) { simulate(t, testPopsBesideManyThatAreStuck) }
+
+func testPopsBesideManyThatAreStuck(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
 	e.createTopic("T", 1)
 	e.createTopic("other", 1)
@@ -188,7 +206,9 @@ func TestPopsBesideManyThatAreStuck(t *testing.T) {
 
 // TestTopicDeletedUnderPops: pops that are under way leave no offset behind, which would
 // pass the first messages of a new topic with the name.
-func TestTopicDeletedUnderPops(t *testing.T) {
+func TestTopicDeletedUnderPops(t *testing.T) { simulate(t, testTopicDeletedUnderPops) }
+
+func testTopicDeletedUnderPops(t *testing.T) {
 	const queues = 64
 	e := start(t, t.TempDir(), nil)
 	for range 10 {

@@ -15,7 +15,9 @@ import (
 )
 
 // TestGiveBack: an operator has all that is in flight put where every broker finds it.
-func TestGiveBack(t *testing.T) {
+func TestGiveBack(t *testing.T) { simulate(t, testGiveBack) }
+
+func testGiveBack(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.must(protocol.PopRollback, nil, nil)
 	e.createTopic("T", 1)
@@ -29,7 +31,9 @@ func TestGiveBack(t *testing.T) {
 
 // TestWhatApachesBrokerPopped: its check points and acknowledgements lie in a topic of
 // their own. What they tell of comes again here, once.
-func TestWhatApachesBrokerPopped(t *testing.T) {
+func TestWhatApachesBrokerPopped(t *testing.T) { simulate(t, testWhatApachesBrokerPopped) }
+
+func testWhatApachesBrokerPopped(t *testing.T) {
 	const revive = "rmq_sys_REVIVE_LOG_DefaultCluster"
 	dir := t.TempDir()
 	e := start(t, dir, nil)

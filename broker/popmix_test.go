@@ -14,7 +14,9 @@ import (
 // TestPopsAndPullsOfOneGroup: no message is lost where members of a group pop and others
 // pull, commit and leave at any time, operators set it back, and some messages are not
 // acknowledged at first.
-func TestPopsAndPullsOfOneGroup(t *testing.T) {
+func TestPopsAndPullsOfOneGroup(t *testing.T) { simulate(t, testPopsAndPullsOfOneGroup) }
+
+func testPopsAndPullsOfOneGroup(t *testing.T) {
 	const queues, count = 3, 1000
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", queues)
@@ -33,14 +35,17 @@ func TestPopsAndPullsOfOneGroup(t *testing.T) {
 	}
 	var all sync.WaitGroup
 	deadline := time.Now().Add(patience)
-	member := func(work func(p *peer)) {
+	seeds := rand.New(rand.NewPCG(1, 2))
+	member := func(work func(p *peer, rng *rand.Rand)) {
+		rng := rand.New(rand.NewPCG(seeds.Uint64(), 1))
 		all.Go(func() {
 			for done() > 0 && time.Now().Before(deadline) {
 				p := e.join(t)
-				for range rand.IntN(50) {
-					work(p)
+				for range rng.IntN(50) {
+					work(p, rng)
+					time.Sleep(time.Millisecond)
 				}
-				if rand.IntN(2) == 0 { // it leaves with a pop under way
+				if rng.IntN(2) == 0 { // it leaves with a pop under way
 					p.later(protocol.PopMessage, popHeader("T", 8, 100*time.Millisecond, time.Second), nil)
 				}
 				p.leave()
@@ -48,31 +53,31 @@ func TestPopsAndPullsOfOneGroup(t *testing.T) {
 		})
 	}
 	for range 4 {
-		member(func(p *peer) {
-			got := p.pop(popHeader("T", 1+rand.Int32N(32), 100*time.Millisecond, 200*time.Millisecond))
+		member(func(p *peer, rng *rand.Rand) {
+			got := p.pop(popHeader("T", 1+rng.Int32N(32), 100*time.Millisecond, 200*time.Millisecond))
 			for i, m := range got.messages {
-				if rand.IntN(5) > 0 {
+				if rng.IntN(5) > 0 {
 					p.ack("T", got.handles[i])
 					done(m)
 				}
 			}
 		})
 	}
-	member(func(p *peer) {
-		queue := rand.Int32N(queues)
+	member(func(p *peer, rng *rand.Rand) {
+		queue := rng.Int32N(queues)
 		from, _ := p.committed("T", "g", queue, protocol.Some(true))
 		got := p.pull(pullHeader("T", queue, from, "*", 10*time.Millisecond))
 		done(got.messages...)
 		p.want(p.commit("T", "g", queue, got.header.NextBeginOffset), protocol.Success)
 	})
-	member(func(p *peer) {
-		if queue := rand.Int32N(queues); rand.IntN(500) == 0 {
+	member(func(p *peer, rng *rand.Rand) {
+		if queue := rng.Int32N(queues); rng.IntN(500) == 0 {
 			p.call(protocol.InvokeBrokerToResetOffset, toOffset("g", "T", queue, 0), nil)
 		}
-		time.Sleep(time.Millisecond)
 	})
 	for i := range count {
 		e.mustSend("T", int32(i%queues), "", fmt.Sprint(i))
+		time.Sleep(time.Millisecond) // the members work meanwhile
 	}
 	all.Wait()
 	if left := done(); left > 0 {

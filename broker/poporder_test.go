@@ -33,7 +33,9 @@ func (got *popped) counts() (list []int) {
 
 // TestOrderedPops: the next messages come only when those before are acknowledged, at
 // once then, and the group's offset stands at the first that is not.
-func TestOrderedPops(t *testing.T) {
+func TestOrderedPops(t *testing.T) { simulate(t, testOrderedPops) }
+
+func testOrderedPops(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 5, "")
@@ -74,7 +76,9 @@ func (p *peer) pollingNum(topic string) int32 {
 // TestOrderedPopsComeAgain: messages that are not acknowledged come again in their order,
 // to who waits for them as soon as they are visible, and count their deliveries. Who
 // repeats a request gets the same at once.
-func TestOrderedPopsComeAgain(t *testing.T) {
+func TestOrderedPopsComeAgain(t *testing.T) { simulate(t, testOrderedPopsComeAgain) }
+
+func testOrderedPopsComeAgain(t *testing.T) {
 	const invisible = ample
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
@@ -89,7 +93,7 @@ func TestOrderedPopsComeAgain(t *testing.T) {
 	} {
 		began := time.Now()
 		got := e.pop(orderedHeader("T", 3, invisible, patience, step.attempt))
-		if took := time.Since(began); step.waits != (took > invisible/2) || took > invisible+patience/4 {
+		if took := time.Since(began); step.waits && took != invisible || !step.waits && took != 0 {
 			t.Errorf("pop %d came after %v", i, took)
 		}
 		if list := bodies(got.messages); !slices.Equal(list, numbered(0, 3)) || !slices.Equal(got.counts(), step.counts) {
@@ -101,6 +105,10 @@ func TestOrderedPopsComeAgain(t *testing.T) {
 // TestChangeInvisibleTimeOfOrderedMessage: what is acknowledged around it comes again with
 // it, since all that follow it come after it.
 func TestChangeInvisibleTimeOfOrderedMessage(t *testing.T) {
+	simulate(t, testChangeInvisibleTimeOfOrderedMessage)
+}
+
+func testChangeInvisibleTimeOfOrderedMessage(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 4, "")
@@ -119,7 +127,9 @@ func TestChangeInvisibleTimeOfOrderedMessage(t *testing.T) {
 }
 
 // TestOrderedPopsSurviveAStop: the group waits on for what it popped before.
-func TestOrderedPopsSurviveAStop(t *testing.T) {
+func TestOrderedPopsSurviveAStop(t *testing.T) { simulate(t, testOrderedPopsSurviveAStop) }
+
+func testOrderedPopsSurviveAStop(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("T", 1)
@@ -137,7 +147,9 @@ func TestOrderedPopsSurviveAStop(t *testing.T) {
 
 // TestOrderedPopsFindWhatTheyWant (fault F76): of thousands of messages a group wants one,
 // and it comes; the others are passed.
-func TestOrderedPopsFindWhatTheyWant(t *testing.T) {
+func TestOrderedPopsFindWhatTheyWant(t *testing.T) { simulate(t, testOrderedPopsFindWhatTheyWant) }
+
+func testOrderedPopsFindWhatTheyWant(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	const others = 20_000

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"runtime"
+	"runtime/metrics"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +13,9 @@ import (
 
 // TestPopsDuringAStop (fault F72): whatever is popped while a broker stops, the group goes on where
 // it was, and gets what nobody acknowledged.
-func TestPopsDuringAStop(t *testing.T) {
+func TestPopsDuringAStop(t *testing.T) { simulate(t, testPopsDuringAStop) }
+
+func testPopsDuringAStop(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("T", 1)
@@ -21,6 +25,7 @@ func TestPopsDuringAStop(t *testing.T) {
 	}
 	var asking sync.WaitGroup
 	var answers atomic.Int32
+	popping := make(chan struct{})
 	for range 4 {
 		consumer := e.join(t)
 		asking.Go(func() {
@@ -30,11 +35,13 @@ func TestPopsDuringAStop(t *testing.T) {
 				if err != nil || answer.ResponseCode() == protocol.GoAway {
 					return
 				}
-				answers.Add(1)
+				if answers.Add(1) == 5 {
+					close(popping)
+				}
 			}
 		})
 	}
-	eventually(t, "consumers pop", func() bool { return answers.Load() > 4 })
+	receive(t, popping, "fifth response")
 	e.stop()
 	asking.Wait()
 	e = start(t, dir, nil)
@@ -56,7 +63,9 @@ func TestPopsDuringAStop(t *testing.T) {
 
 // TestBlockedQueueCostsNothing (fault F76): pops that wait for messages before the next ones to be
 // acknowledged do not look again and again.
-func TestBlockedQueueCostsNothing(t *testing.T) {
+func TestBlockedQueueCostsNothing(t *testing.T) { simulate(t, testBlockedQueueCostsNothing) }
+
+func testBlockedQueueCostsNothing(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 5, "")
@@ -67,14 +76,23 @@ func TestBlockedQueueCostsNothing(t *testing.T) {
 		waiting[i] = e.later(protocol.PopMessage, orderedHeader("T", 1, time.Minute, patience, ""), nil)
 		eventually(t, "it waits", func() bool { return e.pollingNum("T") == int32(i+1) })
 	}
-	const span = 500 * time.Millisecond
-	before := cpuTime(t)
+	// Each look at the queue starts a goroutine. The runtime may start a few of its own.
+	const span = 10 * time.Second
+	runtime.GC() // starts the collector's workers now
+	before := goroutinesCreated()
 	time.Sleep(span)
-	if used := cpuTime(t) - before; used > span/4 {
-		t.Errorf("%d pops that wait use %v in %v", waiters, used, span)
+	if started := goroutinesCreated() - before; started >= waiters {
+		t.Errorf("%d waiting pops started %d goroutines in %v", waiters, started, span)
 	}
 	e.ack("T", first.handles[0])
 	next := e.decodePop("T", e.await(waiting[0]))
 	wantBodies(t, "next", next.messages, numbered(1, 2))
 	eventually(t, "all but one wait still", func() bool { return e.pollingNum("T") == waiters-1 })
+}
+
+// goroutinesCreated returns the number of goroutines that the process has started.
+func goroutinesCreated() uint64 {
+	sample := []metrics.Sample{{Name: "/sched/goroutines-created:goroutines"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
 }

@@ -13,14 +13,16 @@ import (
 
 // TestPopsWait: pops that find nothing are answered when there is something, the oldest
 // first and each with its own, or when their time is over.
-func TestPopsWait(t *testing.T) {
+func TestPopsWait(t *testing.T) { simulate(t, testPopsWait) }
+
+func testPopsWait(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 4)
 	if got := e.pop(popHeader("T", 8, time.Minute, 0)); got.code != protocol.PollingTimeout {
 		t.Errorf("not to wait: code %d", got.code)
 	}
 	began := time.Now()
-	if got := e.pop(popHeader("T", 8, time.Minute, 300*time.Millisecond)); got.code != protocol.PollingTimeout || time.Since(began) < 200*time.Millisecond {
+	if got := e.pop(popHeader("T", 8, time.Minute, 300*time.Millisecond)); got.code != protocol.PollingTimeout || time.Since(began) != 250*time.Millisecond { // the broker responds 50 ms early
 		t.Errorf("code %d after %v", got.code, time.Since(began))
 	}
 	const n = 5
@@ -44,6 +46,10 @@ func TestPopsWait(t *testing.T) {
 // TestOneBurstWakesAllWhoItIsEnoughFor: one look at a queue takes some messages, and the
 // next waiter gets the others.
 func TestOneBurstWakesAllWhoItIsEnoughFor(t *testing.T) {
+	simulate(t, testOneBurstWakesAllWhoItIsEnoughFor)
+}
+
+func testOneBurstWakesAllWhoItIsEnoughFor(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	var waiting [4]<-chan *protocol.Command
@@ -60,7 +66,9 @@ func TestOneBurstWakesAllWhoItIsEnoughFor(t *testing.T) {
 }
 
 // TestWaiterThatLeft does not take the message of one who stays.
-func TestWaiterThatLeft(t *testing.T) {
+func TestWaiterThatLeft(t *testing.T) { simulate(t, testWaiterThatLeft) }
+
+func testWaiterThatLeft(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	gone := e.join(t)
@@ -81,7 +89,9 @@ func noticeHeader(topic string, hold time.Duration) *protocol.NotificationReques
 }
 
 // TestNotification tells of messages without taking them.
-func TestNotification(t *testing.T) {
+func TestNotification(t *testing.T) { simulate(t, testNotification) }
+
+func testNotification(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 2)
 	ask := func(answer *protocol.Command) (h protocol.NotificationResponse) {
@@ -124,7 +134,7 @@ func TestResetOffsetUnderPop(t *testing.T) {
 			e.must(protocol.InvokeBrokerToResetOffset, toOffset("g", "T", 0, offset), nil)
 		},
 	} {
-		t.Run(how, func(t *testing.T) { resetUnderPop(t, set) })
+		t.Run(how, func(t *testing.T) { simulate(t, func(t *testing.T) { resetUnderPop(t, set) }) })
 	}
 }
 
@@ -162,7 +172,9 @@ func resetUnderPop(t *testing.T, set func(e *engine, offset int64)) {
 
 // TestTopicThatIsMadeAgain: what was popped of its predecessor does not come as the new
 // topic's messages.
-func TestTopicThatIsMadeAgain(t *testing.T) {
+func TestTopicThatIsMadeAgain(t *testing.T) { simulate(t, testTopicThatIsMadeAgain) }
+
+func testTopicThatIsMadeAgain(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 4, "")
@@ -186,6 +198,10 @@ func TestTopicThatIsMadeAgain(t *testing.T) {
 // TestPopOfMessagesThatRetentionTook (fault F73): nobody gets the neighbour of a message
 // that is not in the log any more.
 func TestPopOfMessagesThatRetentionTook(t *testing.T) {
+	simulate(t, testPopOfMessagesThatRetentionTook)
+}
+
+func testPopOfMessagesThatRetentionTook(t *testing.T) {
 	e := start(t, t.TempDir(), limited)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 4, "")
@@ -211,7 +227,9 @@ func TestPopOfMessagesThatRetentionTook(t *testing.T) {
 
 // TestPopsOfGroupsWithSimilarNames: the retry topics of group "g" on "x_T" and of group
 // "g_x" on "T" have one name. Each gets its own messages.
-func TestPopsOfGroupsWithSimilarNames(t *testing.T) {
+func TestPopsOfGroupsWithSimilarNames(t *testing.T) { simulate(t, testPopsOfGroupsWithSimilarNames) }
+
+func testPopsOfGroupsWithSimilarNames(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	headers := []*protocol.PopMessageRequest{popHeader("x_T", 8, 50*time.Millisecond, time.Second), popHeader("T", 8, 50*time.Millisecond, time.Second)}
 	headers[1].ConsumerGroup = []byte("g_x")
@@ -232,7 +250,9 @@ func TestPopsOfGroupsWithSimilarNames(t *testing.T) {
 }
 
 // TestPopRefusals: each with the code that Apache's clients know.
-func TestPopRefusals(t *testing.T) {
+func TestPopRefusals(t *testing.T) { simulate(t, testPopRefusals) }
+
+func testPopRefusals(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 2)
 	writeOnly := topicHeader("W", 1)
@@ -286,7 +306,9 @@ func TestPopRefusals(t *testing.T) {
 
 // TestPopOfLargeMessages: an answer stays below what a frame can hold, and a message as
 // large as is allowed comes again as it was.
-func TestPopOfLargeMessages(t *testing.T) {
+func TestPopOfLargeMessages(t *testing.T) { simulate(t, testPopOfLargeMessages) }
+
+func testPopOfLargeMessages(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes = 16 << 20 })
 	e.createTopic("T", 4)
 	const size = 4 << 20
@@ -305,7 +327,9 @@ func TestPopOfLargeMessages(t *testing.T) {
 }
 
 // TestPopByExpression: the broker gives only what an SQL92 expression wants.
-func TestPopByExpression(t *testing.T) {
+func TestPopByExpression(t *testing.T) { simulate(t, testPopByExpression) }
+
+func testPopByExpression(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	for i := range 20 {
@@ -325,7 +349,9 @@ func TestPopByExpression(t *testing.T) {
 }
 
 // TestPopFromLightQueue: a message is popped there under the offset that it has there.
-func TestPopFromLightQueue(t *testing.T) {
+func TestPopFromLightQueue(t *testing.T) { simulate(t, testPopFromLightQueue) }
+
+func testPopFromLightQueue(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.LightQueues = true })
 	e.createTopic("T", 1)
 	e.fill("T", 0, 3, "")

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -21,10 +22,11 @@ func rollOff(e *engine, topic string) (first, last int64) {
 	for deadline := time.Now().Add(patience); ; {
 		e.mustSend(topic, 0, "", body)
 		last++
-		e.awaitMax(topic, 0, last)
+		synctest.Wait() // for dispatch and retention
 		if first = e.offset(protocol.GetMinOffset, topic, 0); first > 1 {
 			return first, last
 		}
+		time.Sleep(time.Millisecond)
 		if time.Now().After(deadline) {
 			e.t.Fatalf("after %d messages of %d bytes the queue still begins at %d", last, len(body), first)
 		}
@@ -39,7 +41,9 @@ func limited(_ *Options, so *spool.Options) {
 // TestPullOffsets (fault F45): each offset outside a queue's range has its
 // answer, and following it gets a consumer going in two pulls at most. It makes
 // no difference whether the consumer would wait.
-func TestPullOffsets(t *testing.T) {
+func TestPullOffsets(t *testing.T) { simulate(t, testPullOffsets) }
+
+func testPullOffsets(t *testing.T) {
 	e := start(t, t.TempDir(), limited)
 	e.createTopic("t", 1)
 	e.createTopic("empty", 1)
@@ -84,7 +88,9 @@ func TestPullOffsets(t *testing.T) {
 
 // TestPullChecks: what a pull names must exist and be readable; each reason has
 // its code.
-func TestPullChecks(t *testing.T) {
+func TestPullChecks(t *testing.T) { simulate(t, testPullChecks) }
+
+func testPullChecks(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	writeOnly := topicHeader("w", 1)
@@ -120,32 +126,31 @@ func TestPullChecks(t *testing.T) {
 
 // TestHeldPullIsWokenByItsMessage (fault F48): a consumer that waits gets a new
 // message when it comes, not at the next look of some timer.
-func TestHeldPullIsWokenByItsMessage(t *testing.T) {
+func TestHeldPullIsWokenByItsMessage(t *testing.T) { simulate(t, testHeldPullIsWokenByItsMessage) }
+
+func testHeldPullIsWokenByItsMessage(t *testing.T) {
 	const rounds = 41
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	sender := e.join(t)
-	var late []time.Duration
 	for i := range int64(rounds) {
 		held := e.later(protocol.PullMessage, pullHeader("t", 0, i, "*", time.Hour), nil)
 		e.offset(protocol.GetMaxOffset, "t", 0) // same connection: the pull has been read
-		sender.mustSend("t", 0, "", fmt.Sprint(i))
 		sent := time.Now()
+		sender.mustSend("t", 0, "", fmt.Sprint(i))
 		got := e.decodePull(e.await(held))
-		late = append(late, time.Since(sent))
+		wantElapsed(t, "delivery to a long-polling pull", sent, 0)
 		if len(got.messages) != 1 || string(got.messages[0].Body) != fmt.Sprint(i) || got.header.NextBeginOffset != i+1 {
 			t.Fatalf("round %d: code %d, %q", i, got.code, bodies(got.messages))
 		}
-	}
-	slices.Sort(late)
-	if median := late[rounds/2]; median > 50*time.Millisecond {
-		t.Errorf("the median message was delivered %v after its send was answered", median)
 	}
 }
 
 // TestMessageBetweenReadAndWait (fault F48): a message that lands while a pull
 // decides to wait is not missed.
-func TestMessageBetweenReadAndWait(t *testing.T) {
+func TestMessageBetweenReadAndWait(t *testing.T) { simulate(t, testMessageBetweenReadAndWait) }
+
+func testMessageBetweenReadAndWait(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync })
 	e.createTopic("t", 1)
 	sender := e.join(t)
@@ -162,7 +167,9 @@ func TestMessageBetweenReadAndWait(t *testing.T) {
 
 // TestHeldPullTimesOut (fault F48): the answer to a wait in vain says where to
 // go on, past what did not match.
-func TestHeldPullTimesOut(t *testing.T) {
+func TestHeldPullTimesOut(t *testing.T) { simulate(t, testHeldPullTimesOut) }
+
+func testHeldPullTimesOut(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	got := e.pull(pullHeader("t", 0, 0, "*", 10*time.Millisecond))
@@ -185,7 +192,9 @@ func TestHeldPullTimesOut(t *testing.T) {
 
 // TestOneMatchAmongManyMessages (fault F48): a consumer whose tag is rare gets
 // its message, and never scans the same messages twice.
-func TestOneMatchAmongManyMessages(t *testing.T) {
+func TestOneMatchAmongManyMessages(t *testing.T) { simulate(t, testOneMatchAmongManyMessages) }
+
+func testOneMatchAmongManyMessages(t *testing.T) {
 	const many, batch = 100_000, 1000
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) {
 		so.Flush, so.SegmentBytes = spool.FlushAsync, 16<<20
@@ -213,7 +222,9 @@ func TestOneMatchAmongManyMessages(t *testing.T) {
 
 // TestHeldPullEndsWithItsTopic (fault F27): a consumer that waits in the middle
 // of a queue whose topic is deleted is told to begin again.
-func TestHeldPullEndsWithItsTopic(t *testing.T) {
+func TestHeldPullEndsWithItsTopic(t *testing.T) { simulate(t, testHeldPullEndsWithItsTopic) }
+
+func testHeldPullEndsWithItsTopic(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for range 3 {
@@ -234,7 +245,9 @@ func TestHeldPullEndsWithItsTopic(t *testing.T) {
 // TestTagsWithEqualHashes (fault F49): the queue holds hashes, so messages whose
 // tags only hash alike are delivered too, for the client to tell apart, and the
 // offset passes both.
-func TestTagsWithEqualHashes(t *testing.T) {
+func TestTagsWithEqualHashes(t *testing.T) { simulate(t, testTagsWithEqualHashes) }
+
+func testTagsWithEqualHashes(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for _, tag := range []string{"Aa", "BB", "C"} {
@@ -253,7 +266,9 @@ func TestTagsWithEqualHashes(t *testing.T) {
 
 // TestRetryTopicIsNotFiltered (fault F48): messages to be consumed again come
 // whatever tag the group subscribes to.
-func TestRetryTopicIsNotFiltered(t *testing.T) {
+func TestRetryTopicIsNotFiltered(t *testing.T) { simulate(t, testRetryTopicIsNotFiltered) }
+
+func testRetryTopicIsNotFiltered(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.mustSend("%RETRY%g", 0, "TAGS\x01a\x02", "again")
 	e.awaitMax("%RETRY%g", 0, 1)
@@ -264,7 +279,9 @@ func TestRetryTopicIsNotFiltered(t *testing.T) {
 
 // TestPullWithoutSubscription (fault F49): a pull that carries no expression uses
 // the one that the group's heartbeats brought, of which the newest counts.
-func TestPullWithoutSubscription(t *testing.T) {
+func TestPullWithoutSubscription(t *testing.T) { simulate(t, testPullWithoutSubscription) }
+
+func testPullWithoutSubscription(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for _, tag := range []string{"a", "b"} {
@@ -304,7 +321,9 @@ func TestPullWithoutSubscription(t *testing.T) {
 
 // TestPullCommitsOffset: a consumer commits with its pulls, when the flag says
 // that the offset counts, and once.
-func TestPullCommitsOffset(t *testing.T) {
+func TestPullCommitsOffset(t *testing.T) { simulate(t, testPullCommitsOffset) }
+
+func testPullCommitsOffset(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	h := pullHeader("t", 0, 0, "*", 0)
@@ -333,7 +352,9 @@ func TestPullCommitsOffset(t *testing.T) {
 
 // TestForbiddenConsumers: a table taken over from Apache's broker may keep a
 // group from a topic, or from broadcasting.
-func TestForbiddenConsumers(t *testing.T) {
+func TestForbiddenConsumers(t *testing.T) { simulate(t, testForbiddenConsumers) }
+
+func testForbiddenConsumers(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "config"), 0o755); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,9 @@ var somewhere = netip.MustParseAddrPort("192.0.2.1:4711")
 
 // TestPut: what another door puts is durable on return, goes to one queue, and
 // its results lead to the records.
-func TestPut(t *testing.T) {
+func TestPut(t *testing.T) { simulate(t, testPut) }
+
+func testPut(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	results, err := e.broker.Put(t.Context(), "t", somewhere, []message.Message{
 		{QueueID: -1, Body: []byte("a"), Properties: []byte("KEYS\x01k\x02")},
@@ -42,7 +44,9 @@ func TestPut(t *testing.T) {
 }
 
 // TestPutRefusals: with a code that refuses, none of the messages is stored.
-func TestPutRefusals(t *testing.T) {
+func TestPutRefusals(t *testing.T) { simulate(t, testPutRefusals) }
+
+func testPutRefusals(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.MaxMessageBytes = 100 })
 	good := message.Message{QueueID: -1, Body: []byte("good")}
 	for name, c := range map[string]struct {
@@ -70,7 +74,9 @@ func TestPutRefusals(t *testing.T) {
 
 // TestPutThatCannotWait: a caller that gives up learns that the fate of its
 // messages is open.
-func TestPutThatCannotWait(t *testing.T) {
+func TestPutThatCannotWait(t *testing.T) { simulate(t, testPutThatCannotWait) }
+
+func testPutThatCannotWait(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)

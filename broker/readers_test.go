@@ -16,7 +16,9 @@ func inOrder(names []string) []string {
 
 // TestWhoReadsWhat: a topic's readers are the groups that subscribe to it now and those
 // that have read it; a group's topics are what it has read.
-func TestWhoReadsWhat(t *testing.T) {
+func TestWhoReadsWhat(t *testing.T) { simulate(t, testWhoReadsWhat) }
+
+func testWhoReadsWhat(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.createGroup("was")
@@ -43,7 +45,9 @@ func TestWhoReadsWhat(t *testing.T) {
 
 // TestForbiddenGroup: an operator keeps a group from a topic and lets it read again; asking
 // how it is changes nothing, and a restart neither.
-func TestForbiddenGroup(t *testing.T) {
+func TestForbiddenGroup(t *testing.T) { simulate(t, testForbiddenGroup) }
+
+func testForbiddenGroup(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 1)
@@ -71,7 +75,9 @@ func TestForbiddenGroup(t *testing.T) {
 }
 
 // TestConsumeQueueEntries: 321 shows where records are and the codes of their tags.
-func TestConsumeQueueEntries(t *testing.T) {
+func TestConsumeQueueEntries(t *testing.T) { simulate(t, testConsumeQueueEntries) }
+
+func testConsumeQueueEntries(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	e.mustSend("t", 0, "TAGS\x01a\x02", "x")
@@ -108,7 +114,9 @@ func TestConsumeQueueEntries(t *testing.T) {
 }
 
 // TestSeveralTopicsAndGroupsAtOnce: lists are taken whole or not at all.
-func TestSeveralTopicsAndGroupsAtOnce(t *testing.T) {
+func TestSeveralTopicsAndGroupsAtOnce(t *testing.T) { simulate(t, testSeveralTopicsAndGroupsAtOnce) }
+
+func testSeveralTopicsAndGroupsAtOnce(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	topics := func(names ...string) *protocol.Command {
 		var list protocol.TopicConfigList

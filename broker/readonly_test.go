@@ -71,7 +71,9 @@ var oddArguments = map[string]func(field string) (value string, given bool){
 
 // TestNoQueryChangesState (fault F29) asks everything that is no change, with all kinds of
 // arguments, and finds tables and store as they were, to the byte.
-func TestNoQueryChangesState(t *testing.T) {
+func TestNoQueryChangesState(t *testing.T) { simulate(t, testNoQueryChangesState) }
+
+func testNoQueryChangesState(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 2)

@@ -1,14 +1,10 @@
 package broker
 
 import (
-	"context"
 	"fmt"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -16,17 +12,13 @@ import (
 // TestManyTopicsRegisterThoughTheirTableExceedsAFrame is the fault of brokers with
 // 60 000 topics, whose registration was dropped for ever.
 func TestManyTopicsRegisterThoughTheirTableExceedsAFrame(t *testing.T) {
-	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { _ = n.Run(ctx) })
-	defer running.Wait()
-	defer cancel()
+	simulate(t, testManyTopicsRegisterThoughTheirTableExceedsAFrame)
+}
 
-	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{n.Addr().String()} })
+func testManyTopicsRegisterThoughTheirTableExceedsAFrame(t *testing.T) {
+	names := connect(t, startNameServer(t))
+
+	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{names.addr} })
 	const many = 60_000
 	configs := make([]protocol.TopicConfig, many)
 	for i := range configs {
@@ -36,15 +28,7 @@ func TestManyTopicsRegisterThoughTheirTableExceedsAFrame(t *testing.T) {
 		t.Fatal(err)
 	}
 	last := configs[many-1].TopicName
-	deadline, stop := context.WithTimeout(ctx, 30*time.Second)
-	defer stop()
-	for {
-		answer, err := e.client.Call(deadline, n.Addr().String(), protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: last}, nil))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if answer.ResponseCode() == protocol.Success {
-			return
-		}
-	}
+	eventually(t, "the last topic has a route", func() bool {
+		return names.call(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: last}, nil).ResponseCode() == protocol.Success
+	})
 }

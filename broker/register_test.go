@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"reflect"
 	"strings"
 	"sync"
@@ -13,9 +12,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -38,7 +39,7 @@ type registration struct {
 func serveNames(t *testing.T, listen string) *nameServer {
 	t.Helper()
 	n := &nameServer{t: t, registered: make(chan registration, 1024), left: make(chan protocol.UnregisterBrokerRequest, 16)}
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: listen}, remoting.Table{
+	server, err := remoting.NewServer(remoting.ServerOptions{Network: network, Listen: listen}, remoting.Table{
 		protocol.RegisterBroker: {Handler: n.register}, protocol.UnregisterBroker: {Handler: n.unregister},
 		protocol.QueryDataVersion: {Handler: n.queryDataVersion},
 	})
@@ -110,23 +111,14 @@ func (n *nameServer) await(what string, is func(*registration) bool) registratio
 	}
 }
 
-// unusedAddr is an address that nobody listens on.
-func unusedAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 // TestRegistration (faults F30 and F66): every name server hears of the broker
 // at once and of each change of its topics when it happens; one that is down delays
 // nobody and is registered with when it is there; at the end the registrations are
 // taken back.
-func TestRegistration(t *testing.T) {
-	up, late := serveNames(t, "127.0.0.1:0"), unusedAddr(t)
+func TestRegistration(t *testing.T) { simulate(t, testRegistration) }
+
+func testRegistration(t *testing.T) {
+	up, late := serveNames(t, "127.0.0.1:0"), "127.0.0.1:9876"
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) {
 		o.NameServers = []string{late, up.addr}
 		o.Name, o.Cluster, o.Advertise = "edge-7", "Edge", "127.0.0.2:10911"
@@ -168,7 +160,9 @@ func TestRegistration(t *testing.T) {
 // TestOnlyNewsAreRegistered: a name server that knows this broker hears of the
 // topics that are new or changed, and no others; one that has forgotten it hears
 // everything.
-func TestOnlyNewsAreRegistered(t *testing.T) {
+func TestOnlyNewsAreRegistered(t *testing.T) { simulate(t, testOnlyNewsAreRegistered) }
+
+func testOnlyNewsAreRegistered(t *testing.T) {
 	n := serveNames(t, "127.0.0.1:0")
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{n.addr} })
 	all := len(receive(t, n.registered, "registration").topics())
@@ -193,7 +187,9 @@ func TestOnlyNewsAreRegistered(t *testing.T) {
 
 // TestCompleteRegistrationFollows (fault F65): what is told when nothing has
 // changed is everything, and so without the topics that are gone.
-func TestCompleteRegistrationFollows(t *testing.T) {
+func TestCompleteRegistrationFollows(t *testing.T) { simulate(t, testCompleteRegistrationFollows) }
+
+func testCompleteRegistrationFollows(t *testing.T) {
 	n := serveNames(t, "127.0.0.1:0")
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) {
 		o.NameServers, o.registerInterval = []string{n.addr}, 50*time.Millisecond
@@ -206,6 +202,10 @@ func TestCompleteRegistrationFollows(t *testing.T) {
 
 // TestBurstOfTopicsTakesFewRegistrations: while one is under way, changes gather.
 func TestBurstOfTopicsTakesFewRegistrations(t *testing.T) {
+	simulate(t, testBurstOfTopicsTakesFewRegistrations)
+}
+
+func testBurstOfTopicsTakesFewRegistrations(t *testing.T) {
 	n := serveNames(t, "127.0.0.1:0")
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{n.addr} })
 	receive(t, n.registered, "registration")
@@ -216,6 +216,7 @@ func TestBurstOfTopicsTakesFewRegistrations(t *testing.T) {
 		if err := e.broker.Topics().Update(topics.ReadWrite(fmt.Sprintf("t-%d", i), 1)); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(newsInterval / 30)
 	}
 	took, requests := time.Since(began), 0
 	for ; len(told) < many; requests++ {
@@ -234,7 +235,9 @@ func TestBurstOfTopicsTakesFewRegistrations(t *testing.T) {
 
 // TestStopDuringRegistration: a registration that is under way when the broker
 // stops, or was never answered, is taken back too.
-func TestStopDuringRegistration(t *testing.T) {
+func TestStopDuringRegistration(t *testing.T) { simulate(t, testStopDuringRegistration) }
+
+func testStopDuringRegistration(t *testing.T) {
 	n := serveNames(t, "127.0.0.1:0")
 	n.silent.Store(true)
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{n.addr} })
@@ -246,6 +249,10 @@ func TestStopDuringRegistration(t *testing.T) {
 // TestRegisteredTablesMatchTheirVersions (fault F30): while topics come and change,
 // a name server that has the broker's version has its topics.
 func TestRegisteredTablesMatchTheirVersions(t *testing.T) {
+	simulate(t, testRegisteredTablesMatchTheirVersions)
+}
+
+func testRegisteredTablesMatchTheirVersions(t *testing.T) {
 	n := serveNames(t, "127.0.0.1:0")
 	var mu sync.Mutex
 	tables := map[protocol.DataVersion]map[string]protocol.TopicConfig{}
@@ -299,7 +306,7 @@ func TestAdvertisedAddress(t *testing.T) {
 		"port 0":              {"127.0.0.1:0", "192.0.2.7:0", "", "advertise"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, err := newAt(t, c.listen, c.advertise)
+			b, err := newAt(t, memnet.New(), c.listen, c.advertise)
 			if c.err != "" {
 				if err == nil || !strings.Contains(err.Error(), c.err) {
 					t.Fatalf("error is %v, want one that names %q", err, c.err)
@@ -328,7 +335,7 @@ func TestAdvertisedAddress(t *testing.T) {
 }
 
 // newAt makes a broker that is not run, on a store that is closed at the end.
-func newAt(t *testing.T, listen, advertise string) (*Broker, error) {
+func newAt(t *testing.T, listenOn sockets.Network, listen, advertise string) (*Broker, error) {
 	t.Helper()
 	dir := t.TempDir()
 	sp, err := spool.Open(spool.Options{Dir: dir, SegmentBytes: 1 << 20})
@@ -340,13 +347,13 @@ func newAt(t *testing.T, listen, advertise string) (*Broker, error) {
 			t.Error(err)
 		}
 	})
-	return New(Options{Listen: listen, Advertise: advertise, Dir: dir}, sp)
+	return New(Options{Network: listenOn, Listen: listen, Advertise: advertise, Dir: dir}, sp)
 }
 
 // TestPortInUse: a broker that cannot listen says so and leaves nothing running.
 func TestPortInUse(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
-	if _, err := newAt(t, e.addr, ""); err == nil || !strings.Contains(err.Error(), e.addr) {
+	if _, err := newAt(t, network, e.addr, ""); err == nil || !strings.Contains(err.Error(), e.addr) {
 		t.Errorf("error is %v, want one that names %s", err, e.addr)
 	}
 	for _, change := range []func(*Options){

@@ -22,6 +22,10 @@ func answering(code protocol.RequestCode, answer func(req *protocol.Command) (*p
 }
 
 func TestRunningInfoComesFromTheConsumer(t *testing.T) {
+	simulate(t, testRunningInfoComesFromTheConsumer)
+}
+
+func testRunningInfoComesFromTheConsumer(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	told := []byte(`{"properties":{"PROP_CLIENT_VERSION":"V5_4_0"},"mqTable":{{"topic":"t","brokerName":"b","queueId":1}:{}}}`)
 	consumer := e.join(t, answering(protocol.GetConsumerRunningInfo, func(req *protocol.Command) (*protocol.Command, error) {
@@ -56,6 +60,10 @@ func TestRunningInfoComesFromTheConsumer(t *testing.T) {
 
 // A consumer that is asked to consume a message gets it as a pull would give it.
 func TestConsumeDirectlyHandsTheMessageToTheConsumer(t *testing.T) {
+	simulate(t, testConsumeDirectlyHandsTheMessageToTheConsumer)
+}
+
+func testConsumeDirectlyHandsTheMessageToTheConsumer(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	var got message.Message
 	consumer := e.join(t, answering(protocol.ConsumeMessageDirectly, func(req *protocol.Command) (*protocol.Command, error) {
@@ -89,6 +97,10 @@ func TestConsumeDirectlyHandsTheMessageToTheConsumer(t *testing.T) {
 }
 
 func TestConsumerStatusIsCollectedFromAllWhoAnswer(t *testing.T) {
+	simulate(t, testConsumerStatusIsCollectedFromAllWhoAnswer)
+}
+
+func testConsumerStatusIsCollectedFromAllWhoAnswer(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for i := range 3 {
 		client := fmt.Sprint("c", i)

@@ -23,7 +23,9 @@ func replyHeader(client string) *protocol.SendMessageRequestV2 {
 
 // TestReplyReachesWhoAsked: over the connection that the client made, in both forms of the request,
 // and it can be looked up later.
-func TestReplyReachesWhoAsked(t *testing.T) {
+func TestReplyReachesWhoAsked(t *testing.T) { simulate(t, testReplyReachesWhoAsked) }
+
+func testReplyReachesWhoAsked(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.StoreReplies = true })
 	pushed := make(chan *protocol.Command, 2)
 	asker := e.join(t, answering(protocol.PushReplyMessageToClient, func(req *protocol.Command) (*protocol.Command, error) {
@@ -56,7 +58,9 @@ func TestReplyReachesWhoAsked(t *testing.T) {
 }
 
 // TestReplyThatCannotArrive: who replies learns why, and nothing is stored.
-func TestReplyThatCannotArrive(t *testing.T) {
+func TestReplyThatCannotArrive(t *testing.T) { simulate(t, testReplyThatCannotArrive) }
+
+func testReplyThatCannotArrive(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.StoreReplies = true })
 	refusing := e.join(t, answering(protocol.PushReplyMessageToClient, func(*protocol.Command) (*protocol.Command, error) {
 		return nil, protocol.Errorf(protocol.SystemError, "nobody waits")
@@ -79,7 +83,9 @@ func TestReplyThatCannotArrive(t *testing.T) {
 }
 
 // TestAskerIsKnownByItsQuestion: it may ask before its first heartbeat.
-func TestAskerIsKnownByItsQuestion(t *testing.T) {
+func TestAskerIsKnownByItsQuestion(t *testing.T) { simulate(t, testAskerIsKnownByItsQuestion) }
+
+func testAskerIsKnownByItsQuestion(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	asker := e.join(t, answering(protocol.PushReplyMessageToClient, func(*protocol.Command) (*protocol.Command, error) {
 		return protocol.NewResponse(protocol.Success, "", nil, nil), nil
@@ -89,7 +95,9 @@ func TestAskerIsKnownByItsQuestion(t *testing.T) {
 }
 
 // TestRepliesNeedNotBeStored: then they have no place in the log, which clients are told as 0.
-func TestRepliesNeedNotBeStored(t *testing.T) {
+func TestRepliesNeedNotBeStored(t *testing.T) { simulate(t, testRepliesNeedNotBeStored) }
+
+func testRepliesNeedNotBeStored(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	asker := e.join(t, answering(protocol.PushReplyMessageToClient, func(*protocol.Command) (*protocol.Command, error) {
 		return protocol.NewResponse(protocol.Success, "", nil, nil), nil

@@ -33,7 +33,9 @@ func readTo(t *testing.T, e *engine) {
 
 // TestResetMovesConsumers: a member learns of a reset by its next pull, whatever it asks
 // for, and what it commits before does not undo it.
-func TestResetMovesConsumers(t *testing.T) {
+func TestResetMovesConsumers(t *testing.T) { simulate(t, testResetMovesConsumers) }
+
+func testResetMovesConsumers(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	if got, want := e.text(protocol.InvokeBrokerToResetOffset, byTime("g", "t", 0)),
@@ -65,7 +67,9 @@ func TestResetMovesConsumers(t *testing.T) {
 
 // TestResetReachesWhoWaits: a consumer at the queue's end, which waits for messages, is
 // told at once. One of another group waits on.
-func TestResetReachesWhoWaits(t *testing.T) {
+func TestResetReachesWhoWaits(t *testing.T) { simulate(t, testResetReachesWhoWaits) }
+
+func testResetReachesWhoWaits(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	e.createGroup("other")
@@ -87,7 +91,9 @@ func TestResetReachesWhoWaits(t *testing.T) {
 
 // TestResetOutlivesTheBroker: the answer to a reset is a promise; a power cut right after
 // it leaves the new offset, and consumers that come back are still told.
-func TestResetOutlivesTheBroker(t *testing.T) {
+func TestResetOutlivesTheBroker(t *testing.T) { simulate(t, testResetOutlivesTheBroker) }
+
+func testResetOutlivesTheBroker(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	e.must(protocol.InvokeBrokerToResetOffset, toOffset("g", "t", 0, 1), nil)
@@ -102,7 +108,9 @@ func TestResetOutlivesTheBroker(t *testing.T) {
 }
 
 // TestResetTargets: by time, to the end, to an offset; and what cannot be.
-func TestResetTargets(t *testing.T) {
+func TestResetTargets(t *testing.T) { simulate(t, testResetTargets) }
+
+func testResetTargets(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	last := e.storedAt("t", 0, 4)
@@ -130,7 +138,9 @@ func TestResetTargets(t *testing.T) {
 
 // TestResetByClients: with useServerSideResetOffset=false the members are sent their new
 // offsets and move themselves. Without force no queue goes forward.
-func TestResetByClients(t *testing.T) {
+func TestResetByClients(t *testing.T) { simulate(t, testResetByClients) }
+
+func testResetByClients(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.set("useServerSideResetOffset=false")
 	readTo(t, e)
@@ -175,7 +185,9 @@ func TestResetByClients(t *testing.T) {
 }
 
 // TestCloneOffsets: a group goes on where another is, in one topic or in all.
-func TestCloneOffsets(t *testing.T) {
+func TestCloneOffsets(t *testing.T) { simulate(t, testCloneOffsets) }
+
+func testCloneOffsets(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	e.createTopic("u", 1)
@@ -218,7 +230,9 @@ func TestCloneOffsets(t *testing.T) {
 
 // TestResetSurvivesALostAnswer: a member whose connection ends while it is told is told
 // again, and what it commits meanwhile undoes nothing.
-func TestResetSurvivesALostAnswer(t *testing.T) {
+func TestResetSurvivesALostAnswer(t *testing.T) { simulate(t, testResetSurvivesALostAnswer) }
+
+func testResetSurvivesALostAnswer(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	readTo(t, e)
 	e.must(protocol.InvokeBrokerToResetOffset, toOffset("g", "t", 0, 2), nil)

@@ -11,7 +11,9 @@ import (
 )
 
 // TestResponsesHaveAStableOrder checks the lists and error remarks that are built from maps.
-func TestResponsesHaveAStableOrder(t *testing.T) {
+func TestResponsesHaveAStableOrder(t *testing.T) { simulate(t, testResponsesHaveAStableOrder) }
+
+func testResponsesHaveAStableOrder(t *testing.T) {
 	const count = 12 // entries per map, so that none is sorted by chance
 	e := start(t, t.TempDir(), nil)
 	attributes := map[string]string{}

@@ -13,7 +13,9 @@ import (
 // TestRestartKeepsEverything: messages, topics, groups and offsets are there
 // again after a proper stop, and after a crash; and a second start of the same
 // changes nothing more.
-func TestRestartKeepsEverything(t *testing.T) {
+func TestRestartKeepsEverything(t *testing.T) { restartAndCrash(t, testRestartKeepsEverything) }
+
+func testRestartKeepsEverything(t *testing.T, crash bool) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	h := topicHeader("t", 3)
@@ -28,18 +30,16 @@ func TestRestartKeepsEverything(t *testing.T) {
 	if err := e.broker.offsets.Save(); err != nil {
 		t.Fatal(err)
 	}
-	crashed := e.crashCopy(t)
+	if crash {
+		dir = e.crashCopy(t)
+	}
 	// What is committed last is kept by a proper stop.
 	e.want(e.commit("t", "g", 2, 1), protocol.Success)
 	e.stop()
-	for name, at := range map[string]string{"restart": dir, "crash": crashed} {
-		t.Run(name, func(t *testing.T) {
-			for range 2 {
-				again := start(t, at, nil)
-				checkKept(t, again, name == "restart")
-				again.stop()
-			}
-		})
+	for range 2 {
+		again := start(t, dir, nil)
+		checkKept(t, again, !crash)
+		again.stop()
 	}
 }
 
@@ -78,6 +78,10 @@ func checkKept(t *testing.T, e *engine, stopped bool) {
 // TestStopKeepsOffsetsCommittedUntilTheEnd: as long as commits are answered they
 // are kept, also by a broker that has begun to stop.
 func TestStopKeepsOffsetsCommittedUntilTheEnd(t *testing.T) {
+	simulate(t, testStopKeepsOffsetsCommittedUntilTheEnd)
+}
+
+func testStopKeepsOffsetsCommittedUntilTheEnd(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 1)
@@ -110,7 +114,9 @@ func TestStopKeepsOffsetsCommittedUntilTheEnd(t *testing.T) {
 
 // TestOwnGroupsGoOnAfterALoss: how far the broker's own parts are moves on after a crash
 // that took back what they had read.
-func TestOwnGroupsGoOnAfterALoss(t *testing.T) {
+func TestOwnGroupsGoOnAfterALoss(t *testing.T) { simulate(t, testOwnGroupsGoOnAfterALoss) }
+
+func testOwnGroupsGoOnAfterALoss(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	commit := func(e *engine, offset int64) {
 		t.Helper()

@@ -41,6 +41,10 @@ func (e *engine) next(topic string, offset int64) *message.Message {
 // TestFailedMessageComesSixteenTimesMore (fault F78): then it is a dead letter, in a topic
 // that can be read.
 func TestFailedMessageComesSixteenTimesMore(t *testing.T) {
+	simulate(t, testFailedMessageComesSixteenTimesMore)
+}
+
+func testFailedMessageComesSixteenTimesMore(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	sent := e.mustSend("t", 0, "KEYS\x01k\x02TAGS\x01a\x02UNIQ_KEY\x01u\x02", "body")
 	m := e.next("t", 0)
@@ -70,7 +74,9 @@ func TestFailedMessageComesSixteenTimesMore(t *testing.T) {
 
 // TestSendBackFollowsTheGroup: its settings say whether, where and how often a message comes
 // again, but the consumer's own limit counts more.
-func TestSendBackFollowsTheGroup(t *testing.T) {
+func TestSendBackFollowsTheGroup(t *testing.T) { simulate(t, testSendBackFollowsTheGroup) }
+
+func testSendBackFollowsTheGroup(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	e.mustSend("t", 0, "", "body")
 	m := e.next("t", 0)
@@ -111,7 +117,9 @@ func TestSendBackFollowsTheGroup(t *testing.T) {
 }
 
 // TestRetryPolicyOfAGroup: its times go before the delay levels.
-func TestRetryPolicyOfAGroup(t *testing.T) {
+func TestRetryPolicyOfAGroup(t *testing.T) { simulate(t, testRetryPolicyOfAGroup) }
+
+func testRetryPolicyOfAGroup(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.must(protocol.UpdateAndCreateSubscriptionGroup, nil,
 		[]byte(`{"groupName":"g","groupRetryPolicy":{"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":40}}}`))
@@ -121,7 +129,7 @@ func TestRetryPolicyOfAGroup(t *testing.T) {
 		before := time.Now().UnixMilli()
 		e.want(e.sendBack("g", m, nil), protocol.Success)
 		m = e.next("%RETRY%g", int64(again))
-		if waited := m.StoreTimestamp - before; waited < wait || waited > 9000 { // level 3 is 10 s
+		if waited := m.StoreTimestamp - before; waited != wait {
 			t.Errorf("retry %d came after %d ms, want %d", again+1, waited, wait)
 		}
 	}
@@ -129,7 +137,9 @@ func TestRetryPolicyOfAGroup(t *testing.T) {
 
 // TestSendBackOfWhatNobodyRead: offsets come from clients, and what waits for its time or the
 // end of its transaction is not to be had by naming it.
-func TestSendBackOfWhatNobodyRead(t *testing.T) {
+func TestSendBackOfWhatNobodyRead(t *testing.T) { simulate(t, testSendBackOfWhatNobodyRead) }
+
+func testSendBackOfWhatNobodyRead(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	e.mustSend("t", 0, "", "body")
 	m := e.next("t", 0)
@@ -157,7 +167,9 @@ func TestSendBackOfWhatNobodyRead(t *testing.T) {
 
 // TestSendBackOfTheLargestMessage (fault F52): what was stored can be stored again, though it
 // has more properties then.
-func TestSendBackOfTheLargestMessage(t *testing.T) {
+func TestSendBackOfTheLargestMessage(t *testing.T) { simulate(t, testSendBackOfTheLargestMessage) }
+
+func testSendBackOfTheLargestMessage(t *testing.T) {
 	const most = 100_000
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) { soon(o, so); o.MaxMessageBytes = most })
 	for i, free := range []int{message.MaxPropertiesLen - 100, 0, 50, 100, 150, 200, 250, 300, 350, 400} {
@@ -171,7 +183,9 @@ func TestSendBackOfTheLargestMessage(t *testing.T) {
 }
 
 // TestSendBackIsStoredOrRefused: a message counts as taken back only when its copy is durable.
-func TestSendBackIsStoredOrRefused(t *testing.T) {
+func TestSendBackIsStoredOrRefused(t *testing.T) { simulate(t, testSendBackIsStoredOrRefused) }
+
+func testSendBackIsStoredOrRefused(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, func(o *Options, so *spool.Options) { soon(o, so); onDisk(o, so) })
@@ -195,7 +209,9 @@ func TestSendBackIsStoredOrRefused(t *testing.T) {
 
 // TestMessageGivenBackTwice (fault F78): a consumer that got no answer asks again, or two have one
 // client id. Both are answered, and each copy counts from the message that it was made of.
-func TestMessageGivenBackTwice(t *testing.T) {
+func TestMessageGivenBackTwice(t *testing.T) { simulate(t, testMessageGivenBackTwice) }
+
+func testMessageGivenBackTwice(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	e.mustSend("t", 0, "", "body")
 	m := e.next("t", 0)
@@ -221,7 +237,9 @@ func (p *peer) resend(group string, again int32, most protocol.Opt[int32], props
 
 // TestConsumersOwnCopies: they wait and come again until they came too often. A missing limit is
 // the group's (fault F60).
-func TestConsumersOwnCopies(t *testing.T) {
+func TestConsumersOwnCopies(t *testing.T) { simulate(t, testConsumersOwnCopies) }
+
+func testConsumersOwnCopies(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) { soon(o, so); o.LightQueues = true })
 	const props = "RETRY_TOPIC\x01t\x02DELAY\x013\x02TRAN_MSG\x01true\x02INNER_MULTI_DISPATCH\x01%LMQ%a\x02"
 	limit := protocol.Some[int32](3)
@@ -246,7 +264,9 @@ func TestConsumersOwnCopies(t *testing.T) {
 
 // TestGroupThatReadsInOrderGivesUp: what it sends has failed for good, and must not come back
 // out of order.
-func TestGroupThatReadsInOrderGivesUp(t *testing.T) {
+func TestGroupThatReadsInOrderGivesUp(t *testing.T) { simulate(t, testGroupThatReadsInOrderGivesUp) }
+
+func testGroupThatReadsInOrderGivesUp(t *testing.T) {
 	e := start(t, t.TempDir(), soon)
 	e.createTopic("t", 2)
 	if got := e.lock("g", "c1", 0); fmt.Sprint(got) != "[0]" {
@@ -295,7 +315,9 @@ func (p *peer) unlock(group, client string, queues ...int32) {
 
 // TestQueueLocks (fault F79): two clients never have one queue, and none gets one that is not
 // there. The end of a connection frees nothing, a restart everything.
-func TestQueueLocks(t *testing.T) {
+func TestQueueLocks(t *testing.T) { simulate(t, testQueueLocks) }
+
+func testQueueLocks(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 4)

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -30,7 +31,9 @@ func (p *peer) set(properties string) {
 }
 
 // TestSettingsChangeWhileRunning: each setting takes effect at once, and after a restart.
-func TestSettingsChangeWhileRunning(t *testing.T) {
+func TestSettingsChangeWhileRunning(t *testing.T) { simulate(t, testSettingsChangeWhileRunning) }
+
+func testSettingsChangeWhileRunning(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 1)
@@ -97,7 +100,9 @@ func (p *peer) configVersion() (v protocol.DataVersion) {
 // TestDangerousSettingsAreRefused (fault F58): nothing that names a path, an address or a
 // program can be changed, however it is written, and what stands beside it does not change
 // either.
-func TestDangerousSettingsAreRefused(t *testing.T) {
+func TestDangerousSettingsAreRefused(t *testing.T) { simulate(t, testDangerousSettingsAreRefused) }
+
+func testDangerousSettingsAreRefused(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	before, files := e.config(), configFiles(t, dir)
@@ -136,6 +141,10 @@ func TestDangerousSettingsAreRefused(t *testing.T) {
 // A broker that may not be written to tells name servers so, and takes what producers that
 // have not heard of it still send, but for topics whose order would suffer.
 func TestBrokerPermissionDrainsTheBroker(t *testing.T) {
+	simulate(t, testBrokerPermissionDrainsTheBroker)
+}
+
+func testBrokerPermissionDrainsTheBroker(t *testing.T) {
 	ns := startNameServer(t)
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{ns} })
 	e.createTopic("t", 2)
@@ -172,7 +181,9 @@ func TestBrokerPermissionDrainsTheBroker(t *testing.T) {
 
 // TestTemplateLeavesTheNameServer (fault F60): clients find a route for new topics by that of the
 // template, so it must not outlive the setting.
-func TestTemplateLeavesTheNameServer(t *testing.T) {
+func TestTemplateLeavesTheNameServer(t *testing.T) { simulate(t, testTemplateLeavesTheNameServer) }
+
+func testTemplateLeavesTheNameServer(t *testing.T) {
 	ns := startNameServer(t)
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) {
 		o.NameServers, o.registerInterval = []string{ns}, 50*time.Millisecond
@@ -192,7 +203,7 @@ func TestTemplateLeavesTheNameServer(t *testing.T) {
 // startNameServer runs the real one: it decides by versions what it takes.
 func startNameServer(t *testing.T) (addr string) {
 	t.Helper()
-	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0"})
+	n, err := namesrv.New(namesrv.Options{Listen: "127.0.0.1:0", Server: remoting.ServerOptions{Network: network}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,9 @@ import (
 
 // TestMessageSizeLimit (fault F52): a body of exactly the limit is taken, with
 // the longest properties too, and one byte more is not.
-func TestMessageSizeLimit(t *testing.T) {
+func TestMessageSizeLimit(t *testing.T) { simulate(t, testMessageSizeLimit) }
+
+func testMessageSizeLimit(t *testing.T) {
 	const limit = 4 << 20
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes = 16 << 20 })
 	e.createTopic("t", 1)
@@ -37,7 +39,9 @@ func TestMessageSizeLimit(t *testing.T) {
 
 // TestFullMessagesComeOnEveryWay (fault F52): what waits or comes again gets more properties. A
 // message that has no room for them is refused when it is sent, or arrives whole.
-func TestFullMessagesComeOnEveryWay(t *testing.T) {
+func TestFullMessagesComeOnEveryWay(t *testing.T) { simulate(t, testFullMessagesComeOnEveryWay) }
+
+func testFullMessagesComeOnEveryWay(t *testing.T) {
 	const most = 100_000
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) { soon(o, so); o.MaxMessageBytes = most })
 	body := string(filled(most, "full"))
@@ -70,7 +74,9 @@ func TestFullMessagesComeOnEveryWay(t *testing.T) {
 
 // TestPullAnswerSize: answers are bounded by messages and by bytes, and go on
 // where they ended.
-func TestPullAnswerSize(t *testing.T) {
+func TestPullAnswerSize(t *testing.T) { simulate(t, testPullAnswerSize) }
+
+func testPullAnswerSize(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync })
 	e.createTopic("t", 2)
 	for range 50 {
@@ -98,7 +104,9 @@ func TestPullAnswerSize(t *testing.T) {
 
 // TestCompressedBodyIsKept (fault F52): the broker neither unpacks nor packs, and
 // keeps the flag that says how.
-func TestCompressedBodyIsKept(t *testing.T) {
+func TestCompressedBodyIsKept(t *testing.T) { simulate(t, testCompressedBodyIsKept) }
+
+func testCompressedBodyIsKept(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for i, kind := range []message.SysFlag{message.CompressionZlib, message.CompressionLZ4, message.CompressionZstd} {

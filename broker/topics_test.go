@@ -18,7 +18,9 @@ import (
 // TestDeletedTopicStaysDeleted (faults F27 and F28): neither a restart nor a
 // crash brings it back, and a topic made again under the name begins at 0 with
 // no messages and no offsets of the old one.
-func TestDeletedTopicStaysDeleted(t *testing.T) {
+func TestDeletedTopicStaysDeleted(t *testing.T) { restartAndCrash(t, testDeletedTopicStaysDeleted) }
+
+func testDeletedTopicStaysDeleted(t *testing.T, crash bool) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("gone", 2)
@@ -33,34 +35,32 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 	e.want(e.commit("gone", "g", 0, 4), protocol.Success)
 	e.want(e.commit("kept", "g", 0, 3), protocol.Success)
 	e.must(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "gone"}, nil)
-	crashed := e.crashCopy(t)
+	if crash {
+		dir = e.crashCopy(t)
+	}
 	checkGone(t, e)
 	e.stop()
-	for name, at := range map[string]string{"restart": dir, "crash": crashed} {
-		t.Run(name, func(t *testing.T) {
-			again := start(t, at, nil)
-			checkGone(t, again)
-			again.createTopic("gone", 2)
-			if got, ok := again.committed("gone", "g", 0, protocol.Some(false)); ok {
-				t.Errorf("the new topic has the old offset %d", got)
-			}
-			for _, code := range []protocol.RequestCode{protocol.GetMinOffset, protocol.GetMaxOffset} {
-				if got := again.offset(code, "gone", 0); got != 0 {
-					t.Errorf("%s of the new topic is %d", code, got)
-				}
-			}
-			if sent := again.mustSend("gone", 0, "", "new"); sent.QueueOffset != 0 {
-				t.Errorf("the first message has offset %d", sent.QueueOffset)
-			}
-			again.awaitMax("gone", 0, 1)
-			if got := bodies(again.pullAll("gone", 0, 0)); !slices.Equal(got, []string{"new"}) {
-				t.Errorf("the new topic holds %q", got)
-			}
-			again.stop()
-			if got := bodies(start(t, at, nil).pullAll("gone", 0, 0)); !slices.Equal(got, []string{"new"}) {
-				t.Errorf("after another restart it holds %q", got)
-			}
-		})
+	again := start(t, dir, nil)
+	checkGone(t, again)
+	again.createTopic("gone", 2)
+	if got, ok := again.committed("gone", "g", 0, protocol.Some(false)); ok {
+		t.Errorf("the new topic has the old offset %d", got)
+	}
+	for _, code := range []protocol.RequestCode{protocol.GetMinOffset, protocol.GetMaxOffset} {
+		if got := again.offset(code, "gone", 0); got != 0 {
+			t.Errorf("%s of the new topic is %d", code, got)
+		}
+	}
+	if sent := again.mustSend("gone", 0, "", "new"); sent.QueueOffset != 0 {
+		t.Errorf("the first message has offset %d", sent.QueueOffset)
+	}
+	again.awaitMax("gone", 0, 1)
+	if got := bodies(again.pullAll("gone", 0, 0)); !slices.Equal(got, []string{"new"}) {
+		t.Errorf("the new topic holds %q", got)
+	}
+	again.stop()
+	if got := bodies(start(t, dir, nil).pullAll("gone", 0, 0)); !slices.Equal(got, []string{"new"}) {
+		t.Errorf("after another restart it holds %q", got)
 	}
 }
 
@@ -93,7 +93,9 @@ func checkGone(t *testing.T, e *engine) {
 }
 
 // TestDeletedGroupForgetsItsOffsets (fault F28): when asked to.
-func TestDeletedGroupForgetsItsOffsets(t *testing.T) {
+func TestDeletedGroupForgetsItsOffsets(t *testing.T) { simulate(t, testDeletedGroupForgetsItsOffsets) }
+
+func testDeletedGroupForgetsItsOffsets(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for _, clean := range []bool{false, true} {
@@ -115,7 +117,9 @@ func TestDeletedGroupForgetsItsOffsets(t *testing.T) {
 
 // TestTopicSettings: what is created is listed, changes move the version, and
 // what already is as asked does not.
-func TestTopicSettings(t *testing.T) {
+func TestTopicSettings(t *testing.T) { simulate(t, testTopicSettings) }
+
+func testTopicSettings(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	list := func() protocol.TopicConfigSerializeWrapper {
 		var table protocol.TopicConfigSerializeWrapper
@@ -177,7 +181,9 @@ func TestTopicSettings(t *testing.T) {
 }
 
 // TestGroupSettings: 200, 201 and 352 agree.
-func TestGroupSettings(t *testing.T) {
+func TestGroupSettings(t *testing.T) { simulate(t, testGroupSettings) }
+
+func testGroupSettings(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	config := protocol.NewSubscriptionGroupConfig("g")
 	config.RetryMaxTimes, config.ConsumeMessageOrderly = 3, true
@@ -211,6 +217,10 @@ func TestGroupSettings(t *testing.T) {
 // Wherever in a deletion the power goes, no group begins a new topic of the name in the
 // middle.
 func TestNewTopicIsReadFromItsFirstMessage(t *testing.T) {
+	simulate(t, testNewTopicIsReadFromItsFirstMessage)
+}
+
+func testNewTopicIsReadFromItsFirstMessage(t *testing.T) {
 	dir := t.TempDir()
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
@@ -258,7 +268,9 @@ func TestNewTopicIsReadFromItsFirstMessage(t *testing.T) {
 // TestDeletedTopicLeavesNothing (fault F28): with a topic go the offsets of all groups, what
 // was counted, who was kept from it, resets that wait, and the topics where groups that pop
 // have its retries. The broker's own topics stay.
-func TestDeletedTopicLeavesNothing(t *testing.T) {
+func TestDeletedTopicLeavesNothing(t *testing.T) { simulate(t, testDeletedTopicLeavesNothing) }
+
+func testDeletedTopicLeavesNothing(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	system := e.text(protocol.GetSystemTopicListFromBroker, nil)
@@ -312,7 +324,9 @@ func TestDeletedTopicLeavesNothing(t *testing.T) {
 
 // TestDeletedGroupLeavesNothing (fault F28): a group that is deleted with its offsets begins
 // as a new one.
-func TestDeletedGroupLeavesNothing(t *testing.T) {
+func TestDeletedGroupLeavesNothing(t *testing.T) { simulate(t, testDeletedGroupLeavesNothing) }
+
+func testDeletedGroupLeavesNothing(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 1)

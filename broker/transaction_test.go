@@ -43,7 +43,9 @@ func committing(p *peer, topic string, answer *protocol.Command) *protocol.EndTr
 
 // TestTransaction: a half message is not read before it is committed, and never after it was
 // rolled back.
-func TestTransaction(t *testing.T) {
+func TestTransaction(t *testing.T) { simulate(t, testTransaction) }
+
+func testTransaction(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	yes, no := e.half("t", "yes", ""), e.half("t", "no", "")
@@ -64,7 +66,9 @@ func TestTransaction(t *testing.T) {
 }
 
 // TestOpenTransactionsAreShown: runtime info has how many transactions nobody has ended.
-func TestOpenTransactionsAreShown(t *testing.T) {
+func TestOpenTransactionsAreShown(t *testing.T) { simulate(t, testOpenTransactionsAreShown) }
+
+func testOpenTransactionsAreShown(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	h := e.half("t", "h", "")
@@ -77,7 +81,9 @@ func TestOpenTransactionsAreShown(t *testing.T) {
 
 // TestCommittedMessageKeepsItsDelay (fault F71): what a half message asks for counts when it is
 // committed.
-func TestCommittedMessageKeepsItsDelay(t *testing.T) {
+func TestCommittedMessageKeepsItsDelay(t *testing.T) { simulate(t, testCommittedMessageKeepsItsDelay) }
+
+func testCommittedMessageKeepsItsDelay(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.ForwardDelayed = true })
 	e.createTopic("t", 2)
 	e.must(protocol.EndTransaction, e.half("t", "later", "DELAY\x013\x02"), nil)
@@ -90,6 +96,10 @@ func TestCommittedMessageKeepsItsDelay(t *testing.T) {
 // TestSentBackMessageIsNoHalfMessage (fault F71): clients before 4.6.1 leave the properties of
 // the transaction in what their consumer failed on.
 func TestSentBackMessageIsNoHalfMessage(t *testing.T) {
+	simulate(t, testSentBackMessageIsNoHalfMessage)
+}
+
+func testSentBackMessageIsNoHalfMessage(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.ForwardDelayed = true })
 	h := sendHeader("%RETRY%g", 0, halfProperties+"k\x02DELAY\x013\x02")
 	h.ReconsumeTimes, h.SysFlag = 1, int32(message.TransactionPrepared)
@@ -99,7 +109,9 @@ func TestSentBackMessageIsNoHalfMessage(t *testing.T) {
 
 // TestProducerIsAskedAndAnswers: the question goes to a connection of the group, and its
 // answer ends the transaction.
-func TestProducerIsAskedAndAnswers(t *testing.T) {
+func TestProducerIsAskedAndAnswers(t *testing.T) { simulate(t, testProducerIsAskedAndAnswers) }
+
+func testProducerIsAskedAndAnswers(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.Transactions.Timeout = time.Millisecond })
 	e.createTopic("t", 2)
 	e.half("t", "k", "")
@@ -124,7 +136,9 @@ func TestProducerIsAskedAndAnswers(t *testing.T) {
 }
 
 // TestTransactionsSurviveRestarts: what was answered is decided, and what is open can be.
-func TestTransactionsSurviveRestarts(t *testing.T) {
+func TestTransactionsSurviveRestarts(t *testing.T) { simulate(t, testTransactionsSurviveRestarts) }
+
+func testTransactionsSurviveRestarts(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 2)
 	var open []*protocol.EndTransactionRequest

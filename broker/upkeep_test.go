@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
@@ -16,26 +15,26 @@ import (
 func TestCleaningOnRequest(t *testing.T) {
 	for _, code := range []protocol.RequestCode{protocol.DeleteExpiredCommitLog, protocol.CleanExpiredConsumeQueue} {
 		t.Run(code.String(), func(t *testing.T) {
-			e := start(t, t.TempDir(), func(_ *Options, o *spool.Options) { o.SegmentBytes = 64 << 10 })
-			e.createTopic("t", 1)
-			for range 10 {
-				e.mustSend("t", 0, "", string(filled(20_000, "x")))
-			}
-			e.awaitMax("t", 0, 10)
-			e.must(code, nil, nil)
-			if first := e.offset(protocol.GetMinOffset, "t", 0); first != 0 {
-				t.Fatalf("messages below %d went before their time", first)
-			}
-			for sent := time.Now(); time.Since(sent) < 3*time.Millisecond; { // ages are whole ms
-				runtime.Gosched()
-			}
-			if err := e.spool.SetRetention(spool.Retention{MaxAge: time.Nanosecond}); err != nil {
-				t.Fatal(err)
-			}
-			e.must(code, nil, nil)
-			if first, segments := e.offset(protocol.GetMinOffset, "t", 0), e.spool.Stats().Segments; first == 0 || segments != 1 {
-				t.Errorf("the queue begins at %d, the log has %d files", first, segments)
-			}
+			simulate(t, func(t *testing.T) {
+				e := start(t, t.TempDir(), func(_ *Options, o *spool.Options) { o.SegmentBytes = 64 << 10 })
+				e.createTopic("t", 1)
+				for range 10 {
+					e.mustSend("t", 0, "", string(filled(20_000, "x")))
+				}
+				e.awaitMax("t", 0, 10)
+				e.must(code, nil, nil)
+				if first := e.offset(protocol.GetMinOffset, "t", 0); first != 0 {
+					t.Fatalf("messages below %d went before their time", first)
+				}
+				time.Sleep(3 * time.Millisecond) // ages are whole ms
+				if err := e.spool.SetRetention(spool.Retention{MaxAge: time.Nanosecond}); err != nil {
+					t.Fatal(err)
+				}
+				e.must(code, nil, nil)
+				if first, segments := e.offset(protocol.GetMinOffset, "t", 0), e.spool.Stats().Segments; first == 0 || segments != 1 {
+					t.Errorf("the queue begins at %d, the log has %d files", first, segments)
+				}
+			})
 		})
 	}
 }
@@ -43,6 +42,10 @@ func TestCleaningOnRequest(t *testing.T) {
 // TestMessagesWithoutTopicAreCleaned: a power cut while a topic is deleted leaves messages
 // that nobody reaches.
 func TestMessagesWithoutTopicAreCleaned(t *testing.T) {
+	simulate(t, testMessagesWithoutTopicAreCleaned)
+}
+
+func testMessagesWithoutTopicAreCleaned(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	for _, topic := range []string{"kept", "gone"} {

@@ -15,7 +15,9 @@ import (
 
 // TestWhatWaitsOutlivesALowerLimit: a limit for new messages does not count for those that were
 // accepted before it and come into their topics now.
-func TestWhatWaitsOutlivesALowerLimit(t *testing.T) {
+func TestWhatWaitsOutlivesALowerLimit(t *testing.T) { simulate(t, testWhatWaitsOutlivesALowerLimit) }
+
+func testWhatWaitsOutlivesALowerLimit(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 2)
@@ -35,6 +37,10 @@ func TestWhatWaitsOutlivesALowerLimit(t *testing.T) {
 // TestWhatWaitsOutlivesTheTopicTable: a topic that is known by nothing but messages that are
 // still to come is not taken for a deleted one when the table of topics is lost.
 func TestWhatWaitsOutlivesTheTopicTable(t *testing.T) {
+	simulate(t, testWhatWaitsOutlivesTheTopicTable)
+}
+
+func testWhatWaitsOutlivesTheTopicTable(t *testing.T) {
 	dir := t.TempDir()
 	e := start(t, dir, nil)
 	e.createTopic("t", 2)
@@ -58,7 +64,9 @@ func TestWhatWaitsOutlivesTheTopicTable(t *testing.T) {
 
 // TestReleaseWithoutLightQueues: a message that was accepted for a light queue for which there
 // is no room when it is due comes into its topic. It would hold up all that is due after it.
-func TestReleaseWithoutLightQueues(t *testing.T) {
+func TestReleaseWithoutLightQueues(t *testing.T) { simulate(t, testReleaseWithoutLightQueues) }
+
+func testReleaseWithoutLightQueues(t *testing.T) {
 	e := start(t, t.TempDir(), light)
 	e.createTopic("t", 1)
 	e.broker.light.max = 0
@@ -71,7 +79,9 @@ func TestReleaseWithoutLightQueues(t *testing.T) {
 
 // TestReservedPutIsOfAnOlderLimit: a message that an upstream refuses is put aside though new
 // ones may not be as large any more. All behind it wait for that.
-func TestReservedPutIsOfAnOlderLimit(t *testing.T) {
+func TestReservedPutIsOfAnOlderLimit(t *testing.T) { simulate(t, testReservedPutIsOfAnOlderLimit) }
+
+func testReservedPutIsOfAnOlderLimit(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, so *spool.Options) { o.MaxMessageBytes, so.MaxMessageBytes = 4, 4 })
 	large := []message.Message{{Body: []byte("large")}}
 	if _, err := e.broker.Put(t.Context(), "t", somewhere, large); err == nil {

@@ -21,7 +21,7 @@ type wire struct {
 
 func (e *engine) dial(t *testing.T) *wire {
 	t.Helper()
-	conn, err := net.Dial("tcp", e.addr)
+	conn, err := network.Dial(t.Context(), e.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,9 @@ func sendRequest(topic string, queue int32, props string, body []byte) *protocol
 // TestMixedBurst: requests that arrive together, good and bad, of both codings
 // and of all kinds, are each answered once with their own opaque and code, and
 // just the good sends are stored, in order.
-func TestMixedBurst(t *testing.T) {
+func TestMixedBurst(t *testing.T) { simulate(t, testMixedBurst) }
+
+func testMixedBurst(t *testing.T) {
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.MaxMessageBytes = 1000 })
 	e.createTopic("t", 1)
 	b := burst{want: map[int32]protocol.ResponseCode{}}
@@ -139,7 +141,9 @@ func TestMixedBurst(t *testing.T) {
 }
 
 // TestOneWayRequests get no answer, whatever becomes of them.
-func TestOneWayRequests(t *testing.T) {
+func TestOneWayRequests(t *testing.T) { simulate(t, testOneWayRequests) }
+
+func testOneWayRequests(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	e.createGroup("g")
@@ -177,7 +181,9 @@ func TestOneWayRequests(t *testing.T) {
 
 // TestBinaryHeaders: clients that write binary headers are answered in kind,
 // also when their pull was held.
-func TestBinaryHeaders(t *testing.T) {
+func TestBinaryHeaders(t *testing.T) { simulate(t, testBinaryHeaders) }
+
+func testBinaryHeaders(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	w := e.dial(t)
@@ -213,7 +219,9 @@ func TestBinaryHeaders(t *testing.T) {
 
 // TestRefusedSendsCarryFields: Java clients read the fields of every answer to a
 // send, so none comes without.
-func TestRefusedSendsCarryFields(t *testing.T) {
+func TestRefusedSendsCarryFields(t *testing.T) { simulate(t, testRefusedSendsCarryFields) }
+
+func testRefusedSendsCarryFields(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("t", 1)
 	for _, answer := range []*protocol.Command{

@@ -7,12 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -56,9 +59,11 @@ type peer struct {
 	stop func()
 }
 
-func connect(t *testing.T, n *NameServer) *peer {
+func connect(t *testing.T, n *NameServer) *peer { return connectOn(t, nil, n) }
+
+func connectOn(t *testing.T, network sockets.Network, n *NameServer) *peer {
 	t.Helper()
-	c := remoting.NewClient(remoting.ClientOptions{})
+	c := remoting.NewClient(remoting.ClientOptions{Network: network})
 	return &peer{t: t, c: c, addr: n.Addr().String(), stop: run(t, c.Run)}
 }
 
@@ -242,9 +247,12 @@ func TestKVOverTheWire(t *testing.T) {
 
 // TestClosedConnectionUnregisters: at once, but not what another connection
 // has registered since.
-func TestClosedConnectionUnregisters(t *testing.T) {
-	n := start(t, Options{})
-	old, fresh, client := connect(t, n), connect(t, n), connect(t, n)
+func TestClosedConnectionUnregisters(t *testing.T) { synctest.Test(t, testClosedConnectionUnregisters) }
+
+func testClosedConnectionUnregisters(t *testing.T) {
+	network := memnet.New()
+	n := start(t, Options{Server: remoting.ServerOptions{Network: network}})
+	old, fresh, client := connectOn(t, network, n), connectOn(t, network, n), connectOn(t, network, n)
 	h := header("broker-a", "10.0.0.1:10911")
 	client.wantNoRoute("t1") // connects, as the next two do
 	old.must(protocol.RegisterBroker, h, topicsBody(1, "t1", "t2"))
@@ -255,28 +263,16 @@ func TestClosedConnectionUnregisters(t *testing.T) {
 		t.Error(err)
 	}
 	old.stop()
-	eventually(t, func() bool { return n.server.Conns() == 2 })
+	synctest.Wait()
+	if got := n.server.Conns(); got != 2 {
+		t.Fatalf("%d connections are open, want 2", got)
+	}
 	if resp := client.route("t1", protocol.CurrentVersion, false); resp.Err() != nil {
 		t.Errorf("the old connection took the new registration with it: %v", resp.Err())
 	}
 	fresh.stop()
-	eventually(t, func() bool { _, found := n.routes.Route("t1"); return !found })
+	synctest.Wait()
 	client.wantNoRoute("t1")
-}
-
-func eventually(t *testing.T, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	deadline := time.NewTimer(10 * time.Second)
-	defer deadline.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatal("did not happen in 10 s")
-		}
-	}
 }
 
 func TestPortInUse(t *testing.T) {

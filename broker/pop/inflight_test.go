@@ -18,13 +18,14 @@ import (
 func TestAgenda(t *testing.T) {
 	var a agenda[*check]
 	var in []*check
+	rng := rand.New(rand.NewPCG(1, 2))
 	for step := range 20_000 {
-		if len(in) == 0 || rand.IntN(5) < 3 && step < 10_000 {
-			c := &check{due: time.Duration(rand.IntN(1000))}
+		if len(in) == 0 || rng.IntN(5) < 3 && step < 10_000 {
+			c := &check{due: time.Duration(rng.IntN(1000))}
 			a.add(c)
 			in = append(in, c)
 		} else {
-			i := rand.IntN(len(in))
+			i := rng.IntN(len(in))
 			a.remove(in[i])
 			if in[i].at != notInAgenda {
 				t.Fatal("a removed entry is in it still")
