@@ -1,0 +1,115 @@
+//go:build release
+
+package release
+
+import (
+	"archive/zip"
+	"bytes"
+	"cmp"
+	"go/importer"
+	"go/token"
+	"go/types"
+	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestGoAPI(t *testing.T) {
+	t.Parallel()
+	binary, err := tool("apidiff", "go", "tool", "-n", "apidiff")
+	check(t, err)
+	apidiff := func(v *version, args ...string) string {
+		out, err := tool(v.source, strings.TrimSpace(binary), append([]string{"-m"}, args...)...)
+		check(t, err)
+		return out
+	}
+	before := filepath.Join(t.TempDir(), "released.zip")
+	apidiff(released, "-w", before, module)
+	if report := apidiff(current, "-incompatible", before, module); report != "" {
+		t.Errorf("incompatible changes:\n%s", report)
+	}
+
+	// apidiff exits with 0 whatever it finds. Comparing with an empty module shows that it has
+	// loaded every package, and that it reports breaks where this test looks for them.
+	report := apidiff(current, "-incompatible", before, emptyModule(t))
+	for path := range exportData(t, released) {
+		if !strings.Contains(report, path+": removed") {
+			t.Errorf("apidiff would not report the removal of %s", path)
+		}
+	}
+}
+
+// emptyModule writes apidiff's export file for a module without packages.
+func emptyModule(t *testing.T) string {
+	var file bytes.Buffer
+	archive := zip.NewWriter(&file)
+	entry, err := archive.Create("module")
+	check(t, err)
+	_, err = io.WriteString(entry, module)
+	check(t, err)
+	check(t, archive.Close())
+	return tempFile(t, "empty.zip", file.String())
+}
+
+// exportData maps each importable package to the compiler's export file.
+func exportData(t *testing.T, v *version) map[string]string {
+	out, err := tool(v.source, "go", "list", "-buildvcs=false", "-export",
+		"-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`, "./...")
+	check(t, err)
+	files := map[string]string{}
+	for line := range strings.Lines(out) {
+		if path, file, _ := strings.Cut(strings.TrimSpace(line), " "); !strings.Contains(path+"/", "/internal/") {
+			files[path] = file
+		}
+	}
+	if files[module+"/client"] == "" {
+		t.Fatalf("the package list lacks the client:\n%s", out)
+	}
+	return files
+}
+
+// TestJSONTags compares the JSON names in exported structs, which apidiff ignores. It covers the
+// optional fields that the responses in TestRunningProcess omit.
+func TestJSONTags(t *testing.T) {
+	t.Parallel()
+	compare(t, 500, func(v *version) surface {
+		s, files := surface{}, exportData(t, v)
+		packages := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
+		for path := range files {
+			pkg, err := packages.Import(path)
+			check(t, err)
+			for _, name := range pkg.Scope().Names() {
+				if object, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok && object.Exported() {
+					s.addJSONTags(strings.TrimPrefix(path, module+"/")+"."+name, object.Type())
+				}
+			}
+		}
+		return s
+	})
+}
+
+func (s surface) addJSONTags(owner string, typ types.Type) {
+	fields, ok := typ.Underlying().(*types.Struct)
+	if !ok {
+		return
+	}
+	for i := range fields.NumFields() {
+		field, tag := fields.Field(i), reflect.StructTag(fields.Tag(i)).Get("json")
+		switch item, parts := owner+"."+field.Name(), strings.Split(tag, ","); {
+		case tag == "" && field.Embedded():
+			s.addJSONTags(owner, field.Type())
+		case tag != "" && tag != "-":
+			s[item] = cmp.Or(parts[0], field.Name())
+			if slices.Contains(parts[1:], "string") {
+				s[item] += " (quoted)"
+			}
+			if !strings.Contains(tag, ",omit") {
+				s[item+" when empty"] = "present"
+			}
+		}
+	}
+}

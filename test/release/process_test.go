@@ -1,0 +1,254 @@
+//go:build release
+
+package release
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// shutdowns are the ways in which the released binary leaves a store.
+var shutdowns = []struct {
+	name string
+	stop func(*harness.Child)
+}{{"clean stop", (*harness.Child).Stop}, {"kill -9", (*harness.Child).Kill}}
+
+// A process is a data directory and a configuration file that either version can run.
+type process struct {
+	*harness.Child // the latest run
+	t              *testing.T
+	data, config   string
+}
+
+func newProcess(t *testing.T, format string, args ...any) process {
+	// A short path, because it holds a unix socket.
+	data, err := os.MkdirTemp("", "sluice-")
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(data)) })
+	common := fmt.Sprintf("data: %s\nreload: {watch: false}", data)
+	return process{t: t, data: data, config: tempFile(t, "sluice.yaml", common+fmt.Sprintf(format, args...))}
+}
+
+func (p *process) spawn(v *version, role string, flags []string) {
+	// harness.Spawn ends the child with the test.
+	cmd := v.command(context.Background(), p.t, append([]string{"run", "-c", p.config}, flags...)...)
+	p.Child = harness.Spawn(p.t, v.name+" "+role, cmd)
+}
+
+// editConfig replaces a text in the configuration file.
+func (p *process) editConfig(from, to string) {
+	p.t.Helper()
+	before, after, found := strings.Cut(readFile(p.t, p.config), from)
+	if !found {
+		p.t.Fatalf("the configuration lacks %q", from)
+	}
+	check(p.t, os.WriteFile(p.config, []byte(before+to+after), 0o600))
+}
+
+// awaitSavedOffset waits until the released binary has written a group's first offset to a store.
+// It does so periodically, and a crash may lose newer offsets.
+func (p *process) awaitSavedOffset(store, group string) {
+	p.t.Helper()
+	await(p.t, "the saved offset of "+group, func() bool {
+		for _, name := range []string{"consumerOffset.json", "consumerOffset.json.journal"} {
+			text, err := os.ReadFile(filepath.Join(p.data, store, "config", name))
+			if err == nil && strings.Contains(string(text), "@"+group+`"`) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// A core is a name server and a broker. Its segments are small, so that a test fills several.
+type core struct {
+	process
+	namesrv, broker string // addresses
+}
+
+// oversized is a body that an edge accepts and a core rejects, until its max_message is raised.
+var oversized = strings.Repeat("oversized ", 1000)
+
+func newCore(t *testing.T, moreConfig string) *core {
+	c := &core{namesrv: harness.FreeAddr(t), broker: harness.FreeAddr(t)}
+	c.process = newProcess(t, `
+roles: [namesrv, broker]
+namesrv: {listen: %[1]q}
+broker:
+  listen: %[2]q
+  namesrv: [%[1]q]
+  store: {segment: 256KiB}
+  max_message: 8KiB
+%[3]s`, c.namesrv, c.broker, moreConfig)
+	return c
+}
+
+func (c *core) start(v *version) {
+	c.t.Helper()
+	c.spawn(v, "core", nil)
+	c.Ready(func(ctx context.Context) error {
+		_, err := harness.Ask(ctx, c.broker, protocol.GetBrokerRuntimeInfo, nil)
+		return err // a rejection of the unsigned request also shows that the broker runs
+	})
+}
+
+// awaitRoutes waits until the name server knows the topics.
+func (c *core) awaitRoutes(topics ...string) {
+	c.t.Helper()
+	names := connect(c.t, c.namesrv, admin)
+	for _, topic := range topics {
+		await(c.t, "the route of "+topic, func() bool {
+			return names.try(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic}, nil).Err() == nil
+		})
+	}
+}
+
+// An edge is a sidecar.
+type edge struct {
+	process
+	rocketmq      string // address
+	http, control endpoint
+}
+
+func newEdge(t *testing.T, moreConfig string) *edge {
+	e := &edge{rocketmq: harness.FreeAddr(t), http: endpoint{t, "http", "tcp", harness.FreeAddr(t)}}
+	e.process = newProcess(t, `
+roles: [sidecar]
+sidecar:
+  store: {segment: 256KiB}
+  max_message: 64KiB
+  default_queues: 1
+  doors: {rocketmq: {listen: %q}, http: {listen: %q}, mqtt: {listen: %q}}
+%s`, e.rocketmq, e.http.address, harness.FreeAddr(t), moreConfig)
+	e.control = endpoint{t, "control", "unix", filepath.Join(e.data, "control.sock")}
+	return e
+}
+
+func (e *edge) start(v *version, flags ...string) {
+	e.t.Helper()
+	e.spawn(v, "edge", flags)
+	e.Ready(func(ctx context.Context) error {
+		_, err := (&harness.Edge{HTTP: e.http.address}).Get(ctx, "/readyz")
+		return err
+	})
+}
+
+// post stores messages as one batch with one ordering key.
+func (e *edge) post(topic string, bodies ...string) {
+	e.t.Helper()
+	var batch strings.Builder
+	for _, body := range bodies {
+		fmt.Fprintf(&batch, `{"body":%q,"ordering_key":"pump","key":"k","tag":"t","properties":{"site":"north"}}`+"\n", body)
+	}
+	e.http.call("POST /v1/topics/"+topic+"/messages", batch.String())
+}
+
+// edgeStatus is the part of GET /v1/status that the tests wait for.
+type edgeStatus struct {
+	Edge              string
+	Backlog, Unsorted int
+	DeadLetters       struct{ Messages int } `json:"dead_letters"`
+	Gaps              struct{ Records, Waiting int }
+	Upstreams         []struct{ State string }
+	Lanes             []laneStatus
+	Downlinks         []struct{ State string }
+	Orphans           []struct{ Topic string }
+}
+
+type laneStatus struct {
+	Topic, State string
+	Backlog      int
+}
+
+// backlogOf counts the unacknowledged messages of some topics. Backlog includes gap records too.
+func (s edgeStatus) backlogOf(topics ...string) (n int) {
+	for _, lane := range s.Lanes {
+		if slices.Contains(topics, lane.Topic) {
+			n += lane.Backlog
+		}
+	}
+	return n
+}
+
+func (e *edge) awaitStatus(what string, reached func(edgeStatus) bool) (status edgeStatus) {
+	e.t.Helper()
+	check(e.t, harness.Eventually(func(context.Context) error {
+		text := e.control.call("GET /v1/status", "")
+		if status = decode[edgeStatus](e.t, text); status.Unsorted > 0 || !reached(status) {
+			return fmt.Errorf("timed out waiting for %s; the status is %s", what, text)
+		}
+		return nil
+	}))
+	return status
+}
+
+// An endpoint is an HTTP listener of a process.
+type endpoint struct {
+	t                      *testing.T
+	name, network, address string
+}
+
+// open sends a request such as "GET /metrics". A body that ends in a newline is sent as NDJSON.
+func (e endpoint) open(request, body string) *http.Response {
+	e.t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(bounded(e.t), method, "http://localhost"+path, strings.NewReader(body))
+	check(e.t, err)
+	if strings.HasSuffix(body, "\n") {
+		req.Header.Set("Content-Type", "application/x-ndjson")
+	}
+	transport := http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, e.network, e.address)
+	}}
+	resp, err := transport.RoundTrip(req)
+	check(e.t, err)
+	return resp
+}
+
+// expect returns the body of a response that must have the given status.
+func (e endpoint) expect(status int, request, body string) string {
+	e.t.Helper()
+	resp := e.open(request, body)
+	text, err := io.ReadAll(resp.Body)
+	check(e.t, err)
+	check(e.t, resp.Body.Close())
+	if resp.StatusCode != status {
+		e.t.Fatalf("%s %s: got %s, want %d: %s", e.name, request, resp.Status, status, text)
+	}
+	return string(text)
+}
+
+func (e endpoint) call(request, body string) string {
+	e.t.Helper()
+	return e.expect(http.StatusOK, request, body)
+}
+
+func decode[T any](t *testing.T, text string) (value T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), &value); err != nil {
+		t.Fatalf("cannot decode %.200q: %v", text, err)
+	}
+	return value
+}
+
+func await(t *testing.T, what string, reached func() bool) {
+	t.Helper()
+	check(t, harness.Eventually(func(context.Context) error {
+		if !reached() {
+			return fmt.Errorf("timed out waiting for %s", what)
+		}
+		return nil
+	}))
+}

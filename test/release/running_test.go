@@ -1,0 +1,204 @@
+//go:build release
+
+package release
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// TestRunningProcess takes both versions through one scenario, and compares their routes, metrics,
+// and the JSON fields of responses and of command output.
+func TestRunningProcess(t *testing.T) {
+	t.Parallel()
+	var requests []string
+	want := compare(t, 1000, func(v *version) surface {
+		s := startScenario(t, v)
+		s.produceAndConsume()
+		s.causeProblems()
+		s.inspect()
+		s.operate()
+		s.inspectStore()
+		requests = s.requests
+		return s.seen
+	})
+
+	for _, name := range releasedMetrics(t) {
+		if want["http metric sluice_"+name] == "" {
+			t.Errorf("the scenario does not produce the metric sluice_%s", name)
+		}
+	}
+	for _, route := range releasedRoutes(t) {
+		mux := http.NewServeMux()
+		mux.Handle(route, http.NotFoundHandler())
+		if !slices.ContainsFunc(requests, func(request string) bool {
+			method, path, _ := strings.Cut(request, " ")
+			_, pattern := mux.Handler(httptest.NewRequest(method, path, nil))
+			return pattern == route
+		}) {
+			t.Errorf("the scenario does not use the route %s", route)
+		}
+	}
+}
+
+// A scenario records the responses of an edge with one working and one unreachable upstream.
+// Optional fields depend on the state, so each step waits until the state is stable.
+type scenario struct {
+	t        *testing.T
+	version  *version
+	core     *core
+	edge     *edge
+	pprof    endpoint
+	seen     surface
+	requests []string
+}
+
+func startScenario(t *testing.T, v *version) *scenario {
+	s := &scenario{t: t, version: v, core: newCore(t, ""), seen: surface{}, pprof: endpoint{t, "pprof", "tcp", harness.FreeAddr(t)}}
+	s.core.start(v)
+	connect(t, s.core.broker, admin).createTopics(1, "readings", "orders", "commands")
+	s.core.awaitRoutes("readings", "orders", "commands")
+	s.edge = newEdge(t, fmt.Sprintf(`
+  upstreams:
+    core: {kind: rocketmq, namesrv: [%q], timeout: 1m, profiles: [{name: lte, rate: 10MiB}]}
+    down: {kind: rocketmq, namesrv: [%q], stall_after: 1h}
+  lanes:
+    - {topics: [readings, orders], upstream: core}
+    - {topics: [waiting, orphaned], upstream: down}
+  streams: [{name: orders, topics: [orders], max_messages: 100, poison: block-key}]
+  downlinks:
+    commands: {upstream: core, from: commands}
+    updates: {upstream: down, from: updates}
+`, s.core.namesrv, harness.FreeAddr(t)))
+	s.edge.start(v, "--pprof", s.pprof.address)
+	return s
+}
+
+func (s *scenario) request(e endpoint, status int, request, body string) string {
+	s.t.Helper()
+	s.requests = append(s.requests, request)
+	return e.expect(status, request, body)
+}
+
+// record adds the fields of a JSON response to the surface.
+func (s *scenario) record(e endpoint, status int, request, body string) {
+	s.t.Helper()
+	s.seen.addJSON(s.t, fmt.Sprint(e.name, " ", request, " ", status), s.request(e, status, request, body))
+}
+
+// recordCommand adds the fields that a command prints. Only target may differ between versions.
+func (s *scenario) recordCommand(command string, target ...string) {
+	s.t.Helper()
+	s.seen.addJSON(s.t, "sluice "+command, s.version.run(s.t, append(strings.Fields(command), target...)...))
+}
+
+func (s *scenario) produceAndConsume() {
+	const messages, events = "POST /v1/topics/readings/messages", "GET /v1/topics/readings/events?group=display"
+	s.record(s.edge.http, http.StatusOK, messages+"?id=first&key=k&tag=t&ordering_key=pump&property.site=north", "text")
+	s.record(s.edge.http, http.StatusOK, messages, `{"body_base64":"AP8="}`+"\n")
+	s.record(s.edge.http, http.StatusBadRequest, messages, "not JSON\n")
+
+	s.requests = append(s.requests, events)
+	resp := s.edge.http.open(events, "")
+	var position string
+	for lines, received := bufio.NewScanner(resp.Body), 0; received < 2; {
+		if !lines.Scan() {
+			s.t.Fatalf("%s: %s, ended after %d events: %v", events, resp.Status, received, lines.Err())
+		}
+		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {
+		case "id":
+			position = value
+		case "data":
+			s.seen.addJSON(s.t, events, value)
+			received++
+		}
+	}
+	check(s.t, resp.Body.Close())
+	s.request(s.edge.http, http.StatusNoContent, "POST /v1/topics/readings/groups/display/position", position)
+
+	broker := connect(s.t, s.core.broker, admin)
+	stored := broker.expect("readings", "text", "\x00\xff")[0]
+	target := []string{"-n", s.core.namesrv, "--timeout", "1m"}
+	s.recordCommand("route readings --json", target...)
+	s.recordCommand("consume readings -g cli --from first --count 2 --json", target...)
+	s.recordCommand("query", append(target, "--id", message.OffsetID(stored.StoreHost, stored.PhysicalOffset))...)
+}
+
+// causeProblems leaves a gap record, a dead letter, a backlog and an orphaned cursor.
+func (s *scenario) causeProblems() {
+	e := s.edge
+	e.post("readings", oversized)
+	e.awaitStatus("a dead letter", func(r edgeStatus) bool { return r.DeadLetters.Messages == 1 && r.Backlog == 0 })
+	s.record(e.control, http.StatusOK, "POST /v1/dlq/drop", `{"ids":[1]}`)
+	// Publishing takes a minute once there is a backlog.
+	e.awaitStatus("a published gap record", func(r edgeStatus) bool { return r.Gaps.Records == 1 && r.Gaps.Waiting == 0 })
+	e.post("orders", oversized)
+	e.awaitStatus("another dead letter", func(r edgeStatus) bool { return r.DeadLetters.Messages == 1 && r.backlogOf("orders") == 0 })
+	e.post("waiting", "text")
+	e.post("orphaned", "text")
+	e.awaitStatus("a backlog", func(r edgeStatus) bool { return r.backlogOf("waiting", "orphaned") == 2 })
+
+	e.editConfig("[waiting, orphaned]", "[waiting]")
+	s.record(e.control, http.StatusOK, "POST /v1/config/diff", "{}")
+	s.record(e.control, http.StatusOK, "POST /v1/reload", `{"window":3600000000000,"no_wait":true}`)
+	offline := struct{ State string }{"offline"}
+	e.awaitStatus("all problems", func(r edgeStatus) bool {
+		return len(r.Orphans) == 1 && slices.Contains(r.Lanes, laneStatus{"waiting", "offline", 1}) &&
+			slices.Contains(r.Upstreams, offline) && slices.Contains(r.Downlinks, offline)
+	})
+}
+
+func (s *scenario) inspect() {
+	e := s.edge
+	for _, listener := range []endpoint{e.http, e.control} {
+		s.record(listener, http.StatusOK, "GET /v1/status", "")
+		s.seen.addMetrics(listener.name, s.request(listener, http.StatusOK, "GET /metrics", ""))
+	}
+	s.record(e.http, http.StatusOK, "GET /healthz", "")
+	s.record(e.http, http.StatusOK, "GET /readyz", "")
+	s.record(e.http, http.StatusServiceUnavailable, "GET /readyz?forwarding", "")
+	s.record(e.control, http.StatusOK, "GET /v1/upstreams", "")
+	s.record(e.control, http.StatusOK, "GET /v1/gaps", "")
+	s.record(e.control, http.StatusOK, "POST /v1/dlq/list", `{"upstream":"core","topic":"orders"}`)
+	s.record(e.control, http.StatusOK, "GET /v1/dlq/2", "")
+	s.record(e.control, http.StatusNotFound, "GET /v1/dlq/99", "")
+	s.record(e.control, http.StatusOK, "POST /v1/reconcile", `{"upstream":"core","topic":"readings","last":100}`)
+	for _, command := range []string{"status", "upstream list", "gaps", "dlq list", "dlq show 2", "reconcile --topic readings"} {
+		s.recordCommand(command+" --json", "--data", e.data)
+	}
+	s.recordCommand("simulate --rate orders=10/s:1KiB --json", "-c", e.config)
+	for _, page := range []string{"", "cmdline", "symbol", "profile?seconds=1", "trace?seconds=0.01"} {
+		s.request(s.pprof, http.StatusOK, "GET /debug/pprof/"+page, "")
+	}
+}
+
+func (s *scenario) operate() {
+	control := s.edge.control
+	s.record(control, http.StatusOK, "POST /v1/upstreams/profile", `{"upstream":"core","profile":"lte"}`)
+	s.record(control, http.StatusOK, "POST /v1/upstreams/drain", `{"upstream":"core"}`)
+	s.record(control, http.StatusOK, "POST /v1/upstreams/discard", `{"upstream":"down","orphans_only":true}`)
+	s.record(control, http.StatusOK, "POST /v1/upstreams/transfer", `{"upstream":"down","to":"next"}`)
+	s.record(control, http.StatusOK, "POST /v1/dlq/replay", `{"ids":[2]}`)
+
+	control = endpoint{s.t, "broker control", "unix", filepath.Join(s.core.data, "control-broker.sock")}
+	s.record(control, http.StatusOK, "POST /v1/config/diff", "{}")
+	s.record(control, http.StatusOK, "POST /v1/reload", "{}")
+}
+
+func (s *scenario) inspectStore() {
+	s.edge.Stop()
+	s.core.Stop()
+	store := filepath.Join(s.edge.data, "sidecar")
+	s.recordCommand("spool dump --topic readings", store)
+	s.recordCommand("spool get --key readings/k", store)
+	s.recordCommand("gaps --json --dir", store)
+}
