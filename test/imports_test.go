@@ -25,7 +25,7 @@ var rows = []struct {
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/node", "reload", "configs"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "console/..."}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "upstream/...", "client/admin", "settings"}},
+	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
 	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile"}},
 }

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/bench"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+func newBench() *cobra.Command {
+	cmd := group("bench", "Measure the throughput and latency of a broker or a sidecar",
+		"  sluice bench send load --count 100000\n  sluice bench pull load")
+	cmd.Long = `Measure the throughput and latency of a Sluice broker, a sidecar's RocketMQ input or an Apache RocketMQ broker.
+The generator connects to one server directly, without TLS or authentication.`
+	cmd.AddCommand(newBenchSend(), newBenchPull(), newBenchNull())
+	return cmd
+}
+
+func newBenchSend() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "send TOPIC",
+		Short: "Send messages as fast as the server accepts them",
+		Long: `Send messages as fast as the server accepts them, then print the rate and the latency of requests. Rejected
+messages are not retried and count toward neither. A missing topic is created; an existing one keeps its queues.
+
+The server stores these messages like any others, about 1.3 GB with the defaults, and a sidecar forwards them.
+
+Exit codes: 0 all were acknowledged, 1 some were rejected or the run ended early, 2 wrong arguments.`,
+		Example: `  sluice bench send load
+  sluice bench send load --conns 1 --inflight 1 --count 20000    # latency of a single request
+  sluice bench send load --broker 127.0.0.1:9800 --size 200 --batch 32 --json`,
+	}
+	var o bench.SendOptions
+	f := cmd.Flags()
+	size := f.String("size", "1KiB", "`BYTES` of each message body")
+	f.Int64Var(&o.Count, "count", 1_000_000, "messages to send")
+	f.IntVar(&o.InFlight, "inflight", 256, "unacknowledged requests per connection")
+	f.IntVar(&o.Batch, "batch", 1, "messages per request")
+	f.IntVar(&o.Queues, "queues", 4, "queues of the topic, if it has to be created")
+	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) {
+		parsed, err := configs.ParseSize(*size)
+		if err != nil {
+			return bench.Result{}, &bench.OptionError{Option: "--size", Problem: err.Error()}
+		}
+		o.Size = int64(parsed)
+		return bench.Send(ctx, o)
+	})
+}
+
+func newBenchPull() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pull TOPIC",
+		Short: "Read a topic as fast as the server returns it",
+		Long: `Read a topic from its oldest messages to its current end, then print the rate and the latency of requests.
+Each connection reads one queue at a time. The consumer group is sluice-bench, and it commits no offsets.
+
+Exit codes: 0 success, 1 the topic has too few messages or the run ended early, 2 wrong arguments.`,
+		Example: "  sluice bench pull load\n  sluice bench pull load --count 100000 --batch 8 --json",
+	}
+	var o bench.PullOptions
+	cmd.Flags().Int64Var(&o.Count, "count", 0, "stop once at least `N` messages have arrived; default: the whole topic")
+	cmd.Flags().IntVar(&o.Batch, "batch", 32, "messages to ask for per request")
+	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) { return bench.Pull(ctx, o) })
+}
+
+// withBenchRun adds the flags that fill in target, and makes cmd print the result of run.
+func withBenchRun(cmd *cobra.Command, target *bench.Target, run func(context.Context) (bench.Result, error)) *cobra.Command {
+	f := cmd.Flags()
+	f.StringVar(&target.Addr, "broker", "127.0.0.1:10911", "`ADDR` (host:port or unix:/path) of a broker or a sidecar's RocketMQ input")
+	f.IntVar(&target.Conns, "conns", 4, "connections")
+	f.DurationVar(&target.Timeout, "timeout", 10*time.Second, "fail if the server is silent for this long")
+	asJSON := f.Bool("json", false, "print the result as JSON")
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target.Topic = args[0]
+		result, err := run(cmd.Context())
+		switch _, invalid := errors.AsType[*bench.OptionError](err); {
+		case invalid:
+			return usageError{err}
+		case err != nil && cmd.Context().Err() != nil:
+			err = errors.New("interrupted before the run was complete")
+		case err != nil:
+			err = fmt.Errorf("%s: %w", target.Addr, err)
+		}
+		if result.Messages+result.Rejected == 0 {
+			return err
+		}
+		if *asJSON {
+			return errors.Join(err, json.NewEncoder(cmd.OutOrStdout()).Encode(result))
+		}
+		_, printErr := fmt.Fprintln(cmd.OutOrStdout(), result)
+		return errors.Join(err, printErr)
+	}
+	return cmd
+}
+
+func newBenchNull() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "null",
+		Short: "Run a server that acknowledges every send and stores nothing",
+		Long: `Run a server that acknowledges every send and stores nothing, until SIGTERM or SIGINT. Its rate is the limit
+that the generator and the network set on this machine, and so the baseline for a real broker.`,
+		Example: "  sluice bench null &\n  sluice bench send load --broker 127.0.0.1:19700",
+		Args:    cobra.NoArgs,
+	}
+	address := cmd.Flags().String("listen", "127.0.0.1:19700", "`ADDR` (host:port or unix:/path); port 0 selects a free port")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !strings.Contains(*address, ":") { // net.Listen would take "" for every interface
+			return usagef("--listen: want host:port or unix:/path, have %q", *address)
+		}
+		listener, err := new(sockets.Set).Listen(*address)
+		if err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(cmd.OutOrStdout(), "listening on", sockets.Address(listener.Addr())); err != nil {
+			return errors.Join(err, listener.Close())
+		}
+		return bench.ServeNull(cmd.Context(), listener)
+	}
+	return cmd
+}

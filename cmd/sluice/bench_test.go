@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/node"
+	"github.com/sluicemq/sluice/internal/node/nodetest"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+func TestBenchOutputAndExitCodes(t *testing.T) {
+	t.Parallel()
+	addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=[]").Addr(node.Broker)
+	for _, tt := range []struct {
+		args     string
+		code     int
+		out, err string
+	}{
+		{"send load --count 10", exitOK, "10 messages in", ""},
+		{"send load --count 10 --size 200 --json", exitOK, `{"messages":10,"rejected":0,"bytes":2000,`, ""},
+		{"send load --count 2 --size 100KiB", exitFailure, "2 rejected, 4 queues: 0 msg/s", "2 of 2 messages were rejected"},
+		{"pull missing", exitFailure, "", "cannot look up topic missing"},
+		{"pull load --broker " + harness.FreeAddr(t), exitFailure, "", "cannot connect"},
+		{"pull load --broker localhost", exitUsage, "", "--broker"},
+		{"pull load --timeout 0", exitUsage, "", "--timeout"},
+		{"send load --conns 0", exitUsage, "", "--conns"},
+		{"send load --size big", exitUsage, "", "--size"},
+		{"send load --size 1MiB --batch 32", exitUsage, "", "--batch"},
+		{"send a/b", exitUsage, "", "TOPIC"},
+	} {
+		words := strings.Fields(tt.args)
+		got := call(t, nil, append([]string{"bench", words[0], "--broker", addr, "--timeout", "1m"}, words[1:]...)...)
+		if got.code != tt.code || !strings.Contains(got.out, tt.out) || !strings.Contains(got.err, tt.err) || tt.out == "" && got.out != "" {
+			t.Errorf("%s: %+v", tt.args, got)
+		}
+	}
+}
+
+func TestBenchNullServesUntilInterrupted(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	out, done := new(nodetest.Log), make(chan int, 1)
+	go func() {
+		done <- execute(ctx, []string{"bench", "null", "--listen", "127.0.0.1:0"}, streams{out: out, err: out})
+	}()
+	out.Wait(t, "listening on ")
+	if got := call(t, nil, "bench", "send", "load", "--count", "1000", "--timeout", "1m", "--broker", strings.Fields(out.String())[2]); got.code != exitOK {
+		t.Errorf("%+v", got)
+	}
+	cancel()
+	if code := <-done; code != exitOK {
+		t.Errorf("exit %d: %s", code, out)
+	}
+}
