@@ -1,14 +1,17 @@
 package configs
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
+	"net"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/knadh/koanf/providers/confmap"
 	"github.com/knadh/koanf/v2"
@@ -21,226 +24,253 @@ func isBrokerConf(name string) bool {
 	return ext == ".conf" || ext == ".properties"
 }
 
-// A property is one line of a broker.conf.
-type property struct {
-	key, value string
-	line       int
-}
-
-// translate tells what a property of a broker.conf means here, as keys and values of ours. No
-// keys mean that there is nothing to set; the error says why such a broker cannot be run.
-type translate func(value string) (keys map[string]string, err error)
-
-// to sets one key to the value as it is.
-func to(key string) translate {
-	return func(v string) (map[string]string, error) { return map[string]string{key: v}, nil }
-}
-
-// toAmount sets one key to a number with a unit.
-func toAmount(key, unit string) translate {
-	return func(v string) (map[string]string, error) {
-		if n, err := strconv.ParseInt(v, 10, 64); err != nil || n < 0 || n > math.MaxInt32*1000 {
-			return nil, fmt.Errorf("%q is not a whole number of %s", v, unit)
+// brokerConfAliases maps the properties named in conf tags to their keys.
+var brokerConfAliases = sync.OnceValue(func() map[string]string {
+	keys := map[string]string{}
+	newSchema().walk("", func(key string, n *node) {
+		for _, alias := range n.aliases {
+			keys[alias] = key
 		}
-		return map[string]string{key: v + unit}, nil
-	}
+	})
+	return keys
+})
+
+// fixedProperties have one supported value. Ignoring another would silently drop a guarantee.
+var fixedProperties = map[string]struct{ value, otherwise string }{
+	"timerWheelEnable":      {"true", "a message with a time always waits for it; leave the property out"},
+	"brokerRole":            {"ASYNC_MASTER", "copies on other brokers are not kept yet; set ASYNC_MASTER to run it alone"},
+	"brokerPermission":      {"6", "set the permission of each topic"},
+	"enableDLegerCommitLog": {"false", "DLedger stores are another format; copy the messages with a consumer and a producer"},
+	"enableControllerMode":  {"false", "copies on other brokers are not kept yet; set false to run it alone"},
+	"storeType":             {"default", "stores in RocksDB are another format; copy the messages with a consumer and a producer"},
+	"enableConsumeQueueExt": {"false", "consume queue extension files are not written; leave the property out"},
+	"aclEnable":             {"false", "this is the access control of RocketMQ before 5.3; set authenticationEnabled and authorizationEnabled, and create the users and rules of plain_acl.yml with mqadmin createUser and createAcl"},
 }
 
-// toOneOf sets one key to what a value means; others are refused with what to do.
-func toOneOf(key string, meanings map[string]string, otherwise string) translate {
-	return func(v string) (map[string]string, error) {
-		meaning, ok := meanings[v]
-		if !ok {
-			return nil, fmt.Errorf("%s is not had here: %s", v, otherwise)
-		}
-		if key == "" {
-			return nil, nil
-		}
-		return map[string]string{key: meaning}, nil
-	}
+// storeSubdirectories are properties that must name their usual directory under storePathRootDir.
+var storeSubdirectories = map[string]string{
+	"storePathCommitLog": "commitlog", "storePathConsumeQueue": "consumequeue", "storePathIndex": "index",
 }
 
-var yesNo = map[string]string{"true": "true", "false": "false"}
+// knownProperties returns all properties that cause no note.
+var knownProperties = sync.OnceValue(func() []string {
+	return slices.Concat(sortedKeys(brokerConfAliases()), sortedKeys(fixedProperties), sortedKeys(storeSubdirectories), []string{
+		"brokerIP1", "listenPort", "bindAddress", // read by setAddresses
+		"deleteWhen", "enableLmq", "appendCkForBatchDispatch", // need no setting
+	})
+})
 
-// toLogin sets a login to an object with these keys. What it holds is secret and not told.
-func toLogin(key, user, password string) translate {
-	return func(v string) (map[string]string, error) {
-		var object map[string]string
-		if json.Unmarshal([]byte(v), &object) != nil || object[user] == "" || object[password] == "" {
-			return nil, fmt.Errorf(`want {"%s":"…","%s":"…"}`, user, password)
-		}
-		return map[string]string{key + ".user": object[user], key + ".password": object[password]}, nil
-	}
-}
+// camelCase matches names in the style of Apache's properties.
+var camelCase = regexp.MustCompile(`^[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*$`)
 
-// only takes no value but one, which needs no setting.
-func only(value, otherwise string) translate {
-	return toOneOf("", map[string]string{value: ""}, otherwise)
-}
-
-// nothing takes a property that says nothing to this broker.
-func nothing(string) (map[string]string, error) { return nil, nil }
-
-// brokerConfKeys are the properties of Apache's broker that are understood. Those that would
-// change what is promised, as who may read what, are refused where they cannot be kept.
-var brokerConfKeys = map[string]translate{
-	"brokerClusterName":        to("broker.cluster"),
-	"brokerName":               to("broker.name"),
-	"brokerId":                 to("broker.id"),
-	"storePathRootDir":         to("broker.store.dir"),
-	"autoCreateTopicEnable":    to("broker.auto_create_topic"),
-	"defaultTopicQueueNums":    to("broker.default_queues"),
-	"slaveReadEnable":          to("broker.slave_reads"),
-	"enablePropertyFilter":     to("broker.property_filter"),
-	"traceTopicEnable":         to("broker.trace_topic"),
-	"storeReplyMessageEnable":  to("broker.store_replies"),
-	"messageIndexEnable":       to("broker.store.index"),
-	"enabledAppendPropCRC":     to("broker.store.record_crc"),
-	"diskMaxUsedSpaceRatio":    to("broker.store.max_used"),
-	"maxMessageSize":           toAmount("broker.max_message", "B"),
-	"messageDelayLevel":        to("broker.delay_levels"),
-	"recallMessageEnable":      to("broker.recall"),
-	"timerMaxDelaySec":         toAmount("broker.max_delay", "s"),
-	"timerWheelEnable":         only("true", "a message with a time always waits for it; leave the property out"),
-	"mappedFileSizeCommitLog":  toAmount("broker.store.segment", "B"),
-	"mapedFileSizeCommitLog":   toAmount("broker.store.segment", "B"),
-	"fileReservedTime":         toAmount("broker.store.max_age", "h"),
-	"flushIntervalCommitLog":   toAmount("broker.flush_interval", "ms"),
-	"transactionTimeOut":       toAmount("broker.transactions.timeout", "ms"),
-	"transactionCheckInterval": toAmount("broker.transactions.check_interval", "ms"),
-	"transactionCheckMax":      to("broker.transactions.max_checks"),
-	"namesrvAddr": func(v string) (map[string]string, error) {
-		return map[string]string{"broker.namesrv": strings.ReplaceAll(v, ";", ",")}, nil
-	},
-	"flushDiskType": toOneOf("broker.flush", map[string]string{"ASYNC_FLUSH": FlushAsync, "SYNC_FLUSH": FlushSync},
-		"want SYNC_FLUSH or ASYNC_FLUSH"),
-	"deleteWhen":               nothing, // files go at any hour as soon as they may
-	"brokerIP1":                nothing, // brokerConfAddress reads these three together
-	"listenPort":               nothing,
-	"bindAddress":              nothing,
-	"brokerRole":               only("ASYNC_MASTER", "copies on other brokers are not kept yet; set ASYNC_MASTER to run it alone"),
-	"brokerPermission":         only("6", "set the permission of each topic"),
-	"enableDLegerCommitLog":    only("false", "DLedger stores are another format; copy the messages with a consumer and a producer"),
-	"enableControllerMode":     only("false", "copies on other brokers are not kept yet; set false to run it alone"),
-	"storeType":                only("default", "stores in RocksDB are another format; copy the messages with a consumer and a producer"),
-	"storePathCommitLog":       nothing, // brokerConfPaths reads these
-	"storePathConsumeQueue":    nothing,
-	"storePathIndex":           nothing,
-	"enableConsumeQueueExt":    only("false", "extension files of queues are not written"),
-	"enableMultiDispatch":      to("broker.light_queues"),
-	"enableLmq":                nothing, // it is of use with enableMultiDispatch
-	"appendCkForBatchDispatch": nothing,
-
-	// Access.
-	"authenticationEnabled":                toOneOf("access.authentication", yesNo, "want true or false"),
-	"authorizationEnabled":                 toOneOf("access.authorization", yesNo, "want true or false"),
-	"initAuthenticationUser":               toLogin("access.admin", "username", "password"),
-	"innerClientAuthenticationCredentials": toLogin("access.inner", "accessKey", "secretKey"),
-	"aclEnable":                            only("false", "these rules are of before 5.3; set authenticationEnabled and authorizationEnabled, and make the users and rules of plain_acl.yml with mqadmin createUser and createAcl"),
+// A brokerConfReader translates properties into keys.
+type brokerConfReader struct {
+	*source
+	given map[string]property
+	flat  map[string]any // by full key
+	notes []string
 }
 
 // brokerConf reads a broker.conf of Apache RocketMQ into the keys that mean the same. Properties
 // that mean nothing here are told in notes.
 func (b *layers) brokerConf(data []byte, at Origin) error {
-	s := newSource(b.schema, at)
-	given := s.properties(string(data))
-	set := map[string]property{}
-	add := func(p property, keys map[string]string) {
-		for key, value := range keys {
-			set[key] = property{p.key, value, p.line}
+	r := &brokerConfReader{source: b.newSource(at), given: map[string]property{}, flat: map[string]any{}}
+	properties, syntax := parseProperties(string(data))
+	for i := range properties {
+		p := &properties[i]
+		p.key, p.value = strings.Trim(p.key, invisibleSpaces), strings.TrimSpace(p.value) // Apache's broker trims strings too
+		r.given[p.key] = *p
+	}
+	if syntax = cmp.Or(syntax, detectOtherFormat(properties)); syntax != nil {
+		return Problems{{Origin: r.originOf(syntax.line), Text: syntax.cause}}
+	}
+	r.set("roles", RoleBroker, 0)
+	for _, name := range sortedKeys(r.given) {
+		if r.proceed(0) {
+			r.translate(r.given[name])
 		}
 	}
-	add(property{}, map[string]string{"roles": RoleBroker})
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		p := given[name]
-		known := brokerConfKeys[name]
-		if known == nil {
-			b.notes = append(b.notes, fmt.Sprintf("%s:%d: %s says nothing to this broker and is left out", at.Name, p.line, name))
-			continue
-		}
-		keys, err := known(p.value)
-		if err != nil {
-			s.problem(name, p.line, "%s", err)
-		}
-		add(p, keys)
+	r.setAddresses()
+	r.checkStorePaths()
+	if p, ok := r.given["flushIntervalCommitLog"]; ok && r.flat["broker.flush"] != FlushAsync {
+		r.note(p, "is ignored: without flushDiskType=ASYNC_FLUSH every message is flushed before it is acknowledged")
+		delete(r.flat, "broker.flush_interval")
+		delete(r.origins, "broker.flush_interval")
 	}
-	brokerConfAddress(given, add)
-	s.brokerConfPaths(given)
-	if p := set["broker.flush_interval"]; p.line > 0 && set["broker.flush"].value != FlushAsync {
-		b.notes = append(b.notes, fmt.Sprintf("%s:%d: %s is left out: without flushDiskType=ASYNC_FLUSH every message is flushed before it is acknowledged",
-			at.Name, p.line, p.key))
-		delete(set, "broker.flush_interval")
+	const variable = "NAMESRV_ADDR"
+	if _, ok := r.given["namesrvAddr"]; !ok && b.env.values[variable] != "" {
+		r.at = Origin{Source: FromEnv, Name: variable}
+		r.set("broker.namesrv", b.env.values[variable], 0)
 	}
-
-	flat := map[string]any{}
-	for _, key := range slices.Sorted(maps.Keys(set)) {
-		p := set[key]
-		s.at.Line = p.line
-		if v, ok := s.plain(s.find(key), key, p.value); ok {
-			flat[key] = v
-		}
-	}
-	if err := b.tree.Load(confmap.Provider(flat, "."), nil, koanf.WithMergeFunc(s.merge)); err != nil {
+	if err := b.tree.Load(confmap.Provider(r.flat, "."), nil, koanf.WithMergeFunc(r.merge)); err != nil {
 		return err
 	}
-	b.took(s)
+	b.took(r.source)
+	b.notes = append(b.notes, r.notes...)
 	return nil
 }
 
-// brokerConfAddress puts the parts of the address together. Apache's broker listens on all
-// addresses; this one does where the file names one that is not of this machine alone.
-func brokerConfAddress(given map[string]property, add func(property, map[string]string)) {
-	port, ip, bind := given["listenPort"], given["brokerIP1"], given["bindAddress"]
-	if port.value == "" {
-		port.value = "10911"
+// detectOtherFormat rejects a file that is not a broker.conf. Almost any text parses as properties,
+// and would give a broker with all defaults.
+func detectOtherFormat(properties []property) *syntaxError {
+	const fix = "a .conf or .properties file is read as a RocketMQ broker.conf, with lines such as brokerName=broker-a; if this is YAML or JSON, rename it to end in .yaml"
+	recognized, foreignLine := false, 0
+	for _, p := range properties {
+		switch {
+		case newSchema().lookup(p.key) != nil:
+			return &syntaxError{p.line, p.key + " is a key of Sluice's YAML format, but " + fix}
+		case slices.Contains(knownProperties(), p.key):
+			recognized = true
+		case !camelCase.MatchString(p.key) || strings.HasPrefix(p.written, p.key+":"):
+			foreignLine = cmp.Or(foreignLine, p.line)
+		}
 	}
-	switch {
-	case bind.value != "":
-	case ip.value != "" && ip.value != "127.0.0.1":
-		bind.value = "0.0.0.0"
+	if !recognized && foreignLine > 0 {
+		return &syntaxError{foreignLine, "found no broker property: " + fix}
+	}
+	return nil
+}
+
+func (r *brokerConfReader) translate(p property) {
+	if key, ok := brokerConfAliases()[p.key]; ok {
+		r.setAlias(key, p)
+		return
+	}
+	switch fixed, isFixed := fixedProperties[p.key]; {
+	case isFixed:
+		if value, ok := r.expanded(p); ok && !strings.EqualFold(value, fixed.value) {
+			r.problem(p.key, p.line, "%q is not supported: %s", value, fixed.otherwise)
+		}
+	case slices.Contains(knownProperties(), p.key):
+	case !camelCase.MatchString(p.key) && !strings.ContainsAny(p.written, "=:"):
+		r.problem("", p.line, "want key=value; a comment starts with #")
 	default:
-		bind.value = "127.0.0.1"
-	}
-	add(property{"listenPort", "", max(port.line, bind.line, ip.line)}, map[string]string{"broker.listen": bind.value + ":" + port.value})
-	if ip.value != "" {
-		add(ip, map[string]string{"broker.advertise": ip.value + ":" + port.value})
-	}
-}
-
-// brokerConfPaths refuses parts of the store outside of its directory.
-func (s *source) brokerConfPaths(given map[string]property) {
-	root := given["storePathRootDir"].value
-	for name, dir := range map[string]string{
-		"storePathCommitLog": "commitlog", "storePathConsumeQueue": "consumequeue", "storePathIndex": "index",
-	} {
-		if p, ok := given[name]; ok && (root == "" || filepath.Clean(p.value) != filepath.Join(root, dir)) {
-			s.problem(name, p.line, "a store is one directory here: move it to %s of storePathRootDir and leave the property out", dir)
+		hint := ""
+		if name := keyPrefix(p.key); len(r.notes) < maxProblems {
+			if similar := nearest(name, knownProperties()); distance(name, similar) <= 2 {
+				hint = "; the nearest known property is " + similar
+			}
 		}
+		r.note(p, "has no effect in Sluice and is ignored"+hint)
 	}
 }
 
-// properties reads Java properties as far as a broker.conf uses them: key=value or key: value,
-// comments after # or !, and a \ at the end of a line that goes on in the next. The last of two
-// equal keys counts, as in Java.
-func (s *source) properties(text string) map[string]property {
-	found := map[string]property{}
-	lines := strings.Split(text, "\n")
-	for i := 0; i < len(lines); i++ {
-		line, first := strings.TrimSpace(lines[i]), i+1
-		if line == "" || line[0] == '#' || line[0] == '!' {
-			continue
-		}
-		for strings.HasSuffix(line, `\`) && i+1 < len(lines) {
-			i++
-			line = strings.TrimSuffix(line, `\`) + strings.TrimSpace(lines[i])
-		}
-		at := strings.IndexAny(line, "=:")
-		if at <= 0 {
-			s.problem("", first, "want key=value")
-			continue
-		}
-		key := strings.TrimSpace(line[:at])
-		found[key] = property{key, strings.TrimSpace(line[at+1:]), first}
+func (r *brokerConfReader) note(p property, message string) {
+	r.notes = append(r.notes, fmt.Sprintf("%s: %s %s", r.originOf(p.line), keyPrefix(p.key), message))
+}
+
+// set expands and parses the value of a key.
+func (r *brokerConfReader) set(key, raw string, line int) {
+	r.at.Line = line
+	if v, ok := r.plain(r.schema.lookup(key), key, raw); ok {
+		r.flat[key] = v
 	}
-	return found
+}
+
+// expanded returns the value of a property that must be inspected before it is set.
+func (r *brokerConfReader) expanded(p property) (string, bool) {
+	value, err := r.env.substitute(&node{}, p.value, 0)
+	if err != nil {
+		r.problem(p.key, p.line, "%s", err)
+	}
+	return strings.TrimSpace(value), err == nil
+}
+
+// setAlias converts a property's value according to the type and conf tag of its key.
+func (r *brokerConfReader) setAlias(key string, p property) {
+	n := r.schema.lookup(key)
+	if n.kind == section {
+		r.setLogin(key, p, n.aliasArgs[0], n.aliasArgs[1])
+		return
+	}
+	if strings.IndexAny(p.value, `"'`) == 0 || strings.Contains(p.value, " #") || strings.Contains(p.value, "\t#") {
+		const cause = "has quotes or a trailing comment, which Java reads as part of the value; remove them"
+		if n.format != formatPath {
+			r.problem(p.key, p.line, cause)
+			return
+		}
+		r.note(p, cause) // a store may exist under this name
+	}
+	if n.kind != boolean && len(n.aliasArgs) == 0 {
+		r.set(key, p.value, p.line)
+		return
+	}
+	value, ok := r.expanded(p)
+	switch number, err := strconv.ParseInt(value, 10, 64); {
+	case !ok:
+	case n.kind == boolean && (strings.EqualFold(value, "true") || strings.EqualFold(value, "false")):
+		r.set(key, value, p.line)
+	case n.kind == boolean:
+		r.problem(p.key, p.line, "want true or false; Apache's broker would read %q as false", value)
+	case err != nil || number < 0 || number > math.MaxInt32*1000:
+		r.problem(p.key, p.line, "%q is not a whole number of %s; write digits only", value, n.aliasArgs[0])
+	default:
+		r.set(key, value+n.aliasArgs[0], p.line)
+	}
+}
+
+// setLogin reads a Login from a JSON object. Placeholders in its strings are expanded after
+// parsing, so a password needs no JSON escapes. Errors do not quote the value.
+func (r *brokerConfReader) setLogin(key string, p property, userField, passwordField string) {
+	object, fromVariable := p.value, strings.HasPrefix(p.value, "${")
+	if fromVariable {
+		var ok bool
+		if object, ok = r.expanded(p); !ok {
+			return
+		}
+	}
+	var fields map[string]string
+	err := json.Unmarshal([]byte(object), &fields)
+	if err != nil { // the first release needed no doubled backslashes
+		_, written := splitProperty(p.written)
+		err = json.Unmarshal([]byte(written), &fields)
+	}
+	user, password := fields[userField], fields[passwordField]
+	if err != nil || user == "" || password == "" {
+		r.problem(p.key, p.line, `want {"%s":"…","%s":"…"}`, userField, passwordField)
+		return
+	}
+	if fromVariable {
+		user, password = escapePlaceholders(user), escapePlaceholders(password)
+	}
+	r.set(key+".user", user, p.line)
+	r.set(key+".password", password, p.line)
+}
+
+// setAddresses builds the listen and advertised addresses. Apache's broker always listens on every
+// interface; Sluice does so only if brokerIP1 names an address other than 127.0.0.1.
+func (r *brokerConfReader) setAddresses() {
+	line := 0
+	part := func(name string) string {
+		value, _ := r.expanded(r.given[name])
+		line = max(line, r.given[name].line)
+		return escapePlaceholders(strings.Trim(value, "[]"))
+	}
+	host, port, _ := net.SplitHostPort(r.schema.lookup("broker.listen").fallback)
+	ip, bind, port := part("brokerIP1"), part("bindAddress"), cmp.Or(part("listenPort"), port)
+	if ip != "" {
+		r.set("broker.advertise", net.JoinHostPort(ip, port), r.given["brokerIP1"].line)
+		if ip != host {
+			host = "0.0.0.0"
+		}
+	}
+	r.set("broker.listen", net.JoinHostPort(cmp.Or(bind, host), port), line)
+}
+
+// checkStorePaths rejects parts of the store outside its directory.
+func (r *brokerConfReader) checkStorePaths() {
+	const key = "broker.store.dir"
+	root, _ := r.flat[key].(string)
+	for name, dir := range storeSubdirectories {
+		p, ok := r.given[name]
+		if !ok {
+			continue
+		}
+		switch path, e := r.env.expandValue(r.schema.lookup(key), p.value); {
+		case e.err != nil:
+			r.problem(name, p.line, "%s", e.err)
+		case root == "" || filepath.Clean(path) != filepath.Join(root, dir) && filepath.Clean(p.value) != filepath.Join(root, dir):
+			r.problem(name, p.line, "a store is one directory here: move it to %s of storePathRootDir and leave the property out", dir)
+		}
+	}
 }

@@ -1,32 +1,59 @@
 // Package configs loads, checks and watches the configuration of the sluice binary.
 //
-// Four sources are laid over each other, each later one winning key by key: the defaults
-// embedded in the binary (default.yaml), one file (YAML, or a broker.conf of Apache RocketMQ), environment variables named SLUICE_…
-// and --set key=value flags. Every value keeps the place where it came from, every problem is
-// reported with that place, and all problems are reported at once.
+// Four sources are merged key by key, and later ones win: the defaults, one file (YAML, or a
+// broker.conf of Apache RocketMQ), SLUICE_… environment variables and --set key=value flags.
+// Every value keeps its origin, and every problem is reported with it.
 //
-// The structs here are what a configuration says, in its own words. The options that the roles
-// take are defined by the roles; cmd/sluice turns the one into the other.
+// The roles define their own options; internal/node converts a Config into them.
+//
+// # Declaring a key
+//
+// A key is a field of Config or of a struct below it. The field's comment is its description, and
+// "go generate ./configs" copies it to docs/CONFIGURATION.md. The field's tags declare the rest:
+//
+//	koanf     the key's name
+//	default   its default, written as for --set; on a section, defaults for keys in that section
+//	kind      the only upstream kind that has the key; default_KIND is the default for one kind
+//	oneof     the allowed values, separated by ","; synonyms follow a value after "|"
+//	range     "least,most" for a number, size or duration
+//	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;
+//	join      a string may be written as a list, whose items are joined with this separator
+//	secret    "true": the value is masked, and may be a ${file:…} or ${credential:…} reference
+//	file      "true": the value names a file, and new content counts as a change of the key
+//	reload    "live", "reconnect" (to the upstream) or "restart"; inherited, and "restart" at the top
+//	explicit  a reload must not reset the key by omission; the text says what to write instead
+//	conf      its broker.conf properties, separated by "|"; after a comma, the unit of a size or
+//	          duration, or the JSON field names of a Login
 package configs
+
+//go:generate go test -run ^TestKeyReferenceIsCurrent$ . -update
 
 // A Config is one whole, checked configuration. It is immutable once loaded: a reload makes a
 // new one.
 type Config struct {
-	Roles   []string `koanf:"roles"`
-	Data    string   `koanf:"data"`
-	Log     Log      `koanf:"log"`
-	Reload  Reload   `koanf:"reload"`
-	Access  Access   `koanf:"access"`
-	Namesrv Namesrv  `koanf:"namesrv"`
-	Broker  Broker   `koanf:"broker"`
-	Sidecar Sidecar  `koanf:"sidecar"`
+	// Roles that this process runs.
+	Roles []string `koanf:"roles" default:"namesrv,broker,sidecar" oneof:"namesrv,broker,sidecar"`
+	// Data directory. Each role has a subdirectory.
+	Data string `koanf:"data" default:"./sluice-data" format:"path"`
+	// Logs go to stderr.
+	Log Log `koanf:"log"`
+	// How a running process applies a new configuration. See RELOAD.md.
+	Reload Reload `koanf:"reload" reload:"live"`
+	// Access control for all RocketMQ listeners and for messages sent over HTTP.
+	Access Access `koanf:"access" reload:"live"`
+	// The name server role.
+	Namesrv Namesrv `koanf:"namesrv"`
+	// The broker role.
+	Broker Broker `koanf:"broker"`
+	// The sidecar role, which stores local messages and forwards them.
+	Sidecar Sidecar `koanf:"sidecar"`
 
 	origins map[string]Origin  // by full key, for example "broker.store.segment"
 	files   map[string]keyFile // by full key
 	notes   []string
 }
 
-// Notes are lines about what was read and has no effect: properties of a broker.conf.
+// Notes returns warnings about a valid configuration, such as ignored broker.conf properties.
 func (c *Config) Notes() []string { return c.notes }
 
 // The roles a process can take, any number of them at once.
@@ -50,220 +77,354 @@ const (
 
 // Log says what is logged, on stderr.
 type Log struct {
-	Level  string `koanf:"level" oneof:"debug,info,warn,error"`
-	Format string `koanf:"format" oneof:"text,json"`
+	// Lowest level that is logged.
+	Level string `koanf:"level" default:"info" oneof:"debug,info,warn|warning,error" reload:"live"`
+	// Format of log lines.
+	Format string `koanf:"format" default:"text" oneof:"text,json"`
 }
 
 // Access says who may do what, at all listeners for RocketMQ clients together.
 type Access struct {
-	Authentication bool `koanf:"authentication"` // every request must have a user's signature
-	Authorization  bool `koanf:"authorization"`  // rules decide what users may do
-	// UnsignedRemoteOperators serves requests that show or change settings to other hosts,
-	// though nobody signed them.
-	UnsignedRemoteOperators bool  `koanf:"unsigned_remote_operators"`
-	Admin                   Login `koanf:"admin"` // a super user that is there from the start
-	Inner                   Login `koanf:"inner"` // as whom this process asks other servers; empty: admin
+	// Require a user's signature on every request.
+	Authentication bool `koanf:"authentication" explicit:"say false to switch it off" conf:"authenticationEnabled"`
+	// Apply access rules to all users except super users.
+	Authorization bool `koanf:"authorization" explicit:"say false to switch it off" conf:"authorizationEnabled"`
+	// Without `authentication`, let other hosts read and change settings. Behind a local proxy or a forwarded port
+	// every client appears local, so enable `authentication` there.
+	UnsignedRemoteOperators bool `koanf:"unsigned_remote_operators"`
+	// A super user that exists from the first start. Its password is applied whenever it changes.
+	Admin Login `koanf:"admin" conf:"initAuthenticationUser,username,password"`
+	// The user that signs the broker's requests to name servers. Defaults to `admin`.
+	Inner Login `koanf:"inner" conf:"innerClientAuthenticationCredentials,accessKey,secretKey"`
 }
 
 // A Login is a name with a password, which RocketMQ calls access key and secret key.
 type Login struct {
-	User         string `koanf:"user"`
-	Password     string `koanf:"password" secret:"true"`
-	PasswordFile string `koanf:"password_file" file:"true"` // in the place of password
+	// User name (access key).
+	User string `koanf:"user"`
+	// Password (secret key).
+	Password string `koanf:"password" secret:"true"`
+	// File that holds the password, instead of `password`.
+	PasswordFile string `koanf:"password_file" format:"path" file:"true"`
 }
 
 // TLS is the certificate of a listener. Both empty: the listener speaks plain text only.
 type TLS struct {
-	Cert string `koanf:"cert"` // PEM file, the chain with the leaf first
-	Key  string `koanf:"key"`  // PEM file
+	// PEM certificate chain, leaf first. New content applies from the next connection.
+	Cert string `koanf:"cert" format:"path"`
+	// PEM private key of `cert`.
+	Key string `koanf:"key" format:"path"`
 }
 
 // ClientTLS says how a connection to an upstream is secured.
 type ClientTLS struct {
-	Enabled bool   `koanf:"enabled"`
-	CA      string `koanf:"ca" file:"true"` // PEM file; empty: the system's roots
-	Cert    string `koanf:"cert"`           // PEM file of our own certificate, for mutual TLS
-	Key     string `koanf:"key"`
+	// Connect with TLS.
+	Enabled bool `koanf:"enabled"`
+	// PEM file of trusted authorities. Defaults to the system's roots.
+	CA string `koanf:"ca" format:"path" file:"true"`
+	// PEM client certificate for mutual TLS. New content applies from the next connection.
+	Cert string `koanf:"cert" format:"path"`
+	// PEM private key of `cert`.
+	Key string `koanf:"key" format:"path"`
 }
 
 // Store is one spool on disk.
 type Store struct {
-	Dir         string     `koanf:"dir"`           // empty: named after the role, under data
-	Segment     Size       `koanf:"segment"`       // ≥ 64 KiB, a multiple of 4096
-	MaxBytes    Size       `koanf:"max_bytes"`     // of the commit log; 0: no limit; else ≥ 3 segments
-	MaxAge      Duration   `koanf:"max_age"`       // from which messages may be deleted; 0: never by age
-	MinFree     Size       `koanf:"min_free"`      // bytes that stay free on the disk
-	MaxUsed     int64      `koanf:"max_used"`      // percent of the disk beyond which the oldest messages go; 0: no bound
-	TopicMaxAge []TopicAge `koanf:"topic_max_age"` // limits of single topics, the first that matches
-	RecordCRC   bool       `koanf:"record_crc"`    // over whole records, not their bodies alone
-	Index       bool       `koanf:"index"`         // keep an index of keys, so that messages are found by them
+	// Store directory. Defaults to the role's name under `data`.
+	Dir string `koanf:"dir" format:"path" conf:"storePathRootDir"`
+	// Size of a commit log file: 64KiB to 1GiB, a multiple of 4096.
+	Segment Size `koanf:"segment" conf:"mappedFileSizeCommitLog|mapedFileSizeCommitLog,B"`
+	// Size limit of the commit log, at least 3 segments. 0 means no limit.
+	MaxBytes Size `koanf:"max_bytes"`
+	// Age at which messages may be deleted. 0 disables deletion by age.
+	MaxAge Duration `koanf:"max_age" default:"72h" conf:"fileReservedTime,h"`
+	// Disk space to keep free, never less than 1 %. Below it the oldest messages are deleted, then sends are rejected.
+	MinFree Size `koanf:"min_free"`
+	// Disk usage in percent above which the oldest messages are deleted. 0 means no limit.
+	MaxUsed int64 `koanf:"max_used" conf:"diskMaxUsedSpaceRatio"`
+	// Age limits for individual topics. The first matching entry applies.
+	TopicMaxAge []TopicAge `koanf:"topic_max_age"`
+	// Checksum whole records, not only their bodies. Costs 20 bytes per message.
+	RecordCRC bool `koanf:"record_crc" default:"true" conf:"enabledAppendPropCRC"`
+	// Keep an index for finding messages by key.
+	Index bool `koanf:"index" default:"true" conf:"messageIndexEnable"`
 }
 
 // A TopicAge limits the age of the messages of the topics that match one of its patterns.
 type TopicAge struct {
+	// Topic names, in which `*` matches any characters.
 	Topics []string `koanf:"topics"`
+	// Age beyond which these messages are no longer read. Required.
 	MaxAge Duration `koanf:"max_age"`
 }
 
 // Namesrv is the name server role.
 type Namesrv struct {
-	Listen        string   `koanf:"listen"`
-	BrokerTimeout Duration `koanf:"broker_timeout"` // a broker silent for longer leaves the routes
-	TLS           TLS      `koanf:"tls"`
+	// Listen address.
+	Listen string `koanf:"listen" default:"127.0.0.1:9876"`
+	// Time after which a silent broker is removed from the routes.
+	BrokerTimeout Duration `koanf:"broker_timeout" default:"2m"`
+	// TLS and plain connections share the port.
+	TLS TLS `koanf:"tls"`
 }
 
 // Broker is the broker role.
 type Broker struct {
-	Listen          string   `koanf:"listen"`
-	Advertise       string   `koanf:"advertise"` // the address clients are told; empty: listen
-	Cluster         string   `koanf:"cluster"`
-	Name            string   `koanf:"name"`
-	ID              int64    `koanf:"id"` // 0 is the master of its name
-	Namesrv         []string `koanf:"namesrv"`
-	Flush           string   `koanf:"flush" oneof:"sync,async"`
-	FlushInterval   Duration `koanf:"flush_interval"` // under flush: async
-	FlushWindow     Duration `koanf:"flush_window"`   // under flush: sync, for further messages to join
-	Store           Store    `koanf:"store"`
-	MaxMessage      Size     `koanf:"max_message"` // body of one message
-	AutoCreateTopic bool     `koanf:"auto_create_topic"`
-	DelayLevels     string   `koanf:"delay_levels"`    // pauses of the delay levels, from 1 on
-	MaxDelay        Duration `koanf:"max_delay"`       // how far ahead a message's time may be
-	Recall          bool     `koanf:"recall"`          // delayed messages can be taken back
-	DefaultQueues   int64    `koanf:"default_queues"`  // of an auto-created topic
-	VIPChannel      bool     `koanf:"vip_channel"`     // the port two below is served as well
-	SlaveReads      bool     `koanf:"slave_reads"`     // groups far behind are sent to a slave
-	TraceTopic      bool     `koanf:"trace_topic"`     // there is a topic for the traces of clients
-	PropertyFilter  bool     `koanf:"property_filter"` // consumers may filter by SQL92 expressions
-	LightQueues     bool     `koanf:"light_queues"`    // messages may be in light queues as well
-	StoreReplies    bool     `koanf:"store_replies"`   // replies to clients' requests can be looked up
-	TLS             TLS      `koanf:"tls"`
+	// Listen address. A broker.conf builds it from `bindAddress` and `listenPort`.
+	Listen string `koanf:"listen" default:"127.0.0.1:10911"`
+	// Address given to clients. Defaults to `listen`. A broker.conf builds it from `brokerIP1` and `listenPort`.
+	Advertise string `koanf:"advertise"`
+	// Cluster name.
+	Cluster string `koanf:"cluster" default:"DefaultCluster" conf:"brokerClusterName"`
+	// Broker name.
+	Name string `koanf:"name" default:"broker-a" conf:"brokerName"`
+	// Broker ID. 0 is the master of its name.
+	ID int64 `koanf:"id" conf:"brokerId"`
+	// Name servers to register with.
+	Namesrv []string `koanf:"namesrv" default:"127.0.0.1:9876" conf:"namesrvAddr"`
+	// Whether messages are flushed before they are acknowledged (group commit) or in the background.
+	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH" conf:"flushDiskType"`
+	// Time between flushes with `flush: async`.
+	FlushInterval Duration `koanf:"flush_interval" default:"500ms" range:"1ms,1m" conf:"flushIntervalCommitLog,ms"`
+	// Time that a flush waits for more messages with `flush: sync`. Reduces flash wear.
+	FlushWindow Duration `koanf:"flush_window" range:"0s,10s"`
+	// The broker's message store.
+	Store Store `koanf:"store" default:"{segment: 1GiB}"`
+	// Largest message body.
+	MaxMessage Size `koanf:"max_message" default:"4MiB" conf:"maxMessageSize,B"`
+	// Create a topic when its first message arrives.
+	AutoCreateTopic bool `koanf:"auto_create_topic" default:"true" conf:"autoCreateTopicEnable"`
+	// Delay of each level, starting with level 1.
+	DelayLevels string `koanf:"delay_levels" default:"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h" join:" " conf:"messageDelayLevel"`
+	// How far ahead a message's delivery time may be.
+	MaxDelay Duration `koanf:"max_delay" default:"87600h" conf:"timerMaxDelaySec,s"`
+	// Let producers recall delayed messages.
+	Recall bool `koanf:"recall" default:"true" conf:"recallMessageEnable"`
+	// Largest queue count of an automatically created topic.
+	DefaultQueues int64 `koanf:"default_queues" default:"8" conf:"defaultTopicQueueNums"`
+	// Also listen two ports below `listen`, as Apache's broker does. The dashboard and Java clients before 4.5 connect
+	// there.
+	VIPChannel bool `koanf:"vip_channel" default:"true"`
+	// Direct consumer groups to the broker IDs in their settings, with a separate ID for messages that are no longer
+	// in memory.
+	SlaveReads bool `koanf:"slave_reads" conf:"slaveReadEnable"`
+	// Create the client trace topic `RMQ_SYS_TRACE_TOPIC` at startup.
+	TraceTopic bool `koanf:"trace_topic" conf:"traceTopicEnable"`
+	// Let consumers filter with SQL92 expressions over properties.
+	PropertyFilter bool `koanf:"property_filter" default:"true" conf:"enablePropertyFilter"`
+	// Let a message, stored once, also appear in light queues (`%LMQ%…`). There can be 20,000 of them.
+	LightQueues bool `koanf:"light_queues" conf:"enableMultiDispatch"`
+	// Store reply messages so that they can be looked up.
+	StoreReplies bool `koanf:"store_replies" default:"true" conf:"storeReplyMessageEnable"`
+	// TLS and plain connections share the port.
+	TLS TLS `koanf:"tls"`
 
+	// Status checks for transactions that producers leave open.
 	Transactions Transactions `koanf:"transactions"`
 }
 
 // Transactions say when and how often producers are asked about messages that they have left
 // open.
 type Transactions struct {
-	Timeout       Duration `koanf:"timeout"`        // age of the message at the first question
-	CheckInterval Duration `koanf:"check_interval"` // between two questions
-	MaxChecks     int64    `koanf:"max_checks"`     // before the message is given up
+	// Age of a message at its first check.
+	Timeout Duration `koanf:"timeout" default:"6s" conf:"transactionTimeOut,ms"`
+	// Time between checks.
+	CheckInterval Duration `koanf:"check_interval" default:"30s" conf:"transactionCheckInterval,ms"`
+	// Checks after which the message moves to `TRANS_CHECK_MAX_TIME_TOPIC`.
+	MaxChecks int64 `koanf:"max_checks" default:"15" range:"1,127" conf:"transactionCheckMax"`
 }
 
 // Sidecar is the role that takes local traffic into a spool and forwards it.
 type Sidecar struct {
-	EdgeID        string              `koanf:"edge_id"` // empty: chosen once
-	Flush         string              `koanf:"flush" oneof:"sync,async"`
-	FlushInterval Duration            `koanf:"flush_interval"`
-	FlushWindow   Duration            `koanf:"flush_window"`
-	Store         Store               `koanf:"store"`
-	MaxMessage    Size                `koanf:"max_message"`
-	DefaultQueues int64               `koanf:"default_queues"` // of a topic that the upstream does not know
-	Doors         Doors               `koanf:"doors"`
-	Upstreams     map[string]Upstream `koanf:"upstreams"`
-	Lanes         []Lane              `koanf:"lanes"`
-	DeadLetters   DeadLetters         `koanf:"dead_letters"`
-	Downlinks     map[string]Downlink `koanf:"downlinks"`
+	// Identity that forwarded messages carry. Defaults to the host name with a random suffix, chosen once. See
+	// DELIVERY.md.
+	EdgeID string `koanf:"edge_id"`
+	// Whether messages are flushed before they are acknowledged (group commit) or in the background.
+	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH"`
+	// Time between flushes with `flush: async`.
+	FlushInterval Duration `koanf:"flush_interval" default:"500ms" range:"1ms,1m"`
+	// Time that a flush waits for more messages with `flush: sync`. Reduces flash wear.
+	FlushWindow Duration `koanf:"flush_window" range:"0s,10s"`
+	// The spool. These limits do not delete messages that still await forwarding: when those fill the spool, sends are
+	// rejected, unless a stream's policy drops them.
+	Store Store `koanf:"store" default:"{segment: 64MiB, max_bytes: 10GiB}"`
+	// Largest message body.
+	MaxMessage Size `koanf:"max_message" default:"4MiB"`
+	// Queue count of a local topic that the upstream does not know.
+	DefaultQueues int64 `koanf:"default_queues" default:"4"`
+	// Doors are the inputs for local producers. A door without an address is disabled.
+	Doors Doors `koanf:"doors"`
+	// Forwarding destinations, under names that you choose. Progress is stored under the name, so keep it when the
+	// address changes. See LANES.md and DELIVERY.md.
+	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"write out the default if that is meant"`
+	// Lanes (forwarders) send topics to upstreams. A topic goes to every upstream that has a matching lane. See
+	// LANES.md.
+	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" explicit:"write out the default if that is meant"`
+	// Messages that an upstream rejects permanently. See DEAD-LETTERS.md.
+	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
+	// Subscriptions that copy upstream messages into local topics, under names that you choose. See DOWNLINK.md.
+	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live"`
 
-	Streams        []Stream       `koanf:"streams"`
-	RemovedStreams RemovedStreams `koanf:"removed_streams"`
+	// Streams give groups of topics their acknowledgement level, limits and priority. See STREAMS.md.
+	Streams []Stream `koanf:"streams" reload:"live"`
+	// What happens to the messages of streams that are no longer configured.
+	RemovedStreams RemovedStreams `koanf:"removed_streams" reload:"live"`
 }
 
 // Doors are where local producers come in. A door without an address is shut.
 type Doors struct {
+	// A name server and broker for local RocketMQ clients, on one port. See DOORS.md.
 	RocketMQ RocketMQDoor `koanf:"rocketmq"`
-	HTTP     HTTPDoor     `koanf:"http"`
-	MQTT     MQTTDoor     `koanf:"mqtt"`
-	Syslog   SyslogDoor   `koanf:"syslog"`
-	Tail     TailDoor     `koanf:"tail"`
+	// Messages, health and metrics over HTTP. See DOORS.md.
+	HTTP HTTPDoor `koanf:"http"`
+	// An MQTT 3.1.1 and 5 server. See MQTT.md.
+	MQTT MQTTDoor `koanf:"mqtt"`
+	// A syslog receiver. See LOGS.md.
+	Syslog SyslogDoor `koanf:"syslog"`
+	// Follows log files. See LOGS.md.
+	Tail TailDoor `koanf:"tail"`
 }
 
 // RocketMQDoor speaks RocketMQ remoting, name server and broker on one port.
 type RocketMQDoor struct {
-	Listen    string `koanf:"listen"`
-	Advertise string `koanf:"advertise"` // what route answers name; empty: listen
-	TLS       TLS    `koanf:"tls"`
+	// Listen address. Empty disables the port.
+	Listen string `koanf:"listen" default:"127.0.0.1:9800"`
+	// Address given to clients. Defaults to `listen`.
+	Advertise string `koanf:"advertise"`
+	// TLS and plain connections share the port.
+	TLS TLS `koanf:"tls"`
 
-	Unix   UnixSocket `koanf:"unix"`
-	Limits Limits     `koanf:"limits"`
-	Users  []DoorUser `koanf:"users"`
+	// A unix socket in addition to the port, or instead of it.
+	Unix UnixSocket `koanf:"unix"`
+	// Rate limits. 0 means no limit.
+	Limits Limits `koanf:"limits" reload:"live"`
+	// Users that may connect. An empty list allows everyone.
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
 }
 
 // HTTPDoor takes messages over HTTP and serves health and metrics.
 type HTTPDoor struct {
-	Listen  string `koanf:"listen"`
-	MaxBody Size   `koanf:"max_body"` // of one request
-	TLS     TLS    `koanf:"tls"`      // HTTPS only, when it is there
+	// Listen address. Empty disables the port.
+	Listen string `koanf:"listen" default:"127.0.0.1:9801"`
+	// Largest request body.
+	MaxBody Size `koanf:"max_body" default:"16MiB" range:"1KiB,1GiB"`
+	// With a certificate, the port serves HTTPS only.
+	TLS TLS `koanf:"tls"`
 
-	Unix   UnixSocket `koanf:"unix"`
-	Limits Limits     `koanf:"limits"`
-	Users  []DoorUser `koanf:"users"`
+	// A unix socket in addition to the port, or instead of it.
+	Unix UnixSocket `koanf:"unix"`
+	// Rate limits. 0 means no limit.
+	Limits Limits `koanf:"limits" reload:"live"`
+	// Users that may connect. An empty list allows everyone.
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
 }
 
 // An Upstream is a place that lanes forward to. Keys tagged with a kind belong to that kind
 // only; setting one on an upstream of another kind is an error.
 type Upstream struct {
+	// Protocol of the upstream. Required.
 	Kind string `koanf:"kind" oneof:"rocketmq,nats"`
 
+	// Name server addresses. Required.
 	Namesrv []string `koanf:"namesrv" kind:"rocketmq"`
-	Group   string   `koanf:"group" kind:"rocketmq" default:"SLUICE_SIDECAR"` // producer group shown upstream
+	// Producer group shown upstream.
+	Group string `koanf:"group" kind:"rocketmq" default:"SLUICE_SIDECAR"`
 
-	AccessKey     string `koanf:"access_key" kind:"rocketmq"`
-	SecretKey     string `koanf:"secret_key" kind:"rocketmq" secret:"true"`
-	SecretKeyFile string `koanf:"secret_key_file" file:"true" kind:"rocketmq"` // in the place of secret_key
+	// User that signs forwarded messages.
+	AccessKey string `koanf:"access_key" kind:"rocketmq"`
+	// Secret key of that user.
+	SecretKey string `koanf:"secret_key" kind:"rocketmq" secret:"true"`
+	// File that holds the secret key, instead of `secret_key`.
+	SecretKeyFile string `koanf:"secret_key_file" kind:"rocketmq" format:"path" file:"true"`
 
-	URL             string   `koanf:"url" kind:"nats"`    // one or more, comma separated
-	Stream          string   `koanf:"stream" kind:"nats"` // the only stream that may take the messages
-	Subject         string   `koanf:"subject" kind:"nats" default:"{stream}.{topic}"`
-	MaxPending      int64    `koanf:"max_pending" kind:"nats" default:"4096"` // messages without acknowledgement
-	CreateStream    bool     `koanf:"create_stream" kind:"nats" default:"false"`
-	Replicas        int64    `koanf:"replicas" kind:"nats" default:"1"`             // of a stream that is created
-	DuplicateWindow Duration `koanf:"duplicate_window" kind:"nats" default:"2m"`    // of a stream that is created
-	ContentEncoding bool     `koanf:"content_encoding" kind:"nats" default:"false"` // its readers decompress bodies
-	Credentials     string   `koanf:"credentials" file:"true" kind:"nats"`          // file as made by nsc
-	User            string   `koanf:"user" kind:"nats"`
-	Password        string   `koanf:"password" kind:"nats" secret:"true"`
-	Token           string   `koanf:"token" kind:"nats" secret:"true"`
+	// Server URLs, as a list or separated by commas. Required.
+	URL string `koanf:"url" kind:"nats" join:","`
+	// The only JetStream stream that may accept the messages. Required.
+	Stream string `koanf:"stream" kind:"nats"`
+	// Subject to publish to. `{stream}`, `{topic}` and `{queue}` are replaced.
+	Subject string `koanf:"subject" kind:"nats" default:"{stream}.{topic}"`
+	// Limit on unacknowledged messages. Nearby servers get fewer.
+	MaxPending int64 `koanf:"max_pending" kind:"nats" default:"4096" range:"1,1048576"`
+	// Create the stream if it does not exist.
+	CreateStream bool `koanf:"create_stream" kind:"nats" default:"false"`
+	// Replica count of a created stream.
+	Replicas int64 `koanf:"replicas" kind:"nats" default:"1" range:"1,5"`
+	// Duplicate window of a created stream.
+	DuplicateWindow Duration `koanf:"duplicate_window" kind:"nats" default:"2m"`
+	// Declares that all readers decompress bodies according to the `Sluice-Content-Encoding` header.
+	ContentEncoding bool `koanf:"content_encoding" kind:"nats" default:"false"`
+	// Credentials file, as written by nsc.
+	Credentials string `koanf:"credentials" kind:"nats" format:"path" file:"true"`
+	// User name.
+	User string `koanf:"user" kind:"nats"`
+	// Password of `user`.
+	Password string `koanf:"password" kind:"nats" secret:"true"`
+	// Authentication token.
+	Token string `koanf:"token" kind:"nats" secret:"true"`
 
-	TLS     ClientTLS `koanf:"tls"`
-	Timeout Duration  `koanf:"timeout" default:"10s"` // of one request or acknowledgement
-	Batch   Batch     `koanf:"batch"`
-	Backoff Backoff   `koanf:"backoff"`
+	// TLS for connections to the upstream.
+	TLS ClientTLS `koanf:"tls"`
+	// Timeout of one request or acknowledgement.
+	Timeout Duration `koanf:"timeout" default:"10s"`
+	// Limits of one batch read from the spool.
+	Batch Batch `koanf:"batch"`
+	// The wait after a failure doubles each time, with full jitter.
+	Backoff Backoff `koanf:"backoff" reload:"live"`
 
-	Rate          Size          `koanf:"rate" default:"0"`         // per second; 0: no limit
-	DailyBudget   Size          `koanf:"daily_budget" default:"0"` // 0: no limit
-	Profiles      []LinkProfile `koanf:"profiles"`
-	Profile       string        `koanf:"profile" default:"default"`
-	FreshShare    int64         `koanf:"fresh_share" default:"30"` // percent of the link for live data
-	StallAfter    Duration      `koanf:"stall_after" default:"1m"`
-	FailoverAfter Duration      `koanf:"failover_after" default:"30s"`
+	// Bytes per second. 0 means no limit.
+	Rate Size `koanf:"rate" default:"0" reload:"live"`
+	// Bytes per day. 0 means no limit.
+	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live"`
+	// Alternative limits for other kinds of network link.
+	Profiles []LinkProfile `koanf:"profiles" reload:"live"`
+	// Active profile. `default` uses the upstream's own `rate` and `daily_budget`.
+	Profile string `koanf:"profile" default:"default" reload:"live"`
+	// Percentage of the link for live data, up to 90. With 0 nothing overtakes the backlog.
+	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live"`
+	// Silence that counts as a stall, and the time limit of one attempt. At least `timeout`.
+	StallAfter Duration `koanf:"stall_after" default:"1m" reload:"live"`
+	// How long the upstream must fail before lanes use a failover upstream.
+	FailoverAfter Duration `koanf:"failover_after" default:"30s" reload:"live"`
 }
 
 // Batch limits what a lane takes from the spool at once, and what goes into one request. NATS
 // takes messages one by one, and the pause between two batches is all that a limit costs there.
 type Batch struct {
-	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096"`
-	Bytes    Size  `koanf:"bytes" default:"1MiB" default_nats:"4MiB"`
+	// Messages per batch.
+	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" range:"1,65536" reload:"live"`
+	// Bytes per batch and per request: 4KiB to 4MiB.
+	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB"`
 }
 
 // Backoff is the exponential delay, with full jitter, between attempts at an upstream that
 // does not take a batch.
 type Backoff struct {
+	// Upper bound of the first wait.
 	Min Duration `koanf:"min" default:"1s"`
+	// Upper bound of every wait.
 	Max Duration `koanf:"max" default:"5m"`
 }
 
 // A Lane sends the topics that match one of its patterns to one upstream. A topic that several
 // lanes match goes to each of their upstreams.
 type Lane struct {
-	Topics   []string `koanf:"topics"` // names, "*" stands for any run of characters
-	Upstream string   `koanf:"upstream"`
-	Failover []string `koanf:"failover"` // who stands in for it, the preferred one first
+	// Topic names, in which `*` matches any characters. Required.
+	Topics []string `koanf:"topics"`
+	// Name of the destination. Required.
+	Upstream string `koanf:"upstream"`
+	// Failover upstreams, in order of preference.
+	Failover []string `koanf:"failover"`
 
-	Rename string   `koanf:"rename"` // template of the topic's name upstream
-	Filter string   `koanf:"filter"` // SQL92
-	Set    []string `koanf:"set"`    // properties, as name=template
-	Remove []string `koanf:"remove"` // properties
-	Body   string   `koanf:"body"`   // template
+	// Template of the topic's name upstream.
+	Rename string `koanf:"rename"`
+	// SQL92 expression over properties. Only matching messages are forwarded.
+	Filter string `koanf:"filter"`
+	// Properties to set, each as `name=template`.
+	Set []string `koanf:"set" format:"template"`
+	// Properties to remove.
+	Remove []string `koanf:"remove" format:"text"`
+	// Template of the forwarded body.
+	Body string `koanf:"body" format:"template"`
 }
 
 // Has tells whether the process takes this role.

@@ -7,9 +7,12 @@ import (
 
 // DeadLetters bounds the messages that upstreams refused for good, with those held behind them.
 type DeadLetters struct {
-	MaxBytes     Size   `koanf:"max_bytes"`
-	MaxMessages  int64  `koanf:"max_messages"`
-	ForwardTopic string `koanf:"forward_topic"` // gets a notice of each; empty: none
+	// Total size of dead letters, including messages blocked behind them.
+	MaxBytes Size `koanf:"max_bytes" default:"64MiB"`
+	// Limit on the number of dead letters.
+	MaxMessages int64 `koanf:"max_messages" default:"10000" range:"1,100000"`
+	// Topic that receives a notice of each dead letter. A lane must forward it.
+	ForwardTopic string `koanf:"forward_topic"`
 }
 
 func (k *checker) deadLetters(s *Sidecar) {
@@ -17,9 +20,6 @@ func (k *checker) deadLetters(s *Sidecar) {
 	d := s.DeadLetters
 	if d.MaxBytes < 4096 {
 		k.failf(key+".max_bytes", "want at least 4KiB, have %s", d.MaxBytes)
-	}
-	if d.MaxMessages < 1 || d.MaxMessages > 100_000 {
-		k.failf(key+".max_messages", "want 1 to 100000, have %d", d.MaxMessages)
 	}
 	forwards := func(l Lane) bool { return covered(d.ForwardTopic, l.Topics) != "" }
 	if d.ForwardTopic != "" && k.ordinaryTopic(key+".forward_topic", d.ForwardTopic) && !slices.ContainsFunc(s.Lanes, forwards) {

@@ -14,59 +14,92 @@ import (
 
 // MQTTDoor is an MQTT 3.1.1 and 5 server.
 type MQTTDoor struct {
-	Listen         string      `koanf:"listen"` // host:port or unix:/path; empty: shut
-	TLS            TLS         `koanf:"tls"`    // TLS only, when it is there
-	Routes         []MQTTRoute `koanf:"routes"`
-	Feeds          []MQTTFeed  `koanf:"feeds"`
-	MaxPacket      Size        `koanf:"max_packet"`
-	MaxConnections int64       `koanf:"max_connections"`
-	MaxRetained    Size        `koanf:"max_retained"` // of all retained messages
-	MaxQueued      Size        `koanf:"max_queued"`   // of all that waits for subscribers
-	SessionExpiry  Duration    `koanf:"session_expiry"`
-	Limits         Limits      `koanf:"limits"`
-	Users          []DoorUser  `koanf:"users"`
+	// `host:port` or `unix:/path`.
+	Listen string `koanf:"listen" format:"path"`
+	// With a certificate, the listener accepts TLS only.
+	TLS TLS `koanf:"tls"`
+	// Where published messages are stored. The first matching route applies.
+	Routes []MQTTRoute `koanf:"routes" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"write the default route down to go back to it"`
+	// Local topics that are published to MQTT subscribers.
+	Feeds []MQTTFeed `koanf:"feeds"`
+	// Largest PUBLISH packet.
+	MaxPacket Size `koanf:"max_packet" default:"1MiB"`
+	// Limit on connections, and on stored sessions of disconnected clients.
+	MaxConnections int64 `koanf:"max_connections" default:"1024"`
+	// Total size of retained messages.
+	MaxRetained Size `koanf:"max_retained" default:"8MiB"`
+	// Total size of messages queued for subscribers. At least twice `max_packet` and twice `max_retained`.
+	MaxQueued Size `koanf:"max_queued" default:"32MiB"`
+	// Session expiry for MQTT 3.1.1, and its upper bound for MQTT 5.
+	SessionExpiry Duration `koanf:"session_expiry" default:"72h"`
+	// Rate limits. 0 means no limit.
+	Limits Limits `koanf:"limits" reload:"live"`
+	// Users that may connect. An empty list allows everyone.
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
 }
 
 // An MQTTRoute stores the MQTT topics that match its filter in a local topic.
 type MQTTRoute struct {
+	// MQTT topic filter.
 	Filter string `koanf:"filter"`
-	Topic  string `koanf:"topic"`
+	// Local topic to store in.
+	Topic string `koanf:"topic"`
 }
 
 // An MQTTFeed publishes what other doors or the downlink store in a local topic.
 type MQTTFeed struct {
-	Topic   string `koanf:"topic"`
-	Publish string `koanf:"publish"` // the MQTT topic
+	// Local topic to read.
+	Topic string `koanf:"topic"`
+	// MQTT topic to publish to.
+	Publish string `koanf:"publish"`
 }
 
 // SyslogDoor takes syslog. Without any address it is shut.
 type SyslogDoor struct {
-	UDP            string `koanf:"udp"`
-	TCP            string `koanf:"tcp"`
-	Unix           string `koanf:"unix"` // path of a datagram socket, like /dev/log
-	TLS            TLS    `koanf:"tls"`  // of tcp
-	Topic          string `koanf:"topic"`
-	MaxMessage     Size   `koanf:"max_message"`
-	MaxConnections int64  `koanf:"max_connections"`
-	BufferBytes    Size   `koanf:"buffer_bytes"`
-	BufferMessages int64  `koanf:"buffer_messages"`
-	Limits         Limits `koanf:"limits"`
+	// UDP listen address.
+	UDP string `koanf:"udp"`
+	// TCP listen address.
+	TCP string `koanf:"tcp"`
+	// Path of a datagram socket, such as /dev/log.
+	Unix string `koanf:"unix" format:"path"`
+	// With a certificate, `tcp` accepts TLS only.
+	TLS TLS `koanf:"tls"`
+	// Local topic to store in.
+	Topic string `koanf:"topic" default:"syslog"`
+	// Length at which lines are truncated.
+	MaxMessage Size `koanf:"max_message" default:"64KiB"`
+	// Limit on TCP connections.
+	MaxConnections int64 `koanf:"max_connections" default:"256"`
+	// Total size of lines waiting to be stored.
+	BufferBytes Size `koanf:"buffer_bytes" default:"8MiB"`
+	// Number of lines waiting to be stored.
+	BufferMessages int64 `koanf:"buffer_messages" default:"32768"`
+	// Rate limits. 0 means no limit.
+	Limits Limits `koanf:"limits" reload:"live"`
 }
 
 // TailDoor follows log files. Without any it is shut.
 type TailDoor struct {
-	Files    []TailFiles `koanf:"files"`
-	MaxLine  Size        `koanf:"max_line"`
-	MaxFiles int64       `koanf:"max_files"`
-	Poll     Duration    `koanf:"poll"`
-	Limits   Limits      `koanf:"limits"`
+	// Files to follow. A file belongs to the first entry that matches it.
+	Files []TailFiles `koanf:"files"`
+	// Largest message made from a line.
+	MaxLine Size `koanf:"max_line" default:"64KiB"`
+	// Limit on open files. A rotated log needs two.
+	MaxFiles int64 `koanf:"max_files" default:"1024"`
+	// Time between scans for changes that inotify does not report.
+	Poll Duration `koanf:"poll" default:"10s"`
+	// Rate limits. 0 means no limit. The per-client limits must stay 0 here.
+	Limits Limits `koanf:"limits" reload:"live"`
 }
 
 // TailFiles are files whose lines go into one topic.
 type TailFiles struct {
-	Paths []string `koanf:"paths"`
-	Topic string   `koanf:"topic"`
-	From  string   `koanf:"from" oneof:"beginning,end" default:"beginning"`
+	// Absolute paths, which may contain `*`, `?` and `[a-z]`.
+	Paths []string `koanf:"paths" format:"path"`
+	// Local topic to store in. Required.
+	Topic string `koanf:"topic"`
+	// Where reading starts when a pattern is first used.
+	From string `koanf:"from" default:"beginning" oneof:"beginning,end"`
 }
 
 // deviceDoors checks the doors for MQTT, syslog and files, and tells whether any is open.

@@ -10,18 +10,26 @@ import (
 
 // Limits are the rates of a door, each per second; 0 is no limit.
 type Limits struct {
-	Messages       int64 `koanf:"messages"` // of all clients together
-	Bytes          Size  `koanf:"bytes"`
-	ClientMessages int64 `koanf:"client_messages"` // of each client
-	ClientBytes    Size  `koanf:"client_bytes"`
+	// Messages per second from all clients together.
+	Messages int64 `koanf:"messages"`
+	// Body bytes per second from all clients together.
+	Bytes Size `koanf:"bytes"`
+	// Messages per second from each client.
+	ClientMessages int64 `koanf:"client_messages"`
+	// Body bytes per second from each client.
+	ClientBytes Size `koanf:"client_bytes"`
 }
 
 // A DoorUser is one of those whom a door lets in, if it names any.
 type DoorUser struct {
-	User     string `koanf:"user"`
-	Password string `koanf:"password" secret:"true"` // none under access.authentication
-	Messages int64  `koanf:"messages" default:"0"`   // in the place of limits.client_messages
-	Bytes    Size   `koanf:"bytes" default:"0"`      // in the place of limits.client_bytes
+	// User name.
+	User string `koanf:"user"`
+	// Password. Omit it with `access.authentication`.
+	Password string `koanf:"password" secret:"true"`
+	// Replaces `limits.client_messages` for this user, unless 0.
+	Messages int64 `koanf:"messages" default:"0"`
+	// Replaces `limits.client_bytes` for this user, unless 0.
+	Bytes Size `koanf:"bytes" default:"0"`
 }
 
 // limits checks those of the door with this key.
@@ -63,12 +71,14 @@ func (k *checker) doorUsers(door string, users []DoorUser, l Limits) {
 
 // A UnixSocket is a way to a door beside its port, or instead of it.
 type UnixSocket struct {
-	Path string `koanf:"path"` // empty: there is none
-	// Mode says who can open the file. It is a word: YAML reads 0660 and 660 as different numbers.
-	Mode string `koanf:"mode" oneof:"owner,group,all"`
-	// If any users or groups of this host are named, only their processes are served.
-	Users  []string `koanf:"users"`
-	Groups []string `koanf:"groups"`
+	// Absolute path of the socket.
+	Path string `koanf:"path" format:"path"`
+	// Who can open the socket: permissions 0600, 0660 or 0666.
+	Mode string `koanf:"mode" default:"group" oneof:"owner,group,all"`
+	// Local users whose processes are served. Without users and groups, all processes are.
+	Users []string `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
+	// Local groups whose processes are served.
+	Groups []string `koanf:"groups" reload:"live" explicit:"say [] to let everybody in"`
 }
 
 // FileMode is Mode as permission bits.

@@ -7,13 +7,20 @@ import (
 
 // A Downlink brings the messages of a subscription on an upstream into a local topic.
 type Downlink struct {
-	Upstream string   `koanf:"upstream"`
-	From     string   `koanf:"from"`   // a RocketMQ topic or a NATS subject
-	To       string   `koanf:"to"`     // the local topic; empty: from
-	Tags     string   `koanf:"tags"`   // RocketMQ only
-	Stream   string   `koanf:"stream"` // NATS only; empty: the upstream's
-	Group    string   `koanf:"group"`  // or durable consumer; empty: made of the edge's id and the name
-	TTL      Duration `koanf:"ttl" default:"0s"`
+	// Name of the upstream. Required.
+	Upstream string `koanf:"upstream"`
+	// RocketMQ topic or NATS subject. Required.
+	From string `koanf:"from"`
+	// Local topic. Defaults to `from`; required for NATS.
+	To string `koanf:"to"`
+	// RocketMQ only: tags to accept, as `a || b`. Defaults to all.
+	Tags string `koanf:"tags"`
+	// NATS only: the stream that holds the subject. Defaults to the upstream's.
+	Stream string `koanf:"stream"`
+	// Consumer group or durable consumer. Defaults to `sluice-<edge id>-<name>`.
+	Group string `koanf:"group"`
+	// Age at which upstream messages are skipped. 0 means no limit.
+	TTL Duration `koanf:"ttl" default:"0s"`
 }
 
 func (k *checker) downlinks(s *Sidecar) {

@@ -3,13 +3,12 @@ package configs
 import (
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 )
 
 // upstreamSchema describes one upstream; its tags say which keys belong to which kind.
-func upstreamSchema() *node { return schemaOf("", reflect.TypeFor[Upstream]()) }
+func upstreamSchema() *node { return newSchema().lookup("sidecar.upstreams").element }
 
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
@@ -39,9 +38,6 @@ func (k *checker) upstream(key string, u Upstream) {
 	if u.Backoff.Max < u.Backoff.Min {
 		k.clash(key+".backoff.max", key+".backoff.min", "%s is less than min, %s", u.Backoff.Max, u.Backoff.Min)
 	}
-	if u.Batch.Messages < 1 || u.Batch.Messages > 65536 {
-		k.failf(key+".batch.messages", "want 1 to 65536, have %d", u.Batch.Messages)
-	}
 	if u.Batch.Bytes < 4096 || u.Batch.Bytes > MaxBatchBytes {
 		k.failf(key+".batch.bytes", "want 4KiB to %s, have %s", MaxBatchBytes, u.Batch.Bytes)
 	}
@@ -63,9 +59,6 @@ func (k *checker) nats(key string, u Upstream) {
 	} else if strings.ContainsAny(u.Subject, " \t*>") || strings.Contains("."+u.Subject+".", "..") || u.Subject[0] == '$' {
 		k.failf(key+".subject", "%q is not a subject that can be published to", u.Subject)
 	}
-	if u.MaxPending < 1 || u.MaxPending > 1<<20 {
-		k.failf(key+".max_pending", "want 1 to 1048576, have %d", u.MaxPending)
-	}
 	k.createStream(key, u)
 	ways := 0
 	for _, given := range []bool{u.Credentials != "", u.User != "" || u.Password != "", u.Token != ""} {
@@ -82,16 +75,13 @@ func (k *checker) nats(key string, u Upstream) {
 }
 
 func (k *checker) createStream(key string, u Upstream) {
-	if !u.CreateStream {
-		for _, name := range []string{"replicas", "duplicate_window"} {
-			if k.c.given(join(key, name)) {
-				k.failf(join(key, name), "has no effect without create_stream: true")
-			}
+	unused := func(name string, value int64) {
+		if !u.CreateStream && k.customized(join(key, name), value) {
+			k.failf(join(key, name), "has no effect without create_stream: true")
 		}
 	}
-	if u.Replicas < 1 || u.Replicas > 5 {
-		k.failf(key+".replicas", "want 1 to 5, have %d", u.Replicas)
-	}
+	unused("replicas", u.Replicas)
+	unused("duplicate_window", int64(u.DuplicateWindow))
 	k.positive(key+".duplicate_window", u.DuplicateWindow)
 }
 

@@ -10,9 +10,12 @@ import (
 
 // A LinkProfile is another rate and budget of an upstream, for another kind of link. 0 sets no limit.
 type LinkProfile struct {
-	Name        string `koanf:"name"`
-	Rate        Size   `koanf:"rate"` // per second
-	DailyBudget Size   `koanf:"daily_budget"`
+	// Profile name. Required.
+	Name string `koanf:"name"`
+	// Bytes per second. 0 means no limit.
+	Rate Size `koanf:"rate"`
+	// Bytes per day. 0 means no limit.
+	DailyBudget Size `koanf:"daily_budget"`
 }
 
 // link checks what lanes make of an upstream.
@@ -32,7 +35,7 @@ func (k *checker) link(key string, u Upstream) {
 		k.failf(key+".fresh_share", "want 0 to 90 percent, have %d", u.FreshShare)
 	}
 	k.positive(key+".failover_after", u.FailoverAfter)
-	if u.StallAfter < u.Timeout && k.c.given(key+".stall_after") {
+	if u.StallAfter < u.Timeout && k.customized(key+".stall_after", int64(u.StallAfter)) {
 		k.clash(key+".stall_after", key+".timeout", "%s is less than timeout, %s", u.StallAfter, u.Timeout)
 	}
 }

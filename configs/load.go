@@ -1,7 +1,6 @@
 package configs
 
 import (
-	_ "embed"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,13 +13,9 @@ import (
 	"github.com/knadh/koanf/providers/env/v2"
 	"github.com/knadh/koanf/providers/rawbytes"
 	"github.com/knadh/koanf/v2"
+
+	"github.com/sluicemq/sluice/internal/textfile"
 )
-
-//go:embed default.yaml
-var defaultYAML []byte
-
-// DefaultYAML is the embedded file of defaults, with its comments.
-func DefaultYAML() string { return string(defaultYAML) }
 
 // A Loader knows where one process finds its configuration. The zero Loader loads the
 // defaults alone.
@@ -45,7 +40,7 @@ func (l Loader) Read() ([]byte, error) {
 	if l.File == "" {
 		return nil, nil
 	}
-	data, err := os.ReadFile(l.File)
+	data, err := readKeyFile(l.File)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration %s: %w", l.File, underlying(err))
 	}
@@ -53,16 +48,19 @@ func (l Loader) Read() ([]byte, error) {
 }
 
 // DataOf is the data directory that a file names, or the default. Mistakes in other keys do not
-// matter once it is found.
+// matter once it is found. Placeholders are expanded from the environment of this process.
 func DataOf(file string) (string, error) {
-	l := Loader{File: file}
+	l := Loader{File: file, Environ: os.Environ()}
 	text, err := l.Read()
 	if err != nil {
 		return "", err
 	}
-	b, err := l.layers(text)
+	b, err := l.fileLayers(text)
 	if err != nil {
 		return "", err
+	}
+	if err := b.expansions["data"].err; err != nil {
+		return "", Problems{{"data", b.origins["data"], err.Error()}}
 	}
 	if b.origins["data"].Source == FromDefault {
 		err = b.problems.err()
@@ -78,30 +76,39 @@ func underlying(err error) error {
 	return err
 }
 
-func (l Loader) layers(file []byte) (*layers, error) {
-	b := &layers{schema: newSchema(), tree: koanf.New("."), origins: map[string]Origin{}}
-	if err := b.yaml(defaultYAML, Origin{Source: FromDefault}); err != nil {
+// fileLayers merges the defaults and the file.
+func (l Loader) fileLayers(file []byte) (*layers, error) {
+	b := &layers{
+		schema: newSchema(), tree: koanf.New("."), env: newEnvironment(l.Environ),
+		origins: map[string]Origin{}, expansions: map[string]expansion{},
+	}
+	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}); err != nil {
 		return nil, err
 	}
-	read := b.yaml
-	if isBrokerConf(l.File) {
-		read = b.brokerConf
+	at := Origin{Source: FromFile, Name: l.File}
+	file, err := textfile.Decode(file)
+	if err != nil {
+		return nil, Problems{{Origin: at, Text: err.Error()}}
 	}
-	if err := read(file, Origin{Source: FromFile, Name: l.File}); err != nil {
+	if isBrokerConf(l.File) {
+		return b, b.brokerConf(file, at)
+	}
+	return b, b.yaml(file, at)
+}
+
+// Parse is Load with a text in the place of the file's.
+func (l Loader) Parse(file []byte) (*Config, error) {
+	b, err := l.fileLayers(file)
+	if err != nil {
 		return nil, err
 	}
 	if err := b.environ(l.Environ); err != nil {
 		return nil, err
 	}
-	return b, b.set(l.Set)
-}
-
-// Parse is Load with a text in the place of the file's.
-func (l Loader) Parse(file []byte) (*Config, error) {
-	b, err := l.layers(file)
-	if err != nil {
+	if err := b.set(l.Set); err != nil {
 		return nil, err
 	}
+	b.reportExpansions(l.Outside)
 	if err := b.problems.err(); err != nil {
 		return nil, err
 	}
@@ -109,23 +116,43 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.resolve(c); err != nil {
-		return nil, err
-	}
+	c.warnOfLoopback(isBrokerConf(l.File))
 	return c, c.Validate()
 }
 
 // layers is a configuration being put together, weakest source first.
 type layers struct {
-	schema   *node
-	tree     *koanf.Koanf
-	origins  map[string]Origin
-	problems Problems
-	notes    []string
+	schema           *node
+	env              *environment
+	tree             *koanf.Koanf
+	origins          map[string]Origin
+	expansions       map[string]expansion
+	unknownVariables Problems
+	problems         Problems
+	notes            []string
+}
+
+// reportExpansions runs after the last source, so that an overridden placeholder needs no variable.
+func (b *layers) reportExpansions(outside bool) {
+	for _, key := range sortedKeys(b.expansions) {
+		switch e, origin := b.expansions[key], b.origins[key]; {
+		case e.err != nil && e.secretReference && outside:
+			b.notes = append(b.notes, Problem{key, origin, "not checked: " + e.err.Error()}.String())
+		case e.err != nil:
+			b.problems = append(b.problems, Problem{key, origin, e.err.Error()})
+		case e.warning != "":
+			b.notes = append(b.notes, Problem{key, origin, e.warning}.String())
+		}
+	}
+	for _, p := range b.unknownVariables {
+		if !b.env.referenced[p.Origin.Name] {
+			b.problems = append(b.problems, p)
+		}
+	}
 }
 
 func (b *layers) yaml(data []byte, at Origin) error {
-	s := newSource(b.schema, at)
+	s := b.newSource(at)
 	if err := b.tree.Load(rawbytes.Provider(data), s, koanf.WithMergeFunc(s.merge)); err != nil {
 		return err
 	}
@@ -136,15 +163,19 @@ func (b *layers) yaml(data []byte, at Origin) error {
 // took adds what a source noted to what is known. A source that gave a table or a list as a
 // whole makes the origins of the former elements meaningless.
 func (b *layers) took(s *source) {
-	for _, key := range s.replaced {
-		maps.DeleteFunc(b.origins, func(k string, _ Origin) bool { return below(k, key) })
+	for key := range b.origins {
+		if _, again := s.origins[key]; again || slices.ContainsFunc(s.replaced, func(whole string) bool { return below(key, whole) }) {
+			delete(b.origins, key)
+			delete(b.expansions, key)
+		}
 	}
+	maps.Copy(b.expansions, s.expansions)
 	maps.Copy(b.origins, s.origins)
 	b.problems = append(b.problems, s.problems...)
 }
 
 func (b *layers) environ(environ []string) error {
-	s := newSource(b.schema, Origin{Source: FromEnv})
+	s := b.newSource(Origin{Source: FromEnv})
 	names := b.variables()
 	var given []string
 	provider := env.Provider(".", env.Opt{
@@ -154,7 +185,7 @@ func (b *layers) environ(environ []string) error {
 			s.at.Name = name
 			key, n, err := names.lookup(name)
 			if err != nil {
-				s.problem("", 0, "%s", err)
+				b.unknownVariables = append(b.unknownVariables, Problem{Origin: s.at, Text: err.Error()})
 			}
 			if n == nil {
 				return "", nil
@@ -182,12 +213,12 @@ func (b *layers) environ(environ []string) error {
 // set applies --set flags one by one, so that a later one wins over an earlier.
 func (b *layers) set(flags []string) error {
 	for _, flag := range flags {
-		s := newSource(b.schema, Origin{Source: FromSet})
+		s := b.newSource(Origin{Source: FromSet})
 		flat := map[string]any{}
 		key, raw, found := strings.Cut(flag, "=")
 		key = strings.TrimSpace(key)
 		if !found || key == "" {
-			s.problem("", 0, "%q is not key=value", flag)
+			s.problem("", 0, "%q is not key=value", keyPrefix(flag))
 		} else if n := s.find(key); n != nil {
 			if v, ok := s.plain(n, key, raw); ok {
 				flat[key] = v
@@ -205,6 +236,10 @@ func (b *layers) set(flags []string) error {
 func (s *source) find(key string) *node {
 	n, at := s.schema, ""
 	for name := range strings.SplitSeq(key, ".") {
+		if listName, _, indexed := strings.Cut(name, "["); indexed && n.child(listName) != nil {
+			s.problem(key, 0, "--set replaces a list as a whole; write %s=[…]", join(at, listName))
+			return nil
+		}
 		child := n.child(name)
 		if child == nil {
 			s.problem(key, 0, "unknown key; the nearest known key is %s", nearestKey(s.schema, n, at, name))
@@ -221,36 +256,17 @@ func (s *source) find(key string) *node {
 
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
-	b.schema.walk("", func(key string, n *node) {
-		if n.kind == table {
-			for _, name := range b.tree.MapKeys(key) {
-				b.fillElement(n.element, join(key, name))
-			}
-		}
-	})
-	c := &Config{origins: b.origins, notes: b.notes}
-	if err := b.tree.Unmarshal("", c); err != nil {
+	tree := b.tree.Raw()
+	b.schema.fillDefaults(tree, "", "", b.origins)
+	complete := koanf.New(".")
+	c := &Config{origins: b.origins, notes: b.notes, files: map[string]keyFile{}}
+	if err := errors.Join(complete.Load(confmap.Provider(tree, ""), nil), complete.Unmarshal("", c)); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}
+	for key, e := range b.expansions {
+		if e.file.path != "" {
+			c.files[key] = e.file
+		}
+	}
 	return c, nil
-}
-
-// fillElement gives a table's element the defaults that fit its kind. They cannot stand in
-// default.yaml, which does not know the element's name.
-func (b *layers) fillElement(element *node, key string) {
-	is := b.tree.String(join(key, "kind"))
-	element.walk(key, func(full string, n *node) {
-		if !n.hasDef || b.tree.Exists(full) || (n.only != "" && n.only != is) {
-			return
-		}
-		v, err := n.parse(n.defaultFor(is))
-		if err == nil {
-			err = b.tree.Set(full, v)
-		}
-		if err != nil {
-			b.problems = append(b.problems, Problem{Key: full, Text: err.Error()})
-			return
-		}
-		b.origins[full] = Origin{Source: FromDefault}
-	})
 }

@@ -186,7 +186,7 @@ func TestProblemsNameKeyPlaceAndWayOut(t *testing.T) {
 		{name: "given twice", file: "data: a\ndata: b\n", want: []string{":2: data: given twice, first on line 1"}},
 		{name: "not YAML", file: "data: [a\n", want: []string{"sluice.yaml:"}},
 		{name: "two documents", file: "data: a\n---\ndata: b\n", want: []string{"second YAML document"}},
-		{name: "merge key", file: "broker: {<<: {name: x}}\n", want: []string{"merge keys"}},
+		{name: "merge key", file: "broker: {<<: x}\n", want: []string{"merge keys"}},
 		{name: "name of an upstream", file: "sidecar: {upstreams: {a.b: {kind: nats}}}\n", want: []string{"letters, digits"}},
 	}
 	for _, tt := range tests {
@@ -233,7 +233,7 @@ func TestEveryKeyHasItsOwnVariable(t *testing.T) {
 	})
 }
 
-// TestEveryKeyHasADefault demands that default.yaml and the tags together leave no key out,
+// TestEveryKeyHasADefault demands that DefaultYAML leaves no key out,
 // so that config show is complete. Keys without a sensible default are named here.
 func TestEveryKeyHasADefault(t *testing.T) {
 	c := load(t, Loader{})
@@ -264,8 +264,9 @@ func TestDistance(t *testing.T) {
 // The file that "config default" prints is one to start from: it must load as it is.
 func TestPrintedDefaultsAreAFile(t *testing.T) {
 	c := load(t, Loader{File: write(t, DefaultYAML())})
+	const defaultFlushInterval = Duration(500e6)
 	if c.Broker.FlushInterval != defaultFlushInterval || c.Sidecar.FlushInterval != defaultFlushInterval {
-		t.Errorf("flush intervals %s and %s, the checker holds %s for the default", c.Broker.FlushInterval, c.Sidecar.FlushInterval, defaultFlushInterval)
+		t.Errorf("flush intervals %s and %s, want %s", c.Broker.FlushInterval, c.Sidecar.FlushInterval, defaultFlushInterval)
 	}
 	if changed := Diff(load(t, Loader{}), c); len(changed) > 0 {
 		t.Errorf("as a file, the defaults change %v", changed)

@@ -4,52 +4,25 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // Reload says how a running process takes a new configuration.
 type Reload struct {
-	Watch  bool     `koanf:"watch"`  // a change of the file is a reload
-	Window Duration `koanf:"window"` // after which one that broke something is rolled back; 0: never
+	// Reload when the configuration file changes.
+	Watch bool `koanf:"watch" default:"true"`
+	// Health window, after which a reload that broke something is rolled back. 0 disables rollback.
+	Window Duration `koanf:"window" default:"30s"`
 }
 
-// reloadable lists the keys that may change while the process runs, with all below them. "*"
-// stands for one name. A key is here only when the part that it configures takes the new value
-// without losing what is under way.
-var reloadable = []string{
-	"log.level",
-	"reload",
-	"access",
-	"sidecar.doors.*.limits",
-	"sidecar.doors.*.users",
-	"sidecar.doors.*.unix.users",
-	"sidecar.doors.*.unix.groups",
-	"sidecar.doors.mqtt.routes",
-	"sidecar.upstreams",
-	"sidecar.lanes",
-	"sidecar.dead_letters",
-	"sidecar.downlinks",
-	"sidecar.streams",
-	"sidecar.removed_streams",
-}
+// A reloadRule says how a new value of a key takes effect. A key may change in a running process
+// only if the part that uses it applies the value without losing in-flight work.
+type reloadRule string
 
-// guarded are keys that a reload does not take back to their defaults merely because they are
-// missing. A file that was cut short, by a full disk or a copy under way, must neither open the
-// doors nor send messages elsewhere.
-var guarded = []struct{ key, remedy string }{
-	{"access.authentication", "say false to switch it off"},
-	{"access.authorization", "say false to switch it off"},
-	{"sidecar.doors.rocketmq.users", "say [] to let everybody in"},
-	{"sidecar.doors.rocketmq.unix.users", "say [] to let everybody in"},
-	{"sidecar.doors.rocketmq.unix.groups", "say [] to let everybody in"},
-	{"sidecar.doors.mqtt.users", "say [] to let everybody in"},
-	{"sidecar.doors.mqtt.routes", "write the default route down to go back to it"},
-	{"sidecar.doors.http.users", "say [] to let everybody in"},
-	{"sidecar.doors.http.unix.users", "say [] to let everybody in"},
-	{"sidecar.doors.http.unix.groups", "say [] to let everybody in"},
-	{"sidecar.upstreams", "write out the default if that is meant"},
-	{"sidecar.lanes", "write out the default if that is meant"},
-}
+const (
+	reloadRestart   reloadRule = "restart"
+	reloadLive      reloadRule = "live"
+	reloadReconnect reloadRule = "reconnect" // live, over a new connection to the upstream
+)
 
 // A RefusedError is a reload that would change what cannot change while running. Nothing of
 // the new configuration has been applied.
@@ -78,10 +51,18 @@ func (e *RefusedError) Error() string {
 // RefusedError, or Problems with what is left out.
 func CheckReload(old, new *Config) error {
 	changes := Diff(old, new)
-	for _, g := range guarded {
-		if first, _ := new.firstBelow(g.key); changes.Touch(g.key) && !new.given(g.key) && first.Source == FromDefault {
-			return Problems{{Key: g.key, Origin: new.nearestOrigin(g.key), Text: "is set, and the configuration does not have it any more; " + g.remedy}}
+	// A truncated file must neither disable access control nor redirect messages.
+	var omitted Problems
+	newSchema().walk("", func(key string, n *node) {
+		if n.explicit == "" || !changes.Touch(key) || new.given(key) {
+			return
 		}
+		if first, _ := new.firstBelow(key); first.Source == FromDefault {
+			omitted = append(omitted, Problem{key, new.nearestOrigin(key), "is set, and the configuration does not have it any more; " + n.explicit})
+		}
+	})
+	if len(omitted) > 0 {
+		return omitted
 	}
 	fixed := slices.DeleteFunc(changes, func(c Change) bool { return !c.Restart })
 	if len(fixed) == 0 {
@@ -91,26 +72,18 @@ func CheckReload(old, new *Config) error {
 	return &RefusedError{Key: first.Key, Kept: cmp.Or(first.Old, "nothing"), Asked: first.New, Origin: first.origin, AlsoFixed: len(fixed) - 1}
 }
 
-func mayChange(key string) bool {
-	for _, pattern := range reloadable {
-		if matchesKey(pattern, key) {
-			return true
-		}
-	}
-	return false
+// Reconnects reports whether the changes require a new connection to the named upstream.
+func (cs Changes) Reconnects(upstream string) bool {
+	return slices.ContainsFunc(cs, func(c Change) bool {
+		return below(c.Key, "sidecar.upstreams."+upstream) && reloadRuleOf(c.Key) != reloadLive
+	})
 }
 
-// matchesKey compares the beginning of a key name by name; "*" takes any one name, and indexes of lists are ignored.
-func matchesKey(pattern, key string) bool {
-	want, have := strings.Split(pattern, "."), strings.Split(key, ".")
-	if len(want) > len(have) {
-		return false
+func mayChange(key string) bool { return reloadRuleOf(key) != reloadRestart }
+
+func reloadRuleOf(key string) reloadRule {
+	if n := newSchema().lookup(key); n != nil {
+		return n.reload
 	}
-	for i := range want {
-		name, _, _ := strings.Cut(have[i], "[")
-		if want[i] != "*" && want[i] != name {
-			return false
-		}
-	}
-	return true
+	return reloadRestart
 }

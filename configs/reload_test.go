@@ -2,6 +2,7 @@ package configs
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -37,14 +38,18 @@ func TestCutFileOpensNoDoor(t *testing.T) {
 }
 
 func TestReloadableKeysExist(t *testing.T) {
-	for _, pattern := range reloadable {
-		found := false
-		newSchema().walk("", func(key string, n *node) {
-			found = found || matchesKey(pattern, key)
-			if n.kind == list {
-				n.element.walk(key, func(key string, _ *node) { found = found || matchesKey(pattern, key) })
+	// The keys that the first release could reload, with everything below them.
+	for _, pattern := range strings.Fields(`log.level reload access sidecar.doors.\w+.limits sidecar.doors.\w+.users
+		sidecar.doors.\w+.unix.users sidecar.doors.\w+.unix.groups sidecar.doors.mqtt.routes sidecar.upstreams sidecar.lanes
+		sidecar.dead_letters sidecar.downlinks sidecar.streams sidecar.removed_streams`) {
+		found, keys := false, regexp.MustCompile("^"+pattern+`\b`)
+		for _, d := range allDeclarations() {
+			if keys.MatchString(d.path) {
+				if found = true; !mayChange(d.path) {
+					t.Errorf("%s needs a restart", d.path)
+				}
 			}
-		})
+		}
 		if !found {
 			t.Errorf("no key matches %s", pattern)
 		}

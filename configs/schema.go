@@ -1,9 +1,11 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 )
 
 // kind is the shape of a value in the configuration tree.
@@ -29,22 +31,35 @@ func (k kind) String() string {
 // A node describes one key of the configuration. The tree of them is read off the Config
 // struct and its tags, so that a field is declared in one place.
 type node struct {
-	name     string
-	kind     kind
-	keys     []*node // of a section, in the order of the struct
-	element  *node   // of a table or a list
-	oneof    []string
-	only     string // the upstream kind that this key belongs to
-	fallback string // the default of a key inside a table, as text; hasFallback tells "" from none
-	hasDef   bool
-	special  map[string]string // defaults of single upstream kinds, before fallback
-	secret   bool
-	file     bool // the value names a file whose content is part of the configuration
+	name      string
+	kind      kind
+	keys      []*node    // of a section, in the order of the struct
+	element   *node      // of a table or a list
+	oneof     [][]string // allowed values, each followed by its synonyms
+	only      string     // the upstream kind that this key belongs to
+	fallback  string     // the default, as text; hasDef tells "" from none
+	hasDef    bool
+	tag       reflect.StructTag
+	secret    bool
+	file      bool     // the value names a file whose content is part of the configuration
+	bounds    []string // least and greatest value, as text
+	format    string
+	separator string // joins the items of a list into a text
+	reload    reloadRule
+	explicit  string   // what to write instead of omitting the key in a reload
+	aliases   []string // broker.conf properties
+	aliasArgs []string // their unit or JSON field names
 }
+
+// Values of the format tag that change how a value is expanded.
+const (
+	formatPath     = "path"
+	formatTemplate = "template"
+)
 
 // defaultFor is the default of a key in an element of the given kind, as text.
 func (n *node) defaultFor(kind string) string {
-	if text, ok := n.special[kind]; ok {
+	if text, ok := n.tag.Lookup("default_" + kind); ok {
 		return text
 	}
 	return n.fallback
@@ -90,19 +105,26 @@ func schemaOf(name string, t reflect.Type) *node {
 func fieldNode(f reflect.StructField) *node {
 	n := schemaOf(f.Tag.Get("koanf"), f.Type)
 	if values, ok := f.Tag.Lookup("oneof"); ok {
-		n.oneof = strings.Split(values, ",")
+		for value := range strings.SplitSeq(values, ",") {
+			n.oneof = append(n.oneof, strings.Split(value, "|"))
+		}
 	}
+	if bounds, ok := f.Tag.Lookup("range"); ok {
+		n.bounds = strings.Split(bounds, ",")
+	}
+	if conf, ok := f.Tag.Lookup("conf"); ok {
+		parts := strings.Split(conf, ",")
+		n.aliases, n.aliasArgs = strings.Split(parts[0], "|"), parts[1:]
+	}
+	n.format, n.separator = f.Tag.Get("format"), f.Tag.Get("join")
+	n.reload, n.explicit = reloadRule(f.Tag.Get("reload")), f.Tag.Get("explicit")
 	n.only = f.Tag.Get("kind")
 	n.file = f.Tag.Get("file") == "true"
 	n.secret = f.Tag.Get("secret") == "true"
 	n.fallback, n.hasDef = f.Tag.Lookup("default")
-	for _, kind := range []string{KindRocketMQ, KindNATS} {
-		if text, ok := f.Tag.Lookup("default_" + kind); ok {
-			if n.special == nil {
-				n.special = map[string]string{}
-			}
-			n.special[kind] = text
-		}
+	n.tag = f.Tag
+	if n.kind == section && n.hasDef {
+		n.distributeDefaults()
 	}
 	return n
 }
@@ -153,5 +175,36 @@ func join(prefix, name string) string {
 	return prefix + "." + name
 }
 
-// newSchema is the description of a whole Config.
-func newSchema() *node { return schemaOf("", reflect.TypeFor[Config]()) }
+// lookup returns the node of a full key below n, or nil. List indexes in the key are ignored.
+func (n *node) lookup(key string) *node {
+	for part := range strings.SplitSeq(key, ".") {
+		if n.kind == list {
+			n = n.element
+		}
+		name, _, _ := strings.Cut(part, "[")
+		if n = n.child(name); n == nil {
+			return nil
+		}
+	}
+	return n
+}
+
+// inherit gives every node without a reload rule the rule of its parent.
+func (n *node) inherit(rule reloadRule) {
+	n.reload = cmp.Or(n.reload, rule)
+	for _, k := range n.keys {
+		k.inherit(n.reload)
+	}
+	if n.element != nil {
+		n.element.inherit(n.reload)
+	}
+}
+
+// newSchema returns the description of a whole Config. It is shared and must not be modified.
+var newSchema = sync.OnceValue(func() *node {
+	root := schemaOf("", reflect.TypeFor[Config]())
+	root.inherit(reloadRestart)
+	// The sidecar shares types with the broker, but a broker.conf does not configure it.
+	root.key(RoleSidecar).walk("", func(_ string, n *node) { n.aliases = nil })
+	return root
+})

@@ -15,7 +15,7 @@ func withToken(t *testing.T, token string, environ ...string) Loader {
 func TestSecretsComeFromFilesVariablesAndCredentials(t *testing.T) {
 	file := write(t, "filed\n")
 	for token, want := range map[string]string{
-		"${file:" + file + "}": "filed", "${credential:" + filepath.Base(file) + "}": "filed", "${env:T}": "varied", "x${env:T}": "x${env:T}",
+		"${file:" + file + "}": "filed", "${credential:" + filepath.Base(file) + "}": "filed", "${env:T}": "varied", "x${env:T}": "xvaried",
 	} {
 		c := load(t, withToken(t, token, "T=varied", "CREDENTIALS_DIRECTORY="+filepath.Dir(file)))
 		if got := c.Sidecar.Upstreams["core"].Token; got != want || strings.Contains(fmt.Sprint(c.Settings()), want) {
@@ -34,7 +34,7 @@ func TestAMissingSecretIsNoEmptyOne(t *testing.T) {
 			t.Errorf("%s: no note", token)
 		}
 	}
-	if _, err := (Loader{File: write(t, "data: ${env:T}"), Environ: []string{"T=x"}}).Load(); err == nil {
+	if _, err := (Loader{File: write(t, "data: ${file:"+write(t, "x")+"}")}).Load(); err == nil {
 		t.Error("a reference is taken for the name of a directory")
 	}
 }

@@ -3,8 +3,8 @@ package configs
 import (
 	"fmt"
 	"io"
-	"net/url"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -24,6 +24,12 @@ func (c *Config) Settings() []Setting {
 	var out []Setting
 	c.each(func(key string, n *node, v reflect.Value) {
 		out = append(out, Setting{key, shown(n, v), c.origins[key]})
+	})
+	// An emptied list or table has no keys, and would read back as its default.
+	newSchema().walk("", func(key string, n *node) {
+		if n.element != nil && n.hasDef && c.given(key) && !slices.ContainsFunc(out, func(s Setting) bool { return below(s.Key, key) }) {
+			out = append(out, Setting{key, n.kind.zero(), c.origins[key]})
+		}
 	})
 	return out
 }
@@ -101,28 +107,30 @@ func shown(n *node, v reflect.Value) string {
 	}
 }
 
+// nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
+var nextURL = regexp.MustCompile(`,\s*\w+://`)
+
 // withoutPassword masks the user part of URLs, which may carry a password or a token.
 func withoutPassword(text string) string {
-	if !strings.Contains(text, "://") || !strings.Contains(text, "@") {
+	scheme, rest, found := strings.Cut(text, "://")
+	if !found {
 		return text
 	}
-	parts := strings.Split(text, ",")
-	for i, part := range parts {
-		u, err := url.Parse(strings.TrimSpace(part))
-		if err != nil {
-			return masked
+	starts := append([]string{scheme + "://"}, nextURL.FindAllString(rest, -1)...)
+	var out strings.Builder
+	for i, part := range nextURL.Split(rest, -1) {
+		if at := strings.LastIndexByte(part, '@'); at >= 0 {
+			part = masked + part[at:]
 		}
-		if u.User != nil {
-			scheme, rest, _ := strings.Cut(part, "://")
-			parts[i] = scheme + "://" + masked + rest[strings.LastIndex(rest, "@"):]
-		}
+		out.WriteString(starts[i] + part)
 	}
-	return strings.Join(parts, ",")
+	return out.String()
 }
 
 // quoted puts a text in quotes when YAML flow would read it as something else.
 func quoted(text string) string {
-	if text == "" || strings.ContainsAny(text, ",[]{}#&*!|>'\"%@`\n\t ") || strings.HasPrefix(text, "-") || strings.HasSuffix(text, ":") {
+	text = escapePlaceholders(text)
+	if text == "" || text == "~" || strings.EqualFold(text, "null") || strings.ContainsAny(text, ",[]{}#&*!?|>'\"%@`\r\n\t ") || strings.HasPrefix(text, "-") || strings.HasSuffix(text, ":") {
 		return fmt.Sprintf("%q", text)
 	}
 	return text

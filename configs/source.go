@@ -1,17 +1,20 @@
 package configs
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/knadh/koanf/maps"
 	"go.yaml.in/yaml/v3"
+)
+
+// Limits on the work that one source can cause. Aliases let a small file describe a huge tree.
+const (
+	maxProblems   = 100
+	maxValues     = 200_000
+	maxValueBytes = 16 << 20
 )
 
 // A source reads one of the four places into a tree of typed values, following the schema, and
@@ -22,35 +25,41 @@ type source struct {
 	origins  map[string]Origin
 	replaced []string // tables and lists that this source gives as a whole
 	problems Problems
+
+	env                *environment
+	expansions         map[string]expansion
+	values, valueBytes int // read so far
 }
 
-func newSource(schema *node, at Origin) *source {
-	return &source{schema: schema, at: at, origins: map[string]Origin{}}
+func (b *layers) newSource(at Origin) *source {
+	return &source{schema: b.schema, at: at, origins: map[string]Origin{}, env: b.env, expansions: map[string]expansion{}}
+}
+
+// proceed counts one value of the given length and reports whether reading should continue.
+func (s *source) proceed(length int) bool {
+	s.values, s.valueBytes = s.values+1, s.valueBytes+length
+	tooLarge := s.values > maxValues || s.valueBytes > maxValueBytes
+	if tooLarge && len(s.problems) == 0 {
+		s.problem("", 0, "the configuration expands to more than %d values or %s", maxValues, Size(maxValueBytes))
+	}
+	return !tooLarge && len(s.problems) < maxProblems
 }
 
 // elementName is what a user may call an element of a table. A point would end the key.
 var elementName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
 
-// yamlLine finds the position in an error text of the YAML library.
-var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
-
 // Unmarshal reads one YAML document. It returns an error only for text that is not YAML;
 // everything else wrong is collected in s.problems.
 func (s *source) Unmarshal(data []byte) (map[string]any, error) {
 	tree := map[string]any{}
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var doc, more yaml.Node
-	if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
-		return tree, nil
-	} else if err != nil {
-		return nil, s.yamlProblem(err)
-	}
-	if err := decoder.Decode(&more); err == nil {
-		s.problem("", more.Line, "a second YAML document; only one is read")
-	} else if !errors.Is(err, io.EOF) {
-		return nil, s.yamlProblem(err)
-	}
-	if root := resolve(doc.Content[0]); !isNull(root) {
+	root, syntax := parseYAML(string(data))
+	switch {
+	case syntax != nil:
+		return nil, Problems{{Origin: s.originOf(syntax.line), Text: syntax.cause}}
+	case root == nil:
+	case root.Kind != yaml.MappingNode:
+		s.problem("", root.Line, "%s", wantYAML)
+	default:
 		s.keys(s.schema, "", root, tree)
 	}
 	return tree, nil
@@ -59,15 +68,6 @@ func (s *source) Unmarshal(data []byte) (map[string]any, error) {
 // Marshal completes koanf.Parser; nothing is ever written this way.
 func (s *source) Marshal(map[string]any) ([]byte, error) {
 	return nil, errors.New("a source is only read")
-}
-
-func (s *source) yamlProblem(err error) error {
-	o, text := s.at, err.Error()
-	if m := yamlLine.FindStringSubmatch(text); m != nil {
-		o.Line, _ = strconv.Atoi(m[1])
-		text = m[2]
-	}
-	return Problems{{Origin: o, Text: text}}
 }
 
 // merge lays src over dest, for koanf. What the source replaces as a whole is emptied first.
@@ -94,33 +94,55 @@ func (s *source) problem(key string, line int, format string, args ...any) {
 // keys reads a YAML mapping into a section or a table.
 func (s *source) keys(n *node, key string, y *yaml.Node, into map[string]any) {
 	if y.Kind != yaml.MappingNode {
-		s.problem(key, y.Line, "want %s with keys", n.kind)
+		s.problem(key, y.Line, "want %s with keys, each written as \"key: value\" with a space after the colon", n.kind)
 		return
 	}
-	lines := map[string]int{}
-	for i := 0; i+1 < len(y.Content); i += 2 {
-		name, value := y.Content[i].Value, resolve(y.Content[i+1])
-		line := y.Content[i].Line
-		full := join(key, name)
-		if first, twice := lines[name]; twice {
-			s.problem(full, line, "given twice, first on line %d", first)
-			continue
+	afterSecret := false
+	for _, m := range s.members(n, key, y) {
+		if !s.proceed(len(m.name)) {
+			return
 		}
-		lines[name] = line
-		child := n.child(name)
+		full, child := join(key, keyPrefix(m.name)), n.child(m.name)
 		switch {
-		case name == "<<":
-			s.problem(key, line, "YAML merge keys (<<) are not read; anchors and aliases are")
+		case child == nil && afterSecret && y.Style == yaml.FlowStyle && isNull(m.value):
+			s.problem(key, m.line, "a comma ends a value inside { }; put the secret in quotes")
+			return
+		case key == "" && (strings.HasPrefix(m.name, "x-") || strings.HasPrefix(m.name, ".") && m.value.Anchor != ""): // holds anchors
 		case child == nil:
-			s.problem(full, line, "unknown key; the nearest known key is %s", nearestKey(s.schema, n, key, name))
-		case n.kind == table && !elementName.MatchString(name):
-			s.problem(full, line, "want a name of letters, digits, - and _")
+			s.problem(full, m.line, "%s", s.unknownKey(n, key, m))
+		case n.kind == table && !elementName.MatchString(m.name):
+			s.problem(full, m.line, "want a name of letters, digits, - and _")
 		default:
-			if v, ok := s.value(child, full, value, line); ok {
-				into[name] = v
+			if v, ok := s.value(child, full, m.value, m.line); ok {
+				into[m.name] = v
 			}
 		}
+		afterSecret = child != nil && child.secret
 	}
+}
+
+// unknownKey explains why a member is not a key of the section n.
+func (s *source) unknownKey(n *node, key string, m member) string {
+	name := keyPrefix(m.name)
+	switch alias, isProperty := brokerConfAliases()[name]; {
+	case strings.ContainsAny(m.name, invisibleSpaces):
+		return wantPlainSpaces
+	case n.child(name) != nil:
+		return `write "key: value", with a colon and a space`
+	case isProperty:
+		return "is a broker.conf property; in YAML, write " + alias
+	case key == "" && m.value.Anchor != "":
+		return "unknown key; if it only holds an anchor, name it x-" + name
+	}
+	return "unknown key; the nearest known key is " + nearestKey(s.schema, n, key, name)
+}
+
+// keyPrefix cuts off the part of a mistyped key that may be a value, and so a secret.
+func keyPrefix(name string) string {
+	if end := strings.IndexAny(name, ":= \t\n"); end >= 0 {
+		name = name[:end]
+	}
+	return name[:min(len(name), 100)]
 }
 
 // value reads the YAML value of one key. The line is that of the key, where an editor should
@@ -141,33 +163,59 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 		s.replaced = append(s.replaced, key)
 		return s.list(n, key, y, line)
 	}
-	if isNull(y) {
-		s.problem(key, line, "has no value; leave the key out to keep the default")
-		return nil, false
+	switch {
+	case isNull(y) && (y.Value != "" || y.Anchor != ""):
+		s.problem(key, line, "has no value: YAML reads ~, null and &name as nothing; put the value in quotes, or leave the key out")
+	case isNull(y):
+		s.problem(key, line, "has no value; leave the key out to keep the default, or use quotes if the value is empty or starts with #")
+	case y.Kind == yaml.SequenceNode && (n.kind == texts || n.separator != ""):
+		s.origins[key] = s.originOf(line)
+		return s.texts(n, key, y)
+	case y.Kind != yaml.ScalarNode:
+		s.problem(key, line, "want %s; put a value that starts with { or [ in quotes", n.kind)
+	default:
+		return s.scalar(n, key, y.Value, line)
 	}
+	return nil, false
+}
+
+// scalar expands and parses a value that is written as one string.
+func (s *source) scalar(n *node, key, raw string, line int) (any, bool) {
 	s.origins[key] = s.originOf(line)
-	if n.kind == texts && y.Kind == yaml.SequenceNode {
-		return s.texts(key, y)
+	expanded, ok := s.expand(n, key, raw)
+	if !ok {
+		return raw, n.secret // outside the service, the reference stands in for the secret
 	}
-	if y.Kind != yaml.ScalarNode {
-		s.problem(key, line, "want %s", n.kind)
-		return nil, false
-	}
-	v, err := n.parse(y.Value)
-	if err != nil {
+	v, err := n.parse(expanded)
+	if err != nil && expanded != raw {
+		s.problem(key, line, "%s (expanded from %q)", err, raw)
+	} else if err != nil {
 		s.problem(key, line, "%s", err)
 	}
 	return v, err == nil
 }
 
+// expand replaces the placeholders in a value. Failures are reported once all sources are merged.
+func (s *source) expand(n *node, key, raw string) (string, bool) {
+	value, e := s.env.expandValue(n, raw)
+	if e != (expansion{}) {
+		s.expansions[key] = e
+	}
+	return value, s.proceed(len(raw)+len(value)) && e.err == nil
+}
+
 func (s *source) list(n *node, key string, y *yaml.Node, line int) (any, bool) {
-	if y.Kind != yaml.SequenceNode {
-		s.problem(key, line, "want %s", n.kind)
+	items, ok := s.items(n, key, y)
+	if !ok {
+		s.problem(key, line, `want a list: start each entry with "- ", or number the entries from [0] without gaps; an empty list is []`)
 		return nil, false
 	}
 	s.origins[key] = s.originOf(line)
 	elements := []any{}
-	for i, e := range y.Content {
+	for i, e := range items {
+		if !s.proceed(0) {
+			return nil, false
+		}
 		full := fmt.Sprintf("%s[%d]", key, i)
 		s.origins[full] = s.originOf(e.Line)
 		into := map[string]any{}
@@ -177,15 +225,26 @@ func (s *source) list(n *node, key string, y *yaml.Node, line int) (any, bool) {
 	return elements, true
 }
 
-func (s *source) texts(key string, y *yaml.Node) (any, bool) {
+func (s *source) texts(n *node, key string, y *yaml.Node) (any, bool) {
 	out := []string{}
 	for _, e := range y.Content {
 		e = resolve(e)
 		if e.Kind != yaml.ScalarNode || isNull(e) {
-			s.problem(key, e.Line, "want a list of texts")
+			s.problem(key, e.Line, "want a list of texts; put an item that contains {, [ or a colon in quotes")
 			return nil, false
 		}
-		out = append(out, e.Value)
+		item, ok := s.expand(n, key, e.Value)
+		if !ok {
+			return nil, false
+		}
+		if names := n.split(item); n.format == "" && n.kind == texts && len(names) > 0 {
+			out = append(out, names...)
+		} else {
+			out = append(out, item)
+		}
+	}
+	if n.kind == text {
+		return strings.Join(out, n.separator), true
 	}
 	return out, true
 }
@@ -195,57 +254,22 @@ func (s *source) texts(key string, y *yaml.Node) (any, bool) {
 func (s *source) plain(n *node, key, raw string) (any, bool) {
 	trimmed := strings.TrimSpace(raw)
 	flow := strings.HasPrefix(trimmed, "[") || strings.HasPrefix(trimmed, "{")
-	if n.leaf() && n.kind != list && (n.kind != texts || !flow) {
-		s.origins[key] = s.at
-		v, err := n.parse(raw)
-		if err != nil {
-			s.problem(key, s.at.Line, "%s", err)
-		}
-		return v, err == nil
+	if n.leaf() && n.kind != list && (n.kind != texts || !flow || startsWithIPv6.MatchString(trimmed)) {
+		return s.scalar(n, key, raw, s.at.Line)
 	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal([]byte(trimmed), &doc); err != nil || !flow || len(doc.Content) == 0 {
+	root, syntax := parseYAML(trimmed)
+	if flow && syntax != nil {
+		s.problem(key, s.at.Line, "want %s in YAML flow style: %s", n.kind, syntax.cause)
+		return nil, false
+	}
+	if !flow {
 		s.problem(key, s.at.Line, "want %s in YAML flow style, such as {key: value} or [a, b]", n.kind)
 		return nil, false
 	}
-	return s.value(n, key, resolve(doc.Content[0]), s.at.Line)
+	return s.value(n, key, root, s.at.Line)
 }
 
-// parse reads the text of a scalar, or of a comma separated list.
-func (n *node) parse(raw string) (any, error) {
-	switch n.kind {
-	case boolean:
-		switch strings.ToLower(raw) {
-		case "true":
-			return true, nil
-		case "false":
-			return false, nil
-		}
-		return nil, fmt.Errorf("%q is neither true nor false", raw)
-	case integer:
-		v, err := strconv.ParseInt(raw, 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("%q is not a whole number", raw)
-		}
-		return v, nil
-	case size:
-		return ParseSize(raw)
-	case duration:
-		return ParseDuration(raw)
-	case texts:
-		out := []string{}
-		for part := range strings.SplitSeq(raw, ",") {
-			if part = strings.TrimSpace(part); part != "" {
-				out = append(out, part)
-			}
-		}
-		return out, nil
-	}
-	if n.oneof != nil && !slices.Contains(n.oneof, raw) {
-		return nil, fmt.Errorf("%q is none of %s", raw, strings.Join(n.oneof, ", "))
-	}
-	return raw, nil
-}
+var startsWithIPv6 = regexp.MustCompile(`^\[[^\]]+\]:\d`)
 
 // resolve follows an alias to the node that it names. The library has checked that it exists.
 func resolve(y *yaml.Node) *yaml.Node {

@@ -10,30 +10,51 @@ import (
 
 // A Stream is the policy of some topics. Zero values take the defaults of streams.Policy.
 type Stream struct {
-	Name        string   `koanf:"name"`
-	Topics      []string `koanf:"topics"`
-	Ack         string   `koanf:"ack"`
-	AckTimeout  Duration `koanf:"ack_timeout"`
-	MaxBytes    Size     `koanf:"max_bytes"`
-	MaxMessages int64    `koanf:"max_messages"`
-	MaxAge      Duration `koanf:"max_age"`
-	TTL         Duration `koanf:"ttl"`
-	WhenFull    string   `koanf:"when_full"`
-	BlockFor    Duration `koanf:"block_for"`
-	RetainFor   []string `koanf:"retain_for"`
-	Priority    int64    `koanf:"priority"`
-	Weight      int64    `koanf:"weight"`
-	Order       string   `koanf:"order"`
-	OrderingKey string   `koanf:"ordering_key"`
-	Compression string   `koanf:"compression"`
-	Poison      string   `koanf:"poison"`
+	// The stream's identity. Required. `default` covers all topics that no other stream has; `gaps` is reserved.
+	Name string `koanf:"name"`
+	// Topic names, in which `*` matches any characters.
+	Topics []string `koanf:"topics"`
+	// What an acknowledgement waits for. Defaults to `flushed`, or to `written` with `flush: async` or a producer's
+	// `WAIT=false`.
+	Ack string `koanf:"ack" oneof:"memory,written,flushed,upstream"`
+	// How long `ack: upstream` waits.
+	AckTimeout Duration `koanf:"ack_timeout"`
+	// Size limit of retained records. 0 means the store's limit.
+	MaxBytes Size `koanf:"max_bytes"`
+	// Limit on retained messages. 0 means no limit.
+	MaxMessages int64 `koanf:"max_messages"`
+	// The stream counts as full while it retains an older message. 0 means no limit.
+	MaxAge Duration `koanf:"max_age"`
+	// Age at which retained messages are dropped, regardless of `when_full`. 0 means never.
+	TTL Duration `koanf:"ttl"`
+	// What a full stream does with a new message.
+	WhenFull string `koanf:"when_full" oneof:"reject,drop-oldest,block"`
+	// How long a send waits with `when_full: block`.
+	BlockFor Duration `koanf:"block_for"`
+	// Local consumer groups for which messages are also retained.
+	RetainFor []string `koanf:"retain_for"`
+	// Higher priorities are forwarded first and dropped last.
+	Priority int64 `koanf:"priority" range:"-1000,1000"`
+	// Share of the link among streams of equal priority, up to 1000.
+	Weight int64 `koanf:"weight"`
+	// The order that forwarding preserves.
+	Order string `koanf:"order" oneof:"queue,key,none,latest-wins"`
+	// Property that holds a message's ordering key.
+	OrderingKey string `koanf:"ordering_key"`
+	// Compression on the way upstream. Empty means `none`.
+	Compression string `koanf:"compression" oneof:"none,zstd,lz4"`
+	// Whether a dead letter blocks later messages with its ordering key.
+	Poison string `koanf:"poison" oneof:"skip,block-key"`
 }
 
 // RemovedStreams names streams that are not configured any more, by what becomes of their messages.
 type RemovedStreams struct {
-	Drain    []string `koanf:"drain"`
+	// Streams that keep their old policy until they are empty.
+	Drain []string `koanf:"drain"`
+	// Streams whose messages move to the streams that now match their topics.
 	Transfer []string `koanf:"transfer"`
-	Discard  []string `koanf:"discard"`
+	// Streams whose messages are dropped, with a gap record.
+	Discard []string `koanf:"discard"`
 }
 
 func (s *Stream) policy() streams.Policy {
@@ -91,9 +112,6 @@ func (k *checker) stream(key string, s *Stream, store Store) {
 	}
 	if store.MaxBytes != 0 && s.MaxBytes > store.MaxBytes {
 		k.clash(key+".max_bytes", "sidecar.store.max_bytes", "%s has no effect in a store of %s", s.MaxBytes, store.MaxBytes)
-	}
-	if s.Priority < -1000 || s.Priority > 1000 {
-		k.failf(key+".priority", "want -1000 to 1000, have %d", s.Priority)
 	}
 	if s.Weight > 1000 {
 		k.failf(key+".weight", "want 1 to 1000, have %d", s.Weight)

@@ -1,8 +1,10 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -67,7 +69,7 @@ func sizeFactor(unit string) (int64, error) {
 		return 1, nil
 	}
 	for _, u := range sizeUnits {
-		if strings.EqualFold(u.name, unit) {
+		if strings.EqualFold(u.name, unit) || len(unit) == 2 && strings.EqualFold(u.name, unit+"B") { // Kubernetes writes Gi
 			return u.bytes, nil
 		}
 	}
@@ -99,19 +101,32 @@ func (s Size) String() string {
 	return strconv.FormatInt(int64(s), 10)
 }
 
+var durationUnit = regexp.MustCompile(` *[A-Za-z]+ *`)
+
+// shortUnit returns Go's name for a unit of time. "M" stays invalid, because it may mean months.
+func shortUnit(unit string) string {
+	if unit = strings.TrimSpace(unit); unit == "M" {
+		return unit
+	}
+	switch unit = strings.ToLower(unit); strings.TrimSuffix(unit, "s") {
+	case "msec", "millisecond":
+		return "ms"
+	case "sec", "second", "min", "minute", "hr", "hour", "day":
+		return unit[:1]
+	}
+	return unit
+}
+
 // ParseDuration reads a duration. A number needs its unit, except 0.
 func ParseDuration(text string) (Duration, error) {
-	rest := strings.TrimSpace(text)
+	rest := durationUnit.ReplaceAllStringFunc(strings.TrimSpace(text), shortUnit)
 	var days time.Duration
 	if before, after, found := strings.Cut(rest, "d"); found {
 		n, err := strconv.ParseUint(before, 10, 16)
 		if err != nil {
 			return 0, fmt.Errorf("%q is not a duration: want a number and a unit, such as 500ms, 30s, 72h or 3d", text)
 		}
-		days, rest = time.Duration(n)*24*time.Hour, after
-	}
-	if rest == "" && days > 0 {
-		return Duration(days), nil
+		days, rest = time.Duration(n)*24*time.Hour, cmp.Or(after, "0")
 	}
 	d, err := time.ParseDuration(rest)
 	if err != nil || (days > 0 && d < 0) {

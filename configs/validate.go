@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,9 +23,6 @@ const (
 	MaxMessageSize Size  = 15 << 20 // a frame with its headers has 16 MiB at most
 	MaxBatchBytes  Size  = 4 << 20  // what a RocketMQ broker takes in one request by default
 )
-
-// defaultFlushInterval is that of default.yaml.
-const defaultFlushInterval = Duration(500e6)
 
 // checker collects what is wrong with a Config.
 type checker struct {
@@ -52,6 +50,7 @@ func (k *checker) clash(key, other, format string, args ...any) {
 func (c *Config) Validate() error {
 	k := &checker{c: c}
 	k.roles()
+	k.c.each(k.bounds)
 	if c.Data == "" {
 		k.failf("data", "want a directory")
 	}
@@ -126,9 +125,6 @@ func (k *checker) broker() {
 	k.tls("broker.tls", b.TLS)
 	k.positive("broker.transactions.timeout", b.Transactions.Timeout)
 	k.positive("broker.transactions.check_interval", b.Transactions.CheckInterval)
-	if n := b.Transactions.MaxChecks; n < 1 || n > 127 {
-		k.failf("broker.transactions.max_checks", "want 1 to 127")
-	}
 }
 
 func (k *checker) sidecar() {
@@ -161,20 +157,11 @@ func (k *checker) doors(d *Doors) {
 	}
 	k.tls("sidecar.doors.rocketmq.tls", d.RocketMQ.TLS)
 	k.tls("sidecar.doors.http.tls", d.HTTP.TLS)
-	if d.HTTP.MaxBody < 1024 || d.HTTP.MaxBody > 1<<30 {
-		k.failf("sidecar.doors.http.max_body", "want 1KiB to 1GiB, have %s", d.HTTP.MaxBody)
-	}
 }
 
 func (k *checker) flush(key, mode string, interval Duration) {
-	if interval < Duration(1e6) || interval > Duration(60e9) {
-		k.failf(key+".flush_interval", "want 1ms to 1m, have %s", interval)
-	}
-	if window := k.window(key); window < 0 || window > Duration(10e9) {
-		k.failf(key+".flush_window", "want 0s to 10s, have %s", window)
-	}
 	// A file may spell out every default, as the one that "config default" prints does.
-	if mode == FlushSync && interval != defaultFlushInterval && k.c.given(key+".flush_interval") {
+	if mode == FlushSync && k.customized(key+".flush_interval", int64(interval)) {
 		k.failf(key+".flush_interval", "has no effect under flush: sync (%s)", k.c.Origin(key+".flush"))
 	}
 }
@@ -337,8 +324,9 @@ func natsURLs(list string) ([]string, error) {
 		part = strings.TrimSpace(part)
 		u, err := url.Parse(part)
 		if err != nil || u.Host == "" || !slices.Contains([]string{"nats", "tls", "ws", "wss"}, u.Scheme) {
-			if at := strings.LastIndexByte(part, '@'); at >= 0 { // a password or a token is before it
-				part = masked + part[at:]
+			if strings.Contains(list, "@") { // the part may be a piece of a password
+				return nil, fmt.Errorf("%q is not a URL such as nats://127.0.0.1:4222; percent-encode special characters in a password",
+					masked+list[strings.LastIndexByte(list, '@'):])
 			}
 			return nil, fmt.Errorf("%q is not a URL such as nats://127.0.0.1:4222", part)
 		}
@@ -347,10 +335,15 @@ func natsURLs(list string) ([]string, error) {
 	return out, nil
 }
 
-// window is the flush window of a role.
-func (k *checker) window(role string) Duration {
-	if role == RoleSidecar {
-		return k.c.Sidecar.FlushWindow
+// bounds checks a value against the range tag of its key.
+func (k *checker) bounds(key string, n *node, v reflect.Value) {
+	if n.bounds != nil && (v.Int() < n.declaredNumber(n.bounds[0]) || v.Int() > n.declaredNumber(n.bounds[1])) {
+		k.failf(key, "want %s to %s, have %s", n.bounds[0], n.bounds[1], shown(n, v))
 	}
-	return k.c.Broker.FlushWindow
+}
+
+// customized reports whether a numeric key was set to something other than its default.
+func (k *checker) customized(key string, value int64) bool {
+	n := newSchema().lookup(key)
+	return k.c.given(key) && value != n.declaredNumber(n.defaultText())
 }

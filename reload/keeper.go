@@ -37,7 +37,7 @@ func openKeeper(path string) *keeper {
 // objection is why a text that can be loaded is still worse than the one that is kept.
 func (k *keeper) objection(text []byte) error {
 	switch sum := sha256.Sum256(text); {
-	case len(bytes.TrimSpace(text)) == 0:
+	case blank(text):
 		return fmt.Errorf("the file %w", errEmpty)
 	case bytes.Equal(sum[:], k.kept.RolledBack):
 		return errors.New("the file was rolled back; correct it, or try it again with 'sluice reload'")

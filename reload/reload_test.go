@@ -289,3 +289,15 @@ func TestARollBackDiscardsNoStream(t *testing.T) {
 		}
 	})
 }
+
+func TestLastGoodCopyKeepsPlaceholders(t *testing.T) {
+	o := newSite(t, leadingTo("a")).options
+	o.Loader.Environ = []string{"HUB=b"}
+	replace(t, o.Loader.File, "\ufeff"+leadingTo("${HUB}"))
+	start(t, o).want("b", false)
+	o.Loader.Environ = []string{"HUB=c"}
+	for _, text := range []string{"\ufeff", "\xff\xfe\r\x00\n\x00", leadingTo("${UNSET}")} {
+		replace(t, o.Loader.File, text)
+		start(t, o).want("c", true)
+	}
+}

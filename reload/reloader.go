@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/textfile"
 )
 
 // A Process is what is configured. Only Vitals may be called beside another call.
@@ -213,6 +215,11 @@ func (r *Reloader) applyLocked(next version) error {
 	if err := r.process.Apply(r.running.config, next.config); err != nil {
 		return err
 	}
+	for _, note := range next.config.Notes() {
+		if !slices.Contains(r.running.config.Notes(), note) {
+			r.log.Warn("configuration", "note", note)
+		}
+	}
 	r.running = next
 	wake(r.renamed)
 	return nil
@@ -229,8 +236,14 @@ type Plan struct {
 // configuration, it would mean "all defaults".
 var errEmpty = errors.New("is empty")
 
+// blank reports whether a file holds only white space and byte order marks.
+func blank(file []byte) bool {
+	text, err := textfile.Decode(file)
+	return err == nil && len(bytes.TrimSpace(text)) == 0
+}
+
 func (r *Reloader) planLocked(l configs.Loader, text []byte) (next version, plan Plan, err error) {
-	if len(bytes.TrimSpace(text)) == 0 && !bytes.Equal(text, r.running.text) {
+	if blank(text) && !bytes.Equal(text, r.running.text) {
 		return next, plan, fmt.Errorf("%s %w", l.File, errEmpty)
 	}
 	c, err := l.Parse(text)

@@ -78,6 +78,9 @@ func newConfigShow(s streams) *cobra.Command {
 		if err != nil {
 			return usageError{err}
 		}
+		for _, note := range c.Notes() {
+			fmt.Fprintln(cmd.ErrOrStderr(), note)
+		}
 		return c.Show(cmd.OutOrStdout())
 	}
 	return cmd

@@ -1,5 +1,4 @@
-# The defaults, embedded in the binary. A configuration file, SLUICE_… variables and --set flags
-# are laid over them. The upstreams and the lanes of a file replace those below as a whole.
+# The defaults of the first release. Files that omit a key rely on them.
 roles: [namesrv, broker, sidecar]
 data: ./sluice-data
 log:

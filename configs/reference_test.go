@@ -1,0 +1,177 @@
+package configs
+
+import (
+	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+var update = flag.Bool("update", false, "rewrite the key reference in "+referencePage)
+
+const (
+	referencePage   = "../docs/CONFIGURATION.md"
+	referenceMarker = "<!-- The rest of this page is written by `go generate ./configs`. -->\n"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A declaration is one key with the struct field that declares it.
+type declaration struct {
+	*node
+	path, owner, field string
+}
+
+// declarations lists the keys below the section n, which describes the struct owner.
+func declarations(n *node, prefix string, owner reflect.Type) []declaration {
+	var all []declaration
+	for i, k := range n.keys {
+		key, field := join(prefix, k.name), owner.Field(i)
+		all = append(all, declaration{k, key, owner.Name(), field.Name})
+		switch k.kind {
+		case section:
+			all = append(all, declarations(k, key, field.Type)...)
+		case table:
+			all = append(all, declarations(k.element, join(key, wildcard), field.Type.Elem())...)
+		case list:
+			all = append(all, declarations(k.element, key+"[]", field.Type.Elem())...)
+		}
+	}
+	return all
+}
+
+func allDeclarations() []declaration { return declarations(newSchema(), "", reflect.TypeFor[Config]()) }
+
+// fieldComments returns the comments of the package's struct fields by "Type.Field", as Markdown.
+func fieldComments(t *testing.T) map[string]string {
+	files, err := filepath.Glob("*.go")
+	must(t, err)
+	comments, page := map[string]string{}, regexp.MustCompile(`[A-Z-]+\.md`)
+	for _, file := range files {
+		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments)
+		must(t, err)
+		for syntax := range ast.Preorder(parsed) {
+			spec, ok := syntax.(*ast.TypeSpec)
+			if !ok {
+				continue
+			}
+			for syntax := range ast.Preorder(spec) {
+				if field, ok := syntax.(*ast.Field); ok && len(field.Names) == 1 {
+					comment := strings.Join(strings.Fields(field.Doc.Text()), " ")
+					comments[spec.Name.Name+"."+field.Names[0].Name] = page.ReplaceAllString(comment, "[$0]($0)")
+				}
+			}
+		}
+	}
+	return comments
+}
+
+func code(words ...string) string { return "`" + strings.Join(words, "`, `") + "`" }
+
+func (d declaration) defaultCell() string {
+	if d.owner == "Stream" { // the sidecar replaces zero values
+		if v := reflect.ValueOf(streams.Policy{}.WithDefaults(0)).FieldByName(d.field); v.IsValid() && !v.IsZero() {
+			return code(fmt.Sprint(v))
+		}
+	}
+	if !d.hasDef && (d.kind == section || d.kind == text || d.kind == texts || d.element != nil) {
+		return ""
+	}
+	cell := code(d.defaultText())
+	for _, kind := range upstreamSchema().key("kind").choices() {
+		if d.defaultFor(kind) != d.fallback {
+			cell += "; " + kind + ": " + code(d.defaultFor(kind))
+		}
+	}
+	return cell
+}
+
+func (d declaration) row(description string) string {
+	if d.only != "" {
+		description += " Only for " + code("kind: "+d.only) + "."
+	}
+	if d.oneof != nil {
+		description += " Values: " + code(d.choices()...) + "."
+	}
+	if d.bounds != nil {
+		description += " Range: " + strings.Join(d.bounds, " to ") + "."
+	}
+	if d.secret {
+		description += " A [secret](#secrets)."
+	}
+	if d.aliases != nil {
+		description += " In broker.conf: " + code(d.aliases...)
+		if d.kind == section {
+			description += ", a JSON object with " + code(d.aliasArgs...)
+		} else if len(d.aliasArgs) > 0 {
+			description += " (unit: " + d.aliasArgs[0] + ")"
+		}
+		description += "."
+	}
+	rule := string(d.reload)
+	if d.kind == section {
+		rule = ""
+	} else if d.explicit != "" {
+		rule += ", explicit"
+	}
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", code(d.path), d.defaultCell(), rule, strings.ReplaceAll(description, "|", `\|`))
+}
+
+// heading names the table that lists the key: its role, its part of the sidecar, or its door.
+func (d declaration) heading() string {
+	names := strings.Split(strings.ReplaceAll(d.path, "[]", ""), ".")
+	for depth := min(len(names), 3); depth > 0; depth-- {
+		key := strings.Join(names[:depth], ".")
+		n := newSchema().lookup(key)
+		if (n.kind == section || n.element != nil) && slices.Contains([]string{"", "sidecar", "sidecar.doors"}, parent(key)) && key != "sidecar.doors" {
+			return key
+		}
+	}
+	return "Top level"
+}
+
+func keyReference(t *testing.T) string {
+	comments, rows := fieldComments(t), map[string]string{}
+	var headings []string
+	for _, d := range allDeclarations() {
+		description := comments[d.owner+"."+d.field]
+		if description == "" {
+			t.Errorf("%s has no description; write a comment above %s.%s", d.path, d.owner, d.field)
+		}
+		if rows[d.heading()] == "" {
+			headings = append(headings, d.heading())
+		}
+		rows[d.heading()] += d.row(description)
+	}
+	var out strings.Builder
+	for _, heading := range headings {
+		out.WriteString("\n### " + heading + "\n\n| Key | Default | Reload | Description |\n|---|---|---|---|\n" + rows[heading])
+	}
+	return out.String()
+}
+
+func TestKeyReferenceIsCurrent(t *testing.T) {
+	page, err := os.ReadFile(referencePage)
+	must(t, err)
+	introduction, have, _ := strings.Cut(string(page), referenceMarker)
+	if want := keyReference(t); *update {
+		must(t, os.WriteFile(referencePage, []byte(introduction+referenceMarker+want), 0o644))
+	} else if have != want {
+		t.Errorf("%s is out of date; run go generate ./configs", referencePage)
+	}
+}
