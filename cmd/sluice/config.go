@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,6 +24,17 @@ func addConfigFlags(cmd *cobra.Command, s streams) func() configs.Loader {
 		}
 		return l
 	}
+}
+
+// expandDataDir expands ~ and placeholders in a data directory as run does. Variables for other keys
+// are left out, because they may be valid only together with the process's file.
+func expandDataDir(dir string) (string, error) {
+	environ := slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "SLUICE_") })
+	c, err := configs.Loader{Environ: append(environ, "SLUICE_DATA="+dir)}.Load()
+	if err != nil {
+		return "", err
+	}
+	return c.Data, nil
 }
 
 func newConfig(s streams) *cobra.Command {

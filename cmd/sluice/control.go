@@ -64,7 +64,8 @@ func (f *controlFlags) dataDirs() ([]string, error) {
 	case f.instance != "":
 		return installedData(f.instance, "/var/lib/sluice-"+f.instance), nil
 	case os.Getenv("SLUICE_DATA") != "": // wins over a file, as it does for run
-		return []string{os.Getenv("SLUICE_DATA")}, nil
+		data, err := expandDataDir(os.Getenv("SLUICE_DATA"))
+		return []string{data}, err
 	}
 	file = cmp.Or(file, os.Getenv(configs.FileVariable))
 	data, err := configs.DataOf(file)

@@ -72,7 +72,7 @@ func (t reloadTarget) nextSidecarSettings(next *configs.Config, changes configs.
 		return sidecar.Settings{}, err
 	}
 	for name, current := range t.sidecar.Settings().Upstreams {
-		if u, ok := settings.Upstreams[name]; ok && !needsNewSender(changes, name) {
+		if u, ok := settings.Upstreams[name]; ok && !changes.Reconnects(name) {
 			u.Sender = current.Sender
 			settings.Upstreams[name] = u
 		}

@@ -73,18 +73,3 @@ func forwardingOptions(name string, u configs.Upstream, sender upstream.Sender) 
 		FailoverAfter: time.Duration(u.FailoverAfter),
 	}
 }
-
-// forwardingKeys are the keys of an upstream that forwardingOptions reads and newSender does not.
-var forwardingKeys = []string{
-	"rate", "daily_budget", "profiles", "profile", "fresh_share", "stall_after", "failover_after",
-	"batch.messages", "backoff.min", "backoff.max",
-}
-
-// needsNewSender reports whether changes affect the sender of the named upstream.
-func needsNewSender(changes configs.Changes, name string) bool {
-	return slices.ContainsFunc(changes, func(c configs.Change) bool {
-		key, ok := strings.CutPrefix(c.Key, "sidecar.upstreams."+name+".")
-		key, _, _ = strings.Cut(key, "[")
-		return ok && !slices.Contains(forwardingKeys, key)
-	})
-}
