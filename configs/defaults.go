@@ -4,18 +4,21 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 )
 
 // DefaultYAML returns a configuration file that spells out every default.
-func DefaultYAML() string {
+func DefaultYAML() string { return defaultYAML() }
+
+var defaultYAML = sync.OnceValue(func() string {
 	var out strings.Builder
 	out.WriteString("# The defaults of Sluice. docs/CONFIGURATION.md describes every key.\n" +
 		"# The upstreams and lists of a configuration file replace those below as a whole.\n")
 	newSchema().writeDefaults(&out, "")
 	return out.String()
-}
+})
 
 func (n *node) writeDefaults(out *strings.Builder, indent string) {
 	for _, k := range n.keys {

@@ -58,6 +58,7 @@ func (e *environment) expandValue(n *node, raw string) (value string, result exp
 	if ref := secretReference.FindStringSubmatch(raw); n.secret && ref != nil {
 		result.secretReference = true
 		value, result.file, result.err = e.readSecret(ref[1], ref[2]+ref[3])
+		result.warning = paddingWarning(value)
 		return value, result
 	}
 	value, result.err = e.substitute(n, raw, 0)
@@ -71,8 +72,20 @@ func (e *environment) expandValue(n *node, raw string) (value string, result exp
 	}
 	if n.file && value != "" {
 		result.file = lookAt(value)
+		if strings.HasSuffix(n.name, "_file") {
+			secret, _ := ReadSecret(value) // the part that needs the secret reports errors
+			result.warning = cmp.Or(result.warning, paddingWarning(secret))
+		}
 	}
 	return value, result
+}
+
+// paddingWarning reports white space around a secret. Trimming it could change a working password.
+func paddingWarning(secret string) string {
+	if secret == strings.TrimSpace(secret) {
+		return ""
+	}
+	return "the secret starts or ends with white space, which counts as part of it; remove it unless it is intended"
 }
 
 func isDirectory(path string) bool {

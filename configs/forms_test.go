@@ -233,6 +233,10 @@ func TestWarnings(t *testing.T) {
 		{"a.conf", "brokerId=0\nAuthenticationEnable=true", "nearest known property is authenticationEnabled"},
 		{"a.yaml", "broker: {namesrv: hub:1, advertise: localhost:1}", "broker.advertise"},
 		{"a.yaml", "broker.namesrv: hub:1\nroles: sidecar", ""},
+		{"a.yaml", "\n", "is empty"},
+		{"a.yaml", admin("${file:" + write(t, "x\n  \n") + "}"), ""},
+		{"a.yaml", admin("${file:" + write(t, "x \n") + "}"), "white space"},
+		{"a.yaml", "access.admin: {user: u, password_file: " + write(t, "x \n") + "}", "white space"},
 		{"a.yaml", admin("$PW"), "used literally"},
 		{"a.yaml", admin("“x”"), "straight quotes"},
 	} {

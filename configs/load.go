@@ -90,6 +90,9 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 	if err != nil {
 		return nil, Problems{{Origin: at, Text: err.Error()}}
 	}
+	if l.File != "" && strings.TrimSpace(string(file)) == "" {
+		b.notes = append(b.notes, l.File+": the file is empty, so the defaults apply")
+	}
 	if isBrokerConf(l.File) {
 		return b, b.brokerConf(file, at)
 	}
@@ -175,6 +178,9 @@ func (b *layers) took(s *source) {
 }
 
 func (b *layers) environ(environ []string) error {
+	if !slices.ContainsFunc(environ, func(variable string) bool { return strings.HasPrefix(variable, envPrefix) }) {
+		return nil
+	}
 	s := b.newSource(Origin{Source: FromEnv})
 	names := b.variables()
 	var given []string
@@ -256,11 +262,12 @@ func (s *source) find(key string) *node {
 
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
-	tree := b.tree.Raw()
-	b.schema.fillDefaults(tree, "", "", b.origins)
-	complete := koanf.New(".")
+	fill := koanf.WithMergeFunc(func(_, tree map[string]any) error {
+		b.schema.fillDefaults(tree, "", "", b.origins)
+		return nil
+	})
 	c := &Config{origins: b.origins, notes: b.notes, files: map[string]keyFile{}}
-	if err := errors.Join(complete.Load(confmap.Provider(tree, ""), nil), complete.Unmarshal("", c)); err != nil {
+	if err := errors.Join(b.tree.Load(confmap.Provider(nil, ""), nil, fill), b.tree.Unmarshal("", c)); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}
 	for key, e := range b.expansions {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -59,6 +60,8 @@ func readKeyFile(path string) ([]byte, error) {
 	return text, err
 }
 
+var trailingBlankLines = regexp.MustCompile(`\n\s*$`)
+
 // ReadSecret is the text of a file without the end of its line. An empty one is an error: it is
 // being written, and must not pass for "no password".
 func ReadSecret(path string) (string, error) {
@@ -66,7 +69,7 @@ func ReadSecret(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	secret := strings.TrimRight(string(text), "\n")
+	secret := trailingBlankLines.ReplaceAllString(string(text), "")
 	if secret == "" {
 		return "", errors.New(path + " is empty")
 	}

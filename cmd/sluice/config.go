@@ -102,7 +102,7 @@ func newConfigShow(s streams) *cobra.Command {
 func newConfigDefault() *cobra.Command {
 	return &cobra.Command{
 		Use:     "default",
-		Short:   "Print the embedded defaults as a file to start from",
+		Short:   "Print the defaults as a file to start from",
 		Example: "  sluice config default > sluice.yaml",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
