@@ -10,27 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/spool/segment"
 )
-
-// hastyFS leaves out what only a power cut would miss.
-type hastyFS struct{ segment.FS }
-
-type hastyFile struct{ segment.File }
-
-func (hastyFile) Sync() error { return nil }
-
-func (f hastyFS) SyncDir(string) error { return nil }
-
-func (f hastyFS) Create(name string) (segment.File, error) {
-	file, err := f.FS.Create(name)
-	return hastyFile{file}, err
-}
-
-func (f hastyFS) Open(name string) (segment.File, error) {
-	file, err := f.FS.Open(name)
-	return hastyFile{file}, err
-}
 
 // flipStore makes a small store with every kind of file: three segments, two
 // queues, a cursor, an index.
@@ -38,7 +18,6 @@ func flipStore(t *testing.T, o Options, properly bool) (bodies map[string]bool) 
 	t.Helper()
 	bodies = make(map[string]bool)
 	s := mustOpen(t, o)
-	stop := start(t, s)
 	for i := range 2 {
 		for j := range 25 {
 			body := fmt.Sprintf("%d-%d-%s", i, j, strings.Repeat("x", 500))
@@ -69,20 +48,12 @@ func flipStore(t *testing.T, o Options, properly bool) (bodies map[string]bool) 
 		}
 	}
 	if !properly {
+		runOnce(t, s)
 		if err := s.saveCheckpoint(); err != nil {
 			t.Fatal(err)
 		}
-		to := copyStore(t, o.Dir)
-		stop()
-		if err := os.RemoveAll(o.Dir); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(to, o.Dir); err != nil {
-			t.Fatal(err)
-		}
-		return bodies
 	}
-	stop()
+	shutDown(t, s, properly)
 	return bodies
 }
 
@@ -137,28 +108,27 @@ func checkFlipped(t *testing.T, o Options, bodies map[string]bool) {
 	put(t, s, s.Queue("keyed", 0), "after")
 }
 
-// Every bit of a small store, one at a time, with SPOOL_TEST_FULL=1; else one bit
-// of every sixteenth byte.
-func TestBitFlips(t *testing.T) {
-	if testing.Short() {
-		t.Skip("opens a store some ten thousand times")
-	}
+func TestBitFlipsSample(t *testing.T) { bitFlips(t, 499) }
+
+// bitFlips flips one bit of every stride-th byte of a small store, one at a time. A stride of 1
+// flips every bit, in all four kinds of store.
+func bitFlips(t *testing.T, stride int) {
 	for _, properly := range []bool{true, false} {
 		for _, packed := range []bool{true, false} {
-			if packed != properly && os.Getenv("SPOOL_TEST_FULL") == "" {
+			if packed != properly && stride > 1 {
 				continue
 			}
 			t.Run(fmt.Sprintf("stopped properly %v, queues packed %v", properly, packed), func(t *testing.T) {
 				t.Parallel()
-				flipAll(t, properly, packed)
+				flipAll(t, properly, packed, stride)
 			})
 		}
 	}
 }
 
-func flipAll(t *testing.T, properly, packed bool) {
+func flipAll(t *testing.T, properly, packed bool, stride int) {
 	o := testOptions(t, filepath.Join(t.TempDir(), "origin"))
-	o.SegmentBytes, o.FS, o.PackQueues = minSegmentBytes, hastyFS{segment.OS()}, packed
+	o.SegmentBytes, o.PackQueues = minSegmentBytes, packed
 	bodies := flipStore(t, o, properly)
 	for _, name := range []string{"ballast", "spare"} { // nothing is in them, and copying takes time
 		if err := os.RemoveAll(filepath.Join(o.Dir, name)); err != nil {
@@ -182,7 +152,7 @@ func flipAll(t *testing.T, properly, packed bool) {
 			if len(strings.Trim(string(data[max(0, at-64):min(at+64, len(data))]), "\x00")) == 0 {
 				continue
 			}
-			for _, bit := range flipBits(at) {
+			for _, bit := range flipBits(at, stride) {
 				flips++
 				b := slices.Clone(data)
 				b[at] ^= 1 << bit
@@ -209,12 +179,12 @@ func flipAll(t *testing.T, properly, packed bool) {
 }
 
 // flipBits are the bits of a byte that are flipped, one at a time.
-func flipBits(at int) []int {
-	if os.Getenv("SPOOL_TEST_FULL") != "" {
+func flipBits(at, stride int) []int {
+	if stride == 1 {
 		return []int{0, 1, 2, 3, 4, 5, 6, 7}
 	}
-	if at%16 != 0 {
+	if at%stride != 0 {
 		return nil
 	}
-	return []int{at / 16 % 8}
+	return []int{at / stride % 8}
 }

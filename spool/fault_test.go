@@ -11,12 +11,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
-// faulty opens a running spool on a file system whose calls hook decides about.
+// faulty opens a running spool on a file system whose calls hook decides about. It needs a
+// synctest bubble, and returns once the spool is idle, so that no fault hits its startup work.
 func faulty(t *testing.T, change func(o *Options)) (*Spool, *faultfs.FS, func()) {
 	t.Helper()
 	dir := t.TempDir()
@@ -42,6 +45,7 @@ func faulty(t *testing.T, change func(o *Options)) (*Spool, *faultfs.FS, func())
 		})
 	}
 	t.Cleanup(stop)
+	synctest.Wait()
 	return s, ffs, stop
 }
 
@@ -49,7 +53,9 @@ func inLog(name string) bool { return filepath.Base(filepath.Dir(name)) == "comm
 
 // F04: while the disk does not sync, nothing is acknowledged, nothing can be
 // read, and no cut of power can show anybody a message that is gone after it.
-func TestNothingUndurableIsReadable(t *testing.T) {
+func TestNothingUndurableIsReadable(t *testing.T) { synctest.Test(t, testNothingUndurableIsReadable) }
+
+func testNothingUndurableIsReadable(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
 	q := s.Queue("TopicTest", 0)
 	put(t, s, q, "first")
@@ -68,6 +74,7 @@ func TestNothingUndurableIsReadable(t *testing.T) {
 	acked := make(chan Result, 1)
 	go func() { acked <- put(t, s, q, "second") }()
 	<-blocked
+	synctest.Wait()
 	var recs Records
 	if r := s.Read(q, 1, Limit{Messages: 1}, nil, &recs); r.Status != OffsetOverflowOne {
 		t.Errorf("read what is not durable: %v", r.Status)
@@ -103,51 +110,56 @@ func TestFailedAppendLeavesNothing(t *testing.T) {
 	for _, fault := range []error{syscall.ENOSPC, syscall.EIO, syscall.EROFS} {
 		for _, written := range []int{0, 3, 100, 900, 1 << 20} {
 			t.Run(fmt.Sprintf("%v after %d bytes", fault, written), func(t *testing.T) {
-				s, ffs, stop := faulty(t, nil)
-				q := s.Queue("TopicTest", 0)
-				put(t, s, q, "before")
-				var fail atomic.Bool
-				ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
-					if op.Kind == faultfs.Write && inLog(op.Name) && op.Len < 60<<10 && fail.CompareAndSwap(true, false) {
-						return &faultfs.Fault{Err: fault, Written: written}
+				synctest.Test(t, func(t *testing.T) {
+					s, ffs, stop := faulty(t, nil)
+					q := s.Queue("TopicTest", 0)
+					put(t, s, q, "before")
+					synctest.Wait()
+					var fail atomic.Bool
+					ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+						if op.Kind == faultfs.Write && inLog(op.Name) && op.Len < 60<<10 && fail.CompareAndSwap(true, false) {
+							return &faultfs.Fault{Err: fault, Written: written}
+						}
+						return nil
+					})
+					var b Batch
+					for range 3 {
+						if _, err := b.Add(q, msg(strings.Repeat("lost", 100))); err != nil {
+							t.Fatal(err)
+						}
 					}
-					return nil
+					fail.Store(true)
+					err := s.Append(&b)
+					if !errors.Is(err, fault) && !(fault == syscall.ENOSPC && errors.Is(err, ErrFull)) {
+						t.Errorf("append: %v", err)
+					}
+					if b.End() != 0 || b.Result(0).Err == nil || b.Result(2).Err == nil {
+						t.Errorf("results of a failed append: end %d, %+v", b.End(), b.entries)
+					}
+					time.Sleep(retainInterval) // retention probes the disk
+					synctest.Wait()
+					if r := put(t, s, q, "after"); r.QueueOffset != 1 {
+						t.Errorf("the next offset is %d", r.QueueOffset)
+					}
+					stop()
+					got := checkStore(t, s.o.Dir, 100, true)["TopicTest/0"]
+					if !slices.Equal(got, []string{"before", "after"}) {
+						t.Errorf("log holds %q", got)
+					}
 				})
-				var b Batch
-				for range 3 {
-					if _, err := b.Add(q, msg(strings.Repeat("lost", 100))); err != nil {
-						t.Fatal(err)
-					}
-				}
-				fail.Store(true)
-				err := s.Append(&b)
-				if !errors.Is(err, fault) && !(fault == syscall.ENOSPC && errors.Is(err, ErrFull)) {
-					t.Errorf("append: %v", err)
-				}
-				if b.End() != 0 || b.Result(0).Err == nil || b.Result(2).Err == nil {
-					t.Errorf("results of a failed append: end %d, %+v", b.End(), b.entries)
-				}
-				for errors.Is(s.Writable(), ErrDisk) { // retention does it, too, and may be faster
-					s.probeFault()
-				}
-				if r := put(t, s, q, "after"); r.QueueOffset != 1 {
-					t.Errorf("the next offset is %d", r.QueueOffset)
-				}
-				stop()
-				got := checkStore(t, s.o.Dir, 100, true)["TopicTest/0"]
-				if !slices.Equal(got, []string{"before", "after"}) {
-					t.Errorf("log holds %q", got)
-				}
 			})
 		}
 	}
 }
 
 // A crash right after a failed append shows none of it either.
-func TestFailedAppendThenCrash(t *testing.T) {
+func TestFailedAppendThenCrash(t *testing.T) { synctest.Test(t, testFailedAppendThenCrash) }
+
+func testFailedAppendThenCrash(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
 	q := s.Queue("TopicTest", 0)
 	put(t, s, q, "before")
+	synctest.Wait()
 	var b Batch
 	for range 4 {
 		if _, err := b.Add(q, msg(strings.Repeat("lost", 100))); err != nil {
@@ -185,7 +197,9 @@ func TestFailedAppendThenCrash(t *testing.T) {
 
 // A failed flush is final: no acknowledgement, no further append, reads go on,
 // and a restart finds what was acknowledged.
-func TestFailedSync(t *testing.T) {
+func TestFailedSync(t *testing.T) { synctest.Test(t, testFailedSync) }
+
+func testFailedSync(t *testing.T) {
 	s, ffs, stop := faulty(t, nil)
 	q := s.Queue("TopicTest", 0)
 	put(t, s, q, "first")
@@ -282,7 +296,9 @@ func TestPoisonRecords(t *testing.T) {
 
 // Queue files that cannot be written hold dispatch up, not appends, and lose
 // nothing once they can.
-func TestQueueWriteFails(t *testing.T) {
+func TestQueueWriteFails(t *testing.T) { synctest.Test(t, testQueueWriteFails) }
+
+func testQueueWriteFails(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
 	failed := make(chan struct{})
 	var n atomic.Int32
@@ -316,12 +332,15 @@ func TestQueueWriteFails(t *testing.T) {
 
 // F20: too little free disk refuses messages with a text that helps, reads go
 // on, and free space is noticed without a restart.
-func TestDiskNearlyFull(t *testing.T) {
+func TestDiskNearlyFull(t *testing.T) { synctest.Test(t, testDiskNearlyFull) }
+
+func testDiskNearlyFull(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
 	q := s.Queue("TopicTest", 0)
 	put(t, s, q, "first")
 	ffs.SetFree(1000)
-	s.retain(t.Context())
+	time.Sleep(retainInterval)
+	synctest.Wait()
 	err := s.Writable()
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), s.o.Dir) || !strings.Contains(err.Error(), "1000 bytes free") {
 		t.Errorf("writable: %v", err)
@@ -342,7 +361,8 @@ func TestDiskNearlyFull(t *testing.T) {
 		c.Advance(1)
 	}
 	ffs.SetFree(1 << 40)
-	s.retain(t.Context())
+	time.Sleep(retainInterval)
+	synctest.Wait()
 	if r := put(t, s, q, "second"); r.QueueOffset != 1 {
 		t.Errorf("offset %d", r.QueueOffset)
 	}

@@ -147,9 +147,6 @@ func TestOurRecordsBehindRocketMQs(t *testing.T) {
 func TestImpossibleQueueOffset(t *testing.T) {
 	for _, at := range []int64{-1, math.MinInt64, 1 << 40, 1 << 60, math.MaxInt64 - 1} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			if at == math.MinInt64 && os.Getenv("HUNT_OOM") == "" {
-				t.Skip("eats all memory: run it under ulimit -v")
-			}
 			o := testOptions(t, t.TempDir())
 			plainStore(t, o.Dir, 20, int(o.SegmentBytes))
 			b := make([]byte, 8)
@@ -208,29 +205,17 @@ func TestForeignCheckpoint(t *testing.T) {
 	}
 }
 
-// A stray file far behind the log is set aside.
+// An empty file far beyond the end of the log does not become part of it.
 func TestStrayLogFile(t *testing.T) {
 	o := testOptions(t, t.TempDir())
-	fillStore(t, o, 10, true)
+	want := fillStore(t, o, 10, true)
 	const n = 3000
 	stray := filepath.Join(o.Dir, "commitlog", segment.FileName(n*o.SegmentBytes))
-	os.WriteFile(stray, nil, 0o644)
-	s, err := Open(o)
-	if err == nil {
-		s.Close()
+	write(t, stray, "")
+	demand(t, o, want)
+	if files := globSorted(t, o.Dir, "commitlog", "*"); len(files) != 1 {
+		t.Errorf("%d log files are left, want only the first", len(files))
 	}
-	made := 0
-	files := globSorted(t, o.Dir, "commitlog", "*")
-	for _, f := range files {
-		if f != stray {
-			made++
-		}
-	}
-	counters := int64(0)
-	if err == nil {
-		counters = s.Stats().MaxOffset
-	}
-	t.Logf("open: %v, %d files left, end %d", err, made, counters)
 }
 
 // Queue files keep the size they were made with, whatever is configured.
@@ -239,20 +224,15 @@ func TestQueueFileSizeStays(t *testing.T) {
 	o.SegmentBytes = 16 << 10
 	o.MaxBytes = 64 << 10
 	s := mustOpen(t, o)
-	stop := start(t, s)
 	a, b := s.Queue("A", 0), s.Queue("B", 0)
 	for range 7 {
 		put(t, s, a, "a")
 	}
-	if err := a.Wait(t.Context(), 6); err != nil {
-		t.Fatal(err)
-	}
 	for a.Min() < 7 {
-		r := put(t, s, b, strings.Repeat("b", 3000))
-		b.Wait(t.Context(), r.QueueOffset)
-		s.correctMins()
+		put(t, s, b, strings.Repeat("b", 3000))
+		runOnce(t, s)
 	}
-	stop()
+	shutDown(t, s, true)
 	o.QueueFileEntries = 50
 	s = mustOpen(t, o)
 	defer s.Close()

@@ -1,3 +1,5 @@
+//go:build system
+
 package spool_test
 
 import (
@@ -29,7 +31,7 @@ func smallDisk(t *testing.T) string {
 	}
 	for _, command := range [][]string{{"mkfs.ext4", "-q", "-F", image}, {"mount", "-o", "loop", image, dir}} {
 		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("%v: %v: %s", command, err, out)
+			t.Fatalf("%v: %v: %s", command, err, out)
 		}
 	}
 	t.Cleanup(func() {
@@ -79,7 +81,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 // messages again once the lanes have forwarded what is on it.
 func TestFullDiskIsLeftAgain(t *testing.T) {
 	disk := smallDisk(t)
-	options := spool.Options{Dir: filepath.Join(disk, "spool"), SegmentBytes: 4 << 20, KeepUnread: true}
+	options := spool.Options{Dir: filepath.Join(disk, "spool"), SegmentBytes: 4 << 20, KeepUnread: true, StallLimit: time.Hour}
 	run := func() (s *spool.Spool, stop func() error) {
 		s, err := spool.Open(options)
 		if err != nil {

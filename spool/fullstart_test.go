@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -190,7 +191,7 @@ func TestCheckpointBetweenUnits(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log bytes.Buffer
-		o.Dir, o.FS, o.Logger = cut, nil, slog.New(slog.NewTextHandler(&log, nil))
+		o.Dir, o.FS, o.Logger = cut, testfs.New(), slog.New(slog.NewTextHandler(&log, nil))
 		s = mustOpen(t, o)
 		for _, q := range []*Queue{s.Queue("A", 0), s.Queue("B", 0)} {
 			if got := bodies(t, s, q); int64(len(got)) != q.Max() {

@@ -3,6 +3,7 @@ package spool
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -17,7 +18,6 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 	dir := f.TempDir()
 	o := testOptions(f, dir)
 	s := mustOpen(f, o)
-	stop := start(f, s)
 	want := make(map[string]int)
 	for i := range n {
 		body := fmt.Sprintf("message %d %0200d", i, i)
@@ -28,7 +28,7 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 		f.Fatal(err)
 	}
 	s.noteLoss(Loss{From: 1, To: 2, Cause: "test"})
-	stop()
+	shutDown(f, s, true)
 	files := map[string][]byte{}
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -44,6 +44,7 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+	delete(files, "ballast") // 2 MiB of zeros
 	names := []string{
 		"checkpoint", filepath.Join("consumequeue", "TopicTest", "0", segment.FileName(0)),
 		"cursors.json", "deleted.json", "losses.json", segment.FormatFile, "deleted.log",
@@ -62,13 +63,9 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 	f.Fuzz(func(t *testing.T, which uint8, data []byte, clean bool) {
 		dir := t.TempDir()
 		spoilt := int(which) % len(names)
+		files := maps.Clone(files)
+		files[names[spoilt]] = data
 		for name, content := range files {
-			if name == names[spoilt] {
-				content = data
-			}
-			if len(content) > 1<<20 {
-				t.Skip("larger than any of these files")
-			}
 			path := filepath.Join(dir, name)
 			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)); err != nil {
 				t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -13,7 +14,9 @@ import (
 
 // TestHolderKeepsMessages: what a Holder needs is not deleted for want of room. It is
 // asked before producers are refused, they hear its reason, and go on when it is content.
-func TestHolderKeepsMessages(t *testing.T) {
+func TestHolderKeepsMessages(t *testing.T) { synctest.Test(t, testHolderKeepsMessages) }
+
+func testHolderKeepsMessages(t *testing.T) {
 	o := limitedOptions(t)
 	s := mustOpen(t, o)
 	var free, asked atomic.Int64 // log offsets
@@ -36,6 +39,7 @@ func TestHolderKeepsMessages(t *testing.T) {
 				// What is not dispatched stays, whatever the Holder says.
 				err = errors.Join(s.WaitDurable(t.Context(), b.End()), q.Wait(t.Context(), b.Result(0).QueueOffset))
 			}
+			synctest.Wait()
 		}
 		return n, err
 	}
@@ -50,10 +54,10 @@ func TestHolderKeepsMessages(t *testing.T) {
 		t.Errorf("the log was filled up to %d: copies have no room", end)
 	}
 	free.Store(1 << 40)
-	for deadline := time.Now().Add(10 * time.Second); s.Writable() != nil; {
-		if time.Now().After(deadline) {
-			t.Fatalf("still refused: %v", s.Writable())
-		}
+	time.Sleep(retainInterval)
+	synctest.Wait()
+	if err := s.Writable(); err != nil {
+		t.Fatalf("still refused: %v", err)
 	}
 	if n, err := fill(); err != nil {
 		t.Errorf("refused again after %d messages: %v", n, err)
@@ -62,7 +66,9 @@ func TestHolderKeepsMessages(t *testing.T) {
 
 // TestRoomForCopiesOnAFullDisk: while a Holder needs what is to go next, messages are refused
 // before the room that copies of it take is used up. The copies are taken.
-func TestRoomForCopiesOnAFullDisk(t *testing.T) {
+func TestRoomForCopiesOnAFullDisk(t *testing.T) { synctest.Test(t, testRoomForCopiesOnAFullDisk) }
+
+func testRoomForCopiesOnAFullDisk(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	disk, err := faultfs.New(o.Dir)
 	if err != nil {
@@ -97,6 +103,7 @@ func TestRoomForCopiesOnAFullDisk(t *testing.T) {
 	if err := q.Wait(t.Context(), 59); err != nil { // what is not dispatched stays
 		t.Fatal(err)
 	}
+	synctest.Wait()
 	const reserve = 10e9 // of 1 TB
 	disk.SetFree(reserve + o.SegmentBytes)
 	if err := s.Retain(t.Context()); err != nil {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -37,7 +38,7 @@ func cutPower(t *testing.T, ffs *faultfs.FS, o Options, seed uint64) Options {
 	if err := ffs.Crash(newRand(seed), dst); err != nil {
 		t.Fatal(err)
 	}
-	o.Dir, o.FS = dst, nil
+	o.Dir, o.FS = dst, testfs.New()
 	return o
 }
 

@@ -6,12 +6,12 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -167,7 +167,9 @@ func TestUnreadablePageIsPassed(t *testing.T) {
 }
 
 // Moves of cursors are saved also after a save that failed.
-func TestCursorMovesAfterFailedSave(t *testing.T) {
+func TestCursorMovesAfterFailedSave(t *testing.T) { synctest.Test(t, testCursorMovesAfterFailedSave) }
+
+func testCursorMovesAfterFailedSave(t *testing.T) {
 	s, ffs, _ := faultStore(t, nil)
 	stop := start(t, s)
 	defer stop()
@@ -195,10 +197,10 @@ func TestCursorMovesAfterFailedSave(t *testing.T) {
 	}
 	fail.Store(false)
 	c.Advance(5)
-	for end := time.Now().Add(3 * time.Second); c.durable.Load() != 5; runtime.Gosched() {
-		if time.Now().After(end) {
-			t.Fatalf("after 3 s the cursor is durable at %d, moved to 5", c.durable.Load())
-		}
+	time.Sleep(cursorPatience * s.o.CursorInterval)
+	synctest.Wait()
+	if at := c.durable.Load(); at != 5 {
+		t.Errorf("the cursor is durable at %d, moved to 5", at)
 	}
 }
 
@@ -295,17 +297,9 @@ func TestReaderBesideDeleteTopic(t *testing.T) {
 	drain(t, s)
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.RemoveAll {
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				var recs Records
-				s.Read(q, 0, Limit{Messages: 1}, nil, &recs)
-				recs.Release()
-			}()
-			select { // a fix may make the reader wait
-			case <-done:
-			case <-time.After(500 * time.Millisecond):
-			}
+			var recs Records
+			s.Read(q, 0, Limit{Messages: 1}, nil, &recs)
+			recs.Release()
 		}
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
@@ -88,7 +89,11 @@ func (s *Spool) awaitAllIndexed() error {
 
 // An index is there after every kind of stop, and made anew when it is lost in
 // part or whole.
-func TestIndexSurvives(t *testing.T) {
+func TestIndexSurvivesSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { indexSurvives(t, 50) })
+}
+
+func indexSurvives(t *testing.T, messagesPerCase int) {
 	o := testOptions(t, t.TempDir())
 	n := 0
 	indexFiles := func() []string { return globSorted(t, o.Dir, "keyindex", "*") }
@@ -111,19 +116,13 @@ func TestIndexSurvives(t *testing.T) {
 		{name: "other geometry", damage: func() { o.Index = index.Geometry{Slots: 33, Entries: 90} }},
 	} {
 		s := mustOpen(t, o)
-		stop := start(t, s)
-		putKeyed(t, s, n, n+200)
-		n += 200
-		if tt.kill {
-			if err := s.awaitAllIndexed(); err != nil {
-				t.Fatal(err)
-			}
-			o.Dir = copyStore(t, o.Dir)
-		}
-		stop()
+		putKeyed(t, s, n, n+messagesPerCase)
+		n += messagesPerCase
+		runOnce(t, s)
+		shutDown(t, s, !tt.kill)
 		tt.damage()
 		s = mustOpen(t, o)
-		stop = start(t, s)
+		stop := start(t, s)
 		t.Log(tt.name)
 		wantKeys(t, s, 0, n)
 		stop()
@@ -131,12 +130,17 @@ func TestIndexSurvives(t *testing.T) {
 }
 
 // What retention deletes is not found any more, and its index files go.
-func TestIndexFollowsRetention(t *testing.T) {
+func TestIndexFollowsRetention(t *testing.T) { synctest.Test(t, testIndexFollowsRetention) }
+
+func testIndexFollowsRetention(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	o.MaxBytes = 4 * o.SegmentBytes
 	s := mustOpen(t, o)
 	defer start(t, s)()
-	putKeyed(t, s, 0, 2000)
+	for i := 0; i < 2000; i += 100 {
+		putKeyed(t, s, i, i+100)
+		synctest.Wait()
+	}
 	q := s.Queue("keyed", 0)
 	if err := s.awaitAllIndexed(); err != nil {
 		t.Fatal(err)
@@ -144,7 +148,7 @@ func TestIndexFollowsRetention(t *testing.T) {
 	if err := s.ensureNext(noReserve); err != nil { // from here on nothing more has to go
 		t.Fatal(err)
 	}
-	s.correctMins()
+	synctest.Wait()
 	min := int(q.Min())
 	if min == 0 {
 		t.Fatal("nothing was deleted")

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -22,7 +23,7 @@ func TestModel(t *testing.T) {
 	for seed := range uint64(4) {
 		for _, mode := range []FlushMode{FlushSync, FlushAsync} {
 			t.Run(fmt.Sprintf("%v/seed=%d", mode, seed), func(t *testing.T) {
-				modelRun(t, mode, seed%2 == 1, rand.New(rand.NewPCG(seed, 3)))
+				synctest.Test(t, func(t *testing.T) { modelRun(t, mode, seed%2 == 1, rand.New(rand.NewPCG(seed, 3))) })
 			})
 		}
 	}

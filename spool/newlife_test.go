@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -21,14 +21,11 @@ func TestNewLifeIsUnread(t *testing.T) {
 	}
 	o.FS = ffs
 	s := mustOpen(t, o)
-	stop := start(t, s)
 	q := s.Queue("TopicTest", 0)
 	for i := range 10 {
 		put(t, s, q, fmt.Sprint(i))
 	}
-	if err := q.Wait(t.Context(), 9); err != nil {
-		t.Fatal(err)
-	}
+	runOnce(t, s)
 	if _, err := s.Cursor("lane", q, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -37,16 +34,13 @@ func TestNewLifeIsUnread(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	cuts, empty := 0, 0
-	var one sync.Mutex // the spool's own goroutines come by the hook too
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Read {
 			return nil
 		}
-		one.Lock()
-		defer one.Unlock()
 		cuts++
 		left := o
-		left.FS, left.Dir = nil, filepath.Join(t.TempDir(), "cut")
+		left.FS, left.Dir = testfs.New(), filepath.Join(t.TempDir(), "cut")
 		if err := ffs.Crash(rng, left.Dir); err != nil {
 			t.Error(err)
 			return nil
@@ -76,7 +70,7 @@ func TestNewLifeIsUnread(t *testing.T) {
 		t.Fatal(err)
 	}
 	ffs.SetHook(nil)
-	stop()
+	shutDown(t, s, true)
 	if empty == 0 || empty == cuts {
 		t.Errorf("%d of %d cuts left a deleted topic", empty, cuts)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -196,7 +197,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		o.FS = nil
+		o.FS = testfs.New()
 		for _, o.Dir = range cuts {
 			s = mustOpen(t, o)
 			if got := bodies(t, s, s.Queue("Deleted", 0)); !slices.Equal(got, []string{"new"}) {
@@ -215,20 +216,16 @@ func TestPackedStoreBackFromRocketMQ(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	o.PackQueues, o.SegmentBytes, o.MaxBytes = true, 16<<10, 64<<10
 	s := mustOpen(t, o)
-	stop := start(t, s)
 	idle, begun, busy := s.Queue("Idle", 0), s.Queue("Begun", 0), s.Queue("Busy", 0)
 	for range 10 {
 		put(t, s, idle, "old")
 		put(t, s, begun, "old")
 	}
 	for idle.Min() < 10 || begun.Min() < 10 {
-		r := put(t, s, busy, strings.Repeat("x", 3000))
-		if err := busy.Wait(t.Context(), r.QueueOffset); err != nil {
-			t.Fatal(err)
-		}
-		s.correctMins()
+		put(t, s, busy, strings.Repeat("x", 3000))
+		runOnce(t, s)
 	}
-	stop()
+	shutDown(t, s, true)
 	end := s.Stats().MaxOffset
 	m := msg("theirs")
 	m.Topic, m.PhysicalOffset, m.StoreTimestamp, m.StoreHost = "Begun", end, time.Now().UnixMilli(), m.BornHost

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -69,13 +70,15 @@ func (a *acked) options(t testing.TB, dir string) Options {
 	return o
 }
 
-// TestPowerCut cuts the power at points of a run that appends, reads, moves
+func TestPowerCutSample(t *testing.T) { powerCuts(t, 3) }
+
+// powerCuts cuts the power at points of a run that appends, reads, moves
 // cursors and rolls segments, and demands that everything acknowledged is
 // there afterwards, nothing is garbled, and the store works on. A part of the
 // recoveries is cut off by another power cut, and a part of the stores lives on
 // until a later one. Under FlushAsync nothing counts as acknowledged, but what
 // is left must still be a beginning of what was appended.
-func TestPowerCut(t *testing.T) {
+func powerCuts(t *testing.T, cutsPerRun int) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {
 		for _, limited := range []bool{false, true} {
 			for seed, layout := range []string{"files", "packed", "files that are packed"} {
@@ -84,19 +87,11 @@ func TestPowerCut(t *testing.T) {
 						abovePacked(t, 2)
 					}
 					a := &acked{limited: limited, packed: layout == "packed", mode: mode}
-					powerCutRun(t, a, uint64(seed), cutsPerRun())
+					synctest.Test(t, func(t *testing.T) { powerCutRun(t, a, uint64(seed), cutsPerRun) })
 				})
 			}
 		}
 	}
-}
-
-// cutsPerRun is the number of power cuts per run, from SPOOL_POWER_CUTS.
-func cutsPerRun() int {
-	if n, err := strconv.Atoi(os.Getenv("SPOOL_POWER_CUTS")); err == nil {
-		return n
-	}
-	return 30
 }
 
 func powerCutRun(t *testing.T, acks *acked, seed uint64, cuts int) {
@@ -114,13 +109,15 @@ func powerCutRun(t *testing.T, acks *acked, seed uint64, cuts int) {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	every := 2200/cuts + 1
 	var cutMu sync.Mutex
+	// The cuts are checked after the run: virtual time stands still while a goroutine waits for cutMu.
+	var checks []func()
 	n := 0
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		// Changes of names are rare and interesting: most are cut at.
 		named := op.Kind != faultfs.Write && op.Kind != faultfs.Sync && op.Kind != faultfs.Read
 		cutMu.Lock()
 		defer cutMu.Unlock()
-		if op.Kind == faultfs.Read || n >= cuts || rng.IntN(every) != 0 && !(named && rng.IntN(4) == 0) {
+		if op.Kind == faultfs.Read || n >= cuts || rng.IntN(every) != 0 && !(named && rng.IntN(max(4, 120/cuts)) == 0) {
 			return nil
 		}
 		n++
@@ -130,7 +127,8 @@ func powerCutRun(t *testing.T, acks *acked, seed uint64, cuts int) {
 			t.Error(err)
 			return nil
 		}
-		afterCut(t, dir, told, rng, 0, fmt.Sprintf("cut %d before %s of %s", n, op.Kind, filepath.Base(op.Name)))
+		what := fmt.Sprintf("cut %d before %s of %s", n, op.Kind, filepath.Base(op.Name))
+		checks = append(checks, func() { afterCut(t, dir, told, rng, 0, what) })
 		return nil
 	})
 	o := acks.options(t, live)
@@ -140,6 +138,9 @@ func powerCutRun(t *testing.T, acks *acked, seed uint64, cuts int) {
 	powerCutWork(t, s, acks, rand.New(rand.NewPCG(seed, 8)), 160)
 	stop()
 	ffs.SetHook(nil)
+	for _, check := range checks {
+		check()
+	}
 	checkStore(t, live, int64(o.QueueFileEntries), true)
 	t.Logf("%d power cuts in %d calls, log of %d bytes", n, ffs.Ops(), s.Stats().MaxOffset)
 }
@@ -176,6 +177,9 @@ func powerCutWork(t *testing.T, s *Spool, acks *acked, rng *rand.Rand, steps int
 	var b Batch
 	life := rng.IntN(1000)
 	for i := range steps {
+		if rng.IntN(3) == 0 { // lets the timers of flush, index and cursors fire
+			time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
+		}
 		b.Reset()
 		powerCutBatch(t, &b, queues, acks, rng, life, i)
 		if err := s.Append(&b); err != nil {
@@ -209,7 +213,7 @@ func powerCutWork(t *testing.T, s *Spool, acks *acked, rng *rand.Rand, steps int
 			acks.bodies[k] = append([]string(nil), v...)
 		}
 		for _, q := range queues {
-			if m := q.Max(); m > 0 && rng.IntN(4) == 0 {
+			if m := q.Max(); rng.IntN(4) == 0 && m > 0 {
 				acks.moved[name(q)] = max(acks.moved[name(q)], m)
 				cursors[q].Advance(m)
 			}

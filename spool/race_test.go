@@ -29,7 +29,12 @@ func TestConcurrent(t *testing.T) {
 	}
 	var busy sync.WaitGroup
 	for _, f := range []func(i int){
-		func(int) { s.Stats(); s.retain(t.Context()) },
+		func(int) {
+			s.Stats()
+			if err := s.Retain(t.Context()); err != nil {
+				t.Error(err)
+			}
+		},
 		func(i int) { s.OffsetByTime(s.Queue("TopicTest", int32(i%producers)), 1, false) },
 		func(int) {
 			q := s.Queue("Gone", 0)

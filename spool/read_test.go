@@ -14,21 +14,18 @@ import (
 )
 
 // retired makes a store whose first queue has lost its oldest messages with
-// their segments, and returns it running.
+// their segments.
 func retired(t *testing.T) (*Spool, *Queue) {
 	t.Helper()
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes, o.MaxBytes, o.QueueFileEntries = 16<<10, 64<<10, 20
 	s := mustOpen(t, o)
-	start(t, s)
+	t.Cleanup(func() { shutDown(t, s, true) })
 	q := s.Queue("TopicTest", 0)
 	for i := range 200 {
 		put(t, s, q, fmt.Sprintf("message %04d %0600d", i, i))
 	}
-	if err := q.Wait(t.Context(), 199); err != nil {
-		t.Fatal(err)
-	}
-	s.retain(t.Context())
+	runOnce(t, s)
 	if q.Min() == 0 || q.Min() >= q.Max() {
 		t.Fatalf("queue is [%d, %d)", q.Min(), q.Max())
 	}

@@ -204,11 +204,14 @@ func (e *edge) lifeOfHeldFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	}
 }
 
-func TestPowerCutBeforeEveryCallOfReclaiming(t *testing.T) {
+func TestPowerCutWhileReclaimingSample(t *testing.T) { powerCutWhileReclaiming(t, 7) }
+
+// powerCutWhileReclaiming cuts the power before every stride-th call.
+func powerCutWhileReclaiming(t *testing.T, stride int) {
 	for _, packed := range []bool{true, false} {
 		e := newEdge(t, 4, packed)
 		e.lifeOfHeldFiles(func(op faultfs.Op) *faultfs.Fault {
-			if op.Kind != faultfs.Read && op.Kind != faultfs.Map && (packed || op.N%4 == 0) {
+			if op.Kind != faultfs.Read && op.Kind != faultfs.Map && op.N%stride == 0 && (packed || op.N%4 == 0) {
 				e.checkCut(uint64(op.N), fmt.Sprintf("power cut before %s %s", op.Kind, op.Name))
 			}
 			return nil
@@ -216,8 +219,11 @@ func TestPowerCutBeforeEveryCallOfReclaiming(t *testing.T) {
 	}
 }
 
-func TestAnyCallOfReclaimingFails(t *testing.T) {
-	for at, failed := 0, true; failed; at++ {
+func TestAnyCallOfReclaimingFailsSample(t *testing.T) { anyCallOfReclaimingFails(t, 7) }
+
+// anyCallOfReclaimingFails fails every stride-th call, each in a run of its own.
+func anyCallOfReclaimingFails(t *testing.T, stride int) {
+	for at, failed := 0, true; failed; at += stride {
 		e, n := newEdge(t, 4, true), 0
 		e.lifeOfHeldFiles(func(op faultfs.Op) *faultfs.Fault {
 			if name := strings.TrimPrefix(op.Name, e.o.Dir); !strings.HasPrefix(name, "/held") && op.Kind != faultfs.Rename {

@@ -21,10 +21,6 @@ func fillStore(t *testing.T, o Options, n int, properly bool) map[string][]strin
 	t.Helper()
 	s := mustOpen(t, o)
 	want := make(map[string][]string)
-	var stop func()
-	if properly {
-		stop = start(t, s)
-	}
 	for i := range n {
 		q := s.Queue("TopicTest", int32(i%2))
 		body := fmt.Sprintf("message %04d %0600d", i, i)
@@ -32,11 +28,7 @@ func fillStore(t *testing.T, o Options, n int, properly bool) map[string][]strin
 		name := fmt.Sprintf("TopicTest/%d", i%2)
 		want[name] = append(want[name], body)
 	}
-	if properly {
-		stop()
-	} else if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	shutDown(t, s, properly)
 	return want
 }
 
@@ -59,7 +51,7 @@ func demand(t *testing.T, o Options, want map[string][]string) {
 			end = st.MaxOffset
 		}
 		if round == 1 { // leave a clean stop before the third
-			start(t, s)()
+			shutDown(t, s, true)
 		} else if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +161,10 @@ func overwrite(t *testing.T, file string, at int, b []byte) {
 }
 
 // F02: the log ends before a last record that is not whole, cut at any byte.
-func TestTornLastRecord(t *testing.T) {
+func TestTornLastRecordSample(t *testing.T) { tornLastRecord(t, 17) }
+
+// tornLastRecord tears the record at every step-th byte.
+func tornLastRecord(t *testing.T, step int) {
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes = 16 << 10
 	want := fillStore(t, o, 30, false)
@@ -179,10 +174,6 @@ func TestTornLastRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	want["TopicTest/1"] = want["TopicTest/1"][:14] // message 29 is the torn one
-	step := 1
-	if testing.Short() {
-		step = 17
-	}
 	whole := demand
 	quick := func(t *testing.T, o Options, want map[string][]string) {
 		t.Helper()
@@ -222,6 +213,7 @@ func TestTornLastRecord(t *testing.T) {
 	}
 }
 
+// copyStore copies a store that nothing writes to: its spool must not be running.
 func copyStore(t *testing.T, from string) string {
 	t.Helper()
 	to := t.TempDir()

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -22,7 +22,9 @@ func limitedOptions(t *testing.T) Options {
 
 // F07b: the limit deletes the oldest segments, never the one written to, and
 // every queue begins at the first message that is still there.
-func TestLimitDeletesOldest(t *testing.T) {
+func TestLimitDeletesOldest(t *testing.T) { synctest.Test(t, testLimitDeletesOldest) }
+
+func testLimitDeletesOldest(t *testing.T) {
 	o := limitedOptions(t)
 	o.QueueFileEntries = 8
 	s := mustOpen(t, o)
@@ -32,11 +34,7 @@ func TestLimitDeletesOldest(t *testing.T) {
 	q := s.Queue("TopicTest", 0)
 	for i := range 300 {
 		put(t, s, q, fmt.Sprintf("message %04d %0600d", i, i))
-		if i%10 == 0 { // let dispatch follow: what is not dispatched stays
-			if err := q.Wait(t.Context(), int64(i)); err != nil {
-				t.Fatal(err)
-			}
-		}
+		synctest.Wait()
 		if used := s.Stats().Bytes; used > o.MaxBytes {
 			t.Fatalf("%d bytes used, limit %d", used, o.MaxBytes)
 		}
@@ -62,7 +60,9 @@ func TestLimitDeletesOldest(t *testing.T) {
 
 // A cursor holds back deletion; the store then refuses messages, names the
 // cursor, and takes them again once it has moved and is durable.
-func TestUnreadIsKept(t *testing.T) {
+func TestUnreadIsKept(t *testing.T) { synctest.Test(t, testUnreadIsKept) }
+
+func testUnreadIsKept(t *testing.T) {
 	o := limitedOptions(t)
 	o.KeepUnread = true
 	s := mustOpen(t, o)
@@ -85,9 +85,7 @@ func TestUnreadIsKept(t *testing.T) {
 		if err := s.WaitDurable(t.Context(), b.End()); err != nil {
 			t.Fatal(err)
 		}
-		if err := q.Wait(t.Context(), int64(n)); err != nil {
-			t.Fatal(err)
-		}
+		synctest.Wait()
 	}
 	for _, part := range []string{"65536", "lane-core", "TopicTest", "offset 0"} {
 		if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), part) {
@@ -101,9 +99,8 @@ func TestUnreadIsKept(t *testing.T) {
 		t.Errorf("%d of %d messages are left", len(got), n)
 	}
 	c.Advance(int64(n))
-	for s.Writable() != nil { // until the cursor is saved and retention has seen it
-		runtime.Gosched()
-	}
+	time.Sleep(cursorPatience * o.CursorInterval) // saving the cursor wakes retention
+	synctest.Wait()
 	r := put(t, s, q, "again")
 	if r.QueueOffset != int64(n) {
 		t.Errorf("offset %d, want %d", r.QueueOffset, n)
@@ -148,7 +145,9 @@ func TestMaxAge(t *testing.T) {
 
 // F23: who reads a segment while it is deleted reads on; its file is gone or
 // used again only afterwards.
-func TestReaderHoldsDeletedSegment(t *testing.T) {
+func TestReaderHoldsDeletedSegment(t *testing.T) { synctest.Test(t, testReaderHoldsDeletedSegment) }
+
+func testReaderHoldsDeletedSegment(t *testing.T) {
 	o := limitedOptions(t)
 	s := mustOpen(t, o)
 	start(t, s)
@@ -159,9 +158,7 @@ func TestReaderHoldsDeletedSegment(t *testing.T) {
 		if put(t, s, q, body); i < 8 {
 			want = append(want, body)
 		}
-		if err := q.Wait(t.Context(), int64(i)); err != nil {
-			t.Fatal(err)
-		}
+		synctest.Wait()
 	}
 	for i := range 8 {
 		put1(i)
@@ -173,7 +170,6 @@ func TestReaderHoldsDeletedSegment(t *testing.T) {
 	for i := 8; i < 400; i++ {
 		put1(i)
 	}
-	s.retain(t.Context())
 	if q.Min() < 8 {
 		t.Fatalf("nothing was deleted: %d", q.Min())
 	}
@@ -190,14 +186,8 @@ func TestReaderHoldsDeletedSegment(t *testing.T) {
 	for i := 400; i < 600; i++ {
 		put1(i)
 	}
-	for deadline := time.Now().Add(30 * time.Second); ; runtime.Gosched() { // a deletion may be under way
-		files, n := globSorted(t, o.Dir, "commitlog", "*"), s.Stats().Segments
-		if len(files) <= n+1 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d files for %d segments", len(files), n)
-		}
+	if files, n := globSorted(t, o.Dir, "commitlog", "*"), s.Stats().Segments; len(files) > n+1 {
+		t.Errorf("%d files for %d segments", len(files), n)
 	}
 }
 
@@ -256,7 +246,9 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 
 // Deleting wakes who waits, and a deleted topic that is not used again has no
 // directory.
-func TestDeleteTopicWakes(t *testing.T) {
+func TestDeleteTopicWakes(t *testing.T) { synctest.Test(t, testDeleteTopicWakes) }
+
+func testDeleteTopicWakes(t *testing.T) {
 	s := mustOpen(t, testOptions(t, t.TempDir()))
 	start(t, s)
 	q := s.Queue("TopicTest", 0)
@@ -266,9 +258,7 @@ func TestDeleteTopicWakes(t *testing.T) {
 	}
 	ended := make(chan error)
 	go func() { ended <- q.Wait(t.Context(), 5) }()
-	for !q.waited.Load() {
-		runtime.Gosched()
-	}
+	synctest.Wait()
 	if err := s.DeleteTopic("TopicTest"); err != nil {
 		t.Fatal(err)
 	}
@@ -338,13 +328,11 @@ func TestCursorsAfterCrash(t *testing.T) {
 }
 
 // F25: many queues do not hold many files open, and come back.
-func TestManyQueues(t *testing.T) {
+func TestManyQueuesSample(t *testing.T) { synctest.Test(t, func(t *testing.T) { manyQueues(t, 300) }) }
+
+func manyQueues(t *testing.T, n int) {
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes, o.MaxOpenFiles, o.QueueFileEntries = 1<<20, 16, 300000
-	n := 3000
-	if testing.Short() {
-		n = 300
-	}
 	s := mustOpen(t, o)
 	stop := start(t, s)
 	var b Batch
@@ -364,13 +352,12 @@ func TestManyQueues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	synctest.Wait()
 	if open := len(s.units().(*fileUnits).open); open > 16 {
 		t.Errorf("%d queue files are open, limit 16", open)
 	}
 	stop()
-	began := time.Now()
 	s = mustOpen(t, o)
-	t.Logf("%d queues opened in %v", n, time.Since(began))
 	defer s.Close()
 	for i := range n {
 		if q := s.Queue(fmt.Sprintf("Topic%d", i/4), int32(i%4)); q.Max() != 1 || len(bodies(t, s, q)) != 1 {

@@ -4,12 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // A shorter age takes effect while the spool runs, and Retain returns when what is over it
 // is gone.
 func TestRetentionChangesWhileRunning(t *testing.T) {
+	synctest.Test(t, testRetentionChangesWhileRunning)
+}
+
+func testRetentionChangesWhileRunning(t *testing.T) {
 	o := limitedOptions(t)
 	o.MaxBytes = 0
 	s := mustOpen(t, o)
@@ -21,7 +26,7 @@ func TestRetentionChangesWhileRunning(t *testing.T) {
 	if err := q.Wait(t.Context(), 59); err != nil { // what is not dispatched stays
 		t.Fatal(err)
 	}
-	<-time.After(5 * time.Millisecond) // ages are whole milliseconds
+	time.Sleep(5 * time.Millisecond) // ages are whole milliseconds
 	if err := s.Retain(t.Context()); err != nil || q.Min() != 0 {
 		t.Fatalf("after a round with a long age: %v, the queue begins at %d", err, q.Min())
 	}

@@ -2,6 +2,7 @@ package spool
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -9,9 +10,12 @@ import (
 	"net/netip"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // testOptions are a store of small files in dir.
@@ -23,8 +27,10 @@ func testOptions(t testing.TB, dir string) Options {
 	return Options{
 		PackQueues: os.Getenv("SPOOL_TEST_PACKED") != "",
 		Dir:        dir, SegmentBytes: 64 << 10, QueueFileEntries: 100, Index: index.Geometry{Slots: 40, Entries: 120},
-		StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"),
-		Logger:    slog.New(slog.NewTextHandler(w, nil)),
+		StoreHost:  netip.MustParseAddrPort("127.0.0.1:10911"),
+		FS:         testfs.New(),
+		StallLimit: time.Hour, // a busy host must not make appends fail
+		Logger:     slog.New(slog.NewTextHandler(w, nil)),
 	}
 }
 
@@ -56,6 +62,52 @@ func start(t testing.TB, s *Spool) (stop func()) {
 	}
 	t.Cleanup(stop)
 	return stop
+}
+
+// runOnce does all background work that is due in a spool that does not run. Unlike Run, it
+// leaves the same files every time.
+func runOnce(t testing.TB, s *Spool) {
+	t.Helper()
+	if err := errors.Join(s.Flush(t.Context()), s.dispatchAll(), indexAll(s), s.prepareNext()); err != nil {
+		t.Fatal(err)
+	}
+	s.retain(t.Context())
+	for more := true; more; {
+		var err error
+		if more, err = s.fillStep(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// indexAll indexes the dispatched records of a spool that does not run.
+func indexAll(s *Spool) (err error) {
+	if s.keys.files == nil {
+		return nil
+	}
+	if !s.keys.isOpen() {
+		err = s.recoverIndex()
+	}
+	for err == nil {
+		err = s.indexRound()
+	}
+	if errors.Is(err, errCaughtUp) {
+		return nil
+	}
+	return err
+}
+
+// shutDown ends a spool that does not run, cleanly or as kill -9 does.
+func shutDown(t testing.TB, s *Spool, clean bool) {
+	t.Helper()
+	end := s.Close
+	if clean {
+		runOnce(t, s)
+		end = s.stop
+	}
+	if err := end(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func msg(body string) *message.Message {
@@ -109,10 +161,11 @@ func bodies(t testing.TB, s *Spool, q *Queue) []string {
 }
 
 func TestAppendReadReopen(t *testing.T) {
-	dir := t.TempDir()
+	o := testOptions(t, t.TempDir())
+	o.FS = segment.OS() // with real syncs and direct writes
 	var want []string
 	for round := range 4 {
-		s := mustOpen(t, testOptions(t, dir))
+		s := mustOpen(t, o)
 		q := s.Queue("TopicTest", 1)
 		if got := bodies(t, s, q); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("round %d: got %d messages, want %d", round, len(got), len(want))

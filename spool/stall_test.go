@@ -3,14 +3,19 @@ package spool
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 // A flush that lasts stops messages only where they would have to wait for it.
-func TestStalledFlush(t *testing.T) {
+func TestStalledFlush(t *testing.T) { synctest.Test(t, testStalledFlush) }
+
+func testStalledFlush(t *testing.T) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {
-		s, ffs, _ := faultStore(t, func(o *Options) { o.Flush, o.StallLimit = mode, 1 }) // 1 ns
+		s, ffs, _ := faultStore(t, func(o *Options) { o.Flush, o.StallLimit = mode, time.Second })
+		time.Sleep(time.Millisecond) // a start time of zero means that no flush is running
 		q := s.Queue("TopicTest", 0)
 		put(t, s, q, "first")
 		entered, release := make(chan struct{}), make(chan struct{})
@@ -31,6 +36,11 @@ func TestStalledFlush(t *testing.T) {
 		flushed := make(chan error)
 		go func() { flushed <- s.flushTo(t.Context(), b.End()) }()
 		<-entered
+		time.Sleep(s.o.StallLimit)
+		if err := s.Append(&b); err != nil {
+			t.Errorf("%v: append at the limit: %v", mode, err)
+		}
+		time.Sleep(time.Nanosecond)
 		before := s.written.Load()
 		err := s.Append(&b)
 		if want := mode == FlushSync; errors.Is(err, ErrStalled) != want || (s.written.Load() == before) != want || errors.Is(b.Result(0).Err, ErrStalled) != want {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -151,7 +152,7 @@ func readAll(t *testing.T, s *Spool, q *Queue) (got map[int64]string, ok bool) {
 func (w *sweep) checkCrashes(seed uint64) string {
 	for k := range uint64(3) {
 		o := w.o
-		o.Dir, o.FS = filepath.Join(w.t.TempDir(), "cut"), nil
+		o.Dir, o.FS = filepath.Join(w.t.TempDir(), "cut"), testfs.New()
 		if err := w.ffs.Crash(newRand(seed*5+k), o.Dir); err != nil {
 			w.t.Fatal(err)
 		}
@@ -169,21 +170,18 @@ func (w *sweep) checkCrashes(seed uint64) string {
 	return ""
 }
 
-// eachCall calls f with call numbers, all of them with SPOOL_SWEEP set, until f
-// answers false: there are no more.
-func eachCall(f func(at int) bool) {
-	stride := 13
-	if os.Getenv("SPOOL_SWEEP") != "" {
-		stride = 1
-	}
+// eachCall calls f with every stride-th call number until f returns false.
+func eachCall(stride int, f func(at int) bool) {
 	for at := 0; f(at); at += stride {
 	}
 }
 
 // Whatever single call to the file system fails: what was acknowledged is
 // readable then, and after a power cut later.
-func TestAnyCallFails(t *testing.T) {
-	eachCall(func(at int) bool {
+func TestAnyCallFailsSample(t *testing.T) { anyCallFails(t, 79) }
+
+func anyCallFails(t *testing.T, stride int) {
+	eachCall(stride, func(at int) bool {
 		w := newSweep(t, uint64(at))
 		defer w.s.Close()
 		n, failed := 0, ""
@@ -214,8 +212,10 @@ func TestAnyCallFails(t *testing.T) {
 
 // Before whatever call the power is cut: what was acknowledged is there, and
 // what was deleted is not.
-func TestPowerCutBeforeAnyCall(t *testing.T) {
-	eachCall(func(at int) bool {
+func TestPowerCutBeforeAnyCallSample(t *testing.T) { powerCutBeforeAnyCall(t, 79) }
+
+func powerCutBeforeAnyCall(t *testing.T, stride int) {
+	eachCall(stride, func(at int) bool {
 		w := newSweep(t, uint64(at%4))
 		n, cut := 0, ""
 		w.ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {

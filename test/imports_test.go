@@ -64,6 +64,7 @@ var neighbours = map[string][]string{
 	// Support for tests of the engines, used by no product code.
 	"client/clienttest":         {"client", "remoting"},
 	"sidecar/ingest/ingesttest": {"sidecar/ingest"},
+	"spool/internal/testfs":     {"spool/segment"},
 	"spool/segment/faultfs":     {"spool/segment", "spool/segment/powercut"},
 	// Only the tool that says what recovery would do needs it.
 	"spool/segment/overlay": {"spool/segment"},

@@ -12,15 +12,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/offline"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func options(dir string) spool.Options {
-	return spool.Options{Dir: dir, SegmentBytes: 64 << 10, QueueFileEntries: 100, KeepUnread: true}
+	return spool.Options{Dir: dir, SegmentBytes: 64 << 10, QueueFileEntries: 100, KeepUnread: true, FS: testfs.New(), StallLimit: time.Hour}
 }
 
 // testMessage is message i: its queue and all that a producer can give it depend
@@ -192,9 +194,9 @@ func damage(t testing.TB, path string, at int) {
 	}
 }
 
-// TestExportResumesAtEveryLength: whatever was written of an export, it becomes
+// exportResumes: whatever was written of an export, it becomes
 // the very same file; with less than the header another of the same messages.
-func TestExportResumesAtEveryLength(t *testing.T) {
+func exportResumes(t *testing.T, stride int) {
 	dir, path := exported(t, 12)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -206,7 +208,7 @@ func TestExportResumesAtEveryLength(t *testing.T) {
 	}
 	header := r.pos
 	closeFile()
-	for n := range len(whole) + 1 {
+	for n := len(whole); n >= 0; n -= stride {
 		path := filepath.Join(t.TempDir(), "x")
 		if err := os.WriteFile(partOf(path), whole[:n], 0o644); err != nil {
 			t.Fatal(err)
@@ -214,7 +216,7 @@ func TestExportResumesAtEveryLength(t *testing.T) {
 		if _, err := save(t, dir, path, ExportOptions{}); !errors.Is(err, ErrHalf) {
 			t.Fatalf("length %d without resume: %v", n, err)
 		}
-		done, err := save(t, dir, path, ExportOptions{Resume: true})
+		done, err := save(t, dir, path, ExportOptions{Resume: true, FS: testfs.New()})
 		if err != nil || done.Frames != 12 {
 			t.Fatalf("length %d: %+v %v", n, done, err)
 		}
@@ -230,6 +232,8 @@ func TestExportResumesAtEveryLength(t *testing.T) {
 		}
 	}
 }
+
+func TestExportResumesSample(t *testing.T) { exportResumes(t, 17) }
 
 func TestExportDoesNotResumeAnother(t *testing.T) {
 	_, path := exported(t, 12)

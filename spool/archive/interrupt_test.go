@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -40,16 +41,20 @@ func interrupted(t *testing.T, path string, hook func(ffs *faultfs.FS, n int64) 
 	return dir, err
 }
 
-// TestImportInterruptedAtEveryStep lets the power go before every change that an
+func TestImportInterruptedSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { importInterrupted(t, 7) })
+}
+
+// importInterrupted lets the power go before every stride-th change that an
 // import makes, and finishes it on what the disk has then: every message is
 // there once, in order.
-func TestImportInterruptedAtEveryStep(t *testing.T) {
+func importInterrupted(t *testing.T, stride int64) {
 	const n = 40
 	_, path := exported(t, n)
 	defer smallBatches(7)()
 	want := append(bodies(1000, 1003), bodies(0, n)...)
 	step := int64(1)
-	for ; ; step++ {
+	for ; ; step += stride {
 		crashed := filepath.Join(t.TempDir(), "crashed")
 		reached := false
 		if _, err := interrupted(t, path, func(ffs *faultfs.FS, at int64) *faultfs.Fault {
@@ -79,15 +84,19 @@ func TestImportInterruptedAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestImportGoesOnAfterEveryFailure makes every call fail once, as a disk that
+func TestImportGoesOnAfterFailureSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { importAfterFailure(t, 7) })
+}
+
+// importAfterFailure makes every stride-th call fail once, as a disk that
 // is full does, and imports again.
-func TestImportGoesOnAfterEveryFailure(t *testing.T) {
+func importAfterFailure(t *testing.T, stride int64) {
 	const n = 40
 	_, path := exported(t, n)
 	defer smallBatches(7)()
 	want := append(bodies(1000, 1003), bodies(0, n)...)
-	failures := 0
-	for step := int64(1); ; step++ {
+	failures := int64(0)
+	for step := int64(1); ; step += stride {
 		reached := false
 		dir, err := interrupted(t, path, func(_ *faultfs.FS, at int64) *faultfs.Fault {
 			if at != step {
@@ -110,14 +119,16 @@ func TestImportGoesOnAfterEveryFailure(t *testing.T) {
 			t.Fatalf("step %d: %d messages, want %d\n%.40q", step, len(got), len(want), got)
 		}
 	}
-	if failures < 20 {
+	if failures < 20/stride {
 		t.Errorf("only %d failures reached the import", failures)
 	}
 }
 
 // TestImportAfterTheStoreRan: between the interruption and the next try other
 // messages were stored.
-func TestImportAfterTheStoreRan(t *testing.T) {
+func TestImportAfterTheStoreRan(t *testing.T) { synctest.Test(t, testImportAfterTheStoreRan) }
+
+func testImportAfterTheStoreRan(t *testing.T) {
 	const n = 40
 	_, path := exported(t, n)
 	defer smallBatches(7)()

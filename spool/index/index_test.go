@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -26,7 +27,7 @@ type store struct {
 }
 
 func newStore(t testing.TB) *store {
-	return &store{t: t, dir: filepath.Join(t.TempDir(), "index"), fs: segment.OS()}
+	return &store{t: t, dir: filepath.Join(t.TempDir(), "index"), fs: testfs.New()}
 }
 
 func (s *store) open(g index.Geometry) *index.Index {
@@ -178,7 +179,10 @@ func TestTimeBounds(t *testing.T) {
 
 // Whatever a file holds, opening and asking end, and a file whose header makes no
 // sense is set aside.
-func TestDamage(t *testing.T) {
+func TestDamageSample(t *testing.T) { damageBytes(t, 7) }
+
+// damageBytes damages every stride-th byte of an index file, one at a time.
+func damageBytes(t *testing.T, stride int) {
 	s := newStore(t)
 	x, _ := s.recovered(small, true, 0)
 	add(t, x, 0, 19)
@@ -190,7 +194,7 @@ func TestDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := range whole {
+	for at := 0; at < len(whole); at += stride {
 		for _, flip := range []byte{0x01, 0x80, 0xFF} {
 			b := slices.Clone(whole)
 			b[at] ^= flip

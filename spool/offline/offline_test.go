@@ -13,16 +13,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/offline"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func options(dir string) spool.Options {
 	return spool.Options{
+		FS: testfs.New(), StallLimit: time.Hour,
 		Dir: dir, SegmentBytes: 64 << 10, QueueFileEntries: 100, Index: index.Geometry{Slots: 40, Entries: 400},
 		StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"),
 	}

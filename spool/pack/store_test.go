@@ -4,11 +4,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -39,11 +41,7 @@ type modelQueue struct {
 func (m model) clone() model {
 	c := model{}
 	for name, q := range m {
-		units := make(map[int64]uint64, len(q.units))
-		for i, u := range q.units {
-			units[i] = u
-		}
-		c[name] = &modelQueue{q.min, q.max, units}
+		c[name] = &modelQueue{q.min, q.max, maps.Clone(q.units)}
 	}
 	return c
 }
@@ -188,7 +186,7 @@ func newRun(t *testing.T, seed uint64, fsys segment.FS, dir string) *run {
 // Random changes, checkpoints and restarts leave what a map has.
 func TestModel(t *testing.T) {
 	for seed := range uint64(6) {
-		r := newRun(t, seed, segment.OS(), t.TempDir())
+		r := newRun(t, seed, testfs.New(), t.TempDir())
 		for i := range 600 {
 			if err := r.step(); err != nil {
 				t.Fatal(err)
@@ -241,7 +239,7 @@ func TestPowerCut(t *testing.T) {
 			if err := ffs.Crash(cutting, left); err != nil {
 				t.Fatal(err)
 			}
-			s, err := Open(segment.OS(), filepath.Join(left, "queues"), r.committed)
+			s, err := Open(testfs.New(), filepath.Join(left, "queues"), r.committed)
 			if err == nil {
 				err = errors.Join(r.then.compare(s.Queues(), s.Read), s.Close())
 			}
@@ -298,7 +296,7 @@ func TestFailingCalls(t *testing.T) {
 		if err := ffs.Crash(failing, left); err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(segment.OS(), filepath.Join(left, "queues"), r.committed)
+		s, err := Open(testfs.New(), filepath.Join(left, "queues"), r.committed)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}

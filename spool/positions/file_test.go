@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -63,7 +64,7 @@ func TestPowerCut(t *testing.T) {
 			if err := ffs.Crash(cutting, left); err != nil {
 				t.Fatal(err)
 			}
-			_, at, _, lost, err := Open(segment.OS(), left)
+			_, at, _, lost, err := Open(testfs.New(), left)
 			if err = errors.Join(err, lost); err != nil || !slices.Equal(at, saved) && !slices.Equal(at, next) {
 				t.Fatalf("seed %d, cut before %s of %s: %v, %v; want %v or %v", seed, op.Kind, filepath.Base(op.Name), at, err, saved, next)
 			}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -70,7 +71,7 @@ func TestPowerCut(t *testing.T) {
 			if err := ffs.Crash(cutting, left); err != nil {
 				t.Fatal(err)
 			}
-			again := New(segment.OS(), left)
+			again := New(testfs.New(), left)
 			if _, err := again.Load(); err != nil { // the backup may have to stand in
 				t.Fatal(err)
 			}

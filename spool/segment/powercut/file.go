@@ -38,16 +38,21 @@ type sector struct {
 // content before.
 func (f *File) Write(visible io.ReaderAt, p []byte, off int64) error {
 	f.size = max(f.size, off+int64(len(p)))
+	first := off / sectorSize
+	sectors := (off+int64(len(p))+sectorSize-1)/sectorSize - first
+	old := make([]byte, sectors*sectorSize)
+	if _, err := visible.ReadAt(old, first*sectorSize); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
 	for len(p) > 0 {
-		i, at := off/sectorSize, off%sectorSize
-		before, err := readSector(visible, i)
-		if err != nil {
-			return err
+		i, at := off/sectorSize, int(off%sectorSize)
+		before, n := old[:sectorSize], min(len(p), sectorSize-at)
+		if f.sectors[i] != nil || !bytes.Equal(before[at:at+n], p[:n]) {
+			after := slices.Clone(before)
+			copy(after[at:], p)
+			f.note(i, slices.Clone(before), after)
 		}
-		after := slices.Clone(before)
-		n := copy(after[at:], p)
-		f.note(i, before, after)
-		p, off = p[n:], off+int64(n)
+		p, off, old = p[n:], off+int64(n), old[sectorSize:]
 	}
 	return nil
 }

@@ -1,0 +1,7 @@
+//go:build system
+
+package index_test
+
+import "testing"
+
+func TestDamage(t *testing.T) { damageBytes(t, 1) }

@@ -1,0 +1,48 @@
+//go:build system
+
+package spool
+
+import (
+	"cmp"
+	"os"
+	"strconv"
+	"testing"
+	"testing/synctest"
+)
+
+// The tests in this file are the full sweeps. The default stage runs a sample of each.
+
+// strideUnless returns 1 if the environment variable is set, and stride otherwise.
+func strideUnless(variable string, stride int) int {
+	if os.Getenv(variable) != "" {
+		return 1
+	}
+	return stride
+}
+
+func TestBitFlips(t *testing.T) { bitFlips(t, strideUnless("SPOOL_TEST_FULL", 16)) }
+
+func TestTornLastRecord(t *testing.T) { tornLastRecord(t, 1) }
+
+func TestAnyCallFails(t *testing.T) { anyCallFails(t, strideUnless("SPOOL_SWEEP", 13)) }
+
+func TestPowerCutBeforeAnyCall(t *testing.T) {
+	powerCutBeforeAnyCall(t, strideUnless("SPOOL_SWEEP", 13))
+}
+
+func TestPowerCutBeforeEveryCallOfReclaiming(t *testing.T) { powerCutWhileReclaiming(t, 1) }
+
+func TestAnyCallOfReclaimingFails(t *testing.T) { anyCallOfReclaimingFails(t, 1) }
+
+func TestPowerCut(t *testing.T) {
+	text := cmp.Or(os.Getenv("SPOOL_POWER_CUTS"), "30")
+	cuts, err := strconv.Atoi(text)
+	if err != nil || cuts < 1 {
+		t.Fatalf("SPOOL_POWER_CUTS is %q, want a positive number", text)
+	}
+	powerCuts(t, cuts)
+}
+
+func TestManyQueues(t *testing.T) { synctest.Test(t, func(t *testing.T) { manyQueues(t, 3000) }) }
+
+func TestIndexSurvives(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexSurvives(t, 200) }) }
