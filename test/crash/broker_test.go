@@ -1,8 +1,9 @@
+//go:build system
+
 package crash
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -36,17 +37,17 @@ func newServerIn(t *testing.T, dir, flush, segment string) *harness.Server {
 // killBroker loads a broker and kills it, again and again, at a moment between
 // none and most acknowledgements, every fifth time also while it starts.
 func killBroker(t *testing.T, flush string, kills, most int) {
-	s, l := newServer(t, flush), newLedger()
+	s, l := newServer(t, flush), newLedger(t)
 	took := s.Start()
 	t.Logf("ready on an empty store after %v", took.Round(time.Millisecond))
 	total := 0
 	for kill := range kills {
 		load := startLoad(t, l, s.Broker, "", nil)
-		load.await(l.more(1 + rand.IntN(most)))
+		load.await(l.more(1 + l.rng.IntN(most)))
 		s.Child.Kill()
 		load.end()
 		if kill%5 == 1 {
-			killWhileStarting(t, s)
+			killWhileStarting(t, s, time.Duration(l.rng.IntN(40))*time.Millisecond)
 		}
 		took := s.Start()
 		name := fmt.Sprintf("kill %d", kill+1)
@@ -70,10 +71,10 @@ func killBroker(t *testing.T, flush string, kills, most int) {
 }
 
 // killWhileStarting kills a server at some moment of its recovery.
-func killWhileStarting(t *testing.T, s *harness.Server) {
+func killWhileStarting(t *testing.T, s *harness.Server, after time.Duration) {
 	t.Helper()
 	s.Child = harness.Launch(t, "broker", s.Config)
-	moment := time.NewTimer(time.Duration(rand.IntN(40)) * time.Millisecond)
+	moment := time.NewTimer(after)
 	defer moment.Stop()
 	select {
 	case <-moment.C:

@@ -1,10 +1,12 @@
+//go:build system
+
 package crash
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -18,23 +20,31 @@ const (
 )
 
 func TestBrokerKeepsItsPromisesWhenPowerIsCut(t *testing.T) {
-	if testing.Short() || harness.Race {
-		t.Skip("starts and kills processes; too slow with the race detector")
+	if testing.Short() {
+		t.Skip("starts and kills processes")
 	}
 	for flush, cuts := range map[string]int{"sync": 30, "async": 20} {
 		t.Run("flush "+flush, func(t *testing.T) {
 			t.Parallel()
-			cutBroker(t, flush, cuts)
+			cutBroker(t, flush, limitUnderRace(cuts))
 		})
 	}
 }
 
 func TestSidecarKeepsItsPromisesWhenPowerIsCut(t *testing.T) {
-	if testing.Short() || harness.Race {
-		t.Skip("starts and kills processes; too slow with the race detector")
+	if testing.Short() {
+		t.Skip("starts and kills processes")
 	}
 	t.Parallel()
-	cutSidecar(t, 20)
+	cutSidecar(t, limitUnderRace(20))
+}
+
+// limitUnderRace returns cuts, or with the slow race detector just enough for one cut of each kind.
+func limitUnderRace(cuts int) int {
+	if harness.Race {
+		return 3
+	}
+	return cuts
 }
 
 // eachStore spreads cuts over stores.
@@ -51,7 +61,7 @@ func eachStore(t *testing.T, cuts int, run func(t *testing.T, cuts int, sum *tal
 func cutUnderLoad(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq, door string, most int) {
 	t.Helper()
 	load := (&load{t: t, ledger: l, gone: d.fs.Dead()}).start(rocketmq, door)
-	load.await(l.more(1 + rand.IntN(most)))
+	load.await(l.more(1 + l.rng.IntN(most)))
 	cutNow(d, c, load)
 }
 
@@ -60,7 +70,7 @@ func cutUnderLoad(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq, 
 func cutAfterFlush(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq string) (durable map[int32]int64) {
 	t.Helper()
 	load := startLoad(t, l, rocketmq, "", nil)
-	load.await(l.more(1 + rand.IntN(cutAcks)))
+	load.await(l.more(1 + l.rng.IntN(cutAcks)))
 	load.end()
 	durable = l.ends()
 	d.awaitSynced()
@@ -69,22 +79,27 @@ func cutAfterFlush(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq 
 }
 
 func cutNow(d *disk, c *harness.Child, load *load) {
-	load.await(d.fs.Arm(rand.IntN(cutCalls)))
+	load.await(d.fs.Arm(load.ledger.rng.IntN(cutCalls)))
 	c.Kill()
 	load.end()
 	d.restore()
 }
 
 // cutWhileStarting cuts the power at some moment of a recovery.
-func cutWhileStarting(t *testing.T, d *disk, name, config string) {
+func cutWhileStarting(t *testing.T, d *disk, rng *rand.Rand, name, config, addr string) {
 	t.Helper()
-	dead := d.fs.Arm(1 + rand.IntN(cutCalls))
+	dead := d.fs.Arm(1 + rng.IntN(cutCalls))
 	c := harness.Launch(t, name, config)
-	moment := time.NewTimer(100 * time.Millisecond)
-	defer moment.Stop()
-	select {
-	case <-moment.C:
-	case <-dead:
+	// Recovery may need fewer calls than that; then the cut comes as soon as the server is ready.
+	if err := harness.Eventually(func(ctx context.Context) error {
+		select {
+		case <-dead:
+			return nil
+		default:
+			return harness.BrokerAnswers(addr)(ctx)
+		}
+	}); err != nil {
+		t.Fatalf("%s does not start: %v", name, err)
 	}
 	d.fs.Cut()
 	c.Kill()
@@ -94,7 +109,7 @@ func cutWhileStarting(t *testing.T, d *disk, name, config string) {
 func cutBroker(t *testing.T, flush string, cuts int) {
 	most := map[string]int{"sync": cutAcks, "async": asyncAcks}[flush]
 	eachStore(t, cuts, func(t *testing.T, cuts int, sum *tally) {
-		d, l := newDisk(t), newLedger()
+		d, l := newDisk(t), newLedger(t)
 		s := newServerIn(t, d.dir, flush, "1MiB")
 		s.Start()
 		for cut := range cuts {
@@ -108,7 +123,7 @@ func cutBroker(t *testing.T, flush string, cuts int) {
 			}
 			sum.acked += l.size() - before
 			if cut%5 == 1 {
-				cutWhileStarting(t, d, "broker", s.Config)
+				cutWhileStarting(t, d, l.rng, "broker", s.Config, s.Broker)
 			}
 			sum.started(s.Start())
 			if flush == "sync" {
@@ -133,7 +148,7 @@ func cutBroker(t *testing.T, flush string, cuts int) {
 
 func cutSidecar(t *testing.T, cuts int) {
 	eachStore(t, cuts, func(t *testing.T, cuts int, sum *tally) {
-		s, l := newServer(t, "async"), newLedger()
+		s, l := newServer(t, "async"), newLedger(t)
 		s.Start()
 		d := newDisk(t)
 		e := newEdgeIn(t, d.dir, s.Namesrv, "sync", "1GiB")
@@ -145,7 +160,7 @@ func cutSidecar(t *testing.T, cuts int) {
 			cutUnderLoad(t, d, l, e.Child, e.RocketMQ, e.HTTP, cutAcks)
 			sum.acked += l.size() - before
 			if cut%5 == 1 {
-				cutWhileStarting(t, d, "sidecar", e.Config)
+				cutWhileStarting(t, d, l.rng, "sidecar", e.Config, e.RocketMQ)
 			}
 			sum.started(e.Start())
 			local = readAll(t, name, e.RocketMQ, l.ends())

@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -26,18 +28,25 @@ type disk struct {
 	fs         *lossyfs.FS
 }
 
+// needRoot skips a test that mounts unless it runs as root. For root, a failed mount is an error.
+func needRoot(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("mounting needs root")
+	}
+}
+
 func newDisk(t *testing.T) *disk {
 	t.Helper()
-	seed := rand.Uint64()
-	t.Logf("cuts are drawn from seed %d", seed)
-	d := &disk{t: t, mountpoint: t.TempDir(), home: t.TempDir(), rng: rand.New(rand.NewPCG(seed, 0))}
+	needRoot(t)
+	d := &disk{t: t, mountpoint: t.TempDir(), home: t.TempDir(), rng: newRand(t.Name() + " disk")}
 	d.dir = filepath.Join(d.mountpoint, "data")
 	if err := os.MkdirAll(filepath.Join(d.backing(), "data"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	var err error
 	if d.fs, err = lossyfs.Mount(d.backing(), d.mountpoint); err != nil {
-		t.Skipf("NO POWER WAS CUT: FUSE does not work here: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = d.fs.Unmount() })
 	return d

@@ -1,7 +1,8 @@
+//go:build system
+
 package crash
 
 import (
-	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -22,7 +23,7 @@ func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *ledger) {
 		t.Skip("starts and kills processes")
 	}
 	t.Parallel()
-	d, l := newDisk(t), newLedger()
+	d, l := newDisk(t), newLedger(t)
 	s := newServerIn(t, d.dir, "sync", "1MiB")
 	s.Start()
 	load := startLoad(t, l, s.Broker, "", nil)
@@ -79,7 +80,7 @@ func TestFailedSyncEndsAcknowledgements(t *testing.T) {
 func TestNoRoomRefusesUntilThereIsSome(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
 	for range 3 {
-		d.fs.SetBudget(int64(rand.IntN(1 << 20)))
+		d.fs.SetBudget(int64(l.rng.IntN(1 << 20)))
 		full := make(chan struct{})
 		load := startLoad(t, l, s.Broker, "", full)
 		load.await(full)
@@ -107,11 +108,12 @@ func TestNoRoomRefusesUntilThereIsSome(t *testing.T) {
 // later ones are as good as any.
 func TestTornWritesAreRefused(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
+	rng := splitRand(l.rng) // the disk calls its hook under a lock
 	var writes, torn atomic.Int32
 	d.fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
-		if op.Kind == faultfs.Write && inLog(op) && op.Len > 16 && writes.Add(1)%20 == 0 {
+		if op.Kind == faultfs.Write && inLog(op) && op.Len > 16 && writes.Add(1)%20 == 1 {
 			torn.Add(1)
-			return &faultfs.Fault{Err: syscall.EIO, Written: rand.IntN(op.Len)}
+			return &faultfs.Fault{Err: syscall.EIO, Written: rng.IntN(op.Len)}
 		}
 		return nil
 	})

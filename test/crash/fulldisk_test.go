@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -32,10 +34,11 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	if testing.Short() {
 		t.Skip("starts and kills processes")
 	}
+	needRoot(t)
 	t.Parallel()
 	at := t.TempDir()
 	if err := mount(at); err != nil {
-		t.Skipf("NO DISK WAS FILLED: it cannot be mounted here: %v", err)
+		t.Fatalf("cannot mount a small disk: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(at, 0); err != nil {
@@ -45,7 +48,7 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	filler := filepath.Join(at, "filler")
 	occupy(t, filler, 8<<20)
 	// One segment, larger than the disk: nothing can be deleted to make room.
-	s, l := newServerIn(t, filepath.Join(at, "data"), "sync", "64MiB"), newLedger()
+	s, l := newServerIn(t, filepath.Join(at, "data"), "sync", "64MiB"), newLedger(t)
 	s.Start()
 	load := startLoad(t, l, s.Broker, "", nil)
 	load.await(l.more(10))

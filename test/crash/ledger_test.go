@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -20,6 +22,8 @@ type place struct {
 
 // A ledger holds what a server has acknowledged: its promises.
 type ledger struct {
+	rng *rand.Rand // for the test's own goroutine
+
 	mu      sync.Mutex
 	acked   map[place]string // unique keys
 	sent    int
@@ -27,8 +31,8 @@ type ledger struct {
 	reached chan struct{} // closed when as many are acknowledged as are waited for
 }
 
-func newLedger() *ledger {
-	return &ledger{acked: map[place]string{}, reached: make(chan struct{})}
+func newLedger(t *testing.T) *ledger {
+	return &ledger{rng: newRand(t.Name()), acked: map[place]string{}, reached: make(chan struct{})}
 }
 
 // nextKeys makes keys that were never used before.
@@ -178,10 +182,10 @@ func (c contents) places() map[string]place {
 // newBody makes a body that tells whether it is whole:
 //
 //	| key | random filling | CRC-32 of both, 8 hex digits |
-func newBody(key string, size int) []byte {
+func newBody(rng *rand.Rand, key string, size int) []byte {
 	body := append(make([]byte, 0, len(key)+size+9), key...)
 	for range size / 8 {
-		body = fmt.Appendf(body, "%08x", rand.Uint32())
+		body = fmt.Appendf(body, "%08x", rng.Uint32())
 	}
 	return fmt.Appendf(body, "%08x", crc32.ChecksumIEEE(body))
 }
@@ -199,14 +203,14 @@ func checkBody(key string, body []byte) error {
 }
 
 // randomSize is mostly small, at times large enough to end a segment.
-func randomSize() int {
-	switch rand.IntN(20) {
+func randomSize(rng *rand.Rand) int {
+	switch rng.IntN(20) {
 	case 0:
-		return rand.IntN(100 << 10)
+		return rng.IntN(100 << 10)
 	case 1, 2:
-		return rand.IntN(8 << 10)
+		return rng.IntN(8 << 10)
 	}
-	return rand.IntN(600)
+	return rng.IntN(600)
 }
 
 // properties are those of a message with that unique key.

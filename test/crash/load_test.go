@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -8,6 +10,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -58,11 +62,13 @@ func (w *load) start(rocketmq, door string) *load {
 	w.stop, w.failed = cancel, make(chan struct{})
 	w.fail = sync.OnceFunc(func() { close(w.failed) })
 	for range connections {
-		w.group.Go(func() { w.pipeline(ctx, rocketmq) })
+		rng := splitRand(w.ledger.rng)
+		w.group.Go(func() { w.pipeline(ctx, rng, rocketmq) })
 	}
 	if door != "" {
 		for i := range connections {
-			w.group.Go(func() { w.posts(ctx, door, i%2 == 1) })
+			rng := splitRand(w.ledger.rng)
+			w.group.Go(func() { w.posts(ctx, rng, door, i%2 == 1) })
 		}
 	}
 	return w
@@ -103,6 +109,10 @@ func (w *load) refused() bool {
 	return w.full != nil
 }
 
+// stalled reports whether a send was rejected because a write or flush exceeded the stall limit.
+// That is the correct response on a busy host, and it promises nothing.
+func stalled(reason string) bool { return strings.Contains(reason, spool.ErrStalled.Error()) }
+
 // powerless tells whether the server's disk has lost its power.
 func (w *load) powerless() bool {
 	select {
@@ -114,7 +124,7 @@ func (w *load) powerless() bool {
 }
 
 // pipeline keeps many sends under way on one connection.
-func (w *load) pipeline(ctx context.Context, addr string) {
+func (w *load) pipeline(ctx context.Context, rng *rand.Rand, addr string) {
 	client := remoting.NewClient(remoting.ClientOptions{})
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
@@ -131,7 +141,7 @@ func (w *load) pipeline(ctx context.Context, addr string) {
 	for sending := true; sending; {
 		select {
 		case slots <- struct{}{}:
-			keys, cmd := w.sendRequest()
+			keys, cmd := w.sendRequest(rng)
 			client.CallAsync(answers, addr, cmd, func(answer *protocol.Command, err error) {
 				if err != nil || !w.answered(keys, answer) {
 					fail()
@@ -150,22 +160,22 @@ func (w *load) pipeline(ctx context.Context, addr string) {
 }
 
 // sendRequest makes a send of one message, at times of several as a batch.
-func (w *load) sendRequest() (keys []string, cmd *protocol.Command) {
+func (w *load) sendRequest(rng *rand.Rand) (keys []string, cmd *protocol.Command) {
 	header := &protocol.SendMessageRequestV2{
 		ProducerGroup: []byte("crash"), Topic: []byte(topic), DefaultTopic: []byte(message.TopicAutoCreate),
-		DefaultTopicQueueNums: queues, QueueID: rand.Int32N(queues), BornTimestamp: time.Now().UnixMilli(),
+		DefaultTopicQueueNums: queues, QueueID: rng.Int32N(queues), BornTimestamp: time.Now().UnixMilli(),
 	}
-	if rand.IntN(10) > 0 {
+	if rng.IntN(10) > 0 {
 		keys = w.ledger.nextKeys(1)
 		header.Properties = properties(keys[0])
-		return keys, protocol.NewRequest(protocol.SendMessageV2, header, newBody(keys[0], randomSize()))
+		return keys, protocol.NewRequest(protocol.SendMessageV2, header, newBody(rng, keys[0], randomSize(rng)))
 	}
-	keys = w.ledger.nextKeys(2 + rand.IntN(4))
+	keys = w.ledger.nextKeys(2 + rng.IntN(4))
 	header.Batch = true
 	var body []byte
 	for _, key := range keys {
 		var err error
-		if body, err = message.AppendBatchEntry(body, &message.Message{Body: newBody(key, rand.IntN(2000)), Properties: properties(key)}); err != nil {
+		if body, err = message.AppendBatchEntry(body, &message.Message{Body: newBody(rng, key, rng.IntN(2000)), Properties: properties(key)}); err != nil {
 			w.t.Error(err)
 		}
 	}
@@ -176,6 +186,9 @@ func (w *load) sendRequest() (keys []string, cmd *protocol.Command) {
 func (w *load) answered(keys []string, answer *protocol.Command) (ok bool) {
 	var h protocol.SendMessageResponse
 	if answer.ResponseCode() == protocol.ServiceNotAvailable && w.refused() {
+		return true
+	}
+	if answer.ResponseCode() == protocol.SystemBusy && stalled(string(answer.Remark)) {
 		return true
 	}
 	err := answer.Err()
@@ -195,19 +208,19 @@ func (w *load) answered(keys []string, answer *protocol.Command) (ok bool) {
 }
 
 // posts sends over HTTP, one request after the other.
-func (w *load) posts(ctx context.Context, door string, batches bool) {
+func (w *load) posts(ctx context.Context, rng *rand.Rand, door string, batches bool) {
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: harness.Patience}
 	for ctx.Err() == nil {
 		keys := w.ledger.nextKeys(1)
-		kind, body := "application/octet-stream", newBody(keys[0], randomSize())
+		kind, body := "application/octet-stream", newBody(rng, keys[0], randomSize(rng))
 		url := fmt.Sprintf("http://%s/v1/topics/%s/messages", door, topic)
 		if !batches {
-			url += fmt.Sprintf("?id=%s&ordering_key=%d", keys[0], rand.IntN(20))
+			url += fmt.Sprintf("?id=%s&ordering_key=%d", keys[0], rng.IntN(20))
 		} else {
-			keys = w.ledger.nextKeys(1 + rand.IntN(20))
-			kind, body = "application/x-ndjson", lines(keys)
+			keys = w.ledger.nextKeys(1 + rng.IntN(20))
+			kind, body = "application/x-ndjson", lines(rng, keys)
 		}
 		resp, err := client.Post(url, kind, bytes.NewReader(body))
 		if err != nil {
@@ -224,6 +237,9 @@ func (w *load) posts(ctx context.Context, door string, batches bool) {
 		if resp.StatusCode == http.StatusInsufficientStorage && w.refused() {
 			continue
 		}
+		if resp.StatusCode == http.StatusTooManyRequests && stalled(string(text)) {
+			continue
+		}
 		if resp.StatusCode != http.StatusOK {
 			err = fmt.Errorf("a post is answered %s %s", resp.Status, text)
 		} else {
@@ -236,10 +252,10 @@ func (w *load) posts(ctx context.Context, door string, batches bool) {
 	}
 }
 
-func lines(keys []string) []byte {
+func lines(rng *rand.Rand, keys []string) []byte {
 	var all []byte
 	for _, key := range keys {
-		line, _ := json.Marshal(map[string]string{"id": key, "body": string(newBody(key, rand.IntN(300)))})
+		line, _ := json.Marshal(map[string]string{"id": key, "body": string(newBody(rng, key, rng.IntN(300)))})
 		all = append(append(all, line...), '\n')
 	}
 	return all

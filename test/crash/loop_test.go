@@ -1,10 +1,9 @@
-//go:build crash
+//go:build system && crash
 
 package crash
 
 import (
 	"flag"
-	"math/rand/v2"
 	"testing"
 )
 
@@ -19,9 +18,9 @@ func TestBrokerLoop(t *testing.T) {
 func TestSidecarLoop(t *testing.T) {
 	for _, flush := range []string{"sync", "async"} {
 		t.Run("flush "+flush, func(t *testing.T) {
-			kills := make([]victim, *killsFlag)
+			kills, rng := make([]victim, *killsFlag), newRand(t.Name()+" victims")
 			for i := range kills {
-				kills[i] = victim(rand.IntN(int(victims)))
+				kills[i] = victim(rng.IntN(int(victims)))
 			}
 			killSidecar(t, flush, kills, 1500)
 		})
@@ -29,9 +28,9 @@ func TestSidecarLoop(t *testing.T) {
 }
 
 func TestFullSidecarLoop(t *testing.T) {
-	kills := make([]victim, *killsFlag)
+	kills, rng := make([]victim, *killsFlag), newRand(t.Name()+" victims")
 	for i := range kills {
-		kills[i] = victim(rand.IntN(int(victims)))
+		kills[i] = victim(rng.IntN(int(victims)))
 	}
 	killFullSidecar(t, kills, 3000)
 }

@@ -1,8 +1,9 @@
+//go:build system
+
 package crash
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -48,14 +49,14 @@ func newEdgeIn(t *testing.T, dir, namesrv, flush, limit string) *harness.Edge {
 // killSidecar loads a sidecar through both doors and kills it, its upstream or
 // both, again and again.
 func killSidecar(t *testing.T, flush string, kills []victim, most int) {
-	s, l := newServer(t, flush), newLedger()
+	s, l := newServer(t, flush), newLedger(t)
 	s.Start()
 	e := newEdge(t, s.Namesrv, flush, "1GiB")
 	t.Logf("ready on an empty store after %v", e.Start().Round(time.Millisecond))
 	for i, kill := range kills {
 		name := fmt.Sprintf("kill %d of %v", i+1, kill)
 		load := startLoad(t, l, e.RocketMQ, e.HTTP, nil)
-		load.await(l.more(1 + rand.IntN(most)))
+		load.await(l.more(1 + l.rng.IntN(most)))
 		if kill != theSidecar {
 			s.Child.Kill()
 		}
@@ -139,7 +140,7 @@ func TestFullSidecarDeletesOnlyWhatIsForwarded(t *testing.T) {
 }
 
 func killFullSidecar(t *testing.T, kills []victim, most int) {
-	s, l := newServer(t, "async"), newLedger()
+	s, l := newServer(t, "async"), newLedger(t)
 	s.Start()
 	e := newEdge(t, s.Namesrv, "sync", "4MiB")
 	e.Start()
@@ -147,7 +148,7 @@ func killFullSidecar(t *testing.T, kills []victim, most int) {
 		name := fmt.Sprintf("kill %d of %v", i+1, kill)
 		full := make(chan struct{})
 		load := startLoad(t, l, e.RocketMQ, e.HTTP, full)
-		load.await(l.more(1 + rand.IntN(most)))
+		load.await(l.more(1 + l.rng.IntN(most)))
 		if kill != theSidecar {
 			s.Child.Kill()
 			load.await(full)

@@ -2,10 +2,11 @@
 // where there is much of something: a backlog, topics, old messages that are read, or
 // hours at a slow rate on flash.
 //
-// The normal test run has small versions. With the build tag scale there are the real
-// ones, which end with a table:
+// The default stage counts writes to flash, in process and on virtual time. The system stage
+// has small versions of the others, which limit bytes and files but no durations. The build tag
+// scale adds the full-size measurements, which end with a table:
 //
-//	go test ./test/scale -tags scale -v -timeout 1h -run Scale
+//	go test ./test/scale -tags system,scale -v -timeout 1h -run Scale
 //
 // SCALE_GB (50), SCALE_TOPICS (100000) and SCALE_FLASH_SECONDS (60) change their sizes.
 // SCALE_DOOR_MESSAGES (400000) and SCALE_DOOR_ROUNDS (3) do so for the doors of a sidecar.

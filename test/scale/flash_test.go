@@ -1,3 +1,5 @@
+//go:build system && scale
+
 package scale
 
 import (
@@ -16,20 +18,6 @@ import (
 type drip struct {
 	topics int64
 	time   time.Duration
-	most   int64 // bytes written for one message; 0: any
-}
-
-const (
-	dripPace = 100 * time.Millisecond
-	dripSize = 200
-)
-
-func TestSlowRatesSpareFlash(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	drip{topics: 1, time: 3 * time.Second}.run(t)
-	drip{topics: 1, time: 3 * time.Second}.byFile(t)
 }
 
 // A wear is what a sidecar has cost so far.
@@ -62,9 +50,6 @@ func (d drip) run(t *testing.T) {
 	note(t, what+": written to the disk", "", "%s", disk)
 	note(t, what+": by its metrics", "", "%.1f × what was appended, which is %.1f × what was accepted",
 		float64(w.written)/float64(w.appended), float64(w.appended)/accepted)
-	if d.most > 0 && w.process > d.most*count {
-		t.Errorf("%d bytes were written for each message", w.process/count)
-	}
 }
 
 // begin starts a sidecar and its upstream, and has them do what is done once: topics,
@@ -128,11 +113,14 @@ func metric(t *testing.T, text, name string) int64 {
 
 // byFile tells which files cost what.
 func (d drip) byFile(t *testing.T) {
-	dir, c := newCensus(t)
+	dir, c := mountCounted(t)
 	e := d.begin(t, dir)
 	c.reset()
 	count := d.send(t, e, d.time)
 	e.Drained()
-	note(t, fmt.Sprintf("a message in %d topics costs", d.topics), "", "%s", c.of(count))
+	note(t, fmt.Sprintf("a message in %d topics costs", d.topics), fmt.Sprintf("≤ %g pages", maxPagesPerMessage), "%s", c.perMessage(count))
+	if pages := float64(c.total().pages) / float64(count); pages > maxPagesPerMessage {
+		t.Errorf("%.2f pages were written per message", pages)
+	}
 	e.Child.Stop()
 }

@@ -1,3 +1,5 @@
+//go:build system
+
 package scale
 
 import (
@@ -9,6 +11,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +20,8 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/test/harness"
 )
 
 // A request appends the frame of request n of a flow to dst.
@@ -78,6 +83,14 @@ func (f flow) bursts(ctx context.Context, c *connection, next *atomic.Int64, too
 		}
 		for i := n; i < last; i++ {
 			answer, err := c.answer()
+			// On a busy host a flush may exceed the stall limit. Send again, as clients do; the
+			// delay counts as latency.
+			for err == nil && strings.Contains(string(answer.Remark), spool.ErrStalled.Error()) && time.Since(born) < harness.Patience {
+				time.Sleep(time.Millisecond)
+				if _, err = c.Write(f.request(buf[:0], i)); err == nil {
+					answer, err = c.answer()
+				}
+			}
 			if err == nil {
 				err = answer.Err()
 			}

@@ -1,3 +1,5 @@
+//go:build system && scale
+
 package scale
 
 import (
@@ -22,22 +24,12 @@ type readers struct {
 	segment string
 	rounds  int
 	phase   time.Duration
-	rise    float64 // most that the 99th percentile of sends may rise by; 0: any
+	rise    float64 // most that the 99th percentile of sends may rise by
 }
 
 // A reader asks for 32 messages at a time, at this pace: several of them at once leave
 // the processors time for others.
 const readPace = 4 * time.Millisecond
-
-const coldTopic = "cold"
-
-func TestSendsGoOnBesideColdReaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	r := readers{segment: "16MiB", rounds: 1, phase: 500 * time.Millisecond}
-	r.run(t, filledStore(t, r.segment, 128<<20), "sync", steady)
-}
 
 // A pattern is how each of four connections sends.
 type pattern struct {
@@ -50,30 +42,6 @@ var (
 	steady    = pattern{"one request in flight, every 2 ms", 1, 2 * time.Millisecond}
 	pipelined = pattern{"64 requests in flight, every 10 ms", 64, 10 * time.Millisecond}
 )
-
-// filledStore returns the directory of a stopped server that holds so many bytes.
-func filledStore(t *testing.T, segment string, size int64) string {
-	t.Helper()
-	dir := t.TempDir()
-	s := harness.NewServer(t, dir, "flush: async, store: {segment: "+segment+"}")
-	s.Start()
-	fill(t, s, size)
-	s.Child.Stop()
-	return dir
-}
-
-// onDisk is what a message of 1 KiB takes, with its places in queue and index.
-const onDisk = 1300
-
-// fill sends messages of 1 KiB as fast as they are taken.
-func fill(t *testing.T, s *harness.Server, size int64) *latencies {
-	t.Helper()
-	took, err := flow{addr: s.Broker, request: sends(coldTopic, topicQueues, bodySize), connections: 4, burst: 256, count: size / onDisk}.run(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return took
-}
 
 // A phase is one kind of time in each round.
 type phase struct {
@@ -99,26 +67,19 @@ func (r readers) run(t *testing.T, dir, flush string, p pattern) {
 		s.Child.Stop()
 	}
 	rise, ofDisk := ratio(cold.sends, alone.sends), ratio(cold.flushes, alone.flushes)
-	note(t, fmt.Sprintf("p99 of sends beside %d cold readers; %s, flush: %s", topicQueues, p.name, flush), atMost(r.rise),
+	note(t, fmt.Sprintf("p99 of sends beside %d cold readers; %s, flush: %s", topicQueues, p.name, flush), fmt.Sprintf("≤ %g ×", r.rise),
 		"%.1f ×: %s, alone %s, beside warm readers %s; a bare flush takes %.1f × as long; %.0f MB/s from the disk",
 		rise, spread(cold.sends), spread(alone.sends), spread(warm.sends), ofDisk, float64(cold.fromDisk)/1e6/r.phase.Seconds()/float64(r.rounds))
 	limit := r.rise
 	if flush == "sync" { // no send is faster than the disk
 		limit *= max(1, ofDisk)
 	}
-	if limit > 0 && rise > limit {
+	if rise > limit {
 		t.Errorf("flush %s, %s: sends take %.1f times as long beside cold readers", flush, p.name, rise)
 	}
 	if cold.read == 0 {
 		t.Error("nothing was read")
 	}
-}
-
-func atMost(rise float64) string {
-	if rise == 0 {
-		return ""
-	}
-	return fmt.Sprintf("≤ %g ×", rise)
 }
 
 func ratio(a, b []time.Duration) float64 { return float64(median(a)) / float64(median(b)) }

@@ -1,3 +1,5 @@
+//go:build system
+
 package scale
 
 import (
@@ -17,14 +19,13 @@ type topics struct {
 	anonymous int64
 	files     int
 	mappings  int
-	limit     time.Duration // for the start after a crash
 }
 
 func TestTopicsCostLittle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts and kills processes")
 	}
-	topics{count: 100, resident: 256 << 20, anonymous: 192 << 20, files: 1000, mappings: 1000, limit: 10 * time.Second}.run(t)
+	topics{count: 100, resident: 256 << 20, anonymous: 192 << 20, files: 1000, mappings: 1000}.run(t)
 }
 
 func topicName(n int64) string { return fmt.Sprintf("topic-%06d", n) }
@@ -43,7 +44,8 @@ func oneEach(dst []byte, n int64) []byte {
 	return appendSend(dst, topicName(n/topicQueues), int32(n%topicQueues), int32(n), fmt.Sprintf("%032d", n), make([]byte, 100))
 }
 
-func (o topics) run(t *testing.T) {
+// run returns the time from a start after kill -9 to the first accepted send.
+func (o topics) run(t *testing.T) time.Duration {
 	dir := t.TempDir()
 	s := harness.NewServer(t, dir, "flush: sync")
 	s.Start()
@@ -57,17 +59,15 @@ func (o topics) run(t *testing.T) {
 
 	s.Child.Kill()
 	accepted := firstSend(t, s)
-	note(t, "start after kill -9 until a send is accepted, until the last topic has a route", "≤ "+short(o.limit), "%s, %s",
+	note(t, "start after kill -9 until a send is accepted, until the last topic has a route", "", "%s, %s",
 		short(accepted), short(s.Routed(topicName(o.count-1))))
-	if accepted > o.limit {
-		t.Errorf("the first send was accepted after %v", accepted)
-	}
 	o.measure(t, s, "after that start")
 	stopping := time.Now()
 	s.Child.Stop()
 	stopped := time.Since(stopping)
 	note(t, "clean stop, and the start after it", "", "%s, %s", short(stopped), short(firstSend(t, s)))
 	s.Child.Stop()
+	return accepted
 }
 
 // send says how long requests took.

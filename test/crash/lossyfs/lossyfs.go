@@ -42,7 +42,7 @@ type FS struct {
 	callsLeft int // until the cut that Arm asked for
 	dead      chan struct{}
 
-	readTime atomic.Int64 // of each read, ns
+	beforeRead atomic.Pointer[func(faultfs.Op)]
 }
 
 // Mount shows the files of the directory backing, which are durable, at
@@ -82,7 +82,11 @@ func (f *FS) SetHook(hook func(faultfs.Op) *faultfs.Fault) {
 
 // SetReadTime makes each read take that long, as on a slow disk. What the kernel has
 // cached it does not read.
-func (f *FS) SetReadTime(d time.Duration) { f.readTime.Store(int64(d)) }
+func (f *FS) SetReadTime(d time.Duration) { f.BeforeRead(func(faultfs.Op) { time.Sleep(d) }) }
+
+// BeforeRead makes each read call wait first, replacing the effect of SetReadTime. Unlike a
+// hook, wait runs without a lock, so it may block while other calls proceed.
+func (f *FS) BeforeRead(wait func(faultfs.Op)) { f.beforeRead.Store(&wait) }
 
 // SetBudget lets that many bytes of new blocks be written before writes fail
 // with ENOSPC. As with a quota, the free space that programs are told of says

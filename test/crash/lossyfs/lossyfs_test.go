@@ -1,3 +1,5 @@
+//go:build system
+
 package lossyfs_test
 
 import (
@@ -18,10 +20,13 @@ import (
 
 func mounted(t *testing.T) (*lossyfs.FS, string) {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("mounting needs root")
+	}
 	at := t.TempDir()
 	disk, err := lossyfs.Mount(t.TempDir(), at)
 	if err != nil {
-		t.Skipf("NO POWER WAS CUT: FUSE does not work here: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = disk.Unmount() })
 	return disk, at

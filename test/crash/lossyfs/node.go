@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -264,7 +263,9 @@ func (n *node) Rename(_ context.Context, name string, newParent fs.InodeEmbedder
 
 // Read implements fs.NodeReader.
 func (n *node) Read(_ context.Context, _ fs.FileHandle, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	time.Sleep(time.Duration(n.fs.readTime.Load()))
+	if wait := n.fs.beforeRead.Load(); wait != nil {
+		(*wait)(faultfs.Op{Kind: faultfs.Read, Name: n.path(), Off: off, Len: len(dest)})
+	}
 	errno := n.guard(faultfs.Read, n.path())
 	defer n.fs.mu.Unlock()
 	if errno != 0 {
