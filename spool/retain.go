@@ -114,16 +114,16 @@ func (s *Spool) retireExpired() {
 
 // expired are the segments at the log's beginning that are too old.
 func (s *Spool) expired() []*segment.Segment {
-	limit := s.clock.now(s.o.Now()) - s.Retention().MaxAge.Milliseconds()
+	now, maxAge := s.clock.now(s.o.Now()), s.Retention().MaxAge.Milliseconds()
 	segs := s.seq.Segments()
 	if len(segs) < 2 {
 		return nil
 	}
 	n := 0 // segments before this one may go
 	for i, seg := range segs[1:] {
-		// A message of a later segment is newer than all before it. A segment that
-		// recovery had to blank has none.
-		if newest := firstStoreTime(seg); newest > limit {
+		// A message of a later segment is newer than all before it, unless the clock went
+		// back. A segment that recovery had to blank has none.
+		if newest := firstStoreTime(seg); newest > now-maxAge || s.youngBeforeClockStep(segs[i], now, maxAge) {
 			break
 		} else if newest != 0 {
 			n = i + 1
@@ -198,6 +198,7 @@ func (s *Spool) retire(seg *segment.Segment) error {
 		s.log.Error("delete segment", "segment", segment.FileName(seg.Base()), "err", err)
 		return err
 	}
+	delete(s.lastStoreTimes, seg.Base())
 	s.counters.retired.Add(1)
 	nudge(s.keys.wake)
 	s.nudgeRetain()

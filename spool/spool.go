@@ -69,6 +69,8 @@ type Spool struct {
 	holders  atomic.Pointer[[]Holder]
 	minsFor  atomic.Int64 // log offset of the beginning that the queues' minimums are of
 
+	lastStoreTimes map[int64]int64 // ms by segment base, see youngBeforeClockStep; guarded by retireMu
+
 	anew      atomic.Int64 // log offset behind the last record that takes the place of an older one
 	reclaimer reclaimer
 
@@ -105,6 +107,8 @@ func Open(o Options) (*Spool, error) {
 		prepareWake: make(chan struct{}, 1),
 		retainWake:  make(chan struct{}, 1),
 		retainNow:   make(chan chan<- struct{}),
+
+		lastStoreTimes: make(map[int64]int64),
 	}
 	s.retention.Store(&Retention{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed})
 	if err := s.open(); err != nil {

@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -118,6 +119,9 @@ func (w *walk) segment(seg *segment.Segment) (ended bool, err error) {
 func (w *walk) record(v *message.View) error {
 	d := &w.s.dispatch
 	w.exact = w.exact || w.pos == w.from
+	if w.pos >= w.from && v.StoreTimestamp() < cmp.Or(w.last, w.before) && w.pos%w.s.o.SegmentBytes == 0 {
+		w.back = max(w.back, w.pos) // the clock went back after the last checkpoint
+	}
 	w.last = v.StoreTimestamp()
 	if w.pos >= w.from {
 		d.mu.Lock()
