@@ -193,6 +193,11 @@ func (c *Conn) Call(ctx context.Context, cmd *protocol.Command) (*protocol.Comma
 	p := c.start(ctx, cmd, inline, func(resp *protocol.Command, err error) { got <- answer{resp, err} })
 	select {
 	case a := <-got:
+		if deadline, ok := ctx.Deadline(); ok && a.err != nil && !time.Now().Before(deadline) {
+			// The call's timer can fire before the context's. A caller that found the
+			// context still alive would send the request again.
+			<-ctx.Done()
+		}
 		return a.resp, a.err
 	case <-ctx.Done():
 	}

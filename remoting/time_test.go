@@ -3,6 +3,7 @@ package remoting
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"testing"
@@ -197,4 +198,19 @@ func testSlowReadersAreCut(t *testing.T) {
 	}
 	witness.send(request(codeEcho, 2, ""))
 	witness.next()
+}
+
+func TestTimedOutCallReturnsWithItsContextEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, far, _ := pipe(t, nil)
+		go func() { _, _ = io.Copy(io.Discard, far) }()
+		for range 100 { // the two timers fire in either order
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := c.Call(ctx, protocol.NewRequest(codeEcho, nil, nil))
+			if !errors.Is(err, ErrTimeout) || ctx.Err() == nil {
+				t.Errorf("Call returned %v, and the context's error is %v", err, ctx.Err())
+			}
+			cancel()
+		}
+	})
 }
