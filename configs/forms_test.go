@@ -154,6 +154,7 @@ func TestYAMLErrorsNameLineAndCause(t *testing.T) {
 		"log: {}\ndata: 'd\nroles: a\n":                   ":2: a quote is not closed",
 		`data: "C:\sluice"`:                               "single quotes",
 		"data: caf\xe9":                                   "save the file as UTF-8",
+		"{\n\t\"data\": \"d\"\n\t\"log\": {}\n}":          ":2: a comma",
 		"data: ~":                                         "quotes",
 		"broker.listen: [::1]:1":                          "IPv6",
 		"log.level: info\nlog: {level: warn}":             ":2: log.level: given twice",

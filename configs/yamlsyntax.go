@@ -97,6 +97,7 @@ var (
 // yamlHints explain a syntax error. The first hint applies whose message is part of the library's
 // message and whose pattern matches the faulty line.
 var yamlHints = []struct{ message, pattern, cause string }{
+	{"expected ',' or", `^\s*"`, "a comma or a closing bracket is missing"}, // JSON may be indented with tabs
 	{"", `^[ -]*\t`, "the line is indented with a tab; YAML needs spaces"},
 	{"", "[" + invisibleSpaces + "]", wantPlainSpaces},
 	{"", `^\s*([\w.]+\s*=|\[[\w.]+\]\s*$|<[\w?])`, wantYAML},
