@@ -1,6 +1,7 @@
 package main
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/node"
@@ -29,6 +30,22 @@ func TestNameServersFromFlagAndEnvironment(t *testing.T) {
 		}
 		if got := call(t, []string{"NAMESRV_ADDR=" + tt.variable}, args...); got.code != tt.code {
 			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}
+
+func TestSecretKeyFileSavedOnWindows(t *testing.T) {
+	t.Parallel()
+	addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=[]",
+		"access.authentication=true", "access.admin={user: admin, password: sesame}").Addr(node.Broker)
+	file := filepath.Join(t.TempDir(), "admin.key")
+	for secret, want := range map[string]int{"sesame\n": exitOK, "wrong\n": exitFailure} {
+		for encoding, text := range nodetest.WindowsEncodings(secret) {
+			nodetest.WriteFile(t, file, text)
+			got := call(t, nil, "topic", "create", "orders", "-n", addr, "--broker", addr, "--access-key", "admin", "--secret-key-file", file)
+			if got.code != want {
+				t.Errorf("%q in %s: %+v", secret, encoding, got)
+			}
 		}
 	}
 }

@@ -106,8 +106,8 @@ func (n *Node) open(inputs *sockets.Set) error {
 		return err
 	}
 	n.reloader.Attach(reloadTarget{n}, n.log)
-	n.reloader.Mount(&n.routes)
 	if n.options.Network == nil {
+		n.reloader.Mount(&n.routes)
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
 		n.supervisor.add("certificates", n.certs.watch)

@@ -25,8 +25,11 @@ import (
 // On an in-memory network every test can use the default ports.
 const namesrvAddr = "127.0.0.1:9876"
 
-// afterBackoff exceeds the default of backoff.max.
-const afterBackoff = 6 * time.Minute
+// Nodes that see an outage get shortBackoff, so afterBackoff covers several attempts.
+const (
+	shortBackoff = upstreamKey + "backoff.max=5s"
+	afterBackoff = time.Minute
+)
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -93,8 +96,9 @@ func TestEveryPartitionOfRolesForwards(t *testing.T) {
 				network, dir := memnet.New(), t.TempDir()
 				var last *nodetest.Node
 				for roles := range strings.FieldsSeq(partition) {
-					last = nodetest.Start(t, network, dir, "roles="+roles,
+					last = nodetest.Start(t, network, dir, "roles="+roles, shortBackoff,
 						"broker.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0")
+					synctest.Wait() // a broker registers
 					var got, want []node.ListenerName
 					for role := range strings.SplitSeq(roles, ",") {
 						want = append(want, listeners[role]...)
@@ -120,7 +124,7 @@ func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, coreDir, edgeDir := memnet.New(), t.TempDir(), t.TempDir()
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
-		edge := nodetest.Start(t, network, edgeDir, "roles=sidecar")
+		edge := nodetest.Start(t, network, edgeDir, "roles=sidecar", shortBackoff)
 		post(t, network, edge, "1", "2")
 		expectForwarded(t, network, namesrvAddr, "1", "2")
 
@@ -136,7 +140,7 @@ func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
 		core.Stop()
 		post(t, network, edge, "5")
 		edge.Stop()
-		nodetest.Start(t, network, edgeDir, "roles=sidecar")
+		nodetest.Start(t, network, edgeDir, "roles=sidecar", shortBackoff)
 		nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
 		expectForwarded(t, network, namesrvAddr, "1", "2", "3", "4", "5")
 	})
@@ -146,7 +150,7 @@ func TestReloadAppliesAllChangesOrNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
-		o := nodetest.Options(network, t.TempDir(), "roles=sidecar")
+		o := nodetest.Options(network, t.TempDir(), "roles=sidecar", shortBackoff)
 		o.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")
 		configure := func(namesrv, flush string) {
 			nodetest.WriteFile(t, o.Loader.File, fmt.Sprintf("sidecar: {flush: %s, upstreams: {core: {kind: rocketmq, namesrv: [%q]}}}", flush, namesrv))
