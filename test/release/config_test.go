@@ -27,6 +27,10 @@ func compareConfig(t *testing.T, env []string, args ...string) surface {
 		for _, m := range shownKey.FindAllStringSubmatch(v.runWithEnv(t, env, append([]string{"config", "show"}, args...)...), -1) {
 			s[m[1]] = m[2]
 		}
+		// The release prints this default as empty, but documents and applies "beginning".
+		if key := "sidecar.doors.tail.files[0].from"; v == released && s[key] == `""` {
+			s[key] = "beginning"
+		}
 		return s
 	})
 }
