@@ -3,6 +3,7 @@ package configs
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/knadh/koanf/providers/confmap"
 	"github.com/knadh/koanf/v2"
+
+	"github.com/sluicemq/sluice/internal/javaprops"
 )
 
 // isBrokerConf tells whether a configuration file is one of Apache RocketMQ's broker, which are
@@ -66,7 +69,7 @@ var camelCase = regexp.MustCompile(`^[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*$`)
 // A brokerConfReader translates properties into keys.
 type brokerConfReader struct {
 	*source
-	given map[string]property
+	given map[string]javaprops.Property
 	flat  map[string]any // by full key
 	notes []string
 }
@@ -74,14 +77,17 @@ type brokerConfReader struct {
 // brokerConf reads a broker.conf of Apache RocketMQ into the keys that mean the same. Properties
 // that mean nothing here are told in notes.
 func (b *layers) brokerConf(data []byte, at Origin) error {
-	r := &brokerConfReader{source: b.newSource(at), given: map[string]property{}, flat: map[string]any{}}
-	properties, syntax := parseProperties(string(data))
+	r := &brokerConfReader{source: b.newSource(at), given: map[string]javaprops.Property{}, flat: map[string]any{}}
+	properties, err := javaprops.Parse(string(data))
+	if syntax, ok := errors.AsType[*javaprops.SyntaxError](err); ok {
+		return Problems{{Origin: r.originOf(syntax.Line), Text: syntax.Cause}}
+	}
 	for i := range properties {
 		p := &properties[i]
-		p.key, p.value = strings.Trim(p.key, invisibleSpaces), strings.TrimSpace(p.value) // Apache's broker trims strings too
-		r.given[p.key] = *p
+		p.Key, p.Value = strings.Trim(p.Key, invisibleSpaces), strings.TrimSpace(p.Value) // Apache's broker trims strings too
+		r.given[p.Key] = *p
 	}
-	if syntax = cmp.Or(syntax, detectOtherFormat(properties)); syntax != nil {
+	if syntax := detectOtherFormat(properties); syntax != nil {
 		return Problems{{Origin: r.originOf(syntax.line), Text: syntax.cause}}
 	}
 	r.set("roles", RoleBroker, 0)
@@ -112,17 +118,17 @@ func (b *layers) brokerConf(data []byte, at Origin) error {
 
 // detectOtherFormat rejects a file that is not a broker.conf. Almost any text parses as properties,
 // and would give a broker with all defaults.
-func detectOtherFormat(properties []property) *syntaxError {
+func detectOtherFormat(properties []javaprops.Property) *syntaxError {
 	const fix = "a .conf or .properties file is read as a RocketMQ broker.conf, with lines such as brokerName=broker-a; if this is YAML or JSON, rename it to end in .yaml"
 	recognized, foreignLine := false, 0
 	for _, p := range properties {
 		switch {
-		case newSchema().lookup(p.key) != nil:
-			return &syntaxError{p.line, p.key + " is a key of Sluice's YAML format, but " + fix}
-		case slices.Contains(knownProperties(), p.key):
+		case newSchema().lookup(p.Key) != nil:
+			return &syntaxError{p.Line, p.Key + " is a key of Sluice's YAML format, but " + fix}
+		case slices.Contains(knownProperties(), p.Key):
 			recognized = true
-		case !camelCase.MatchString(p.key) || strings.HasPrefix(p.written, p.key+":"):
-			foreignLine = cmp.Or(foreignLine, p.line)
+		case !camelCase.MatchString(p.Key) || strings.HasPrefix(p.Raw, p.Key+":"):
+			foreignLine = cmp.Or(foreignLine, p.Line)
 		}
 	}
 	if !recognized && foreignLine > 0 {
@@ -131,22 +137,22 @@ func detectOtherFormat(properties []property) *syntaxError {
 	return nil
 }
 
-func (r *brokerConfReader) translate(p property) {
-	if key, ok := brokerConfAliases()[p.key]; ok {
+func (r *brokerConfReader) translate(p javaprops.Property) {
+	if key, ok := brokerConfAliases()[p.Key]; ok {
 		r.setAlias(key, p)
 		return
 	}
-	switch fixed, isFixed := fixedProperties[p.key]; {
+	switch fixed, isFixed := fixedProperties[p.Key]; {
 	case isFixed:
 		if value, ok := r.expanded(p); ok && !strings.EqualFold(value, fixed.value) {
-			r.problem(p.key, p.line, "%q is not supported: %s", value, fixed.otherwise)
+			r.problem(p.Key, p.Line, "%q is not supported: %s", value, fixed.otherwise)
 		}
-	case slices.Contains(knownProperties(), p.key):
-	case !camelCase.MatchString(p.key) && !strings.ContainsAny(p.written, "=:"):
-		r.problem("", p.line, "want key=value; a comment starts with #")
+	case slices.Contains(knownProperties(), p.Key):
+	case !camelCase.MatchString(p.Key) && !strings.ContainsAny(p.Raw, "=:"):
+		r.problem("", p.Line, "want key=value; a comment starts with #")
 	default:
 		hint := ""
-		if name := keyPrefix(p.key); len(r.notes) < maxProblems {
+		if name := keyPrefix(p.Key); len(r.notes) < maxProblems {
 			if similar := nearest(name, knownProperties()); distance(name, similar) <= 2 {
 				hint = "; the nearest known property is " + similar
 			}
@@ -155,8 +161,8 @@ func (r *brokerConfReader) translate(p property) {
 	}
 }
 
-func (r *brokerConfReader) note(p property, message string) {
-	r.notes = append(r.notes, fmt.Sprintf("%s: %s %s", r.originOf(p.line), keyPrefix(p.key), message))
+func (r *brokerConfReader) note(p javaprops.Property, message string) {
+	r.notes = append(r.notes, fmt.Sprintf("%s: %s %s", r.originOf(p.Line), keyPrefix(p.Key), message))
 }
 
 // set expands and parses the value of a key.
@@ -168,51 +174,51 @@ func (r *brokerConfReader) set(key, raw string, line int) {
 }
 
 // expanded returns the value of a property that must be inspected before it is set.
-func (r *brokerConfReader) expanded(p property) (string, bool) {
-	value, err := r.env.substitute(&node{}, p.value, 0)
+func (r *brokerConfReader) expanded(p javaprops.Property) (string, bool) {
+	value, err := r.env.substitute(&node{}, p.Value, 0)
 	if err != nil {
-		r.problem(p.key, p.line, "%s", err)
+		r.problem(p.Key, p.Line, "%s", err)
 	}
 	return strings.TrimSpace(value), err == nil
 }
 
 // setAlias converts a property's value according to the type and conf tag of its key.
-func (r *brokerConfReader) setAlias(key string, p property) {
+func (r *brokerConfReader) setAlias(key string, p javaprops.Property) {
 	n := r.schema.lookup(key)
 	if n.kind == section {
 		r.setLogin(key, p, n.aliasArgs[0], n.aliasArgs[1])
 		return
 	}
-	if strings.IndexAny(p.value, `"'`) == 0 || strings.Contains(p.value, " #") || strings.Contains(p.value, "\t#") {
+	if strings.IndexAny(p.Value, `"'`) == 0 || strings.Contains(p.Value, " #") || strings.Contains(p.Value, "\t#") {
 		const cause = "has quotes or a trailing comment, which Java reads as part of the value; remove them"
 		if n.format != formatPath {
-			r.problem(p.key, p.line, cause)
+			r.problem(p.Key, p.Line, cause)
 			return
 		}
 		r.note(p, cause) // a store may exist under this name
 	}
 	if n.kind != boolean && len(n.aliasArgs) == 0 {
-		r.set(key, p.value, p.line)
+		r.set(key, p.Value, p.Line)
 		return
 	}
 	value, ok := r.expanded(p)
 	switch number, err := strconv.ParseInt(value, 10, 64); {
 	case !ok:
 	case n.kind == boolean && (strings.EqualFold(value, "true") || strings.EqualFold(value, "false")):
-		r.set(key, value, p.line)
+		r.set(key, value, p.Line)
 	case n.kind == boolean:
-		r.problem(p.key, p.line, "want true or false; Apache's broker would read %q as false", value)
+		r.problem(p.Key, p.Line, "want true or false; Apache's broker would read %q as false", value)
 	case err != nil || number < 0 || number > math.MaxInt32*1000:
-		r.problem(p.key, p.line, "%q is not a whole number of %s; write digits only", value, n.aliasArgs[0])
+		r.problem(p.Key, p.Line, "%q is not a whole number of %s; write digits only", value, n.aliasArgs[0])
 	default:
-		r.set(key, value+n.aliasArgs[0], p.line)
+		r.set(key, value+n.aliasArgs[0], p.Line)
 	}
 }
 
 // setLogin reads a Login from a JSON object. Placeholders in its strings are expanded after
 // parsing, so a password needs no JSON escapes. Errors do not quote the value.
-func (r *brokerConfReader) setLogin(key string, p property, userField, passwordField string) {
-	object, fromVariable := p.value, strings.HasPrefix(p.value, "${")
+func (r *brokerConfReader) setLogin(key string, p javaprops.Property, userField, passwordField string) {
+	object, fromVariable := p.Value, strings.HasPrefix(p.Value, "${")
 	if fromVariable {
 		var ok bool
 		if object, ok = r.expanded(p); !ok {
@@ -222,19 +228,19 @@ func (r *brokerConfReader) setLogin(key string, p property, userField, passwordF
 	var fields map[string]string
 	err := json.Unmarshal([]byte(object), &fields)
 	if err != nil { // the first release needed no doubled backslashes
-		_, written := splitProperty(p.written)
+		written := p.RawValue
 		err = json.Unmarshal([]byte(written), &fields)
 	}
 	user, password := fields[userField], fields[passwordField]
 	if err != nil || user == "" || password == "" {
-		r.problem(p.key, p.line, `want {"%s":"…","%s":"…"}`, userField, passwordField)
+		r.problem(p.Key, p.Line, `want {"%s":"…","%s":"…"}`, userField, passwordField)
 		return
 	}
 	if fromVariable {
 		user, password = escapePlaceholders(user), escapePlaceholders(password)
 	}
-	r.set(key+".user", user, p.line)
-	r.set(key+".password", password, p.line)
+	r.set(key+".user", user, p.Line)
+	r.set(key+".password", password, p.Line)
 }
 
 // setAddresses builds the listen and advertised addresses. Apache's broker always listens on every
@@ -243,13 +249,13 @@ func (r *brokerConfReader) setAddresses() {
 	line := 0
 	part := func(name string) string {
 		value, _ := r.expanded(r.given[name])
-		line = max(line, r.given[name].line)
+		line = max(line, r.given[name].Line)
 		return escapePlaceholders(strings.Trim(value, "[]"))
 	}
 	host, port, _ := net.SplitHostPort(r.schema.lookup("broker.listen").fallback)
 	ip, bind, port := part("brokerIP1"), part("bindAddress"), cmp.Or(part("listenPort"), port)
 	if ip != "" {
-		r.set("broker.advertise", net.JoinHostPort(ip, port), r.given["brokerIP1"].line)
+		r.set("broker.advertise", net.JoinHostPort(ip, port), r.given["brokerIP1"].Line)
 		if ip != host {
 			host = "0.0.0.0"
 		}
@@ -266,11 +272,11 @@ func (r *brokerConfReader) checkStorePaths() {
 		if !ok {
 			continue
 		}
-		switch path, e := r.env.expandValue(r.schema.lookup(key), p.value); {
+		switch path, e := r.env.expandValue(r.schema.lookup(key), p.Value); {
 		case e.err != nil:
-			r.problem(name, p.line, "%s", e.err)
-		case root == "" || filepath.Clean(path) != filepath.Join(root, dir) && filepath.Clean(p.value) != filepath.Join(root, dir):
-			r.problem(name, p.line, "a store is one directory here: move it to %s of storePathRootDir and leave the property out", dir)
+			r.problem(name, p.Line, "%s", e.err)
+		case root == "" || filepath.Clean(path) != filepath.Join(root, dir) && filepath.Clean(p.Value) != filepath.Join(root, dir):
+			r.problem(name, p.Line, "a store is one directory here: move it to %s of storePathRootDir and leave the property out", dir)
 		}
 	}
 }

@@ -27,7 +27,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops"}},
 }
 
 // neighbours are the arrows inside a row.
@@ -46,7 +46,7 @@ var neighbours = map[string][]string{
 	"spool/offline":      {"spool/held", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
 	"spool/archive":      {"spool", "spool/offline", "spool/segment"},
 	"client":             {"remoting", "client/rebalance"},
-	"protocol":           {"protocol/message"},
+	"protocol":           {"internal/javaprops", "protocol/message"},
 	"protocol/cargo":     {"protocol/message"},
 	"protocol/rights":    {"protocol"},
 	"protocol/signature": {"protocol"},

@@ -1,4 +1,4 @@
-package configs
+package javaprops
 
 import "testing"
 
@@ -13,7 +13,7 @@ func TestPropertiesSyntax(t *testing.T) {
 		"a=caf\xe9":             {"a", "café"},
 		"#\xe9\na=café":         {"a", "café"},
 	} {
-		if got, err := parseProperties(content); err != nil || len(got) != 1 || [2]string{got[0].key, got[0].value} != want {
+		if got, err := Parse(content); err != nil || len(got) != 1 || [2]string{got[0].Key, got[0].Value} != want {
 			t.Errorf("%q: got %+v, %v; want %q", content, got, err, want)
 		}
 	}

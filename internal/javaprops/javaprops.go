@@ -1,26 +1,40 @@
-package configs
+// Package javaprops parses the format of java.util.Properties.
+package javaprops
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
-const propertySpace = " \t\f"
+const (
+	propertySpace = " \t\f"
+	maxProperties = 200_000
+)
 
-// A property is one entry of a Java properties file.
-type property struct {
-	key, value string
-	line       int
-	written    string // the entry before unescaping
+// A Property is one entry of a Java properties file.
+type Property struct {
+	Key, Value string
+	Line       int
+	Raw        string // the entry before unescaping
+	RawValue   string // the value before unescaping
 }
 
-// parseProperties follows java.util.Properties.load for text with LF line endings, and returns the
+// A SyntaxError locates a malformed entry. It does not quote the text, which may hold secrets.
+type SyntaxError struct {
+	Line  int
+	Cause string
+}
+
+func (e *SyntaxError) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Cause) }
+
+// Parse follows java.util.Properties.load for text with LF line endings, and returns the
 // entries in file order. An entry is read as UTF-8 if it is valid UTF-8, and as Latin-1 otherwise.
-// The properties libraries for Go do not report line numbers, which every Origin needs.
-func parseProperties(content string) ([]property, *syntaxError) {
-	var properties []property
+// The properties libraries for Go do not report line numbers, which configuration errors need.
+func Parse(content string) ([]Property, error) {
+	var properties []Property
 	var entry strings.Builder
 	number, first := 0, 0
 	for line := range strings.SplitSeq(content+"\n", "\n") {
@@ -37,16 +51,16 @@ func parseProperties(content string) ([]property, *syntaxError) {
 		}
 		written := entry.String() + line
 		entry.Reset()
-		key, value := splitProperty(written)
+		key, rawValue := splitProperty(written)
 		key, keyOK := unescapeProperty(key)
-		value, valueOK := unescapeProperty(value)
+		value, valueOK := unescapeProperty(rawValue)
 		if !keyOK || !valueOK {
-			return nil, &syntaxError{first, `\u must be followed by four hexadecimal digits; write \\ for a backslash`}
+			return nil, &SyntaxError{first, `\u must be followed by four hexadecimal digits; write \\ for a backslash`}
 		}
-		if len(properties) == maxValues {
-			return nil, &syntaxError{first, "too many properties for a broker.conf"}
+		if len(properties) == maxProperties {
+			return nil, &SyntaxError{first, fmt.Sprintf("more than %d properties", maxProperties)}
 		}
-		properties = append(properties, property{key, value, first, written})
+		properties = append(properties, Property{key, value, first, written, rawValue})
 	}
 	return properties, nil
 }
