@@ -65,9 +65,15 @@ var trailingBlankLines = regexp.MustCompile(`\n\s*$`)
 // ReadSecret is the text of a file without the end of its line. An empty one is an error: it is
 // being written, and must not pass for "no password".
 func ReadSecret(path string) (string, error) {
-	text, err := textfile.Read(path)
+	text, err := readKeyFile(path)
 	if err != nil {
 		return "", err
+	}
+	if textfile.IsBinary(text) { // a key of random bytes, which decoding would change
+		return strings.TrimRight(string(text), "\r\n"), nil
+	}
+	if text, err = textfile.Decode(text); err != nil {
+		return "", fmt.Errorf("read %s: %w", path, err)
 	}
 	secret := trailingBlankLines.ReplaceAllString(string(text), "")
 	if secret == "" {

@@ -53,3 +53,11 @@ func TestOtherContentOfAFileIsAChangeThatTellsNothing(t *testing.T) {
 		t.Errorf("%+v", changes)
 	}
 }
+
+func TestBinarySecretIsNotDecoded(t *testing.T) {
+	for _, secret := range []string{"\x9c\r\xf1\r\nk", "\x9c\x00\xf1k", "ab\x00\x80", "caf\xe9"} {
+		if got, err := ReadSecret(write(t, secret+"\n")); got != secret || err != nil {
+			t.Errorf("got %q, %v; want %q", got, err, secret)
+		}
+	}
+}

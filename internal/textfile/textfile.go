@@ -61,6 +61,11 @@ func Decode(data []byte) ([]byte, error) {
 	return text, nil
 }
 
+// IsBinary reports whether data is neither valid UTF-8 nor starts with a UTF-16 byte order mark.
+func IsBinary(data []byte) bool {
+	return !utf8.Valid(data) && !bytes.HasPrefix(data, []byte{0xff, 0xfe}) && !bytes.HasPrefix(data, []byte{0xfe, 0xff})
+}
+
 // utf16Order returns the byte order of UTF-16 text, or nil for other data. Without a byte order mark,
 // the first character must be in Latin-1, so that one of its bytes is zero.
 func utf16Order(data []byte) binary.ByteOrder {
