@@ -45,6 +45,9 @@ func onLog(kind faultfs.Kind, f func(op faultfs.Op) error) func(faultfs.Op) *fau
 
 // blockFlush makes every flush of the log wait until release is called.
 func blockFlush(disk *faultfs.FS) (release func()) {
+	// Let the spool finish preparing its segment. If that sync blocked, a flush would wait for the
+	// segment's mutex, and virtual time would stop.
+	synctest.Wait()
 	flush := make(chan struct{})
 	disk.SetHook(onLog(faultfs.Sync, func(faultfs.Op) error { <-flush; return nil }))
 	return sync.OnceFunc(func() { close(flush) })
