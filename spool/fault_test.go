@@ -62,6 +62,7 @@ func testNothingUndurableIsReadable(t *testing.T) {
 	if err := q.Wait(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
+	synctest.Wait() // so that the hook cannot block the preparation of a segment
 	blocked, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
