@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/knadh/koanf/providers/confmap"
 	"github.com/knadh/koanf/v2"
@@ -65,6 +66,10 @@ var knownProperties = sync.OnceValue(func() []string {
 
 // camelCase matches names in the style of Apache's properties.
 var camelCase = regexp.MustCompile(`^[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*$`)
+
+// tuningProperty matches the vocabulary of Apache's several hundred broker properties that Sluice ignores.
+var tuningProperty = regexp.MustCompile(`(?i)broker|message|msg|commit|consume|subscription|topic|queue|transaction|` +
+	`threadpool|flush|transient|mapp?ed|pagecache|polling|slave|epoll|server(socket|worker|selector|channel)|^(ha(listen|master|send)|timer|disk|store)`)
 
 // A brokerConfReader translates properties into keys.
 type brokerConfReader struct {
@@ -127,7 +132,9 @@ func detectOtherFormat(properties []javaprops.Property) *syntaxError {
 			return &syntaxError{p.Line, p.Key + " is a key of Sluice's YAML format, but " + fix}
 		case slices.Contains(knownProperties(), p.Key):
 			recognized = true
-		case !camelCase.MatchString(p.Key) || strings.HasPrefix(p.Raw, p.Key+":"):
+		case camelCase.MatchString(p.Key) && tuningProperty.MatchString(p.Key) && !strings.HasPrefix(p.Raw, p.Key+":") && !strings.Contains(p.Value, `"`):
+			recognized = true
+		default:
 			foreignLine = cmp.Or(foreignLine, p.Line)
 		}
 	}
@@ -197,6 +204,10 @@ func (r *brokerConfReader) setAlias(key string, p javaprops.Property) {
 		}
 		r.note(p, cause) // a store may exist under this name
 	}
+	if n.format == formatPath {
+		r.setPath(key, p)
+		return
+	}
 	if n.kind != boolean && len(n.aliasArgs) == 0 {
 		r.set(key, p.Value, p.Line)
 		return
@@ -212,6 +223,20 @@ func (r *brokerConfReader) setAlias(key string, p javaprops.Property) {
 		r.problem(p.Key, p.Line, "%q is not a whole number of %s; write digits only", value, n.aliasArgs[0])
 	default:
 		r.set(key, value+n.aliasArgs[0], p.Line)
+	}
+}
+
+// setPath keeps using a directory whose name has the backslashes as written. The first release did
+// not read them as escapes, and another directory would not have its messages.
+func (r *brokerConfReader) setPath(key string, p javaprops.Property) {
+	switch written := strings.TrimSpace(p.RawValue); {
+	case written != p.Value && isDirectory(written):
+		r.note(p, "names an existing directory with backslashes, so they are not read as escapes; double them")
+		r.set(key, written, p.Line)
+	case strings.ContainsFunc(p.Value, unicode.IsControl):
+		r.problem(p.Key, p.Line, "Java reads a backslash as an escape, which gives the path %q; separate directories with /", p.Value)
+	default:
+		r.set(key, p.Value, p.Line)
 	}
 }
 

@@ -162,6 +162,8 @@ func (e *environment) placeholder(n *node, inside string, depth int) (string, er
 	switch {
 	case n.format == formatTemplate && templateField.MatchString(inside):
 		return "${" + inside + "}", nil
+	case n.format == formatPath && inside == "user.home": // as in Apache's documentation
+		return e.expandHome("~")
 	case m == nil && (strings.HasPrefix(inside, "file:") || strings.HasPrefix(inside, "credential:")):
 		return "", errors.New("${file:…} and ${credential:…} must be the whole value of a password, token or secret key")
 	case m == nil:

@@ -205,6 +205,8 @@ func TestBrokerConfForms(t *testing.T) {
 		{"brokerIP1=fd00::1\nlistenPort=${N}", "broker.advertise", "[fd00::1]:7"},
 		{"fileReservedTime=${N}", "broker.store.max_age", "7h"},
 		{"authenticationEnabled=${ON}", "access.authentication", "true"},
+		{"storePathRootDir=${user.home}/store", "broker.store.dir", "/home/u/store"},
+		{"sendMessageThreadPoolNums=4\ncleanResourceInterval=1", "roles", "[broker]"},
 		{"flushDiskType=async_flush", "broker.flush", "async"},
 		{"storePathRootDir=~/s\nstorePathIndex=${HOME}/s/index", "broker.store.dir", "/home/u/s"},
 		{`initAuthenticationUser={"username":"u","password":"${PW}"}`, "access.admin.password", awkward},
@@ -216,6 +218,9 @@ func TestBrokerConfForms(t *testing.T) {
 		"roles: [sidecar]":                         ".yaml",
 		`{"roles": ["sidecar"]}`:                   ".yaml",
 		"brokerName=b\naccess.authentication=true": ":2: access.authentication is a key",
+		"tickTime=2000\ndataDir=/x":                "no broker property",
+		`brokerUrl = "tcp://a"`:                    "no broker property",
+		`storePathRootDir=D:\rocketmq\store`:       "separate directories with /",
 		"SLUICE_ROLES=sidecar":                     "no broker property",
 		"secretKey: hunter2":                       "no broker property",
 		`<?xml version="1.0"?>`:                    "no broker property",
@@ -224,6 +229,12 @@ func TestBrokerConfForms(t *testing.T) {
 		`storePathRootDir=C:\users`:                "four hexadecimal digits",
 		"brokerIP1=${UNSET}":                       "UNSET is not set",
 	})
+}
+
+func TestStoreWithBackslashesInItsNameIsKept(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), `D:\rocketmq\store`)
+	must(t, os.Mkdir(dir, 0o700))
+	checkForms(t, "a.conf", []form{{"storePathRootDir=" + dir, "broker.store.dir", dir}})
 }
 
 func TestWarnings(t *testing.T) {

@@ -58,6 +58,11 @@ func printBanner(w io.Writer, n *node.Node) {
 		fmt.Fprintf(w, "  %-18s %s\n", a.Name, a.Addr)
 	}
 	fmt.Fprintf(w, "  %-18s %s\n", "data", c.Data)
+	for _, store := range []struct{ role, dir string }{{configs.RoleBroker, c.Broker.Store.Dir}, {configs.RoleSidecar, c.Sidecar.Store.Dir}} {
+		if c.Has(store.role) && store.dir != "" {
+			fmt.Fprintf(w, "  %-18s %s\n", store.role+" store", store.dir)
+		}
+	}
 	door := n.Addr(node.SidecarHTTP)
 	if door == "" || c.Access.Authentication || !c.Has(configs.RoleBroker) || !c.Has(configs.RoleNamesrv) {
 		return
