@@ -118,8 +118,10 @@ func (d drip) byFile(t *testing.T) {
 	c.reset()
 	count := d.send(t, e, d.time)
 	e.Drained()
-	note(t, fmt.Sprintf("a message in %d topics costs", d.topics), fmt.Sprintf("≤ %g pages", maxPagesPerMessage), "%s", c.perMessage(count))
-	if pages := float64(c.total().pages) / float64(count); pages > maxPagesPerMessage {
+	note(t, fmt.Sprintf("a message in %d topics costs", d.topics), fmt.Sprintf("≤ %g pages, plus 2 MiB once", maxPagesPerMessage), "%s", c.perMessage(count))
+	// A new store preallocates consume queue chunks, which would dominate a short run.
+	const preallocatedPages = 2 << 20 / pageSize
+	if pages := float64(c.total().pages-preallocatedPages) / float64(count); pages > maxPagesPerMessage {
 		t.Errorf("%.2f pages were written per message", pages)
 	}
 	e.Child.Stop()
