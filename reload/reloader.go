@@ -120,6 +120,9 @@ func (r *Reloader) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
+// RunWithoutWatch is Run for a process that watches no files: it only ends health windows.
+func (r *Reloader) RunWithoutWatch(ctx context.Context) error { return r.judge(ctx) }
+
 func (r *Reloader) files() []string {
 	c := r.Config()
 	if r.loader.File == "" || !c.Reload.Watch {

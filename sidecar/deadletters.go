@@ -14,7 +14,7 @@ import (
 // openLetters comes before the lanes, which park in it; it calls them only once it runs.
 func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 	s.letters, err = deadletters.Open(deadletters.Options{
-		Settings: o.DeadLetters, Dir: filepath.Join(o.Dir, "dead-letters"), Logger: o.Logger, Cursors: sp.Cursors,
+		Settings: o.DeadLetters, Dir: filepath.Join(o.Dir, "dead-letters"), FS: o.FS, Logger: o.Logger, Cursors: sp.Cursors,
 		Send: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
 			return s.lanes.Resend(ctx, upstream, batch)
 		},

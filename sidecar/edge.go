@@ -7,7 +7,7 @@ import (
 
 // openEdge reads who the sidecar is to its upstreams, and tells their senders.
 func (s *Sidecar) openEdge(o Options, sp *spool.Spool) (err error) {
-	if s.edge, err = edge.Open(edge.Options{Dir: o.Dir, Spool: sp, ID: o.EdgeID, Logger: o.Logger}); err == nil {
+	if s.edge, err = edge.Open(edge.Options{Dir: o.Dir, FS: o.FS, Spool: sp, ID: o.EdgeID, Logger: o.Logger}); err == nil {
 		s.attach(o.Upstreams)
 	}
 	return err

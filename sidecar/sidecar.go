@@ -25,6 +25,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // Options configure a Sidecar.
@@ -49,6 +50,7 @@ type Options struct {
 	Downlinks     downlink.Settings // their senders and back-off are taken from Upstreams
 	Access        *access.Control   // who may do what at the RocketMQ door; nil: see broker.Options
 	Logger        *slog.Logger
+	FS            segment.FS // of the files in Dir; nil: the operating system's
 }
 
 // RocketMQDoor is the door for RocketMQ clients; without Listen and Unix it is shut.
@@ -133,7 +135,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	queues := &queueCounts{fallback: o.DefaultQueues}
 	engine, err := broker.New(broker.Options{
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: s.streams, Farewell: o.farewell(),
-		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name,
+		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
 		AutoQueues: queues.forTopic, ForwardDelayed: true, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
 	}, sp)

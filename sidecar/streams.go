@@ -8,7 +8,7 @@ import (
 // openStreams comes before the engine, whose gate they are; they are attached when the lanes are there.
 func (s *Sidecar) openStreams(o Options, sp *spool.Spool) (err error) {
 	s.streams, err = streams.New(streams.Options{
-		Settings: o.Streams, Spool: sp, Dir: o.Dir, Logger: o.Logger,
+		Settings: o.Streams, Spool: sp, Dir: o.Dir, FS: o.FS, Logger: o.Logger,
 		Readers: func(topic string) []string {
 			if s.lanes == nil { // the engine recovers; lanes make their cursors before anything runs
 				return nil

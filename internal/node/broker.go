@@ -32,7 +32,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 	}
 	engine, err := broker.New(broker.Options{
 		Listen: b.Listen, VIPChannel: vipChannelEnabled(c), Advertise: b.Advertise, Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
-		Dir: storeDir(c, configs.RoleBroker, b.Store), Access: n.auth.control, Signer: n.auth.signer,
+		Dir: storeDir(c, configs.RoleBroker, b.Store), FS: n.options.FS, Access: n.auth.control, Signer: n.auth.signer,
 		AutoCreateTopics: b.AutoCreateTopic, DefaultQueues: int(b.DefaultQueues), TagsOnly: !b.PropertyFilter,
 		DelayLevels: levels, MaxDelay: time.Duration(b.MaxDelay), NoRecall: !b.Recall,
 		LightQueues: b.LightQueues, SlaveReads: b.SlaveReads, TraceTopic: b.TraceTopic, StoreReplies: b.StoreReplies,

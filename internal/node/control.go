@@ -28,7 +28,6 @@ func ControlSockets(dataDir string) (paths []string) {
 }
 
 // ControlHandler returns the API that the control socket serves. It does not authenticate callers.
-// With Options.Network it lacks the reload routes, because nothing would end their health window.
 func (n *Node) ControlHandler() http.Handler { return &n.routes }
 
 // openControlSocket binds the control socket. Messages flow without it, so a failure is only logged.

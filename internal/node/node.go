@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // stopTimeout bounds a clean shutdown. The next start recovers whatever had not stopped by then.
@@ -38,6 +39,8 @@ type Options struct {
 	// testing/synctest, such a node has no control socket and watches no files: use ControlHandler
 	// and Reload instead.
 	Network sockets.Network
+	// FS, if not nil, holds the stores of the broker and the sidecar, so that tests can cut the power.
+	FS segment.FS
 }
 
 // A ConfigError means that the configuration could not be loaded, so nothing was opened.
@@ -106,8 +109,10 @@ func (n *Node) open(inputs *sockets.Set) error {
 		return err
 	}
 	n.reloader.Attach(reloadTarget{n}, n.log)
-	if n.options.Network == nil {
-		n.reloader.Mount(&n.routes)
+	n.reloader.Mount(&n.routes)
+	if n.options.Network != nil {
+		n.supervisor.add("reload", n.reloader.RunWithoutWatch)
+	} else {
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
 		n.supervisor.add("certificates", n.certs.watch)

@@ -19,7 +19,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 		return err
 	}
 	o := sidecar.Options{
-		Dir: storeDir(c, configs.RoleSidecar, s.Store), EdgeID: s.EdgeID,
+		Dir: storeDir(c, configs.RoleSidecar, s.Store), FS: n.options.FS, EdgeID: s.EdgeID,
 		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage),
 		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,

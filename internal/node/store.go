@@ -45,7 +45,7 @@ func (n *Node) openStore(role string, o spool.Options) (*spool.Spool, error) {
 	if store := n.stores[role]; store != nil {
 		return store, nil
 	}
-	o.Logger = n.log.With("store", role)
+	o.Logger, o.FS = n.log.With("store", role), n.options.FS
 	store, err := spool.Open(o)
 	if err != nil {
 		return nil, err
