@@ -51,6 +51,8 @@ func New(o Options) (*Client, error) {
 		keys:   newUniqueKeys(ip),
 	}
 	c.remote = remoting.NewClient(remoting.ClientOptions{
+		ConnectTimeout: max(o.CallTimeout, remoting.DefaultConnectTimeout),
+
 		TLS:     o.TLS,
 		Unix:    slices.ContainsFunc(o.NameServers, isSocket),
 		Network: o.Network,

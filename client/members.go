@@ -149,6 +149,14 @@ func (c *Client) heartbeatAll(ctx context.Context) {
 			// handle one that was given up after the unregistering that follows.
 			call, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.o.CallTimeout)
 			defer cancel()
+			// A long CallTimeout must not delay the shutdown.
+			defer context.AfterFunc(ctx, func() {
+				select {
+				case <-call.Done():
+				case <-time.After(remoting.DefaultCallTimeout):
+					cancel()
+				}
+			})()
 			cmd := protocol.NewRequest(protocol.Heartbeat, nil, body)
 			if _, err := c.CallOK(call, addr, cmd); err != nil && ctx.Err() == nil {
 				c.logger.Warn("heartbeat failed", "broker", addr, "err", err)

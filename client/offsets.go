@@ -73,5 +73,6 @@ func (c *Client) callMaster(ctx context.Context, mq protocol.MessageQueue, cmd *
 	if !ok {
 		return nil, fmt.Errorf("%s: %w: broker %s is not in the route of %s", cmd.RequestCode(), ErrUnavailable, mq.BrokerName, mq.Topic)
 	}
+	cmd.AddField("bname", mq.BrokerName) // Apache's proxy selects the broker by this field
 	return c.CallOK(ctx, addr, cmd)
 }

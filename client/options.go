@@ -30,7 +30,7 @@ type Options struct {
 
 	Network sockets.Network // dials servers; nil: the operating system's
 
-	CallTimeout       time.Duration // one call whose context has no deadline; default 3 s
+	CallTimeout       time.Duration // one call whose context has no deadline, and a handshake (at least 3 s); default 3 s
 	RouteInterval     time.Duration // default 30 s
 	HeartbeatInterval time.Duration // default 30 s
 	StopTimeout       time.Duration // consumers' last commits and unregistering, at Run's end; default 5 s
