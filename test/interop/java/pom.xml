@@ -11,6 +11,7 @@
     <module>client498</module>
     <module>apache540</module>
     <module>apache497</module>
+    <module>proxy540</module>
   </modules>
   <properties>
     <maven.compiler.release>8</maven.compiler.release>
