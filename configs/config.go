@@ -343,8 +343,10 @@ type Upstream struct {
 	Stream string `koanf:"stream" kind:"nats"`
 	// Subject to publish to. `{stream}`, `{topic}` and `{queue}` are replaced.
 	Subject string `koanf:"subject" kind:"nats" default:"{stream}.{topic}"`
-	// Limit on unacknowledged messages. Nearby servers get fewer.
-	MaxPending int64 `koanf:"max_pending" kind:"nats" default:"4096" range:"1,1048576"`
+	// JetStream domain of the stream, if it is not that of the server in `url`.
+	Domain string `koanf:"domain" kind:"nats"`
+	// Limit on unacknowledged messages.
+	MaxPending int64 `koanf:"max_pending" kind:"nats" default:"32768" range:"1,1048576"`
 	// Create the stream if it does not exist.
 	CreateStream bool `koanf:"create_stream" kind:"nats" default:"false"`
 	// Replica count of a created stream.
@@ -353,7 +355,7 @@ type Upstream struct {
 	DuplicateWindow Duration `koanf:"duplicate_window" kind:"nats" default:"2m"`
 	// Declares that all readers decompress bodies according to the `Sluice-Content-Encoding` header.
 	ContentEncoding bool `koanf:"content_encoding" kind:"nats" default:"false"`
-	// Credentials file, as written by nsc.
+	// Credentials file, as written by nsc, or a file that holds only an nkey seed.
 	Credentials string `koanf:"credentials" kind:"nats" format:"path" file:"true"`
 	// User name.
 	User string `koanf:"user" kind:"nats"`
@@ -361,10 +363,14 @@ type Upstream struct {
 	Password string `koanf:"password" kind:"nats" secret:"true"`
 	// Authentication token.
 	Token string `koanf:"token" kind:"nats" secret:"true"`
+	// Prefix of the subjects on which the sidecar receives responses.
+	InboxPrefix string `koanf:"inbox_prefix" kind:"nats" default:"_INBOX"`
+	// Start with the TLS handshake, for a server with `handshake_first`. Implies TLS.
+	TLSFirst bool `koanf:"tls_first" kind:"nats" default:"false"`
 
 	// TLS for connections to the upstream.
 	TLS ClientTLS `koanf:"tls"`
-	// Timeout of one request or acknowledgement.
+	// Timeout of a handshake, request or acknowledgement. It does not run while bytes move.
 	Timeout Duration `koanf:"timeout" default:"10s"`
 	// Limits of one batch read from the spool.
 	Batch Batch `koanf:"batch"`
@@ -381,7 +387,7 @@ type Upstream struct {
 	Profile string `koanf:"profile" default:"default" reload:"live"`
 	// Percentage of the link for live data, up to 90. With 0 nothing overtakes the backlog.
 	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live"`
-	// Silence that counts as a stall, and the time limit of one attempt. At least `timeout`.
+	// Time without progress that counts as a stall. Moving bytes are progress. At least `timeout`.
 	StallAfter Duration `koanf:"stall_after" default:"1m" reload:"live"`
 	// How long the upstream must fail before lanes use a failover upstream.
 	FailoverAfter Duration `koanf:"failover_after" default:"30s" reload:"live"`
@@ -401,8 +407,8 @@ type Batch struct {
 type Backoff struct {
 	// Upper bound of the first wait.
 	Min Duration `koanf:"min" default:"1s"`
-	// Upper bound of every wait.
-	Max Duration `koanf:"max" default:"5m"`
+	// Upper bound of every wait. The default rises to `min` if that is larger.
+	Max Duration `koanf:"max" default:"15s"`
 }
 
 // A Lane sends the topics that match one of its patterns to one upstream. A topic that several

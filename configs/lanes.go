@@ -35,7 +35,7 @@ func (k *checker) upstream(key string, u Upstream) {
 	k.link(key, u)
 	k.positive(key+".timeout", u.Timeout)
 	k.positive(key+".backoff.min", u.Backoff.Min)
-	if u.Backoff.Max < u.Backoff.Min {
+	if u.Backoff.Max < u.Backoff.Min && k.c.given(key+".backoff.max") {
 		k.clash(key+".backoff.max", key+".backoff.min", "%s is less than min, %s", u.Backoff.Max, u.Backoff.Min)
 	}
 	if u.Batch.Bytes < 4096 || u.Batch.Bytes > MaxBatchBytes {
@@ -58,6 +58,12 @@ func (k *checker) nats(key string, u Upstream) {
 		k.failf(key+".subject", "%q lacks {topic}: all topics would fall into one subject", u.Subject)
 	} else if strings.ContainsAny(u.Subject, " \t*>") || strings.Contains("."+u.Subject+".", "..") || u.Subject[0] == '$' {
 		k.failf(key+".subject", "%q is not a subject that can be published to", u.Subject)
+	}
+	if strings.ContainsAny(u.Domain, " \t\r\n.*>") {
+		k.failf(key+".domain", "%q is not a JetStream domain: no spaces, dots, * or >", u.Domain)
+	}
+	if strings.ContainsAny(u.InboxPrefix, " \t\r\n*>") || strings.Contains("."+u.InboxPrefix+".", "..") {
+		k.failf(key+".inbox_prefix", "%q is not a subject prefix such as _INBOX_edge: no spaces, wildcards or empty tokens", u.InboxPrefix)
 	}
 	k.createStream(key, u)
 	ways := 0

@@ -54,7 +54,7 @@ func TestDefaultsOfAnUpstreamFitItsKind(t *testing.T) {
 		"sidecar.upstreams.jet.kind=nats", "sidecar.upstreams.jet.url=nats://127.0.0.1:4222", "sidecar.upstreams.jet.stream=EDGE",
 		"sidecar.upstreams.jet.batch.bytes=2MiB",
 	}})
-	if jet := c.Sidecar.Upstreams["jet"]; jet.Batch != (Batch{4096, 2 << 20}) || jet.MaxPending != 4096 {
+	if jet := c.Sidecar.Upstreams["jet"]; jet.Batch != (Batch{4096, 2 << 20}) || jet.MaxPending != 32768 {
 		t.Errorf("jet: %+v", jet)
 	}
 	if core := c.Sidecar.Upstreams["core"]; core.Batch != (Batch{1024, 1 << 20}) {
@@ -101,7 +101,7 @@ sidecar:
 		t.Fatalf("%+v", c.Sidecar)
 	}
 	jet := c.Sidecar.Upstreams["jet"]
-	if jet.Subject != "{stream}.{topic}" || jet.Group != "" || jet.Backoff.Max.String() != "5m" {
+	if jet.Subject != "{stream}.{topic}" || jet.Group != "" || jet.Backoff.Max.String() != "15s" {
 		t.Errorf("jet: %+v", jet)
 	}
 	if got := c.Origin("sidecar.lanes[0].topics").Line; got != 5 {
@@ -279,7 +279,7 @@ func TestClashesNameWhatWasSet(t *testing.T) {
 		"broker.listen=0.0.0.0:10911":            "--set: broker.advertise: must be given",
 		"broker.store.segment=1MiB":              "--set: broker.max_message: a message of 4MiB does not fit",
 		"sidecar.store.segment=1GiB":             "",
-		"sidecar.upstreams.core.backoff.min=6m":  "--set: sidecar.upstreams.core.backoff.max: 5m is less than min, 6m",
+		"sidecar.upstreams.core.backoff.min=6m":  "", // the default of max rises with it
 		"sidecar.upstreams.core.backoff.max=1ms": "--set: sidecar.upstreams.core.backoff.max",
 	} {
 		_, err := Loader{Set: []string{set}}.Load()

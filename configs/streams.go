@@ -41,7 +41,7 @@ type Stream struct {
 	Order string `koanf:"order" oneof:"queue,key,none,latest-wins"`
 	// Property that holds a message's ordering key.
 	OrderingKey string `koanf:"ordering_key"`
-	// Compression on the way upstream. Empty means `none`.
+	// Compression on the way upstream. Empty means `zstd` to a Sluice broker and `none` otherwise.
 	Compression string `koanf:"compression" oneof:"none,zstd,lz4"`
 	// Whether a dead letter blocks later messages with its ordering key.
 	Poison string `koanf:"poison" oneof:"skip,block-key"`

@@ -84,6 +84,8 @@ func TestValidateSidecar(t *testing.T) {
 		{"subject with wildcard", []string{nats, jetLane, "sidecar.upstreams.jet.subject=edge.{topic}.*"}, "is not a subject that can be published to"},
 		{"replicas of no stream", []string{nats, jetLane, "sidecar.upstreams.jet.replicas=3"}, "without create_stream"},
 		{"replicas", []string{nats, jetLane, "sidecar.upstreams.jet.replicas=3", "sidecar.upstreams.jet.create_stream=true"}, ""},
+		{"domain with a dot", []string{nats, jetLane, "sidecar.upstreams.jet.domain=a.b"}, "is not a JetStream domain"},
+		{"inbox prefix with a wildcard", []string{nats, jetLane, "sidecar.upstreams.jet.inbox_prefix=in.>"}, "is not a subject prefix"},
 		{"nothing pending", []string{nats, jetLane, "sidecar.upstreams.jet.max_pending=0"}, "want 1 to 1048576"},
 		{"batch larger than a request", []string{"sidecar.upstreams.core.batch.bytes=8MiB"}, "want 4KiB to 4MiB"},
 		{"two credentials", []string{nats, jetLane, "sidecar.upstreams.jet.token=t", "sidecar.upstreams.jet.credentials=f"}, "exclude each other"},

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,7 +32,11 @@ type NATSOptions struct {
 
 	User, Password  string
 	Token           string
-	CredentialsFile string // JWT and seed, as made by nsc
+	CredentialsFile string // JWT and seed, as made by nsc, or only an nkey seed
+
+	TLSFirst    bool   // start the TLS handshake before the server's greeting; implies TLS
+	InboxPrefix string // prefix of reply subjects; default "_INBOX"
+	Domain      string // JetStream domain of the stream; empty: that of the connected server
 
 	// Stream, when set, is the only stream that may take the messages: a subject
 	// that leads to another one is an error.
@@ -42,8 +47,7 @@ type NATSOptions struct {
 	// '_'.
 	Subject string
 
-	// MaxPending is the most messages without acknowledgement at once; default 4096.
-	// On a connection to a near server fewer are, see nearWindow.
+	// MaxPending is the most messages without acknowledgement at once; default 32768.
 	MaxPending int
 
 	AckTimeout time.Duration // of one message; default 10 s
@@ -83,6 +87,9 @@ func (o NATSOptions) withDefaults() (NATSOptions, error) {
 	if o.Name == "" {
 		o.Name = "sluice"
 	}
+	if o.InboxPrefix == "" {
+		o.InboxPrefix = "_INBOX"
+	}
 	if o.Subject == "" {
 		o.Subject = "sluice.{topic}"
 	}
@@ -91,7 +98,7 @@ func (o NATSOptions) withDefaults() (NATSOptions, error) {
 		return o, fmt.Errorf("subject %q is not one that can be published to", o.Subject)
 	}
 	if o.MaxPending == 0 {
-		o.MaxPending = 4096
+		o.MaxPending = 32768
 	}
 	if o.MaxPending < 0 {
 		return o, fmt.Errorf("max pending %d is negative", o.MaxPending)
@@ -259,6 +266,8 @@ func (s *NATS) connectOptions(ctx context.Context, socket *atomic.Pointer[net.Co
 		nats.Name(s.o.Name),
 		nats.SetCustomDialer(contextDialer{ctx, sockets.OrSystem(s.o.Network), socket}),
 		nats.NoReconnect(),
+		nats.Timeout(s.o.AckTimeout),
+		nats.CustomInboxPrefix(s.o.InboxPrefix),
 		nats.SkipSubjectValidation(), // withDefaults and subjectToken see to it
 		nats.PingInterval(20 * time.Second),
 		nats.FlusherTimeout(10 * time.Second),
@@ -266,6 +275,9 @@ func (s *NATS) connectOptions(ctx context.Context, socket *atomic.Pointer[net.Co
 	}
 	if s.o.TLS != nil {
 		opts = append(opts, nats.Secure(s.o.TLS))
+	}
+	if s.o.TLSFirst {
+		opts = append(opts, nats.TLSHandshakeFirst())
 	}
 	if s.o.User != "" {
 		opts = append(opts, nats.UserInfo(s.o.User, s.o.Password))
@@ -367,3 +379,20 @@ func (s *NATS) Stats() Stats { return s.ledger.withDoubts(s.counts()) }
 
 // UseLedger gives the sender its identity and memory. It is called before any other method.
 func (s *NATS) UseLedger(l *Ledger) { s.ledger = l }
+
+// Domain returns the configured JetStream domain, or "" for that of the connected server.
+func (s *NATS) Domain() string { return s.o.Domain }
+
+// Destination returns a text that is equal for two senders with the same servers, domain, stream
+// and subject template. It contains no credentials and does not depend on the order of the servers.
+func (s *NATS) Destination() string {
+	servers := strings.Split(withoutUsers(s.o.URL), ",")
+	for i, server := range servers {
+		if _, host, ok := strings.Cut(server, "://"); ok {
+			server = host
+		}
+		servers[i] = strings.ToLower(strings.Trim(server, " /"))
+	}
+	slices.Sort(servers)
+	return fmt.Sprintf("nats %s domain=%s stream=%s subject=%s", strings.Join(slices.Compact(servers), ","), s.o.Domain, s.o.Stream, s.o.Subject)
+}

@@ -22,6 +22,9 @@ const (
 	// in milliseconds since 1970, as decimal numbers: "3/100200/1700000000007".
 	HeaderOrigin = "Sluice-Origin"
 
+	// HeaderUniqueKey holds the message's unique key, which Nats-Msg-Id may extend.
+	HeaderUniqueKey = "Sluice-Unique-Key"
+
 	HeaderTopic    = "Sluice-Topic" // only where the subject does not name it
 	HeaderKeys     = "Sluice-Keys"  // separated by one space
 	HeaderTags     = "Sluice-Tags"

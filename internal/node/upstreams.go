@@ -45,6 +45,7 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 	}
 	o := upstream.NATSOptions{
 		URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
+		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,
 		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
 		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
 	}
@@ -67,7 +68,7 @@ func forwardingOptions(name string, u configs.Upstream, sender upstream.Sender) 
 	return lanes.Upstream{
 		Name: name, Sender: sender,
 		Limit:    spool.Limit{Messages: int(u.Batch.Messages), Bytes: int(u.Batch.Bytes)},
-		Backoff:  upstream.Backoff{Min: time.Duration(u.Backoff.Min), Max: time.Duration(u.Backoff.Max)},
+		Backoff:  upstream.Backoff{Min: time.Duration(u.Backoff.Min), Max: time.Duration(max(u.Backoff.Max, u.Backoff.Min))},
 		Profiles: LinkProfiles(u), Profile: u.Profile, FreshShare: float64(u.FreshShare) / 100,
 		StallAfter:    time.Duration(max(u.StallAfter, u.Timeout)), // the default must not cut a long timeout short
 		FailoverAfter: time.Duration(u.FailoverAfter),

@@ -31,8 +31,33 @@ func compareConfig(t *testing.T, env []string, args ...string) surface {
 		if key := "sidecar.doors.tail.files[0].from"; v == released && s[key] == `""` {
 			s[key] = "beginning"
 		}
+		if v == released {
+			applyRetunedDefaults(s)
+		}
 		return s
 	})
+}
+
+// retunedDefaults lists the defaults that differ from the release on purpose. They affect only
+// speed, and no file in testdata sets these keys to the old value.
+var retunedDefaults = []struct {
+	key      *regexp.Regexp
+	old, now string
+}{
+	// Forwarding resumes within 30 s of a link's return.
+	{regexp.MustCompile(`^sidecar\.upstreams\.\w+\.backoff\.max$`), "5m", "15s"},
+	// 4096 messages in flight limit a link with a round trip of 200 ms to 20,000 a second.
+	{regexp.MustCompile(`^sidecar\.upstreams\.\w+\.max_pending$`), "4096", "32768"},
+}
+
+func applyRetunedDefaults(s surface) {
+	for key, value := range s {
+		for _, d := range retunedDefaults {
+			if value == d.old && d.key.MatchString(key) {
+				s[key] = d.now
+			}
+		}
+	}
 }
 
 func TestConfigKeysAndDefaults(t *testing.T) {
