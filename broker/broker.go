@@ -240,7 +240,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, gate: o.Gate}
 	answering := &parts{
-		sender:  &sender{admission: admission, spool: sp, counters: b.counters, stats: b.stats, broker: o.Name, resent: returns.resent, asked: b.clients.Asked},
+		sender:  &sender{admission: admission, spool: sp, counters: b.counters, stats: b.stats, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen},
 		returns: returns,
 		locks:   queueLocks,
 		replier: replier,

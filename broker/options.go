@@ -62,6 +62,8 @@ type Options struct {
 	Guard func(*remoting.Conn) remoting.Guard
 
 	Gate Gate // stands between every door and the log; nil: all that fits is stored
+	// Screen (may be nil) checks the messages of RocketMQ producers before they are stored.
+	Screen Screen
 
 	TLS *tls.Config // nil: plain only
 	// Access decides who may do what, and may be shared with other roles. Nil opens a table of

@@ -28,6 +28,7 @@ type sender struct {
 	// resent decides about messages to retry topics; see returns.resent.
 	resent func(m *message.Message, h *protocol.SendMessageRequest, version int32) (props []byte, err error)
 	broker string // its name, for recall handles
+	screen Screen // may be nil
 }
 
 // streams makes a sendStream for each connection that sends.
@@ -55,6 +56,7 @@ type sendStream struct {
 	staged  message.Message
 	entries []message.Message
 	props   []byte
+	kept    []byte // properties of the current request that passed the screen
 	ids     []byte
 	// transactions are the unique keys of half messages: their producers are told them.
 	transactions []byte
@@ -117,7 +119,7 @@ func (s *sendStream) stage(req *protocol.Command) error {
 		o.queueID = m.QueueID
 	}
 	before := s.batch.Size()
-	s.wait = false
+	s.wait, s.kept = false, s.kept[:0]
 	if h.Batch {
 		o.first, o.count, err = s.stageBatch(req, m)
 	} else {
@@ -155,6 +157,10 @@ func (s *sendStream) queue(topic string, id int32) *spool.Queue {
 }
 
 func (s *sendStream) stageOne(req *protocol.Command, m *message.Message, props []byte) (int, error) {
+	props, err := s.screened(m.Topic, props)
+	if err != nil {
+		return 0, err
+	}
 	traits, err := s.inspect(m, props)
 	if err == nil && traits.light {
 		err = s.mayReach(s.conn, req, props)
@@ -192,7 +198,10 @@ func (s *sendStream) stageBatch(req *protocol.Command, head *message.Message) (f
 		return 0, 0, tooLarge(len(head.Body), s.maxMessage)
 	}
 	s.entries, s.props = s.entries[:0], s.props[:0]
-	err = message.EachBatchEntry(head.Body, func(e *message.Message) error {
+	err = message.EachBatchEntry(head.Body, func(e *message.Message) (err error) {
+		if e.Properties, err = s.screened(head.Topic, e.Properties); err != nil {
+			return err
+		}
 		m := *head
 		m.Flag, m.Body, m.Properties = e.Flag, e.Body, e.Properties
 		traits, err := s.inspect(&m, e.Properties)

@@ -137,6 +137,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: s.streams, Farewell: o.farewell(),
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
+		Screen: ingest.Screen, TraceTopic: true,
 		AutoQueues: queues.forTopic, ForwardDelayed: true, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
 	}, sp)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // A Door is the beginning of the Path for one protocol. Its methods are safe for concurrent use,
@@ -45,6 +46,9 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 	}
 	if err := d.MaySend(c, topic); err != nil || len(messages) == 0 {
 		return nil, err
+	}
+	if topic == streams.GapTopic {
+		return nil, d.deny(errGapTopic)
 	}
 	t := drafts.Get().(*draft)
 	defer func() { clear(t.messages); drafts.Put(t) }()

@@ -27,12 +27,13 @@ type Message struct {
 	BornTimestamp int64           // ms since 1970; now when 0
 }
 
-// A Property is one that a producer has set. One with an empty name or value is left out.
+// A Property is one that a producer has set. One with an empty name or value is left out, as is
+// one by which sidecars route messages.
 type Property struct{ Name, Value string }
 
 // Reserved reports whether the name of a property is RocketMQ's or Sluice's own.
 func Reserved(name string) bool {
-	return message.IsSystemProperty(name) || strings.HasPrefix(name, "SLUICE_")
+	return message.IsSystemProperty(name) || strings.HasPrefix(name, reservedPrefix)
 }
 
 func (m *Message) attributes() [4]Property {
@@ -50,7 +51,7 @@ func (m *Message) Check() error {
 		}
 	}
 	for _, p := range m.Properties {
-		if Reserved(p.Name) {
+		if message.IsSystemProperty(p.Name) || setterOf(p.Name) == byNobody {
 			return fmt.Errorf("property %.64q is reserved", p.Name)
 		}
 		if err := p.check(); err != nil {
@@ -70,7 +71,7 @@ func (p Property) check() error {
 
 // encode writes all properties into the room of buf.
 func (m *Message) encode(buf []byte) []byte {
-	buf = append(buf[:0], m.Encoded...)
+	buf = appendEncoded(buf[:0], m.Encoded)
 	for _, p := range m.attributes() {
 		buf = message.AppendProperty(buf, p.Name, p.Value)
 	}
@@ -78,7 +79,9 @@ func (m *Message) encode(buf []byte) []byte {
 		buf = message.AppendProperty(buf, message.PropertyTimerDeliverMillis, strconv.FormatInt(m.Due.UnixMilli(), 10))
 	}
 	for _, p := range m.Properties {
-		buf = message.AppendProperty(buf, p.Name, p.Value)
+		if setterOf(p.Name) == byProducer {
+			buf = message.AppendProperty(buf, p.Name, p.Value)
+		}
 	}
 	return buf
 }
