@@ -58,8 +58,12 @@ func (l *link) land(ctx context.Context, part string, arrivals []arrival, now cl
 	if len(arrivals) == 0 {
 		return nil
 	}
-	if err := l.store(ctx, part, arrivals, now); err != nil {
-		return err
+	for len(arrivals) > 0 {
+		plain := l.decompressPrefix(arrivals)
+		arrivals = arrivals[len(plain):]
+		if err := l.store(ctx, part, plain, now); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := lingering(ctx)
 	defer cancel()

@@ -14,6 +14,8 @@ import (
 	"github.com/sluicemq/sluice/upstream"
 )
 
+const headerUniqueKey = "Sluice-Unique-Key"
+
 var propertyOfHeader = map[string]string{
 	jetstream.MsgIDHeader: message.PropertyUniqueKey,
 	upstream.HeaderKeys:   message.PropertyKeys,
@@ -25,16 +27,19 @@ var propertyOfHeader = map[string]string{
 func (d delivery) arrival(orderingKey string) arrival {
 	sequence, stored := d.meta.Sequence.Stream, d.meta.Timestamp
 	a := arrival{
-		Message: ingest.Message{Body: d.Data(), BornTimestamp: stored.UnixMilli(), OrderingKey: orderingKey,
+		Message: ingest.Message{Body: d.Data, BornTimestamp: stored.UnixMilli(), OrderingKey: orderingKey,
 			ID: fmt.Sprintf("%016X%016X", stored.UnixNano(), sequence)},
 		properties: map[string]string{}, stored: stored, place: fmt.Sprintf("%s sequence %d", d.meta.Stream, sequence),
 	}
-	for header, values := range d.Headers() {
+	for header, values := range d.Header {
 		name, value := cmp.Or(propertyOfHeader[header], header), strings.Join(values, ",")
 		switch {
 		case name == upstream.HeaderFlag:
 			flag, _ := strconv.ParseInt(value, 10, 32)
 			a.Flag = int32(flag)
+		case name == upstream.HeaderEncoding && compressionFlags[value] != 0:
+			a.SysFlag = compressionFlags[value]
+		case name == headerUniqueKey:
 		case name == upstream.HeaderProperties:
 			more, _ := url.ParseQuery(value) // as far as it can be read
 			for name := range more {
@@ -45,6 +50,9 @@ func (d delivery) arrival(orderingKey string) arrival {
 			a.properties[strings.TrimPrefix(name, upstream.HeaderProperty)] = value
 		}
 	}
-	a.properties[PropertySubject] = d.Subject()
+	if key := d.Header.Get(headerUniqueKey); key != "" { // Nats-Msg-Id may be derived from it
+		a.properties[message.PropertyUniqueKey] = key
+	}
+	a.properties[PropertySubject] = d.Subject
 	return a
 }

@@ -3,7 +3,6 @@ package downlink
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +17,10 @@ const (
 	ackWait = 10 * time.Second
 	// callTimeout is long, for on a slow link an answer waits behind messages.
 	callTimeout = 30 * time.Second
+	// pullGrace is how long after a pull request's expiry the server's response may take.
+	pullGrace = 5 * time.Second
+	// maxHeldBytes bounds the messages beyond one batch that wait in memory to be put in order.
+	maxHeldBytes = 16 << 20
 )
 
 // A consumer reads from a durable pull consumer of JetStream.
@@ -31,12 +34,13 @@ type consumer struct {
 
 	// landed has the store times, by sequence, of the last batch: its acknowledgements may be lost.
 	landed map[uint64]time.Time
+	last   *checkpoint
 }
 
 // A delivery is a message that is not acknowledged yet.
 type delivery struct {
-	jetstream.Msg
-	meta *jetstream.MsgMetadata
+	*nats.Msg
+	meta *nats.MsgMetadata
 }
 
 func (c *consumer) session(ctx context.Context) error {
@@ -50,81 +54,93 @@ func (c *consumer) session(ctx context.Context) error {
 	ctx, lost := context.WithCancelCause(ctx)
 	defer lost(nil)
 	conn.SetClosedHandler(func(*nats.Conn) { lost(nats.ErrConnectionClosed) })
-	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(callTimeout))
-	if err != nil {
-		return err
+	conn.SetErrorHandler(cancelOnError(lost))
+	if c.last == nil { // another server's stream of the same name has another checkpoint
+		c.last = c.loadCheckpoint(fmt.Sprint(conn.Opts.Servers, c.apiPrefix(), c.Stream))
 	}
-	durable, err := c.subscribe(ctx, js)
-	if err == nil {
-		err = c.follow(ctx, durable)
-	}
+	err = c.consume(ctx, conn)
 	return fmt.Errorf("consumer %s of stream %s: %w", c.Group, c.Stream, cmp.Or(context.Cause(ctx), err))
 }
 
-// subscribe makes the consumer, or changes of one that exists what order and safety depend on.
-func (c *consumer) subscribe(ctx context.Context, js jetstream.JetStream) (jetstream.Consumer, error) {
-	config := jetstream.ConsumerConfig{Durable: c.Group, AckWait: ackWait}
-	durable, err := js.Consumer(ctx, c.Stream, c.Group)
-	if err == nil {
-		config = durable.CachedInfo().Config
-		if config.FilterSubject == c.From && config.AckPolicy == jetstream.AckExplicitPolicy &&
-			config.MaxAckPending == batchSize && config.MaxDeliver < 0 && !config.HeadersOnly {
-			return durable, nil
-		}
-	} else if !errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return nil, err
+// apiPrefix returns the prefix of JetStream API subjects in the upstream's domain.
+func (c *consumer) apiPrefix() string {
+	if up, ok := c.up.(interface{ Domain() string }); ok && up.Domain() != "" {
+		return "$JS." + up.Domain() + ".API."
 	}
-	config.FilterSubject, config.FilterSubjects, config.AckPolicy = c.From, nil, jetstream.AckExplicitPolicy
-	config.MaxAckPending, config.MaxDeliver, config.HeadersOnly = batchSize, -1, false
-	return js.CreateOrUpdateConsumer(ctx, c.Stream, config)
+	return jetstream.DefaultAPIPrefix
 }
 
-func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer) error {
-	held, size := map[uint64]delivery{}, 1
-	for {
+func (c *consumer) consume(ctx context.Context, conn *nats.Conn) error {
+	js, err := jetstream.NewWithAPIPrefix(conn, c.apiPrefix(), jetstream.WithDefaultTimeout(callTimeout))
+	if err != nil {
+		return err
+	}
+	durable, err := c.openDurable(ctx, js)
+	if err != nil {
+		return err
+	}
+	sub, err := conn.SubscribeSync(conn.NewInbox())
+	if err != nil {
+		return err
+	}
+	if err := sub.SetPendingLimits(-1, -1); err != nil { // pull requests bound it
+		return err
+	}
+	return c.follow(ctx, durable, &inbox{
+		conn: conn, sub: sub, held: map[uint64]delivery{},
+		pullSubject: c.apiPrefix() + "CONSUMER.MSG.NEXT." + c.Stream + "." + c.Group,
+	})
+}
+
+func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *inbox) error {
+	for size := 1; ; {
 		info, err := durable.Info(ctx) // which also finds a black hole
 		if err != nil {
 			return err
 		}
 		c.answered(whole, int64(info.NumPending)+int64(info.NumAckPending))
-		want := info.NumAckPending - len(held)
-		if want <= 0 {
-			// Servers before 2.10 do not tell their time.
-			if err := c.settle(ctx, held, clock{cmp.Or(info.TimeStamp, time.Now()), time.Now()}); err != nil {
+		// Servers before 2.10 do not tell their time.
+		now, config := clock{cmp.Or(info.TimeStamp, time.Now()), time.Now()}, info.Config
+		want := info.NumAckPending - len(in.held)
+		if want <= 0 || in.full() {
+			if want > 0 {
+				c.log.Warn("cannot hold all unacknowledged messages in memory; storing some out of order", "unacknowledged", info.NumAckPending)
+			}
+			if err := c.settle(ctx, in.held, now); err != nil {
 				return err
 			}
-			clear(held)
+			clear(in.held)
 			c.answered(whole, int64(info.NumPending))
 			want = int(min(max(info.NumPending, 1), batchSize))
+		} else if !in.redelivering && atMost(batchSize+1, config.MaxAckPending) > batchSize {
+			// The server would fill each pull with new messages until the lost ones are due.
+			if err := in.receive(ctx, want, config.AckWait+time.Second); err != nil {
+				return err
+			}
+			if want = info.NumAckPending - len(in.held); want <= 0 {
+				continue
+			}
 		}
 		began := time.Now()
-		if err := fetch(ctx, durable, min(want, size), held); err != nil {
+		n := atMost(min(want, size), config.MaxRequestBatch, config.MaxAckPending)
+		if err := in.pull(ctx, n, atMost(longPoll, config.MaxRequestExpires)); err != nil {
 			return err
 		}
 		// No more is asked for than the link carries in a few seconds.
-		if size = min(2*size, batchSize); time.Since(began) > ackWait/4 {
+		if size = min(2*size, batchSize); time.Since(began) > min(ackWait, config.AckWait)/4 {
 			size = 1
 		}
 	}
 }
 
-// fetch waits for n messages, for longPoll at most.
-func fetch(ctx context.Context, durable jetstream.Consumer, n int, into map[uint64]delivery) error {
-	ctx, cancel := context.WithTimeout(ctx, longPoll)
-	defer cancel()
-	batch, err := durable.Fetch(n, jetstream.FetchContext(ctx))
-	if err != nil {
-		return err
-	}
-	for m := range batch.Messages() {
-		if meta, err := m.Metadata(); err == nil { // else it is not from the stream
-			into[meta.Sequence.Stream] = delivery{m, meta}
+// atMost returns n or the lowest limit below it. A limit that is not positive means unlimited.
+func atMost[T int | time.Duration](n T, limits ...T) T {
+	for _, limit := range limits {
+		if limit > 0 {
+			n = min(n, limit)
 		}
 	}
-	if err := batch.Error(); !errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
-	return nil
+	return n
 }
 
 // settle stores messages in the order of their stream, and acknowledges them.
@@ -136,7 +152,9 @@ func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, now clo
 	var arrivals []arrival
 	for _, sequence := range order {
 		d := held[sequence]
-		if landed[sequence] = d.meta.Timestamp; !c.landed[sequence].Equal(d.meta.Timestamp) {
+		landed[sequence] = d.meta.Timestamp
+		// The filter of a consumer that cannot be updated may be wider than From.
+		if !c.landed[sequence].Equal(d.meta.Timestamp) && subjectsOverlap(c.From, d.Subject) {
 			arrivals = append(arrivals, d.arrival(c.name))
 		}
 	}
@@ -144,8 +162,9 @@ func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, now clo
 		return err
 	}
 	c.landed = landed
-	last := len(order) - 1
-	for _, sequence := range order[:last] {
+	last := held[order[len(order)-1]]
+	c.last.save(position{offset: int64(last.meta.Sequence.Stream), stored: last.meta.Timestamp.UnixNano()})
+	for _, sequence := range order[:len(order)-1] {
 		if err := held[sequence].Ack(); err != nil {
 			return err
 		}
@@ -154,5 +173,5 @@ func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, now clo
 	defer cancel()
 	ctx, expire := context.WithTimeout(ctx, callTimeout)
 	defer expire()
-	return held[order[last]].DoubleAck(ctx)
+	return last.AckSync(nats.Context(ctx))
 }

@@ -17,6 +17,8 @@ import (
 const (
 	routeInterval = 30 * time.Second // between looks for new queues
 	clockInterval = 10 * time.Second // for which a reading of a broker's clock is used
+	// unnoticedRestart is the time without a pull in flight in which a broker could restart.
+	unnoticedRestart = time.Second
 )
 
 // followTopic reads all queues of a RocketMQ topic. It pulls and commits under the group's
@@ -69,11 +71,13 @@ type puller struct {
 	part   string
 
 	committed, next int64 // they differ while a commit is owed
+	last            *checkpoint
 	clock           clock
 	warned          bool // that the broker does not tell its time
 }
 
 func (p *puller) run(ctx context.Context) {
+	p.last = p.loadCheckpoint(p.part)
 	p.persist(ctx, p.part, p.session)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,14 +92,21 @@ func (p *puller) session(ctx context.Context) error {
 	if committed != p.committed { // else a commit may have been lost with the connection
 		p.committed, p.next = committed, committed
 	}
+	if err := p.resume(ctx); err != nil {
+		return err
+	}
 	// The first pull is answered at once, and with little, in case that the last one was too much for the link.
 	request := client.PullRequest{Queue: p.queue, Group: p.Group, Subscription: p.Tags, Max: 1}
 	for ctx.Err() == nil {
 		request.Offset = p.next
 		began := time.Now()
 		result, err := p.client.Pull(ctx, request)
+		pulled := time.Now()
 		if err == nil {
 			err = p.take(ctx, result)
+		}
+		if err == nil && time.Since(pulled) > unnoticedRestart {
+			err = p.resume(ctx)
 		}
 		if err != nil {
 			return err
@@ -109,12 +120,24 @@ func (p *puller) session(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// resume corrects p.next after a time in which the broker may have lost data.
+func (p *puller) resume(ctx context.Context) error {
+	next, err := p.resumeOffset(ctx, p.next)
+	if err == nil {
+		p.next = next
+	}
+	return err
+}
+
 // take stores what a pull has brought, and commits.
 func (p *puller) take(ctx context.Context, result client.PullResult) error {
 	if result.Status == client.PullOffsetIllegal && p.next > 0 {
 		p.missed.Add(max(result.Min-p.next, 0))
-		if p.next > result.Max { // the queue has begun anew, so all that it has is new
-			result.Next = result.Min
+		if p.next > result.Max {
+			var err error
+			if result.Next, err = p.offsetAfterOverflow(ctx, result); err != nil {
+				return err
+			}
 		}
 		p.log.Warn("the upstream queue does not go on where the downlink was", "queue", p.part, "from", p.next, "to", result.Next)
 	}
@@ -126,6 +149,9 @@ func (p *puller) take(ctx context.Context, result client.PullResult) error {
 	}
 	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
 		return err
+	}
+	if n := len(result.Messages); n > 0 {
+		p.last.save(positionOf(result.Messages[n-1]))
 	}
 	if p.next = result.Next; p.next == p.committed {
 		return nil
@@ -165,7 +191,9 @@ func (p *puller) readClock(ctx context.Context) error {
 		return nil
 	}
 	said, err := p.client.BrokerTime(ctx, p.queue)
-	if errors.Is(err, client.ErrNoClock) {
+	// Apache's broker denies the request to a user who may only subscribe.
+	rejection, rejected := errors.AsType[*protocol.Error](err)
+	if errors.Is(err, client.ErrNoClock) || rejected && rejection.Code == protocol.NoPermission {
 		if !p.warned {
 			p.log.Warn("times to live depend on the clock of this host", "queue", p.part, "err", err)
 		}

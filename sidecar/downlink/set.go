@@ -1,6 +1,6 @@
 // Package downlink brings messages from subscriptions on upstreams into local topics:
 // in order, at least once, and acknowledged upstream only when they are flushed here.
-// It keeps nothing on disk; the upstream knows how far it is. See docs/DOWNLINK.md.
+// The upstream keeps the position; local checkpoints cover its loss. See docs/DOWNLINK.md.
 package downlink
 
 import (
@@ -27,6 +27,9 @@ type Options struct {
 	// Flush returns once all that was stored survives a power cut.
 	Flush  func(context.Context) error
 	Logger *slog.Logger
+
+	Dir        string // holds the checkpoints; empty keeps them in memory
+	MaxMessage int    // bytes to which a body may decompress; default 4 MiB
 }
 
 // A Set is all downlinks of a sidecar. Its methods may be called concurrently.

@@ -1,0 +1,89 @@
+package downlink
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+func positionOf(m *message.Message) position {
+	return position{offset: m.QueueOffset, stored: time.UnixMilli(m.StoreTimestamp).UnixNano()}
+}
+
+// resumeOffset returns the offset to read from, given the group's offset. The two differ if the
+// broker has lost the group's offset, or has lost messages and may have reused their offsets.
+//
+// A broker reports offset 0 for a group that it does not know.
+func (p *puller) resumeOffset(ctx context.Context, from int64) (int64, error) {
+	last := p.last.position
+	if !last.known() {
+		return from, nil
+	}
+	if from > 0 {
+		// This saves downloading a message. Apache's broker denies it to a user who may only
+		// subscribe; the pulls below then give the answer.
+		newer, err := p.client.OffsetByTime(ctx, p.queue, time.Unix(0, last.stored).Add(time.Millisecond))
+		if err == nil && newer > last.offset {
+			return from, nil
+		}
+	}
+	result, err := p.peek(ctx, last.offset)
+	switch {
+	case err != nil:
+		return 0, err
+	case last.offset < result.Min: // retention has deleted everything that was read
+		return from, nil
+	case result.Status == client.PullOffsetIllegal && last.offset < result.Max: // an operator has reset the group
+		return result.Next, nil
+	case len(result.Messages) > 0 && positionOf(result.Messages[0]) == last:
+		if from == 0 {
+			return last.offset + 1, nil
+		}
+		return from, nil
+	}
+	to, err := p.firstStoredAfter(ctx, last.stored, result.Min, min(result.Max, last.offset))
+	if err == nil && to < from {
+		p.log.Warn("the upstream queue has lost messages; continuing with those stored since", "queue", p.part, "from", from, "to", to)
+	}
+	return min(from, to), err
+}
+
+// offsetAfterOverflow returns the offset to read from when p.next is beyond the end of the queue.
+func (p *puller) offsetAfterOverflow(ctx context.Context, queue client.PullResult) (int64, error) {
+	if !p.last.known() {
+		// New messages cannot be told from old ones. Repeat one batch, as after a crash.
+		return max(queue.Min, queue.Max-batchSize), nil
+	}
+	to, err := p.resumeOffset(ctx, p.last.offset+1)
+	return min(to, queue.Max), err
+}
+
+// firstStoredAfter returns the first offset in [low, high) whose message was stored after the given
+// time, or high. An unreadable message counts as newer, so that none is skipped.
+func (p *puller) firstStoredAfter(ctx context.Context, stored, low, high int64) (int64, error) {
+	for low < high {
+		middle := low + (high-low)/2
+		result, err := p.peek(ctx, middle)
+		if err != nil {
+			return 0, err
+		}
+		if len(result.Messages) > 0 && positionOf(result.Messages[0]).stored <= stored {
+			low = middle + 1
+		} else {
+			high = middle
+		}
+	}
+	return high, nil
+}
+
+// peek pulls the message at an offset, whatever its tag.
+func (p *puller) peek(ctx context.Context, offset int64) (client.PullResult, error) {
+	result, err := p.client.Pull(ctx, client.PullRequest{Queue: p.queue, Group: p.Group, Offset: offset, Max: 1})
+	if err != nil {
+		return result, fmt.Errorf("cannot compare offset %d with the checkpoint: %w", offset, err)
+	}
+	return result, nil
+}
