@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +61,7 @@ func (l *lander) open(ctx context.Context, _ *remoting.Conn, req *protocol.Comma
 	if err != nil {
 		return nil, storeError(err)
 	}
+	claim.MaxBody = int32(min(l.maxMessage, math.MaxInt32))
 	return protocol.NewResponse(protocol.Success, "", &claim, nil), nil
 }
 

@@ -20,6 +20,8 @@ type OpenLandingResponse struct {
 	Ticket      int64  // requests with an earlier one land nothing any more
 	Next        int64  // behind the last sequence number that has landed; 0: none has
 	Fingerprint int64  // that came with that message
+	Boot        int64  // differs after each start of the broker; optional
+	MaxBody     int32  // largest message body that the broker accepts, in bytes; optional
 }
 
 func (h *OpenLandingResponse) bind(b *binder) {
@@ -28,6 +30,8 @@ func (h *OpenLandingResponse) bind(b *binder) {
 	b.i64("ticket", &h.Ticket, required)
 	b.i64("next", &h.Next, required)
 	b.i64("fingerprint", &h.Fingerprint, required)
+	b.i64("boot", &h.Boot, optional)
+	b.i32("maxBody", &h.MaxBody, optional)
 }
 
 // LandMessagesRequest (7302) stores the messages of its body, see package cargo.

@@ -27,7 +27,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime"}},
 }
 
 // neighbours are the arrows inside a row.
@@ -47,6 +47,8 @@ var neighbours = map[string][]string{
 	"spool/archive":      {"spool", "spool/offline", "spool/segment"},
 	"client":             {"remoting", "client/rebalance"},
 	"protocol":           {"internal/javaprops", "protocol/message"},
+	"upstream":           {"upstream/internal/progress"},
+	"internal/duetime":   {"protocol/message"},
 	"protocol/cargo":     {"protocol/message"},
 	"protocol/rights":    {"protocol"},
 	"protocol/signature": {"protocol"},

@@ -155,7 +155,7 @@ func NewNATS(o NATSOptions) (*NATS, error) {
 		return nil, fmt.Errorf("nats upstream: %w", err)
 	}
 	s := &NATS{
-		o: o, logger: o.Logger, ledger: passingLedger(o.Logger),
+		o: o, logger: o.Logger, ledger: memoryLedger(o.Logger),
 	}
 	s.encoders.New = func() any { return s.newEncoder() }
 	s.down.Store(&errNotRunning)
@@ -375,7 +375,7 @@ func (s *NATS) hangUp() {
 func (s *NATS) Queues(context.Context, string) (int, error) { return 0, nil }
 
 // Stats counts what was sent.
-func (s *NATS) Stats() Stats { return s.ledger.withDoubts(s.counts()) }
+func (s *NATS) Stats() Stats { return s.ledger.withRanges(s.counts()) }
 
 // UseLedger gives the sender its identity and memory. It is called before any other method.
 func (s *NATS) UseLedger(l *Ledger) { s.ledger = l }

@@ -12,11 +12,11 @@ import (
 
 // settle keeps account of a flight that began at some time: published are its messages that left.
 // One that is stored as new though it was sent before is a double if the stream had forgotten it.
-func (s *NATS) settle(ctx context.Context, c *natsConn, a *account, f *flight, subject string, published []message.Message, began time.Time) {
+func (s *NATS) settle(ctx context.Context, c *natsConn, a *deliveryState, f *flight, subject string, published []message.Message, began time.Time) {
 	if len(published) == 0 {
 		return
 	}
-	again := below(published, a.Sent)
+	again := countBelow(published, a.Sent)
 	s.resent.Add(uint64(again))
 	outcomes := f.outcomes[:len(published)]
 	if i := slices.IndexFunc(outcomes[:again], outcome.maybeNew); i >= 0 {
@@ -26,7 +26,7 @@ func (s *NATS) settle(ctx context.Context, c *natsConn, a *account, f *flight, s
 			// The stream remembers an older one: this is where the first attempt had ended.
 			a.Sent, a.inherited, a.since = from, 0, began
 		case from < a.inherited, time.Since(a.since) >= s.window(ctx, c, subject):
-			a.doubt(from, CauseWindow)
+			a.reportDuplicates(from, CauseWindow)
 		}
 	}
 	if again == 0 {
@@ -36,7 +36,7 @@ func (s *NATS) settle(ctx context.Context, c *natsConn, a *account, f *flight, s
 		outcomes = outcomes[:len(outcomes)-1]
 	}
 	if len(outcomes) > 0 {
-		a.Sent = max(a.Sent, behind(published[:len(outcomes)]))
+		a.Sent = max(a.Sent, offsetAfter(published[:len(outcomes)]))
 	}
 }
 

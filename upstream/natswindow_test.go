@@ -29,11 +29,10 @@ func testNATSHoldsTheDuplicateWindowAgainstTheOutage(t *testing.T) {
 		ms := spooled(10*i, 10*i+6)
 		sendAll(t, toNATS(t, j, o), ms[:tt.remembered])
 		s, b := toNATS(t, j, o), orders(0, ms)
-		a := s.ledger.take(&b)
-		if a.Sent, a.since = behind(ms[:4]), time.Now().Add(-tt.outage); tt.outage == 0 {
+		a := s.ledger.state(b.Source, ms[0].QueueOffset)
+		if a.Sent, a.since = offsetAfter(ms[:4]), time.Now().Add(-tt.outage); tt.outage == 0 {
 			a.inherited = a.Sent
 		}
-		s.ledger.put(a)
 		sendAll(t, s, ms[:3])
 		sendAll(t, s, ms[3:])
 		got := ""

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -12,18 +14,44 @@ import (
 // sendHeaderBytes is about the header of a plain send, without topic and properties.
 const sendHeaderBytes = 250
 
+// plainState is what a RocketMQ sender knows about plain sends.
+type plainState struct {
+	ceiling atomic.Int64 // largest body that the brokers seem to accept, in bytes
+
+	mu      sync.Mutex
+	targets map[protocol.MessageQueue]*plainTarget
+}
+
+// plainTarget is the state of one upstream queue. The holder of the token owns the other fields.
+type plainTarget struct {
+	token     chan struct{}
+	limit     int // bytes of the next request
+	suspect   int // messages at the front of which one is illegal; 0: none known
+	suspected int // bytes of the request that was found illegal as a whole
+}
+
+func (p *plainState) init(maxBatchBytes int) {
+	p.ceiling.Store(int64(maxBatchBytes))
+	p.targets = map[protocol.MessageQueue]*plainTarget{}
+}
+
+// CanDelay reports whether the cluster holds delayed messages until they are due, as far as is known.
+func (s *RocketMQ) CanDelay() bool { return true }
+
 // sendPlain makes one ordinary send request of a beginning of the rest: of as many messages as
 // it takes, fewer when that is what it needs to find an illegal one.
-func (d *delivery) sendPlain(ctx context.Context) error {
-	release, err := d.s.acquire(ctx, d.target)
+// It is called with state.mu held, and again and again until rest is empty or it fails.
+func (d *attempt) sendPlain() error {
+	ctx := d.ctx
+	l, err := d.s.plain.acquire(ctx, d.target)
 	if err != nil {
 		return err
 	}
-	defer release()
-	l, f := d.lane, d.s.takeFrame()
+	defer func() { <-l.token }()
+	f := d.s.takeFrame()
 	defer d.s.putFrame(f)
-	f.edge, f.compression = d.account.ledger.o.Edge, d.compression
-	if err := f.pack(d.rest, min(l.limit, int(d.s.ceiling.Load())), l.suspect); err != nil {
+	f.edge, f.compression = d.state.ledger.o.Edge, d.compression
+	if err := f.pack(d.rest, min(l.limit, int(d.s.plain.ceiling.Load())), l.suspect); err != nil {
 		return &RejectedError{Reason: err.Error()}
 	}
 	err = d.request(ctx, f)
@@ -32,6 +60,7 @@ func (d *delivery) sendPlain(ctx context.Context) error {
 		d.accept(f.count)
 		d.s.storedFrame(l, f)
 	case illegal && f.count == 1:
+		l.suspect = 0
 		return &RejectedError{Reason: protocol.AsError(err).Error()}
 	case illegal:
 		if l.suspect == 0 {
@@ -41,17 +70,17 @@ func (d *delivery) sendPlain(ctx context.Context) error {
 		return nil
 	case errors.Is(err, remoting.ErrTimeout) && errors.Is(err, remoting.ErrUnknown) && ctx.Err() == nil:
 		l.limit = max(len(f.batch.Body)/2, leastBatchBytes)
-		d.s.client.Remote().CloseConn(d.link.addr)
+		d.s.client.Remote().CloseConn(d.conn.addr)
 		return fmt.Errorf("%w: %w", ErrUnanswered, err)
 	}
 	return err
 }
 
 // request sends a frame and keeps account of what may be stored twice by it.
-func (d *delivery) request(ctx context.Context, f *frame) error {
-	a, ms := d.account, d.rest[:f.count]
+func (d *attempt) request(ctx context.Context, f *frame) error {
+	a, ms := d.state, d.rest[:f.count]
 	a.announce(d.rest)
-	a.doubt(ms[0].QueueOffset, CauseUnanswered)
+	a.reportDuplicates(ms[0].QueueOffset, CauseUnanswered)
 	ctx, cancel := context.WithTimeout(ctx, d.s.o.Timeout)
 	defer cancel()
 	_, err := d.s.producer.SendBatch(ctx, d.route, d.target, &f.batch)
@@ -59,9 +88,9 @@ func (d *delivery) request(ctx context.Context, f *frame) error {
 		return err
 	}
 	d.s.wire.Add(uint64(sendHeaderBytes + len(d.topic) + len(f.batch.Properties) + len(f.batch.Body)))
-	d.s.resent.Add(uint64(below(ms, a.Sent)))
+	d.s.resent.Add(uint64(countBelow(ms, a.Sent)))
 	if unknown(err) {
-		a.Sent = max(a.Sent, behind(ms))
+		a.Sent = max(a.Sent, offsetAfter(ms))
 	}
 	return err
 }
@@ -80,24 +109,24 @@ func unknown(err error) bool {
 }
 
 // acquire waits for the right to send to an upstream queue.
-func (s *RocketMQ) acquire(ctx context.Context, target protocol.MessageQueue) (release func(), err error) {
-	s.mu.Lock()
-	token := s.targets[target]
-	if token == nil {
-		token = make(chan struct{}, 1)
-		s.targets[target] = token
+func (p *plainState) acquire(ctx context.Context, queue protocol.MessageQueue) (*plainTarget, error) {
+	p.mu.Lock()
+	t := p.targets[queue]
+	if t == nil {
+		t = &plainTarget{token: make(chan struct{}, 1), limit: firstBatchBytes}
+		p.targets[queue] = t
 	}
-	s.mu.Unlock()
+	p.mu.Unlock()
 	select {
-	case token <- struct{}{}:
-		return func() { <-token }, nil
+	case t.token <- struct{}{}:
+		return t, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 // storedFrame notes what a success says about sizes.
-func (s *RocketMQ) storedFrame(l *lane, f *frame) {
+func (s *RocketMQ) storedFrame(l *plainTarget, f *frame) {
 	if l.limit < s.o.MaxBatchBytes {
 		l.limit = min(l.limit*2, s.o.MaxBatchBytes)
 	}
@@ -110,7 +139,7 @@ func (s *RocketMQ) storedFrame(l *lane, f *frame) {
 	// Every message was stored by itself, so none is illegal: together they were
 	// too large.
 	lower := int64(max(l.suspected/2, leastBatchBytes))
-	if old := s.ceiling.Load(); lower < old && s.ceiling.CompareAndSwap(old, lower) {
+	if old := s.plain.ceiling.Load(); lower < old && s.plain.ceiling.CompareAndSwap(old, lower) {
 		s.logger.Warn("broker takes smaller requests only", "bytes", lower)
 	}
 }

@@ -38,8 +38,9 @@ func (s *NATS) Send(ctx context.Context, b Batch) (accepted int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	a := s.ledger.take(&b)
-	defer s.ledger.put(a)
+	a := s.ledger.state(b.Source, batch[0].QueueOffset)
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if err := a.verify(batch); err != nil {
 		return 0, err
 	}

@@ -7,17 +7,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/internal/progress"
 )
 
 // RocketMQOptions configure a RocketMQ sender. Only NameServers is required.
@@ -35,7 +37,7 @@ type RocketMQOptions struct {
 	// which is what brokers take by default.
 	MaxBatchBytes int
 
-	Timeout       time.Duration // of one request; default 10 s
+	Timeout       time.Duration // of a handshake, and of a request whose bytes do not move; default 10 s
 	RouteInterval time.Duration // how often routes are refreshed; default 30 s
 
 	// RerouteAfter is how long messages with an unknown outcome wait for their Sluice broker when
@@ -57,49 +59,33 @@ const (
 	maxMessageBytes = 64 << 20
 )
 
-// RocketMQ sends to a RocketMQ cluster. Topics that do not exist there are
-// created by their first message if a broker allows it.
+// RocketMQ sends to a RocketMQ cluster. A topic that does not exist there is created by its first
+// message, if a broker allows that.
 //
-// Each local queue leads to one upstream queue, by its number modulo their
-// count: the mapping stays as long as the topic's upstream queues do, and a change
-// counts from the next request on.
-//
-// On a Sluice broker messages land exactly once, several requests under way (claim.go,
-// round.go). Any other gets plain sends (plain.go), one at a time per upstream queue, whose
-// messages share the born time of the first.
+// Each local queue leads to one upstream queue (target.go). A Sluice broker stores each message once, with
+// many requests in flight (cursor.go, request.go). Any other broker gets plain sends (plain.go).
 type RocketMQ struct {
 	o        RocketMQOptions
 	logger   *slog.Logger
+	cluster  int64 // see Site.Cluster
 	client   *client.Client
 	producer *client.Producer
-	// remote has the landing connections. They are not the client's, whose heartbeats would
-	// time out behind a round on a slow link and take the connection with them.
-	remote *remoting.Client
-	ledger *Ledger
-	frames sync.Pool // of *frame: large buffers, as many as requests under way
+	// remote has the connections for idempotent produce. They are not the client's, whose heartbeats
+	// would time out behind a full window on a slow link and close the connection.
+	remote  *remoting.Client
+	network *progress.Network // of remote
+	ledger  *Ledger
+	audit   auditor
+	frames  sync.Pool // of *frame
+	plain   plainState
 
-	// ceiling is the largest body that the brokers seem to take, in bytes.
-	ceiling atomic.Int64
-
-	mu      sync.Mutex
-	lanes   map[Source]*lane
-	links   map[string]*link                        // by address
-	targets map[protocol.MessageQueue]chan struct{} // one token each: the right to send
+	mu    sync.Mutex
+	conns map[string]*brokerConn // by address
 
 	counters
 }
 
-var _ Sender = (*RocketMQ)(nil)
-
-// A lane is what is remembered of one source between requests. It belongs
-// to the Send under way.
-type lane struct {
-	limit     int       // bytes of the next round or plain request
-	ticket    int64     // for the cursor; 0: it has to be opened
-	waiting   time.Time // since when for a broker that the route has left
-	suspect   int       // messages at the front of which one is illegal; 0: none known
-	suspected int       // bytes of the request that was found illegal as a whole
-}
+var _ Pipeliner = (*RocketMQ)(nil)
 
 // NewRocketMQ checks o; it opens no connection.
 func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
@@ -121,6 +107,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	}
 	c, err := client.New(client.Options{
 		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
+		CallTimeout: o.Timeout,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
@@ -130,15 +117,24 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
 	}
 	s := &RocketMQ{
-		o: o, logger: o.Logger, client: c, producer: p, ledger: passingLedger(o.Logger),
-		remote:  remoting.NewClient(remoting.ClientOptions{Network: o.Network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger}),
-		links:   make(map[string]*link),
+		o: o, logger: o.Logger, client: c, producer: p, ledger: memoryLedger(o.Logger),
+		network: progress.NewNetwork(o.Network, o.Timeout),
+		conns:   make(map[string]*brokerConn),
 		frames:  sync.Pool{New: func() any { return new(frame) }},
-		lanes:   make(map[Source]*lane),
-		targets: make(map[protocol.MessageQueue]chan struct{}),
 	}
-	s.ceiling.Store(int64(o.MaxBatchBytes))
+	s.cluster = int64(xxhash.Sum64String(s.Destination()))
+	s.audit = auditor{s: s, wake: make(chan struct{}, 1), brokers: map[string]brokerProcess{}}
+	s.remote = remoting.NewClient(remoting.ClientOptions{
+		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout,
+		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
+	})
+	s.plain.init(o.MaxBatchBytes)
 	return s, nil
+}
+
+// Destination identifies the cluster. Upstreams with the same value lead to the same place.
+func (s *RocketMQ) Destination() string {
+	return "rocketmq " + strings.Join(slices.Sorted(slices.Values(s.o.NameServers)), ",")
 }
 
 // Run keeps connections, routes and heartbeats until ctx ends.
@@ -146,6 +142,7 @@ func (s *RocketMQ) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.client.Run(ctx) })
 	group.Go(func() error { return s.remote.Run(ctx) })
+	group.Go(func() error { return s.audit.run(ctx) })
 	return group.Wait()
 }
 
@@ -172,34 +169,14 @@ func (s *RocketMQ) Queues(ctx context.Context, topic string) (int, error) {
 }
 
 // Stats counts what was sent. Duplicates are those that a Sluice broker had already.
-func (s *RocketMQ) Stats() Stats { return s.ledger.withDoubts(s.counts()) }
+func (s *RocketMQ) Stats() Stats { return s.ledger.withRanges(s.counts()) }
 
 // UseLedger gives the sender its identity and memory. It is called before any other method.
 func (s *RocketMQ) UseLedger(l *Ledger) { s.ledger = l }
 
 // Send stores the batch, see Sender.
 func (s *RocketMQ) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	if len(b.Messages) == 0 {
-		return 0, nil
-	}
-	d := delivery{
-		s: s, lane: s.lane(b.Source), account: s.ledger.take(&b),
-		topic: cmp.Or(b.Topic, b.Source.Topic), compression: b.Compression, rest: b.Messages,
-	}
-	defer s.ledger.put(d.account)
-	err = d.run(ctx)
-	return len(b.Messages) - len(d.rest), err
-}
-
-func (s *RocketMQ) lane(key Source) *lane {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.lanes[key]
-	if l == nil {
-		l = &lane{limit: firstBatchBytes}
-		s.lanes[key] = l
-	}
-	return l
+	return sendAndWait(ctx, s, b)
 }
 
 func (s *RocketMQ) takeFrame() *frame { return s.frames.Get().(*frame) }

@@ -28,7 +28,7 @@ func (s *RocketMQ) Tally(ctx context.Context, n Note, topic string, from, to int
 	for _, q := range slices.Compact(rebalance.Sorted(slices.Concat(route.Read, route.Write))) {
 		addr, _, _ := route.Broker(q.BrokerName, 0)
 		h := protocol.TallyLandedRequest{OpenLandingRequest: origin, QueueID: q.QueueID, From: from, To: to, Singly: !n.Source.Spooled()}
-		oldest, err := s.link(addr).tally(ctx, h, found)
+		oldest, err := s.conn(addr).tally(ctx, h, found)
 		if err != nil {
 			return false, fmt.Errorf("%s queue %d of %s: %w", topic, q.QueueID, q.BrokerName, err)
 		}
@@ -38,9 +38,9 @@ func (s *RocketMQ) Tally(ctx context.Context, n Note, topic string, from, to int
 }
 
 // tally goes through one queue up to where it ends now, and returns where it begins.
-func (l *link) tally(ctx context.Context, h protocol.TallyLandedRequest, found func(protocol.LandedRun) error) (oldest int64, err error) {
+func (c *brokerConn) tally(ctx context.Context, h protocol.TallyLandedRequest, found func(protocol.LandedRun) error) (oldest int64, err error) {
 	for end := int64(math.MaxInt64); h.Offset < end; {
-		resp, err := l.ask(ctx, protocol.TallyLanded, h.Topic, &h)
+		resp, err := c.call(ctx, protocol.TallyLanded, h.Topic, &h)
 		if err != nil {
 			return 0, err
 		}

@@ -10,6 +10,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,8 @@ const (
 	Uncompressed Compression = ""
 	LZ4          Compression = cargo.LZ4
 	Zstd         Compression = cargo.Zstd
+	// Auto is Zstd to a Sluice broker, whose consumers see no difference, and Uncompressed elsewhere.
+	Auto Compression = "auto"
 )
 
 // shrink returns plain compressed into *buf; nil when that is not asked for or gains nothing.
@@ -80,7 +83,15 @@ type Batch struct {
 	// Messages are as message.Decode made them, but for properties, flag and body, which
 	// may be transformed. Offsets, times and BodyCRC tell which message it is.
 	Messages []message.Message
+	// OrderingKey names the property whose value groups the messages that must stay in order. Empty
+	// means that the whole source must.
+	OrderingKey string
+	// Continues tells a Pipeliner that the previous batch of the source may still be in flight.
+	Continues bool
 }
+
+// topic returns the name of the batch's topic upstream.
+func (b *Batch) topic() string { return cmp.Or(b.Topic, b.Source.Topic) }
 
 // A Remedy is what Reset does.
 type Remedy int
@@ -147,19 +158,25 @@ type Range struct {
 	To     int64     `json:"to"`   // behind the last one
 	Cause  Cause     `json:"cause"`
 	At     time.Time `json:"at"` // when it was noticed
+	// Unresolved marks a possible loss that was neither repaired by sending again nor dismissed.
+	Unresolved bool `json:"unresolved,omitempty"`
 }
 
 // A Cause says what is in doubt about a Range.
 type Cause string
 
-// The causes. With all but the last, messages may be upstream twice.
+// The causes. With all but the last three, messages may be upstream twice.
 const (
 	CauseUnanswered   Cause = "unanswered"    // sent again after an unknown outcome
 	CauseRestart      Cause = "restart"       // may have been sent before the sidecar started
 	CauseWindow       Cause = "window"        // sent again after JetStream's duplicate window
 	CauseRerouted     Cause = "rerouted"      // the broker that may have them could not be asked
 	CauseNewEpoch     Cause = "new-epoch"     // the spool is not the one that the broker knew
+	CauseFailover     Cause = "failover"      // sent to another upstream after this one may have stored them
+	CauseReplay       Cause = "replay"        // sent again by an operator, or with lost messages among them
 	CauseUpstreamLost Cause = "upstream-lost" // acknowledged, and the broker no longer knows of it
+	CauseNotDurable   Cause = "not-durable"   // stored, but not flushed or not replicated
+	CauseReordered    Cause = "reordered"     // stored out of order
 )
 
 // ErrUnanswered is wrapped, beside ErrUnavailable, when something was sent and no
@@ -191,6 +208,9 @@ var ErrUnavailable = errors.New("upstream unavailable")
 // again would fail again.
 type RejectedError struct {
 	Reason string
+	// NotBefore, if set, is the due time of a delayed message that the upstream cannot hold. It accepts
+	// the message from then on.
+	NotBefore time.Time
 }
 
 func (e *RejectedError) Error() string {

@@ -43,7 +43,8 @@ func Open(o Options) (*Table, error) {
 	t.replayBytes = min(cmp.Or(limit/4, maxReplay), maxReplay)
 	t.saved.Store(noSnapshot)
 	t.landed.Store(noSnapshot)
-	_, _ = rand.Read(t.secret[:]) // never fails
+	_, _ = rand.Read(t.secret[:])             // never fails
+	t.boot = int64(t.secret.seal(Mark{}, -2)) // before parse replaces the random secret
 	found, _, err := t.file.Load(t.parse)
 	if errors.Is(err, segment.ErrStateLost) {
 		o.Logger.Error("landing cursors are lost: edges go on, and report what is in doubt", "err", err)

@@ -35,6 +35,7 @@ type Options struct {
 type Table struct {
 	o      Options
 	secret secret
+	boot   int64 // random; see protocol.OpenLandingResponse
 	// replayBytes of log behind the snapshot call for the next, before retention has to wait for it.
 	replayBytes int64
 
@@ -78,7 +79,7 @@ func (t *Table) Claim(ctx context.Context, id ID) (protocol.OpenLandingResponse,
 	t.mu.Unlock()
 	return protocol.OpenLandingResponse{
 		Store: strconv.FormatUint(t.secret.seal(Mark{}, -1), 36), Cursor: id.String(),
-		Ticket: c.ticket, Next: c.next, Fingerprint: c.fingerprint,
+		Ticket: c.ticket, Next: c.next, Fingerprint: c.fingerprint, Boot: t.boot,
 	}, t.o.Spool.WaitDurable(ctx, c.used)
 }
 

@@ -144,6 +144,18 @@ func (e *Edge) Attach(name string, sender upstream.Sender) {
 	if !ok || e.senders[name] == sender {
 		return
 	}
+	user.UseLedger(e.ledgerLocked(name))
+	e.senders[name] = sender
+}
+
+// Ledger returns the delivery state of an upstream, which need not be configured.
+func (e *Edge) Ledger(name string) *upstream.Ledger {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.ledgerLocked(name)
+}
+
+func (e *Edge) ledgerLocked(name string) *upstream.Ledger {
 	if e.ledgers[name] == nil {
 		o := upstream.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Upstream: name, Keeper: keeper{e, name}, Logger: e.o.Logger.With("upstream", name)}
 		for _, r := range e.loaded[name] {
@@ -154,8 +166,7 @@ func (e *Edge) Attach(name string, sender upstream.Sender) {
 		delete(e.loaded, name)
 		e.ledgers[name] = upstream.NewLedger(o)
 	}
-	user.UseLedger(e.ledgers[name])
-	e.senders[name] = sender
+	return e.ledgers[name]
 }
 
 // Close writes down exactly what was sent, when no Send is under way any more. Without it, or
@@ -163,7 +174,9 @@ func (e *Edge) Attach(name string, sender upstream.Sender) {
 func (e *Edge) Close() {
 	var changed []*row
 	e.mu.Lock()
-	for name, ledger := range e.ledgers {
+	ledgers := maps.Clone(e.ledgers)
+	e.mu.Unlock()
+	for name, ledger := range ledgers {
 		for _, n := range ledger.Notes() {
 			r := &row{Upstream: name, Note: &n}
 			if was := e.table.View().Get(r.key()); was == nil || was.Note == nil || *was.Note != n {
@@ -171,7 +184,6 @@ func (e *Edge) Close() {
 			}
 		}
 	}
-	e.mu.Unlock()
 	e.keep(changed...)
 	if err := e.table.Settle(); err != nil {
 		e.o.Logger.Warn("the edge's ledger stays in its journal", "err", err)

@@ -18,6 +18,15 @@ type keeper struct {
 
 func (k keeper) KeepNote(n upstream.Note) { k.edge.keep(&row{Upstream: k.name, Note: &n}) }
 
+// KeepNotes saves several notes with one flush.
+func (k keeper) KeepNotes(notes []upstream.Note) {
+	rows := make([]*row, len(notes))
+	for i := range notes {
+		rows[i] = &row{Upstream: k.name, Note: &notes[i]}
+	}
+	k.edge.keep(rows...)
+}
+
 func (k keeper) KeepRanges(all []upstream.Range) { k.edge.keep(&row{Upstream: k.name, Ranges: all}) }
 
 func (k keeper) Fingerprint(source upstream.Source, offset int64) (fingerprint int64, err error) {

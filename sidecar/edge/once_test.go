@@ -82,6 +82,8 @@ func TestPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 func testPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 	s, c := pair(t)
 	s.put(padded("a b c d"))
+	s.options.MaxBatchBytes = 16 << 10
+	s.restart()
 	var requests atomic.Int32
 	var second *protocol.Command
 	c.meddle(protocol.LandMessages, func(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

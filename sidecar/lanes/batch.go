@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -91,6 +92,7 @@ func (b *batch) add(m *message.Message, t *transform) (err error) {
 			return err
 		}
 	}
+	b.room = duetime.Pin(b.room, m)
 	b.bytes += len(m.Body) + len(m.Properties)
 	return nil
 }

@@ -156,6 +156,13 @@ func (d *delivery) send(ctx context.Context) error {
 	}
 	d.fates = d.fates[:d.out[accepted].QueueOffset-d.from]
 	if rejected, ok := errors.AsType[*upstream.RejectedError](err); ok {
+		if hold := l.set.o.Defer; hold != nil && !rejected.NotBefore.IsZero() {
+			if err := hold(ctx, l.name, &d.read[len(d.fates)], rejected.NotBefore); err != nil {
+				return err
+			}
+			d.fates = append(d.fates, held)
+			return nil
+		}
 		return d.park(ctx, rejected.Reason)
 	}
 	d.counts.Failures++

@@ -14,6 +14,9 @@ import (
 // PropertyFrom names the upstream from which a message came down. It is not sent back there.
 const PropertyFrom = "SLUICE_FROM"
 
+// PropertyLocal marks a record that is only for local consumers. No lane forwards or counts it.
+const PropertyLocal = "SLUICE_LOCAL"
+
 // Forwarded says whether a topic's messages go upstream at all: system, retry and dead-letter
 // topics are local matters.
 func Forwarded(topic string) bool {
@@ -79,6 +82,9 @@ func (r *Rule) Matches(topic string) bool {
 
 // wants tells whether a message with these properties is to be forwarded.
 func (r *rule) wants(properties []byte) bool {
+	if _, local := message.Property(properties, PropertyLocal); local {
+		return false
+	}
 	if from, ok := message.Property(properties, PropertyFrom); ok && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from))) {
 		return false
 	}

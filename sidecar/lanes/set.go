@@ -47,6 +47,13 @@ type Options struct {
 	Letters  Letters
 	Accepted func() int64 // messages taken from producers so far
 	Logger   *slog.Logger
+
+	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
+	// If nil, such a message becomes a dead letter.
+	Defer func(ctx context.Context, upstream string, m *message.Message, until time.Time) error
+	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
+	// called for each batch, and again shortly while it holds messages back. It may be nil.
+	Barrier func(upstream string, q *spool.Queue) int64
 }
 
 // A Set keeps one lane running for each local queue and upstream that the rules join, as queues
@@ -242,6 +249,20 @@ func (s *Set) Readers(topic string) (names []string) {
 		names = append(names, r.Upstream)
 	}
 	return names
+}
+
+// CanDelay reports whether a topic has upstreams, and all of them hold delayed messages until they are due.
+// It takes no lock.
+func (s *Set) CanDelay(topic string) bool {
+	routes := s.plan.Load().routes(topic)
+	for _, r := range routes {
+		for _, k := range r.links {
+			if d, ok := k.sender.Load().Sender.(interface{ CanDelay() bool }); !ok || !d.CanDelay() {
+				return false
+			}
+		}
+	}
+	return len(routes) > 0
 }
 
 // Queues is the number of queues that a topic has at the first of its upstreams that knows it.

@@ -1,0 +1,121 @@
+package upstream
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file has the calls by which a forwarder tells a Ledger that it no longer sends a source in
+// sequence. No batch of the source may be in flight during any of them.
+
+// OnLoss sets the handler that is told when the upstream has lost acknowledged messages of a source,
+// and calls it for losses that are still unhandled. The handler must not block or call the ledger.
+// Batches of the source then fail with ErrRestart until Resend is called. Without a handler, a loss
+// is only reported.
+func (l *Ledger) OnLoss(handler func(Source)) {
+	l.onLoss.Store(&handler)
+	for _, s := range l.allStates() {
+		if n := s.note(); n.LostTo > 0 {
+			handler(n.Source)
+		}
+	}
+}
+
+// Resend records that the caller has durably gone back to offset from to repair a loss. Lost messages
+// before from are reported as unresolved.
+func (l *Ledger) Resend(source Source, from int64) {
+	l.withState(source, func(s *deliveryState) {
+		if s.LostTo == 0 {
+			return
+		}
+		l.report(source, s.LostFrom, min(from, s.LostTo), CauseUpstreamLost)
+		l.reportRange(Range{Source: source, From: max(from, s.LostFrom), To: s.LostTo, Cause: CauseUpstreamLost})
+		s.LostFrom, s.LostTo = 0, 0
+		s.Sent, s.inherited, s.reportedTo = s.Acked, 0, 0
+		s.save(0)
+	})
+}
+
+// Replay records that the caller has durably gone back to offset from, and that the upstream must not
+// discard what follows as duplicates. It resolves the ranges that the replay covers.
+func (l *Ledger) Replay(source Source, from int64) {
+	l.withState(source, func(s *deliveryState) {
+		if max(s.Acked, s.Sent) > from && s.LostTo == 0 {
+			s.renew(from, CauseReplay)
+			s.save(0)
+		}
+	})
+	l.resolve(func(r Range) bool { return r.Source == source && r.From >= from })
+}
+
+// Divert records that the messages of a source go to another upstream from an offset on. Those that
+// this upstream may have received already are reported.
+func (l *Ledger) Divert(source Source, from int64) {
+	l.withState(source, func(s *deliveryState) { s.reportDuplicates(from, CauseFailover) })
+}
+
+// Inherit durably copies the state of the chosen sources, with their ranges, from the ledger of
+// the upstream that this one replaces. A broker then continues their cursors under the old name.
+func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
+	var notes []Note
+	for _, from := range old.allStates() {
+		from.mu.Lock()
+		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
+		from.mu.Unlock()
+		if !chosen(n.Source) {
+			continue
+		}
+		n.Alias = cmp.Or(n.Alias, old.o.Upstream)
+		s := l.state(n.Source, n.First)
+		s.mu.Lock()
+		s.Note, s.savedSent, s.savedHash, s.session = n, n.Sent, destinationHash(n), session{}
+		s.inherited, s.reportedTo, s.since = inherited, reportedTo, since
+		s.mu.Unlock()
+		notes = append(notes, n)
+	}
+	l.keepNotes(notes)
+	known := l.withRanges(Stats{}).Ranges
+	for _, r := range old.withRanges(Stats{}).Ranges {
+		if chosen(r.Source) && !slices.Contains(known, r) {
+			l.ranges.add(r)
+		}
+	}
+	l.saveRanges()
+}
+
+// Retire durably resets the chosen sources after another ledger has inherited them. If the name is
+// used again, it gets cursors of its own.
+func (l *Ledger) Retire(chosen func(Source) bool) {
+	var notes []Note
+	epoch := NewEpoch()
+	for _, s := range l.allStates() {
+		s.mu.Lock()
+		if chosen(s.Source) {
+			s.Note = Note{Source: s.Source, Epoch: epoch, Renewed: true, First: s.Sent}
+			s.savedSent, s.inherited, s.reportedTo, s.session = 0, 0, 0, session{}
+			notes = append(notes, s.Note)
+		}
+		s.mu.Unlock()
+	}
+	l.keepNotes(notes)
+	l.resolve(func(r Range) bool { return chosen(r.Source) })
+}
+
+// withState calls f with the locked state of a source, if it has one.
+func (l *Ledger) withState(source Source, f func(*deliveryState)) {
+	if s := l.lookup(source); s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f(s)
+	}
+}
+
+func (l *Ledger) keepNotes(notes []Note) {
+	if bulk, ok := l.o.Keeper.(interface{ KeepNotes([]Note) }); ok && len(notes) > 0 {
+		bulk.KeepNotes(notes)
+		return
+	}
+	for _, n := range notes {
+		l.o.Keeper.KeepNote(n)
+	}
+}

@@ -1,0 +1,161 @@
+package upstream
+
+import (
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// deliveryState tracks the sent and acknowledged offsets of one source. There is one for each local
+// queue, so it must stay small. All its methods need mu, which may be held across network calls.
+//
+//	First ── acknowledged ── Acked ── unknown outcome ── Sent ── in flight or unsent ── savedSent
+type deliveryState struct {
+	mu sync.Mutex
+	Note
+	ledger *Ledger
+
+	savedSent int64  // Sent in the saved note
+	savedHash uint64 // of the other fields that must be saved before a send; see announce
+
+	inherited  int64     // Sent when the process started
+	reportedTo int64     // possible duplicates below this offset have already been reported
+	since      time.Time // when the oldest message with an unknown outcome was published to JetStream
+
+	session // of a RocketMQ sender
+}
+
+// The saved note overstates Sent, so that it is seldom written: by this many batches like the
+// current one, and by at least this many offsets.
+const (
+	batchesAhead = 32
+	offsetsAhead = 1024
+)
+
+var noteSeed = maphash.MakeSeed()
+
+// destinationHash covers the fields of a note that say where and under which name messages go.
+func destinationHash(n Note) uint64 {
+	n.Site.Boot = 0
+	return maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target})
+}
+
+// announce makes durable that ms may have been sent, and where. It is called before they are.
+func (s *deliveryState) announce(ms []message.Message) {
+	end := offsetAfter(ms)
+	if end <= s.savedSent && s.savedHash == destinationHash(s.Note) {
+		return
+	}
+	if s.Source.Spooled() {
+		end += max(offsetsAhead, batchesAhead*int64(len(ms)))
+	}
+	s.save(end)
+}
+
+// save makes the note durable, with Sent raised to at least sent.
+func (s *deliveryState) save(sent int64) {
+	n := s.Note
+	n.Sent = max(n.Sent, sent)
+	s.savedSent, s.savedHash = n.Sent, destinationHash(n)
+	s.ledger.o.Keeper.KeepNote(n)
+}
+
+// acknowledge records that ms are upstream.
+func (s *deliveryState) acknowledge(ms []message.Message) {
+	if len(ms) > 0 {
+		s.acknowledgeTo(offsetAfter(ms), cargo.Fingerprint(&ms[len(ms)-1]))
+	}
+}
+
+// acknowledgeTo records that the messages before end are upstream. fingerprint is that of the last.
+func (s *deliveryState) acknowledgeTo(end, fingerprint int64) {
+	if end > s.Acked {
+		s.Acked, s.Fingerprint, s.Sent = end, fingerprint, max(s.Sent, end)
+	}
+}
+
+// verify checks that those of ms below Acked are the acknowledged messages, and not others at the
+// same offsets. If that cannot be shown it begins a new epoch: a duplicate is better than a loss.
+// It returns ErrRestart while the caller has yet to handle a loss.
+func (s *deliveryState) verify(ms []message.Message) error {
+	if s.LostTo > 0 {
+		return fmt.Errorf("%w: the upstream has lost messages from offset %d", ErrRestart, s.LostFrom)
+	}
+	first := ms[0].QueueOffset
+	if s.Acked <= first {
+		s.First = min(s.First, first)
+		return nil
+	}
+	found, err := s.fingerprintAt(ms, s.Acked-1)
+	if err != nil && !errors.Is(err, ErrGone) {
+		return fmt.Errorf("cannot verify upstream offset %d against the spool: %w", s.Acked-1, err)
+	}
+	if err != nil || found != s.Fingerprint || first < s.First {
+		s.renew(first, CauseNewEpoch)
+	}
+	return nil
+}
+
+// fingerprintAt returns the fingerprint of the message at offset, from ms or from the spool.
+func (s *deliveryState) fingerprintAt(ms []message.Message, offset int64) (int64, error) {
+	if i := countBelow(ms, offset); i < len(ms) && ms[i].QueueOffset == offset {
+		return cargo.Fingerprint(&ms[i]), nil
+	}
+	return s.ledger.o.Keeper.Fingerprint(s.Source, offset)
+}
+
+// renew begins a new epoch at first, in which the upstream recognizes no message. The upstream
+// queue stays the same.
+func (s *deliveryState) renew(first int64, cause Cause) {
+	s.ledger.report(s.Source, first, max(s.Acked, s.Sent), cause)
+	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target}
+	s.inherited, s.reportedTo, s.since, s.ticket = 0, 0, time.Time{}, 0
+}
+
+// reportDuplicates reports, once, that the messages sent from an offset on go again to a receiver that
+// will not recognize them.
+func (s *deliveryState) reportDuplicates(from int64, cause Cause) {
+	from = max(from, s.reportedTo)
+	if from < s.inherited && cause != CauseRerouted && cause != CauseFailover {
+		cause = CauseRestart
+	}
+	s.ledger.report(s.Source, from, s.Sent, cause)
+	s.reportedTo = max(s.reportedTo, s.Sent)
+}
+
+// lose records that the upstream no longer has the messages from an offset on, and moves Acked back.
+// If the ledger has a loss handler, verify fails until the handler has called Ledger.Resend.
+func (s *deliveryState) lose(from int64) {
+	from, to := max(from, s.First), max(s.Acked, s.Sent)
+	if from >= to {
+		return
+	}
+	if s.Acked > from {
+		s.Acked, s.Fingerprint = from, 0
+	}
+	handler := s.ledger.onLoss.Load()
+	if handler == nil {
+		s.ledger.report(s.Source, from, to, CauseUpstreamLost)
+		return
+	}
+	if s.LostTo > 0 {
+		from, to = min(from, s.LostFrom), max(to, s.LostTo)
+	}
+	s.LostFrom, s.LostTo = from, to
+	s.save(s.savedSent)
+	(*handler)(s.Source)
+}
+
+// countBelow returns the number of messages in ms with a smaller offset.
+func countBelow(ms []message.Message, offset int64) int {
+	return sort.Search(len(ms), func(i int) bool { return ms[i].QueueOffset >= offset })
+}
+
+// offsetAfter returns the offset after the last of ms.
+func offsetAfter(ms []message.Message) int64 { return ms[len(ms)-1].QueueOffset + 1 }
