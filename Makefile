@@ -7,6 +7,7 @@ TARGETS := amd64 arm64 arm riscv64
 LIMIT   := 30000000
 OUTAGE  ?= 8s
 FUZZ    ?= 20s
+ROUNDS  ?= 5
 # Kills of each loop of crash tests, and cuts of each disk.
 KILLS   ?= 1000
 # Messages in the store of the tests of scale.
@@ -22,7 +23,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults cross bench fuzz crash scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults cross bench bench-wan fuzz crash scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -81,6 +82,10 @@ cross:
 
 bench:
 	$(GO) test -tags system -run '^$$' -bench . -benchmem ./...
+
+# A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
+bench-wan:
+	$(GO) test -run '^$$' -bench WAN -benchtime 1x -count $(ROUNDS) -timeout 30m ./test/bench
 
 # Every fuzz target for $(FUZZ).
 fuzz:

@@ -1,0 +1,91 @@
+package bench
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// programs is a directory with the binaries sluice and nats-server.
+type programs string
+
+func buildPrograms(b *testing.B) programs {
+	dir := b.TempDir()
+	build := exec.Command("go", "build", "-o", dir, "github.com/sluicemq/sluice/cmd/sluice", "github.com/nats-io/nats-server/v2")
+	if out, err := build.CombinedOutput(); err != nil {
+		b.Fatalf("cannot build the servers: %v\n%s", err, out)
+	}
+	return programs(dir)
+}
+
+// start runs a program with a configuration file until the benchmark ends, and waits until it listens.
+func (p programs) start(b *testing.B, address, config, name string, args ...string) {
+	dir := b.TempDir()
+	must(b, os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600))
+	log, err := os.Create(filepath.Join(dir, "log"))
+	must(b, err)
+	cmd := exec.Command(filepath.Join(string(p), name), append(args, "-c", "config")...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	must(b, cmd.Start())
+	must(b, log.Close())
+	b.Cleanup(func() {
+		_, _ = cmd.Process.Kill(), cmd.Wait()
+		if text, err := os.ReadFile(log.Name()); err == nil && b.Failed() {
+			b.Logf("log of %s:\n%s", name, text)
+		}
+	})
+	await(b, name+" to listen", func() bool {
+		conn, err := net.Dial("tcp", address)
+		return err == nil && conn.Close() == nil
+	})
+}
+
+func (p programs) startSluice(b *testing.B, address, config string) {
+	p.start(b, address, "data: data\n"+config, "sluice", "run")
+}
+
+// startNATS runs a server whose JetStream domain is its name, and returns its address and a client.
+func (p programs) startNATS(b *testing.B, name, moreConfig string) (string, jetstream.JetStream) {
+	address := freeAddress(b)
+	p.start(b, address, fmt.Sprintf("listen: %q\nserver_name: %s\njetstream {store_dir: data, domain: %[2]s}\n%s", address, name, moreConfig), "nats-server")
+	conn, err := nats.Connect(address, nats.Timeout(harness.Patience))
+	must(b, err)
+	b.Cleanup(conn.Close)
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(harness.Patience))
+	must(b, err)
+	return address, js
+}
+
+func freeAddress(b *testing.B) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(b, err)
+	must(b, listener.Close())
+	return listener.Addr().String()
+}
+
+func await(b *testing.B, what string, reached func() bool) {
+	b.Helper()
+	for deadline := time.Now().Add(harness.Patience); !reached(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			b.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+func must(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
