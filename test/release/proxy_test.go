@@ -15,11 +15,13 @@ import (
 
 // A proxy forwards RocketMQ frames to a broker. It fails at the first request that contains a
 // marker: the broker receives that request, and nothing else passes until repair. So the broker
-// stores messages that the sender still counts as unacknowledged.
+// stores messages that the sender still counts as unacknowledged. A marker cannot be found in a
+// compressed request; dropResponses has the same effect without one.
 type proxy struct {
 	address          string
 	marker           []byte
 	failed, repaired atomic.Bool
+	dropResponses    atomic.Bool
 }
 
 func startProxy(t *testing.T, broker, marker string) *proxy {
@@ -40,8 +42,8 @@ func startProxy(t *testing.T, broker, marker string) *proxy {
 			}
 			ctx, disconnect := context.WithCancel(t.Context())
 			context.AfterFunc(ctx, func() { _, _ = in.Close(), out.Close() })
-			running.Go(func() { p.copyFrames(out, in); disconnect() })
-			running.Go(func() { p.copyFrames(in, out); disconnect() })
+			running.Go(func() { p.copyFrames(out, in, false); disconnect() })
+			running.Go(func() { p.copyFrames(in, out, true); disconnect() })
 		}
 	})
 	t.Cleanup(func() {
@@ -53,7 +55,7 @@ func startProxy(t *testing.T, broker, marker string) *proxy {
 
 func (p *proxy) repair() { p.repaired.Store(true) }
 
-func (p *proxy) copyFrames(to io.Writer, from io.Reader) {
+func (p *proxy) copyFrames(to io.Writer, from io.Reader, responses bool) {
 	for {
 		var frame bytes.Buffer
 		if _, err := io.CopyN(&frame, from, 4); err != nil {
@@ -62,10 +64,10 @@ func (p *proxy) copyFrames(to io.Writer, from io.Reader) {
 		if _, err := io.CopyN(&frame, from, int64(binary.BigEndian.Uint32(frame.Bytes()))); err != nil {
 			return
 		}
-		if p.failed.Load() && !p.repaired.Load() {
+		if p.failed.Load() && !p.repaired.Load() || responses && p.dropResponses.Load() {
 			continue
 		}
-		if bytes.Contains(frame.Bytes(), p.marker) {
+		if len(p.marker) > 0 && bytes.Contains(frame.Bytes(), p.marker) {
 			p.failed.Store(true)
 		}
 		if _, err := frame.WriteTo(to); err != nil {
