@@ -250,7 +250,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		pops:      b.pops,
 		modes:     b.modes,
 		lookup:    &lookup{spool: sp, mayRead: b.access.MayRead},
-		topics:    &topicAdmin{topics: b.topics, remover: remover, address: b.Advertised, log: o.Logger},
+		topics:    &topicAdmin{topics: b.topics, remover: remover, address: b.Advertised, log: o.Logger, around: o.UpdateTopics},
 		groups:    &groupAdmin{groups: b.groups, offsets: b.offsets, stats: b.stats, remover: remover},
 		readers:   &readers{clients: b.clients, groups: b.groups, offsets: b.offsets, spool: sp, address: b.Advertised},
 		lag: &lag{broker: o.Name, topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, stats: b.stats,

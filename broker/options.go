@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -64,6 +65,9 @@ type Options struct {
 	Gate Gate // stands between every door and the log; nil: all that fits is stored
 	// Screen (may be nil) checks the messages of RocketMQ producers before they are stored.
 	Screen Screen
+	// UpdateTopics (may be nil) handles an operator's request to create or change topics. It calls
+	// apply, which checks the settings and saves them.
+	UpdateTopics func(configs []protocol.TopicConfig, apply func() error) error
 
 	TLS *tls.Config // nil: plain only
 	// Access decides who may do what, and may be shared with other roles. Nil opens a table of

@@ -17,6 +17,7 @@ type topicAdmin struct {
 	remover *remover
 	address func() string
 	log     *slog.Logger
+	around  func([]protocol.TopicConfig, func() error) error // Options.UpdateTopics
 }
 
 // update answers 17: it creates a topic or changes one.
@@ -29,7 +30,7 @@ func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.C
 	if err != nil {
 		return nil, err
 	}
-	err = a.topics.Update(protocol.TopicConfig{
+	err = a.apply(protocol.TopicConfig{
 		TopicName: h.Topic, ReadQueueNums: h.ReadQueueNums, WriteQueueNums: h.WriteQueueNums, Perm: h.Perm,
 		TopicFilterType: h.TopicFilterType, TopicSysFlag: h.TopicSysFlag.Or(0), Order: h.Order, Attributes: attributes,
 	})
@@ -54,7 +55,7 @@ func (a *topicAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 	if err := protocol.Unmarshal(req.Body, &list); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "topic settings: %v", err)
 	}
-	if err := a.topics.Update(list.TopicConfigList...); err != nil {
+	if err := a.apply(list.TopicConfigList...); err != nil {
 		return nil, err
 	}
 	for i := range list.TopicConfigList {

@@ -16,11 +16,12 @@ import (
 // with itself as the one broker there is. So a stock client needs only this
 // address, as its name server's.
 type rocketDoor struct {
-	topics  *topics.Table
-	ensure  func(ctx context.Context, topic string) (*topics.Topic, bool)
-	cluster string
-	name    string
-	address func() string
+	topics   *topics.Table
+	ensure   func(ctx context.Context, topic string) (*topics.Topic, bool)
+	announce func(topic string) // called before a topic's route is sent
+	cluster  string
+	name     string
+	address  func() string
 }
 
 // routes is the door's part of the request table.
@@ -53,6 +54,7 @@ func (d *rocketDoor) route(ctx context.Context, c *remoting.Conn, req *protocol.
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic route info in name server for the topic: %s", h.Topic)
 	}
+	d.announce(topic.Name)
 	route := protocol.TopicRouteData{
 		QueueDatas: []protocol.QueueData{{
 			BrokerName: d.name, ReadQueueNums: topic.ReadQueueNums, WriteQueueNums: topic.WriteQueueNums,

@@ -73,8 +73,9 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 	s.ingest, err = ingest.New(ingest.Options{
 		Epoch:  s.edge.Epoch(),
 		Engine: s.engine, Spool: sp, Access: o.Access, Settings: o.Ingest,
-		OrderingKey: func(topic string) string { return s.streams.Of(topic).Policy().OrderingKey },
-		Queues:      func(topic string) int { return queues.settled(s.engine.Topics(), topic) },
+		OrderingKey:  func(topic string) string { return s.streams.Of(topic).Policy().OrderingKey },
+		Queues:       func(topic string) int { return queues.settled(s.engine.Topics(), topic) },
+		AssignQueues: queues.keys.Assign, OnRead: s.topics.unrouted.noteReader,
 	})
 	if err == nil && len(s.listeners.rocket) > 0 {
 		s.ingest.Door(rocketName) // shown before anybody has come

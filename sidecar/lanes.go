@@ -22,6 +22,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Streams: s.streams, Letters: s.letters,
 		Policy:   func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
 		Accepted: func() int64 { return s.engine.Totals().Stored },
+		Barrier:  s.topics.barrier,
 		Logger:   o.Logger,
 	}, sp)
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -18,6 +19,8 @@ const upstreamPatience = 300 * time.Millisecond
 // so that one local queue feeds one upstream queue, else the configured number.
 type queueCounts struct {
 	lanes    *lanes.Set
+	topics   *topics.Table
+	keys     *keyorder.Table
 	fallback int
 }
 

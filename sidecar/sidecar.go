@@ -80,6 +80,7 @@ type Sidecar struct {
 
 	listeners listeners
 	devices   devices
+	topics    topicKeeper
 
 	streams   *streams.Table
 	edge      *edge.Edge
@@ -131,13 +132,13 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.listeners.open(&o); err != nil {
 		return nil, err
 	}
-	door := &rocketDoor{cluster: o.Cluster, name: o.Name}
-	queues := &queueCounts{fallback: o.DefaultQueues}
+	door := &rocketDoor{cluster: o.Cluster, name: o.Name, announce: s.topics.announce}
+	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
-		Listeners: s.listeners.rocket, Guard: s.guard, Gate: s.streams, Farewell: o.farewell(),
+		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
-		Screen: ingest.Screen, TraceTopic: true,
+		Screen: ingest.Screen, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, ForwardDelayed: true, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
 	}, sp)
 	if err != nil {
@@ -145,6 +146,9 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	}
 	s.engine = engine
 	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure(engine.Topics())
+	if err := s.openTopics(o, sp); err != nil {
+		return nil, err
+	}
 	if err := s.openLanes(o, sp); err != nil {
 		return nil, err
 	}
@@ -192,6 +196,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { return s.downlinks.Run(ctx) })
 	group.Go(func() error { return s.monitor.Run(ctx) })
 	group.Go(func() error { return s.devices.run(ctx) })
+	group.Go(func() error { return s.topics.run(ctx) })
 	return group.Wait()
 }
 

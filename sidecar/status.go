@@ -11,6 +11,7 @@ func (s *Sidecar) openStatus(sp *spool.Spool) {
 		Streams:     s.streams.Status,
 		DeadLetters: s.letters.Status,
 		Doors:       s.ingest.Status,
+		Unrouted:    s.topics.unrouted.list,
 		Downlinks:   s.downlinks.Status,
 	})
 }

@@ -150,6 +150,14 @@ func (t *Table) Group(topic, group string) *Group {
 	return g
 }
 
+// HasGroups reports whether any group has counters for a topic.
+func (t *Table) HasGroups(topic string) bool {
+	s := t.shard(topic)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.topics[topic] != nil && len(s.topics[topic].groups) > 0
+}
+
 func (s *shard) group(topic, group string) *Group {
 	if tp := s.topics[topic]; tp != nil {
 		return tp.groups[group]

@@ -56,7 +56,11 @@ func (d *Door) MaySend(c Client, topic string) error {
 
 // MayRead is MaySend for reading.
 func (d *Door) MayRead(c Client, topic string) error {
-	return d.may(c, rights.Topic, topic, rights.Sub)
+	err := d.may(c, rights.Topic, topic, rights.Sub)
+	if err == nil && d.o.OnRead != nil {
+		d.o.OnRead(topic)
+	}
+	return err
 }
 
 // MayJoin is MaySend for reading as a member of a group.

@@ -34,6 +34,10 @@ type draft struct {
 	properties []byte // of all of them
 	scratch    []byte
 	bytes      int64 // of the bodies
+
+	keyed []int    // indexes of the messages that have an ordering key
+	keys  [][]byte // their keys
+	ids   []int32  // their queues
 }
 
 var drafts = sync.Pool{New: func() any { return new(draft) }}
@@ -61,7 +65,7 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.pass(d.rules.Load(), &c, int64(len(messages)), t.bytes); err != nil {
 		return nil, err
 	}
-	d.chooseQueues(topic, t.messages)
+	d.chooseQueues(topic, t)
 	return d.o.Engine.Put(ctx, topic, c.Addr, t.messages)
 }
 
@@ -121,22 +125,38 @@ func (d *Door) pass(r *rules, c *Client, messages, bytes int64) error {
 // chooseQueues gives messages of one key one queue, so that they keep their order. The key is the
 // property that the stream names, or else the sharding key. Those without any go together to a
 // queue that the engine chooses.
-func (d *Door) chooseQueues(topic string, messages []message.Message) {
-	property, queues := message.PropertyShardingKey, 0
+func (d *Door) chooseQueues(topic string, t *draft) {
+	property := message.PropertyShardingKey
 	if d.o.OrderingKey != nil {
 		property = cmp.Or(d.o.OrderingKey(topic), property)
 	}
-	for i := range messages {
-		m := &messages[i]
-		key, ok := message.Property(m.Properties, property)
+	t.keyed, t.keys = t.keyed[:0], t.keys[:0]
+	for i := range t.messages {
+		props := t.messages[i].Properties
+		key, ok := message.Property(props, property)
 		if !ok {
-			if key, ok = message.Property(m.Properties, message.PropertyShardingKey); !ok {
-				continue
-			}
+			key, ok = message.Property(props, message.PropertyShardingKey)
 		}
-		if queues == 0 && d.o.Queues != nil {
-			queues = d.o.Queues(topic)
+		if ok {
+			t.keyed, t.keys = append(t.keyed, i), append(t.keys, key)
 		}
-		m.QueueID = message.QueueOf(key, queues)
+	}
+	if len(t.keys) == 0 {
+		return
+	}
+	queues := 1
+	if d.o.Queues != nil {
+		queues = d.o.Queues(topic)
+	}
+	t.ids = slices.Grow(t.ids[:0], len(t.keys))[:len(t.keys)]
+	if d.o.AssignQueues != nil {
+		d.o.AssignQueues(topic, t.keys, t.ids)
+	} else {
+		for i, key := range t.keys {
+			t.ids[i] = message.QueueOf(key, queues)
+		}
+	}
+	for i, at := range t.keyed {
+		t.messages[at].QueueID = t.ids[i]
 	}
 }

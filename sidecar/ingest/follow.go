@@ -51,6 +51,9 @@ func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(b
 		if err != nil {
 			return err
 		}
+		if p.o.OnRead != nil {
+			p.o.OnRead(topic)
+		}
 		fo.cover(topic, n, from)
 		moved := false
 		for _, at := range fo.places {

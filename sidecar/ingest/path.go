@@ -41,6 +41,11 @@ type Options struct {
 	// Queues says among how many queues the keys of a topic are spread, and makes the topic if
 	// need be. Nil: one.
 	Queues func(topic string) int
+	// AssignQueues sets ids[i] to the queue of keys[i], after Queues has made the topic. Nil: the
+	// key's hash modulo Queues.
+	AssignQueues func(topic string, keys [][]byte, ids []int32)
+	// OnRead (may be nil) is called, possibly for every message, when a client reads a topic.
+	OnRead func(topic string)
 	// OrderingKey names the property that is the key of a topic's messages. Nil or "": the
 	// sharding key.
 	OrderingKey func(topic string) string

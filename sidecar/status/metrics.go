@@ -45,6 +45,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for _, o := range r.Orphans {
 		s.with("upstream", o.Upstream).with("topic", o.Topic).count("orphaned_messages", o.Backlog, "Messages kept for an upstream to which no lane leads any more.")
 	}
+	s.count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no lane forwards and no consumer reads, local ones aside.")
 	for _, st := range r.Streams {
 		s.with("stream", st.Name).stream(st)
 	}

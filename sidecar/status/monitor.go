@@ -37,6 +37,7 @@ type Sources struct {
 	DeadLetters func() deadletters.Status
 	Doors       func() []ingest.DoorStatus
 	Downlinks   func() []downlink.Status
+	Unrouted    func() []UnroutedTopic
 }
 
 func ask[T any](source func() T) (answer T) {
@@ -137,7 +138,7 @@ func (m *Monitor) Report() *Report {
 	r := &Report{
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
-		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks),
+		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: sumUnrouted(ask(m.from.Unrouted)),
 		Spool: Spool{
 			Writable: st.Refusing == nil, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 			UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,

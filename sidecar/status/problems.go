@@ -21,6 +21,7 @@ func (r *Report) judge(stuck, refusing error) {
 	r.noteStorage()
 	r.noteLinks()
 	r.noteLeftovers()
+	r.noteUnrouted()
 	if more := len(r.Problems) - mostProblems; more > 1 {
 		r.Problems = append(r.Problems[:mostProblems], fmt.Sprintf("and %d more", more))
 	}

@@ -45,6 +45,7 @@ type Report struct {
 	Upstreams   []Upstream             `json:"upstreams"`
 	Lanes       []Lane                 `json:"lanes"`
 	Orphans     []lanes.Orphan         `json:"orphans,omitempty"`
+	Unrouted    Unrouted               `json:"unrouted"`
 	Streams     []streams.StreamStatus `json:"streams"`
 	Gaps        Gaps                   `json:"gaps"`
 	DeadLetters deadletters.Status     `json:"dead_letters"`

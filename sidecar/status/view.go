@@ -41,6 +41,7 @@ func (v *View) Render(r *Report) string {
 	}
 	v.upstreams(r)
 	v.lanes(r)
+	v.unrouted(r)
 	v.streams(r)
 	v.entrances(r)
 	v.doubts(r)

@@ -1,0 +1,100 @@
+package sidecar
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"path/filepath"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// topicInterval is the time between two passes of topic maintenance.
+const topicInterval = 2 * time.Second
+
+// topicKeeper holds the parts that look after local topics: their queue counts, the order of
+// their keys, and whether anything reads them.
+type topicKeeper struct {
+	counts   queueCounts
+	growth   queueGrowth
+	unrouted unroutedTopics
+	log      *slog.Logger
+}
+
+// openTopics must follow the engine and precede the lanes, which ask for barriers.
+func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
+	k, fsys := &s.topics, o.FS
+	if fsys == nil {
+		fsys = segment.OS()
+	}
+	k.log, k.counts.fallback, k.counts.topics = o.Logger, o.DefaultQueues, s.engine.Topics()
+	k.counts.keys, err = keyorder.Open(keyorder.Options{
+		FS: fsys, Path: filepath.Join(o.Dir, "config", "keyOrder.json"), Spool: sp, Topics: k.counts.topics,
+		DefaultQueues: o.DefaultQueues, Logger: o.Logger,
+	})
+	k.growth = queueGrowth{
+		counts: &k.counts, spool: sp, log: o.Logger,
+		order: func(topic string) streams.Order { return s.streams.Of(topic).Policy().Order },
+	}
+	k.growth.start()
+	k.unrouted = unroutedTopics{sidecar: s, log: o.Logger, logged: map[string]bool{}}
+	return err
+}
+
+// run maintains the topics until ctx ends.
+func (k *topicKeeper) run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(topicInterval):
+		}
+		k.unrouted.logNew(ctx)
+		k.growth.pass(ctx)
+		if err := k.counts.keys.Prune(); err != nil {
+			k.log.Debug("cannot remove barriers that are no longer needed; retrying", "err", err)
+		}
+	}
+}
+
+// update is the engine's broker.Options.UpdateTopics.
+func (k *topicKeeper) update(configs []protocol.TopicConfig, apply func() error) error {
+	return k.counts.keys.Update(configs, apply)
+}
+
+// announce is called with each topic whose route is about to be sent to a client.
+func (k *topicKeeper) announce(topic string) {
+	k.growth.fetched.Store(topic, nil)
+	if err := k.counts.keys.Announce(topic); err != nil {
+		k.log.Warn("cannot save a barrier; keys that the client moves may overtake their backlog", "topic", topic, "err", err)
+	}
+}
+
+// barrier is the lanes' Options.Barrier.
+func (k *topicKeeper) barrier(upstream string, q *spool.Queue) int64 {
+	at := k.counts.keys.Barrier(upstream, q)
+	if at != math.MaxInt64 && k.growth.order(q.Topic()) == streams.OrderNone {
+		return math.MaxInt64
+	}
+	return at
+}
+
+// topicGate is the engine's broker.Gate: the streams, and the removal of a deleted topic's state.
+type topicGate struct {
+	*streams.Table
+	keeper *topicKeeper
+}
+
+// DeleteTopic implements broker.Gate.
+func (g topicGate) DeleteTopic(topic string, remove func() error) error {
+	if err := g.Table.DeleteTopic(topic, remove); err != nil {
+		return err
+	}
+	g.keeper.unrouted.read.Delete(topic)
+	return g.keeper.counts.keys.Forget(topic)
+}

@@ -1,0 +1,180 @@
+package sidecar
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// intermittent is an upstream whose topics have 16 queues. It records bodies in arrival order.
+type intermittent struct {
+	*script
+	online  atomic.Bool
+	arrived []string // guarded by script.mu
+}
+
+func newIntermittent() *intermittent {
+	u := &intermittent{}
+	u.script = newScript(func(_ int, _ string, batch []message.Message) verdict {
+		if !u.online.Load() {
+			return verdict{err: upstream.ErrUnavailable}
+		}
+		for i := range batch {
+			u.arrived = append(u.arrived, string(batch[i].Body))
+		}
+		return take(len(batch))
+	})
+	return u
+}
+
+func (u *intermittent) Queues(context.Context, string) (int, error) {
+	if !u.online.Load() {
+		return 0, upstream.ErrUnavailable
+	}
+	return 16, nil
+}
+
+func (i *instance) queues(topic string) int32 {
+	t, _ := i.sidecar.engine.Topics().Get(topic)
+	return t.WriteQueueNums
+}
+
+func (i *instance) setQueues(topic string, n int32) {
+	i.t.Helper()
+	h := protocol.CreateTopicRequest{Topic: topic, DefaultTopic: message.TopicAutoCreate, ReadQueueNums: n, WriteQueueNums: n, Perm: 6, TopicFilterType: protocol.SingleTag}
+	if err := i.request(protocol.UpdateAndCreateTopic, &h, nil).Err(); err != nil {
+		i.t.Fatal(err)
+	}
+}
+
+func TestTopicFirstUsedOfflineGrowsAndKeepsItsKeys(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up := newIntermittent()
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+		s.setQueues("chosen", 2)
+		s.must("chosen", "x")
+		home := s.must("orders", "x", "X-Sluice-Ordering-Key", "JFK").Queue // queue 15 of 16
+		up.online.Store(true)
+		await(t, "the upstream's queue count", func() bool { return s.queues("orders") == 16 })
+		if now := s.must("orders", "x", "X-Sluice-Ordering-Key", "JFK").Queue; now != home {
+			t.Errorf("the key moved from queue %d to %d", home, now)
+		}
+		if time.Sleep(time.Minute); s.queues("chosen") != 2 {
+			t.Errorf("the operator's count became %d", s.queues("chosen"))
+		}
+	})
+}
+
+func TestIdleTopicGrowsAfterARestartWhenItsRouteIsFetched(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, up := t.TempDir(), newIntermittent()
+		s := start(t, dir, map[string]upstream.Sender{"up": up}, nil)
+		s.must("orders", "x")
+		up.online.Store(true)
+		s.drained("up", "orders")
+		s.stop()
+		s = start(t, dir, map[string]upstream.Sender{"up": up}, nil)
+		if time.Sleep(time.Minute); s.queues("orders") != 4 {
+			t.Fatalf("the upstream was asked about a topic that nobody uses")
+		}
+		s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "orders"}, nil)
+		await(t, "the upstream's queue count", func() bool { return s.queues("orders") == 16 })
+	})
+}
+
+func TestTopicWithOneQueueKeepsIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up := newIntermittent()
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, oneQueue(10))
+		s.must("orders", "x")
+		up.online.Store(true)
+		if time.Sleep(time.Minute); s.queues("orders") != 1 {
+			t.Errorf("the topic has %d queues", s.queues("orders"))
+		}
+	})
+}
+
+// logBuffer collects a log that several goroutines write.
+type logBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *logBuffer) count(text string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Count(b.text.String(), text)
+}
+
+func TestUnroutedTopicIsNamedUntilSomethingReadsIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log logBuffer
+		s, _ := upstreamOf(t, func(s *setup) {
+			s.DefaultQueues, s.Lanes[0].Topics, s.Logger = 1, []string{"orders"}, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for range 2 {
+			for _, topic := range []string{"orders", "odrers", "display"} {
+				s.must(topic, "x")
+			}
+			time.Sleep(2 * topicInterval)
+		}
+		r := s.sidecar.Status()
+		want := []status.UnroutedTopic{{Topic: "display", Messages: 2}, {Topic: "odrers", Messages: 2}}
+		if r.Status != status.Degraded || !strings.Contains(r.Reason, "display, odrers;") || !slices.Equal(r.Unrouted.Topics, want) {
+			t.Errorf("status %s: %s; %+v", r.Status, r.Reason, r.Unrouted)
+		}
+		if n := log.count("topic=odrers"); n != 1 {
+			t.Errorf("the log names the topic %d times", n)
+		}
+
+		pull := client.PullRequest{Queue: firstQueue("odrers"), Group: "local"}
+		if _, err := newClient(t, s.sidecar.RocketMQAddr().String()).Pull(deadline(t), pull); err != nil {
+			t.Fatal(err)
+		}
+		events, err := newHTTPClient().Get(s.http + "/v1/topics/display/events")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer events.Body.Close()
+		if r := s.sidecar.Status(); r.Status != status.OK || r.Unrouted.Count != 0 {
+			t.Errorf("with readers, status %s: %+v", r.Status, r.Unrouted)
+		}
+	})
+}
+
+func TestSidecarWithoutLanesNamesBoundedlyAndStaysOK(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log logBuffer
+		s := start(t, t.TempDir(), nil, func(s *setup) { s.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		for i := range 110 {
+			s.must(fmt.Sprint("local", i), "x")
+		}
+		time.Sleep(2 * topicInterval)
+		r := s.sidecar.Status()
+		if r.Status != status.OK || r.Unrouted.Count != 110 || len(r.Unrouted.Topics) != 100 || log.count("topic=local") != 100 {
+			t.Errorf("status %s, %d of %d listed, %d logged", r.Status, len(r.Unrouted.Topics), r.Unrouted.Count, log.count("topic=local"))
+		}
+		if page := new(status.View).Render(r); !strings.Contains(page, "local0") {
+			t.Errorf("the page names no topic:\n%s", page)
+		}
+	})
+}

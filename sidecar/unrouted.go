@@ -1,0 +1,92 @@
+package sidecar
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+// maxUnroutedLogged is how many unrouted topics a process names in its log.
+const maxUnroutedLogged = 100
+
+// unroutedTopics finds the topics whose messages nothing forwards or consumes.
+type unroutedTopics struct {
+	sidecar *Sidecar
+	log     *slog.Logger
+	read    sync.Map // names of the topics that HTTP or MQTT clients have read since the start
+
+	// Owned by the caller of logNew.
+	logged  map[string]bool
+	checked int64 // the dispatched log offset at the last look
+}
+
+// noteReader records that a client of the HTTP or MQTT input reads a topic.
+func (u *unroutedTopics) noteReader(topic string) {
+	if _, known := u.read.Load(topic); known {
+		return
+	}
+	if t, ok := u.sidecar.engine.Topics().Get(topic); ok {
+		u.read.Store(t.Name, nil)
+	}
+}
+
+// list returns the unrouted topics by name. It does not wait for the disk.
+func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
+	s, retained := u.sidecar, map[string]int64{}
+	for q := range s.spool.Queues() {
+		// Forwarders, orphaned backlogs and retain_for groups all have cursors.
+		if n := q.Max() - q.Min(); n > 0 && len(q.Cursors()) == 0 {
+			retained[q.Topic()] += n
+		}
+	}
+	settings := s.Settings()
+	for _, topic := range slices.Sorted(maps.Keys(retained)) {
+		if !lanes.Forwarded(topic) || message.IsSystemTopic(topic) || topic == streams.GapTopic {
+			continue
+		}
+		if _, read := u.read.Load(topic); !read && len(s.lanes.Readers(topic)) == 0 && !s.engine.HasConsumers(topic) {
+			found = append(found, status.UnroutedTopic{Topic: topic, Messages: retained[topic], Local: settings.local(topic)})
+		}
+	}
+	return found
+}
+
+// local reports whether the settings show that a topic is meant for consumers on this host.
+func (s Settings) local(topic string) bool {
+	for _, d := range s.Downlinks {
+		if d.To == topic {
+			return true
+		}
+	}
+	return len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
+}
+
+// logNew logs each unrouted topic once. Calls must not overlap.
+func (u *unroutedTopics) logNew(ctx context.Context) {
+	dispatched := u.sidecar.spool.Dispatched()
+	if dispatched == u.checked || len(u.logged) == maxUnroutedLogged {
+		return
+	}
+	u.checked = dispatched
+	for _, t := range u.list() {
+		if u.logged[t.Topic] {
+			continue
+		}
+		level := slog.LevelWarn
+		if t.Local {
+			level = slog.LevelInfo
+		}
+		u.log.Log(ctx, level, "no lane forwards the topic and no consumer reads it; its messages stay here until retention deletes them", "topic", t.Topic)
+		if u.logged[t.Topic] = true; len(u.logged) == maxUnroutedLogged {
+			u.log.Log(ctx, level, "not logging further topics without a lane or consumer; see 'sluice status'")
+			return
+		}
+	}
+}
