@@ -27,9 +27,10 @@ type LedgerOptions struct {
 //
 // Lock order: a deliveryState's mu, ranges.saving, ranges.mu. Ledger.mu is a leaf.
 type Ledger struct {
-	o      LedgerOptions
-	ranges rangeLog
-	onLoss atomic.Pointer[func(Source)]
+	o       LedgerOptions
+	ranges  rangeLog
+	targets targetTable
+	onLoss  atomic.Pointer[func(Source)]
 
 	mu     sync.Mutex
 	states map[Source]*deliveryState
@@ -43,6 +44,7 @@ func NewLedger(o LedgerOptions) *Ledger {
 		for _, text := range [...]*string{&n.Epoch, &n.Alias, &n.Source.Topic, &n.Target.Topic, &n.Target.BrokerName, &n.Site.Broker, &n.Site.Addr, &n.Site.Store} {
 			*text = unique.Make(*text).Value() // most notes repeat these
 		}
+		l.targets.restore(&n)
 		l.states[n.Source] = &deliveryState{Note: n, ledger: l, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent}
 	}
 	o.Notes, o.Ranges, o.Logger = nil, nil, cmp.Or(o.Logger, slog.New(slog.DiscardHandler))

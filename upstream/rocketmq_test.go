@@ -358,11 +358,13 @@ func testRocketMQMapsQueuesByNumber(t *testing.T) {
 		n, err := s.Queues(t.Context(), "orders")
 		return n == 5 && err == nil
 	})
-	if _, err := s.Send(t.Context(), orders(4, spooled(4, 5))); err != nil {
-		t.Fatal(err)
+	for _, queue := range []int{4, 8} { // the first keeps its upstream queue, and the second is new
+		if _, err := s.Send(t.Context(), orders(queue, spooled(queue, queue+1))); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if n := len(cluster.Broker("broker-b").Messages("orders", 2)); n != 1 {
-		t.Errorf("the new queue has %d messages", n)
+	if got := bodies(cluster.Broker("broker-b").Messages("orders", 2)); !slices.Equal(got, []string{"00008"}) {
+		t.Errorf("the new queue has %v", got)
 	}
 }
 
