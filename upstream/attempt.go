@@ -151,8 +151,10 @@ func (a *attempt) Wait() Result {
 // classify returns err in the form that Sender.Send documents. A failure that a new cursor or route may
 // cure gets one immediate retry.
 func (a *attempt) classify(err error, retried bool) error {
-	if _, rejected := errors.AsType[*RejectedError](err); rejected {
-		a.s.rejected.Add(1)
+	if rejected, ok := errors.AsType[*RejectedError](err); ok {
+		if rejected.NotBefore.IsZero() {
+			a.s.rejected.Add(1)
+		}
 		return err
 	}
 	if errors.Is(err, ErrRestart) {

@@ -14,14 +14,14 @@ func BenchmarkPack(b *testing.B) {
 		ms[i].Body = make([]byte, 1024)
 		ms[i].SetProperty("WAIT", "true")
 	}
-	var f frame
+	var r plainRequest
 	packed := 0
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := f.pack(ms, 1<<20, 0); err != nil {
+		if err := r.pack(ms, plainOptions{edge: "edge", maxBytes: 1 << 20, maxMessages: len(ms)}); err != nil {
 			b.Fatal(err)
 		}
-		packed += f.count
+		packed += r.count
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(packed), "ns/msg")
 }

@@ -1,145 +1,265 @@
 package upstream
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
-	"sync/atomic"
+	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// sendHeaderBytes is about the header of a plain send, without topic and properties.
-const sendHeaderBytes = 250
+// autoCreatedQueues is the number of queues on each broker of a topic that its first message creates.
+const autoCreatedQueues = 4
 
-// plainState is what a RocketMQ sender knows about plain sends.
+// plainState is what a RocketMQ sender knows about brokers that take only plain sends.
 type plainState struct {
-	ceiling atomic.Int64 // largest body that the brokers seem to accept, in bytes
-
-	mu      sync.Mutex
-	targets map[protocol.MessageQueue]*plainTarget
-}
-
-// plainTarget is the state of one upstream queue. The holder of the token owns the other fields.
-type plainTarget struct {
-	token     chan struct{}
-	limit     int // bytes of the next request
-	suspect   int // messages at the front of which one is illegal; 0: none known
-	suspected int // bytes of the request that was found illegal as a whole
-}
-
-func (p *plainState) init(maxBatchBytes int) {
-	p.ceiling.Store(int64(maxBatchBytes))
-	p.targets = map[protocol.MessageQueue]*plainTarget{}
+	limits   limitTable
+	queues   plainQueues
+	requests sync.Pool // of *plainRequest
 }
 
 // CanDelay reports whether the cluster holds delayed messages until they are due, as far as is known.
-func (s *RocketMQ) CanDelay() bool { return true }
+func (s *RocketMQ) CanDelay() bool { return !s.plain.limits.delaysLimited() }
 
-// sendPlain makes one ordinary send request of a beginning of the rest: of as many messages as
-// it takes, fewer when that is what it needs to find an illegal one.
-// It is called with state.mu held, and again and again until rest is empty or it fails.
-func (d *attempt) sendPlain() error {
-	ctx := d.ctx
-	l, err := d.s.plain.acquire(ctx, d.target)
+// plainSend delivers the next messages of an attempt by ordinary send requests, one at a time.
+// Apache handles the requests of a connection concurrently, so several in flight could be reordered.
+type plainSend struct {
+	*attempt
+	queue *plainQueue
+	req   *plainRequest
+
+	// suspects is the number of next messages that were rejected together. They are sent in halves
+	// until the invalid one is found. If there is none, the rejectedBytes of their batch were too many.
+	suspects      int
+	rejectedBytes int
+	retyped       bool // the topic type has been corrected once
+}
+
+// sendPlain stores at least one of the remaining messages or returns an error. It needs state.mu.
+func (a *attempt) sendPlain() error {
+	plain := &a.s.plain
+	queue, err := plain.queues.acquire(a.ctx, a.target, a.conn)
 	if err != nil {
 		return err
 	}
-	defer func() { <-l.token }()
-	f := d.s.takeFrame()
-	defer d.s.putFrame(f)
-	f.edge, f.compression = d.state.ledger.o.Edge, d.compression
-	if err := f.pack(d.rest, min(l.limit, int(d.s.plain.ceiling.Load())), l.suspect); err != nil {
-		return &RejectedError{Reason: err.Error()}
+	defer plain.queues.release(a.target, queue)
+	req, ok := plain.requests.Get().(*plainRequest)
+	if !ok {
+		req = new(plainRequest)
 	}
-	err = d.request(ctx, f)
-	switch illegal := codeOf(err) == protocol.MessageIllegal || errors.Is(err, remoting.ErrTooLarge); {
-	case err == nil:
-		d.accept(f.count)
-		d.s.storedFrame(l, f)
-	case illegal && f.count == 1:
-		l.suspect = 0
-		return &RejectedError{Reason: protocol.AsError(err).Error()}
-	case illegal:
-		if l.suspect == 0 {
-			l.suspected = len(f.batch.Body)
-		}
-		l.suspect = f.count
-		return nil
-	case errors.Is(err, remoting.ErrTimeout) && errors.Is(err, remoting.ErrUnknown) && ctx.Err() == nil:
-		l.limit = max(len(f.batch.Body)/2, leastBatchBytes)
-		d.s.client.Remote().CloseConn(d.conn.addr)
-		return fmt.Errorf("%w: %w", ErrUnanswered, err)
+	p := plainSend{attempt: a, queue: queue, req: req}
+	for before := len(a.rest); err == nil && (len(a.rest) == before || p.suspects > 0); {
+		err = p.sendNext()
+	}
+	if max(cap(req.entries), cap(req.compressed)) <= 2*a.s.o.MaxBatchBytes {
+		plain.requests.Put(req)
 	}
 	return err
 }
 
-// request sends a frame and keeps account of what may be stored twice by it.
-func (d *attempt) request(ctx context.Context, f *frame) error {
-	a, ms := d.state, d.rest[:f.count]
-	a.announce(d.rest)
-	a.reportDuplicates(ms[0].QueueOffset, CauseUnanswered)
-	ctx, cancel := context.WithTimeout(ctx, d.s.o.Timeout)
-	defer cancel()
-	_, err := d.s.producer.SendBatch(ctx, d.route, d.target, &f.batch)
-	if errors.Is(err, remoting.ErrNotSent) {
+// sendNext makes one request. It returns nil if that was stored, or if a different request may be.
+func (p *plainSend) sendNext() error {
+	st := p.state
+	st.reportDuplicates(p.rest[0].QueueOffset, CauseUnanswered)
+	if err := p.pack(); err != nil {
 		return err
 	}
-	d.s.wire.Add(uint64(sendHeaderBytes + len(d.topic) + len(f.batch.Properties) + len(f.batch.Body)))
-	d.s.resent.Add(uint64(countBelow(ms, a.Sent)))
-	if unknown(err) {
-		a.Sent = max(a.Sent, offsetAfter(ms))
+	ms := p.rest[:p.req.count]
+	st.announce(p.rest)
+	resp, err := p.call(p.command())
+	if err == nil {
+		err = p.checkStored(resp, ms)
 	}
-	return err
+	var failure sendFailure
+	if err != nil {
+		failure = classifySend(err)
+	}
+	if resp != nil || failure.mayBeStored() {
+		p.s.resent.Add(uint64(countBelow(ms, st.Sent)))
+	}
+	if err == nil {
+		p.stored()
+		return nil
+	}
+	if failure.mayBeStored() {
+		st.Sent = max(st.Sent, offsetAfter(ms))
+	}
+	return p.handleFailure(failure, err)
 }
 
-// unknown says whether a failed request may have been stored all the same.
-func unknown(err error) bool {
-	var answer *protocol.Error
-	if errors.As(err, &answer) {
-		switch answer.Code {
-		case protocol.SystemError, protocol.SystemBusy, protocol.ServiceNotAvailable:
-			return true
+// pack fills p.req. It rejects a message that the broker is known not to accept.
+func (p *plainSend) pack() error {
+	limits := p.limits()
+	maxBody := limits.maxBody.or(math.MaxInt)
+	o := plainOptions{
+		edge: p.state.ledger.o.Edge, compression: p.compression, topicType: p.queue.topicType,
+		maxBytes:    min(p.queue.batchBytes, limits.maxBatch.or(math.MaxInt), maxBody, p.s.o.MaxBatchBytes),
+		maxMessages: len(p.rest),
+	}
+	if p.suspects > 0 {
+		o.maxMessages = p.suspects / 2
+	}
+	if rejected := p.req.pack(p.rest, o); rejected != nil {
+		return rejected
+	}
+	if size := len(p.req.body); !p.req.batch && size > maxBody {
+		return &RejectedError{Reason: fmt.Sprintf("the message body of %d bytes is over the limit of %d", size, maxBody)}
+	}
+	if p.req.due.IsZero() {
+		return nil
+	}
+	return p.checkTimer()
+}
+
+// checkTimer returns nil only if the broker will either hold the packed message or reject it.
+func (p *plainSend) checkTimer() error {
+	if limits := p.limits(); !limits.version.valid() && limits.maxDelay.or(math.MaxInt64) > 0 {
+		// Any response states the version, even one that denies the request.
+		h := protocol.GetMaxOffsetRequest{Topic: p.topic, QueueID: p.target.QueueID}
+		probe := protocol.NewRequest(protocol.GetMaxOffset, &h, nil)
+		probe.AddField("bname", p.target.BrokerName)
+		if _, err := p.call(probe); err != nil {
+			return fmt.Errorf("cannot ask broker %s for its version: %w", p.target.BrokerName, err)
 		}
-		return false
 	}
-	return errors.Is(err, remoting.ErrUnknown)
+	switch maxDelay := p.limits().maxDelay.or(math.MaxInt64); {
+	case maxDelay == 0:
+		return &RejectedError{Reason: "the broker has no timers", NotBefore: p.req.due}
+	case time.Until(p.req.due) > maxDelay:
+		return &RejectedError{Reason: fmt.Sprintf("the broker delays by at most %s", maxDelay), NotBefore: p.req.due}
+	}
+	return nil
 }
 
-// acquire waits for the right to send to an upstream queue.
-func (p *plainState) acquire(ctx context.Context, queue protocol.MessageQueue) (*plainTarget, error) {
-	p.mu.Lock()
-	t := p.targets[queue]
-	if t == nil {
-		t = &plainTarget{token: make(chan struct{}, 1), limit: firstBatchBytes}
-		p.targets[queue] = t
+func (p *plainSend) command() *protocol.Command {
+	r, code := p.req, protocol.SendMessageV2
+	if r.batch {
+		code = protocol.SendBatchMessage
 	}
-	p.mu.Unlock()
-	select {
-	case t.token <- struct{}{}:
-		return t, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	return protocol.NewRequest(code, &protocol.SendMessageRequestV2{
+		ProducerGroup: []byte(p.s.o.Group), Topic: []byte(p.topic), BrokerName: []byte(p.target.BrokerName), QueueID: p.target.QueueID,
+		DefaultTopic: []byte(client.DefaultTopic), DefaultTopicQueueNums: autoCreatedQueues,
+		Batch: r.batch, Flag: r.flag, SysFlag: int32(r.sysFlag), BornTimestamp: r.born, Properties: r.properties,
+	}, r.body)
+}
+
+// call waits for the response to a request for as long as bytes move.
+func (p *plainSend) call(req *protocol.Command) (*protocol.Command, error) {
+	resp, err := p.conn.await(p.ctx, p.conn.start(p.ctx, req))
+	if err == nil {
+		p.s.plain.limits.observeVersion(p.target.BrokerName, resp.Version)
+	}
+	return resp, err
+}
+
+// checkStored returns nil if resp says that ms are stored. It reports them if they are not durable.
+func (p *plainSend) checkStored(resp *protocol.Command, ms []message.Message) error {
+	switch resp.ResponseCode() {
+	case protocol.FlushDiskTimeout, protocol.SlaveNotAvailable, protocol.FlushSlaveTimeout:
+		// Sending them again would only add duplicates.
+		p.state.ledger.report(p.state.Source, ms[0].QueueOffset, offsetAfter(ms), CauseNotDurable)
+		p.result.Unconfirmed = true
+		return nil
+	}
+	return resp.Err()
+}
+
+// stored accepts the messages of the request and adjusts the size of the next.
+func (p *plainSend) stored() {
+	p.accept(p.req.count)
+	p.queue.batchBytes = max(p.queue.batchBytes, 2*len(p.req.entries))
+	if p.suspects > 0 {
+		if p.suspects -= p.req.count; p.suspects == 0 {
+			p.limitBatches(p.rejectedBytes / 2)
+		}
 	}
 }
 
-// storedFrame notes what a success says about sizes.
-func (s *RocketMQ) storedFrame(l *plainTarget, f *frame) {
-	if l.limit < s.o.MaxBatchBytes {
-		l.limit = min(l.limit*2, s.o.MaxBatchBytes)
+// handleFailure returns nil if a different request should be tried at once, a RejectedError if the
+// first message is at fault, and otherwise a transient error.
+func (p *plainSend) handleFailure(f sendFailure, err error) error {
+	size, several, delayed := len(p.req.body), p.req.count > 1, !p.req.due.IsZero()
+	switch f.kind {
+	case failureUnknown, failureException:
+		if f.kind == failureException && several {
+			p.queue.batchBytes = size / 2
+			return nil
+		}
+		if errors.Is(err, ErrUnanswered) {
+			p.queue.batchBytes = max(size/2, leastBatchBytes)
+		}
+	case failureIllegal:
+		return p.handleIllegal(f, err)
+	case failureBatchSize:
+		if !several {
+			return &RejectedError{Reason: err.Error()}
+		}
+		p.limitBatches(size / 2)
+		return nil
+	case failureTopicType:
+		return p.handleTopicType(f.topicType, err)
+	case failureTopicUnknown:
+		err = fmt.Errorf("the proxy finds no usable type for the topic; create it with one, or check that the broker is up: %w", err)
+	case failureTimersOff, failureTimerRange, failureTimerOverload:
+		if delayed {
+			if f.kind == failureTimersOff || f.maxDelay > 0 && time.Until(p.req.due) > f.maxDelay {
+				p.updateLimits(func(l *brokerLimits) { l.maxDelay = learn(f.maxDelay, limitLifetime) })
+			}
+			return &RejectedError{Reason: err.Error(), NotBefore: p.req.due}
+		}
+	case failureNotStored:
 	}
-	if l.suspect == 0 {
-		return
+	return p.transient(err)
+}
+
+func (p *plainSend) handleIllegal(f sendFailure, err error) error {
+	if f.maxBody > 0 {
+		p.updateLimits(func(l *brokerLimits) { l.maxBody = learn(f.maxBody, maxBodyLifetime) })
 	}
-	if l.suspect = max(l.suspect-f.count, 0); l.suspect > 0 {
-		return
+	if p.req.count > 1 {
+		if p.suspects == 0 {
+			p.rejectedBytes = len(p.req.body)
+		}
+		p.suspects = p.req.count
+		return nil
 	}
-	// Every message was stored by itself, so none is illegal: together they were
-	// too large.
-	lower := int64(max(l.suspected/2, leastBatchBytes))
-	if old := s.plain.ceiling.Load(); lower < old && s.plain.ceiling.CompareAndSwap(old, lower) {
-		s.logger.Warn("broker takes smaller requests only", "bytes", lower)
+	if p.suspects > 0 {
+		// Invalid messages often come in runs. Start again with one, so that each crosses the link once.
+		p.queue.batchBytes = 0
 	}
+	return &RejectedError{Reason: err.Error()}
+}
+
+func (p *plainSend) handleTopicType(expected topicType, err error) error {
+	changed := p.queue.topicType != expected
+	p.queue.topicType = expected
+	switch {
+	case !p.req.due.IsZero():
+		return &RejectedError{Reason: err.Error(), NotBefore: p.req.due}
+	case changed && !p.retyped:
+		p.retyped = true
+		return nil
+	case !changed && p.req.single:
+		return &RejectedError{Reason: err.Error()}
+	}
+	return p.transient(err)
+}
+
+func (p *plainSend) transient(err error) error {
+	return fmt.Errorf("cannot send to %s queue %d of %s: %w", p.topic, p.target.QueueID, p.target.BrokerName, err)
+}
+
+func (p *plainSend) limitBatches(bytes int) {
+	p.updateLimits(func(l *brokerLimits) { l.maxBatch = learn(bytes, limitLifetime) })
+	p.s.logger.Warn("the broker rejects large batches; sending smaller ones", "broker", p.target.BrokerName, "bytes", bytes)
+}
+
+func (p *plainSend) limits() brokerLimits { return p.s.plain.limits.get(p.target.BrokerName) }
+
+func (p *plainSend) updateLimits(change func(*brokerLimits)) {
+	p.s.plain.limits.update(p.target.BrokerName, change)
 }

@@ -51,12 +51,7 @@ const (
 	defaultGroup      = "SLUICE_SIDECAR"
 	defaultBatchBytes = 1 << 20
 	maxBatchBytes     = 4 << 20
-	// Frames start small and double with each success, so that a slow link is
-	// found out without a time-out; they halve after one.
-	firstBatchBytes = 64 << 10
-	leastBatchBytes = 4 << 10
-	// maxMessageBytes is only a guard: what is too large is the broker's to say.
-	maxMessageBytes = 64 << 20
+	leastBatchBytes   = 4 << 10
 )
 
 // RocketMQ sends to a RocketMQ cluster. A topic that does not exist there is created by its first
@@ -70,7 +65,7 @@ type RocketMQ struct {
 	cluster  int64 // see Site.Cluster
 	client   *client.Client
 	producer *client.Producer
-	// remote has the connections for idempotent produce. They are not the client's, whose heartbeats
+	// remote has the connections that carry messages. They are not the client's, whose heartbeats
 	// would time out behind a full window on a slow link and close the connection.
 	remote  *remoting.Client
 	network *progress.Network // of remote
@@ -112,7 +107,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
 	}
-	p, err := client.NewProducer(c, client.ProducerOptions{Group: o.Group, MaxMessageBytes: maxMessageBytes, CompressOver: -1})
+	p, err := client.NewProducer(c, client.ProducerOptions{Group: o.Group, DefaultQueues: autoCreatedQueues})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
 	}
@@ -128,7 +123,6 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout,
 		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
 	})
-	s.plain.init(o.MaxBatchBytes)
 	return s, nil
 }
 
@@ -183,7 +177,7 @@ func (s *RocketMQ) takeFrame() *frame { return s.frames.Get().(*frame) }
 
 // putFrame keeps a frame for the next request, unless a rare large message has made it grow.
 func (s *RocketMQ) putFrame(f *frame) {
-	if f.batch = (client.Batch{}); max(cap(f.entries), cap(f.packed)) <= 2*s.o.MaxBatchBytes {
+	if max(cap(f.entries), cap(f.packed)) <= 2*s.o.MaxBatchBytes {
 		s.frames.Put(f)
 	}
 }
