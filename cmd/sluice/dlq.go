@@ -79,11 +79,19 @@ func newDLQList() *cobra.Command {
 		}
 		rows := [][]any{{"ID", "STATE", "UPSTREAM", "TOPIC", "KEY", "BYTES", "PARKED", "REASON"}}
 		for _, l := range letters {
-			rows = append(rows, []any{l.ID, l.State, l.Upstream, l.Topic, cmp.Or(l.Key, "-"), l.Bytes, l.ParkedAt.Format(time.RFC3339), cmp.Or(l.Reason, "-")})
+			rows = append(rows, []any{l.ID, l.State, l.Upstream, l.Topic, cmp.Or(l.Key, "-"), l.Bytes, l.ParkedAt.Format(time.RFC3339), letterReason(&l)})
 		}
 		return table(cmd.OutOrStdout(), rows)
 	}
 	return cmd
+}
+
+// letterReason says why the store has a letter.
+func letterReason(l *deadletters.Letter) string {
+	if l.State == deadletters.Delayed {
+		return "due at " + l.Due.Format(time.RFC3339)
+	}
+	return cmp.Or(l.Reason, "-")
 }
 
 func printIndented(w io.Writer, v any) error {
@@ -129,7 +137,7 @@ func letterRows(c *deadletters.Contents) [][]any {
 		{"letter", c.ID}, {"state", c.State}, {"upstream", c.Upstream},
 		{"origin", fmt.Sprintf("topic %s, queue %d, offset %d", c.Topic, c.Queue, c.Offset)}, {"key", cmp.Or(c.Key, "-")},
 		{"born", c.BornAt.Format(time.RFC3339)}, {"parked", c.ParkedAt.Format(time.RFC3339)},
-		{"refusals", c.Refusals}, {"reason", cmp.Or(c.Reason, "-")},
+		{"refusals", c.Refusals}, {"reason", letterReason(&c.Letter)},
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Properties)) {
 		rows = append(rows, []any{"property", fmt.Sprintf("%q = %q", name, c.Properties[name])})
@@ -186,6 +194,8 @@ func awaitReplay(cmd *cobra.Command, ctl *controlFlags, replayed []deadletters.L
 		cmd.Printf("%d of %d delivered\n", len(replayed)-len(left), len(replayed))
 		if i := slices.IndexFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Refused }); i >= 0 {
 			return fmt.Errorf("letter %d was refused again: %s", left[i].ID, left[i].Reason)
+		} else if len(left) > 0 && !slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State != deadletters.Delayed }) {
+			cmd.Printf("%d delayed, to be sent when due\n", len(left))
 		} else if len(left) > 0 {
 			return errors.New("the sidecar goes on trying; 'sluice status' says what it waits for")
 		}
@@ -201,7 +211,7 @@ func newDLQDrop() *cobra.Command {
 	}
 	f := addLetterFlags(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, "every refused letter")
-	held := cmd.Flags().Bool("held", false, "also messages that are held or being replayed")
+	held := cmd.Flags().Bool("held", false, "also messages that are held, delayed or being replayed")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 && !*held {
 			f.chosen.State = deadletters.Refused

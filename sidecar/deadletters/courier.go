@@ -24,7 +24,7 @@ func (e *entry) source() string { return fmt.Sprintf("%s/%s/%d", e.Upstream, e.T
 func (s *Store) deliver(ctx context.Context, name string) {
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.changes()
-		var failed error
+		due, failed := s.releaseDue(name)
 		for _, e := range s.fronts(name) {
 			failed = cmp.Or(s.fly(ctx, e), failed)
 		}
@@ -41,6 +41,7 @@ func (s *Store) deliver(ctx context.Context, name string) {
 		case <-ctx.Done():
 		case <-changed: // by a flight that got on, too
 		case <-again:
+		case <-due:
 		}
 	}
 }
@@ -85,6 +86,9 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 		return nil
 	}
 	if rejected, ok := errors.AsType[*upstream.RejectedError](sendErr); ok && !gone(letters[accepted]) {
+		if !rejected.NotBefore.IsZero() {
+			return s.deferAgainLocked(letters[accepted], rejected.NotBefore)
+		}
 		return s.refuseAgainLocked(letters[accepted], rejected.Reason)
 	}
 	return cmp.Or(sendErr, upstream.ErrUnavailable)
@@ -146,9 +150,9 @@ func (s *Store) planLocked(front *entry) (*flight, []*entry) {
 	return f, ready[:len(f.Letters)]
 }
 
-// refuseAgainLocked parks a letter of a flight. It and those that it blocks leave the
-// flight first: once the others have landed, their sequences would pass for doubles.
-func (s *Store) refuseAgainLocked(e *entry, reason string) error {
+// leaveFlightLocked removes a rejected letter and those that it blocks from their flight.
+// Once the others have been stored, their sequences would be taken for duplicates.
+func (s *Store) leaveFlightLocked(e *entry) error {
 	if f := s.ledger.Flights[e.source()]; f != nil {
 		before := slices.Clone(f.Letters)
 		for i, id := range f.Letters {
@@ -160,6 +164,14 @@ func (s *Store) refuseAgainLocked(e *entry, reason string) error {
 			f.Letters = before
 			return fmt.Errorf("write down a replay: %w", err)
 		}
+	}
+	return nil
+}
+
+// refuseAgainLocked parks a letter of a flight.
+func (s *Store) refuseAgainLocked(e *entry, reason string) error {
+	if err := s.leaveFlightLocked(e); err != nil {
+		return err
 	}
 	m, record, err := s.folder.read(e)
 	if err != nil {

@@ -14,6 +14,7 @@ const (
 	unannounced stage = "new"     // refused, and a notice of it is still to be published
 	parked      stage = "refused" // refused
 	waiting     stage = "waiting" // is sent when nothing before it in its line is refused
+	deferred    stage = "delayed" // becomes waiting at its due time
 	done        stage = "done"    // delivered or dropped; remembered while a crash could bring it again
 	damaged     stage = "damaged" // unreadable; left for a person to look at
 )
@@ -120,6 +121,8 @@ func (x *index) each(yield func(*entry, State) bool) {
 		state, at := Replaying, place{e.route(), e.line()}
 		if e.refused() {
 			state, blocked[at] = Refused, e.Line != ""
+		} else if e.stage == deferred {
+			state = Delayed
 		} else if blocked[at] {
 			state = Held
 		}

@@ -29,7 +29,7 @@ func (s *Store) Park(ctx context.Context, upstream string, m *message.Message, k
 		return nil
 	}
 	defer s.wake()
-	return s.takeLocked(ctx, upstream, m, key, s.stageOfRefused(m), reason)
+	return s.takeLocked(ctx, upstream, m, key, s.stageOfRefused(m), func(h *header) { h.refuse(reason) })
 }
 
 // Concerns tells whether Hold has to be asked about the messages of a topic. It never waits for the disk.
@@ -77,7 +77,7 @@ func (s *Store) holdBlocked(ctx context.Context, upstream string, m *message.Mes
 	if v := s.index.judge(upstream, m, key); v != blocked {
 		return v, nil
 	}
-	return blocked, s.takeLocked(ctx, upstream, m, key, waiting, "")
+	return blocked, s.takeLocked(ctx, upstream, m, key, waiting, func(*header) {})
 }
 
 // Blocked is the number of ordering keys of a topic that wait for an operator.
@@ -96,7 +96,7 @@ func (sh shelf) blockedKeys() (keys int) {
 	return keys
 }
 
-func (s *Store) takeLocked(ctx context.Context, upstream string, m *message.Message, key []byte, at stage, reason string) error {
+func (s *Store) takeLocked(ctx context.Context, upstream string, m *message.Message, key []byte, at stage, describe func(*header)) error {
 	record, err := message.AppendRecord(nil, m, false)
 	if err != nil {
 		return err
@@ -105,9 +105,7 @@ func (s *Store) takeLocked(ctx context.Context, upstream string, m *message.Mess
 		return err
 	}
 	e := &entry{headerOf(upstream, m, key, record), at}
-	if e.refused() {
-		e.refuse(reason)
-	}
+	describe(&e.header)
 	e.ID = s.ledger.NextID
 	s.ledger.NextID++
 	if err := s.folder.write(e.header, at, record); err != nil {

@@ -19,6 +19,7 @@ const (
 	Refused   State = "refused"   // for an operator, who replays or drops it
 	Held      State = "held"      // for a refused letter with the same ordering key
 	Replaying State = "replaying" // for its upstream
+	Delayed   State = "delayed"   // for its due time, because its upstream cannot delay messages
 )
 
 // A Letter describes a message that the store keeps.
@@ -34,7 +35,8 @@ type Letter struct {
 	Bytes     int64     `json:"bytes"`         // of its record
 	Reason    string    `json:"reason,omitempty"`
 	Refusals  int       `json:"refusals"`
-	ParkedAt  time.Time `json:"parked_at"` // by the wall clock; nothing depends on it
+	ParkedAt  time.Time `json:"parked_at"`    // by the wall clock; nothing depends on it
+	Due       time.Time `json:"due,omitzero"` // of a letter that is or was delayed
 }
 
 // Contents is a letter with its message, as the producer sent it.

@@ -22,6 +22,7 @@ type UpstreamStatus struct {
 	Refused     int    `json:"refused"`
 	Held        int    `json:"held"`
 	Replaying   int    `json:"replaying"`
+	Delayed     int    `json:"delayed"`
 	BlockedKeys int    `json:"blocked_keys"`
 	Replayed    int64  `json:"replayed"`             // delivered since the start
 	Dropped     int64  `json:"dropped"`              // given up since the start
@@ -47,6 +48,8 @@ func (s *Store) Status() Status {
 			u.Held++
 		case Replaying:
 			u.Replaying++
+		case Delayed:
+			u.Delayed++
 		}
 	}
 	st := Status{Messages: len(s.index.letters), MaxMessages: s.settings.MaxMessages, Bytes: s.index.bytes,

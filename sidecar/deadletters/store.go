@@ -106,7 +106,7 @@ func (s *Store) load() (err error) {
 		switch at := stage(suffix); at {
 		case damaged:
 			s.damaged++
-		case unannounced, parked, waiting, done:
+		case unannounced, parked, waiting, deferred, done:
 			if err := s.loadLetter(id, at); err != nil {
 				return err
 			}
