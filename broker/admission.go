@@ -29,10 +29,11 @@ type admission struct {
 	region string
 	live   *live
 	// halves takes messages that wait for the end of their transaction, delays those
-	// that ask for later delivery. Where nothing does, they are stored like any other.
-	halves, delays aside
-	light          *lightQueues // nil: messages are in one queue
-	maySendTo      topicRight
+	// that ask for later delivery.
+	halves    aside
+	delays    delayPolicy
+	light     *lightQueues // nil: messages are in one queue
+	maySendTo topicRight
 }
 
 // An aside keeps messages out of their topics until something has happened.
@@ -161,15 +162,16 @@ func traitsOf(m *message.Message, props []byte) (traits, error) {
 	return t, nil
 }
 
-// setAside lets a message wait that may not be read yet.
-func (a *admission) setAside(m *message.Message, t traits) error {
+// setAside lets a message wait that may not be read yet. The caller must store local, unless it
+// is nil, together with m.
+func (a *admission) setAside(m *message.Message, t traits) (local *message.Message, err error) {
 	switch {
-	case t.half && a.halves != nil:
-		return a.setHalfAside(m, t)
-	case t.delayed && !t.half && a.delays != nil:
-		return a.delays.SetAside(m)
+	case t.half:
+		return nil, a.setHalfAside(m, t)
+	case t.delayed:
+		return a.delays.apply(m)
 	}
-	return nil
+	return nil, nil
 }
 
 // setHalfAside lets a message wait for the end of its transaction. One that is to wait again then
@@ -177,9 +179,9 @@ func (a *admission) setAside(m *message.Message, t traits) error {
 func (a *admission) setHalfAside(m *message.Message, t traits) error {
 	committed := *m
 	err := a.halves.SetAside(m)
-	if err == nil && t.delayed && a.delays != nil {
+	if err == nil && t.delayed {
 		committed.Properties = m.Properties
-		err = a.delays.SetAside(&committed)
+		_, err = a.delays.apply(&committed)
 	}
 	return err
 }

@@ -57,6 +57,7 @@ type Broker struct {
 	registrar *registrar
 	putter    *putter
 	delays    *delay.Scheduler
+	visible   *visibleFilter // nil: no record is hidden
 	rates     *rates
 	counters  *Counters
 	settings  *settings.Table
@@ -171,11 +172,16 @@ func partTopics(o *Options) []protocol.TopicConfig {
 
 // openDelays opens what keeps delayed messages.
 func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
+	sidecar := o.ForwardDelayed && o.UpstreamDelays != nil
 	b.delays, err = delay.Open(delay.Options{
 		Spool: sp, Dir: o.Dir, Levels: o.DelayLevels, MaxDelay: o.MaxDelay, FS: o.FS, Logger: o.Logger, Now: o.Now,
 		Release: func(ctx context.Context, due []message.Message) error { return b.putter.release(ctx, due) },
 		Replace: func(ctx context.Context, waiting []message.Message) error { return b.putter.replace(ctx, waiting) },
+		Sidecar: sidecar,
 	})
+	if sidecar {
+		b.visible = &visibleFilter{delays: b.delays}
+	}
 	return err
 }
 
@@ -218,10 +224,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		region: defaultRegion, stamps: stamps(o.Cluster), live: &b.live, halves: transaction.Halves{},
 		light: b.light, maySendTo: b.access.MaySendTo, gate: o.Gate,
 	}
-	admission.delays = b.delays
-	if o.ForwardDelayed {
-		admission.delays = retriesOnly{b.delays}
-	}
+	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
 	b.putter = &putter{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger,
 		batches: sync.Pool{New: func() any { return new(spool.Batch) }}}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
@@ -244,7 +247,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		returns: returns,
 		locks:   queueLocks,
 		replier: replier,
-		puller: &puller{topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, filters: b.filters, spool: sp,
+		puller: &puller{topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, filters: b.filters, spool: sp, visible: b.Visible,
 			counters: b.counters, stats: b.stats, advisor: advice, log: o.Logger, live: &b.live, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
 		positions: &positions{topics: b.topics, groups: b.groups, offsets: b.offsets, spool: sp, nearEnd: memoryShare()},
 		pops:      b.pops,
@@ -377,6 +380,9 @@ func (b *Broker) Groups() *groups.Table { return b.groups }
 
 // Offsets is the table of how far groups have read.
 func (b *Broker) Offsets() *offsets.Table { return b.offsets }
+
+// Delays is the scheduler of delayed messages.
+func (b *Broker) Delays() *delay.Scheduler { return b.delays }
 
 // Totals reads the engine's counters.
 func (b *Broker) Totals() Totals { return b.counters.Totals() }

@@ -111,14 +111,23 @@ func (d *delays) recallHandle(ctx context.Context, c *remoting.Conn, handle mess
 	return nil
 }
 
-// retriesOnly lets wait what groups try again, and leaves other delays to an upstream.
-type retriesOnly struct{ all aside }
+// delayPolicy decides where a delayed message waits; see Options.ForwardDelayed and UpstreamDelays.
+type delayPolicy struct {
+	scheduler      *delay.Scheduler
+	forward        bool
+	upstreamDelays func(topic string) bool // may be nil
+}
 
-func (r retriesOnly) SetAside(m *message.Message) error {
-	if !strings.HasPrefix(m.Topic, message.RetryPrefix) {
-		return nil
+// apply readdresses m if it waits here. It returns a local copy, to be stored together with m, if
+// m waits upstream. Messages of retry topics always wait here, because nothing forwards them.
+func (p delayPolicy) apply(m *message.Message) (local *message.Message, err error) {
+	switch {
+	case !p.forward || strings.HasPrefix(m.Topic, message.RetryPrefix):
+		return nil, p.scheduler.SetAside(m)
+	case p.upstreamDelays == nil:
+		return nil, nil
 	}
-	return r.all.SetAside(m)
+	return p.scheduler.Accept(m, p.upstreamDelays(m.Topic) && p.scheduler.FitsTwice(m))
 }
 
 // delayTopics are the topics in which delayed messages wait.

@@ -28,6 +28,7 @@ type Gate interface {
 type Send struct {
 	Topic        string // that the producer named; messages that are set aside are stored in another
 	First, Count int    // where they are in the batch; at least one
+	Copies       int    // records after those that must be stored with them: local copies of delayed messages
 	NoWait       bool   // the producer does not ask for a flush
 	Owed         bool   // they were accepted before and are not to be refused; Topic may be ""
 
@@ -78,7 +79,7 @@ func (b *Broker) Consumed(group string, q *spool.Queue, start int64) int64 {
 	at, ok := b.offsets.Query(q.Topic(), group, q.ID())
 	if !ok {
 		b.offsets.Advance(q.Topic(), group, q.ID(), -1, start)
-		return start
+		return b.pastHidden(q, start, start)
 	}
-	return b.pops.Settled(q.Topic(), group, q.ID(), min(at, q.Max()))
+	return b.pastHidden(q, start, b.pops.Settled(q.Topic(), group, q.ID(), min(at, q.Max())))
 }

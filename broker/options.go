@@ -36,9 +36,15 @@ type Options struct {
 	// ForwardDelayed stores delayed messages like others, for an upstream that delays them.
 	// What local groups try again waits here all the same.
 	ForwardDelayed bool
-	VIPChannel     bool // the port two below that of Listen is served as well
-	SlaveReads     bool // groups may be sent to a slave for what is not in memory any more
-	TraceTopic     bool // for the traces of clients
+	// UpstreamDelays (may be nil) refines ForwardDelayed so that nobody reads a message early. It
+	// reports whether all upstreams of a topic can delay messages. If so, a delayed message enters
+	// the topic at once, hidden from local consumers (see Broker.Visible), who get a copy when it is
+	// due. If not, it enters the topic when it is due. Delays become absolute times on acceptance.
+	UpstreamDelays func(topic string) bool
+
+	VIPChannel bool // the port two below that of Listen is served as well
+	SlaveReads bool // groups may be sent to a slave for what is not in memory any more
+	TraceTopic bool // for the traces of clients
 	// StoreReplies keeps the replies to clients' requests in their topic, too.
 	StoreReplies bool
 	// DelayLevels are the pauses of the delay levels, nil RocketMQ's; the spool has the same.

@@ -27,6 +27,7 @@ type puller struct {
 	clients  *clients.Table
 	offsets  *offsets.Table
 	filters  *filter.Table
+	visible  func(spool.Filter) spool.Filter
 	spool    *spool.Spool
 	counters *Counters
 	stats    *stats.Table
@@ -135,6 +136,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	if p.filter, err = s.subscription(h, group, topic); err != nil {
 		return p, err
 	}
+	p.filter = s.visible(p.filter)
 	if s.groups.ReadForbidden(group.Name, topic.Name) {
 		return p, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group.Name, topic.Name)
 	}

@@ -58,7 +58,7 @@ func (p *putter) put(ctx context.Context, topicName string, from netip.AddrPort,
 		err = batch.Join()
 	}
 	if err == nil && len(messages) > 0 {
-		err = p.store(ctx, batch, Send{Topic: topicName, Count: batch.Len(), Owed: reserve}, results)
+		err = p.store(ctx, batch, Send{Topic: topicName, Count: len(messages), Copies: batch.Len() - len(messages), Owed: reserve}, results)
 	}
 	if err != nil {
 		p.counters.refused.Add(int64(len(messages)))
@@ -91,7 +91,9 @@ func (p *putter) store(ctx context.Context, batch *spool.Batch, send Send, resul
 			continue
 		}
 		q, _ := batch.Record(i)
-		if at := batch.Result(i).QueueOffset; p.gate.Confirm(ctx, q, at, at+1, began.Add(send.Patience)) {
+		if q.Topic() == message.TopicWheelTimer { // no upstream gets it before it is due
+			results[i].Wanted = protocol.LevelFlushed
+		} else if at := batch.Result(i).QueueOffset; p.gate.Confirm(ctx, q, at, at+1, began.Add(send.Patience)) {
 			results[i].Level = protocol.LevelUpstream
 		}
 	}
@@ -188,8 +190,12 @@ func (p *putter) stageReleased(batch *spool.Batch, m *message.Message) error {
 	}
 	m.Properties = slices.Clip(m.Properties) // who sets it aside appends to them
 	t, err := traitsOf(m, m.Properties)      // whatever the limit is now, it was within that of its time
-	if err == nil {
-		err = p.setAside(m, t)
+	if err != nil {
+		return err
+	}
+	local, err := p.setAside(m, t)
+	if err == nil && local != nil {
+		_, err = batch.Add(p.spool.Queue(local.Topic, local.QueueID), local)
 	}
 	if err != nil {
 		return err
@@ -203,11 +209,13 @@ func (p *putter) stageReleased(batch *spool.Batch, m *message.Message) error {
 	return err
 }
 
+// stageAll adds the messages to batch in their order, and then the local copies of delayed ones.
 func (p *putter) stageAll(batch *spool.Batch, topicName string, from netip.AddrPort, messages []message.Message, reserve bool) ([]PutResult, error) {
 	results := make([]PutResult, len(messages))
 	chosen := int32(-1)
 	var m message.Message // with props used again and again: the batch takes copies
 	var props []byte
+	var copies []*message.Message
 	for i := range messages {
 		m = messages[i]
 		choose := m.QueueID < 0
@@ -222,32 +230,40 @@ func (p *putter) stageAll(batch *spool.Batch, topicName string, from netip.AddrP
 			chosen = queueID
 		}
 		m.Topic, m.QueueID, m.BornHost, m.StoreHost = topic.Name, queueID, from, p.storeHost
-		if results[i], err = p.stage(batch, &m, props[:0], reserve); err != nil {
+		var local *message.Message
+		if results[i], local, err = p.stage(batch, &m, props[:0], reserve); err != nil {
 			return nil, err
 		}
-		props = m.Properties
+		if props = m.Properties; local != nil {
+			copies = append(copies, local)
+		}
+	}
+	for _, local := range copies {
+		if _, err := batch.Add(p.spool.Queue(local.Topic, local.QueueID), local); err != nil {
+			return nil, err
+		}
 	}
 	return results, nil
 }
 
-func (p *putter) stage(batch *spool.Batch, m *message.Message, props []byte, reserve bool) (PutResult, error) {
+func (p *putter) stage(batch *spool.Batch, m *message.Message, props []byte, reserve bool) (_ PutResult, local *message.Message, _ error) {
 	inspect := p.inspect
 	if reserve { // it was within the limit of its time
 		inspect = traitsOf
 	}
 	t, err := inspect(m, m.Properties)
 	if err != nil {
-		return PutResult{}, err
+		return PutResult{}, nil, err
 	}
 	m.Properties = p.stamp(props, m.Properties, t)
 	key, ok := message.Property(m.Properties, message.PropertyUniqueKey)
 	if !ok && !reserve { // the caller is told the key, so there must be one
-		return PutResult{}, storeError(message.ErrPropertiesTooLong)
+		return PutResult{}, nil, storeError(message.ErrPropertiesTooLong)
 	}
 	result := PutResult{UniqueKey: string(key), QueueID: m.QueueID}
-	if err := p.setAside(m, t); err != nil {
-		return PutResult{}, err
+	if local, err = p.setAside(m, t); err != nil {
+		return PutResult{}, nil, err
 	}
 	_, err = p.add(batch, p.spool.Queue(m.Topic, m.QueueID), m, t)
-	return result, storeError(err)
+	return result, local, storeError(err)
 }

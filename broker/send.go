@@ -52,6 +52,7 @@ type sendStream struct {
 	late    atomic.Int64 // messages whose answers wait for an upstream
 	sends   []Send       // one for each of owed
 	wait    bool         // a message of the request that is being staged asks for a flush
+	copies  int          // local copies that follow the message that is being staged
 	header  protocol.SendMessageRequest
 	staged  message.Message
 	entries []message.Message
@@ -119,14 +120,16 @@ func (s *sendStream) stage(req *protocol.Command) error {
 		o.queueID = m.QueueID
 	}
 	before := s.batch.Size()
-	s.wait, s.kept = false, s.kept[:0]
+	s.wait, s.kept, s.copies = false, s.kept[:0], 0
 	if h.Batch {
 		o.first, o.count, err = s.stageBatch(req, m)
 	} else {
 		from := len(s.transactions)
 		o.first, err = s.stageOne(req, m, h.Properties)
 		o.transaction = [2]int{from, len(s.transactions)}
-		o.recall = recallHandleOf(s.broker, topic.Name, m)
+		if !s.delays.forward { // a sidecar serves no recalls
+			o.recall = recallHandleOf(s.broker, topic.Name, m)
+		}
 	}
 	if err != nil {
 		return err
@@ -136,7 +139,7 @@ func (s *sendStream) stage(req *protocol.Command) error {
 		s.began = time.Now()
 	}
 	s.owed = append(s.owed, o)
-	s.sends = append(s.sends, Send{Topic: topic.Name, First: o.first, Count: o.count, NoWait: !s.wait})
+	s.sends = append(s.sends, Send{Topic: topic.Name, First: o.first, Count: o.count, Copies: s.copies, NoWait: !s.wait})
 	return nil
 }
 
@@ -175,10 +178,16 @@ func (s *sendStream) stageOne(req *protocol.Command, m *message.Message, props [
 	s.wait = traits.wait
 	s.props = s.stamp(s.props[:0], props, traits)
 	m.Properties = s.props
-	if err := s.setAside(m, traits); err != nil {
+	local, err := s.setAside(m, traits)
+	if err != nil {
 		return 0, err
 	}
 	s.props = m.Properties
+	if local != nil {
+		s.copies = 1
+		i, err := s.batch.AddPair(s.queue(m.Topic, m.QueueID), m, s.spool.Queue(local.Topic, local.QueueID), local)
+		return i, storeError(err)
+	}
 	if traits.half {
 		key, _ := message.Property(m.Properties, message.PropertyUniqueKey)
 		s.transactions = append(s.transactions, key...)

@@ -110,7 +110,7 @@ func (u *unloading) stage(entries []byte) (rest []byte, err error) {
 	u.props = message.AppendProperty(u.stamp(u.props[:0], m.Properties, t), cargo.PropertyEdge, u.header.Edge)
 	u.props = u.cursors.AppendMark(u.props, mark, u.last.Sequence+1)
 	m.Properties = u.props
-	if err := u.setAside(m, t); err != nil {
+	if _, err := u.setAside(m, t); err != nil { // only a sidecar makes local copies
 		return nil, err
 	}
 	q := u.queue

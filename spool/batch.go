@@ -115,6 +115,11 @@ func (b *Batch) AddGroup(q *Queue, ms []message.Message) (first int, err error) 
 			break
 		}
 	}
+	return b.endGroup(q, first, start, err)
+}
+
+// endGroup completes the group that begins at entry first and byte start, or removes it after an error.
+func (b *Batch) endGroup(q *Queue, first, start int, err error) (int, error) {
 	if size := len(b.buf) - start; err == nil && int64(size)+cutLen > q.spool.o.SegmentBytes {
 		err = fmt.Errorf("%w: group of %d bytes, segments have %d", ErrTooLarge, size, q.spool.o.SegmentBytes)
 	}
@@ -125,6 +130,16 @@ func (b *Batch) AddGroup(q *Queue, ms []message.Message) (first int, err error) 
 	}
 	b.groups++
 	return first, nil
+}
+
+// AddPair adds two messages for any queues, of which both or neither are stored, and returns the
+// index of the first. On error nothing is added.
+func (b *Batch) AddPair(q1 *Queue, m1 *message.Message, q2 *Queue, m2 *message.Message) (first int, err error) {
+	first, start := len(b.entries), len(b.buf)
+	if err = b.encode(q1, m1); err == nil {
+		err = b.encode(q2, m2)
+	}
+	return b.endGroup(q1, first, start, err)
 }
 
 // Join makes one group of all messages added, whatever their queues: all of them

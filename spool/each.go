@@ -22,6 +22,9 @@ func (s *Spool) Extent() (begin, end, limit int64) {
 	return s.seq.Base(), s.written.Load(), s.o.MaxBytes
 }
 
+// SegmentBytes is the size of one file of the log, which bounds what is stored together.
+func (s *Spool) SegmentBytes() int64 { return s.o.SegmentBytes }
+
 // EachRecord calls f with the readable records of the log from log offset from on, one after
 // the other, until f returns false. Those in no queue are among them, damaged ones are not.
 // A record is valid during its call only. The offset is one where a record began, or from

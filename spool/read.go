@@ -24,6 +24,13 @@ type Filter interface {
 	MatchProperties(properties []byte) bool
 }
 
+// A RecordFilter is a Filter that also looks at whole records.
+type RecordFilter interface {
+	Filter
+	// MatchRecord decides about a record that passed the other methods. v is valid only during the call.
+	MatchRecord(v message.View) bool
+}
+
 // A ReadStatus says what a Read met, in RocketMQ's terms.
 type ReadStatus int
 
@@ -225,6 +232,9 @@ func (s *Spool) take(q *Queue, u unit, at int64, limit Limit, filter Filter, int
 func wanted(v *message.View, filter Filter) (err error) {
 	defer segment.CatchFault(&err)
 	if !filter.MatchProperties(v.Properties()) {
+		return errUnwanted
+	}
+	if records, ok := filter.(RecordFilter); ok && !records.MatchRecord(*v) {
 		return errUnwanted
 	}
 	return nil

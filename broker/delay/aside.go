@@ -12,6 +12,7 @@ type ask struct {
 	level                    []byte
 	seconds, millis, deliver []byte
 	timed                    bool // it waited for its time already
+	enqueued                 bool // it has TIMER_ENQUEUE_MS
 	recall                   bool // it takes back another one
 }
 
@@ -28,6 +29,8 @@ func (a *ask) read(props []byte) {
 			a.deliver = value
 		case message.PropertyTimerOutMillis:
 			a.timed = true
+		case message.PropertyTimerEnqueueMillis:
+			a.enqueued = true
 		case message.PropertyTimerDeleteUniqueKey:
 			a.recall = true
 		}
@@ -44,46 +47,65 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	}
 	var a ask
 	a.read(m.Properties)
-	if len(a.level) > 0 {
-		level, err := strconv.Atoi(string(a.level))
-		if err != nil {
-			return protocol.Errorf(protocol.MessageIllegal, "property DELAY is %q, want a level", a.level)
-		}
-		if level > 0 {
-			level = min(level, s.o.Levels.Max())
-			return readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
-		}
+	level, err := a.levelNumber()
+	if level > 0 {
+		level = min(level, s.o.Levels.Max())
+		return readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
 	}
-	if a.timed || a.seconds == nil && a.millis == nil && a.deliver == nil {
-		return nil
+	if err != nil || !a.wantsTimer() {
+		return err
 	}
 	now := s.o.Now().UnixMilli()
 	deliver, err := a.time(now)
-	switch {
-	case err != nil:
+	if err == nil {
+		err = s.checkTime(&a, deliver, now)
+	}
+	if err != nil || deliver <= now {
 		return err
-	case deliver <= now && a.recall:
-		return protocol.Errorf(protocol.MessageIllegal, "the message to be taken back was due %d ms ago", now-deliver)
-	case deliver <= now:
-		return nil
-	case deliver-now > s.o.MaxDelay.Milliseconds():
-		return protocol.Errorf(protocol.MessageIllegal, "timer message illegal, the delay time should not be bigger than the max delay %dms", s.o.MaxDelay.Milliseconds())
 	}
 	return readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(deliver, a.recall))
 }
 
+// levelNumber returns the delay level; 0 or less means none.
+func (a *ask) levelNumber() (int, error) {
+	if len(a.level) == 0 {
+		return 0, nil
+	}
+	level, err := strconv.Atoi(string(a.level))
+	if err != nil {
+		return 0, protocol.Errorf(protocol.MessageIllegal, "property DELAY is %.64q, want a level", a.level)
+	}
+	return level, nil
+}
+
+// wantsTimer reports whether the message has a time for which it has not waited yet.
+func (a *ask) wantsTimer() bool {
+	return !a.timed && (a.seconds != nil || a.millis != nil || a.deliver != nil)
+}
+
+// checkTime rejects a delivery time that is too far ahead, and a recall that comes too late.
+func (s *Scheduler) checkTime(a *ask, deliver, now int64) error {
+	switch {
+	case deliver <= now && a.recall:
+		return protocol.Errorf(protocol.MessageIllegal, "the message to be taken back was due %d ms ago", now-deliver)
+	case deliver-now > s.o.MaxDelay.Milliseconds():
+		return protocol.Errorf(protocol.MessageIllegal, "timer message illegal, the delay time should not be bigger than the max delay %dms", s.o.MaxDelay.Milliseconds())
+	}
+	return nil
+}
+
 // time is when the message wants to be delivered, ms since 1970.
 func (a *ask) time(now int64) (int64, error) {
-	text, unit, from := a.deliver, int64(1), int64(0)
+	name, text, unit, from := message.PropertyTimerDeliverMillis, a.deliver, int64(1), int64(0)
 	if a.millis != nil {
-		text, from = a.millis, now
+		name, text, from = message.PropertyTimerDelayMillis, a.millis, now
 	}
 	if a.seconds != nil {
-		text, unit, from = a.seconds, 1000, now
+		name, text, unit, from = message.PropertyTimerDelaySeconds, a.seconds, 1000, now
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
-		return 0, protocol.Errorf(protocol.MessageIllegal, "timer message illegal, %q is not a time", text)
+		return 0, protocol.Errorf(protocol.MessageIllegal, "timer message illegal, %.64q is not a time: property %s must be a whole number", text, name)
 	}
 	const most = int64(1) << 53 // no clock gets there, and sums do not overflow
 	return from + max(min(n, most/unit), -most/unit)*unit, nil

@@ -3,6 +3,7 @@ package delay
 import (
 	"errors"
 	"path/filepath"
+	"sync"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/protocol"
@@ -15,6 +16,7 @@ type counts struct {
 	file    *statefile.File[countsFile]
 	now     func() int64
 	version protocol.DataVersion
+	mu      sync.Mutex // a leaf, held with timer.mu to change topics, which is read under either
 	topics  map[string]*topicCount
 	changed map[string]bool // since the last save
 }
@@ -26,7 +28,8 @@ type countsFile struct {
 
 type topicCount struct {
 	Count     int64 `json:"count"`
-	TimeStamp int64 `json:"timeStamp"` // ms since 1970, of the last change
+	TimeStamp int64 `json:"timeStamp"`       // ms since 1970, of the last change
+	Bytes     int64 `json:"bytes,omitempty"` // of the bodies; see timer.count
 }
 
 func (f *countsFile) check() error {
@@ -37,8 +40,8 @@ func (f *countsFile) check() error {
 }
 
 // openCounts reads the counts. They are worth no trouble: without a file they begin at 0.
-func openCounts(o *Options) counts {
-	c := counts{
+func openCounts(o *Options) *counts {
+	c := &counts{
 		file: statefile.New(o.FS, filepath.Join(o.Dir, "config", "timermetrics"), o.Logger, (*countsFile).check),
 		now:  func() int64 { return o.Now().UnixMilli() }, topics: map[string]*topicCount{},
 		changed: map[string]bool{},
@@ -58,13 +61,15 @@ func openCounts(o *Options) counts {
 	return c
 }
 
-func (c *counts) add(topic []byte, n int64) {
+func (c *counts) add(topic []byte, n, bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	at := c.topics[string(topic)]
 	if at == nil {
 		at = &topicCount{}
 		c.topics[string(topic)] = at
 	}
-	at.Count, at.TimeStamp = max(at.Count+n, 0), c.now()
+	at.Count, at.Bytes, at.TimeStamp = max(at.Count+n, 0), max(at.Bytes+bytes, 0), c.now()
 	if at.Count == 0 {
 		delete(c.topics, string(topic))
 	}
@@ -74,6 +79,8 @@ func (c *counts) add(topic []byte, n int64) {
 }
 
 func (c *counts) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for topic := range c.topics {
 		c.changed[topic] = true
 	}
@@ -90,7 +97,7 @@ func (c *counts) changes() *countsFile {
 	for topic := range c.changed {
 		f.TimingCount[topic] = nil
 		if n := c.topics[topic]; n != nil {
-			f.TimingCount[topic] = &topicCount{n.Count, n.TimeStamp}
+			f.TimingCount[topic] = new(*n)
 		}
 	}
 	clear(c.changed)
@@ -101,7 +108,7 @@ func (c *counts) changes() *countsFile {
 func (c *counts) form() *countsFile {
 	f := &countsFile{DataVersion: c.version, TimingCount: make(map[string]*topicCount, len(c.topics))}
 	for topic, n := range c.topics {
-		f.TimingCount[topic] = &topicCount{n.Count, n.TimeStamp}
+		f.TimingCount[topic] = new(*n)
 	}
 	return f
 }

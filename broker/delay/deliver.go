@@ -121,7 +121,6 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		}
 		m := t.messages[at]
 		at++
-		topic, _ := message.Property(m.Properties, message.PropertyRealTopic)
 		switch {
 		case u.Recall:
 			t.recalls.add(&m, u.Due)
@@ -130,14 +129,14 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		case t.ripen(&m, dequeued):
 			t.ready = append(t.ready, m)
 		}
-		t.leaving = append(t.leaving, topic)
+		t.leaving = append(t.leaving, &t.messages[at-1])
 	}
 	defer func() { t.leaving = t.leaving[:0] }()
 	if done, err = t.releaser.all(ctx, t.ready, false); !done {
 		return false, err
 	}
-	for _, topic := range t.leaving {
-		t.counts.add(topic, -1)
+	for _, m := range t.leaving {
+		t.count(m.Properties, len(m.Body), -1)
 	}
 	t.waiting.Add(-waited)
 	t.delivered.count.Add(int64(len(t.ready)))
@@ -154,7 +153,7 @@ func (t *timer) ripen(m *message.Message, dequeued string) bool {
 	from := len(t.props)
 	t.props = message.AppendPropertiesIf(t.props, wanted, func(name []byte) bool {
 		switch string(name) {
-		case message.PropertyRealTopic, message.PropertyRealQueueID, propertyRolledFrom:
+		case message.PropertyRealTopic, message.PropertyRealQueueID, propertyRolledFrom, message.PropertyTimerEnqueueMillis:
 			return false
 		}
 		return true

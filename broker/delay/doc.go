@@ -11,6 +11,9 @@
 // A message is only ever in the commit log. What still waits when its file of the log has to
 // go is stored anew at the log's end (roll.go).
 //
+// A sidecar forwards some delayed messages at once and keeps a copy for its local consumers
+// (edge.go). docs/DELAYS.md describes that.
+//
 // Nothing is delivered early: due times are wall-clock times, and the wall clock is asked
 // before each delivery, whatever woke it. After a crash, messages that were delivered since
 // progress was last saved, at most saveInterval ago, are delivered again.

@@ -76,7 +76,7 @@ func (in *arrivals) add(v *message.View) {
 	}
 	in.units = append(in.units, w.Unit)
 	in.messages++
-	in.counts.add(w.topic, 1)
+	in.count(v.Properties(), len(v.Body()), 1)
 }
 
 // propertyRolledFrom names the queue offset of the message that a copy at the log's end
@@ -86,7 +86,6 @@ const propertyRolledFrom = "TIMER_ROLL_FROM"
 // wait is what a message of the timer's queue says of itself.
 type wait struct {
 	timerlog.Unit
-	topic  []byte // that it is for
 	recall []byte // key of the message that it takes back
 	rolled bool   // it is a copy of one that waited before
 	from   int64  // whose queue offset is this, -1 unknown
@@ -105,8 +104,6 @@ func readWait(props []byte, offset, stored int64) wait {
 			w.Recall, w.recall = true, value
 		case message.PropertyTimerRollTimes:
 			w.rolled = true
-		case message.PropertyRealTopic:
-			w.topic = value
 		case propertyRolledFrom:
 			if from, err := strconv.ParseInt(string(value), 10, 64); err == nil && from < w.Offset {
 				w.from = from

@@ -51,7 +51,7 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 	for i := range t.ready { // the copies are taken in as others are
 		t.lap.copied += int64(t.ready[i].StoreSize)
 		if w := readWait(t.ready[i].Properties, t.ready[i].QueueOffset, 0); !w.Recall {
-			t.counts.add(w.topic, -1)
+			t.count(t.ready[i].Properties, len(t.ready[i].Body), -1)
 			t.waiting.Add(-1)
 		}
 	}

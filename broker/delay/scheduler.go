@@ -31,6 +31,9 @@ type Options struct {
 	FS       segment.FS
 	Logger   *slog.Logger
 	Now      func() time.Time // wall clock
+	// Sidecar says that the caller uses Accept and Hidden. Delayed messages that an earlier version
+	// left in their topics then get local copies too.
+	Sidecar bool
 }
 
 const (
@@ -52,6 +55,8 @@ type Scheduler struct {
 	o      Options
 	levels *levels
 	timer  *timer
+
+	migration *migration // nil without Options.Sidecar
 }
 
 // Open reads how far deliveries are. The Spool is open, and does not delete messages that
@@ -77,6 +82,12 @@ func Open(o Options) (*Scheduler, error) {
 	if s.levels, err = openLevels(&s.o, filepath.Join(o.Dir, "config", "delayOffset.json")); err != nil {
 		return nil, fmt.Errorf("delay levels: %w", err)
 	}
+	if o.Sidecar {
+		if s.migration, err = openMigration(&s.o); err != nil {
+			return nil, fmt.Errorf("migration of delayed messages: %w", err)
+		}
+		o.Spool.HoldBy(s.migration.hold)
+	}
 	if s.timer, err = openTimer(&s.o); err != nil {
 		return nil, fmt.Errorf("timer: %w", err)
 	}
@@ -95,6 +106,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	group.Go(func() error { return s.timer.watch(working) })
 	group.Go(func() error { return s.timer.run(working) })
 	group.Go(func() error { return s.keep(working) })
+	if s.migration != nil {
+		group.Go(func() error { s.migration.run(working); return nil })
+	}
 	err := group.Wait()
 	saved := errors.Join(s.levels.save(), s.timer.stop())
 	if segment.NoSpace(saved) || errors.Is(saved, spool.ErrBroken) {

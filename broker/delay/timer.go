@@ -33,7 +33,7 @@ type timer struct {
 	known   int64 // queue offset below which passed tells of messages that were read anew
 	start   int64 // end of the queue when it was opened: a recall may be before it
 	recalls recalls
-	counts  counts
+	counts  *counts
 	lap     lap
 	trusted int64 // queue offset from which on copies are this broker's
 	saved   progress
@@ -44,7 +44,7 @@ type timer struct {
 	units    []timerlog.Unit
 	messages []message.Message
 	ready    []message.Message
-	leaving  [][]byte // topics of messages that are delivered
+	leaving  []*message.Message // that are delivered, as they waited
 	props    []byte
 	senders  senders
 
@@ -119,6 +119,9 @@ func (t *timer) resume(own *progress) (err error) {
 	if own.known > end { // the log lost its end, and other messages take those places
 		t.o.Logger.Error("timer set back to its queue's end", "from", own.known, "to", end)
 		t.known, t.passed.gone = end, min(t.passed.gone, end)
+		return t.rebuild()
+	}
+	if t.o.Sidecar && t.o.Spool.Crashed() && len(t.counts.topics) > 0 { // stream limits need exact counts
 		return t.rebuild()
 	}
 	t.log, err = timerlog.Open(t.o.FS, t.dir, own.synced, own.floor)

@@ -35,6 +35,8 @@ type Options struct {
 	Readable func() bool
 	// Filter compiles what a group wants of a topic. The texts are valid during the call.
 	Filter func(topic string, kind, expression []byte) (spool.Filter, error)
+	// Visible (may be nil) narrows a filter, or nil, to the records that consumers may get.
+	Visible func(spool.Filter) spool.Filter
 	// AtHand tells whether a queue's first message is near the log's end.
 	AtHand func(*spool.Queue) bool
 	// Popped (may be nil) counts what was given out.

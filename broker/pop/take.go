@@ -254,6 +254,9 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64) (next int64) {
 	} else if k.retry != protocol.PopNormal {
 		filter = nil // what a group failed to consume is its own, whatever the tag
 	}
+	if t.Visible != nil {
+		filter = t.Visible(filter)
+	}
 	for range maxScans {
 		r := t.Spool.Read(queue, offset, limit, filter, &k.records)
 		if t.count > 0 && t.bytes+k.records.Bytes() > maxBytes {

@@ -1,0 +1,58 @@
+package delay
+
+import (
+	"strings"
+
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// recordOverhead is the estimated size of a waiting record without its body.
+const recordOverhead = 400
+
+// localCopies is the key under which counts has the local copies of all topics.
+const localCopies = "%LOCAL%"
+
+// Pending counts messages that wait in the timer.
+type Pending struct {
+	Messages int64
+	Bytes    int64 // of their records, estimated from the bodies
+}
+
+// Pending sums up the waiting messages of the topics that match, without local copies and retries.
+// A message is counted shortly after it is stored. Pending never waits for the disk; match must
+// not call the Scheduler.
+func (s *Scheduler) Pending(match func(topic string) bool) (sum Pending) {
+	c := s.timer.counts
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for topic, n := range c.topics {
+		if topic != localCopies && !strings.HasPrefix(topic, message.RetryPrefix) && match(topic) {
+			sum.Messages += n.Count
+			sum.Bytes += n.Bytes + n.Count*recordOverhead
+		}
+	}
+	return sum
+}
+
+// LocalCopies returns how many messages wait for local consumers only; see Accept.
+func (s *Scheduler) LocalCopies() int64 {
+	c := s.timer.counts
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := c.topics[localCopies]; n != nil {
+		return n.Count
+	}
+	return 0
+}
+
+// count adds a waiting message to the counts, or removes it with n = -1. Only a sidecar counts
+// bytes and local copies, so that a broker's file keeps Apache's format.
+func (t *timer) count(props []byte, bodyBytes int, n int64) {
+	topic, _ := message.Property(props, message.PropertyRealTopic)
+	if !t.o.Sidecar {
+		bodyBytes = 0
+	} else if _, local := message.Property(props, PropertyLocal); local {
+		topic = []byte(localCopies)
+	}
+	t.counts.add(topic, n, n*int64(bodyBytes))
+}

@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// Visible returns the filter for a local consumer that wants the messages of f (nil: all). With
+// Options.UpstreamDelays it also skips the records that are only for upstreams.
+func (b *Broker) Visible(f spool.Filter) spool.Filter {
+	switch {
+	case b.visible == nil:
+		return f
+	case f == nil:
+		return b.visible
+	}
+	return &visibleFilter{delays: b.delays, wanted: f}
+}
+
+// visibleFilter is a spool.RecordFilter that skips hidden records.
+type visibleFilter struct {
+	delays *delay.Scheduler
+	wanted spool.Filter // may be nil
+}
+
+// MatchTags implements spool.Filter.
+func (f *visibleFilter) MatchTags(code int64) bool {
+	return f.wanted == nil || f.wanted.MatchTags(code)
+}
+
+// MatchProperties implements spool.Filter.
+func (f *visibleFilter) MatchProperties(properties []byte) bool {
+	return f.wanted == nil || f.wanted.MatchProperties(properties)
+}
+
+// MatchRecord implements spool.RecordFilter.
+func (f *visibleFilter) MatchRecord(v message.View) bool { return !f.delays.Hidden(v) }
+
+// pastHidden returns the offset up to which a group that has moved from start to at no longer needs
+// q. That includes the hidden records at its position, which it would never commit. While old
+// records are still being copied to the timer, the group needs all of them.
+func (b *Broker) pastHidden(q *spool.Queue, start, at int64) int64 {
+	switch {
+	case b.visible == nil:
+		return at
+	case b.delays.Migrating():
+		return min(start, at)
+	}
+	return b.skipHidden(q, max(start, at))
+}
+
+// skipHidden returns the offset after the hidden records of q that begin at an offset, up to one batch.
+func (b *Broker) skipHidden(q *spool.Queue, at int64) int64 {
+	for _, limit := range [...]spool.Limit{{Messages: 1}, {Messages: 1024, Bytes: 1 << 20}} {
+		var records spool.Records
+		hidden := false
+		b.putter.spool.Read(q, at, limit, nil, &records)
+		records.Each(func(record []byte) bool {
+			v, err := message.ViewOf(record)
+			if hidden = err == nil && v.QueueOffset() == at && b.delays.Hidden(v); hidden {
+				at++
+			}
+			return hidden
+		})
+		if records.Release(); !hidden {
+			break
+		}
+	}
+	return at
+}
