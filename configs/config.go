@@ -252,6 +252,8 @@ type Sidecar struct {
 	MaxMessage Size `koanf:"max_message" default:"4MiB"`
 	// Queue count of a local topic that the upstream does not know.
 	DefaultQueues int64 `koanf:"default_queues" default:"4"`
+	// Delay of each level, starting with level 1. Use the levels of the upstream's brokers.
+	DelayLevels string `koanf:"delay_levels" default:"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h" join:" "`
 	// Doors are the inputs for local producers. A door without an address is disabled.
 	Doors Doors `koanf:"doors"`
 	// Forwarding destinations, under names that you choose. Progress is stored under the name, so keep it when the

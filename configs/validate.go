@@ -131,6 +131,9 @@ func (k *checker) sidecar() {
 	s := &k.c.Sidecar
 	k.flush("sidecar", s.Flush, s.FlushInterval)
 	k.store("sidecar.store", s.Store)
+	if _, err := message.ParseDelayLevels(s.DelayLevels); err != nil {
+		k.failf("sidecar.delay_levels", "%s", err)
+	}
 	k.message("sidecar", s.MaxMessage, s.DefaultQueues, s.Store)
 	k.doors(&s.Doors)
 	for _, name := range sortedKeys(s.Upstreams) {

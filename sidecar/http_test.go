@@ -29,7 +29,8 @@ func TestPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
 }
 
 func testPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
-	s, up := upstreamOf(t, oneQueue(10))
+	up := newScript(nil)
+	s := start(t, t.TempDir(), core(withTimer{up}), oneQueue(10))
 	due := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
 	binary := "a\x00b\xff\xfe" // bodies are bytes
 	stored := s.must("orders", binary, "X-Sluice-Id", "ID-1", "X-Sluice-Key", "k1 k2", "X-Sluice-Tag", "red",

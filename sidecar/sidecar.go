@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/edge"
@@ -38,11 +39,12 @@ type Options struct {
 	MaxMessage    int    // bytes of one body; default 4 MiB
 	RocketMQ      RocketMQDoor
 	HTTP          HTTPDoor
-	MQTT          mqtt.Options    // shut without Listen; of these three, New sets what leads to other parts
-	Syslog        syslog.Options  // shut without an address
-	Tail          tail.Options    // shut without Sources
-	Ingest        ingest.Settings // limits and users of the doors
-	Sockets       *sockets.Set    // inherited ones; may be nil
+	MQTT          mqtt.Options        // shut without Listen; of these three, New sets what leads to other parts
+	Syslog        syslog.Options      // shut without an address
+	Tail          tail.Options        // shut without Sources
+	Ingest        ingest.Settings     // limits and users of the doors
+	Sockets       *sockets.Set        // inherited ones; may be nil
+	DelayLevels   message.DelayLevels // nil: RocketMQ's; the spool must have the same
 	Streams       streams.Settings
 	Lanes         []LaneRule
 	Upstreams     map[string]Upstream
@@ -139,7 +141,8 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
 		Screen: ingest.Screen, TraceTopic: true, UpdateTopics: s.topics.update,
-		AutoQueues: queues.forTopic, ForwardDelayed: true, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
+		AutoQueues: queues.forTopic, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
+		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels,
 	}, sp)
 	if err != nil {
 		return nil, fmt.Errorf("open the RocketMQ door: %w", err)

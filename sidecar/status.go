@@ -10,6 +10,7 @@ func (s *Sidecar) openStatus(sp *spool.Spool) {
 		Edge: s.edge.ID(), Spool: sp, Lanes: s.lanes, Totals: s.engine.Totals,
 		Streams:     s.streams.Status,
 		DeadLetters: s.letters.Status,
+		Delayed:     s.delayStatus,
 		Doors:       s.ingest.Status,
 		Unrouted:    s.topics.unrouted.list,
 		Downlinks:   s.downlinks.Status,

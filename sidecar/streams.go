@@ -9,6 +9,7 @@ import (
 func (s *Sidecar) openStreams(o Options, sp *spool.Spool) (err error) {
 	s.streams, err = streams.New(streams.Options{
 		Settings: o.Streams, Spool: sp, Dir: o.Dir, FS: o.FS, Logger: o.Logger,
+		Delayed: s.pendingDelays,
 		Readers: func(topic string) []string {
 			if s.lanes == nil { // the engine recovers; lanes make their cursors before anything runs
 				return nil

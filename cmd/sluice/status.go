@@ -36,7 +36,7 @@ func newStatus() *cobra.Command {
 	s := &statusCommand{ctl: addControlFlags(cmd)}
 	cmd.Flags().BoolVar(&s.json, "json", false, "print the report of /v1/status; when watching, one to a line")
 	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "show it again and again, until interrupted")
-	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no lane has a backlog")
+	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no lane has a backlog and no delayed message waits to be forwarded")
 	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok")
 	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
 	cmd.Flags().DurationVar(&s.interval, "interval", time.Second, "the pause between two reports")

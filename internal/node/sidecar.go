@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -24,6 +25,9 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
 		Sockets: inputs, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
+	}
+	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err != nil {
+		return err
 	}
 	if err := n.setInputOptions(&o, &s.Doors); err != nil {
 		return err

@@ -37,6 +37,10 @@ func (n *Node) sidecarStore(c *configs.Config) (*spool.Spool, error) {
 	if s.Store.Index {
 		options.Index = SidecarIndex
 	}
+	var err error
+	if options.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err != nil {
+		return nil, err
+	}
 	return n.openStore(configs.RoleSidecar, options)
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -157,7 +159,9 @@ func (a *audit) explainRest(ctx context.Context) error {
 	for from := a.From; from < a.To && ctx.Err() == nil; from += step {
 		to := min(from+step, a.To)
 		err := a.edge.each(a.lane.Queue, from, to, func(m *message.Message) {
-			if a.Here++; !a.see(m.QueueOffset) {
+			if _, local := message.Property(m.Properties, delay.PropertyLocal); local { // never forwarded
+				a.see(m.QueueOffset)
+			} else if a.Here++; !a.see(m.QueueOffset) {
 				a.note(m.QueueOffset, a.explain(m))
 			}
 		})
@@ -192,13 +196,8 @@ func (a *audit) explain(m *message.Message) Verdict {
 	return Missing
 }
 
+// delayed reports whether a message entered its topic before it was due, so that an upstream may hold it.
 func delayed(m *message.Message) bool {
-	for _, name := range [...]string{
-		message.PropertyDelay, message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis, message.PropertyTimerDeliverMillis,
-	} {
-		if value, ok := message.Property(m.Properties, name); ok && string(value) != "0" {
-			return true
-		}
-	}
-	return false
+	due, ok := duetime.Of(m)
+	return ok && due.UnixMilli() > m.StoreTimestamp
 }

@@ -45,7 +45,7 @@ func (p *Path) readQueues(topic string) (int, error) {
 // the call. A slow f holds up nobody else, and misses what is removed meanwhile. The topic need
 // not exist yet.
 func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(batch []message.Message) error) error {
-	fo := &follower{spool: p.o.Spool, grown: make(chan struct{}, 1)}
+	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, grown: make(chan struct{}, 1)}
 	for ctx.Err() == nil {
 		n, err := p.readQueues(topic)
 		if err != nil {
@@ -75,6 +75,7 @@ func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(b
 
 type follower struct {
 	spool   *spool.Spool
+	visible spool.Filter
 	places  []*place
 	grown   chan struct{}
 	records spool.Records
@@ -106,7 +107,7 @@ func (f *follower) read(at *place) (err error) {
 	if cap(f.copied) > 2*followLimit.Bytes { // grown for one large message
 		f.batch, f.copied = nil, nil
 	}
-	r := f.spool.Read(at.queue, at.next, followLimit, nil, &f.records)
+	r := f.spool.Read(at.queue, at.next, followLimit, f.visible, &f.records)
 	defer f.records.Release()
 	if at.next = r.Next; r.Status == spool.OffsetOverflowBadly {
 		at.next = r.Min // the position is of another life of the queue: nothing here has been seen

@@ -49,6 +49,8 @@ type Options struct {
 	// OrderingKey names the property that is the key of a topic's messages. Nil or "": the
 	// sharding key.
 	OrderingKey func(topic string) string
+	// Visible selects the records that local consumers get. Nil: all.
+	Visible spool.Filter
 	// Epoch names this life of the spool, in which an offset means one message.
 	Epoch    string
 	Settings Settings

@@ -35,6 +35,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	s.process(r)
 	s.spool(r.Spool)
 	s.deadLetters(r)
+	s.delayed(r.Delayed)
 	s.doors(r)
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)

@@ -35,6 +35,7 @@ type Sources struct {
 	Totals      func() broker.Totals
 	Streams     func() streams.Status
 	DeadLetters func() deadletters.Status
+	Delayed     func() Delayed
 	Doors       func() []ingest.DoorStatus
 	Downlinks   func() []downlink.Status
 	Unrouted    func() []UnroutedTopic
@@ -133,7 +134,8 @@ func (m *Monitor) examine() (st spool.Stats, stuck error) {
 
 // Report asks all parts.
 func (m *Monitor) Report() *Report {
-	st, stuck := m.examine() // before the lanes: what is sorted in between is counted twice, not never
+	delayed := ask(m.from.Delayed) // first, since due messages move on to the lanes
+	st, stuck := m.examine()       // before the lanes: what is sorted in between is counted twice, not never
 	totals, table := ask(m.from.Totals), ask(m.from.Streams)
 	r := &Report{
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused,
@@ -147,6 +149,7 @@ func (m *Monitor) Report() *Report {
 	}
 	r.addLanes(m.from.Lanes.Status(), *m.inflow.Load())
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
+	r.addDelayed(delayed)
 	r.judge(stuck, refusal(st))
 	return r
 }

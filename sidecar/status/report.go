@@ -49,6 +49,7 @@ type Report struct {
 	Streams     []streams.StreamStatus `json:"streams"`
 	Gaps        Gaps                   `json:"gaps"`
 	DeadLetters deadletters.Status     `json:"dead_letters"`
+	Delayed     Delayed                `json:"delayed"`
 	Doors       []ingest.DoorStatus    `json:"doors"`
 	Downlinks   []downlink.Status      `json:"downlinks"`
 	Spool       Spool                  `json:"spool"`
@@ -117,8 +118,10 @@ func (r *Report) Line() string {
 	return line
 }
 
-// Drained tells whether nothing is on its way to an upstream. What waits for an operator does not count.
+// Drained tells whether nothing is on its way to an upstream, delayed messages included.
+// What waits for an operator does not count.
 func (r *Report) Drained() bool {
 	replaying := func(u deadletters.UpstreamStatus) bool { return u.Replaying > 0 }
-	return r.Backlog == 0 && r.Unsorted == 0 && r.Gaps.Waiting == 0 && !slices.ContainsFunc(r.DeadLetters.Upstreams, replaying)
+	return r.Backlog == 0 && r.Unsorted == 0 && r.Gaps.Waiting == 0 && r.Delayed.Upstream+r.Delayed.Unsorted == 0 &&
+		!slices.ContainsFunc(r.DeadLetters.Upstreams, replaying)
 }

@@ -35,6 +35,7 @@ func (v *View) Render(r *Report) string {
 		v.problem(problem)
 	}
 	v.backlog(r)
+	v.delayed(r.Delayed)
 	fmt.Fprintf(&v.out, "Spool    %s, %s free on its disk\n", share(r.Spool.Bytes, r.Spool.MaxBytes), Size(r.Spool.DiskFree))
 	if r.Gaps.Records > 0 {
 		fmt.Fprintf(&v.out, "Gaps     %d recorded; see 'sluice gaps'\n", r.Gaps.Records)

@@ -52,7 +52,7 @@ func (t *Table) try(b *spool.Batch, sends []broker.Send) int {
 	n := t.admit(b, sends)
 	if n > 0 {
 		last := &sends[n-1]
-		_ = t.spool.AppendPart(b, sends[0].First, last.First+last.Count) // each entry carries its own result
+		_ = t.spool.AppendPart(b, sends[0].First, last.First+last.Count+last.Copies) // each entry carries its own result
 		t.enter(b, sends[:n])
 	}
 	return min(n+1, len(sends))
@@ -65,13 +65,20 @@ func (t *Table) admit(b *spool.Batch, sends []broker.Send) int {
 	var a *account
 	for n := range sends {
 		s := &sends[n]
+		var judged *account // the topic's, unless all messages are set aside
 		for i := s.First; i < s.First+s.Count; i++ {
 			q, _ := b.Record(i)
 			if a, s.Err = t.accountLocked(a, q); s.Err != nil {
 				return n
 			}
+			if judged == nil || !a.local {
+				judged = a
+			}
 		}
-		if s.Wanted = s.UsualLevel(t.spool); !s.Owed && !t.decideLocked(a, s, amountOf(b, s)) {
+		if s.Err = t.checkDelayedLocked(b, s); s.Err != nil {
+			return n
+		}
+		if s.Wanted = s.UsualLevel(t.spool); !s.Owed && !t.decideLocked(judged, s, amountOf(b, s)) {
 			s.Err = errNoRoom
 			return n
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -41,11 +40,6 @@ func (t *Table) Lost(ctx context.Context, g Gap) error {
 		return nil
 	}
 	return err
-}
-
-// Homeless implements broker.Gate.
-func (t *Table) Homeless(m *message.Message) error {
-	return t.Lost(context.Background(), Gap{Topic: m.Topic, Queue: m.QueueID, Count: 1, Bytes: int64(len(m.Body)), Cause: Deleted})
 }
 
 func (t *Table) stamp(g Gap) Gap {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -24,6 +25,9 @@ type Options struct {
 	// Readers names the cursors by which a topic is forwarded. It must not wait for a caller
 	// of the Table.
 	Readers func(topic string) []string
+	// Delayed (may be nil) sums up the messages of matching topics that wait in the engine's timer.
+	// It must not wait for the disk or for a caller of the Table.
+	Delayed func(match func(topic string) bool) delay.Pending
 	FS      segment.FS       // segment.OS
 	Now     func() time.Time // the wall clock, which is only for show; time.Now
 	Logger  *slog.Logger

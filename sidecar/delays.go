@@ -1,0 +1,24 @@
+package sidecar
+
+import (
+	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// upstreamDelays reports whether the delayed messages of a topic are forwarded before they are due.
+func (s *Sidecar) upstreamDelays(topic string) bool { return s.lanes != nil && s.lanes.CanDelay(topic) }
+
+// pendingDelays sums up the messages of matching topics that wait in the engine's timer.
+func (s *Sidecar) pendingDelays(match func(topic string) bool) delay.Pending {
+	return s.engine.Delays().Pending(match)
+}
+
+func (s *Sidecar) delayStatus() status.Delayed {
+	var d status.Delayed
+	timer := s.engine.Delays()
+	d.Unsorted = timer.Figures().Behind // first: a message that is counted in between is counted twice, not never
+	all := timer.Pending(func(string) bool { return true }).Messages
+	d.Upstream = timer.Pending(func(topic string) bool { return len(s.lanes.Readers(topic)) > 0 }).Messages
+	d.Local = max(all-d.Upstream, 0) + timer.LocalCopies()
+	return d
+}

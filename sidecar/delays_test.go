@@ -1,0 +1,345 @@
+package sidecar
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/sidecar/web"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// withTimer is an upstream that delays messages.
+type withTimer struct{ *script }
+
+func (withTimer) CanDelay() bool { return true }
+
+// withoutTimer is an upstream that rejects messages before they are due.
+type withoutTimer struct{ *script }
+
+func (u withoutTimer) Send(ctx context.Context, b upstream.Batch) (int, error) {
+	for i := range b.Messages {
+		if due, ok := duetime.Of(&b.Messages[i]); ok && time.Now().Before(due) {
+			if b.Messages = b.Messages[:i]; i > 0 {
+				if n, err := u.script.Send(ctx, b); err != nil {
+					return n, err
+				}
+			}
+			return i, &upstream.RejectedError{Reason: "not due", NotBefore: due}
+		}
+	}
+	return u.script.Send(ctx, b)
+}
+
+func upstreamWith(timer bool, up *script) upstream.Sender {
+	if timer {
+		return withTimer{up}
+	}
+	return withoutTimer{up}
+}
+
+func core(up upstream.Sender) map[string]upstream.Sender {
+	return map[string]upstream.Sender{"core": up}
+}
+
+func withPolicy(p streams.Policy) func(*setup) {
+	p.Name, p.Topics = "orders", []string{"orders"}
+	return func(s *setup) { s.DefaultQueues, s.Streams.Policies = 1, []streams.Policy{p} }
+}
+
+// sendOrder sends to "orders" with properties written as "A=1 B=2".
+func (i *instance) sendOrder(body, properties string) *protocol.Command {
+	i.t.Helper()
+	return i.request(protocol.SendMessage, &protocol.SendMessageRequest{
+		ProducerGroup: []byte("p"), Topic: []byte("orders"), DefaultTopic: []byte(message.TopicAutoCreate), DefaultTopicQueueNums: 1,
+		Properties: []byte(strings.NewReplacer("=", "\x01", " ", "\x02").Replace(properties)),
+	}, []byte(body))
+}
+
+func (i *instance) mustSendOrder(body, properties string) (r protocol.SendMessageResponse) {
+	i.t.Helper()
+	response := i.sendOrder(body, properties)
+	if err := response.Err(); err != nil {
+		i.t.Fatalf("%s: %v", properties, err)
+	}
+	if err := response.DecodeHeader(&r); err != nil {
+		i.t.Fatal(err)
+	}
+	return r
+}
+
+// wantLocal checks what a pull and a pop of "orders" return from the beginning.
+func (i *instance) wantLocal(want ...string) {
+	i.t.Helper()
+	synctest.Wait()
+	group, topic := []byte(fmt.Sprint("g", time.Now().UnixNano())), []byte("orders")
+	for code, header := range map[protocol.RequestCode]protocol.Header{
+		protocol.PullMessage: &protocol.PullMessageRequest{
+			ConsumerGroup: group, Topic: topic, MaxMsgNums: 32, SysFlag: protocol.PullSubscription, Subscription: []byte("*"),
+		},
+		protocol.PopMessage: &protocol.PopMessageRequest{ConsumerGroup: group, Topic: topic, MaxMsgNums: 32, InvisibleTime: 3_600_000},
+	} {
+		var got []string
+		err := message.EachRecord(i.request(code, header, nil).Body, func(record []byte) bool {
+			v, err := message.ViewOf(record)
+			got = append(got, string(v.Body()))
+			return err == nil
+		})
+		if err != nil || !slices.Equal(got, want) {
+			i.t.Fatalf("%s returns %q (%v), want %q", code, got, err, want)
+		}
+	}
+}
+
+func (i *instance) wantDelayed(want status.Delayed) {
+	i.t.Helper()
+	synctest.Wait()
+	if r := i.sidecar.Status(); r.Delayed != want || r.Status != status.OK || r.Drained() != (want.Upstream == 0) {
+		i.t.Fatalf("delayed %+v, want %+v; status %s %q, drained %t", r.Delayed, want, r.Status, r.Reason, r.Drained())
+	}
+}
+
+// delayForms send the message "later" with a delay of 10 s.
+var delayForms = map[string]func(*instance){
+	"level":        func(s *instance) { s.mustSendOrder("later", "DELAY=3 TIMER_DELAY_SEC=1") },
+	"seconds":      func(s *instance) { s.mustSendOrder("later", "TIMER_DELAY_SEC=10") },
+	"milliseconds": func(s *instance) { s.mustSendOrder("later", "DELAY=0 TIMER_DELAY_MS=10000") },
+	"time": func(s *instance) {
+		s.mustSendOrder("later", fmt.Sprint("TIMER_DELIVER_MS=", time.Now().UnixMilli()+10_000))
+	},
+	"republished": func(s *instance) { s.mustSendOrder("later", "TIMER_DELAY_SEC=10 TIMER_OUT_MS=1 SLUICE_LOCAL=true") },
+	"http":        func(s *instance) { s.must("orders", "later", "X-Sluice-Delay", "10s") },
+	"transaction": func(s *instance) {
+		half := s.mustSendOrder("later", "TRAN_MSG=true PGROUP=p DELAY=3")
+		_, offset, _ := message.ParseOffsetID(string(half.MsgID))
+		end := &protocol.EndTransactionRequest{ProducerGroup: []byte("p"), CommitLogOffset: offset, CommitOrRollback: 8}
+		if err := s.request(protocol.EndTransaction, end, nil).Err(); err != nil {
+			s.t.Fatal(err)
+		}
+	},
+}
+
+func TestNoConsumerGetsADelayedMessageEarly(t *testing.T) {
+	for form, send := range delayForms {
+		for _, timer := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, upstream timer %t", form, timer), func(t *testing.T) {
+				bubble(t, func(t *testing.T) { testNoConsumerGetsItEarly(t, send, timer) })
+			})
+		}
+	}
+}
+
+func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
+	up, dir := newScript(nil), t.TempDir()
+	sender, waiting := upstreamWith(timer, up), status.Delayed{Upstream: 1}
+	early, all := []string{"now"}, []string{"now", "later"}
+	if timer {
+		waiting = status.Delayed{Local: 1}
+		early, all = []string{"later", "now"}, []string{"later", "now"}
+	}
+	s := start(t, dir, core(sender), oneQueue(50))
+	due := time.Now().Add(10 * time.Second)
+	send(s)
+	s.must("orders", "now")
+	time.Sleep(5 * time.Second)
+	s.stop()
+	s = start(t, dir, core(sender), oneQueue(50))
+	events := s.events("?from=first", "")
+	events.want("now")
+
+	time.Sleep(time.Until(due) - time.Millisecond)
+	s.wantLocal("now")
+	s.wantDelayed(waiting)
+	up.wantBodies(t, "orders/0", 1, early)
+	if first := up.of("orders/0")[0].props; timer {
+		if first["TIMER_DELIVER_MS"] != strconv.FormatInt(due.UnixMilli(), 10) || first["DELAY"]+first["TIMER_DELAY_SEC"]+first["TIMER_OUT_MS"] != "" {
+			t.Errorf("forwarded with %v, want only the time %d", first, due.UnixMilli())
+		}
+	}
+
+	if events.want("later"); time.Now().Before(due) || time.Since(due) > 2*time.Millisecond {
+		t.Errorf("the event came %v after the due time", time.Since(due))
+	}
+	time.Sleep(time.Second)
+	s.wantLocal("now", "later")
+	s.wantDelayed(status.Delayed{})
+	if up.wantBodies(t, "orders/0", 1, all); len(up.of("orders/0")) != 2 {
+		t.Errorf("upstream has %v, want each message once", up.of("orders/0"))
+	}
+}
+
+func TestMalformedDelayIsRejected(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), oneQueue(50))
+		for properties, want := range map[string]string{
+			"DELAY=soon": `DELAY is "soon"`, "TIMER_DELAY_SEC=1.5": "TIMER_DELAY_SEC", "TIMER_DELAY_MS=5s": "TIMER_DELAY_MS",
+			"TIMER_DELIVER_MS=noon": "TIMER_DELIVER_MS", "TIMER_DELAY_SEC=9223372036854775807": "max delay",
+			"TRAN_MSG=true PGROUP=p DELAY=soon": `DELAY is "soon"`,
+		} {
+			if r := s.sendOrder("x", properties); r.ResponseCode() != protocol.MessageIllegal || !strings.Contains(r.Remark, want) {
+				t.Errorf("%s: %v, want code 13 with %q", properties, r.Err(), want)
+			}
+		}
+		if code, text := s.post("/v1/topics/orders/messages?delay=200000h", "", "x"); code != http.StatusBadRequest {
+			t.Errorf("a delay of 22 years: %d %s", code, text)
+		}
+		s.mustSendOrder("overdue", "TIMER_DELIVER_MS=1 TIMER_ENQUEUE_MS=1")
+		s.wantLocal("overdue")
+		s.wantDelayed(status.Delayed{})
+	})
+}
+
+func TestDelayLevelsOfTheSidecar(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up, levels := newScript(nil), message.DelayLevels{time.Second, time.Hour}
+		s := start(t, t.TempDir(), core(withTimer{up}), func(s *setup) { s.DelayLevels, s.Spool.DelayLevels = levels, levels })
+		due := time.Now().Add(time.Hour)
+		s.mustSendOrder("later", "DELAY=9")
+		up.has(t, "orders/0", 1)
+		if got := up.of("orders/0")[0].props["TIMER_DELIVER_MS"]; got != fmt.Sprint(due.UnixMilli()) {
+			t.Errorf("due at %s, want %d", got, due.UnixMilli())
+		}
+	})
+}
+
+func TestAckUpstreamWithDelayedMessages(t *testing.T) {
+	for timer, want := range map[bool]string{true: "upstream", false: "flushed"} {
+		bubble(t, func(t *testing.T) {
+			sender := upstreamWith(timer, newScript(nil))
+			s := start(t, t.TempDir(), core(sender), withPolicy(streams.Policy{Ack: protocol.LevelUpstream}))
+			code, text := s.post("/v1/topics/orders/messages", "application/x-ndjson", `{"body":"a"}`+"\n"+`{"body":"b","delay":"1h"}`)
+			var got web.Receipt
+			if err := json.Unmarshal([]byte(text), &got); err != nil || code != http.StatusOK {
+				t.Fatalf("%d %s", code, text)
+			}
+			if got.Level.String() != want {
+				t.Errorf("upstream timer %t: level %s, want %s", timer, got.Level, want)
+			}
+			if _, text := s.post("/v1/topics/orders/messages?delay=1h", "", "d"); !strings.Contains(text, want) {
+				t.Errorf("upstream timer %t: %s, want level %s", timer, text, want)
+			}
+			if r := s.mustSendOrder("c", "DELAY=3"); len(r.RecallHandle) > 0 {
+				t.Error("a recall handle, which a sidecar cannot use")
+			}
+		})
+	}
+}
+
+func TestWaitingMessagesAreBoundedByTheirStream(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up := newScript(nil)
+		s := start(t, t.TempDir(), core(up), withPolicy(streams.Policy{MaxMessages: 2}))
+		s.mustSendOrder("a", "DELAY=2")
+		s.mustSendOrder("b", "DELAY=3")
+		synctest.Wait()
+		if r := s.sendOrder("c", "DELAY=3"); r.ResponseCode() != protocol.ServiceNotAvailable || !strings.Contains(r.Remark, "2 delayed messages") {
+			t.Errorf("a third delayed message: %v", r.Err())
+		}
+		s.must("orders", "now")
+		s.must("other", "x", "X-Sluice-Delay", "1s")
+		time.Sleep(6 * time.Second)
+		s.mustSendOrder("c", "DELAY=3")
+		time.Sleep(time.Minute)
+		up.wantBodies(t, "orders/0", 1, []string{"now", "a", "b", "c"})
+	})
+}
+
+func TestRejectedMessageLeavesNoLocalCopy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := start(t, t.TempDir(), core(withTimer{newScript(down)}), withPolicy(streams.Policy{MaxMessages: 1}))
+		s.mustSendOrder("a", "DELAY=1")
+		if r := s.sendOrder("b", "DELAY=1"); r.ResponseCode() != protocol.ServiceNotAvailable {
+			t.Errorf("a send to a full stream: %v", r.Err())
+		}
+		if code, text := s.post("/v1/topics/orders/messages?delay=1s", "", "c"); code < http.StatusBadRequest {
+			t.Errorf("a post to a full stream: %d %s", code, text)
+		}
+		time.Sleep(2 * time.Second)
+		s.wantLocal("a")
+	})
+}
+
+func TestMessageTooLargeForACopyWaitsInTheSidecar(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up, body := newScript(nil), strings.Repeat("x", 40<<10)
+		s := start(t, t.TempDir(), core(withTimer{up}), func(s *setup) { s.Spool.SegmentBytes, s.Spool.MaxMessageBytes = 64<<10, 48<<10 })
+		s.mustSendOrder(body, "DELAY=1")
+		s.wantDelayed(status.Delayed{Upstream: 1})
+		up.has(t, "orders/0", 1)
+		s.wantLocal(body)
+	})
+}
+
+func TestBacklogWaitsForAnUpstreamThatLostItsTimer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, up := t.TempDir(), newScript(nil)
+		s := start(t, dir, core(withTimer{newScript(down)}), oneQueue(50))
+		due := time.Now().Add(time.Minute)
+		s.mustSendOrder("later", "DELAY=5")
+		s.must("orders", "now")
+		s.stop()
+		s = start(t, dir, core(withoutTimer{up}), oneQueue(50))
+		time.Sleep(time.Until(due) - time.Millisecond)
+		up.wantBodies(t, "orders/0", 1, []string{"now"})
+		s.wantDelayed(status.Delayed{Upstream: 1, Local: 1})
+		time.Sleep(time.Second)
+		up.wantBodies(t, "orders/0", 1, []string{"now", "later"})
+		s.wantDelayed(status.Delayed{})
+		s.wantLocal("now", "later")
+	})
+}
+
+func TestDeletedTopicLeavesGapsOnlyForItsReaders(t *testing.T) {
+	for name, c := range map[string]struct {
+		timer  bool
+		groups []string
+		want   string
+	}{
+		"not forwarded yet":    {false, nil, "2 topic-deleted ;"},
+		"forwarded":            {true, nil, ""},
+		"retained for a group": {true, []string{"g"}, "2 topic-deleted g;"},
+	} {
+		bubble(t, func(t *testing.T) {
+			s := start(t, t.TempDir(), core(upstreamWith(c.timer, newScript(nil))), withPolicy(streams.Policy{RetainFor: c.groups}))
+			s.mustSendOrder("later", "DELAY=3")
+			s.mustSendOrder("later", "DELAY=3")
+			time.Sleep(time.Second)
+			if err := s.request(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "orders"}, nil).Err(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			got := ""
+			for _, g := range s.sidecar.streams.Gaps().Gaps {
+				got += fmt.Sprintf("%d %s %s;", g.Count, g.Cause, g.Group)
+			}
+			if got != c.want {
+				t.Errorf("%s: gaps %q, want %q", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestHiddenRecordsAreNotRetainedForAGroup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), withPolicy(streams.Policy{RetainFor: []string{"g"}, TTL: time.Minute}))
+		s.mustSendOrder("a", "TIMER_DELAY_SEC=600")
+		s.mustSendOrder("b", "TIMER_DELAY_SEC=600")
+		time.Sleep(601 * time.Second)
+		if orders := s.sidecar.Status().Streams[0]; orders.Messages != 2 || len(orders.Lost) > 0 {
+			t.Errorf("%+v, want the two copies retained and nothing lost", orders)
+		}
+		s.wantLocal("a", "b")
+	})
+}
