@@ -26,7 +26,8 @@ const (
 
 // queueGrowth gives local topics more queues when their upstream has more. It asks about a topic
 // when forwarding has advanced, because the sender then has the route at hand, and when a client
-// fetches the route of a topic whose upstream count is still unknown.
+// fetches the route of a topic whose upstream count is still unknown. Growth moves the keys of
+// RocketMQ clients, so it ends once a client has fetched the route of a topic whose count is known.
 type queueGrowth struct {
 	counts *queueCounts
 	spool  *spool.Spool
@@ -52,25 +53,45 @@ type growthState struct {
 func (g *queueGrowth) pass(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
-	if dispatched := g.spool.Dispatched(); dispatched != g.settled {
+	dispatched := g.spool.Dispatched()
+	if dispatched != g.settled {
 		g.measure()
-		idle := true
-		for topic, state := range g.topics {
-			if state.forwarded != state.askedAt && !time.Now().Before(state.notBefore) && ctx.Err() == nil {
-				g.follow(ctx, topic, state)
-			}
-			idle = idle && state.backlog == 0
+	}
+	g.settleFetched(ctx)
+	if dispatched == g.settled {
+		return
+	}
+	idle := true
+	for topic, state := range g.topics {
+		if state.forwarded != state.askedAt && !time.Now().Before(state.notBefore) && ctx.Err() == nil {
+			g.follow(ctx, topic, state)
 		}
-		if idle && ctx.Err() == nil {
-			g.settled = dispatched
+		idle = idle && state.backlog == 0
+	}
+	if idle && ctx.Err() == nil {
+		g.settled = dispatched
+	}
+}
+
+// settleFetched gives the topics that RocketMQ clients use their final queue count. It may use
+// half the time of a pass; clients fetch the remaining routes again.
+func (g *queueGrowth) settleFetched(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, growthTimeout/2)
+	defer cancel()
+	var final []string
+	for key := range g.fetched.Range {
+		g.fetched.Delete(key)
+		topic, _ := key.(string)
+		state := g.state(topic)
+		if !state.known && ctx.Err() == nil {
+			g.grow(ctx, topic, state)
+		}
+		if state.known {
+			final = append(final, topic)
 		}
 	}
-	for key := range g.fetched.Range {
-		topic, _ := key.(string)
-		if state := g.topics[topic]; ctx.Err() == nil && (state == nil || !state.known) {
-			g.grow(ctx, topic, g.state(topic))
-		}
-		g.fetched.Delete(key)
+	if err := g.counts.keys.Fix(final...); err != nil {
+		g.log.Warn("cannot save final queue counts; the topics may grow again", "err", err)
 	}
 }
 

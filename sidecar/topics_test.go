@@ -95,6 +95,25 @@ func TestIdleTopicGrowsAfterARestartWhenItsRouteIsFetched(t *testing.T) {
 	})
 }
 
+func TestUpstreamGrowthDoesNotMoveTheKeysOfRocketMQClients(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, before, after := t.TempDir(), newScript(nil), newIntermittent()
+		before.queues = map[string]int{"rocketmq": 4, "http": 4}
+		s := start(t, dir, map[string]upstream.Sender{"up": before}, nil)
+		s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "rocketmq"}, nil)
+		s.must("http", "x")
+		time.Sleep(2 * topicInterval)
+		s.stop()
+		after.online.Store(true)
+		s = start(t, dir, map[string]upstream.Sender{"up": after}, nil)
+		s.must("rocketmq", "x")
+		s.must("http", "x")
+		if time.Sleep(2 * topicInterval); s.queues("rocketmq") != 4 || s.queues("http") != 16 {
+			t.Errorf("the topics have %d and %d queues, want 4 and 16", s.queues("rocketmq"), s.queues("http"))
+		}
+	})
+}
+
 func TestTopicWithOneQueueKeepsIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		up := newIntermittent()

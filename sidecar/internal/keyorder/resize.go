@@ -27,6 +27,11 @@ func (t *Table) Update(configs []protocol.TopicConfig, apply func() error) error
 	for i := range configs {
 		names[i] = configs[i].TopicName
 	}
+	return t.Fix(names...)
+}
+
+// Fix durably excludes topics from Grow.
+func (t *Table) Fix(names ...string) error {
 	fix := func(_ string, r *row) bool {
 		was := r.Fixed
 		r.Fixed = true
@@ -38,7 +43,7 @@ func (t *Table) Update(configs []protocol.TopicConfig, apply func() error) error
 	return nil
 }
 
-// Fixed reports whether an operator has chosen the queue count of a topic.
+// Fixed reports whether only an operator may change the queue count of a topic.
 func (t *Table) Fixed(topic string) bool {
 	r := t.rows.View().Get(topic)
 	return r != nil && r.Fixed

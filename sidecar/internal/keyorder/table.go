@@ -43,7 +43,7 @@ type Table struct {
 
 // A row is the state of one topic. It is immutable, slices included.
 type row struct {
-	Fixed    bool       `json:"fixed,omitempty"`  // an operator chose the queue count
+	Fixed    bool       `json:"fixed,omitempty"`  // only an operator changes the queue count
 	Queues   int32      `json:"queues,omitempty"` // the count when a key was last assigned
 	Keys     []keyGroup `json:"keys,omitempty"`
 	Barriers []barrier  `json:"barriers,omitempty"` // oldest first
