@@ -173,7 +173,7 @@ func TestUnroutedTopicIsNamedUntilSomethingReadsIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer events.Body.Close()
+		defer func() { _ = events.Body.Close() }()
 		if r := s.sidecar.Status(); r.Status != status.OK || r.Unrouted.Count != 0 {
 			t.Errorf("with readers, status %s: %+v", r.Status, r.Unrouted)
 		}
