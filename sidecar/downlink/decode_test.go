@@ -62,8 +62,8 @@ func TestBatchIsDecompressedInBoundedParts(t *testing.T) {
 
 func TestUniqueKeyHeaderIsTheMessageID(t *testing.T) {
 	l, _ := landing(0, nil)
-	a := arrivalOf(nil, nats.Header{nats.MsgIdHdr: {"derived"}, headerUniqueKey: {"key"}})
-	if m := l.local(&a, 0); m.ID != "key" || bytes.Contains(m.Encoded, []byte(headerUniqueKey)) {
+	a := arrivalOf(nil, nats.Header{nats.MsgIdHdr: {"derived"}, upstream.HeaderUniqueKey: {"key"}})
+	if m := l.local(&a, 0); m.ID != "key" || bytes.Contains(m.Encoded, []byte(upstream.HeaderUniqueKey)) {
 		t.Errorf("id %q, properties %q", m.ID, m.Encoded)
 	}
 }

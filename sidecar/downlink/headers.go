@@ -14,8 +14,6 @@ import (
 	"github.com/sluicemq/sluice/upstream"
 )
 
-const headerUniqueKey = "Sluice-Unique-Key"
-
 var propertyOfHeader = map[string]string{
 	jetstream.MsgIDHeader: message.PropertyUniqueKey,
 	upstream.HeaderKeys:   message.PropertyKeys,
@@ -39,7 +37,7 @@ func (d delivery) arrival(orderingKey string) arrival {
 			a.Flag = int32(flag)
 		case name == upstream.HeaderEncoding && compressionFlags[value] != 0:
 			a.SysFlag = compressionFlags[value]
-		case name == headerUniqueKey:
+		case name == upstream.HeaderUniqueKey:
 		case name == upstream.HeaderProperties:
 			more, _ := url.ParseQuery(value) // as far as it can be read
 			for name := range more {
@@ -50,7 +48,7 @@ func (d delivery) arrival(orderingKey string) arrival {
 			a.properties[strings.TrimPrefix(name, upstream.HeaderProperty)] = value
 		}
 	}
-	if key := d.Header.Get(headerUniqueKey); key != "" { // Nats-Msg-Id may be derived from it
+	if key := d.Header.Get(upstream.HeaderUniqueKey); key != "" { // Nats-Msg-Id may be derived from it
 		a.properties[message.PropertyUniqueKey] = key
 	}
 	a.properties[PropertySubject] = d.Subject
