@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unique"
 
 	"github.com/sluicemq/sluice/spool/positions"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -46,17 +48,14 @@ type cursorSet struct {
 	wake   chan struct{}
 
 	saving sync.Mutex
+	listed []*Cursor // the list that the file has, nil if that is unknown; guarded by saving
 
-	mu  sync.Mutex
-	all map[cursorKey]*Cursor
+	mu sync.Mutex
+	// all is appended to or replaced, so a copy of the slice stays valid. Lookups go through Queue.Cursors.
+	all []*Cursor
 	// standIns hold queues whose cursors may be lost, until they get one or standInsEnd.
 	standIns    map[*Queue]*Cursor
 	standInsEnd time.Time
-}
-
-type cursorKey struct {
-	name string
-	q    *Queue
 }
 
 // Name is the cursor's name.
@@ -120,7 +119,7 @@ func (set *cursorSet) holding() []*Cursor {
 	}
 	standIns := slices.Collect(maps.Values(set.standIns))
 	set.mu.Unlock()
-	return append(set.list(), standIns...)
+	return append(slices.Clip(set.list()), standIns...)
 }
 
 // changed has the cursors saved soon.
@@ -139,42 +138,60 @@ func (s *Spool) Cursor(name string, q *Queue, start int64) (*Cursor, error) {
 		return nil, err
 	}
 	defer s.life.RUnlock()
-	set, k := &s.cursors, cursorKey{name, q}
-	if c := set.get(k); c != nil {
+	set := &s.cursors
+	if c := q.cursor(name); c != nil {
 		return c, nil
 	}
-	c := &Cursor{name: name, queue: q, since: s.deletedAt(q.topic), set: set}
+	c := &Cursor{name: unique.Make(name).Value(), queue: q, since: s.deletedAt(q.topic), set: set}
 	c.offset.Store(start)
 	c.durable.Store(start)
-	c = set.add(k, c)
+	c = set.add(c)
 	set.changed()
 	return c, nil
 }
 
-func (set *cursorSet) get(k cursorKey) *Cursor {
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	return set.all[k]
+// cursor returns the queue's cursor of that name, or nil.
+func (q *Queue) cursor(name string) *Cursor {
+	for _, c := range q.Cursors() {
+		if c.name == name {
+			return c
+		}
+	}
+	return nil
 }
 
 // add returns the cursor that is there by then: c, unless another was first.
-func (set *cursorSet) add(k cursorKey, c *Cursor) *Cursor {
+func (set *cursorSet) add(c *Cursor) *Cursor {
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	if first := set.all[k]; first != nil {
+	if first := c.queue.cursor(c.name); first != nil {
 		return first
 	}
-	set.all[k] = c
-	list := append(slices.Clone(k.q.Cursors()), c)
-	k.q.cursors.Store(&list)
-	delete(set.standIns, k.q)
+	set.all = append(set.all, c)
+	list := append(slices.Clone(c.queue.Cursors()), c)
+	c.queue.cursors.Store(&list)
+	delete(set.standIns, c.queue)
 	return c
 }
 
-func (set *cursorSet) removeLocked(k cursorKey) {
-	delete(set.all, k)
-	list := slices.DeleteFunc(slices.Clone(k.q.Cursors()), func(c *Cursor) bool { return c.name == k.name })
-	k.q.cursors.Store(&list)
+// remove drops the cursors for which drop is true, and reports whether there were any.
+func (set *cursorSet) remove(drop func(*Cursor) bool) bool {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if !slices.ContainsFunc(set.all, drop) {
+		return false
+	}
+	kept := make([]*Cursor, 0, len(set.all))
+	for _, c := range set.all {
+		if !drop(c) {
+			kept = append(kept, c)
+			continue
+		}
+		list := slices.DeleteFunc(slices.Clone(c.queue.Cursors()), drop)
+		c.queue.cursors.Store(&list)
+	}
+	set.all = kept
+	return true
 }
 
 // Cursors returns the cursors in the queue, in a slice that must not be changed.
@@ -196,30 +213,22 @@ func (q *Queue) GiveUp(before int64) {
 
 // Cursors describes all cursors, sorted by name, topic and queue.
 func (s *Spool) Cursors() []CursorInfo {
-	var infos []CursorInfo
-	for _, c := range s.cursors.list() {
+	cs := slices.Clone(s.cursors.list())
+	slices.SortFunc(cs, func(a, b *Cursor) int {
+		return cmp.Or(strings.Compare(a.name, b.name), strings.Compare(a.queue.Topic(), b.queue.Topic()), cmp.Compare(a.queue.id, b.queue.id))
+	})
+	infos := slices.Grow([]CursorInfo(nil), len(cs))
+	for _, c := range cs {
 		infos = append(infos, CursorInfo{c.name, c.queue.Topic(), c.queue.id, c.offset.Load(), c.durable.Load()})
 	}
 	return infos
 }
 
+// list returns all cursors in the order of their creation, in a slice that must not be changed.
 func (set *cursorSet) list() []*Cursor {
 	set.mu.Lock()
-	cs := make([]*Cursor, 0, len(set.all))
-	for _, c := range set.all {
-		cs = append(cs, c)
-	}
-	set.mu.Unlock()
-	slices.SortFunc(cs, func(a, b *Cursor) int {
-		if n := strings.Compare(a.name, b.name); n != 0 {
-			return n
-		}
-		if n := strings.Compare(a.queue.Topic(), b.queue.Topic()); n != 0 {
-			return n
-		}
-		return int(a.queue.id) - int(b.queue.id)
-	})
-	return cs
+	defer set.mu.Unlock()
+	return set.all
 }
 
 // RemoveCursors forgets the cursors of that name in some queues, durably: they hold back
@@ -229,35 +238,35 @@ func (s *Spool) RemoveCursors(name string, queues ...*Queue) error {
 		return err
 	}
 	defer s.life.RUnlock()
-	s.cursors.mu.Lock()
+	chosen := make(map[*Queue]bool, len(queues))
 	for _, q := range queues {
-		s.cursors.removeLocked(cursorKey{name, q})
+		chosen[q] = true
 	}
-	s.cursors.mu.Unlock()
+	s.cursors.remove(func(c *Cursor) bool { return c.name == name && chosen[c.queue] })
 	err := s.saveCursors()
 	s.nudgeRetain()
 	return err
 }
 
 // saveCursors makes all positions durable.
-func (s *Spool) saveCursors() error { return s.writeCursors((*positions.File).Save) }
+func (s *Spool) saveCursors() error { return s.writeCursors(false) }
 
-// writeCursors passes all positions to a way of saving them. They count as durable only
+// writeCursors saves all positions; with settle, in the list alone. They count as durable only
 // after that.
-func (s *Spool) writeCursors(save func(*positions.File, []positions.Position) error) error {
+func (s *Spool) writeCursors(settle bool) error {
 	set := &s.cursors
 	set.saving.Lock()
 	defer set.saving.Unlock()
 	set.dirty.Store(false)
 	cs := set.list()
-	at := make([]positions.Position, len(cs))
+	offsets := make([]int64, len(cs))
 	for i, c := range cs {
-		at[i] = positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: c.offset.Load(), Since: c.since}
+		offsets[i] = c.offset.Load()
 	}
-	err := save(set.file, at)
+	err := set.save(cs, offsets, settle)
 	if segment.NoSpace(err) {
 		s.dropBallast()
-		err = save(set.file, at)
+		err = set.save(cs, offsets, settle)
 	}
 	set.noRoom.Store(segment.NoSpace(err))
 	if err != nil {
@@ -266,9 +275,30 @@ func (s *Spool) writeCursors(save func(*positions.File, []positions.Position) er
 		return fmt.Errorf("save cursors: %w", err)
 	}
 	for i, c := range cs {
-		c.durable.Store(at[i].Offset)
+		c.durable.Store(offsets[i])
 	}
 	return nil
+}
+
+// save writes the offsets of cs. Names are passed on only if cursors were added or removed.
+func (set *cursorSet) save(cs []*Cursor, offsets []int64, settle bool) error {
+	if !settle && len(cs) > 0 && slices.Equal(cs, set.listed) {
+		return set.file.Move(offsets)
+	}
+	at := make([]positions.Position, len(cs))
+	for i, c := range cs {
+		at[i] = positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: offsets[i], Since: c.since}
+	}
+	save := set.file.Save
+	if settle {
+		save = set.file.Settle
+	}
+	set.listed = nil
+	err := save(at)
+	if err == nil {
+		set.listed = cs
+	}
+	return err
 }
 
 const (
@@ -358,7 +388,7 @@ func (s *Spool) loadCursors() error {
 			continue
 		}
 		q := s.Queue(r.Topic, r.Queue)
-		c := &Cursor{name: r.Name, queue: q, since: s.deletedAt(q.topic), set: &s.cursors}
+		c := &Cursor{name: unique.Make(r.Name).Value(), queue: q, since: s.deletedAt(q.topic), set: &s.cursors}
 		at := r.Offset
 		if r.Since < c.since { // the power went while the topic was deleted
 			at, back = q.Min(), true
@@ -375,7 +405,7 @@ func (s *Spool) loadCursors() error {
 		}
 		c.offset.Store(at)
 		c.durable.Store(at)
-		s.cursors.add(cursorKey{r.Name, q}, c)
+		s.cursors.add(c)
 		if at != r.Offset {
 			s.cursors.dirty.Store(true)
 			nudge(s.cursors.wake)

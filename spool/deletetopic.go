@@ -99,16 +99,8 @@ func (s *Spool) DeleteUnusedTopic(name string, inUse func() bool) error {
 }
 
 // forget drops the cursors in a topic that was deleted, and says whether there were any.
-func (set *cursorSet) forget(tp *topic) (any bool) {
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	for k := range set.all {
-		if k.q.topic == tp {
-			set.removeLocked(k)
-			any = true
-		}
-	}
-	return any
+func (set *cursorSet) forget(tp *topic) bool {
+	return set.remove(func(c *Cursor) bool { return c.queue.topic == tp })
 }
 
 func (s *Spool) deleteQueues(tp *topic, queues []*Queue, inUse func() bool) error {

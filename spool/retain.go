@@ -310,11 +310,11 @@ func (s *Spool) correctQueue(q *Queue, whole int64, floors map[*Queue]int64) err
 func (set *cursorSet) skip(s *Spool) {
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	for k, c := range set.all {
-		q := k.q
+	for _, c := range set.all {
+		q := c.queue
 		if at, to := c.offset.Load(), q.min.Load(); at < to {
 			s.counters.lost.Add(to - at)
-			s.log.Error("messages deleted before a cursor read them", "cursor", k.name,
+			s.log.Error("messages deleted before a cursor read them", "cursor", c.name,
 				"topic", q.Topic(), "queue", q.id, "from", at, "to", to)
 			c.Advance(to)
 		}

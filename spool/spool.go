@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/spool/held"
-	"github.com/sluicemq/sluice/spool/positions"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
@@ -101,7 +100,7 @@ func Open(o Options) (*Spool, error) {
 		o: o, log: o.Logger, stall: stallWatch{begun: time.Now()},
 		table:       table{topics: make(map[string]*topic)},
 		dispatch:    dispatcher{wake: make(chan struct{}, 1), started: make(map[*Queue]bool)},
-		cursors:     cursorSet{all: make(map[cursorKey]*Cursor), wake: make(chan struct{}, 1)},
+		cursors:     cursorSet{wake: make(chan struct{}, 1)},
 		keys:        newKeyIndex(),
 		lazy:        make(chan struct{}, 1),
 		prepareWake: make(chan struct{}, 1),
@@ -200,7 +199,7 @@ func (s *Spool) stop() (err error) {
 	if err := s.dispatchAll(); err != nil {
 		return err
 	}
-	err = s.writeCursors((*positions.File).Settle)
+	err = s.writeCursors(true)
 	if segment.NoSpace(err) {
 		err = s.saveCursors()
 	}

@@ -1,10 +1,12 @@
 package offline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/sluicemq/sluice/spool/positions"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -14,8 +16,14 @@ import (
 // A Cursor is how far a named reader is in one queue.
 type Cursor = positions.Position
 
-// Cursors lists what the store remembers of readers.
-func (s *Store) Cursors() ([]Cursor, error) { return positions.Read(os.ReadFile, s.dir) }
+// Cursors lists what the store remembers of readers, sorted by name, topic and queue.
+func (s *Store) Cursors() ([]Cursor, error) {
+	cursors, err := positions.Read(os.ReadFile, s.dir)
+	slices.SortFunc(cursors, func(a, b Cursor) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue))
+	})
+	return cursors, err
+}
 
 // Deleted says from which log offset on the records of a deleted topic count.
 func (s *Store) Deleted() (map[string]int64, error) {

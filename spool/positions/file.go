@@ -9,6 +9,7 @@
 package positions
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -142,7 +143,20 @@ func (f *File) Save(at []Position) error {
 }
 
 func (f *File) move(at []Position) error {
-	return f.moves.save(f.fs, filepath.Join(f.dir, MovesFile), f.sum, at)
+	offsets := make([]int64, len(at))
+	for i := range at {
+		offsets[i] = at[i].Offset
+	}
+	return f.Move(offsets)
+}
+
+// Move makes new offsets durable for the positions of the last Save or Settle, which must have
+// succeeded. They are in the same order.
+func (f *File) Move(offsets []int64) error {
+	if len(offsets) != len(f.listed) {
+		return fmt.Errorf("cannot save %d offsets for a list of %d cursors", len(offsets), len(f.listed))
+	}
+	return f.moves.save(f.fs, filepath.Join(f.dir, MovesFile), f.sum, offsets)
 }
 
 // amongListed returns what the list has, with the offsets of at.
@@ -166,7 +180,7 @@ func (f *File) amongListed(at []Position) []Position {
 // Settle makes positions durable in the list alone.
 func (f *File) Settle(at []Position) error {
 	f.moves.sequence++
-	object, err := json.Marshal(list{at, f.moves.sequence})
+	object, err := encodeList(at, f.moves.sequence)
 	if err != nil {
 		return err
 	}
@@ -179,6 +193,28 @@ func (f *File) Settle(at []Position) error {
 	}
 	f.listed, f.sum = append(f.listed[:0], at...), checksum(text)
 	return nil
+}
+
+// encodeList returns the JSON text of a list. Encoding it as one value would grow a buffer to
+// several times its size, and leave that buffer in a pool.
+func encodeList(at []Position, sequence int64) ([]byte, error) {
+	const fixed = 56 // about the bytes of a position, without its names
+	size := fixed
+	for i := range at {
+		size += fixed + len(at[i].Name) + len(at[i].Topic)
+	}
+	text := bytes.NewBuffer(append(make([]byte, 0, size), `{"cursors":[`...))
+	encoder := json.NewEncoder(text)
+	for i := range at {
+		if i > 0 {
+			text.WriteByte(',')
+		}
+		if err := encoder.Encode(&at[i]); err != nil {
+			return nil, err
+		}
+		text.Truncate(text.Len() - 1) // the line end
+	}
+	return fmt.Appendf(text.Bytes(), `],"sequence":%d}`, sequence), nil
 }
 
 // Close closes the files.

@@ -66,7 +66,7 @@ func decodeSlot(b []byte, list uint32, positions int) (sequence int64, offsets [
 }
 
 // save notes where the readers of a list are.
-func (m *moves) save(fsys segment.FS, path string, list uint32, at []Position) error {
+func (m *moves) save(fsys segment.FS, path string, list uint32, at []int64) error {
 	size := slotLen(len(at))
 	if err := m.open(fsys, path, 2*int64(size)); err != nil {
 		return err
@@ -75,8 +75,8 @@ func (m *moves) save(fsys segment.FS, path string, list uint32, at []Position) e
 	b := be.AppendUint64(make([]byte, 0, size), movesMagic)
 	b = be.AppendUint32(be.AppendUint32(b, list), uint32(len(at)))
 	b = be.AppendUint64(b, uint64(m.sequence+1))
-	for i := range at {
-		b = be.AppendUint64(b, uint64(at[i].Offset))
+	for _, offset := range at {
+		b = be.AppendUint64(b, uint64(offset))
 	}
 	b = be.AppendUint32(b, checksum(b))
 	next := 1 - m.newest

@@ -1,8 +1,10 @@
 package segment
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"syscall"
@@ -82,7 +84,15 @@ func (f *StateFile) try(path string, parse func([]byte) error) (err error, reada
 // Save replaces the file. On return without error the new version is durable;
 // after an error the file holds the old or the new version.
 func (f *StateFile) Save(data []byte) error {
-	w, err := f.writeNext(data)
+	return f.SaveFrom(func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// SaveFrom is Save for content that is produced in pieces. It may call write more than once.
+func (f *StateFile) SaveFrom(write func(io.Writer) error) error {
+	w, err := f.writeNext(write)
 	if err == nil {
 		err = errors.Join(w.Sync(), w.Close())
 	}
@@ -90,7 +100,7 @@ func (f *StateFile) Save(data []byte) error {
 		err = f.rename()
 	}
 	if err == nil {
-		f.makeRoom(data)
+		f.makeRoom(write)
 		err = f.syncNames()
 	}
 	if err != nil {
@@ -107,7 +117,7 @@ func (f *StateFile) syncNames() error {
 
 // makeRoom writes a file for the next version to be written over, as long as there is no
 // old one that can be. It is wanted, not needed.
-func (f *StateFile) makeRoom(like []byte) {
+func (f *StateFile) makeRoom(like func(io.Writer) error) {
 	if f.roomy {
 		return
 	}
@@ -117,7 +127,7 @@ func (f *StateFile) makeRoom(like []byte) {
 }
 
 // writeNext writes the next version into the room of an old one.
-func (f *StateFile) writeNext(data []byte) (File, error) {
+func (f *StateFile) writeNext(write func(io.Writer) error) (File, error) {
 	tmp := f.path + ".tmp"
 	w, err := f.fs.Open(tmp)
 	there := err == nil
@@ -131,15 +141,29 @@ func (f *StateFile) writeNext(data []byte) (File, error) {
 		err = f.syncNames()
 	}
 	if err == nil {
-		_, err = w.WriteAt(data, 0)
-	}
-	if err == nil {
-		err = w.Truncate(int64(len(data)))
+		err = overwrite(w, write)
 	}
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
+}
+
+// overwrite replaces the content of a file by the output of write.
+func overwrite(file File, write func(io.Writer) error) error {
+	at := io.NewOffsetWriter(file, 0)
+	buffered := bufio.NewWriterSize(at, 32<<10)
+	if err := write(buffered); err != nil {
+		return err
+	}
+	if err := buffered.Flush(); err != nil {
+		return err
+	}
+	size, err := at.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return err
+	}
+	return file.Truncate(size)
 }
 
 // rename gives the three versions their names. A file that is not good is no backup:
