@@ -79,7 +79,7 @@ func (f *File[T]) Load() (*T, error) {
 		loaded, err := f.decode(data)
 		if err == nil {
 			state = loaded
-			f.holds(data)
+			f.holds(len(data), segment.Checksum(data))
 		}
 		return err
 	})
@@ -166,7 +166,7 @@ func (f *File[T]) TakesWhole() bool { return f.size <= f.small || f.behind && f.
 
 // note makes a change durable in the journal.
 func (f *File[T]) note(change *T, whole func() *T) error {
-	text, err := protocol.Marshal(change)
+	text, err := marshal(change)
 	if err != nil {
 		return fmt.Errorf("encode a change of %s: %w", f.file.Path(), err)
 	}
@@ -201,19 +201,30 @@ func (f *File[T]) Settle(whole func() *T) error {
 	return f.fold(whole())
 }
 
+// Rewrite makes a state durable by writing all of it, for a change too large for a line of the
+// journal. The backup and the journals do not have that change until the file is written again.
+func (f *File[T]) Rewrite(state *T) error {
+	if !f.TakesWhole() && f.journal.file != nil {
+		if err := f.fold(state); !segment.NoSpace(err) {
+			return err
+		}
+	}
+	return f.replace(state)
+}
+
 // replace writes the state without the help of a journal.
 func (f *File[T]) replace(state *T) error {
 	if state == nil {
 		return fmt.Errorf("write %s: %w", f.file.Path(), errNotNow)
 	}
-	text, err := protocol.Marshal(state)
+	text, err := encode(state)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", f.file.Path(), err)
 	}
-	if err := f.file.Save(text); err != nil {
+	if err := f.file.SaveFrom(text.write); err != nil {
 		return err
 	}
-	f.holds(text)
+	f.holds(text.size, text.sum)
 	f.foldAt = f.share()
 	return f.journal.remove()
 }
@@ -225,17 +236,17 @@ func (f *File[T]) fold(state *T) error {
 		return errNotNow
 	}
 	f.foldAt = f.journal.end + f.share()
-	text, err := protocol.Marshal(state)
+	text, err := encode(state)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", f.file.Path(), err)
 	}
-	if err := f.journal.append(wholeLine(segment.Checksum(text))); err != nil {
+	if err := f.journal.append(wholeLine(text.sum)); err != nil {
 		return err
 	}
-	if err := f.file.Save(text); err != nil {
+	if err := f.file.SaveFrom(text.write); err != nil {
 		return err
 	}
-	f.holds(text)
+	f.holds(text.size, text.sum)
 	if err := f.journal.begin(f.sum); err != nil {
 		return err
 	}
@@ -244,8 +255,8 @@ func (f *File[T]) fold(state *T) error {
 }
 
 // holds notes the text that the file has.
-func (f *File[T]) holds(text []byte) {
-	f.size, f.sum, f.behind = len(text), segment.Checksum(text), false
+func (f *File[T]) holds(size int, sum uint32) {
+	f.size, f.sum, f.behind = size, sum, false
 }
 
 // share is how much a journal may grow: by half of the text, so that a change is

@@ -43,8 +43,8 @@ func (j *journal) open(sum uint32) (changes [][]byte, lost int, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	// From the first line that names the text: a change may be made again, not left
-	// out.
+	// From the last line that names the text: File.Rewrite can return to an earlier text, which the
+	// changes in between must not be applied to.
 	known := false
 	for _, line := range append(before, lines...) {
 		switch {
@@ -52,8 +52,10 @@ func (j *journal) open(sum uint32) (changes [][]byte, lost int, err error) {
 			lost++
 		case line[0] == '{':
 			changes = append(changes, line)
+		case bytes.Equal(line, wholeLine(sum)):
+			changes, lost, known = nil, 0, true
 		case !known:
-			changes, lost, known = nil, 0, bytes.Equal(line, wholeLine(sum))
+			changes, lost = nil, 0
 		}
 	}
 	if !known {

@@ -5,7 +5,6 @@ package edge
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"log/slog"
 	"maps"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -36,35 +34,11 @@ type Edge struct {
 	o      Options
 	epoch  string
 	opened int64 // where the log ended then
-	table  *statefile.Table[row, state]
+	store  *store
 
 	mu      sync.Mutex
 	ledgers map[string]*upstream.Ledger
 	senders map[string]upstream.Sender
-	loaded  map[string][]*row // by upstream, until it has a ledger
-	unsaved map[string]*row
-	failing bool // the last save did not succeed
-}
-
-// state is the file edge.json.
-type state struct {
-	ID    string          `json:"id"`
-	Epoch string          `json:"epoch"`
-	Rows  map[string]*row `json:"rows"`
-}
-
-// A row is a note, or the ranges of an upstream.
-type row struct {
-	Upstream string           `json:"upstream"`
-	Note     *upstream.Note   `json:"note,omitempty"`
-	Ranges   []upstream.Range `json:"ranges,omitempty"`
-}
-
-func (r *row) key() string {
-	if r.Note == nil {
-		return r.Upstream
-	}
-	return r.Upstream + "/" + r.Note.Source.Key()
 }
 
 // Open reads what the edge knows, before the spool takes new messages. Without a file that can be
@@ -87,33 +61,29 @@ func Open(o Options) (*Edge, error) {
 	if err := cargo.CheckEdge(o.ID); err != nil {
 		return nil, err
 	}
-	e := &Edge{o: o, epoch: was.Epoch, ledgers: map[string]*upstream.Ledger{}, senders: map[string]upstream.Sender{},
-		loaded: map[string][]*row{}, unsaved: map[string]*row{}}
-	_, e.opened, _ = o.Spool.Extent()
-	maps.DeleteFunc(was.Rows, func(_ string, r *row) bool { return r == nil })
-	for _, r := range was.Rows {
-		e.loaded[r.Upstream] = append(e.loaded[r.Upstream], e.bounded(*r))
+	e := &Edge{
+		o: o, epoch: was.Epoch, ledgers: map[string]*upstream.Ledger{}, senders: map[string]upstream.Sender{},
+		store: &store{log: o.Logger, file: file, state: was, queued: new(table)},
 	}
-	e.table = statefile.NewTable(protocol.DataVersion{}, was.Rows, statefile.TableOptions[row, state]{
-		File: file, Now: time.Now,
-		Form: func(_ protocol.DataVersion, rows iter.Seq2[string, *row]) *state {
-			return &state{ID: was.ID, Epoch: e.epoch, Rows: maps.Collect(rows)}
-		},
-	})
+	_, e.opened, _ = o.Spool.Extent()
+	for name, n := range was.Rows.allNotes() {
+		if sent := e.boundedSent(&n); sent != n.Sent {
+			n.Sent = sent
+			was.Rows.setNote(name, n)
+		}
+	}
 	return e, nil
 }
 
-// bounded cuts what a note says may have been sent to what there was to send.
-func (e *Edge) bounded(r row) *row {
-	if r.Note != nil && r.Note.Source.Spooled() && e.o.Spool.Dispatched() >= e.opened {
-		n, end := *r.Note, int64(0)
-		if q := e.queue(n.Source); q != nil {
-			end = q.Max()
-		}
-		n.Sent = min(n.Sent, end)
-		r.Note = &n
+// boundedSent cuts what a note says may have been sent to what there was to send.
+func (e *Edge) boundedSent(n *upstream.Note) int64 {
+	if !n.Source.Spooled() || e.o.Spool.Dispatched() < e.opened {
+		return n.Sent
 	}
-	return &r
+	if q := e.queue(n.Source); q != nil {
+		return min(n.Sent, q.Max())
+	}
+	return 0
 }
 
 func (e *Edge) queue(s upstream.Source) *spool.Queue {
@@ -158,12 +128,7 @@ func (e *Edge) Ledger(name string) *upstream.Ledger {
 func (e *Edge) ledgerLocked(name string) *upstream.Ledger {
 	if e.ledgers[name] == nil {
 		o := upstream.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Upstream: name, Keeper: keeper{e, name}, Logger: e.o.Logger.With("upstream", name)}
-		for _, r := range e.loaded[name] {
-			if o.Ranges = append(o.Ranges, r.Ranges...); r.Note != nil {
-				o.Notes = append(o.Notes, *r.Note)
-			}
-		}
-		delete(e.loaded, name)
+		o.Notes, o.Ranges = e.store.load(name)
 		e.ledgers[name] = upstream.NewLedger(o)
 	}
 	return e.ledgers[name]
@@ -172,42 +137,15 @@ func (e *Edge) ledgerLocked(name string) *upstream.Ledger {
 // Close writes down exactly what was sent, when no Send is under way any more. Without it, or
 // when that fails, the next start has more in doubt.
 func (e *Edge) Close() {
-	var changed []*row
 	e.mu.Lock()
 	ledgers := maps.Clone(e.ledgers)
 	e.mu.Unlock()
-	for name, ledger := range ledgers {
-		for _, n := range ledger.Notes() {
-			r := &row{Upstream: name, Note: &n}
-			if was := e.table.View().Get(r.key()); was == nil || was.Note == nil || *was.Note != n {
-				changed = append(changed, r)
+	e.store.settle(func(name string, saved upstream.Note) upstream.Note {
+		if ledger := ledgers[name]; ledger != nil {
+			if n, ok := ledger.Note(saved.Source); ok {
+				return n
 			}
 		}
-	}
-	e.keep(changed...)
-	if err := e.table.Settle(); err != nil {
-		e.o.Logger.Warn("the edge's ledger stays in its journal", "err", err)
-	}
-}
-
-// keep saves rows, and with them those that could not be saved before.
-func (e *Edge) keep(rows ...*row) {
-	var saving map[string]*row
-	err := e.table.Change(func(*statefile.View[row]) (map[string]*row, error) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		for _, r := range rows {
-			e.unsaved[r.key()] = r
-		}
-		saving = maps.Clone(e.unsaved)
-		return saving, nil
+		return saved
 	})
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if err == nil {
-		maps.DeleteFunc(e.unsaved, func(key string, r *row) bool { return saving[key] == r })
-	} else if !e.failing {
-		e.o.Logger.Error("the edge's ledger is not saved; forwarding goes on, but a crash now can leave doubles that are not reported", "err", err)
-	}
-	e.failing = err != nil
 }

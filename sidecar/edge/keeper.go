@@ -16,18 +16,20 @@ type keeper struct {
 	name string
 }
 
-func (k keeper) KeepNote(n upstream.Note) { k.edge.keep(&row{Upstream: k.name, Note: &n}) }
+func (k keeper) KeepNote(n upstream.Note) { k.edge.store.keep(func(t *table) { t.setNote(k.name, n) }) }
 
 // KeepNotes saves several notes with one flush.
 func (k keeper) KeepNotes(notes []upstream.Note) {
-	rows := make([]*row, len(notes))
-	for i := range notes {
-		rows[i] = &row{Upstream: k.name, Note: &notes[i]}
-	}
-	k.edge.keep(rows...)
+	k.edge.store.keep(func(t *table) {
+		for _, n := range notes {
+			t.setNote(k.name, n)
+		}
+	})
 }
 
-func (k keeper) KeepRanges(all []upstream.Range) { k.edge.keep(&row{Upstream: k.name, Ranges: all}) }
+func (k keeper) KeepRanges(all []upstream.Range) {
+	k.edge.store.keep(func(t *table) { t.setRanges(k.name, all) })
+}
 
 func (k keeper) Fingerprint(source upstream.Source, offset int64) (fingerprint int64, err error) {
 	gone := upstream.ErrGone

@@ -1,0 +1,146 @@
+package edge
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"unique"
+
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A table holds the rows of edge.json. It is a second copy of each ledger's notes, needed because a
+// saved note differs from the current one, so it stores them compactly. It has no lock.
+type table struct {
+	notes  map[string][]packedNote     // by topic
+	ranges map[string][]upstream.Range // by upstream
+}
+
+// A packedNote is a note with the fields that differ between queues split from those that repeat.
+type packedNote struct {
+	shared      unique.Handle[sharedFields]
+	queue       int32
+	targetQueue int32
+	offsets     [8]int64 // see offsetFields
+	cursor      string
+}
+
+// sharedFields are the upstream's name and a note without the fields of packedNote and the topic.
+type sharedFields struct {
+	upstream  string
+	note      upstream.Note
+	sameTopic bool // the target topic is the source topic, and is left out of note
+}
+
+func offsetFields(n *upstream.Note) [8]*int64 {
+	return [...]*int64{&n.First, &n.Sent, &n.Acked, &n.Fingerprint, &n.LostFrom, &n.LostTo, &n.Landed, &n.Site.First}
+}
+
+func pack(name string, n upstream.Note) packedNote {
+	p := packedNote{queue: int32(n.Source.Queue), targetQueue: n.Target.QueueID, cursor: n.Site.Cursor}
+	for i, field := range offsetFields(&n) {
+		p.offsets[i], *field = *field, 0
+	}
+	sameTopic := n.Target.Topic == n.Source.Topic
+	if sameTopic {
+		n.Target.Topic = ""
+	}
+	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = "", 0, 0, ""
+	p.shared = unique.Make(sharedFields{name, n, sameTopic})
+	return p
+}
+
+// unpack returns the upstream's name and the note.
+func (p *packedNote) unpack(topic string) (string, upstream.Note) {
+	shared := p.shared.Value()
+	n := shared.note
+	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = topic, int(p.queue), p.targetQueue, p.cursor
+	if shared.sameTopic {
+		n.Target.Topic = topic
+	}
+	for i, field := range offsetFields(&n) {
+		*field = p.offsets[i]
+	}
+	return shared.upstream, n
+}
+
+// sameSource reports whether two notes of one topic have the same upstream and source.
+func (p *packedNote) sameSource(other *packedNote) bool {
+	if p.queue != other.queue {
+		return false
+	}
+	a, b := p.shared.Value(), other.shared.Value()
+	return a.upstream == b.upstream && a.note.Source == b.note.Source
+}
+
+// setNote adds or replaces a note.
+func (t *table) setNote(name string, n upstream.Note) {
+	t.setPacked(n.Source.Topic, pack(name, n))
+}
+
+func (t *table) setPacked(topic string, p packedNote) {
+	list := t.notes[topic]
+	for i := range list {
+		if list[i].sameSource(&p) {
+			list[i] = p
+			return
+		}
+	}
+	if t.notes == nil {
+		t.notes = map[string][]packedNote{}
+	}
+	t.notes[topic] = append(list, p)
+}
+
+func (t *table) setRanges(name string, ranges []upstream.Range) {
+	if t.ranges == nil {
+		t.ranges = map[string][]upstream.Range{}
+	}
+	t.ranges[name] = ranges
+}
+
+// merge sets all rows of other.
+func (t *table) merge(other *table) {
+	for topic, list := range other.notes {
+		for _, p := range list {
+			t.setPacked(topic, p)
+		}
+	}
+	for name, ranges := range other.ranges {
+		t.setRanges(name, ranges)
+	}
+}
+
+func (t *table) empty() bool { return len(t.notes) == 0 && len(t.ranges) == 0 }
+
+// allNotes yields each note with its upstream's name, in the same order every time. The caller may
+// replace notes meanwhile.
+func (t *table) allNotes() iter.Seq2[string, upstream.Note] {
+	return func(yield func(string, upstream.Note) bool) {
+		for _, topic := range slices.Sorted(maps.Keys(t.notes)) {
+			list := t.notes[topic]
+			for i := range list {
+				if !yield(list[i].unpack(topic)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// notesOf returns the notes of one upstream.
+func (t *table) notesOf(name string) []upstream.Note {
+	count := 0
+	for of := range t.allNotes() {
+		if of == name {
+			count++
+		}
+	}
+	notes := make([]upstream.Note, 0, count)
+	for of, n := range t.allNotes() {
+		if of == name {
+			notes = append(notes, n)
+		}
+	}
+	return notes
+}
