@@ -40,6 +40,9 @@ func (h history) add(at int64, t tally) history {
 	if t == (tally{}) {
 		return h
 	}
+	if len(h) == cap(h) { // a history has about 20 buckets at most, and doubling would take room for 32
+		h = append(make(history, 0, len(h)+min(len(h)+1, 4)), h...)
+	}
 	return append(h, bucket{at, t})
 }
 

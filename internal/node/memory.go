@@ -29,11 +29,11 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (rest
 }
 
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000
-// topics, the garbage collector would run continuously.
-func memoryLimit(floor, live int64) int64 { return max(floor, live+live/4+floor/2) }
+// topics, the garbage collector would run continuously. The floor holds up to two thirds live bytes.
+func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, live/4+floor/2)) }
 
 // liveMemory returns the bytes that the garbage collector cannot free. That includes stacks, which
-// exceed the heap when there are many forwarders.
+// can exceed the heap when there are many connections.
 func liveMemory() (sum int64) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/memory/classes/metadata/other:bytes"},

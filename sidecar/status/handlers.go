@@ -9,12 +9,14 @@ import (
 )
 
 // ServeStatus answers 200 with the Report, whatever it says.
-func (m *Monitor) ServeStatus(w http.ResponseWriter, _ *http.Request) { answer(w, true, m.Report()) }
+func (m *Monitor) ServeStatus(w http.ResponseWriter, _ *http.Request) {
+	answer(w, true, m.sharedReport())
+}
 
 // ServeHealth answers with the Report: 200 while the sidecar is progressing, else 503.
 // Supervisors restart on it, so a spool that an outage has filled is healthy.
 func (m *Monitor) ServeHealth(w http.ResponseWriter, _ *http.Request) {
-	r := m.Report()
+	r := m.sharedReport()
 	answer(w, r.Status != Stuck, r)
 }
 
@@ -49,6 +51,10 @@ func answer(w http.ResponseWriter, good bool, body any) {
 	w.Header().Set("Cache-Control", "no-store")
 	if !good {
 		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	if r, ok := body.(*Report); ok {
+		_ = writeReport(w, r) // fails when the client has gone
+		return
 	}
 	_ = json.NewEncoder(w).Encode(body) // fails when the client has gone
 }

@@ -3,27 +3,17 @@ package status
 import (
 	"maps"
 	"math"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
-
-// Metrics returns the handler for Prometheus. Each scrape makes one Report.
-func (m *Monitor) Metrics() http.Handler {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(m.Report), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8, ErrorHandling: promhttp.ContinueOnError})
-}
 
 // A collector is an unchecked one: its series come and go with what they describe.
 type collector func() *Report
@@ -39,9 +29,6 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	s.doors(r)
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
-	}
-	for _, l := range r.Lanes {
-		s.with("upstream", l.Upstream).with("topic", l.Topic).lane(l)
 	}
 	for _, o := range r.Orphans {
 		s.with("upstream", o.Upstream).with("topic", o.Topic).count("orphaned_messages", o.Backlog, "Messages kept for an upstream to which no lane leads any more.")
@@ -145,14 +132,6 @@ func (s series) upstream(u Upstream) {
 	s.count("lane_filtered_messages_total", u.Filtered, "Messages that a lane's filter left out, or that had come from this upstream.")
 	s.count("lane_superseded_messages_total", u.Superseded, "Messages left out because a newer value went first.")
 	s.count("lane_failures_total", u.Failures, "Attempts that the upstream did not accept whole.")
-}
-
-func (s series) lane(l Lane) {
-	s.with("state", string(l.State)).flag("lane_state", true, "1 for the state that the lane is in; the others have no series.")
-	s.count("lane_backlog_messages", l.Backlog, "Messages stored and not yet acknowledged by the upstream.")
-	s.count("lane_backlog_bytes", l.BacklogBytes, "Bytes of the lane's backlog.")
-	s.put("lane_oldest_age_seconds", l.OldestAge.Seconds(), "How long the oldest message of the backlog has waited.")
-	s.put("lane_drain_seconds", secondsOrNever(l.Drain), "Estimated time until the lane has caught up; +Inf while it does not.")
 }
 
 // causes have a series from the start: Prometheus sees no increase in a counter's first sample.

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 )
 
@@ -36,12 +35,7 @@ func fill(v reflect.Value) {
 func TestMetricsFollowTheConventionsAndAreDocumented(t *testing.T) {
 	var r Report
 	fill(reflect.ValueOf(&r).Elem())
-	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(collector(func() *Report { return &r }))
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	families := scrape(t, &r)
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v, %v", problems, err)
 	}

@@ -53,6 +53,7 @@ type Monitor struct {
 	from   Sources
 	booted time.Time
 	pulse  pulse
+	lanes  laneSharer
 	inflow atomic.Pointer[map[string]float64] // messages per second, by topic
 }
 
@@ -133,7 +134,11 @@ func (m *Monitor) examine() (st spool.Stats, stuck error) {
 }
 
 // Report asks all parts.
-func (m *Monitor) Report() *Report {
+func (m *Monitor) Report() *Report { return m.report(m.addLanes) }
+
+func (m *Monitor) addLanes(r *Report) { r.addLanes(m.from.Lanes.Status(), *m.inflow.Load()) }
+
+func (m *Monitor) report(addLanes func(*Report)) *Report {
 	delayed := ask(m.from.Delayed) // first, since due messages move on to the lanes
 	st, stuck := m.examine()       // before the lanes: what is sorted in between is counted twice, not never
 	totals, table := ask(m.from.Totals), ask(m.from.Streams)
@@ -147,7 +152,7 @@ func (m *Monitor) Report() *Report {
 			Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
 		},
 	}
-	r.addLanes(m.from.Lanes.Status(), *m.inflow.Load())
+	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
 	r.addDelayed(delayed)
 	r.judge(stuck, refusal(st))

@@ -33,7 +33,7 @@ func (o *Outlook) add(other Outlook) {
 // addLanes fills in lanes, upstreams and their sums. The lanes of an upstream share
 // its link, so what one no longer needs goes to the others; upstreams drain side by side.
 func (r *Report) addLanes(s lanes.Status, inflow map[string]float64) {
-	r.Lanes, r.Upstreams, r.Orphans, r.Drain = []Lane{}, []Upstream{}, s.Orphans, new(time.Duration)
+	r.Lanes, r.Upstreams, r.Orphans, r.Drain = make([]Lane, 0, len(s.Lanes)), []Upstream{}, s.Orphans, new(time.Duration)
 	sums, never := map[string]Outlook{}, map[string]bool{}
 	for _, l := range s.Lanes {
 		o := Outlook{BacklogBytes: l.BacklogBytes, OldestAge: l.OldestAge, Rate: l.Rate, Inflow: inflow[l.Topic]}

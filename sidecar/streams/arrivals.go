@@ -63,7 +63,12 @@ func (t *Table) creditArrivals() {
 			if len(list) > 0 && list[0].from < floor {
 				now.findArrivals(a.queue, upstream, list, arrived)
 			}
-			a.arrivals[upstream] = list.since(max(floor, a.head))
+			if a.arrivals[upstream] = list.since(max(floor, a.head)); len(a.arrivals[upstream]) == 0 {
+				delete(a.arrivals, upstream)
+			}
+		}
+		if len(a.arrivals) == 0 {
+			a.arrivals = nil // an empty map takes more memory than the rest of the account
 		}
 	}
 	t.mu.Unlock()

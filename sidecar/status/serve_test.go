@@ -1,0 +1,57 @@
+package status
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"testing"
+
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+
+	"github.com/sluicemq/sluice/sidecar/lanes"
+)
+
+// scrape returns a report's metrics as Prometheus's parser reads them.
+func scrape(t *testing.T, r *Report) []*dto.MetricFamily {
+	t.Helper()
+	var text bytes.Buffer
+	if err := writeMetrics(&text, r); err != nil {
+		t.Fatal(err)
+	}
+	parser := expfmt.NewTextParser(model.LegacyValidation)
+	families, err := parser.TextToMetricFamilies(&text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.Collect(maps.Values(families))
+}
+
+func TestLaneMetricsEscapeLabels(t *testing.T) {
+	const name = "a\"b\\c\nd"
+	families := scrape(t, &Report{Lanes: []Lane{{LaneStatus: lanes.LaneStatus{Upstream: name, Topic: "t"}}}})
+	i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "sluice_lane_drain_seconds" })
+	if m := families[i].GetMetric()[0]; m.GetLabel()[1].GetValue() != name || !math.IsInf(m.GetGauge().GetValue(), 1) {
+		t.Errorf("got %v", m)
+	}
+}
+
+func TestStreamedReportEqualsTheMarshalledOne(t *testing.T) {
+	var r Report
+	fill(reflect.ValueOf(&r).Elem())
+	for _, r.Lanes = range [][]Lane{{}, r.Lanes, slices.Repeat(r.Lanes, 3)} {
+		var streamed bytes.Buffer
+		marshalled, err := json.Marshal(&r)
+		var got, want any
+		if err != nil || writeReport(&streamed, &r) != nil || json.Unmarshal(streamed.Bytes(), &got) != nil || json.Unmarshal(marshalled, &want) != nil {
+			t.Fatalf("%v: %s", err, &streamed)
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %s, want %s", &streamed, marshalled)
+		}
+	}
+}
