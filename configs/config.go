@@ -349,6 +349,8 @@ type Upstream struct {
 	Domain string `koanf:"domain" kind:"nats"`
 	// Limit on unacknowledged messages.
 	MaxPending int64 `koanf:"max_pending" kind:"nats" default:"32768" range:"1,1048576"`
+	// How order is kept. `auto` uses atomic batches if the stream allows them, and otherwise pipelines. `pipelined` reports each reordering. `strict` keeps one message per ordering key unacknowledged.
+	OrderMode string `koanf:"order_mode" kind:"nats" default:"auto" oneof:"auto,pipelined,strict"`
 	// Create the stream if it does not exist.
 	CreateStream bool `koanf:"create_stream" kind:"nats" default:"false"`
 	// Replica count of a created stream.

@@ -53,7 +53,7 @@ func BenchmarkRocketMQSend(b *testing.B) {
 // BenchmarkNATSSend drains into a JetStream server in this process.
 func BenchmarkNATSSend(b *testing.B) {
 	j := startJetStreamOnTCP(b)
-	s := edge(b, j)
+	s := toNATS(b, j, NATSOptions{Stream: "EDGE", Create: &StreamOptions{}, Order: OrderPipelined})
 	next := 0
 	b.ReportAllocs()
 	for b.Loop() {
@@ -78,10 +78,12 @@ func BenchmarkEncode(b *testing.B) {
 		b.Fatal(err)
 	}
 	m := spooled(0, 1)[0]
-	e := s.newEncoder()
-	e.begin("sluice.orders", "orders", 3, Uncompressed)
+	e, v := newEncoder(), s.newEnvelope(&Batch{Source: Source{Topic: "orders", Queue: 3}}, 1<<20)
 	b.ReportAllocs()
 	for b.Loop() {
-		e.encode(&m)
+		if err := e.encode(&v, &m); err != nil {
+			b.Fatal(err)
+		}
+		e.finish("")
 	}
 }

@@ -1,122 +1,100 @@
 package upstream
 
-import (
-	"cmp"
+import "sync/atomic"
 
-	"github.com/nats-io/nats.go"
-)
+// A slot tracks one message of a batch, whose content the sender does not keep.
+type slot struct {
+	offset      int64
+	fingerprint int64
+	sequence    uint64 // in the stream, if it is stored
+	err         error  // why it is refused or stays unanswered
+	outcome     outcome
 
-// A flight is the messages of one Send: which of them are under way, and what
-// became of the others. All of it is guarded by its connection's mutex.
-//
-//	batch   0 ─────────── accepted ───────────── published ───────── len
-//	         stored, all    some answered, some not   not published yet
-type flight struct {
-	stream string // that must store the messages; empty: any
-	chunk  int    // answered messages leave the window so many at once
-
-	acquired  int // room in the connection's window; the sender's own
-	outcomes  []outcome
-	published int
-	answered  int
-	released  int
-	failedAt  int   // first message that failed …
-	failure   error // … and why; nil: none
-	ended     error // why there will be no more answers
-
-	landed chan struct{} // has a token when nothing is under way any more
+	bareID     bool // published with its unique key as id
+	tracked    bool // sequence belongs to the stream that is watched for losses
+	remembered bool // the outcome is that of an earlier attempt
+	retried    bool // it or a later message was published before
+	firstCopy  bool // no earlier attempt can have stored it
 }
 
 type outcome uint8
 
 const (
-	unanswered outcome = iota
-	storedOnce
-	storedBefore // the server recognised a double
-	notStored
+	unsent outcome = iota
+	unanswered
+	storedNew
+	storedBefore // the stream knew the id
+	refused
 )
 
-func newFlight(messages int, stream string, chunk int) *flight {
-	return &flight{
-		stream: stream, chunk: chunk,
-		outcomes: make([]outcome, messages), landed: make(chan struct{}, 1),
-	}
+func (s *slot) stored() bool { return s.outcome == storedNew || s.outcome == storedBefore }
+
+// A flight is a run of consecutive messages that are published together. Slot i has the reply number
+// first+i, which no other publish on the connection ever gets, so a late or repeated acknowledgement
+// cannot count for another message. Until done is closed, the connection's mutex guards the slots.
+type flight struct {
+	subject string
+	slots   []slot
+	batchID string       // of an atomic batch, in which only the last message is answered
+	failed  *atomic.Bool // set when a message is not stored; publishing then stops
+	// covered means that the stream is known to take the subject. Answers of other streams, which
+	// exist across leaf nodes, are then ignored.
+	covered    bool
+	generation uint64
+
+	first     uint64
+	floor     uint64 // highest sequence that was acknowledged before the flight began
+	open      bool   // more messages may be published
+	pending   int    // published and unanswered messages
+	oldest    int    // no slot before this one is unanswered
+	metered   []int  // request sizes that are registered with the meter
+	heard     bool   // an answer has come since the last watchdog tick
+	idleTicks int
+	finished  bool
+	done      chan struct{}
 }
 
-// answer notes the outcome of a message and returns how many leave the window.
-func (f *flight) answer(index int, m *nats.Msg) (free int) {
-	duplicate, err := readAnswer(m, f.stream)
-	switch {
-	case err != nil:
-		f.outcomes[index] = notStored
-		if f.failure == nil || index < f.failedAt {
-			f.failedAt, f.failure = index, err
+// oldestUnanswered returns the index of the first slot that awaits an answer, or -1.
+func (f *flight) oldestUnanswered() int {
+	if f.pending == 0 {
+		return -1
+	}
+	for f.slots[f.oldest].outcome != unanswered {
+		f.oldest++
+	}
+	return f.oldest
+}
+
+// record sets the outcome of slot i, or of all messages of an atomic batch.
+func (f *flight) record(i int, a ack) (answered int) {
+	slots := f.slots[i : i+1]
+	if f.batchID != "" {
+		slots = f.slots[:f.pending]
+	}
+	for n := range slots {
+		s := &slots[n]
+		if a.err != nil {
+			s.outcome, s.err = refused, a.err
+			continue
 		}
-	case duplicate:
-		f.outcomes[index] = storedBefore
-	default:
-		f.outcomes[index] = storedOnce
-	}
-	f.answered++
-	return f.progress()
-}
-
-// launched notes that so many more messages are published.
-func (f *flight) launched(n int) (free int) {
-	f.published += n
-	return f.progress()
-}
-
-// progress says how many messages leave the window, and wakes the sender when it
-// has nothing left to wait for. Answers can come before launched is called.
-func (f *flight) progress() (free int) {
-	done := f.answered >= f.published
-	if done {
-		select {
-		case f.landed <- struct{}{}:
-		default:
+		s.outcome, s.sequence, s.tracked = storedNew, a.sequence-uint64(len(slots)-1-n), a.tracked
+		if a.duplicate {
+			s.outcome = storedBefore
 		}
 	}
-	if free = min(f.answered, f.published) - f.released; !done && free < f.chunk {
-		return 0
+	if a.err != nil {
+		f.failed.Store(true)
 	}
-	f.released += free
-	return free
+	f.pending -= len(slots)
+	f.heard = true
+	return len(slots)
 }
 
-// end stops the waiting for answers.
-func (f *flight) end(err error) {
-	if f.ended == nil {
-		f.ended = err
-	}
+func (f *flight) isDone() bool {
 	select {
-	case f.landed <- struct{}{}:
+	case <-f.done:
+		return true
 	default:
+		return false
 	}
-}
-
-// flying reports whether answers are still to come.
-func (f *flight) flying() bool { return f.answered < f.published && f.ended == nil }
-
-// accepted is the length of the prefix that is stored.
-func (f *flight) accepted() int {
-	for i, o := range f.outcomes {
-		if o != storedOnce && o != storedBefore {
-			return i
-		}
-	}
-	return len(f.outcomes)
-}
-
-// reason is why the message behind the accepted ones is not known to be stored.
-// refused is why no more were published, late why some have no outcome.
-func (f *flight) reason(accepted int, refused, late error) error {
-	switch {
-	case f.failure != nil && f.failedAt == accepted:
-		return f.failure
-	case accepted == f.published && refused != nil:
-		return refused
-	}
-	// Its own outcome is unknown, whatever became of those behind it.
-	return cmp.Or(late, f.ended, nats.ErrConnectionClosed)
 }

@@ -91,10 +91,11 @@ func TestNATSAcceptsAPrefixOfASlidingWindow(t *testing.T) {
 				if rejected := (*RejectedError)(nil); n != position || !errors.Is(err, ErrUnavailable) || errors.As(err, &rejected) {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
-				// Nothing of the first attempt may come between what comes again.
+				// The retry has the failed message and those that were not published yet.
+				want := append(bodies(ms[n:n+1]), bodies(ms[len(stream.came()):])...)
 				stream.play(func(_ string, m *nats.Msg) { stream.answer(m, answerStored) })
 				sendAll(t, s, ms[n:])
-				if got := stream.came(); !slices.Equal(got, bodies(ms[n:])) {
+				if got := stream.came(); !slices.Equal(got, want) {
 					t.Errorf("came again %v", got)
 				}
 			})
@@ -206,7 +207,7 @@ func testNATSKeepsToItsWindow(t *testing.T) {
 	}
 	c := s.conn.Load()
 	synctest.Wait()
-	if n := len(stream.came()); n != window || c.window.TryAcquire(1) {
+	if n := len(stream.came()); n != window {
 		t.Errorf("%d messages are in flight, want a full window of %d", n, window)
 	}
 	stream.mu.Lock()
@@ -216,8 +217,8 @@ func testNATSKeepsToItsWindow(t *testing.T) {
 	stream.script = func(_ string, m *nats.Msg) { stream.answer(m, answerStored) }
 	stream.mu.Unlock()
 	all.Wait()
-	if len(c.slots) > window {
-		t.Errorf("%d slots", len(c.slots))
+	if len(c.flights) > 0 || c.pending > 0 || len(s.sources.active) > 0 {
+		t.Errorf("%d flights, %d pending messages and %d active sources remain", len(c.flights), c.pending, len(s.sources.active))
 	}
 }
 
@@ -257,23 +258,5 @@ func testNATSCarriesNothingOverToTheNextConnection(t *testing.T) {
 	sendAll(t, s, ms[n:])
 	if got := stream.came(); !slices.Equal(got, bodies(ms[n:])) {
 		t.Errorf("came again %v", got)
-	}
-}
-
-func TestWindowGrowsWithTheWay(t *testing.T) {
-	for _, tt := range []struct {
-		roundTrip time.Duration
-		most      int
-		want      int
-	}{
-		{50 * time.Microsecond, 4096, nearWindow},
-		{50 * time.Microsecond, 100, 100},
-		{8 * time.Millisecond, 4096, 2 * nearWindow},
-		{time.Second, 4096, 4096},
-		{time.Hour, 1 << 20, 1 << 20},
-	} {
-		if got := windowOf(tt.roundTrip, tt.most); got != tt.want {
-			t.Errorf("%s, at most %d: %d, want %d", tt.roundTrip, tt.most, got, tt.want)
-		}
 	}
 }

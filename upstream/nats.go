@@ -10,16 +10,14 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/internal/progress"
 )
 
 // NATSOptions configure a NATS sender. Only URL is required.
@@ -50,7 +48,15 @@ type NATSOptions struct {
 	// MaxPending is the most messages without acknowledgement at once; default 32768.
 	MaxPending int
 
-	AckTimeout time.Duration // of one message; default 10 s
+	// Order selects how messages are kept in order; default OrderAuto.
+	Order OrderMode
+
+	// SharedStream says that another sender of this edge may publish the same messages to the same
+	// stream, on other subjects or with other content. Every message id then covers both.
+	SharedStream bool
+
+	// AckTimeout limits a handshake, and the wait for a response while no bytes move; default 10 s.
+	AckTimeout time.Duration
 
 	// ReconnectWait is the pause between attempts to connect, to which up to the
 	// same is added at random; default 1 s.
@@ -71,9 +77,22 @@ type NATSOptions struct {
 	Logger *slog.Logger // nil: discard
 }
 
+// An OrderMode selects how a NATS sender keeps messages in order when the stream fails to store one.
+type OrderMode string
+
+// The order modes.
+const (
+	// OrderAuto uses atomic batches if the stream allows them, and OrderPipelined otherwise.
+	OrderAuto OrderMode = "auto"
+	// OrderPipelined publishes ahead of the acknowledgements and reports each reordering.
+	OrderPipelined OrderMode = "pipelined"
+	// OrderStrict keeps at most one message of an ordering key unacknowledged.
+	OrderStrict OrderMode = "strict"
+)
+
 // StreamOptions are those of a stream in file storage that the sender creates.
 type StreamOptions struct {
-	Subjects   []string      // default: NATSOptions.Subject with '*' for its variables
+	Subjects   []string      // default: NATSOptions.Subject with '*' for each token that has a variable
 	Replicas   int           // default 1
 	MaxBytes   int64         // 0: no limit
 	MaxAge     time.Duration // 0: no limit
@@ -103,6 +122,22 @@ func (o NATSOptions) withDefaults() (NATSOptions, error) {
 	if o.MaxPending < 0 {
 		return o, fmt.Errorf("max pending %d is negative", o.MaxPending)
 	}
+	switch o.Order {
+	case "":
+		o.Order = OrderAuto
+	case OrderAuto, OrderPipelined, OrderStrict:
+	default:
+		return o, fmt.Errorf("unknown order mode %q", o.Order)
+	}
+	if strings.ContainsAny(o.InboxPrefix, " \t\r\n*>") || strings.Contains("."+o.InboxPrefix+".", "..") {
+		return o, fmt.Errorf("inbox prefix %q is not a literal subject", o.InboxPrefix)
+	}
+	if strings.ContainsAny(o.Stream+o.Domain, " \t\r\n.*>") {
+		return o, fmt.Errorf("stream %q or domain %q has a space, dot or wildcard", o.Stream, o.Domain)
+	}
+	if o.AckTimeout < 0 || o.ReconnectWait < 0 {
+		return o, errors.New("the acknowledgement timeout or the reconnect wait is negative")
+	}
 	if o.AckTimeout == 0 {
 		o.AckTimeout = 10 * time.Second
 	}
@@ -118,35 +153,29 @@ func (o NATSOptions) withDefaults() (NATSOptions, error) {
 	return o, nil
 }
 
-// NATS sends to NATS JetStream: each message with its unique key as message id,
-// so that the stream drops doubles that come within its duplicate window.
-//
-// The messages of a lane are published in order on one connection, up to the
-// window ahead of their acknowledgements. A lost connection loses an end of what was
-// published on it, and nothing that was under way on it goes on on the next one,
-// so what is stored stays in order. Two cases are left in which a stream can get
-// messages in another order or twice: when the server refuses one message of
-// several under way and takes later ones (a full or restarting stream), and when
-// an outcome stays unknown for longer than the stream's duplicate window. Readers
-// that must not see either compare the queue offset in the headers.
+// NATS sends to NATS JetStream. Each message has an id by which the stream drops duplicates within
+// its duplicate window. docs/JETSTREAM.md describes the ids, the order modes and the loss detection.
 type NATS struct {
 	o      NATSOptions
 	logger *slog.Logger
+	ledger *Ledger
+	meter  *progress.Meter
 
-	conn   atomic.Pointer[natsConn] // nil while there is none
-	socket atomic.Pointer[net.Conn] // the last one that Run dialled
-	down   atomic.Pointer[error]    // why there is none
+	conn       atomic.Pointer[natsConn]     // nil while there is none
+	socket     atomic.Pointer[net.Conn]     // the last one that Run dialled
+	down       atomic.Pointer[error]        // why there is no connection
+	discovered atomic.Pointer[[]natsServer] // announced by the cluster
 
-	encoders sync.Pool // of *encoder
-
-	ledger     *Ledger
-	lastWindow atomic.Int64 // the stream's duplicate window, as a time.Duration
-	forget     atomic.Bool  // the servers that the cluster has told of
+	info atomic.Pointer[streamInfo] // the stream's last description; nil if there has been none
+	// generation rises whenever acknowledgements received so far may no longer hold: with each
+	// connection and each loss. Batches that were started earlier are then sent again.
+	generation atomic.Uint64
+	sources    natsSources
 
 	counters
 }
 
-var _ Sender = (*NATS)(nil)
+var _ Pipeliner = (*NATS)(nil)
 
 // NewNATS checks o; it opens no connection.
 func NewNATS(o NATSOptions) (*NATS, error) {
@@ -154,10 +183,7 @@ func NewNATS(o NATSOptions) (*NATS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("nats upstream: %w", err)
 	}
-	s := &NATS{
-		o: o, logger: o.Logger, ledger: memoryLedger(o.Logger),
-	}
-	s.encoders.New = func() any { return s.newEncoder() }
+	s := &NATS{o: o, logger: o.Logger, ledger: memoryLedger(o.Logger), meter: progress.NewMeter(o.AckTimeout)}
 	s.down.Store(&errNotRunning)
 	return s, nil
 }
@@ -167,34 +193,27 @@ var (
 	errNotConnected = errors.New("no connection yet")
 )
 
-// Run keeps a connection until ctx ends: it connects again for as long as it
-// takes. While there is none, Send fails at once and nothing piles up in memory.
+// Run keeps a connection until ctx ends. While there is none, Send fails at once.
 //
-// Each connection is a client of its own, as one that connects again by itself
-// would carry a lane's later messages over to the new connection and leave a hole
-// where the old one broke.
+// The client library does not reconnect by itself: it would carry a source's later messages over to
+// the new connection and leave a hole where the old one broke.
 func (s *NATS) Run(ctx context.Context) error {
 	defer s.down.Store(&errNotRunning)
 	s.down.Store(&errNotConnected)
-	servers := s.o.URL
-	for failures := 0; ; failures++ {
-		if s.forget.Swap(false) {
-			servers = s.o.URL
-		}
-		nc, err := nats.Connect(servers, s.connectOptions(ctx, &s.socket)...)
+	for logged := false; ; logged = true {
+		c, server, err := s.connect(ctx)
 		if err == nil {
-			servers = withDiscovered(s.o.URL, nc)
-			failures = 0
-			err = s.serve(ctx, nc)
+			logged, err = false, s.serve(ctx, c, server)
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
 		err = fmt.Errorf("not connected to %s: %w", withoutUsers(s.o.URL), err)
 		s.down.Store(&err)
-		if failures == 0 {
+		if !logged {
 			s.logger.Warn("nats disconnected", "err", err)
 		}
+		s.savePositions()
 		wait := s.o.ReconnectWait
 		if !pause(ctx, wait+rand.N(wait)) {
 			return nil
@@ -202,50 +221,80 @@ func (s *NATS) Run(ctx context.Context) error {
 	}
 }
 
-// serve lets senders use a connection until it breaks or ctx ends.
-func (s *NATS) serve(ctx context.Context, nc *nats.Conn) error {
-	defer nc.Close()
-	defer context.AfterFunc(ctx, s.hangUp)() // whatever waits for the server
-	s.logger.Info("nats connected", "server", nc.ConnectedUrlRedacted())
-	c, err := newNATSConn(nc, s.o.MaxPending)
+// connect opens the publishing connection.
+func (s *NATS) connect(ctx context.Context) (*natsConn, natsServer, error) {
+	var socket *queuedConn
+	wrap := func(raw net.Conn) net.Conn {
+		socket = newQueuedConn(s.meter.Wrap(raw), s.meter.Answered)
+		var conn net.Conn = socket
+		s.socket.Store(&conn)
+		return conn
+	}
+	// The library's own pings and write timeout would close a slow connection whose bytes move.
+	nc, server, err := s.dial(ctx, wrap, nats.PingInterval(0), nats.FlusherTimeout(0), nats.SkipSubjectValidation())
 	if err != nil {
+		return nil, server, err
+	}
+	c, err := newNATSConn(s, nc, socket)
+	if err != nil {
+		nc.Close()
+	}
+	return c, server, err
+}
+
+// Intervals of a connection's maintenance.
+const (
+	pingInterval         = 20 * time.Second
+	savePositionInterval = 10 * time.Second
+	// The stream is inspected after firstInspection, and then at doubling intervals.
+	firstInspection    = time.Second
+	inspectionInterval = 2 * time.Minute
+)
+
+// serve offers a connection to senders and maintains it, until it breaks or ctx ends.
+func (s *NATS) serve(ctx context.Context, c *natsConn, server natsServer) error {
+	defer c.close(nats.ErrConnectionClosed)
+	defer context.AfterFunc(ctx, func() { c.close(nats.ErrConnectionClosed) })()
+	s.logger.Info("nats connected", "server", withoutUsers(server.url))
+	s.generation.Add(1)
+	if err := s.inspect(ctx, c); err != nil {
 		return err
 	}
-	group, running := errgroup.WithContext(ctx)
-	if s.o.Create != nil {
-		c.missing.Store(&errNotConnected)
-		group.Go(func() error { return s.create(running, c) })
-	}
-	group.Go(func() error {
-		select {
-		case <-running.Done():
-			return nil
-		case <-c.closed:
-			return c.broken()
-		}
-	})
 	s.conn.Store(c)
-	err = group.Wait()
-	s.conn.Store(nil)
-	c.fail(nats.ErrConnectionClosed)
-	return err
-}
+	defer s.conn.Store(nil)
 
-// withDiscovered adds the servers of the cluster that the connection has heard of.
-func withDiscovered(url string, nc *nats.Conn) string {
-	return strings.Join(append([]string{url}, nc.DiscoveredServers()...), ",")
-}
-
-// withoutUsers is a list of URLs for people: where one has a name, a
-// password or a token, what follows that.
-func withoutUsers(urls string) string {
-	list := strings.Split(urls, ",")
-	for i, u := range list {
-		if at := strings.LastIndexByte(u, '@'); at >= 0 {
-			list[i] = u[at+1:]
+	wait := firstInspection
+	ping, save, inspect := time.NewTicker(pingInterval), time.NewTicker(savePositionInterval), time.NewTimer(wait)
+	defer ping.Stop()
+	defer save.Stop()
+	defer inspect.Stop()
+	for {
+		select {
+		case <-c.alive.Done():
+			s.rememberServers(server, c.nc)
+			return context.Cause(c.alive)
+		case <-ping.C:
+			c.pingIfIdle()
+		case <-save.C:
+			s.savePositions()
+		case <-inspect.C:
+			_ = s.inspect(ctx, c) // fails only with the connection
+			wait = min(2*wait, inspectionInterval)
+			inspect.Reset(wait)
 		}
 	}
-	return strings.Join(list, ",")
+}
+
+// connected returns the connection to publish on.
+func (s *NATS) connected() (*natsConn, error) {
+	c := s.conn.Load()
+	if c == nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnavailable, *s.down.Load())
+	}
+	if err := context.Cause(c.alive); err != nil {
+		return nil, fmt.Errorf("%w: not connected to %s: %w", ErrUnavailable, withoutUsers(s.o.URL), err)
+	}
+	return c, nil
 }
 
 // pause waits for d and says whether ctx still lives.
@@ -260,112 +309,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// connectOptions returns the options of one connection, whose socket is stored in socket.
-func (s *NATS) connectOptions(ctx context.Context, socket *atomic.Pointer[net.Conn]) []nats.Option {
-	opts := []nats.Option{
-		nats.Name(s.o.Name),
-		nats.SetCustomDialer(contextDialer{ctx, sockets.OrSystem(s.o.Network), socket}),
-		nats.NoReconnect(),
-		nats.Timeout(s.o.AckTimeout),
-		nats.CustomInboxPrefix(s.o.InboxPrefix),
-		nats.SkipSubjectValidation(), // withDefaults and subjectToken see to it
-		nats.PingInterval(20 * time.Second),
-		nats.FlusherTimeout(10 * time.Second),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { s.logger.Warn("nats error", "err", err) }),
-	}
-	if s.o.TLS != nil {
-		opts = append(opts, nats.Secure(s.o.TLS))
-	}
-	if s.o.TLSFirst {
-		opts = append(opts, nats.TLSHandshakeFirst())
-	}
-	if s.o.User != "" {
-		opts = append(opts, nats.UserInfo(s.o.User, s.o.Password))
-	}
-	if s.o.Token != "" {
-		opts = append(opts, nats.Token(s.o.Token))
-	}
-	if s.o.CredentialsFile != "" {
-		opts = append(opts, credentialsFrom(s.o.CredentialsFile))
-	}
-	return opts
-}
-
-// A contextDialer gives up when Run's context ends.
-type contextDialer struct {
-	ctx     context.Context
-	network sockets.Network
-	last    *atomic.Pointer[net.Conn]
-}
-
-// Dial connects over TCP, with a timeout.
-func (d contextDialer) Dial(_, address string) (net.Conn, error) {
-	if _, unix := sockets.UnixPath(address); unix {
-		// Servers announce addresses, and must not lead a client to the sockets of its host.
-		return nil, fmt.Errorf("cannot dial %s: not a TCP address", address)
-	}
-	ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second)
-	defer cancel()
-	conn, err := d.network.Dial(ctx, address)
-	if err == nil {
-		d.last.Store(&conn)
-	}
-	return conn, err
-}
-
-// create makes the stream, trying again until it is there.
-func (s *NATS) create(ctx context.Context, c *natsConn) error {
-	subjects := s.o.Create.Subjects
-	if len(subjects) == 0 {
-		subjects = []string{strings.NewReplacer("{topic}", "*", "{queue}", "*").Replace(s.o.Subject)}
-	}
-	config := jetstream.StreamConfig{
-		Name: s.o.Stream, Subjects: subjects, Storage: jetstream.FileStorage, Replicas: max(s.o.Create.Replicas, 1),
-		MaxBytes: orNoLimit(s.o.Create.MaxBytes), MaxAge: s.o.Create.MaxAge, Duplicates: s.o.Create.Duplicates,
-	}
-	js, err := jetstream.New(c.nc)
-	if err != nil {
-		return fmt.Errorf("create stream %s: %w", s.o.Stream, err)
-	}
-	backoff := Backoff{Min: 200 * time.Millisecond, Max: 10 * time.Second}
-	for failures := 0; ; failures++ {
-		attempt, cancel := context.WithTimeout(ctx, s.o.AckTimeout)
-		_, err := js.CreateStream(attempt, config)
-		cancel()
-		// A stream of that name with other settings is the operator's.
-		if err == nil || errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			c.missing.Store(nil)
-			s.logger.Info("stream is there", "stream", s.o.Stream, "created", err == nil)
-			return nil
-		}
-		c.missing.Store(&err)
-		if failures%10 == 9 {
-			s.logger.Warn("stream not created", "stream", s.o.Stream, "err", err)
-		}
-		if !pause(ctx, backoff.Delay(failures)) {
-			return nil
-		}
-	}
-}
-
-func orNoLimit(n int64) int64 {
-	if n == 0 {
-		return -1
-	}
-	return n
-}
-
 // Reset drops the connection, and with Resolve the servers that are not in the URL.
 func (s *NATS) Reset(r Remedy) {
 	if r == Resolve {
-		s.forget.Store(true)
+		s.discovered.Store(nil)
 	}
-	s.hangUp()
-}
-
-// hangUp closes the socket under the client library, whose Close would wait for a write into a
-// black hole.
-func (s *NATS) hangUp() {
 	if socket := s.socket.Load(); socket != nil {
 		_ = (*socket).Close()
 	}

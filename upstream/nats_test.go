@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/client/clienttest"
@@ -117,6 +118,16 @@ func edge(t testing.TB, j *jetStreamServer) *NATS {
 	return toNATS(t, j, NATSOptions{Stream: "EDGE", Create: &StreamOptions{}})
 }
 
+// headersOf returns the headers with which s would publish m as a message of b.
+func headersOf(t testing.TB, s *NATS, b Batch, m *message.Message) nats.Header {
+	t.Helper()
+	e, v := newEncoder(), s.newEnvelope(&b, 1<<20)
+	if err := e.encode(&v, m); err != nil {
+		t.Fatal(err)
+	}
+	return e.finish("").Header
+}
+
 func TestNATSCarriesMessageIDHeadersAndProperties(t *testing.T) {
 	natstest.Bubble(t, testNATSCarriesMessageIDHeadersAndProperties)
 }
@@ -144,9 +155,10 @@ func testNATSCarriesMessageIDHeadersAndProperties(t *testing.T) {
 		t.Errorf("subject %q, %d bytes", got.Subject, len(got.Data))
 	}
 	want := map[string]string{
-		"Nats-Msg-Id": "KEY00007", HeaderKeys: "a b", HeaderTags: "tag", HeaderOrigin: "0/7/1700000000007", HeaderFlag: "3", "Sluice-Property-mine": "ü = 1",
+		"Nats-Msg-Id": "KEY00007-HASH", HeaderUniqueKey: "KEY00007",
+		HeaderKeys: "a b", HeaderTags: "tag", HeaderOrigin: "0/7/1700000000007", HeaderFlag: "3", "Sluice-Property-mine": "ü = 1",
 		"Sluice-Property-Nats-Rollup": "all", HeaderProperties: "blank=+x+&lines=1%0D%0A2&two%0Alines=x",
-		"Nats-Expected-Stream": "EDGE", PropertyEdge: "unnamed",
+		PropertyEdge: "unnamed",
 	}
 	for name, value := range want {
 		if got.Header.Get(name) != value {
@@ -174,9 +186,7 @@ func TestNATSSubjectTemplate(t *testing.T) {
 			t.Errorf("%q for %q: %q, want %q", tt.template, tt.topic, got, tt.want)
 		}
 		m := spooled(0, 1)[0]
-		e := s.newEncoder()
-		e.begin("x", tt.topic, 3, Uncompressed)
-		named := e.encode(&m).Header.Get(HeaderTopic)
+		named := headersOf(t, s, Batch{Source: Source{Topic: tt.topic, Queue: 3}}, &m).Get(HeaderTopic)
 		if lost := !strings.Contains(tt.want, tt.topic); lost != (named == tt.topic) {
 			t.Errorf("%q for %q: header %q", tt.template, tt.topic, named)
 		}
@@ -254,7 +264,7 @@ func TestNATSCreatesStreamInFiles(t *testing.T) { natstest.Bubble(t, testNATSCre
 func testNATSCreatesStreamInFiles(t *testing.T) {
 	j := startJetStream(t)
 	s := toNATS(t, j, NATSOptions{
-		Stream: "EDGE", Subject: "site.{topic}.{queue}",
+		Stream: "EDGE", Subject: "site.plant7-{topic}.{queue}",
 		Create: &StreamOptions{Duplicates: time.Hour, MaxAge: 24 * time.Hour, MaxBytes: 1 << 20},
 	})
 	sendAll(t, s, spooled(0, 1))
@@ -265,7 +275,7 @@ func testNATSCreatesStreamInFiles(t *testing.T) {
 		}
 		c := stream.CachedInfo().Config
 		if c.Storage != jetstream.FileStorage || !slices.Equal(c.Subjects, []string{"site.*.*"}) ||
-			c.Duplicates != time.Hour || c.MaxAge != 24*time.Hour || c.MaxBytes != 1<<20 || c.Replicas != 1 {
+			c.Duplicates != time.Hour || c.MaxAge != 24*time.Hour || c.MaxBytes != 1<<20 || c.Replicas != 1 || !c.AllowAtomicPublish {
 			t.Errorf("config %+v", c)
 		}
 	})
@@ -509,6 +519,9 @@ func TestNewNATSChecksOptions(t *testing.T) {
 		"dot at the end":  {URL: url, Subject: "a."},
 		"system subject":  {URL: url, Subject: "$JS.{topic}"},
 		"nameless stream": {URL: url, Create: &StreamOptions{}},
+		"order":           {URL: url, Order: "sorted"},
+		"inbox":           {URL: url, InboxPrefix: "in.>"},
+		"domain":          {URL: url, Domain: "a.b"},
 		"pending":         {URL: url, MaxPending: -1},
 	} {
 		if _, err := NewNATS(o); err == nil {

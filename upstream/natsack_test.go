@@ -1,10 +1,11 @@
 package upstream
 
 import (
-	"encoding/json"
 	"errors"
+	"slices"
 	"testing"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -21,8 +22,8 @@ func TestReadAnswer(t *testing.T) {
 		{`{"stream":"EDGE","seq":7,"duplicate":true}`, "EDGE", true, nil},
 		{`{"stream":"EDGE","domain":"hub","seq":18446744073709551615}`, "EDGE", false, nil},
 		{`{"duplicate":true,"seq":7,"stream":"EDGE","later":{}}`, "EDGE", true, nil},
-		{`{"stream":"OTHER","seq":7}`, "EDGE", false, ErrNoStream},
-		{`{"stream":"EDGES","seq":7}`, "EDGE", false, ErrNoStream},
+		{`{"stream":"OTHER","seq":7}`, "EDGE", false, errOtherStream},
+		{`{"stream":"EDGES","seq":7}`, "EDGE", false, errOtherStream},
 		{`{"stream":"EDGE","seq":0}`, "EDGE", false, errBadAck},
 		{`{"stream":"EDGE","seq":-7}`, "EDGE", false, errBadAck},
 		{`{"stream":"EDGE","seq":007}`, "EDGE", false, errBadAck},
@@ -34,21 +35,22 @@ func TestReadAnswer(t *testing.T) {
 		{`OK`, "", false, errBadAck},
 		{`{}`, "", false, errBadAck},
 	} {
-		duplicate, err := readAnswer(&nats.Msg{Data: []byte(tt.answer)}, tt.stream)
-		if duplicate != tt.duplicate || !errors.Is(err, tt.err) {
-			t.Errorf("%s for %q: %v, %v", tt.answer, tt.stream, duplicate, err)
+		r := newAckReader(tt.stream, "", false)
+		if a := r.read(&nats.Msg{Data: []byte(tt.answer)}); a.duplicate != tt.duplicate || !errors.Is(a.err, tt.err) {
+			t.Errorf("%s for %q: %+v", tt.answer, tt.stream, a)
 		}
 	}
 }
 
 func TestReadAnswerKnowsRefusals(t *testing.T) {
 	answer := `{"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"},"stream":"EDGE","seq":0}`
-	_, err := readAnswer(&nats.Msg{Data: []byte(answer)}, "EDGE")
+	r := newAckReader("EDGE", "", false)
+	err := r.read(&nats.Msg{Data: []byte(answer)}).err
 	var api *jetstream.APIError
 	if !errors.As(err, &api) || api.ErrorCode != 10077 || api.Description != "maximum messages exceeded" {
 		t.Errorf("%v", err)
 	}
-	if _, err := readAnswer(&nats.Msg{Header: nats.Header{"Status": {"503"}}}, "EDGE"); !errors.Is(err, nats.ErrNoResponders) {
+	if err := r.read(&nats.Msg{Header: nats.Header{"Status": {"503"}}}).err; !errors.Is(err, nats.ErrNoResponders) {
 		t.Errorf("%v", err)
 	}
 }
@@ -63,14 +65,47 @@ func FuzzReadAnswer(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _ = readAnswer(&nats.Msg{Data: data}, "")
-		duplicate, ok := plainAck(data, "EDGE")
-		if !ok {
-			return
-		}
-		var ack pubAck
-		if err := json.Unmarshal(data, &ack); err != nil || ack.Error != nil || ack.Stream != "EDGE" || ack.Sequence == 0 || ack.Duplicate != duplicate {
-			t.Fatalf("%q: %+v, %v", data, ack, err)
+		for _, domain := range []string{"", "hub"} {
+			r := newAckReader("EDGE", domain, domain != "")
+			want := r.readJSON(data)
+			if got, ok := r.readUsual(data); ok && got != want {
+				t.Fatalf("%q: %+v, want %+v", data, got, want)
+			}
 		}
 	})
+}
+
+func TestOnlyTheConfiguredDomainAcknowledges(t *testing.T) {
+	r := newAckReader("EDGE", "hub", true)
+	for answer, want := range map[string]bool{
+		`{"stream":"EDGE","domain":"hub","seq":7}`:  true,
+		`{"stream":"EDGE","domain":"leaf","seq":7}`: false,
+		`{"stream":"EDGE","seq":7}`:                 false,
+	} {
+		if a := r.read(&nats.Msg{Data: []byte(answer)}); (a.err == nil) != want || a.foreign == want {
+			t.Errorf("%s: %+v", answer, a)
+		}
+	}
+}
+
+// The server's own table is the reference: only errors about the size of one message are permanent.
+func TestOnlySizeErrorsArePermanent(t *testing.T) {
+	var permanent []server.ErrorIdentifier
+	for id, e := range server.ApiErrors {
+		if classify(&jetstream.APIError{Code: e.Code, ErrorCode: jetstream.ErrorCode(e.ErrCode), Description: e.Description}) == classPermanent {
+			permanent = append(permanent, id)
+		}
+	}
+	if slices.Sort(permanent); !slices.Equal(permanent, []server.ErrorIdentifier{server.JSStreamMessageExceedsMaximumErr, server.JSStreamHeaderExceedsMaximumErr}) {
+		t.Errorf("permanent: %v", permanent)
+	}
+	for cause, want := range map[error]errorClass{
+		server.ErrMsgTooLarge: classPermanent, server.ErrMaxBytes: classTransient, server.ErrMaxMsgs: classTransient,
+		server.ErrMaxMsgsPerSubject: classTransient, server.ErrStoreClosed: classTransient,
+	} {
+		e := server.NewJSStreamStoreFailedError(cause)
+		if got := classify(&jetstream.APIError{ErrorCode: jetstream.ErrorCode(e.ErrCode), Description: e.Description}); got != want {
+			t.Errorf("%v: class %d, want %d", cause, got, want)
+		}
+	}
 }

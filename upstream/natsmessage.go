@@ -1,10 +1,13 @@
 package upstream
 
 import (
+	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -13,9 +16,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// Headers of a message in NATS, beside Nats-Msg-Id, which is its unique key, and
-// Nats-Expected-Stream. They are few and short, as the server reads through all
-// of them several times for each message.
+// Headers of a message in NATS, beside Nats-Msg-Id. They are few and short, as the
+// server reads through all of them several times for each message.
 const (
 	// HeaderOrigin is where the message comes from: the local queue, its offset
 	// there, which is the order of that queue's messages, and when it was born,
@@ -55,34 +57,40 @@ func subjectToken(name string) string {
 	}, name)
 }
 
-// An encoder makes the messages of one Send, one after the other, in the same
-// place: the client library copies what it publishes. Values of headers lie one
-// behind the other in text and are pieces of one string in the end.
+// An encoder converts messages to NATS messages, one at a time and in the same memory: the client
+// library copies what it publishes. The header values are consecutive parts of text.
 type encoder struct {
-	stream string // expected; empty: any
-	named  bool   // the subject's template names the topic
-	edge   string
-	packs  bool // bodies may be compressed
+	*envelope
+	msg nats.Msg
 
-	// Of the present Send.
-	compression Compression
-	topic       string // for its header; empty: the subject names it
-	queue       int
-	msg         nats.Msg
-
-	// Of the present message.
-	keyed  bool
-	packed []byte
-	text   []byte
-	fields []field
-	values []string
-	rest   url.Values
+	// Of the current message.
+	key        []byte // the unique key; nil if there is none
+	downlinked bool
+	bareID     bool // Nats-Msg-Id is just the unique key
+	packed     []byte
+	text       []byte
+	fields     []field
+	values     []string
+	rest       url.Values
 
 	property func(name, value []byte) bool
 	names    map[string]string // headers of properties
 }
 
-// A field is a header whose value ends there in the text.
+// An envelope holds what the messages of one batch have in common.
+type envelope struct {
+	subject        string
+	expectedStream string // empty: the header is left out
+	edge           string
+	topic          string // empty: the subject names it
+	queue          int
+	maxPayload     int
+	decompresses   bool // readers know HeaderEncoding
+	compression    Compression
+	ids            idScope
+}
+
+// A field is a header whose value ends at an index of the encoder's text.
 type field struct {
 	name string
 	end  int
@@ -91,44 +99,56 @@ type field struct {
 // maxNames limits how many names of properties an encoder remembers.
 const maxNames = 256
 
-func (s *NATS) newEncoder() *encoder {
-	e := &encoder{
-		stream: s.o.Stream, named: strings.Contains(s.o.Subject, "{topic}"),
-		edge: s.ledger.o.Edge, packs: s.o.ReadersDecompress,
-		names: make(map[string]string), msg: nats.Msg{Header: make(nats.Header)},
-	}
+func newEncoder() *encoder {
+	e := &encoder{names: make(map[string]string), msg: nats.Msg{Header: make(nats.Header)}}
 	e.property = e.addProperty
 	return e
 }
 
-// begin prepares for the messages of one queue.
-func (e *encoder) begin(subject, topic string, queue int, c Compression) {
-	if e.packs {
-		e.compression = c
+func (s *NATS) newEnvelope(b *Batch, maxPayload int) envelope {
+	topic := b.topic()
+	v := envelope{
+		subject: s.subject(topic, b.Source.Queue), edge: s.ledger.o.Edge, queue: b.Source.Queue,
+		maxPayload: maxPayload, decompresses: s.o.ReadersDecompress,
 	}
-	e.msg.Subject, e.queue, e.topic = subject, queue, ""
-	if !e.named || subjectToken(topic) != topic {
-		e.topic = topic
+	if v.decompresses {
+		v.compression = b.Compression
 	}
+	if !strings.Contains(s.o.Subject, "{topic}") || subjectToken(topic) != topic {
+		v.topic = topic
+	}
+	v.ids = newIDScope(v.edge, b.Source.Topic, topic, v.subject, s.o.SharedStream)
+	return v
 }
 
-// encode makes the message for NATS, which is valid until the next call.
-func (e *encoder) encode(m *message.Message) *nats.Msg {
-	e.text, e.fields, e.values, e.rest, e.keyed = e.text[:0], e.fields[:0], e.values[:0], nil, false
+// encode prepares the headers and body of m; finish completes them. It returns a *RejectedError for
+// a message that must not be published.
+func (e *encoder) encode(v *envelope, m *message.Message) error {
+	if due, ok := dueTime(m); ok && time.Now().Before(due) {
+		return &RejectedError{Reason: "JetStream cannot delay it until " + due.UTC().Format(time.RFC3339), NotBefore: due}
+	}
+	e.envelope, e.text, e.fields, e.rest, e.key, e.downlinked = v, e.text[:0], e.fields[:0], nil, nil, false
 	message.EachProperty(m.Properties, e.property)
-	if !e.keyed {
-		e.add(jetstream.MsgIDHeader, fallbackKey(m))
+	keyless := e.key == nil
+	if keyless {
+		e.addProperty([]byte(message.PropertyUniqueKey), []byte(fallbackKey(m)))
 	}
-	if e.stream != "" {
-		e.add(jetstream.ExpectedStreamHeader, e.stream)
+	e.bareID = !e.downlinked && v.ids.allowsBare(m) && (keyless || isGeneratedKey(e.key, m))
+	if e.bareID {
+		e.text = append(e.text, e.key...)
+	} else {
+		e.text = v.ids.appendQualified(e.text, e.key, m)
 	}
-	e.add(PropertyEdge, e.edge)
-	if e.topic != "" {
-		e.add(HeaderTopic, e.topic)
+	e.end(jetstream.MsgIDHeader)
+	if v.expectedStream != "" {
+		e.add(jetstream.ExpectedStreamHeader, v.expectedStream)
 	}
-	e.text = strconv.AppendInt(e.text, int64(e.queue), 10)
-	e.text = strconv.AppendInt(append(e.text, '/'), m.QueueOffset, 10)
-	e.text = strconv.AppendInt(append(e.text, '/'), m.BornTimestamp, 10)
+	e.add(PropertyEdge, v.edge)
+	if v.topic != "" {
+		e.add(HeaderTopic, v.topic)
+	}
+	e.text = appendOrigin(e.text, v.queue, m.QueueOffset)
+	e.text = strconv.AppendInt(e.text, m.BornTimestamp, 10)
 	e.end(HeaderOrigin)
 	if m.Flag != 0 {
 		e.text = strconv.AppendInt(e.text, int64(m.Flag), 10)
@@ -137,9 +157,16 @@ func (e *encoder) encode(m *message.Message) *nats.Msg {
 	if e.rest != nil {
 		e.add(HeaderProperties, e.rest.Encode())
 	}
-	e.msg.Data = e.body(m)
-	e.finish()
-	return &e.msg
+	if !e.setBody(m) || e.size() > v.maxPayload {
+		return &RejectedError{Reason: fmt.Sprintf("larger than the server's max_payload of %d bytes", v.maxPayload)}
+	}
+	return nil
+}
+
+// appendOrigin appends the value of HeaderOrigin up to the born time.
+func appendOrigin(dst []byte, queue int, offset int64) []byte {
+	dst = append(strconv.AppendInt(dst, int64(queue), 10), '/')
+	return append(strconv.AppendInt(dst, offset, 10), '/')
 }
 
 // add appends a header.
@@ -153,17 +180,22 @@ func (e *encoder) end(name string) {
 	e.fields = append(e.fields, field{name, len(e.text)})
 }
 
-// finish fills the library's form of a header.
-func (e *encoder) finish() {
+// finish returns the current message, which is valid until the next call of encode.
+func (e *encoder) finish(reply string) *nats.Msg {
 	clear(e.msg.Header)
 	text, begin := string(e.text), 0
-	e.values = slices.Grow(e.values, len(e.fields)) // what points there must not move
+	e.values = slices.Grow(e.values[:0], len(e.fields)) // what points there must not move
 	for i, f := range e.fields {
 		e.values = append(e.values, text[begin:f.end])
 		e.msg.Header[f.name] = e.values[i : i+1 : i+1]
 		begin = f.end
 	}
+	e.msg.Subject, e.msg.Reply = e.subject, reply
+	return &e.msg
 }
+
+// release drops the references to the caller's messages.
+func (e *encoder) release() { e.envelope, e.key, e.msg.Data = nil, nil, nil }
 
 // addProperty makes the header of a property that not only the local broker and
 // its clients know about.
@@ -174,13 +206,12 @@ func (e *encoder) addProperty(name, value []byte) bool {
 		message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32, PropertyEdge, cargo.PropertyMark:
 		return true
 	case message.PropertyUniqueKey:
-		if e.keyed {
+		if e.key != nil || len(value) == 0 {
 			return true
 		}
-		e.keyed = true
-		e.text = append(e.text, value...)
-		e.end(jetstream.MsgIDHeader)
-		return true
+		e.key, header = value, HeaderUniqueKey
+	case propertyVia:
+		e.downlinked, header = true, HeaderProperty+propertyVia
 	case message.PropertyKeys:
 		header = HeaderKeys
 	case message.PropertyTags:
@@ -215,27 +246,30 @@ func (e *encoder) propertyHeader(name []byte) string {
 	return header
 }
 
-// maxPlainBody guards against bodies that grow without bounds.
+// maxPlainBody bounds decompression where a server's max_payload is larger still.
 const maxPlainBody = 64 << 20
 
-// body is the body for readers who know nothing of RocketMQ's flags: plain, or compressed as the
-// batch asks. One that cannot be decompressed goes as it is.
-func (e *encoder) body(m *message.Message) []byte {
-	plain, err := message.Decompress(m.SysFlag, m.Body, maxPlainBody)
+// setBody sets the body for readers who know nothing of RocketMQ's flags: plain, or compressed as
+// the batch asks. A damaged body goes as it is. So does one that would expand beyond max_payload, if
+// readers decompress; otherwise setBody returns false.
+func (e *encoder) setBody(m *message.Message) bool {
+	plain, err := message.Decompress(m.SysFlag, m.Body, min(e.maxPayload, maxPlainBody))
 	if err != nil {
 		e.add(HeaderEncoding, encodingName(m.SysFlag))
-		return m.Body
+		e.msg.Data = m.Body
+		return e.decompresses || !errors.Is(err, message.ErrBodyTooLong)
 	}
+	e.msg.Data = plain
 	if packed := e.compression.shrink(&e.packed, plain); packed != nil {
 		e.add(HeaderEncoding, string(e.compression))
-		return packed
+		e.msg.Data = packed
 	}
-	return plain
+	return true
 }
 
-// size is about the bytes of the present message on the wire.
+// size returns the bytes of the current message's headers and body, as the server's limits count them.
 func (e *encoder) size() int {
-	n := len("HPUB   000 0000\r\nNATS/1.0\r\n\r\n\r\n") + len(e.msg.Subject) + len(e.msg.Reply) + len(e.text) + len(e.msg.Data)
+	n := len("NATS/1.0\r\n\r\n") + len(e.text) + len(e.msg.Data)
 	for _, f := range e.fields {
 		n += len(f.name) + len(": \r\n")
 	}

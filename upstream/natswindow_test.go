@@ -69,7 +69,7 @@ func testResetMakesANewNATSConnection(t *testing.T) {
 	s := edge(t, startJetStream(t))
 	old := s.conn.Load()
 	s.Reset(Resolve)
-	<-old.closed
+	<-old.alive.Done()
 	awaitConnected(t, s)
 	sendAll(t, s, spooled(0, 1))
 }

@@ -23,6 +23,11 @@ type Note struct {
 	LostFrom int64 `json:"lost_from,omitempty"`
 	LostTo   int64 `json:"lost_to,omitempty"`
 
+	// Stream locates the acknowledged messages in a JetStream stream; see streamPosition.
+	Stream string `json:"stream,omitempty"`
+	// ReplayedTo is the offset after the messages that an operator has asked to send again.
+	ReplayedTo int64 `json:"replayed_to,omitempty"`
+
 	Target protocol.MessageQueue `json:"target,omitzero"` // RocketMQ queue that was sent to last
 	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there

@@ -5,259 +5,309 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// ErrNoStream is wrapped, beside ErrUnavailable, when no stream takes a subject:
-// somebody has to create or change one.
-var ErrNoStream = errors.New("no stream takes the subject")
+// A publication is one batch on its way to JetStream.
+type publication struct {
+	s          *NATS
+	c          *natsConn
+	ctx        context.Context
+	state      *deliveryState
+	source     *natsSource
+	chain      *chain
+	generation uint64
+	began      time.Time
 
-// Codes of JetStream's API errors, beyond those that the client library names.
-const (
-	apiHeaderTooLarge  jetstream.ErrorCode = 10097
-	apiMessageTooLarge jetstream.ErrorCode = 10054
-	apiWrongStream     jetstream.ErrorCode = 10060
+	envelope
+	upstreamTopic string
+	slots         []slot
+	copies        []message.Message // only for OnDuplicate
+	last          *flight           // the only one that may be unfinished when Start returns
+	stopped       error             // why the unsent messages were not published
 
-	apiTooManyRequests = 429 // a status, which several codes have
-)
+	cautious    bool // the first message goes alone
+	wrongStream bool
+	inspected   bool // the stream was inspected for this batch
+	covered     bool // see flight.covered
+	info        *streamInfo
+	mode        OrderMode // OrderAuto means atomic batches
+	resentTo    int64     // earlier messages may have been published before
+}
 
-// Send publishes the batch, see Sender and NATS: up to the window ahead of the
-// acknowledgements. After a failure it publishes no more and waits for the outcome of
-// everything published before it returns, so that what comes again comes after it.
+// Send publishes a batch and waits for its result; see Sender.
 func (s *NATS) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	topic, queue, batch := cmp.Or(b.Topic, b.Source.Topic), b.Source.Queue, b.Messages
-	if len(batch) == 0 {
-		return 0, nil
+	return sendAndWait(ctx, s, b)
+}
+
+// Start publishes a batch; see Pipeliner. With atomic batches or strict order, and after a failure,
+// it also waits for acknowledgements.
+func (s *NATS) Start(ctx context.Context, b Batch) Pending {
+	if len(b.Messages) == 0 {
+		return Result{}
 	}
-	c, err := s.connected()
+	p, err := s.newPublication(ctx, &b)
 	if err != nil {
-		return 0, err
+		return Result{Err: err}
 	}
-	a := s.ledger.state(b.Source, batch[0].QueueOffset)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if err := a.verify(batch); err != nil {
-		return 0, err
+	if p.stopped = p.publishBatch(&b); p.stopped != nil {
+		p.chain.failed.Store(true)
 	}
-	a.announce(batch)
-	began := time.Now()
-	f := newFlight(len(batch), s.o.Stream, c.chunk)
-	subject := s.subject(topic, queue)
-	e := s.encoders.Get().(*encoder)
-	e.begin(subject, topic, queue, b.Compression)
-	refused := s.publish(ctx, c, f, e, batch)
-	s.encoders.Put(e)
-	late := refused
-	if !errors.Is(refused, ErrUnanswered) {
-		late = s.land(ctx, c, f)
-	}
-	if errors.Is(late, ErrUnanswered) && s.conn.CompareAndSwap(c, nil) {
-		s.down.Store(&late)
-		s.hangUp()
-	}
-
-	c.mu.Lock()
-	if f.answered < f.published {
-		c.drop(f)
-	}
-	c.window.Release(int64(f.acquired - f.released))
-	accepted = f.accepted()
-	failed := f.reason(accepted, refused, late)
-	c.mu.Unlock()
-
-	s.tell(topic, queue, batch, f.outcomes[:accepted])
-	s.stored.Add(uint64(accepted))
-	s.settle(ctx, c, a, f, subject, batch[:f.published], began)
-	a.acknowledge(batch[:accepted])
-	if accepted == len(batch) {
-		return accepted, nil
-	}
-	return accepted, s.verdict(c, subject, failed)
+	return p
 }
 
-// publish publishes the batch in pieces until one message fails. The error says
-// why no more than f.published were.
-func (s *NATS) publish(ctx context.Context, c *natsConn, f *flight, e *encoder, batch []message.Message) error {
-	slots := make([]*slot, 0, c.chunk)
-	for first := 0; first < len(batch); {
-		n := min(len(batch)-first, c.chunk)
-		if err := s.acquire(ctx, c, f, n); err != nil {
-			return err
-		}
-		f.acquired += n
-		c.mu.Lock()
-		if f.failure != nil || f.ended != nil || c.ended != nil {
-			defer c.mu.Unlock()
-			return cmp.Or(f.failure, f.ended, c.ended)
-		}
-		slots = c.take(f, first, n, slots[:0])
-		c.mu.Unlock()
-
-		sent, err := s.publishPiece(c, e, slots, batch[first:first+n])
-
-		c.mu.Lock()
-		c.giveBack(slots[sent:])
-		free := f.launched(sent)
-		c.mu.Unlock()
-		if free > 0 {
-			c.window.Release(int64(free))
-		}
-		if err != nil {
-			return err
-		}
-		first += n
+// newPublication links a batch to its predecessor, and makes durable that it may have been sent.
+func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, error) {
+	ms := b.Messages
+	state := s.ledger.state(b.Source, ms[0].QueueOffset)
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	source := s.sources.activate(b.Source)
+	c, err := s.connected()
+	if source.chain == nil || !b.Continues {
+		source.chain = &chain{conn: c}
 	}
-	return nil
+	switch {
+	case err != nil:
+	case ctx.Err() != nil:
+		err = fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+	case source.chain.failed.Load() || source.chain.conn != c:
+		err = errAfterFailure
+	default:
+		err = state.verify(ms)
+	}
+	if err != nil {
+		source.chain.failed.Store(true)
+		return nil, err
+	}
+
+	p := &publication{
+		s: s, c: c, ctx: ctx, state: state, source: source, chain: source.chain, generation: s.generation.Load(), began: time.Now(),
+		envelope: s.newEnvelope(b, int(c.nc.MaxPayload())), upstreamTopic: b.topic(), slots: make([]slot, len(ms)),
+		cautious: source.retrying, wrongStream: source.wrongStream,
+	}
+	if source.epoch != state.Epoch {
+		source.order = orderCheck{}
+	}
+	if source.epoch != state.Epoch || source.generation != p.generation {
+		s.sources.forgetAll(source)
+	}
+	source.epoch, source.generation, source.retrying = state.Epoch, p.generation, false
+
+	position := decodePosition(state.Stream)
+	if s.o.Stream != "" && position.destination != s.identity(s.Destination()) {
+		if c.described.Load() {
+			p.beginPosition(&position, ms[0].QueueOffset)
+			s.setPosition(state, &position)
+		} else { // only an acknowledgement can show that the subject leads to the right stream
+			p.cautious = true
+		}
+	}
+	if position.collision > 0 {
+		p.ids.qualifiedFrom = position.collision - 1
+	}
+	p.ids.replayedTo, p.ids.epoch = state.ReplayedTo, state.Epoch
+	p.resentTo = max(state.Sent, position.published)
+	p.fillSlots(ms)
+	state.announce(ms)
+	p.chain.unsettled++
+	return p, nil
 }
 
-// publishPiece publishes messages one behind the other and returns how many it
-// has handed to the connection.
-func (s *NATS) publishPiece(c *natsConn, e *encoder, slots []*slot, ms []message.Message) (sent int, err error) {
+// beginPosition points a position at the configured stream, which gets the messages from offset on.
+func (p *publication) beginPosition(position *streamPosition, offset int64) {
+	position.destination, position.stream = p.s.identity(p.s.Destination()), 0
+	position.start, position.marks = offset, nil
+	if p.c.described.Load() {
+		position.stream = p.s.streamID(p.s.info.Load())
+	}
+}
+
+// fillSlots sets up the slots, with the outcomes that earlier attempts have established.
+func (p *publication) fillSlots(ms []message.Message) {
 	for i := range ms {
-		m := e.encode(&ms[i])
-		m.Reply = slots[i].reply
-		if err := c.nc.PublishMsg(m); err != nil {
-			return i, err
+		s := &p.slots[i]
+		s.offset, s.fingerprint = ms[i].QueueOffset, cargo.Fingerprint(&ms[i])
+		s.retried, s.firstCopy = s.offset < p.resentTo, s.offset >= p.resentTo
+		known, ok := p.source.outcomes[s.offset]
+		switch {
+		case !ok || known.fingerprint != s.fingerprint:
+		case known.stored() || rejection(known.err) != nil:
+			*s = known
+			s.remembered = true
+		default:
+			s.firstCopy = known.firstCopy
 		}
-		s.wire.Add(uint64(e.size()))
 	}
-	e.msg.Data = nil // it is the spool's memory
-	return len(ms), nil
+	if p.s.o.OnDuplicate != nil {
+		p.copies = slices.Clone(ms)
+		for i := range p.copies {
+			p.copies[i].Body, p.copies[i].Properties = slices.Clone(ms[i].Body), slices.Clone(ms[i].Properties)
+		}
+	}
 }
 
-// acquire waits until n more messages may be under way. It gives up when what the
-// flight has under way itself is overdue, as nobody else would make room then.
-func (s *NATS) acquire(ctx context.Context, c *natsConn, f *flight, n int) error {
-	if err := ctx.Err(); err != nil {
+// publishBatch publishes the messages until one fails. It returns why it left some unpublished.
+func (p *publication) publishBatch(b *Batch) error {
+	ms, next := b.Messages, 0
+	if err := p.prepare(p.cautious); err != nil {
 		return err
 	}
-	if c.window.TryAcquire(int64(n)) {
-		return nil
-	}
-	for {
-		c.mu.Lock()
-		flying, answered := f.flying(), f.answered
-		c.mu.Unlock()
-		if err := s.acquireWithin(ctx, c, n); !errors.Is(err, ErrUnanswered) {
+	if p.cautious {
+		next = min(p.skipStored(0)+1, len(ms))
+		if err := cmp.Or(p.awaitChain(), p.publishAndWait(ms, 0, next)); err != nil {
 			return err
 		}
-		c.mu.Lock()
-		stuck := flying && f.answered == answered
-		c.mu.Unlock()
-		if stuck {
-			return s.overdue()
+		// The stream works now, so it should be able to describe itself.
+		if !p.c.described.Load() && !p.c.silent.Load() {
+			if err := p.prepare(true); err != nil {
+				return err
+			}
+			p.c.silent.Store(!p.c.described.Load())
 		}
 	}
+	if p.mode == OrderPipelined {
+		return p.publishRun(ms, next, len(ms))
+	}
+	if err := p.awaitChain(); err != nil {
+		return err
+	}
+	if p.mode == OrderStrict {
+		return p.publishStrictly(ms, next, b.OrderingKey)
+	}
+	return p.publishAtomically(ms, next)
 }
 
-// acquireWithin waits for room no longer than an acknowledgement may take.
-func (s *NATS) acquireWithin(ctx context.Context, c *natsConn, n int) error {
-	limited, cancel := context.WithTimeoutCause(ctx, s.o.AckTimeout, ErrUnanswered)
-	defer cancel()
-	defer context.AfterFunc(c.alive, cancel)()
-	if c.window.Acquire(limited, int64(n)) != nil {
-		return cmp.Or(context.Cause(c.alive), context.Cause(limited))
+var errNoAcks = errors.New("the stream has no_ack set and would not acknowledge messages")
+
+// prepare chooses how to publish, after inspecting the stream if asked to or if a loss is suspected.
+func (p *publication) prepare(inspect bool) error {
+	s, c := p.s, p.c
+	if inspect && !c.silent.Load() || c.suspectsLoss() {
+		if err := s.inspect(p.ctx, c); err != nil {
+			return err
+		}
+		p.inspected = c.described.Load()
+	}
+	if s.generation.Load() != p.generation {
+		return errSuperseded
+	}
+	p.info, p.mode = s.info.Load(), s.o.Order
+	if p.info != nil && p.info.Config.NoAck {
+		return errNoAcks
+	}
+	// A stream passes Nats-Expected-Stream on when it republishes, and the next stream then drops the
+	// message. The header is therefore sent only where the subject may lead to a wrong stream.
+	p.covered = p.info != nil && !c.missing.Load() && p.info.covers(p.subject)
+	if p.expectedStream = ""; !p.covered && (p.info != nil || c.missing.Load() || p.wrongStream) {
+		p.expectedStream = s.o.Stream
+	}
+	switch {
+	case p.mode != OrderAuto:
+	case p.info == nil || !p.info.Config.AllowAtomic:
+		p.mode = OrderPipelined
+	case p.info.Config.RePublish != nil: // the batch headers would be passed on as well
+		p.mode = OrderStrict
 	}
 	return nil
 }
 
-func (s *NATS) overdue() error {
-	return fmt.Errorf("%w within %s", ErrUnanswered, s.o.AckTimeout)
+// skipStored returns the index of the first message from i on that an earlier attempt has not stored.
+func (p *publication) skipStored(i int) int {
+	for i < len(p.slots) && p.slots[i].remembered && p.slots[i].stored() {
+		i++
+	}
+	return i
 }
 
-// land waits for the outcome of all that was published. The error says why some
-// of them stay unknown.
-func (s *NATS) land(ctx context.Context, c *natsConn, f *flight) error {
-	timer := time.NewTimer(s.o.AckTimeout)
-	defer timer.Stop()
-	c.mu.Lock()
-	answered := f.answered
-	c.mu.Unlock()
-	for {
-		c.mu.Lock()
-		flying := f.flying() && c.ended == nil
-		c.mu.Unlock()
-		if !flying {
-			return nil
-		}
-		select {
-		case <-f.landed:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-timer.C:
-			c.mu.Lock()
-			now := f.answered
-			c.mu.Unlock()
-			if now == answered {
-				return s.overdue()
+// awaitChain waits for the answers to all earlier messages of the source. It fails unless they are stored.
+func (p *publication) awaitChain() error {
+	for _, f := range p.chain.flights {
+		p.c.await(p.ctx, f)
+	}
+	if p.chain.flights = nil; p.chain.failed.Load() {
+		return errAfterFailure
+	}
+	return nil
+}
+
+func (p *publication) publishAndWait(ms []message.Message, from, to int) error {
+	return cmp.Or(p.publishRun(ms, from, to), p.awaitChain())
+}
+
+func (p *publication) newFlight(from, to int) *flight {
+	return &flight{subject: p.subject, slots: p.slots[from:to], failed: &p.chain.failed, covered: p.covered, generation: p.generation}
+}
+
+// publishRun publishes ms[from:to] without waiting for their acknowledgements.
+func (p *publication) publishRun(ms []message.Message, from, to int) error {
+	f := p.newFlight(from, to)
+	e, err := p.c.begin(p.ctx, f)
+	if err != nil {
+		return err
+	}
+	defer p.c.seal(f, e)
+	p.last = f
+	p.chain.flights = append(slices.DeleteFunc(p.chain.flights, (*flight).isDone), f)
+	for i := from; i < to; i++ {
+		if s := &p.slots[i]; s.remembered {
+			if !s.stored() {
+				return s.err
 			}
-			answered = now
-			timer.Reset(s.o.AckTimeout)
-		}
-	}
-}
-
-// connected returns the connection to publish on.
-func (s *NATS) connected() (*natsConn, error) {
-	c := s.conn.Load()
-	if c == nil {
-		return nil, fmt.Errorf("%w: %w", ErrUnavailable, *s.down.Load())
-	}
-	if !c.nc.IsConnected() {
-		return nil, fmt.Errorf("%w: not connected to %s: %w", ErrUnavailable, withoutUsers(s.o.URL), c.broken())
-	}
-	if missing := c.missing.Load(); missing != nil {
-		return nil, fmt.Errorf("%w: stream %s is not created: %w", ErrUnavailable, s.o.Stream, *missing)
-	}
-	return c, nil
-}
-
-// tell counts the messages that the server had already.
-func (s *NATS) tell(topic string, queue int, batch []message.Message, outcomes []outcome) {
-	for i, o := range outcomes {
-		if o != storedBefore {
 			continue
 		}
-		s.duplicates.Add(1)
-		if s.o.OnDuplicate != nil {
-			s.o.OnDuplicate(topic, queue, &batch[i])
+		if err := p.encode(e, &ms[i]); err != nil {
+			return err
+		}
+		if err := p.c.publish(p.ctx, f, i-from, e, e.size()); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
-// verdict turns the reason of a failure into what the caller may do about it.
-func (s *NATS) verdict(c *natsConn, subject string, err error) error {
-	var api *jetstream.APIError
+var errCheckCapacity = fmt.Errorf("%w: a message may be larger than the stream", ErrRestart)
+
+// encode encodes m, and rejects it if it is larger than the whole stream. A stream that discards old
+// messages would acknowledge it and then discard everything.
+func (p *publication) encode(e *encoder, m *message.Message) error {
+	if err := e.encode(&p.envelope, m); err != nil {
+		return err
+	}
 	switch {
-	case errors.Is(err, nats.ErrMaxPayload):
-		return s.reject(fmt.Sprintf("larger than the server's max_payload of %d bytes", c.nc.MaxPayload()))
-	case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, nats.ErrNoResponders):
-		return fmt.Errorf("%w: %w: subject %q%s", ErrUnavailable, ErrNoStream, subject, s.hint())
-	case !errors.As(err, &api):
-		return fmt.Errorf("%w: %w", ErrUnavailable, err)
-	case api.ErrorCode == apiMessageTooLarge, api.ErrorCode == apiHeaderTooLarge:
-		return s.reject(api.Description)
-	case api.Code == apiTooManyRequests:
-		err = &BusyError{After: busyPause, Err: err}
-	case api.ErrorCode == apiWrongStream:
-		return fmt.Errorf("%w: %w: subject %q leads to another stream than %s: %w", ErrUnavailable, ErrNoStream, subject, s.o.Stream, err)
+	case e.size() <= p.info.capacity(p.subject):
+		return nil
+	case p.inspected:
+		return &RejectedError{Reason: fmt.Sprintf("larger than the stream's max_bytes of %d", p.info.Config.MaxBytes)}
+	case p.cautious:
+		return fmt.Errorf("cannot confirm that the stream's max_bytes is still %d, which a message exceeds", p.info.Config.MaxBytes)
 	}
-	return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	return errCheckCapacity
 }
 
-func (s *NATS) reject(reason string) error {
-	s.rejected.Add(1)
-	return &RejectedError{Reason: reason}
-}
-
-func (s *NATS) hint() string {
-	if s.o.Stream == "" {
-		return ""
+// publishStrictly publishes ms[from:] in runs that have each value of the ordering key only once.
+// Without a key, all messages share one value. A message that lacks the key has no order to keep.
+func (p *publication) publishStrictly(ms []message.Message, from int, orderingKey string) error {
+	seen := map[string]bool{}
+	for from = p.skipStored(from); from < len(ms); from = p.skipStored(from) {
+		to := from
+		for clear(seen); to < len(ms); to++ {
+			value, _ := message.Property(ms[to].Properties, orderingKey)
+			if seen[string(value)] {
+				break
+			}
+			if orderingKey == "" || len(value) > 0 {
+				seen[string(value)] = true
+			}
+		}
+		if err := p.publishAndWait(ms, from, to); err != nil {
+			return err
+		}
+		from = to
 	}
-	return fmt.Sprintf(" (expected stream %s)", s.o.Stream)
+	return nil
 }

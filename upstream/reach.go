@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 
@@ -19,8 +18,8 @@ func (s *RocketMQ) NewClient() (*client.Client, error) {
 // Dial makes a connection with the sender's addresses and credentials, for the caller to
 // close. It does not reconnect.
 func (s *NATS) Dial(ctx context.Context) (*nats.Conn, error) {
-	var socket atomic.Pointer[net.Conn] // not s.socket: the sender closes that one to reconnect
-	return nats.Connect(s.o.URL, s.connectOptions(ctx, &socket)...)
+	nc, _, err := s.dial(ctx, func(c net.Conn) net.Conn { return c }, nats.PingInterval(pingInterval), nats.FlusherTimeout(s.o.AckTimeout))
+	return nc, err
 }
 
 // Probe tells whether a name server answers the sender. That it does not know a topic is an answer.

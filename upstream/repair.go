@@ -40,8 +40,9 @@ func (l *Ledger) Resend(source Source, from int64) {
 // discard what follows as duplicates. It resolves the ranges that the replay covers.
 func (l *Ledger) Replay(source Source, from int64) {
 	l.withState(source, func(s *deliveryState) {
-		if max(s.Acked, s.Sent) > from && s.LostTo == 0 {
+		if to := max(s.Acked, s.Sent); to > from && s.LostTo == 0 {
 			s.renew(from, CauseReplay)
+			s.ReplayedTo = to
 			s.save(0)
 		}
 	})

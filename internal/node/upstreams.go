@@ -46,6 +46,7 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 	o := upstream.NATSOptions{
 		URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
 		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,
+		Order: upstream.OrderMode(u.OrderMode), SharedStream: sharesStream(&c.Sidecar, name),
 		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
 		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
 	}
@@ -53,6 +54,27 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 		o.Create = &upstream.StreamOptions{Replicas: int(u.Replicas), Duplicates: time.Duration(u.DuplicateWindow)}
 	}
 	return upstream.NewNATS(o)
+}
+
+// sharesStream reports whether another upstream may put a different copy of a message into the stream
+// of a NATS upstream. Streams are compared by name, because different URLs can lead to one cluster.
+// Identical copies, as after a failover, keep one id so that the stream stores them once.
+func sharesStream(s *configs.Sidecar, name string) bool {
+	u := s.Upstreams[name]
+	for otherName, other := range s.Upstreams {
+		if otherName == name || other.Kind != configs.KindNATS || other.Stream != u.Stream {
+			continue
+		}
+		changesMessages := func(l configs.Lane) bool {
+			targets := append([]string{l.Upstream}, l.Failover...)
+			return (slices.Contains(targets, name) || slices.Contains(targets, otherName)) &&
+				(l.Rename != "" || l.Body != "" || len(l.Set)+len(l.Remove) > 0)
+		}
+		if other.Subject != u.Subject || slices.ContainsFunc(s.Lanes, changesMessages) {
+			return true
+		}
+	}
+	return false
 }
 
 // LinkProfiles returns the rate limits and daily budgets of an upstream by profile name.

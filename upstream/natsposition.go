@@ -1,0 +1,149 @@
+package upstream
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"math"
+	"slices"
+)
+
+// A streamPosition maps a source's queue offsets to the sequences of a JetStream stream, so that a
+// loss in the stream can be traced back to offsets. It is kept in Note.Stream, encoded.
+type streamPosition struct {
+	destination uint32 // hash of the configuration that led to the stream; 0: there is no position
+	stream      uint32 // hash of the stream's creation time; 0: unknown
+	start       int64  // earlier messages went to another stream
+	marks       []mark // oldest first
+
+	// published is a high-water mark of Note.Sent, which is lowered at times.
+	published int64
+	// collision is the offset after the first message whose bare id belonged to another one, or 0.
+	collision int64
+}
+
+// A mark says that all messages before offset end are stored at or before a sequence. The last run
+// of them have consecutive offsets and sequences, and are the source's newest in the stream.
+type mark struct {
+	end      int64
+	sequence uint64
+	run      uint64
+}
+
+// maxMarks bounds the marks of a source. A source that is alone in its stream needs only one.
+const maxMarks = 16
+
+// top returns the highest sequence of the source, or 0.
+func (p *streamPosition) top() uint64 {
+	if len(p.marks) == 0 {
+		return 0
+	}
+	return p.marks[len(p.marks)-1].sequence
+}
+
+// advance adds stored messages, which follow those that were added before.
+func (p *streamPosition) advance(slots []slot) {
+	var last mark
+	if len(p.marks) > 0 {
+		last = p.marks[len(p.marks)-1]
+	}
+	m := last
+	for i := range slots {
+		switch s := &slots[i]; {
+		case !s.tracked, s.offset < m.end && s.sequence <= m.sequence:
+		case s.outcome != storedNew || s.sequence <= m.sequence || s.offset < m.end:
+			m = mark{end: max(m.end, s.offset+1), sequence: max(m.sequence, s.sequence)}
+		case s.offset == m.end && s.sequence == m.sequence+1:
+			m = mark{end: m.end + 1, sequence: s.sequence, run: m.run + 1}
+		default:
+			m = mark{end: s.offset + 1, sequence: s.sequence, run: 1}
+		}
+	}
+	if m == last {
+		return
+	}
+	if len(p.marks) > 0 && m.sequence-m.run <= last.sequence-last.run { // m includes last
+		p.marks = p.marks[:len(p.marks)-1]
+	}
+	if p.marks = append(p.marks, m); len(p.marks) > maxMarks {
+		p.thin()
+	}
+}
+
+// thin removes the mark that leaves the smallest gap in proportion to its age. The messages that are
+// sent again after a loss then exceed the lost ones by a bounded factor.
+func (p *streamPosition) thin() {
+	best, least := 0, math.Inf(1)
+	newest, previous := p.marks[len(p.marks)-1].end, p.start
+	for i, m := range p.marks[:len(p.marks)-1] {
+		next := p.marks[i+1].end
+		if cost := float64(next-previous) / float64(newest-next+1); cost < least {
+			best, least = i, cost
+		}
+		previous = m.end
+	}
+	p.marks = slices.Delete(p.marks, best, best+1)
+}
+
+// truncate forgets the sequences above intact. It returns the offset from which messages may be lost.
+func (p *streamPosition) truncate(intact uint64) (from int64) {
+	for len(p.marks) > 0 {
+		m := &p.marks[len(p.marks)-1]
+		if m.sequence <= intact {
+			return m.end
+		}
+		if lost := m.sequence - intact; lost < m.run {
+			*m = mark{end: m.end - int64(lost), sequence: intact, run: m.run - lost}
+			return m.end
+		}
+		p.marks = p.marks[:len(p.marks)-1]
+	}
+	return p.start
+}
+
+// encode returns the position as base64 of varints. Marks are differences from their predecessor.
+func (p *streamPosition) encode() string {
+	raw := make([]byte, 0, 192)
+	for _, n := range [...]uint64{uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.collision)} {
+		raw = binary.AppendUvarint(raw, n)
+	}
+	previous := mark{end: p.start}
+	for _, m := range p.marks {
+		raw = binary.AppendUvarint(raw, uint64(m.end-previous.end))
+		raw = binary.AppendUvarint(raw, m.sequence-previous.sequence)
+		raw = binary.AppendUvarint(raw, m.run)
+		previous = m
+	}
+	return base64.RawStdEncoding.EncodeToString(raw)
+}
+
+// decodePosition returns the zero position for an empty or malformed text.
+func decodePosition(text string) streamPosition {
+	const fixed, perMark = 5, 3
+	raw, err := base64.RawStdEncoding.DecodeString(text)
+	if err != nil {
+		return streamPosition{}
+	}
+	numbers := make([]uint64, 0, fixed+perMark*maxMarks)
+	for len(raw) > 0 {
+		n, size := binary.Uvarint(raw)
+		if size <= 0 || len(numbers) == cap(numbers) {
+			return streamPosition{}
+		}
+		numbers, raw = append(numbers, n), raw[size:]
+	}
+	if len(numbers) < fixed || (len(numbers)-fixed)%perMark != 0 {
+		return streamPosition{}
+	}
+	p := streamPosition{
+		destination: uint32(numbers[0]), stream: uint32(numbers[1]),
+		start: int64(numbers[2]), published: int64(numbers[3]), collision: int64(numbers[4]),
+	}
+	m := mark{end: p.start}
+	for rest := numbers[fixed:]; len(rest) > 0; rest = rest[perMark:] {
+		if m = (mark{end: m.end + int64(rest[0]), sequence: m.sequence + rest[1], run: rest[2]}); m.run > m.sequence {
+			return streamPosition{}
+		}
+		p.marks = append(p.marks, m)
+	}
+	return p
+}
