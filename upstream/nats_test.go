@@ -155,7 +155,7 @@ func testNATSCarriesMessageIDHeadersAndProperties(t *testing.T) {
 		t.Errorf("subject %q, %d bytes", got.Subject, len(got.Data))
 	}
 	want := map[string]string{
-		"Nats-Msg-Id": "KEY00007-HASH", HeaderUniqueKey: "KEY00007",
+		"Nats-Msg-Id": "KEY00007-12a7fc7a8fd892f5", HeaderUniqueKey: "KEY00007",
 		HeaderKeys: "a b", HeaderTags: "tag", HeaderOrigin: "0/7/1700000000007", HeaderFlag: "3", "Sluice-Property-mine": "ü = 1",
 		"Sluice-Property-Nats-Rollup": "all", HeaderProperties: "blank=+x+&lines=1%0D%0A2&two%0Alines=x",
 		PropertyEdge: "unnamed",

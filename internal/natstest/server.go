@@ -18,6 +18,8 @@ import (
 // timeout guards against hangs.
 const timeout = time.Minute
 
+const settleTime = 20 * time.Millisecond
+
 // A Server is a NATS server that stops when its test ends. It is not safe for concurrent use.
 type Server struct {
 	t       testing.TB
@@ -51,8 +53,12 @@ func (s *Server) start() {
 	var relays sync.WaitGroup
 	s.current, s.stop = current, func() {
 		cancel()
+		// The server leaks the store of an atomic batch that begins during its shutdown, and the flush
+		// loops of others sleep for a moment. In a bubble, these pauses last until it is idle.
+		time.Sleep(settleTime)
 		current.Shutdown()
 		current.WaitForShutdown()
+		time.Sleep(settleTime)
 		relays.Wait()
 	}
 	current.Start()
