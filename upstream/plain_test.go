@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/memnet"
@@ -133,6 +134,8 @@ func (c *apacheConfig) check(req *protocol.Command) *protocol.Error {
 	switch actual := proxyTypeOf(p); {
 	case c.proxyType != "" && c.proxyType != actual:
 		return fail(protocol.MessageIllegal, "TopicMessageType validate failed, the expected type is %s, but actual type is %s", c.proxyType, actual)
+	case !utf8.Valid(h.Properties):
+		return fail(protocol.NoPermission, "check signature failed")
 	case c.failure != nil:
 		return c.failure
 	case len(req.Body) == 0:
@@ -248,6 +251,41 @@ func TestPlainSendDeliversEmptyBodies(t *testing.T) {
 				if len(m.Body) != 0 || m.SysFlag != 0 {
 					t.Errorf("stored as %q with flags %#x", m.Body, m.SysFlag)
 				}
+			}
+		})
+	}
+}
+
+func TestPlainSendDeliversPropertiesThatAreNotText(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startApache(t, apacheConfig{})
+		ms := []message.Message{withProperties(0, "raw", "\xff"), withProperties(1, "raw", "\xff", "DELAY", "1")}
+		sendAll(t, a.sender, ms)
+		stored := a.expectStored(t, ms...)
+		for i, want := range []string{"\xff", "\uFFFD"} {
+			if got, _ := stored[i].Property("raw"); got != want {
+				t.Errorf("message %d has %q, want %q", i, got, want)
+			}
+		}
+	})
+}
+
+func TestPlainSendReportsDuplicatesOnlyWhenPossible(t *testing.T) {
+	for failure, uncertain := range map[protocol.Error]uint64{
+		{Code: protocol.SystemBusy, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}:      0,
+		{Code: protocol.SystemBusy, Remark: "[PC_SYNCHRONIZED]broker busy"}:          3,
+		{Code: protocol.SystemError, Remark: "in-sync replicas not enough"}:          0,
+		{Code: protocol.SystemError, Remark: "wait response on the channel timeout"}: 3, // from a proxy
+	} {
+		runInBubble(t, failure.Remark, func(t *testing.T) {
+			a, ms := startApache(t, apacheConfig{failure: &failure}), spooled(0, 3)
+			if n, err := a.sender.Send(t.Context(), orders(0, ms)); n != 0 || !errors.Is(err, ErrUnavailable) {
+				t.Fatalf("accepted %d: %v", n, err)
+			}
+			a.configure(apacheConfig{})
+			sendAll(t, a.sender, ms)
+			if got := a.sender.Stats().Uncertain; got != uncertain {
+				t.Errorf("%d possible duplicates, want %d", got, uncertain)
 			}
 		})
 	}

@@ -1,10 +1,12 @@
 package upstream
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -74,17 +76,23 @@ func (r *plainRequest) pack(ms []message.Message, o plainOptions) *RejectedError
 		}
 		r.count++
 	}
-	// Apache fails on a single send without a body but stores an empty batch entry. Its proxy
-	// checks only the type of the request, which for a batch is independent of the entries.
-	r.batch = r.count > 1 || !first.single && (len(m.Body) == 0 || o.topicType != "" && o.topicType != first.kind)
-	if r.batch {
+	_, _ = message.NextBatchEntry(r.entries, &m) // it has just been encoded
+	if r.batch = r.count > 1 || !first.single && needsBatch(&m, first.kind, o.topicType); r.batch {
 		r.scratch = o.topicType.appendMarker(message.AppendProperty(r.scratch[:0], message.PropertyWait, first.wait))
 		r.flag, r.properties, r.body = 0, r.scratch, r.entries
 		return nil
 	}
-	_, _ = message.NextBatchEntry(r.entries, &m) // it has just been encoded
-	r.properties, r.body = m.Properties, m.Body
+	if r.properties, r.body = m.Properties, m.Body; !utf8.Valid(r.properties) {
+		// Apache would replace these bytes itself, and then find the request's signature wrong.
+		r.properties = bytes.ToValidUTF8(r.properties, []byte("\uFFFD"))
+	}
 	return nil
+}
+
+// needsBatch reports whether m arrives unchanged only as a batch entry. In a single send Apache fails
+// on an empty body and decodes properties as text, and its proxy compares the message's type with the topic's.
+func needsBatch(m *message.Message, kind, expected topicType) bool {
+	return len(m.Body) == 0 || !utf8.Valid(m.Properties) || expected != "" && expected != kind
 }
 
 // appendEntry adds m to the batch and reports whether it could.

@@ -44,12 +44,12 @@ func (f sendFailure) mayBeStored() bool {
 	return f.kind == failureUnknown || f.kind == failureException
 }
 
-// The remarks are those of SendMessageProcessor, MessageExtEncoder and
-// DefaultTopicMessageTypeValidator in Apache RocketMQ 5.4.0.
+// The remarks are those of Apache RocketMQ 5.4.0.
 var (
 	expectedTypeRemark = regexp.MustCompile(`expected type is (\w+)`)
 	maxBodyRemark      = regexp.MustCompile(`body length limit (\d+)B`)
 	maxDelayRemark     = regexp.MustCompile(`max delay (\d+)ms`)
+	shedRemark         = regexp.MustCompile(`^\[(REJECTREQUEST|OVERLOAD|\w+_CLEAN_QUEUE)\]`) // dropped before processing
 )
 
 // classifySend classifies the error of a plain send.
@@ -68,12 +68,16 @@ func classifySend(err error) sendFailure {
 		return sendFailure{kind: classifySystemError(response.Remark)}
 	case protocol.MessageIllegal:
 		return classifyIllegal(response.Remark)
+	case protocol.SystemBusy:
+		if shedRemark.MatchString(response.Remark) {
+			return sendFailure{kind: failureNotStored}
+		}
 	case protocol.RequestCodeNotSupported, protocol.VersionNotSupported, protocol.NoPermission, protocol.TopicNotExist,
 		protocol.SubscriptionGroupNotExist, protocol.InvalidParameter, protocol.NoBuyerID, protocol.NotInCurrentUnit,
 		protocol.NotLeaderForQueue, protocol.GoAway:
 		return sendFailure{kind: failureNotStored}
 	}
-	// This includes "busy", which a DLedger broker also returns when it times out waiting for its quorum.
+	// A DLedger broker also says "busy" when it has appended a message and its quorum is late.
 	return sendFailure{kind: failureUnknown}
 }
 
