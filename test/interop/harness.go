@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -104,8 +105,8 @@ func startApache(t *testing.T) *cluster {
 }
 
 // startApacheAt starts those of a release in dir; the store is dir/broker/store. It
-// has the file sizes of startSluiceCluster's.
-func startApacheAt(t *testing.T, release, dir string) *cluster {
+// has the file sizes of startSluiceCluster's. settings are added to the broker's properties.
+func startApacheAt(t *testing.T, release, dir string, settings ...string) *cluster {
 	t.Helper()
 	env := []string{"SERVERS=" + release}
 	port, brokerPort := harness.FreePort(t), harness.FreePort(t)
@@ -117,9 +118,10 @@ func startApacheAt(t *testing.T, release, dir string) *cluster {
 	c := &cluster{namesrv: namesrv}
 	c.restart = func(t *testing.T) *process {
 		t.Helper()
-		b := start(t, "apache-broker", dir, env, program(t, java), "broker", filepath.Join(dir, "broker"), fmt.Sprint(brokerPort), namesrv,
+		argv := []string{program(t, java), "broker", filepath.Join(dir, "broker"), fmt.Sprint(brokerPort), namesrv,
 			"mappedFileSizeCommitLog=67108864", "mappedFileSizeConsumeQueue=6000000",
-			"mappedFileSizeTimerLog=1048576", "waitTimeMillsInSendQueue=2000", "transactionTimeOut=1000", "transactionCheckInterval=1000", "transactionCheckMax=1000")
+			"mappedFileSizeTimerLog=1048576", "waitTimeMillsInSendQueue=2000", "transactionTimeOut=1000", "transactionCheckInterval=1000", "transactionCheckMax=1000"}
+		b := start(t, "apache-broker", dir, env, append(argv, settings...)...)
 		if err := b.awaitText(bootTime, "boot success"); err != nil {
 			t.Fatal(err)
 		}
@@ -182,8 +184,8 @@ type sidecar struct {
 }
 
 // startSidecar starts one whose single lane leads every topic to the upstream,
-// given as the YAML of its options.
-func startSidecar(t *testing.T, upstream string) *sidecar {
+// given as the YAML of its options. more are further keys of the sidecar, one line each.
+func startSidecar(t *testing.T, upstream string, more ...string) *sidecar {
 	t.Helper()
 	dir := t.TempDir()
 	s := &sidecar{rocketmq: harness.FreeAddr(t)}
@@ -199,7 +201,8 @@ sidecar:
   upstreams:
     up: %s
   lanes: [{topics: ["*"], upstream: up}]
-`, filepath.Join(dir, "data"), s.rocketmq, door, upstream))
+  %s
+`, filepath.Join(dir, "data"), s.rocketmq, door, upstream, strings.Join(more, "\n  ")))
 	s.restart = func(t *testing.T) *process {
 		t.Helper()
 		p := start(t, "sluice-sidecar", dir, nil, program(t, sluice), "run", "-c", config)
