@@ -343,3 +343,28 @@ func TestHiddenRecordsAreNotRetainedForAGroup(t *testing.T) {
 		s.wantLocal("a", "b")
 	})
 }
+
+func TestWaitingMessagesOutliveTheirLogFiles(t *testing.T) {
+	for _, timer := range []bool{true, false} {
+		bubble(t, func(t *testing.T) {
+			up := newScript(nil)
+			s := start(t, t.TempDir(), core(upstreamWith(timer, up)), func(s *setup) {
+				s.DefaultQueues, s.Spool.SegmentBytes, s.Spool.MaxBytes, s.Spool.MaxMessageBytes = 1, 64<<10, 512<<10, 32<<10
+			})
+			s.mustSendOrder("later", "TIMER_DELAY_SEC=600")
+			for range 80 {
+				s.must("bulk", strings.Repeat("x", 15<<10))
+				time.Sleep(2 * time.Second)
+			}
+			if begin, _, _ := s.spool.Extent(); begin == 0 {
+				t.Fatal("the first log file is still there")
+			}
+			time.Sleep(441 * time.Second)
+			s.events("?from=first", "").want("later")
+			s.wantDelayed(status.Delayed{})
+			if got := up.of("orders/0"); len(got) != 1 || got[0].props["SLUICE_NOT_BEFORE"] != "" {
+				t.Errorf("upstream timer %t: it has %v", timer, got)
+			}
+		})
+	}
+}

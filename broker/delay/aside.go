@@ -11,9 +11,10 @@ import (
 type ask struct {
 	level                    []byte
 	seconds, millis, deliver []byte
-	timed                    bool // it waited for its time already
-	enqueued                 bool // it has TIMER_ENQUEUE_MS
-	recall                   bool // it takes back another one
+	timed                    bool   // it waited for its time already
+	notBefore                []byte // see stopwatch
+	enqueued                 bool   // it has TIMER_ENQUEUE_MS
+	recall                   bool   // it takes back another one
 }
 
 func (a *ask) read(props []byte) {
@@ -31,6 +32,8 @@ func (a *ask) read(props []byte) {
 			a.timed = true
 		case message.PropertyTimerEnqueueMillis:
 			a.enqueued = true
+		case propertyNotBefore:
+			a.notBefore = value
 		case message.PropertyTimerDeleteUniqueKey:
 			a.recall = true
 		}

@@ -24,6 +24,13 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 	}
 	var a ask
 	a.read(m.Properties)
+	released := a.notBefore != nil
+	if released {
+		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, propertyNotBefore)
+		if left := s.stopwatch.remaining(a.notBefore); left > 0 {
+			a, forward = ask{millis: strconv.AppendInt(nil, left, 10)}, false
+		}
+	}
 	marked := a.forwarded()
 	a.timed = false // as for the forwarders, a delay counts even on a message that has waited before
 	now := s.o.Now().UnixMilli()
@@ -41,14 +48,26 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 		return nil, nil
 	}
 	m.Properties = withDueTime(m.Properties, due)
-	if !forward {
-		return nil, readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, a.recall))
+	waiting := *m
+	if a.relative() {
+		waiting.Properties = s.stopwatch.mark(waiting.Properties, due-now)
 	}
-	if local, err = localCopy(*m, due, a.recall); err != nil {
+	if !forward {
+		*m = waiting
+		err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, a.recall))
+		if released { // longer times may use the room that was reserved on acceptance
+			return nil, nil
+		}
 		return nil, err
 	}
 	m.Properties = message.AppendProperty(m.Properties, message.PropertyTimerEnqueueMillis, strconv.FormatInt(now, 10))
-	return local, nil
+	return localCopy(waiting, due, a.recall)
+}
+
+// relative reports whether the delay that counts is a duration.
+func (a *ask) relative() bool {
+	level, _ := a.levelNumber()
+	return level > 0 || a.seconds != nil || a.millis != nil
 }
 
 // FitsTwice reports whether m and a local copy fit into one file of the log, as an atomic append needs.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -170,16 +171,35 @@ func TestPendingIsExactAfterAPowerCut(t *testing.T) {
 	})
 }
 
+func TestRelativeDelayOutlastsAClockThatIsSetForward(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var step atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(step.Load())) }
+		s := start(t, t.TempDir(), sidecar, func(o *Options, so *spool.Options) { o.Now, so.Now = now, now })
+		s.send(in(time.Minute, "relative"), at(now().UnixMilli()+60_000, "absolute"))
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			step.Add(int64(26 * 365 * 24 * time.Hour))
+		}
+		time.Sleep(40*time.Second - time.Millisecond)
+		wantBodies(t, s.came(), "absolute")
+		got := s.await(2)
+		if _, marked := got[1].Property(propertyNotBefore); marked || string(got[1].Body) != "relative" {
+			t.Errorf("came %q with %q", got[1].Body, got[1].Properties)
+		}
+	})
+}
+
 // FuzzAccept checks that a record is hidden exactly when it has a local copy, whatever a producer sends.
 func FuzzAccept(f *testing.F) {
 	for _, props := range []string{
 		"DELAY=3", "DELAY=x", "TIMER_DELAY_SEC=5 TIMER_OUT_MS=1", "DELAY=-1 TIMER_DELAY_MS=99999999999999999",
-		"TIMER_DELIVER_MS=1 TIMER_ENQUEUE_MS=1", "DELAY=2 TIMER_DELIVER_MS=x TIMER_OUT_MS=7",
+		"TIMER_DELIVER_MS=1 TIMER_ENQUEUE_MS=1", "DELAY=2 TIMER_DELIVER_MS=x TIMER_OUT_MS=7", "SLUICE_NOT_BEFORE=p:9000 DELAY=1",
 	} {
 		f.Add([]byte(strings.NewReplacer("=", "\x01", " ", "\x02").Replace(props)), true)
 	}
 	c := newClock()
-	scheduler := &Scheduler{o: Options{Now: c.now, MaxDelay: 24 * time.Hour}}
+	scheduler := &Scheduler{o: Options{Now: c.now, MaxDelay: 24 * time.Hour}, stopwatch: stopwatch{"p:", time.Now()}}
 	f.Fuzz(func(t *testing.T, props []byte, forward bool) {
 		m := mail("body")
 		m.Properties = props

@@ -116,7 +116,11 @@ func (s *store) store(ctx context.Context, permission func(*spool.Batch), messag
 	defer func() { b.Reset(); s.batches.Put(b) }()
 	permission(b)
 	for _, m := range messages {
-		if err := s.SetAside(&m); err != nil {
+		setAside := s.SetAside
+		if s.o.Sidecar {
+			setAside = func(m *message.Message) error { _, err := s.Accept(m, false); return err }
+		}
+		if err := setAside(&m); err != nil {
 			return err
 		}
 		if _, err := b.Add(s.spool.Queue(m.Topic, m.QueueID), &m); err != nil {

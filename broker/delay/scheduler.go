@@ -56,6 +56,7 @@ type Scheduler struct {
 	levels *levels
 	timer  *timer
 
+	stopwatch stopwatch
 	migration *migration // nil without Options.Sidecar
 }
 
@@ -74,7 +75,7 @@ func Open(o Options) (*Scheduler, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	s := &Scheduler{o: o}
+	s := &Scheduler{o: o, stopwatch: newStopwatch()}
 	err := o.FS.MkdirAll(filepath.Join(o.Dir, "config"))
 	if err != nil {
 		return nil, err

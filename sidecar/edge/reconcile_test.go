@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // reconciles compares the whole queue, of which a message "skip" is filtered.
@@ -63,4 +64,24 @@ func testReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
 	other.send(0, 2)
 	s.send(10, 1100)
 	s.reconciles(false, "1100 1100 map[equal:1100] []")
+}
+
+func TestReconcileOfDelayedMessages(t *testing.T) { synctest.Test(t, testReconcileOfDelayedMessages) }
+
+// A local copy is not compared, and a message that waited in the sidecar cannot be waiting upstream.
+func testReconcileOfDelayedMessages(t *testing.T) {
+	s, _ := pair(t)
+	s.put("first")
+	s.send(0, 1)
+	var b spool.Batch
+	for _, properties := range []string{
+		"TIMER_DELAY_SEC\x0160\x02", "TIMER_DELIVER_MS\x011\x02SLUICE_LOCAL\x01true\x02", "TIMER_DELIVER_MS\x011\x02",
+	} {
+		_, err := b.Add(s.spool.Queue(orders.Topic, 0), &message.Message{Body: []byte("x"), Properties: []byte(properties)})
+		must(t, err)
+	}
+	must(t, s.spool.Append(&b))
+	must(t, s.spool.Flush(t.Context()))
+	must(t, s.spool.AwaitDispatch(t.Context()))
+	s.reconciles(false, "3 1 map[delayed:1 equal:1 missing:1] [{1 2 delayed} {3 4 missing}]")
 }

@@ -12,11 +12,12 @@ import (
 // A Message is what a door hands over. All but the body may be left out.
 type Message struct {
 	Body        []byte
-	ID          string    // unique key; made when absent
-	Key         string    // business key (KEYS)
-	Tag         string    // TAGS
-	OrderingKey string    // the sharding key: messages that share it share a queue
-	Due         time.Time // when the upstream is to deliver it
+	ID          string        // unique key; made when absent
+	Key         string        // business key (KEYS)
+	Tag         string        // TAGS
+	OrderingKey string        // the sharding key: messages that share it share a queue
+	Due         time.Time     // when consumers may get it
+	Delay       time.Duration // the same, counted from acceptance; takes precedence over Due
 	Properties  []Property
 	// Encoded are further properties as message.AppendProperty writes them. They are the door's
 	// own and are not checked, so reserved names may be among them.
@@ -75,7 +76,10 @@ func (m *Message) encode(buf []byte) []byte {
 	for _, p := range m.attributes() {
 		buf = message.AppendProperty(buf, p.Name, p.Value)
 	}
-	if !m.Due.IsZero() {
+	if m.Delay > 0 {
+		millis := (m.Delay - 1).Milliseconds() + 1 // rounded up
+		buf = message.AppendProperty(buf, message.PropertyTimerDelayMillis, strconv.FormatInt(millis, 10))
+	} else if !m.Due.IsZero() {
 		buf = message.AppendProperty(buf, message.PropertyTimerDeliverMillis, strconv.FormatInt(m.Due.UnixMilli(), 10))
 	}
 	for _, p := range m.Properties {

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -15,7 +14,6 @@ const maxBatchLines, maxBatchProperties = 10_000, 250_000
 
 // lines is the state of parseLines.
 type lines struct {
-	now        time.Time
 	properties []ingest.Property // of all lines
 	decoded    []byte            // scratch for base64
 
@@ -30,7 +28,7 @@ type lines struct {
 func parseLines(text []byte) ([]ingest.Message, error) {
 	most := min(bytes.Count(text, []byte{'\n'})+1, len(text)/len(`{"body":0}`), maxBatchLines)
 	messages := make([]ingest.Message, 0, most)
-	l, n := lines{now: time.Now()}, 0
+	l, n := lines{}, 0
 	for line := range bytes.Lines(text) {
 		n++
 		if line = bytes.TrimSpace(line); len(line) == 0 {
@@ -65,7 +63,7 @@ func (l *lines) read(line []byte) error {
 		return errors.New("there is neither body nor body_base64")
 	}
 	l.message.Properties = l.properties[first:]
-	if l.message.Due, err = dueTime(l.delay, l.now); err != nil {
+	if l.message.Delay, l.message.Due, err = parseDelay(l.delay); err != nil {
 		return err
 	}
 	return l.message.Check()

@@ -88,7 +88,7 @@ func parse(r *http.Request, body []byte, batch bool) ([]ingest.Message, error) {
 		}
 	}
 	slices.SortFunc(m.Properties, func(a, b ingest.Property) int { return cmp.Compare(a.Name, b.Name) })
-	m.Due, err = dueTime(get("delay"), time.Now())
+	m.Delay, m.Due, err = parseDelay(get("delay"))
 	return []ingest.Message{m}, err
 }
 
@@ -116,17 +116,16 @@ func checkAttributes(r *http.Request, query url.Values, batch bool) error {
 	return nil
 }
 
-// dueTime reads a delay: none, "90s" from now, or the time of delivery itself. It is
-// forwarded as an absolute time, so that an outage does not add to it.
-func dueTime(text string, now time.Time) (time.Time, error) {
+// parseDelay reads a delay: none, a duration such as "90s", or the time of delivery.
+func parseDelay(text string) (time.Duration, time.Time, error) {
 	if text == "" {
-		return time.Time{}, nil
+		return 0, time.Time{}, nil
 	}
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return now.Add(d), nil
+		return d, time.Time{}, nil
 	}
 	if due, err := time.Parse(time.RFC3339, text); err == nil {
-		return due, nil
+		return 0, due, nil
 	}
-	return time.Time{}, fmt.Errorf("delay %.64q is neither a duration such as 90s nor an RFC 3339 time", text)
+	return 0, time.Time{}, fmt.Errorf("delay %.64q is neither a duration such as 90s nor an RFC 3339 time", text)
 }
