@@ -91,7 +91,7 @@ func isGeneratedKey(key []byte, m *message.Message) bool {
 // Zones differ from UTC by quarters of an hour, from -12 h to +14 h.
 func isMonthStart(millis int64) bool {
 	const minute, quarter = 60_000, 15 * 60_000
-	if (millis+minute)%quarter > 2*minute {
+	if millis < 0 || (millis+minute)%quarter > 2*minute {
 		return false
 	}
 	t := time.UnixMilli(millis + minute).UTC().Add(14 * time.Hour)

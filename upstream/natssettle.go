@@ -184,7 +184,9 @@ func (p *publication) trackSent(position *streamPosition, window time.Duration) 
 	if state.Sent <= p.slots[0].offset && !p.chain.broken {
 		state.since = p.began
 	}
-	state.Sent = max(state.Sent, end)
+	if state.Sent = max(state.Sent, end); state.LostTo > 0 { // Resend will lower Sent
+		position.published = max(position.published, state.Sent)
+	}
 }
 
 // idChanged reports whether the message at offset may have been in flight with a bare id when the
@@ -198,6 +200,9 @@ func (p *publication) accept(position *streamPosition, slots []slot) {
 	state, last := p.state, &slots[len(slots)-1]
 	state.acknowledgeTo(last.offset+1, last.fingerprint)
 	p.source.wrongStream = false
+	for i := 0; i < len(slots) && len(p.source.outcomes) > 0; i++ {
+		p.s.sources.forget(p.source, slots[i].offset)
+	}
 	if p.s.o.Stream != "" {
 		if position.destination != p.s.identity(p.s.Destination()) {
 			p.beginPosition(position, slots[0].offset)
@@ -252,7 +257,7 @@ func (p *publication) release(position *streamPosition) {
 // An orderCheck finds messages that the stream holds before an earlier message of their source.
 type orderCheck struct {
 	highest    [2]uint64 // sequence so far, of untracked and tracked messages
-	late       bool      // a message was stored on a retry
+	late       bool      // a message was accepted on a retry
 	lateFrom   int64     // offset of the first such message
 	reportedTo int64
 }
@@ -269,7 +274,7 @@ func (o *orderCheck) check(slots []slot) (from int64, found bool) {
 		if s.outcome == storedBefore && s.firstCopy { // a producer has sent it twice
 			continue
 		}
-		if s.outcome == storedNew && s.retried && !o.late {
+		if s.retried && !o.late {
 			o.late, o.lateFrom = true, s.offset
 		}
 		if s.sequence < *highest && s.offset >= o.reportedTo && !found {
@@ -278,9 +283,7 @@ func (o *orderCheck) check(slots []slot) (from int64, found bool) {
 			}
 			from = max(from, o.reportedTo)
 		}
-		if s.outcome == storedNew {
-			*highest = max(*highest, s.sequence)
-		}
+		*highest = max(*highest, s.sequence)
 	}
 	return from, found
 }

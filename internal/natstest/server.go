@@ -146,3 +146,6 @@ type dialer struct{ network sockets.Network }
 func (d dialer) Dial(_, address string) (net.Conn, error) {
 	return d.network.Dial(context.Background(), address)
 }
+
+// StoreDir returns the directory of the server's streams.
+func (s *Server) StoreDir() string { return s.options.StoreDir }

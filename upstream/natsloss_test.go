@@ -1,0 +1,253 @@
+package upstream
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"reflect"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/sluicemq/sluice/internal/natstest"
+)
+
+// A noteStore is a Keeper whose notes survive a simulated crash.
+type noteStore struct {
+	noKeeper
+	mu    sync.Mutex
+	notes map[Source]Note
+}
+
+func (k *noteStore) KeepNote(n Note) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.notes[n.Source] = n
+}
+
+// open returns a ledger with the saved notes, whose losses stay in its notes.
+func (k *noteStore) open(edge string) *Ledger {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	o := LedgerOptions{Edge: edge, Epoch: "epoch", Keeper: k}
+	for _, n := range k.notes {
+		o.Notes = append(o.Notes, n)
+	}
+	l := NewLedger(o)
+	l.OnLoss(func(Source) {})
+	return l
+}
+
+func newNoteStore() *noteStore { return &noteStore{notes: map[Source]Note{}} }
+
+// lostFrom returns the offset from which a queue of orders has to be sent again, or -1.
+func lostFrom(l *Ledger, queue int) int64 {
+	if n, _ := l.Note(Source{Topic: "orders", Queue: queue}); n.LostTo > 0 {
+		return n.LostFrom
+	}
+	return -1
+}
+
+// backUp copies the server's store. restore stops the server and puts the copy back.
+func (j *jetStreamServer) backUp() (restore func()) {
+	copyDir := func(to, from string) {
+		j.Stop()
+		if err := os.RemoveAll(to); err != nil {
+			j.t.Fatal(err)
+		}
+		if err := os.CopyFS(to, os.DirFS(from)); err != nil {
+			j.t.Fatal(err)
+		}
+	}
+	backup := j.t.TempDir()
+	copyDir(backup, j.StoreDir())
+	j.Restart()
+	return func() { copyDir(j.StoreDir(), backup) }
+}
+
+func (j *jetStreamServer) publishOthers(n int) {
+	j.admin(func(ctx context.Context, js jetstream.JetStream) {
+		for range n {
+			must(js.Publish(ctx, "sluice.orders", []byte("other")))
+		}
+	})
+}
+
+func (j *jetStreamServer) recreate() {
+	j.admin(func(ctx context.Context, js jetstream.JetStream) {
+		if err := js.DeleteStream(ctx, "EDGE"); err != nil {
+			j.t.Fatal(err)
+		}
+	})
+	j.update(edgeStream())
+}
+
+func TestNATSFindsALostTail(t *testing.T) {
+	for _, others := range []int{0, 5, 200} {
+		for _, crash := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d sequences reused, crash %v", others, crash), func(t *testing.T) {
+				natstest.Bubble(t, func(t *testing.T) {
+					j, store, o := startJetStream(t), newNoteStore(), NATSOptions{Stream: "EDGE"}
+					j.update(edgeStream())
+					ledger := store.open("north")
+					s, stop := startSender(t, j, o, ledger)
+					forwardAll(t, s, orders(1, spooled(1000, 1005)), 10)
+					forwardAll(t, s, orders(0, spooled(0, 10)), 10)
+					restore := j.backUp()
+					forwardAll(t, s, orders(0, spooled(10, 110)), 30)
+					forwardAll(t, s, orders(2, spooled(2000, 2005)), 10)
+					time.Sleep(savePositionInterval)
+					stop()
+					restore()
+					j.Restart()
+					j.publishOthers(others)
+
+					want := []int64{10, -1, 2000}
+					if crash { // queue 1 may have sent more after its note was saved
+						ledger, want[1] = store.open("north"), 1005
+					}
+					s, _ = startSender(t, j, o, ledger)
+					if got := []int64{lostFrom(ledger, 0), lostFrom(ledger, 1), lostFrom(ledger, 2)}; !slices.Equal(got, want) {
+						t.Fatalf("lost from %v, want %v", got, want)
+					}
+					ledger.Resend(Source{Topic: "orders"}, 10)
+					sendAll(t, s, spooled(10, 110))
+					if got := len(j.bodies("EDGE")); got != 115+others || lostFrom(ledger, 0) != -1 {
+						t.Errorf("%d messages after the repair; lost from %d", got, lostFrom(ledger, 0))
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestNATSFindsARecreatedStream(t *testing.T) {
+	for _, idle := range []bool{true, false} {
+		natstest.Bubble(t, func(t *testing.T) {
+			j, ledger := startJetStream(t), newNoteStore().open("north")
+			j.update(edgeStream())
+			s, _ := startSender(t, j, NATSOptions{Stream: "EDGE"}, ledger)
+			sendAll(t, s, spooled(5, 15))
+			time.Sleep(time.Millisecond)
+			j.recreate()
+			if idle {
+				j.publishOthers(20)
+				time.Sleep(inspectionInterval)
+			} else if n, _ := s.Send(t.Context(), orders(0, spooled(15, 16))); n != 0 {
+				t.Error("a message after the loss was accepted")
+			}
+			if from := lostFrom(ledger, 0); from != 5 {
+				t.Errorf("idle %v: lost from %d, want 5", idle, from)
+			}
+		})
+	}
+}
+
+func TestNATSFindsALostTailWithoutAPIRights(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		j, o := startSecured(t, []string{"sluice.>"}, []string{"_INBOX.>"})
+		ledger := newNoteStore().open("north")
+		s, _ := startSender(t, j, o, ledger)
+		sendAll(t, s, spooled(0, 10))
+		restore := j.backUp()
+		forwardAll(t, s, orders(0, spooled(10, 30)), 10)
+		restore()
+		j.Restart()
+		awaitConnected(t, s)
+		if n, _ := s.Send(t.Context(), orders(0, spooled(30, 31))); n != 0 || lostFrom(ledger, 0) != 10 {
+			t.Fatalf("accepted %d, lost from %d", n, lostFrom(ledger, 0))
+		}
+		ledger.Resend(Source{Topic: "orders"}, 10)
+		sendAll(t, s, spooled(10, 31))
+		if got := j.bodies("EDGE"); len(got) != 31 || !reported(s, CauseReordered, 10) {
+			t.Errorf("stored %v; reported %+v", got, s.Stats().Ranges)
+		}
+	})
+}
+
+func TestNATSSeesNoLossWhereThereIsNone(t *testing.T) {
+	for name, change := range map[string]func(*testing.T, *jetStreamServer, *NATSOptions) (edge string){
+		"update and restart": func(_ *testing.T, j *jetStreamServer, _ *NATSOptions) string {
+			config := edgeStream()
+			config.MaxMsgs = 3
+			j.update(config)
+			j.Restart()
+			return "north"
+		},
+		"purge": func(_ *testing.T, j *jetStreamServer, _ *NATSOptions) string {
+			j.admin(func(ctx context.Context, js jetstream.JetStream) {
+				if err := must(js.Stream(ctx, "EDGE")).Purge(ctx); err != nil {
+					j.t.Fatal(err)
+				}
+			})
+			j.Restart()
+			return "north"
+		},
+		"other stream": func(_ *testing.T, j *jetStreamServer, o *NATSOptions) string {
+			o.Stream, o.Subject, o.Create = "NEW", "new.{topic}", &StreamOptions{}
+			return "north"
+		},
+		"other server": func(t *testing.T, j *jetStreamServer, o *NATSOptions) string {
+			o.URL, o.Create = startJetStreamOn(t, j.Network()).URL(), &StreamOptions{}
+			return "north"
+		},
+		"other edge id": func(*testing.T, *jetStreamServer, *NATSOptions) string { return "south" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				j, store, o := startJetStream(t), newNoteStore(), NATSOptions{Stream: "EDGE"}
+				j.update(edgeStream())
+				s, stop := startSender(t, j, o, store.open("north"))
+				sendAll(t, s, spooled(0, 10))
+				time.Sleep(savePositionInterval + time.Second)
+				stop()
+				ledger := store.open(change(t, j, &o))
+				s, _ = startSender(t, j, o, ledger)
+				sendAll(t, s, spooled(10, 20))
+				if time.Sleep(inspectionInterval); lostFrom(ledger, 0) != -1 {
+					t.Errorf("lost from %d", lostFrom(ledger, 0))
+				}
+			})
+		})
+	}
+}
+
+// For every surviving sequence, the marks lead to an offset at or before the first lost message, and
+// not much before it.
+func TestMarksBoundWhatIsSentAgain(t *testing.T) {
+	random, p := rand.New(rand.NewPCG(1, 0)), streamPosition{destination: 1}
+	var all []slot
+	for offset, sequence := int64(0), uint64(0); len(all) < 20000; {
+		from := len(all)
+		sequence += uint64(random.IntN(3) * 50)
+		for range 1 + random.IntN(40) {
+			offset, sequence = offset+1+int64(random.IntN(50)/49), sequence+1
+			all = append(all, slot{offset: offset, sequence: sequence, outcome: storedNew, tracked: true})
+		}
+		p.advance(all[from:])
+	}
+	for i, lost := range all {
+		copied := decodePosition(p.encode())
+		from, end := copied.truncate(lost.sequence-1), all[len(all)-1].offset+1
+		if from > lost.offset || end-from > 4*(end-lost.offset)+100 {
+			t.Fatalf("message %d at offset %d of %d is lost: sending again from %d", i, lost.offset, end, from)
+		}
+	}
+}
+
+func FuzzDecodePosition(f *testing.F) {
+	f.Add((&streamPosition{destination: 1, stream: 2, start: 3, marks: []mark{{10, 7, 7}, {20, 90, 0}}}).encode())
+	f.Add("")
+	f.Fuzz(func(t *testing.T, text string) {
+		p := decodePosition(text)
+		if again := decodePosition(p.encode()); !reflect.DeepEqual(p, again) {
+			t.Fatalf("%+v became %+v", p, again)
+		}
+		p.advance([]slot{{offset: 5, sequence: 1 << 40, outcome: storedNew, tracked: true}})
+		p.truncate(5)
+	})
+}
