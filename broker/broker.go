@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/assignment"
@@ -270,7 +271,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		transactions: b.transactions,
 	}
 	if !o.ForwardDelayed {
-		answering.lander = &lander{sender: answering.sender, cursors: b.landed}
+		answering.lander = &lander{inflating: semaphore.NewWeighted(maxInflating), sender: answering.sender, cursors: b.landed}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -24,6 +26,8 @@ type lander struct {
 	*sender
 	cursors *landing.Table
 	buffers sync.Pool // of *landBuffers: edges are many, and mostly quiet
+
+	inflating *semaphore.Weighted // see maxInflating
 }
 
 func (l *lander) routes() remoting.Table {

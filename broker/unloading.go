@@ -30,6 +30,14 @@ type landBuffers struct {
 	staged       message.Message
 }
 
+const (
+	// maxInflating bounds the decompressed bytes of all requests at once: a few bytes on each of many
+	// connections can stand for megabytes.
+	maxInflating = 2 * cargo.MaxPlain
+	// maxPooledPlain keeps the buffers of a rare large request out of the pool.
+	maxPooledPlain = 1 << 20
+)
+
 // maxLandPiece is how many messages are appended at once.
 const maxLandPiece = 4096
 
@@ -49,10 +57,19 @@ func (u *unloading) run() (err error) {
 	if u.landBuffers, _ = u.buffers.Get().(*landBuffers); u.landBuffers == nil {
 		u.landBuffers = new(landBuffers)
 	}
-	defer u.buffers.Put(u.landBuffers)
+	defer func() {
+		if cap(u.plain) <= maxPooledPlain {
+			u.buffers.Put(u.landBuffers)
+		}
+	}()
 	if h.Compression == "" {
 		return u.store(u.req.Body)
 	}
+	weight := min(max(int64(h.Size), 0), cargo.MaxPlain)
+	if err := u.inflating.Acquire(u.conn.Context(), weight); err != nil {
+		return protocol.Errorf(protocol.ServiceNotAvailable, "the broker is stopping")
+	}
+	defer u.inflating.Release(weight)
 	if u.plain, err = cargo.Decompress(u.plain, h.Compression, u.req.Body, int(h.Size)); err != nil {
 		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}

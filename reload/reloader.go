@@ -32,6 +32,12 @@ type Process interface {
 	Vitals(ctx context.Context, changes configs.Changes) Vitals
 }
 
+// A RollBacker is a Process that needs to tell a roll-back from other steps.
+type RollBacker interface {
+	// RollBack is called in place of Apply to return to the last good configuration.
+	RollBack(failed, good *configs.Config) error
+}
+
 // Options configure a Reloader.
 type Options struct {
 	Loader   configs.Loader
@@ -150,7 +156,7 @@ func (r *Reloader) refreshLocked() {
 	}
 	next, plan, err := r.planLocked(r.loader, r.running.text)
 	if err == nil {
-		err = r.applyLocked(next)
+		err = r.applyLocked(next, r.process.Apply)
 	}
 	if err != nil {
 		r.log.Error("secrets not reloaded, the old ones are kept", "reason", err)
@@ -207,15 +213,15 @@ func (r *Reloader) stepLocked(ctx context.Context, window *time.Duration) (Plan,
 	if err := ctx.Err(); err != nil { // the vitals would say that nothing worked
 		return plan, err
 	}
-	if err := r.applyLocked(next); err != nil {
+	if err := r.applyLocked(next, r.process.Apply); err != nil {
 		return plan, err
 	}
 	r.beginLocked(t)
 	return plan, nil
 }
 
-func (r *Reloader) applyLocked(next version) error {
-	if err := r.process.Apply(r.running.config, next.config); err != nil {
+func (r *Reloader) applyLocked(next version, apply func(old, next *configs.Config) error) error {
+	if err := apply(r.running.config, next.config); err != nil {
 		return err
 	}
 	for _, note := range next.config.Notes() {

@@ -139,7 +139,11 @@ func (r *Reloader) decide(t *trial, harm error) {
 	// An old order to discard a stream was not meant for one that the trial has brought back.
 	good := *t.good.config
 	good.Sidecar.RemovedStreams.Discard = nil
-	if err := r.applyLocked(version{t.good.text, &good}); err != nil {
+	apply := r.process.Apply
+	if p, ok := r.process.(RollBacker); ok {
+		apply = p.RollBack
+	}
+	if err := r.applyLocked(version{t.good.text, &good}, apply); err != nil {
 		verdict = fmt.Errorf("%w; the new configuration stays, for the last good one cannot be applied: %w", harm, err)
 	}
 	r.refreshLocked()

@@ -23,6 +23,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Policy:   func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Barrier:  s.topics.barrier,
+		Ledger:   s.edge.Ledger,
 		Logger:   o.Logger,
 	}, sp)
 	return err

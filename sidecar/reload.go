@@ -51,9 +51,15 @@ func (s *Sidecar) Check(next Settings) (effects []string, err error) {
 
 // Apply puts settings into force that have passed Check, or were in force before. Calls must not
 // overlap.
-func (s *Sidecar) Apply(next Settings) {
+func (s *Sidecar) Apply(next Settings) { s.apply(next, s.lanes.Apply) }
+
+// RollBack is Apply for the settings that were in force before a reload that has failed. The lanes that
+// the reload added leave no orphans.
+func (s *Sidecar) RollBack(previous Settings) { s.apply(previous, s.lanes.RollBack) }
+
+func (s *Sidecar) apply(next Settings, applyLanes func(lanes.Settings)) {
 	s.attach(next.Upstreams)
-	s.lanes.Apply(next.lanes())
+	applyLanes(next.lanes())
 	s.streams.Apply(next.Streams)
 	s.letters.Apply(next.DeadLetters)
 	s.downlinks.Apply(next.downlinks())
@@ -67,8 +73,11 @@ func (s *Sidecar) Apply(next Settings) {
 // backlogEffects says what would become of the messages that wait for each upstream.
 func (s *Sidecar) backlogEffects(next Settings) (effects []string) {
 	now, waiting := s.Settings(), map[[2]string]int64{} // by upstream and fate
+	forecast := s.lanes.Forecast(next.lanes())
 	add := func(upstream, topic string, backlog int64) {
-		if fate := now.fate(next, upstream, topic); fate != "" && backlog > 0 {
+		if heir := forecast.Heir(upstream, topic); heir != "" && backlog > 0 {
+			waiting[[2]string{upstream, "are taken over by " + heir}] += backlog
+		} else if fate := now.fate(next, upstream, topic); fate != "" && backlog > 0 {
 			waiting[[2]string{upstream, fate}] += backlog
 		}
 	}
@@ -78,6 +87,9 @@ func (s *Sidecar) backlogEffects(next Settings) (effects []string) {
 	}
 	for _, o := range status.Orphans {
 		add(o.Upstream, o.Topic, o.Backlog)
+	}
+	for upstream, n := range forecast.Resent {
+		waiting[[2]string{upstream, "that the spool already has are sent to it, from the oldest on"}] = n
 	}
 	for k, n := range waiting {
 		effects = append(effects, fmt.Sprintf("upstream %s: %d messages %s", k[0], n, k[1]))

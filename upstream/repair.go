@@ -40,12 +40,24 @@ func (l *Ledger) Resend(source Source, from int64) {
 // discard what follows as duplicates. It resolves the ranges that the replay covers.
 func (l *Ledger) Replay(source Source, from int64) {
 	l.withState(source, func(s *deliveryState) {
-		if to := max(s.Acked, s.Sent); to > from && s.LostTo == 0 {
+		if to := max(s.Acked, s.Sent); to > from {
+			lostFrom, lostTo := s.LostFrom, s.LostTo
 			s.renew(from, CauseReplay)
-			s.ReplayedTo = to
+			s.LostFrom, s.LostTo, s.ReplayedTo = lostFrom, lostTo, to
 			s.save(0)
 		}
 	})
+	l.resolveFrom(source, from)
+}
+
+// Repeat records that the messages of a source go again from an offset on, as part of another source. It
+// reports them as duplicates and resolves the ranges that they cover.
+func (l *Ledger) Repeat(source Source, from int64) {
+	l.withState(source, func(s *deliveryState) { l.report(source, max(from, s.First), max(s.Acked, s.Sent), CauseReplay) })
+	l.resolveFrom(source, from)
+}
+
+func (l *Ledger) resolveFrom(source Source, from int64) {
 	l.resolve(func(r Range) bool { return r.Source == source && r.From >= from })
 }
 
@@ -67,6 +79,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 			continue
 		}
 		n.Alias = cmp.Or(n.Alias, old.o.Upstream)
+		l.targets.restore(&n)
 		s := l.state(n.Source, n.First)
 		s.mu.Lock()
 		s.Note, s.savedSent, s.savedHash, s.session = n, n.Sent, destinationHash(n), session{}
@@ -75,6 +88,9 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		notes = append(notes, n)
 	}
 	l.keepNotes(notes)
+	if handler := l.onLoss.Load(); handler != nil {
+		l.OnLoss(*handler)
+	}
 	known := l.withRanges(Stats{}).Ranges
 	for _, r := range old.withRanges(Stats{}).Ranges {
 		if chosen(r.Source) && !slices.Contains(known, r) {

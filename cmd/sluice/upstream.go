@@ -20,7 +20,8 @@ import (
 func newUpstream() *cobra.Command {
 	cmd := group("upstream", "Show a running sidecar's upstreams, switch link profiles, hand over backlogs",
 		"  sluice upstream list\n  sluice upstream profile core lte")
-	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard())
+	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard(),
+		newUpstreamReplay(), newUpstreamDismiss())
 	return cmd
 }
 
@@ -62,6 +63,11 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 			}
 		}
 		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, cmp.Or(u.LastError, "-"))
+	}
+	for _, u := range status.Upstreams {
+		if u.TransferTo != "" {
+			fmt.Fprintf(w, "\n%s takes over from %s when that loses its lanes.\n", u.TransferTo, u.Name)
+		}
 	}
 	if len(status.Orphans) > 0 {
 		fmt.Fprintln(w, "\nKept, but forwarded by no lane; configure one, or use 'transfer' or 'discard --orphans':\nUPSTREAM\tTOPIC\tBACKLOG")
@@ -121,8 +127,9 @@ func newUpstreamTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer FROM TO",
 		Short: "Hand an upstream's backlog and dead letters to another",
-		Long: `Hand an upstream's backlog and dead letters to another, which need not be configured yet: it will begin
-where the first one is now. For ten minutes afterwards a reload may remove the first one.`,
+		Long: `Hand an upstream's backlog and dead letters to another, which need not be configured yet: it continues
+where the first one is when a reload or restart removes that one's lanes. A new name for the same addresses
+needs no transfer.`,
 		Example: "  sluice upstream transfer old-core core",
 		Args:    cobra.ExactArgs(2),
 	}

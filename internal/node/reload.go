@@ -33,7 +33,16 @@ func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err er
 
 // Apply puts next into force. It is atomic because, of the steps that can fail, only the last one
 // changes anything.
-func (t reloadTarget) Apply(old, next *configs.Config) (err error) {
+func (t reloadTarget) Apply(old, next *configs.Config) error {
+	return t.apply(old, next, (*sidecar.Sidecar).Apply)
+}
+
+// RollBack implements reload.RollBacker.
+func (t reloadTarget) RollBack(failed, good *configs.Config) error {
+	return t.apply(failed, good, (*sidecar.Sidecar).RollBack)
+}
+
+func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sidecar.Sidecar, sidecar.Settings)) (err error) {
 	changes := configs.Diff(old, next)
 	sidecarChanged := t.sidecar != nil && changes.Touch("sidecar")
 	var settings sidecar.Settings
@@ -46,7 +55,7 @@ func (t reloadTarget) Apply(old, next *configs.Config) (err error) {
 		return err
 	}
 	if sidecarChanged {
-		t.sidecar.Apply(settings)
+		applySidecar(t.sidecar, settings)
 	}
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.reload()

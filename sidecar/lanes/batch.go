@@ -18,29 +18,49 @@ type fate uint8
 const (
 	outgoing fate = iota
 	otherTrack
+	local
 	filtered
 	superseded
 	held
 	parked
 )
 
-// A batch is the memory of one turn. Records are copied because the mapped log must not be held
+// A batch is the memory of one transmission until the sender has it. Records are copied because the mapped log must not be held
 // while a slow upstream takes them, and because a disk that cannot be read shows while copying.
 type batch struct {
 	records spool.Records
 	copied  []byte
 	read    []message.Message // without a hole
-	fates   []fate            // of the first of read
+	pool    *sync.Pool
 
 	out   []message.Message // as they are sent
 	room  []byte            // for what a transform makes
 	bytes int               // of out
 }
 
-// Live batches are many and mostly small; they must not each inherit a large buffer.
-var freshBatches, backlogBatches = sync.Pool{New: newBatch}, sync.Pool{New: newBatch}
+// Small batches are many, and must not each inherit a large buffer.
+var smallBatches, largeBatches sync.Pool
 
-func newBatch() any { return new(batch) }
+// maxPooledBytes keeps the buffer of a rare large message out of the pools.
+const maxPooledBytes = 5 << 20
+
+func takeBatch(s span) *batch {
+	pool := &largeBatches
+	if s.to-s.from <= fewMessages {
+		pool = &smallBatches
+	}
+	if b, ok := pool.Get().(*batch); ok {
+		b.out, b.copied = b.out[:0], b.copied[:0]
+		return b
+	}
+	return &batch{pool: pool}
+}
+
+func (b *batch) free() {
+	if cap(b.copied) <= maxPooledBytes {
+		b.pool.Put(b)
+	}
+}
 
 // A reader is spool.Spool.Read.
 type reader func(*spool.Queue, int64, spool.Limit, spool.Filter, *spool.Records) spool.ReadResult
@@ -48,7 +68,7 @@ type reader func(*spool.Queue, int64, spool.Limit, spool.Filter, *spool.Records)
 // fill reads the first messages of a span. Where the spool says for certain that it does not have
 // the very first, it reads none and returns the offset up to which they are gone.
 func (b *batch) fill(read reader, q *spool.Queue, s span, limit spool.Limit) (goneTo int64, err error) {
-	b.read, b.fates, b.out, b.room, b.bytes = b.read[:0], b.fates[:0], b.out[:0], b.room[:0], 0
+	b.read, b.out, b.room, b.bytes = b.read[:0], b.out[:0], b.room[:0], 0
 	limit.Messages = int(min(int64(limit.Messages), s.to-s.from))
 	result := read(q, s.from, limit, nil, &b.records)
 	b.copied = b.records.AppendTo(slices.Grow(b.copied[:0], b.records.Bytes()))

@@ -15,7 +15,7 @@ func (s *Set) Course(upstream, topic string) (Course, bool) {
 		return Course{}, false
 	}
 	c := Course{Topic: r.topic, Rewrites: r.Body != "", Wants: r.wants}
-	for _, k := range r.links {
+	for _, k := range r.schedulers {
 		c.Upstreams = append(c.Upstreams, k.name)
 	}
 	return c, true

@@ -159,7 +159,7 @@ func (s *site) offline(f func()) {
 	s.away = false
 	pass(5 * time.Second)
 	s.core.behave(nil)
-	s.plan.Load().links["core"].hurry()
+	s.plan.Load().schedulers["core"].retryNow()
 	pass(time.Second)
 }
 

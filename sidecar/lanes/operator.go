@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/control"
@@ -27,13 +27,13 @@ func (s *Set) cursorsOf(name string) (cursors []*spool.Cursor, err error) {
 		}
 	}
 	if cursors == nil {
-		_, err = s.link(name)
+		_, err = s.scheduler(name)
 	}
 	return cursors, err
 }
 
-func (s *Set) link(name string) (*link, error) {
-	if k := s.plan.Load().links[name]; k != nil {
+func (s *Set) scheduler(name string) (*scheduler, error) {
+	if k := s.plan.Load().schedulers[name]; k != nil {
 		return k, nil
 	}
 	return nil, fmt.Errorf("%w: no upstream %q is configured; see 'sluice upstream list'", ErrUnknown, name)
@@ -44,17 +44,17 @@ func (s *Set) link(name string) (*link, error) {
 func (s *Set) SetProfile(name, profile string) error {
 	s.operating.Lock()
 	defer s.operating.Unlock()
-	k, err := s.link(name)
+	k, err := s.scheduler(name)
 	if err != nil {
 		return err
 	}
-	return k.choose(profile)
+	return k.chooseProfile(profile)
 }
 
 // Drain ends an upstream's back-off and returns when all that waits for it now is settled, with
 // the number of those messages.
 func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error) {
-	k, err := s.link(name)
+	k, err := s.scheduler(name)
 	if err != nil {
 		return 0, err
 	}
@@ -67,7 +67,7 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 			ends[c], messages = c.Queue().Max(), messages+before(c)
 		}
 	}
-	k.hurry()
+	k.retryNow()
 	for c, end := range ends {
 		for c.Offset() < end && cursorOf(c.Queue(), name) == c {
 			if topic := c.Queue().Topic(); !s.plan.Load().rules.join(name, topic) {
@@ -84,11 +84,11 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 	return messages, nil
 }
 
-// Transfer makes the backlog and the dead letters of one upstream those of another, which need
-// not be configured yet, and returns the number of messages. Where that one has a cursor already,
-// it has had them or will. Lanes of the first go on until the settings drop them.
+// Transfer makes the backlog and the dead letters of one upstream those of another, which need not be
+// configured yet, and returns the number of messages that wait now. It is durable on return.
 //
-// The new cursors are durable before the old ones go: after a power cut there may be both.
+// Each cursor is handed over when it has no lane: an orphan at once, any other when the settings drop its
+// lane. Until then the first upstream keeps forwarding, so the heir continues exactly where it stops.
 func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	s.operating.Lock()
 	defer s.operating.Unlock()
@@ -99,34 +99,29 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	if to == from || !upstreamName.MatchString(to) {
 		return 0, fmt.Errorf("%w: %q cannot take over from %s", ErrUnknown, to, from)
 	}
+	plan, orphans := s.plan.Load(), &handover{from: from, to: to}
 	for _, c := range cursors {
-		if topic := c.Queue().Topic(); before(c) > 0 && s.leavesOut(to, c) {
+		topic := c.Queue().Topic()
+		if s.leavesOut(to, c) {
 			return 0, fmt.Errorf("the lane from %s to %s has or had a filter and would leave messages out; transfer to a new name", topic, to)
 		}
-	}
-	for _, c := range cursors {
-		if _, err := s.spool.Cursor(to, c.Queue(), c.Offset()); err != nil {
-			return 0, err
+		if messages += before(c); !plan.rules.join(from, topic) {
+			orphans.cursors = append(orphans.cursors, c)
 		}
-		delete(s.retiring, laneKey{to, c.Queue()})
-		messages += before(c)
 	}
-	if err := s.o.Letters.Transfer(from, to); err != nil {
-		return 0, err
+	previous := s.history.load()[from].Heir
+	if err := s.history.update(func(all records) { all.setHeir(from, to); all.setHeir(to, "") }); err != nil {
+		s.saveHistory(func(all records) { all.setHeir(from, previous) })
+		return 0, fmt.Errorf("cannot save the transfer: %w", err)
 	}
-	s.releases[from] = release{transferred, time.Now(), to}
+	delete(s.releases, from)
 	delete(s.releases, to)
-	return messages, s.removeOrphans(from, cursors)
-}
-
-// leavesOut tells whether an heir's lane has had a filter, since the start, that the cursor's lane
-// has not. Taking it off does not bring back what it has passed.
-func (s *Set) leavesOut(heir string, c *spool.Cursor) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.joinLocked()
-	l, old := s.lanes[laneKey{heir, c.Queue()}], s.plan.Load().rules.of(c.Queue().Topic()).to(c.Name())
-	return l != nil && slices.ContainsFunc(l.filters, func(f string) bool { return old == nil || f != old.Filter })
+	maps.DeleteFunc(s.retiring, func(key laneKey, _ release) bool { return key.upstream == to })
+	if err := s.o.Letters.Transfer(from, to); err != nil || orphans.cursors == nil {
+		return messages, err
+	}
+	defer s.pause(s.forwardersOf([]*handover{orphans}))()
+	return messages, s.handOver([]*handover{orphans})
 }
 
 // Discard gives up all that waits for an upstream, and its dead letters; or with orphansOnly what
@@ -153,6 +148,7 @@ func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messa
 			return messages, err
 		}
 		s.releases[name] = release{how: discarded, when: time.Now()}
+		s.saveHistory(func(all records) { all.setHeir(name, "") })
 	}
 	return messages, s.removeOrphans(name, cursors)
 }
@@ -160,12 +156,9 @@ func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messa
 // giveUp moves a cursor to its queue's end, on record. Gap records themselves are not given up.
 func (s *Set) giveUp(ctx context.Context, c *spool.Cursor) (int64, error) {
 	q, at := c.Queue(), position{cursor: c}
-	s.mu.Lock()
-	l := s.lanes[laneKey{c.Name(), q}]
-	s.mu.Unlock()
-	if l != nil {
-		defer l.bell.ring()
-		at = l.view().position
+	if f := s.forwarder(c.Name(), q); f != nil {
+		defer f.wake()
+		at = f.snapshot().position
 	}
 	if at.cursor != c || q.Topic() == streams.GapTopic {
 		return 0, nil
@@ -188,6 +181,9 @@ type Order struct {
 	Profile     string `json:"profile,omitempty"`
 	To          string `json:"to,omitempty"`
 	OrphansOnly bool   `json:"orphans_only,omitempty"`
+
+	Since time.Time `json:"since,omitzero"`  // of a replay
+	Topic string    `json:"topic,omitempty"` // pattern of the topics to replay; empty: all
 }
 
 // An Outcome is the answer to an Order.
@@ -196,7 +192,7 @@ type Outcome struct {
 }
 
 // Mount adds GET /v1/upstreams, which answers with a Status, and below it POST profile, drain,
-// transfer and discard. They ask for no credentials.
+// transfer, discard, replay and dismiss. They ask for no credentials.
 func (s *Set) Mount(mux *http.ServeMux) {
 	mux.Handle("GET /v1/upstreams", control.Handle(func(*http.Request) (any, error) { return s.Status(), nil }))
 	for verb, do := range map[string]func(context.Context, Order) (int64, error){
@@ -204,6 +200,13 @@ func (s *Set) Mount(mux *http.ServeMux) {
 		"drain":    func(ctx context.Context, o Order) (int64, error) { return s.Drain(ctx, o.Upstream) },
 		"transfer": func(_ context.Context, o Order) (int64, error) { return s.Transfer(o.Upstream, o.To) },
 		"discard":  func(ctx context.Context, o Order) (int64, error) { return s.Discard(ctx, o.Upstream, o.OrphansOnly) },
+		"dismiss":  func(_ context.Context, o Order) (int64, error) { return s.Dismiss(o.Upstream) },
+		"replay": func(_ context.Context, o Order) (int64, error) {
+			if o.Since.IsZero() {
+				return 0, control.Errorf(http.StatusBadRequest, "a replay needs the field \"since\"")
+			}
+			return s.Replay(o.Upstream, o.Topic, o.Since)
+		},
 	} {
 		mux.Handle("POST /v1/upstreams/"+verb, control.Handle(func(r *http.Request) (any, error) {
 			var o Order

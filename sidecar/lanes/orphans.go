@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,6 @@ const graceTime = 10 * time.Minute
 type release struct {
 	how  disposal
 	when time.Time
-	heir string // of a transfer
 }
 
 type disposal int
@@ -28,7 +28,6 @@ type disposal int
 const (
 	kept disposal = iota
 	drained
-	transferred
 	discarded
 )
 
@@ -49,15 +48,19 @@ func (s *Set) cursors() iter.Seq[*spool.Cursor] {
 func before(c *spool.Cursor) int64 { return max(c.Queue().Max()-c.Offset(), 0) }
 
 // orphans sums up the chosen cursors by upstream and topic.
-func (s *Set) orphans(chosen func(upstream, topic string) bool) (list []Orphan) {
-	sums := map[Orphan]int64{}
+func (s *Set) orphans(chosen func(upstream, topic string) bool) []Orphan {
+	sums := map[laneKey]int64{}
 	for c := range s.cursors() {
 		if chosen(c.Name(), c.Queue().Topic()) {
-			sums[Orphan{Upstream: c.Name(), Topic: c.Queue().Topic()}] += before(c)
+			sums[laneKey{c.Name(), c.Queue().Topic()}] += before(c)
 		}
 	}
-	for o, n := range sums {
-		list = append(list, Orphan{o.Upstream, o.Topic, n})
+	return sortedOrphans(sums)
+}
+
+func sortedOrphans(backlogs map[laneKey]int64) (list []Orphan) {
+	for key, n := range backlogs {
+		list = append(list, Orphan{key.upstream, key.topic, n})
 	}
 	slices.SortFunc(list, func(a, b Orphan) int {
 		return cmp.Or(cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.Topic, b.Topic))
@@ -85,52 +88,39 @@ func (s *Set) releaseOf(name string) release {
 	return release{}
 }
 
-// abandon decides about the cursor of a lane that has lost its rule. Left alone it would keep all
-// future messages; it goes only where that can cost none. Called with operating held.
-func (s *Set) abandon(key laneKey) {
-	c, topic := cursorOf(key.queue, key.upstream), key.queue.Topic()
-	switch r := s.releaseOf(key.upstream); {
-	case c == nil:
-	case r.how == discarded, r.how == transferred && (cursorOf(key.queue, r.heir) != nil || s.plan.Load().rules.join(r.heir, topic)):
-		s.retiring[key] = r
-	case topic == streams.GapTopic, before(c) == 0 && len(s.Readers(topic)) > 0:
-		s.retiring[key] = release{how: drained, when: time.Now().Add(graceTime)}
-	}
-}
-
-// retire removes the cursors that are due, and says when to look again.
-func (s *Set) retire(ctx context.Context) <-chan time.Time {
+// retire removes the cursors of the former lanes that are due, and returns when it must run again.
+func (s *Set) retire(ctx context.Context) time.Duration {
 	s.operating.Lock()
 	defer s.operating.Unlock()
-	due := map[string][]*spool.Cursor{}
-	for key, r := range s.retiring {
-		if time.Now().Before(r.when) {
-			continue
-		}
-		delete(s.retiring, key)
-		c := cursorOf(key.queue, key.upstream)
-		if c == nil {
+	if len(s.retiring) == 0 {
+		return forever
+	}
+	due, now := map[string][]*spool.Cursor{}, time.Now()
+	for c := range s.cursors() {
+		r, ok := s.retiring[laneKey{c.Name(), c.Queue().Topic()}]
+		if !ok || now.Before(r.when) {
 			continue
 		}
 		if r.how == discarded {
 			if _, err := s.giveUp(ctx, c); err != nil {
-				s.o.Logger.Warn("a removed lane stays as an orphan", "upstream", key.upstream, "err", err)
+				s.o.Logger.Warn("a removed lane stays as an orphan", "upstream", c.Name(), "err", err)
 				continue
 			}
 		}
-		due[key.upstream] = append(due[key.upstream], c)
+		due[c.Name()] = append(due[c.Name()], c)
 	}
+	maps.DeleteFunc(s.retiring, func(_ laneKey, r release) bool { return !now.Before(r.when) })
 	for name, cursors := range due {
 		_ = s.removeOrphans(name, cursors) // the spool reports it, and tries on
 	}
-	if len(s.retiring) == 0 {
-		return nil
-	}
-	return time.After(time.Minute)
+	return time.Minute
 }
 
 // removeOrphans removes those of an upstream's cursors that no rule uses, and saves all cursors.
 func (s *Set) removeOrphans(name string, cursors []*spool.Cursor) error {
+	if len(cursors) == 0 {
+		return nil
+	}
 	var queues []*spool.Queue
 	for _, c := range cursors {
 		if !s.plan.Load().rules.join(name, c.Queue().Topic()) {

@@ -21,11 +21,11 @@ func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
 		pass(time.Hour)
 		before := s.core.seen().attempts
 		pass(2 * time.Hour)
-		within(t, "attempts of 100 lanes, at half of 5 min", s.core.seen().attempts-before, 47, 49)
+		within(t, "attempts of 100 lanes, 7.5 s apart and 20 ms long", s.core.seen().attempts-before, 957, 958)
 		want(t, "state", s.lane("t7").State, Offline)
 		s.must(s.Progressing())
 		s.core.behave(nil)
-		pass(152 * time.Second)
+		pass(8 * time.Second)
 		want(t, "messages", s.core.seen().stored, 300)
 		want(t, "state", s.lane("t7").State, Online)
 	})

@@ -2,7 +2,6 @@ package lanes
 
 import (
 	"bytes"
-	"context"
 	"math"
 	"os"
 	runtimemetrics "runtime/metrics"
@@ -60,11 +59,12 @@ func (p *pacer) look() bool {
 	return p.pressed
 }
 
-// rest waits after a batch that took d, if producers are pressed.
-func (p *pacer) rest(ctx context.Context, d time.Duration) {
+// restAfter returns the pause after a batch that took d to send: none unless producers are pressed.
+func (p *pacer) restAfter(d time.Duration) time.Duration {
 	if p.look() {
-		sleep(ctx, min(restFactor*d, maxRest))
+		return min(restFactor*d, maxRest)
 	}
+	return 0
 }
 
 // stallMeter reads the kernel's pressure stall information: for how many

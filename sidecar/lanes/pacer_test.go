@@ -1,7 +1,6 @@
 package lanes
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,9 +30,7 @@ func TestLanesRestOnlyWhileProducersArePressed(t *testing.T) {
 				p.look()
 				accepted += c.sent
 				time.Sleep(paceInterval)
-				began := time.Now()
-				p.rest(context.Background(), 10*time.Millisecond)
-				if got := time.Since(began); got != c.rest {
+				if got := p.restAfter(10 * time.Millisecond); got != c.rest {
 					t.Errorf("rested %v, want %v", got, c.rest)
 				}
 			})
@@ -46,9 +43,7 @@ func TestLanesRestOnlyWhileProducersArePressed(t *testing.T) {
 func TestRestIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacer{pressed: true, looked: time.Now()}
-		began := time.Now()
-		p.rest(context.Background(), time.Hour)
-		if got := time.Since(began); got != maxRest {
+		if got := p.restAfter(time.Hour); got != maxRest {
 			t.Errorf("rested %v, want %v", got, maxRest)
 		}
 	})

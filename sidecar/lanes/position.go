@@ -33,22 +33,23 @@ type span struct {
 
 func (s span) empty() bool { return s.from >= s.to }
 
-func (p *position) liveSpan(end int64) span {
+// spanFrom returns the unsettled offsets of a track that are not before from.
+func (p *position) spanFrom(track int, from, end int64) span {
+	from = max(from, p.cursor.Offset())
+	if track == mainTrack {
+		s := p.stretch(from, end)
+		if s.in != nil {
+			s.to = min(s.to, p.live.Offset())
+		}
+		return s
+	}
 	for i := range p.splits {
 		s := &p.splits[i]
-		if at := max(p.live.Offset(), p.cursor.Offset(), s.From); at < s.To {
+		if at := max(p.live.Offset(), from, s.From); at < s.To {
 			return span{liveTrack, at, min(s.To, end), s}
 		}
 	}
 	return span{liveTrack, end, end, nil}
-}
-
-func (p *position) mainSpan(end int64) span {
-	s := p.stretch(p.cursor.Offset(), end)
-	if s.in != nil {
-		s.to = min(s.to, p.live.Offset())
-	}
-	return s
 }
 
 // stretch is what follows at, up to the next edge of a split.

@@ -2,55 +2,93 @@ package lanes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
 
-// Resend makes one attempt with dead letters of one queue, on a track of their own, and answers as
-// upstream.Sender.Send does. They are renamed and transformed as the lane's messages are, and wait
-// for the link as live data does. It must not be called twice at once for one upstream and queue.
+// Resend makes one attempt with dead letters of one queue, on a track of their own, and returns what
+// upstream.Sender.Send returns. The lane renames and transforms them, and they are scheduled as live
+// data. It must not be called twice at once for one upstream and queue.
 func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
-	for accepted < len(letters) && err == nil {
-		var n int
-		n, err = s.resendSome(ctx, name, letters[accepted:])
-		accepted += n
+	for restarts := 0; accepted < len(letters) && err == nil; {
+		r := s.resendBatch(ctx, name, letters[accepted:])
+		if accepted, err = accepted+r.Accepted, r.Err; errors.Is(err, upstream.ErrRestart) && restarts < freeRestarts {
+			restarts, err = restarts+1, nil
+		}
 	}
 	return accepted, err
 }
 
-func (s *Set) resendSome(ctx context.Context, name string, letters []message.Message) (int, error) {
-	plan, topic := s.plan.Load(), letters[0].Topic
-	r, p := plan.route(name, topic), s.o.Policy(topic)
+func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message) (result upstream.Result) {
+	topic := letters[0].Topic
+	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
 	if r == nil {
-		return 0, fmt.Errorf("no lane leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)
+		return upstream.Result{Err: fmt.Errorf("no lane leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)}
 	} else if r.err != nil {
-		return 0, r.err
+		return upstream.Result{Err: r.err}
 	}
-	way := newWay(r, newBell())
-	patience := r.links[0].settings.Load().StallAfter
-	limited, cancel := context.WithTimeout(ctx, patience)
+	sent := withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(p *permit) {
+		defer context.AfterFunc(ctx, p.cancel)()
+		var b batch
+		for i := 0; i < min(len(letters), p.limit.Messages) && b.bytes < p.limit.Bytes; i++ {
+			if err := b.add(&letters[i], r.transform); err != nil && i == 0 {
+				result.Err = &upstream.RejectedError{Reason: err.Error()}
+				return
+			} else if err != nil {
+				break
+			}
+		}
+		p.weigh(b.bytes, b.bytes)
+		result = p.start(upstream.Batch{
+			Source: p.entry.source(name, topic, letters[0].QueueID, replayTrack),
+			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy), Messages: b.out,
+		}).Wait()
+		p.complete(result)
+	})
+	if !sent {
+		result.Err = fmt.Errorf("%w: %s is %s", upstream.ErrUnavailable, name, r.schedulers[0].status().State)
+	}
+	return result
+}
+
+// A waiter is a client that blocks for a single permit.
+type waiter struct {
+	woken   notifier
+	permits chan *permit
+	done    chan struct{} // closed when the waiter has no more use for a permit
+}
+
+func (w *waiter) wake() { w.woken.notify() }
+
+func (w *waiter) use(_ context.Context, p *permit) {
+	select {
+	case w.permits <- p:
+		w.wake()
+		<-w.done
+	default:
+	}
+}
+
+// withPermit calls send with a permit for the route. It returns false if none comes within StallAfter.
+func withPermit(ctx context.Context, r *route, d demand, send func(*permit)) bool {
+	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
 	defer cancel()
-	var n *turn
-	for n == nil && limited.Err() == nil {
-		n = way.await(limited, wish{class: classOf(p), fresh: true}, forever)
-	}
-	if n == nil {
-		return 0, fmt.Errorf("%w: %s is %s", upstream.ErrUnavailable, name, r.links[0].status().State)
-	}
-	defer n.end()
-	var b batch
-	for i := 0; i < min(len(letters), n.limit.Messages) && b.bytes < n.limit.Bytes; i++ {
-		if err := b.add(&letters[i], r.transform); err != nil && i == 0 {
-			return 0, &upstream.RejectedError{Reason: err.Error()}
-		} else if err != nil {
-			break
+	w := &waiter{newNotifier(), make(chan *permit, 1), make(chan struct{})}
+	defer close(w.done)
+	all := newEntries(r, w)
+	for ctx.Err() == nil {
+		w.woken.wait(ctx, all.enqueue(d))
+		select {
+		case p := <-w.permits:
+			all.withdraw()
+			send(p)
+			return true
+		default:
 		}
 	}
-	n.weigh(b.bytes, b.bytes)
-	return n.send(ctx, upstream.Batch{
-		Source: n.source(name, topic, letters[0].QueueID, replayTrack),
-		Topic:  r.topic, Compression: upstream.Compression(p.Compression), Messages: b.out,
-	})
+	all.withdraw()
+	return false
 }

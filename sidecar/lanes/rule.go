@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"bytes"
 	"fmt"
 	"path"
 	"slices"
@@ -18,10 +19,18 @@ const PropertyFrom = "SLUICE_FROM"
 const PropertyLocal = "SLUICE_LOCAL"
 
 // Forwarded says whether a topic's messages go upstream at all: system, retry and dead-letter
-// topics are local matters.
+// topics are local matters, except for traces.
 func Forwarded(topic string) bool {
-	return !message.IsSystemTopic(topic) && !strings.HasPrefix(topic, message.RetryPrefix) &&
+	return (!message.IsSystemTopic(topic) || topic == message.TopicTrace) && !strings.HasPrefix(topic, message.RetryPrefix) &&
 		!strings.HasPrefix(topic, message.DeadLetterPrefix)
+}
+
+// implicit reports whether a topic goes unchanged to every upstream that has a lane, whatever the patterns.
+func implicit(topic string) bool { return topic == streams.GapTopic || topic == message.TopicTrace }
+
+func localOnly(properties []byte) bool {
+	_, ok := message.Property(properties, PropertyLocal)
+	return ok
 }
 
 // A rule is a Rule with its texts parsed.
@@ -30,6 +39,8 @@ type rule struct {
 	rename    template
 	filter    *filter.Program
 	transform *transform
+
+	formerNames []string // of the upstream, which messages from its downlinks may still carry
 }
 
 // Check tells what is wrong with the filter or the templates. The error begins with the name of
@@ -82,11 +93,11 @@ func (r *Rule) Matches(topic string) bool {
 
 // wants tells whether a message with these properties is to be forwarded.
 func (r *rule) wants(properties []byte) bool {
-	if _, local := message.Property(properties, PropertyLocal); local {
-		return false
-	}
-	if from, ok := message.Property(properties, PropertyFrom); ok && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from))) {
-		return false
+	if bytes.Contains(properties, []byte("SLUICE_")) {
+		from, down := message.Property(properties, PropertyFrom)
+		if localOnly(properties) || down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from))) {
+			return false
+		}
 	}
 	return r.filter == nil || r.filter.Match(properties)
 }
@@ -101,7 +112,7 @@ func (rs rules) of(topic string) (found rules) {
 	for _, r := range rs {
 		switch {
 		case found.to(r.Upstream) != nil:
-		case topic == streams.GapTopic:
+		case implicit(topic):
 			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}})
 		case r.Matches(topic):
 			found = append(found, r)

@@ -2,9 +2,7 @@ package lanes
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"net/url"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -16,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // Streams is what lanes need of streams.Table, where the methods are described.
@@ -37,7 +36,7 @@ type Letters interface {
 	Discard(ctx context.Context, upstream string) error
 }
 
-// Options configure a Set. All but FS must be given.
+// Options configure a Set. FS and the fields after Logger are optional.
 type Options struct {
 	Settings
 	Dir      string     // for the lanes' own files; made when the first is written
@@ -48,198 +47,169 @@ type Options struct {
 	Accepted func() int64 // messages taken from producers so far
 	Logger   *slog.Logger
 
+	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
+	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
+	Ledger func(upstream string) *upstream.Ledger
 	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
-	// If nil, such a message becomes a dead letter.
+	// Without it, such a message becomes a dead letter.
 	Defer func(ctx context.Context, upstream string, m *message.Message, until time.Time) error
 	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
-	// called for each batch, and again shortly while it holds messages back. It may be nil.
+	// called for each batch, and again shortly while it holds messages back.
 	Barrier func(upstream string, q *spool.Queue) int64
 }
 
-// A Set keeps one lane running for each local queue and upstream that the rules join, as queues
-// come into being. Its methods may be called concurrently.
+// A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its
+// methods may be called concurrently.
 //
-// Lock order: operating, mu, ledger.saving, link.mu, ledger.mu. A lane's mu is a leaf.
+// Lock order: operating, mu, forwarder.mu, ledger.saving, scheduler.mu, ledger.mu. All others are leaves.
 type Set struct {
-	o     Options
-	spool *spool.Spool
-	read  reader
-	pacer *pacer
-	plan  atomic.Pointer[plan]
-	keyed atomic.Int32 // lanes that keep keys in memory
-	bell  bell         // of Run
+	o       Options
+	spool   *spool.Spool
+	read    reader
+	pacer   *pacer
+	planner planner
+	plan    atomic.Pointer[plan]
+	keyed   atomic.Int32 // forwarders that keep keys in memory
+	changed notifier     // wakes Run
+	due     notifier     // wakes maintain
+	losses  lossQueue
 
-	operating sync.Mutex         // one change of settings or cursors at a time
+	operating sync.Mutex // one change of settings or cursors at a time
+	history   history
 	releases  map[string]release // by upstream
 	retiring  map[laneKey]release
 
-	mu      sync.Mutex
-	lanes   map[laneKey]*lane // those of former rules too
-	unbegun []*lane
-	known   int // queues
+	mu       sync.Mutex
+	lanes    map[laneKey]*lane // those of former rules too
+	known    int               // queues that have their forwarders
+	applying bool              // cursors may change their names, so no forwarder is added
 }
 
-type laneKey struct {
-	upstream string
-	queue    *spool.Queue
-}
-
-// New makes the lanes of the queues that are there, and starts nothing.
+// New creates the lanes of the existing queues, and starts nothing.
 func New(o Options, sp *spool.Spool) (*Set, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	s := &Set{o: o, spool: sp, read: sp.Read, pacer: newPacer(o.Accepted), bell: newBell(),
-		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{}}
+	s := &Set{
+		o: o, spool: sp, read: sp.Read, pacer: newPacer(o.Accepted), changed: newNotifier(), due: newNotifier(),
+		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{},
+	}
+	s.planner.woken = newNotifier()
 	s.plan.Store(&plan{})
+	if err := s.history.open(o.FS, filepath.Join(o.Dir, "upstreams.json"), o.Logger); err != nil {
+		return nil, err
+	}
 	if err := s.Check(o.Settings); err != nil {
 		return nil, err
 	}
 	s.Apply(o.Settings)
-	s.o.Settings = Settings{} // or senders that are replaced would never be freed
+	s.o.Settings = Settings{} // or replaced senders would never be freed
 	s.warnOfOrphans()
 	return s, nil
 }
 
-// Run runs senders and lanes until ctx ends, or a sender fails for good.
+// Run runs senders, schedulers and forwarders until ctx ends or a sender fails permanently.
 func (s *Set) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
+	for worker := range plannerWorkers {
+		group.Go(func() error { s.planner.work(ctx, worker); return nil })
+	}
+	group.Go(func() error { s.maintain(ctx); return nil })
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()
-	var retire <-chan time.Time
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		for _, k := range s.plan.Load().links {
-			if sender := k.sender.Load(); !sender.started {
-				sender.started = true
-				group.Go(func() error { return sender.run(ctx, k.name) })
+		for _, sched := range s.plan.Load().schedulers {
+			if sender := sched.sender.Load(); !sender.running {
+				sender.running = true
+				group.Go(func() error { return sender.run(ctx, sched.name) })
+			}
+			if !sched.running {
+				sched.running = true
+				group.Go(func() error { sched.run(ctx); return nil })
 			}
 		}
-		more := s.joinLocked()
-		for _, l := range s.unbegun {
-			group.Go(func() error { l.run(ctx); return nil })
-		}
-		s.unbegun = nil
+		more := s.addForwardersLocked()
 		s.mu.Unlock()
 		select {
 		case <-ctx.Done():
 		case <-more:
-		case <-s.bell:
-			retire = s.retire(ctx)
-		case <-retire:
-			retire = s.retire(ctx)
+		case <-s.changed:
 		case <-hourly.C: // a host without a clock counts its day by this
-			s.settleLedgers()
+			s.saveQuotas()
 		}
 	}
-	defer s.settleLedgers()
+	for _, sched := range s.plan.Load().schedulers {
+		sched.retire()
+	}
+	defer s.saveQuotas()
 	return group.Wait()
 }
 
-func (s *sender) run(ctx context.Context, name string) error {
-	defer context.AfterFunc(ctx, s.retire)()
-	if err := s.Run(s.life); err != nil && s.life.Err() == nil {
-		return fmt.Errorf("upstream %s: %w", name, err)
-	}
-	return nil
-}
-
-func (s *Set) settleLedgers() {
-	for _, k := range s.plan.Load().links {
-		k.ledger.settle()
+// maintain repairs losses and removes the cursors of former lanes.
+func (s *Set) maintain(ctx context.Context) {
+	for ctx.Err() == nil {
+		s.due.wait(ctx, min(s.repairLosses(ctx), s.retire(ctx)))
 	}
 }
 
-// joinLocked gives the queues that are new their lanes. The channel is closed when there are more.
-func (s *Set) joinLocked() <-chan struct{} {
+func (s *Set) saveQuotas() {
+	for _, sched := range s.plan.Load().schedulers {
+		sched.quota.settle()
+	}
+}
+
+// addForwardersLocked gives new queues their forwarders. The channel is closed when there are more queues.
+func (s *Set) addForwardersLocked() <-chan struct{} {
+	if s.applying {
+		return nil
+	}
 	queues, more := s.spool.QueuesAfter(s.known)
 	s.known += len(queues)
 	for _, q := range queues {
 		for _, r := range s.plan.Load().routes(q.Topic()) {
-			key := laneKey{r.Upstream, q}
+			key := laneKey{r.Upstream, q.Topic()}
 			if s.lanes[key] == nil {
-				s.lanes[key] = newLane(s, r.Upstream, q)
-				s.unbegun = append(s.unbegun, s.lanes[key])
+				s.lanes[key] = &lane{set: s, laneKey: key, added: true}
 			}
-			// It holds messages from now on. The lane asks again, and reports an error.
-			_, _ = s.spool.Cursor(r.Upstream, q, q.Min())
-			s.lanes[key].giveLocked(r)
+			l := s.lanes[key]
+			l.route.CompareAndSwap(nil, r)
+			f := l.forwarderLocked(q)
+			if f == nil {
+				f = newForwarder(l, q)
+				l.forwarders = append(l.forwarders, f)
+			}
+			// The cursor retains messages from now on. The forwarder asks again, and reports an error.
+			_, _ = s.spool.Cursor(r.Upstream, q, s.startOffset(r.Upstream, q))
+			f.wake()
 		}
 	}
 	return more
 }
 
-// ruled lists the lanes of the present rules, also of queues that Run has not seen yet.
-func (s *Set) ruled() (lanes []*lane) {
+// activeLanes returns the forwarders of the current rules, also for queues that Run has not seen yet.
+func (s *Set) activeLanes() map[*lane][]*forwarder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.joinLocked()
+	s.addForwardersLocked()
+	active := make(map[*lane][]*forwarder, len(s.lanes))
 	for _, l := range s.lanes {
-		if l.given.Load() != nil {
-			lanes = append(lanes, l)
+		if l.route.Load() != nil {
+			active[l] = l.forwarders
 		}
 	}
-	return lanes
+	return active
 }
 
-// Check tells whether Apply can take the settings, and changes nothing. It refuses to lose an
-// upstream that has a backlog, unless Drain, Transfer or Discard has just dealt with it.
-func (s *Set) Check(to Settings) error {
-	if _, err := to.compile(); err != nil {
-		return err
-	}
-	s.operating.Lock()
-	defer s.operating.Unlock()
-	for _, o := range s.orphans(func(name, topic string) bool {
-		_, stays := to.Upstreams[name]
-		return !stays && s.plan.Load().links[name] != nil && topic != streams.GapTopic && s.releaseOf(name).how == kept
-	}) {
-		if o.Backlog > 0 {
-			return fmt.Errorf("upstream %s cannot be removed: %d messages of %s wait for it; "+
-				"first run 'sluice upstream drain %[1]s', or 'transfer', or 'discard'", o.Upstream, o.Backlog, o.Topic)
-		}
+// forwarder returns nil if the queue has never had a lane to the upstream in this process.
+func (s *Set) forwarder(upstream string, q *spool.Queue) *forwarder {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addForwardersLocked()
+	if l := s.lanes[laneKey{upstream, q.Topic()}]; l != nil {
+		return l.forwarderLocked(q)
 	}
 	return nil
-}
-
-// Apply puts settings into force that Check has accepted. Batches under way go on, unless their
-// sender is replaced: that one is stopped, and the new one gets what it had not acknowledged.
-func (s *Set) Apply(to Settings) {
-	s.operating.Lock()
-	defer s.operating.Unlock()
-	rules, err := to.compile()
-	if err != nil {
-		s.o.Logger.Error("lanes keep their settings", "err", err)
-		return
-	}
-	old, next := s.plan.Load(), &plan{rules, map[string]*link{}}
-	for name, u := range to.Upstreams {
-		if next.links[name] = old.links[name]; old.links[name] == nil {
-			log := s.o.Logger.With("upstream", name)
-			file := newStateFile[page](s.o.FS, filepath.Join(s.o.Dir, "link-"+url.PathEscape(name)+".json"))
-			next.links[name] = newLink(name, openLedger(file, time.Now().Unix(), log), log)
-		}
-		next.links[name].apply(u.withDefaults())
-	}
-	s.bell.ring()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.plan.Store(next)
-	for key, l := range s.lanes {
-		if rules.join(key.upstream, key.queue.Topic()) {
-			delete(s.retiring, key)
-		} else if l.given.Swap(nil) != nil {
-			s.abandon(key)
-			l.bell.ring()
-		}
-	}
-	s.known = 0
-	s.joinLocked()
-	for name, k := range old.links {
-		if next.links[name] == nil {
-			k.sender.Load().retire()
-		}
-	}
 }
 
 // Readers names the upstreams that have a lane for a topic, and so a cursor in each of its queues.
@@ -256,8 +226,8 @@ func (s *Set) Readers(topic string) (names []string) {
 func (s *Set) CanDelay(topic string) bool {
 	routes := s.plan.Load().routes(topic)
 	for _, r := range routes {
-		for _, k := range r.links {
-			if d, ok := k.sender.Load().Sender.(interface{ CanDelay() bool }); !ok || !d.CanDelay() {
+		for _, sched := range r.schedulers {
+			if d, ok := sched.sender.Load().Sender.(interface{ CanDelay() bool }); !ok || !d.CanDelay() {
 				return false
 			}
 		}
@@ -265,17 +235,17 @@ func (s *Set) CanDelay(topic string) bool {
 	return len(routes) > 0
 }
 
-// Queues is the number of queues that a topic has at the first of its upstreams that knows it.
+// Queues returns the number of queues that a topic has at the first of its upstreams that knows it.
 func (s *Set) Queues(ctx context.Context, topic string) (int, bool) {
 	for _, r := range s.plan.Load().routes(topic) {
-		if n, err := r.links[0].sender.Load().Queues(ctx, r.topic); err == nil && n > 0 {
+		if n, err := r.schedulers[0].sender.Load().Queues(ctx, r.topic); err == nil && n > 0 {
 			return n, true
 		}
 	}
 	return 0, false
 }
 
-// measure tells the size of n of the messages from a cursor on, and the age of the first.
+// measure returns the size of n of the messages from a cursor on, and the age of the first.
 func (s *Set) measure(c *spool.Cursor, n int64) (bytes int64, oldest time.Duration) {
 	all, bytes, oldest := s.o.Streams.Backlog(c.Queue(), c.Offset())
 	if n < all {

@@ -38,13 +38,13 @@ type Upstream struct {
 	Name    string
 	Sender  upstream.Sender  // comparable; run by the Set, at most once
 	Limit   spool.Limit      // most messages and bytes in one batch; default 1024 and 1 MiB
-	Backoff upstream.Backoff // default 1 s to 5 min
+	Backoff upstream.Backoff // default 1 s to 15 s
 
 	Profiles   map[string]Profile // DefaultProfile has no limits unless it is given
 	Profile    string             // the one in force until an operator says otherwise
 	FreshShare float64            // part of the link that live data is sure of, below 1; 0: nothing overtakes
 
-	StallAfter    time.Duration // without an acknowledgement; also ends a Send. Default 1 min
+	StallAfter    time.Duration // without an acknowledgement; also ends the Send of a Sender that is no Pipeliner. Default 1 min
 	FailoverAfter time.Duration // of failures, until lanes turn to the next upstream; default 30 s
 }
 
@@ -59,7 +59,7 @@ const DefaultProfile = "default"
 
 func (u Upstream) withDefaults() Upstream {
 	u.Limit = spool.Limit{Messages: cmp.Or(u.Limit.Messages, 1024), Bytes: cmp.Or(u.Limit.Bytes, 1<<20)}
-	u.Backoff.Max = cmp.Or(u.Backoff.Max, 5*time.Minute)
+	u.Backoff.Max = cmp.Or(u.Backoff.Max, 15*time.Second)
 	u.Profile = cmp.Or(u.Profile, DefaultProfile)
 	u.StallAfter = cmp.Or(u.StallAfter, time.Minute)
 	u.FailoverAfter = cmp.Or(u.FailoverAfter, 30*time.Second)

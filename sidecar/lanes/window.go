@@ -2,32 +2,49 @@ package lanes
 
 import "time"
 
+// Sizes of a window, in bytes of spool records.
 const (
-	leastWindow = 8 << 10
-	firstWindow = 64 << 10
-	// windowDelay is how much longer than two round trips a batch may take.
-	windowDelay = 250 * time.Millisecond
+	minWindow     = 16 << 10
+	initialWindow = 64 << 10
+	maxWindow     = 32 << 20
 )
 
-// A window is the size of batches that a link carries without much delay. Live data waits
-// behind what is under way, so on a slow link batches must be small.
+// queueDelay is how much longer than two round trips a batch may take.
+const queueDelay = 150 * time.Millisecond
+
+// A window is the number of bytes that may be in flight to an upstream. It is large enough to fill the
+// link and small enough that live data does not wait long behind it.
+//
+// By Little's law, a batch that was acknowledged after some time with n bytes in flight shows that the
+// link carries at least n bytes in that time. The window is what the link carries in the target time.
 type window struct {
 	bytes     int64
-	roundTrip time.Duration // the quickest batch
+	roundTrip time.Duration // of the quickest batch; forever before the first
 }
 
-func newWindow() window { return window{firstWindow, time.Hour} }
+func newWindow() window { return window{initialWindow, forever} }
 
-// learn takes note of a batch that was acknowledged.
-func (w *window) learn(bytes int64, took time.Duration) {
+// batchBytes returns the size of the next batch. The first ones are small, to measure the round trip.
+func (w *window) batchBytes() int64 {
+	if w.roundTrip == forever {
+		return minWindow / 2
+	}
+	return w.bytes / 2
+}
+
+// update takes a batch into account that was acknowledged after took. inFlight is the number of bytes
+// that were in flight when it was sent, its own included.
+func (w *window) update(inFlight int64, took time.Duration) {
+	took = max(took, time.Millisecond)
 	w.roundTrip = min(w.roundTrip, took)
-	fair := 2*w.roundTrip + windowDelay
+	target := 2*w.roundTrip + queueDelay
+	fitting := int64(float64(inFlight) * target.Seconds() / took.Seconds())
 	switch {
-	case took > fair && bytes <= leastWindow && w.bytes == leastWindow: // not the size: the way has become longer
+	case took <= target:
+		w.bytes = min(max(w.bytes, min(fitting, 8*inFlight)), maxWindow)
+	case w.bytes == minWindow && inFlight <= 2*minWindow: // the path has become longer
 		w.roundTrip = took / 2
-	case took > fair && bytes > w.bytes/4:
-		w.bytes = max(min(w.bytes, bytes/2), leastWindow)
-	case took <= fair*2/3:
-		w.bytes = max(w.bytes, 2*bytes)
+	case inFlight > w.bytes/4: // a few bytes say nothing about the bandwidth
+		w.bytes = max(min(w.bytes, fitting), minWindow)
 	}
 }

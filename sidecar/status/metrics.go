@@ -136,7 +136,7 @@ func (s series) upstream(u Upstream) {
 
 // causes have a series from the start: Prometheus sees no increase in a counter's first sample.
 var causes = []streams.Cause{streams.Overflowed, streams.TooOld, streams.StoreFull, streams.Expired, streams.Deleted,
-	streams.Discarded, streams.Superseded, streams.Damaged, streams.DeadLetter}
+	streams.Discarded, streams.Superseded, streams.Damaged, streams.DeadLetter, streams.UpstreamLost}
 
 func (s series) stream(st streams.StreamStatus) {
 	s.count("stream_messages", st.Messages, "Messages that the stream holds.")

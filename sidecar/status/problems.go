@@ -19,6 +19,7 @@ func (r *Report) judge(stuck, refusing error) {
 		r.Status, r.Problems = Refusing, []string{refusing.Error()}
 	}
 	r.noteStorage()
+	r.notePossibleLosses()
 	r.noteLinks()
 	r.noteLeftovers()
 	r.noteUnrouted()

@@ -22,6 +22,8 @@ const (
 	Superseded Cause = "superseded"    // newer ones with their keys were forwarded
 	Damaged    Cause = "damaged"       // they cannot be read from the disk
 	DeadLetter Cause = "dead-letter"   // an upstream refused them, and they were dropped
+
+	UpstreamLost Cause = "upstream-lost" // an upstream lost them after the spool had released them
 )
 
 // A Gap accounts for messages that one reader, an upstream or a local group, will not get.

@@ -24,7 +24,7 @@ func (t *Table) Lost(ctx context.Context, g Gap) error {
 	defer t.work.Unlock()
 	now := t.ledger.read()
 	g.Count = cmp.Or(g.Count, g.To-g.From)
-	if floor := now.Floors[g.Topic][g.Queue].Offset; g.From < floor && g.From < g.To && g.Cause != DeadLetter {
+	if floor := now.Floors[g.Topic][g.Queue].Offset; g.From < floor && g.From < g.To && g.Cause != DeadLetter && g.Cause != UpstreamLost {
 		if g.To <= floor { // they were given up while the caller looked at them
 			return nil
 		}

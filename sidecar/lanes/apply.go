@@ -1,0 +1,241 @@
+package lanes
+
+import (
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"time"
+
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// Check reports whether Apply can take the settings, and changes nothing. It rejects the removal of an
+// upstream with a backlog, unless another takes that over, or Drain or Discard has just dealt with it.
+func (s *Set) Check(to Settings) error {
+	rules, err := to.compile()
+	if err != nil {
+		return err
+	}
+	s.operating.Lock()
+	defer s.operating.Unlock()
+	waiting := map[laneKey]int64{}
+	for c := range s.cursors() {
+		name, topic := c.Name(), c.Queue().Topic()
+		if _, stays := to.Upstreams[name]; !stays && s.plan.Load().schedulers[name] != nil && !implicit(topic) &&
+			s.releaseOf(name).how == kept && s.successor(c, rules, to.Upstreams) == "" {
+			waiting[laneKey{name, topic}] += before(c)
+		}
+	}
+	for _, o := range sortedOrphans(waiting) {
+		if o.Backlog > 0 {
+			return fmt.Errorf("upstream %s cannot be removed: %d messages of %s wait for it; "+
+				"first run 'sluice upstream drain %[1]s', or 'transfer', or 'discard'", o.Upstream, o.Backlog, o.Topic)
+		}
+	}
+	return nil
+}
+
+// A Forecast says what settings would do to the messages in the spool.
+type Forecast struct {
+	// Resent counts, by upstream, the stored messages that its new lanes would begin with.
+	Resent map[string]int64
+	heirs  map[laneKey]string
+}
+
+// Heir returns the upstream that would take over the backlog of a topic, or "".
+func (f Forecast) Heir(upstream, topic string) string { return f.heirs[laneKey{upstream, topic}] }
+
+// Forecast changes nothing. Its result is empty for invalid settings.
+func (s *Set) Forecast(to Settings) Forecast {
+	f := Forecast{map[string]int64{}, map[laneKey]string{}}
+	rules, err := to.compile()
+	if err != nil {
+		return f
+	}
+	s.operating.Lock()
+	defer s.operating.Unlock()
+	inherited := map[laneKey]bool{}
+	for _, h := range s.planHandovers(rules, to.Upstreams) {
+		for _, c := range h.cursors {
+			f.heirs[laneKey{h.from, c.Queue().Topic()}], inherited[laneKey{h.to, c.Queue().Topic()}] = h.to, true
+		}
+	}
+	for q := range s.spool.Queues() {
+		for _, r := range rules.of(q.Topic()) {
+			if n := q.Max() - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
+				f.Resent[r.Upstream] += n
+			}
+		}
+	}
+	return f
+}
+
+// Apply puts settings into force that Check has accepted. Batches in flight continue unless their sender is
+// replaced; the new sender then gets the unacknowledged messages.
+func (s *Set) Apply(to Settings) { s.apply(to, false) }
+
+// RollBack is Apply for the settings that were in force before a failed reload. It also removes the
+// cursors that the reload created, so that they retain no messages. A cursor stays as an orphan if no
+// other lane forwards its topic.
+func (s *Set) RollBack(to Settings) { s.apply(to, true) }
+
+func (s *Set) apply(to Settings, rollBack bool) {
+	s.operating.Lock()
+	defer s.operating.Unlock()
+	rules, err := to.compile()
+	if err != nil {
+		s.o.Logger.Error("cannot apply the settings; lanes keep the current ones", "err", err)
+		return
+	}
+	s.mu.Lock()
+	s.addForwardersLocked()
+	s.applying = true
+	s.mu.Unlock()
+
+	old, handovers := s.plan.Load(), s.planHandovers(rules, to.Upstreams)
+	resume := s.pause(s.forwardersOf(handovers))
+	defer resume()
+	s.saveHistory(func(all records) {
+		all.remember(to)
+		for _, h := range handovers {
+			all.succeed(h.from, h.to)
+		}
+	})
+	next := s.newPlan(old, rules, to, handovers)
+	s.plan.Store(next)
+	// Queues made since planHandovers still got cursors under the old names. From now on none does.
+	if err := s.handOver(s.planHandovers(rules, to.Upstreams)); err != nil {
+		s.o.Logger.Error("cannot hand a backlog over; it stays under the old name", "err", err)
+	}
+	for name, sched := range old.schedulers {
+		if next.schedulers[name] == nil {
+			sched.retire()
+		}
+	}
+	s.dropLanes(s.reroute(next), rollBack)
+	s.changed.notify()
+	s.due.notify()
+}
+
+func (s *Set) saveHistory(change func(records)) {
+	if err := s.history.update(change); err != nil {
+		s.o.Logger.Warn("cannot save the history of upstreams; a rename before the next save may need a transfer", "err", err)
+	}
+}
+
+// newPlan creates the schedulers of new upstreams and applies the settings to all.
+func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover) *plan {
+	next := &plan{rules, map[string]*scheduler{}}
+	for name, u := range to.Upstreams {
+		if next.schedulers[name] = old.schedulers[name]; old.schedulers[name] == nil {
+			for _, h := range handovers {
+				if _, stays := to.Upstreams[h.from]; h.to == name && !stays {
+					s.inheritQuota(old.schedulers[h.from], h)
+				}
+			}
+			next.schedulers[name] = s.newScheduler(name)
+		}
+		next.schedulers[name].apply(u.withDefaults())
+	}
+	for _, r := range rules {
+		for _, name := range s.history.load()[r.Upstream].Formerly {
+			if _, configured := to.Upstreams[name]; !configured {
+				r.formerNames = append(r.formerNames, name)
+			}
+		}
+	}
+	return next
+}
+
+func (s *Set) quotaFile(name string) *stateFile[page] {
+	return newStateFile[page](s.o.FS, filepath.Join(s.o.Dir, "link-"+url.PathEscape(name)+".json"))
+}
+
+func (s *Set) newScheduler(name string) *scheduler {
+	log := s.o.Logger.With("upstream", name)
+	sched := newScheduler(name, openLedger(s.quotaFile(name), time.Now().Unix(), log), s.deliveries(name), log)
+	if sched.deliveries != nil {
+		sched.deliveries.OnLoss(func(source upstream.Source) {
+			s.losses.add(loss{name, source})
+			s.due.notify()
+		})
+	}
+	return sched
+}
+
+// deliveries returns nil if there are no ledgers.
+func (s *Set) deliveries(name string) *upstream.Ledger {
+	if s.o.Ledger == nil {
+		return nil
+	}
+	return s.o.Ledger(name)
+}
+
+// reroute gives all lanes their routes under a new plan, and returns those that have lost theirs.
+func (s *Set) reroute(next *plan) (dropped []*lane) {
+	existing := map[laneKey]bool{}
+	for c := range s.cursors() {
+		existing[laneKey{c.Name(), c.Queue().Topic()}] = true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var begun []laneKey
+	for key := range existing {
+		if l := s.lanes[key]; l == nil || l.route.Load() == nil {
+			begun = append(begun, key)
+		}
+	}
+	for key, l := range s.lanes {
+		r := next.route(key.upstream, key.topic)
+		old := l.route.Swap(r)
+		if r != nil {
+			delete(s.retiring, key)
+			l.added = l.added || old == nil
+		} else if old != nil {
+			dropped = append(dropped, l)
+			for _, f := range l.forwarders {
+				f.wake()
+			}
+		}
+	}
+	s.known, s.applying = 0, false
+	s.addForwardersLocked()
+	for _, key := range begun {
+		if l := s.lanes[key]; l != nil {
+			l.added = false
+		}
+	}
+	return dropped
+}
+
+// dropLanes decides about the cursors of lanes that have lost their rule. Such a cursor would retain all
+// future messages, but it is removed only where that loses none.
+func (s *Set) dropLanes(dropped []*lane, rollBack bool) {
+	undone := map[string][]*spool.Cursor{}
+	for _, l := range dropped {
+		s.mu.Lock()
+		added, forwarders := l.added, l.forwarders
+		s.mu.Unlock()
+		var cursors []*spool.Cursor
+		var backlog int64
+		for _, f := range forwarders {
+			if c := cursorOf(f.queue, l.upstream); c != nil {
+				cursors, backlog = append(cursors, c), backlog+before(c)
+			}
+		}
+		switch r, othersForward := s.releaseOf(l.upstream), len(s.Readers(l.topic)) > 0; {
+		case cursors == nil:
+		case r.how == discarded:
+			s.retiring[l.laneKey] = r
+		case rollBack && added && (othersForward || implicit(l.topic)):
+			undone[l.upstream] = append(undone[l.upstream], cursors...)
+		case implicit(l.topic), backlog == 0 && othersForward:
+			s.retiring[l.laneKey] = release{how: drained, when: time.Now().Add(graceTime)}
+		}
+	}
+	for name, cursors := range undone {
+		s.o.Logger.Info("removing the cursors of a lane that was rolled back", "upstream", name, "queues", len(cursors))
+		_ = s.removeOrphans(name, cursors) // the spool reports a failed save and retries it
+	}
+}

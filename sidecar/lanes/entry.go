@@ -1,0 +1,157 @@
+package lanes
+
+import (
+	"context"
+	"time"
+)
+
+// A client has batches to send: a forwarder, or a replay of dead letters.
+type client interface {
+	// wake asks the client to enqueue itself again. It does not block.
+	wake()
+	// use sends one batch, or none. It runs on a goroutine of its own.
+	use(ctx context.Context, p *permit)
+}
+
+// An entry is one client's state in one scheduler. All but the first three fields are guarded by the
+// scheduler's lock.
+type entry struct {
+	scheduler *scheduler
+	client    client
+	topic     string // upstream
+
+	live, backlog slot
+	claim         *flow
+	waitingSince  time.Time   // zero while it is in no queue
+	retry         *retryState // its own consecutive failures; nil if there are none
+	fallback      bool        // a failover upstream serves the client meanwhile
+}
+
+// A demand says what a client has to send.
+type demand struct {
+	class
+	live, backlog bool
+}
+
+// entries are a client's entries for the upstreams of a route, the preferred one first.
+type entries []entry
+
+func newEntries(r *route, c client) entries {
+	all := make(entries, len(r.schedulers))
+	for i, s := range r.schedulers {
+		all[i] = entry{scheduler: s, client: c, topic: r.topic}
+	}
+	return all
+}
+
+// enqueue waits at the first upstream that has not failed for longer than its FailoverAfter. It also
+// waits at the ones before that, whose probes are how the client falls back. It returns when the caller
+// must call it again if no permit has come by then.
+func (all entries) enqueue(d demand) (again time.Duration) {
+	if len(all) == 1 {
+		again, _ = all[0].enqueue(d, false)
+		return again
+	}
+	healthy, again := len(all), forever
+	for i := range all {
+		if grace := all[i].grace(); grace > 0 {
+			healthy, again = i, grace
+			break
+		}
+	}
+	for i := range all[:min(healthy+1, len(all))] {
+		wait, probing := all[i].enqueue(d, i < healthy && healthy < len(all))
+		if again = min(again, wait); probing && i < healthy {
+			all[i+1:].withdraw() // or the failover upstream might always win the race for the next message
+			return min(again, time.Second)
+		}
+	}
+	all[min(healthy+1, len(all)):].withdraw()
+	return again
+}
+
+func (all entries) withdraw() {
+	for i := range all {
+		e := &all[i]
+		e.scheduler.mu.Lock()
+		if e.claim != nil {
+			e.scheduler.changed.notify()
+		}
+		e.placeLocked(demand{})
+		delete(e.scheduler.resting, e)
+		e.scheduler.mu.Unlock()
+	}
+}
+
+// enqueue puts the entry into its scheduler's queues, unless it must back off for the time returned.
+// due reports whether its failures, and those of the upstream, allow an attempt now.
+func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) {
+	s, now := e.scheduler, time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer s.changed.notify()
+	e.fallback = fallback
+	if e.retry != nil && s.outage == nil {
+		if rest = s.retryAtLocked(e.retry, e).Sub(now); rest > 0 {
+			e.placeLocked(demand{})
+			s.resting[e] = struct{}{}
+			return rest, false
+		}
+	}
+	delete(s.resting, e)
+	e.placeLocked(d)
+	return forever, s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e))
+}
+
+// placeLocked puts the entry into the queues that d names and removes it from the others.
+func (e *entry) placeLocked(d demand) {
+	var live, backlog *flow
+	if d.live {
+		live = e.scheduler.live.flow(d.class)
+	}
+	if d.backlog {
+		backlog = e.scheduler.backlog.flow(d.class)
+	}
+	e.moveLocked(live, backlog)
+	if e.claim != nil {
+		e.claim.claims--
+	}
+	if e.claim = nil; backlog != nil && e.retry == nil { // other streams do not wait for a failing one
+		e.claim = backlog
+		backlog.claims++
+	}
+}
+
+func (e *entry) moveLocked(live, backlog *flow) {
+	e.live.move(e, live)
+	e.backlog.move(e, backlog)
+	if live == nil && backlog == nil {
+		e.waitingSince = time.Time{}
+	} else if e.waitingSince.IsZero() {
+		e.waitingSince = time.Now()
+	}
+}
+
+// grace returns how much longer the upstream may fail for this entry before the client fails over.
+func (e *entry) grace() time.Duration {
+	s := e.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	since := time.Now()
+	if e.retry != nil {
+		since = e.retry.since
+	}
+	if s.outage != nil {
+		since = earlier(since, s.outage.since)
+	}
+	return s.settings.Load().FailoverAfter - time.Since(since)
+}
+
+// open reports whether live data would get through now.
+func (e *entry) open() bool {
+	s, now := e.scheduler, time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	allowed, _, _ := s.allowanceLocked()
+	return s.outage == nil && allowed > 0 && !now.Before(s.quietUntil) && (e.retry == nil || !now.Before(e.retry.retryAt))
+}

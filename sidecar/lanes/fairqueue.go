@@ -1,0 +1,122 @@
+package lanes
+
+import (
+	"container/list"
+	"slices"
+
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+// A class is what a scheduler knows about a stream.
+type class struct {
+	stream   string
+	priority int // the greater goes first
+	weight   int
+}
+
+func classOf(p *streams.Policy) class { return class{p.Name, p.Priority, max(p.Weight, 1)} }
+
+// A fairQueue holds the entries that wait for a permit. The highest priority goes first; within it, the
+// stream that has sent the fewest bytes for its weight; within that, the entry that has waited longest.
+// It is guarded by the scheduler's lock.
+type fairQueue struct {
+	flows []*flow
+	clock map[int]float64 // by priority: the served value of the flow that is furthest behind
+
+	inFlight batchLoad // by permits that are not completed
+	buffered batchLoad // by permits whose messages are still in memory
+}
+
+type batchLoad struct {
+	batches int
+	bytes   int64
+}
+
+// These limits apply to each of a scheduler's two queues. They bound goroutines and memory.
+const (
+	maxBatchesInFlight = 256
+	maxBufferedBatches = 128
+	maxBufferedBytes   = 8 << 20
+)
+
+// A flow is one stream in a fairQueue.
+type flow struct {
+	class
+	served  float64   // bytes divided by weight
+	waiting list.List // of *entry
+	// claims counts entries that have more to send. Without it a stream would lose its precedence
+	// whenever all its forwarders are busy sending.
+	claims int
+}
+
+func (f *flow) first() *entry { return f.waiting.Front().Value.(*entry) }
+
+func (f *flow) precedes(other *flow) bool {
+	return other == nil || f.priority > other.priority || f.priority == other.priority && f.served < other.served
+}
+
+// A slot is the place of an entry in a flow. The zero value is in none.
+type slot struct {
+	flow    *flow
+	element *list.Element
+}
+
+// move puts e at the end of f, unless it is in f already. A nil f removes it.
+func (s *slot) move(e *entry, f *flow) {
+	if s.flow == f {
+		return
+	}
+	if s.flow != nil {
+		s.flow.waiting.Remove(s.element)
+	}
+	if *s = (slot{flow: f}); f != nil {
+		s.element = f.waiting.PushBack(e)
+	}
+}
+
+// flow returns the flow of a stream. Idle time earns it no credit.
+func (q *fairQueue) flow(c class) *flow {
+	at := slices.IndexFunc(q.flows, func(f *flow) bool { return f.class == c })
+	if at < 0 {
+		at, q.flows = len(q.flows), append(q.flows, &flow{class: c})
+	}
+	f := q.flows[at]
+	f.served = max(f.served, q.clock[c.priority])
+	return f
+}
+
+// next returns the flow that may send now, or nil. It may lead a busy flow by slack bytes.
+func (q *fairQueue) next(slack int64) *flow {
+	if q.inFlight.batches >= maxBatchesInFlight || q.buffered.batches >= maxBufferedBatches || q.buffered.bytes >= maxBufferedBytes {
+		return nil
+	}
+	var first, ready *flow
+	for _, f := range q.flows {
+		if (f.claims > 0 || f.waiting.Len() > 0) && f.precedes(first) {
+			first = f
+		}
+		if f.waiting.Len() > 0 && f.precedes(ready) {
+			ready = f
+		}
+	}
+	if ready == nil || ready.priority < first.priority || (ready.served-first.served)*float64(ready.weight) > float64(slack) {
+		return nil
+	}
+	q.clock[first.priority] = first.served
+	return ready
+}
+
+func (q *fairQueue) empty() bool {
+	return !slices.ContainsFunc(q.flows, func(f *flow) bool { return f.waiting.Len() > 0 })
+}
+
+// entries yields the waiting entries.
+func (q *fairQueue) entries(yield func(*entry) bool) {
+	for _, f := range q.flows {
+		for e := f.waiting.Front(); e != nil; e = e.Next() {
+			if !yield(e.Value.(*entry)) {
+				return
+			}
+		}
+	}
+}

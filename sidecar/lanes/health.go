@@ -1,0 +1,249 @@
+package lanes
+
+import (
+	"errors"
+	"time"
+
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// The recovery steps, as the status names them.
+const (
+	healReconnect = "reconnect"
+	healFailover  = "failover"
+	healResolve   = "resolve"
+	healRestart   = "restart"
+)
+
+const (
+	// witnesses is the number of queues, and of topics, that must fail before the whole upstream is
+	// taken to be down. Until then an entry that has not failed yet need not wait for the back-off.
+	witnesses = 16
+	// maxRetryAfter bounds the pause that an upstream can ask for.
+	maxRetryAfter = time.Hour
+)
+
+// health is what a scheduler knows about the failures of its upstream.
+type health struct {
+	outage       *outage             // nil while the upstream acknowledges
+	resting      map[*entry]struct{} // entries in a back-off of their own
+	quietUntil   time.Time           // as the upstream has asked
+	onlineSince  time.Time
+	lastAccepted time.Time
+	successes    int64
+	healings     map[string]int64
+}
+
+func newHealth() health {
+	return health{
+		resting: map[*entry]struct{}{}, onlineSince: time.Now(),
+		healings: map[string]int64{healReconnect: 0, healFailover: 0, healResolve: 0, healRestart: 0},
+	}
+}
+
+// retryState tracks consecutive failures and the time of the next attempt.
+type retryState struct {
+	failures int
+	since    time.Time // start of the first attempt
+	failedAt time.Time
+	retryAt  time.Time
+	err      error // the last one
+
+	// Only for an entry.
+	successes int64   // of the scheduler, at the last failure
+	failedIn  *outage // the last outage in which it failed
+}
+
+func (r *retryState) add(began time.Time, err error) {
+	if r.failures == 0 {
+		r.since = began
+	}
+	r.failures, r.failedAt, r.err = r.failures+1, time.Now(), err
+}
+
+func (r *retryState) backOff(b upstream.Backoff) { r.retryAt = time.Now().Add(b.Delay(r.failures - 1)) }
+
+func (r *retryState) condition(stallAfter time.Duration) condition {
+	if errors.Is(r.err, upstream.ErrUnanswered) && time.Since(r.since) >= stallAfter {
+		return condition{Stalled, r.since, r.err.Error()}
+	}
+	return condition{Offline, r.since, r.err.Error()}
+}
+
+// An outage lasts from a failure to the next acknowledgement. Meanwhile one small batch at a time probes
+// the upstream.
+type outage struct {
+	retryState
+	probing   bool
+	queues    int             // that have failed
+	topics    map[string]bool // of those queues, up to witnesses
+	untriedAt time.Time       // retryAt for entries that may succeed where the others have failed
+	step      int             // the next recovery step
+	stepsFrom time.Time       // start of this series of steps
+}
+
+// retryAtLocked returns when r allows e its next attempt. A client that has failed over returns at most
+// once in FailoverAfter, because an attempt that gets no response holds it up for a whole timeout.
+func (s *scheduler) retryAtLocked(r *retryState, e *entry) time.Time {
+	if e.fallback && !r.retryAt.IsZero() {
+		return later(r.retryAt, r.failedAt.Add(s.settings.Load().FailoverAfter))
+	}
+	return r.retryAt
+}
+
+// probeAtLocked returns when e may probe during an outage.
+func (s *scheduler) probeAtLocked(e *entry) time.Time {
+	o := s.outage
+	at := s.retryAtLocked(&o.retryState, e)
+	untried := e.retry == nil || e.retry.failedIn != o
+	if untried && !e.fallback && (o.queues < witnesses || len(o.topics) < witnesses && !o.topics[e.topic]) {
+		return earlier(at, o.untriedAt)
+	}
+	return at
+}
+
+// nextProbeLocked gives the probe to the entry that has failed least among those that are due.
+func (s *scheduler) nextProbeLocked(now time.Time) (*permit, time.Duration) {
+	o := s.outage
+	if o.probing {
+		return nil, forever
+	}
+	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses {
+		return nil, wait
+	}
+	var best *entry
+	wait := forever
+	for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
+		for e := range q.entries {
+			if early := s.probeAtLocked(e).Sub(now); early > 0 {
+				wait = min(wait, early)
+			} else if best == nil || e.failures() < best.failures() {
+				best = e
+			}
+		}
+	}
+	if best == nil {
+		return nil, wait
+	}
+	if wait = s.rate.wait(now); wait > 0 {
+		return nil, wait
+	}
+	p := s.issueLocked(best, best.live.flow != nil, minWindow/2)
+	p.probe, o.probing = o, true
+	if best.fallback {
+		p.limit.Messages = 1 // without a response it may end up at both upstreams
+	}
+	return p, 0
+}
+
+func (e *entry) failures() int {
+	if e.retry == nil {
+		return 0
+	}
+	return e.retry.failures
+}
+
+func (s *scheduler) succeededLocked(e *entry) {
+	s.successes, s.lastAccepted, e.retry = s.successes+1, time.Now(), nil
+	if o := s.outage; o != nil {
+		s.log.Info("upstream takes messages again", "after", time.Since(o.since).Round(time.Millisecond))
+		s.outage, s.onlineSince = nil, time.Now()
+		s.retryNowLocked()
+	}
+}
+
+// failedLocked decides whether a failure concerns one entry or the whole upstream, and returns the
+// remedies to apply to the sender.
+func (s *scheduler) failedLocked(p *permit, err error) []upstream.Remedy {
+	e, u, now := p.entry, s.settings.Load(), time.Now()
+	if hint := upstream.RetryAfter(err); hint > 0 {
+		// The jitter keeps sidecars that got the same hint from returning together.
+		s.quietUntil = later(s.quietUntil, now.Add(min(hint, maxRetryAfter)+u.Backoff.Delay(0)))
+		return nil
+	}
+	othersSucceed := s.outage == nil && e.retry != nil && s.successes > e.retry.successes
+	if e.retry == nil {
+		e.retry = new(retryState)
+	}
+	e.retry.add(p.since, err)
+	if e.retry.successes = s.successes; othersSucceed {
+		e.retry.backOff(u.Backoff)
+		return nil
+	}
+	if s.outage == nil {
+		s.log.Warn("upstream does not take messages; trying again until it does", "err", err)
+		s.outage, s.window = &outage{stepsFrom: p.since, topics: map[string]bool{}}, newWindow()
+		s.wakeAllLocked()
+	}
+	o := s.outage
+	if e.retry.failedIn != o {
+		e.retry.failedIn = o
+		o.queues++
+	}
+	if len(o.topics) < witnesses {
+		o.topics[e.topic] = true
+	}
+	o.untriedAt = now.Add(u.Backoff.Delay(0))
+	if o.failures > 0 && (p.probe != o || p.since.Before(o.retryAt)) { // it was in flight already, or an untried entry
+		return nil
+	}
+	o.add(p.since, err)
+	o.backOff(u.Backoff)
+	return s.escalateLocked(o, u)
+}
+
+// escalateLocked takes the next recovery step if it is due. Failover is each client's own decision.
+func (s *scheduler) escalateLocked(o *outage, u *Upstream) (remedies []upstream.Remedy) {
+	var step string
+	switch lasted := time.Since(o.stepsFrom); {
+	case o.step == 0 && (lasted >= u.FailoverAfter/2 || errors.Is(o.err, upstream.ErrUnanswered) && o.failures > 1):
+		o.step, step, remedies = 1, healReconnect, []upstream.Remedy{upstream.Reconnect}
+	case o.step == 1 && lasted >= u.StallAfter:
+		o.step, step, remedies = 2, healResolve, []upstream.Remedy{upstream.Resolve}
+	case o.step == 2 && lasted >= 2*u.StallAfter:
+		o.step, step, o.stepsFrom = 0, healRestart, time.Now()
+	default:
+		return nil
+	}
+	s.healings[step]++
+	s.log.Debug("taking a recovery step", "step", step, "err", o.err)
+	return remedies
+}
+
+func (s *scheduler) countFailover() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.healings[healFailover]++
+}
+
+// retryNow ends all back-offs.
+func (s *scheduler) retryNow() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retryNowLocked()
+}
+
+func (s *scheduler) retryNowLocked() {
+	if o := s.outage; o != nil {
+		o.failures, o.retryAt = 1, time.Time{}
+	}
+	for e := range s.resting {
+		if e.retry != nil {
+			e.retry.retryAt = time.Time{}
+		}
+	}
+	s.wakeAllLocked()
+	s.changed.notify()
+}
+
+// wakeAllLocked has all waiting clients reconsider their demand.
+func (s *scheduler) wakeAllLocked() {
+	for e := range s.resting {
+		e.client.wake()
+	}
+	for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
+		for e := range q.entries {
+			e.client.wake()
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package lanes
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync/atomic"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// history durably holds what is known about each upstream name beyond the current settings. Changes need
+// Set.operating; reading needs no lock.
+type history struct {
+	file    *stateFile[records]
+	current atomic.Pointer[records]
+	unsaved bool
+}
+
+// records are by upstream name. A value that history has returned must not be changed.
+type records map[string]record
+
+type record struct {
+	// Destination is where the name led when it was last configured. Empty if the sender does not say.
+	Destination string `json:"destination,omitempty"`
+	// Heir takes over each of its cursors that loses its lane.
+	Heir string `json:"heir,omitempty"`
+	// Formerly lists the upstreams whose cursors it has taken over.
+	Formerly []string `json:"formerly,omitempty"`
+	// Filters lists the filters that its lanes have ever had.
+	Filters []filterUse `json:"filters,omitempty"`
+}
+
+type filterUse struct {
+	Topics []string `json:"topics"`
+	Filter string   `json:"filter"`
+}
+
+// maxFilterUses bounds record.Filters. Beyond it, all topics count as filtered.
+const maxFilterUses = 256
+
+func (h *history) open(fs segment.FS, path string, log *slog.Logger) error {
+	h.file = newStateFile[records](fs, path)
+	loaded, err := h.file.load(log)
+	if err != nil {
+		return fmt.Errorf("cannot read the history of upstreams: %w", err)
+	}
+	h.current.Store(&loaded)
+	return nil
+}
+
+func (h *history) load() records { return *h.current.Load() }
+
+// update applies change to a copy and saves it. The copy is in force even if the save fails; the next
+// update then tries again.
+func (h *history) update(change func(records)) error {
+	next := records{}
+	maps.Copy(next, h.load())
+	change(next)
+	maps.DeleteFunc(next, func(_ string, r record) bool { return reflect.ValueOf(r).IsZero() })
+	if !h.unsaved && maps.EqualFunc(next, h.load(), func(a, b record) bool { return reflect.DeepEqual(a, b) }) {
+		return nil
+	}
+	h.current.Store(&next)
+	err := h.file.save(next)
+	h.unsaved = err != nil
+	return err
+}
+
+// remember records the destinations and filters of settings.
+func (all records) remember(to Settings) {
+	for name, u := range to.Upstreams {
+		r := all[name]
+		r.Destination = destinationOf(u)
+		all[name] = r
+	}
+	for _, rule := range to.Rules {
+		r, use := all[rule.Upstream], filterUse{rule.Topics, rule.Filter}
+		if use.Filter == "" || slices.ContainsFunc(r.Filters, func(f filterUse) bool { return reflect.DeepEqual(f, use) }) {
+			continue
+		}
+		if r.Filters = append(slices.Clip(r.Filters), use); len(r.Filters) > maxFilterUses {
+			r.Filters = []filterUse{{Topics: []string{"*"}, Filter: "many"}}
+		}
+		all[rule.Upstream] = r
+	}
+}
+
+// setHeir records a transfer, or with an empty heir ends one.
+func (all records) setHeir(name, heir string) {
+	r := all[name]
+	r.Heir = heir
+	all[name] = r
+}
+
+// succeed records that heir takes over cursors of old.
+func (all records) succeed(old, heir string) {
+	r := all[heir]
+	for _, name := range append([]string{old}, all[old].Formerly...) {
+		if name != heir && !slices.Contains(r.Formerly, name) {
+			r.Formerly = append(slices.Clip(r.Formerly), name)
+		}
+	}
+	all[heir] = r
+}
+
+// hadOtherFilter reports whether the upstream's lane for a topic has ever had a filter other than this one.
+func (r record) hadOtherFilter(topic, filter string) bool {
+	return slices.ContainsFunc(r.Filters, func(f filterUse) bool {
+		return f.Filter != filter && (&Rule{Topics: f.Topics}).Matches(topic)
+	})
+}
+
+func destinationOf(u Upstream) string {
+	if d, ok := u.Sender.(interface{ Destination() string }); ok {
+		return d.Destination()
+	}
+	return ""
+}

@@ -1,0 +1,55 @@
+package lanes
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// drainPeriod is how long an operator's action waits for batches in flight before it aborts them.
+const drainPeriod = 5 * time.Second
+
+// pause stops forwarders and waits until they have no batch in flight. resume restarts them from their
+// cursors. The caller holds operating.
+func (s *Set) pause(forwarders []*forwarder) (resume func()) {
+	paused := make(map[client]bool, len(forwarders))
+	for _, f := range forwarders {
+		f.mu.Lock()
+		f.paused, paused[f] = true, true
+		f.entries.withdraw()
+		f.unlock()
+	}
+	if !awaitIdle(forwarders) {
+		for _, sched := range s.plan.Load().schedulers {
+			sched.cancelBatches(func(c client) bool { return paused[c] })
+		}
+		awaitIdle(forwarders) // a sender that ignores its context is the watchdog's matter
+	}
+	return func() {
+		for _, f := range forwarders {
+			f.mu.Lock()
+			f.paused, f.notBefore, f.restarts, f.fault = false, time.Time{}, 0, nil
+			if f.idleLocked() {
+				f.resetLocked()
+			}
+			f.unlock()
+			f.wake()
+		}
+	}
+}
+
+// awaitIdle reports whether the forwarders have become idle within drainPeriod.
+func awaitIdle(forwarders []*forwarder) bool {
+	busy, deadline := slices.Clone(forwarders), time.Now().Add(drainPeriod)
+	for {
+		busy = slices.DeleteFunc(busy, func(f *forwarder) bool {
+			f.mu.Lock()
+			defer f.unlock()
+			return f.idleLocked()
+		})
+		if len(busy) == 0 || !time.Now().Before(deadline) {
+			return len(busy) == 0
+		}
+		sleep(context.Background(), 10*time.Millisecond)
+	}
+}

@@ -1,0 +1,111 @@
+package lanes
+
+import (
+	"fmt"
+	"path"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sluicemq/sluice/spool"
+)
+
+// ledgerWriters is the number of queues whose delivery state is saved at once, so that they share flushes.
+const ledgerWriters = 32
+
+// Replay sends the messages that the spool has stored since a time to an upstream again, and returns their
+// number. topics is a pattern as of path.Match; empty means all. The upstream stores them again even if it
+// still has them. The replay is durable on return.
+func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err error) {
+	s.operating.Lock()
+	defer s.operating.Unlock()
+	if _, err := s.scheduler(name); err != nil {
+		return 0, err
+	}
+	if _, err := path.Match(topics, ""); err != nil {
+		return 0, fmt.Errorf("%w: topic pattern %q: %w", ErrUnknown, topics, err)
+	}
+	var chosen []*forwarder
+	for l, forwarders := range s.activeLanes() {
+		if matches, _ := path.Match(topics, l.topic); l.upstream == name && (matches || topics == "") {
+			chosen = append(chosen, forwarders...)
+		}
+	}
+	if chosen == nil && topics != "" {
+		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s", ErrUnknown, topics, name)
+	}
+	defer s.pause(chosen)()
+	targets := map[*forwarder]int64{}
+	for _, f := range chosen {
+		from := max(s.spool.OffsetByTime(f.queue, since.UnixMilli(), false), s.o.Streams.Floor(f.queue))
+		if c := cursorOf(f.queue, name); c != nil && from < c.Offset() {
+			targets[f], messages = from, messages+c.Offset()-from
+		}
+	}
+	return messages, s.rewind(targets, func(f *forwarder, from int64) { f.restartSources(from, true) })
+}
+
+// rewind durably moves paused forwarders back and ends their splits. It then calls finish for each with
+// the offset that it has reached.
+func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, from int64)) error {
+	cursors := make(map[*spool.Cursor]int64, len(targets))
+	for f, from := range targets {
+		if c := cursorOf(f.queue, f.lane.upstream); c != nil {
+			cursors[c] = max(from, s.o.Streams.Floor(f.queue))
+		}
+	}
+	if err := s.spool.RewindCursors(cursors); err != nil {
+		return fmt.Errorf("cannot move the cursors back: %w", err)
+	}
+	var group errgroup.Group
+	group.SetLimit(ledgerWriters)
+	for f := range targets {
+		c := cursorOf(f.queue, f.lane.upstream)
+		if c == nil {
+			continue
+		}
+		group.Go(func() error {
+			s.o.Streams.Passed(f.queue)
+			file := s.splitsFile(f.lane.upstream, f.queue)
+			saved, err := file.load(s.o.Logger)
+			if err == nil && len(saved.Splits) > 0 {
+				saved.Splits = nil
+				err = file.save(saved)
+			}
+			if err == nil {
+				finish(f, c.Offset())
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// restartSources tells the ledgers that the queue goes again from an offset, all of it on the main track.
+// A Sluice broker skips whatever is below a source's cursor, even a message that first went another way.
+// So the main sources need a new epoch: those of failover upstreams always, the preferred one if renew is
+// set. The live track never goes back, and only has its duplicates reported.
+func (f *forwarder) restartSources(from int64, renew bool) {
+	r := f.lane.route.Load()
+	if r == nil {
+		return
+	}
+	for i, e := range newEntries(r, f) {
+		if ledger := e.scheduler.deliveries; ledger != nil {
+			if i > 0 || renew {
+				ledger.Replay(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), mainTrack), from)
+			}
+			ledger.Repeat(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), liveTrack), from)
+		}
+	}
+}
+
+// Dismiss accepts the possible losses that an upstream has reported, so that they no longer count as a
+// problem. It returns the number of messages in them.
+func (s *Set) Dismiss(name string) (messages int64, err error) {
+	sched, err := s.scheduler(name)
+	if err != nil || sched.deliveries == nil {
+		return 0, err
+	}
+	return sched.deliveries.Dismiss(), nil
+}

@@ -1,0 +1,190 @@
+package lanes
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// A snapshot is the state of a forwarder that can be read without its lock, which is held over disk I/O.
+type snapshot struct {
+	position
+	fault condition // zero without a local error
+}
+
+// A condition is a state with its start and its reason.
+type condition struct {
+	state State
+	since time.Time
+	why   string
+}
+
+func (s State) worse(than State) bool {
+	return slices.Index(States(), s) > slices.Index(States(), than)
+}
+
+func (f *forwarder) publishLocked() {
+	if len(f.splits) == 0 && f.fault == nil {
+		f.shown.Store(nil)
+		return
+	}
+	s := &snapshot{position: f.position}
+	if f.fault != nil {
+		s.fault = condition{Stalled, f.fault.since, f.fault.err.Error()}
+		if segment.NoSpace(f.fault.err) {
+			s.fault.state = DiskFull
+		} else if errors.Is(f.fault.err, errPoison) {
+			s.fault.state = Blocked
+		}
+	}
+	f.shown.Store(s)
+}
+
+// snapshot also works for a forwarder that has not run yet. Its cursor is nil if the spool has none.
+func (f *forwarder) snapshot() (s snapshot) {
+	if shown := f.shown.Load(); shown != nil {
+		s = *shown
+	}
+	if c := cursorOf(f.queue, f.lane.upstream); c != s.cursor {
+		s.position = position{cursor: c}
+	}
+	return s
+}
+
+// condition returns the state of the entry's client, which may have a backlog.
+func (e *entry) condition(backlog bool) condition {
+	s := e.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, stallAfter := s.conditionLocked(), s.settings.Load().StallAfter
+	switch {
+	case !backlog && s.outage == nil:
+		return condition{state: Online, since: s.onlineSince}
+	case !backlog: // none of its own messages is stalled
+		c.state = Offline
+	case s.outage == nil && e.retry != nil && !e.retry.retryAt.IsZero():
+		return e.retry.condition(stallAfter)
+	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
+		return condition{Throttled, e.waitingSince, "other streams go first"}
+	}
+	return c
+}
+
+func (s *scheduler) conditionLocked() condition {
+	switch now := time.Now(); {
+	case s.outage != nil && !now.Before(s.quietUntil):
+		return s.outage.condition(s.settings.Load().StallAfter)
+	case now.Before(s.throttleUntil):
+		return s.throttle
+	}
+	return condition{state: Online, since: s.onlineSince}
+}
+
+func (s *scheduler) status() UpstreamStatus {
+	stats := s.sender.Load().Stats()
+	profiles := append(slices.Collect(maps.Keys(s.settings.Load().Profiles)), DefaultProfile)
+	slices.Sort(profiles)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.conditionLocked()
+	used, _ := s.quota.today(s.profile)
+	return UpstreamStatus{
+		Name: s.name, State: c.state, Since: c.since, LastError: c.why, LastAccepted: s.lastAccepted,
+		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
+		UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
+	}
+}
+
+// overdue returns the forwarders that have been in one step for longer than limit allows, and since when.
+func (s *Set) overdue(limit func(stallAfter time.Duration) time.Duration) map[*forwarder]time.Time {
+	found, longest := map[*forwarder]time.Time{}, limit(0)
+	for _, sched := range s.plan.Load().schedulers {
+		allowed := limit(sched.settings.Load().StallAfter)
+		longest = max(longest, allowed)
+		sched.mu.Lock()
+		for p := range sched.permits {
+			if f, ok := p.entry.client.(*forwarder); ok && time.Since(p.since) > allowed+p.extension {
+				found[f] = p.since
+			}
+		}
+		sched.mu.Unlock()
+	}
+	for i := range s.planner.busy {
+		if step := s.planner.busy[i].Load(); step != nil && time.Since(step.since) > longest {
+			found[step.forwarder] = step.since
+		}
+	}
+	return found
+}
+
+// status sums up the given forwarders of the lane.
+func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time) LaneStatus {
+	s := LaneStatus{Upstream: l.upstream, Topic: l.topic}
+	if keys := l.set.o.Letters.Blocked(l.upstream, l.topic); keys > 0 {
+		s.State, s.LastError = Blocked, fmt.Sprintf("keys behind a refused message: %d; see 'sluice dlq list'", keys)
+	}
+	l.mu.Lock()
+	s.Counts, s.Rate = l.counts, math.Round(l.rateLocked()*100)/100
+	l.mu.Unlock()
+	for _, f := range forwarders {
+		shown, via, backlog := f.snapshot(), f.via.Load(), int64(0)
+		if shown.cursor != nil {
+			backlog = shown.backlog(f.queue.Max())
+		}
+		if backlog > 0 {
+			bytes, oldest := l.set.measure(shown.cursor, backlog)
+			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+backlog, s.BacklogBytes+bytes, max(s.OldestAge, oldest)
+		}
+		c := condition{state: Online}
+		if since, stuck := overdue[f]; stuck {
+			c = condition{Stalled, since, "no acknowledgement, and the attempt does not end"}
+		} else if shown.fault.state != "" {
+			c = shown.fault
+		} else if via != nil {
+			c = via.condition(backlog > 0)
+		}
+		if c.state.worse(s.State) {
+			s.State, s.Since, s.LastError = c.state, c.since, c.why
+		}
+		if via != nil && via.scheduler.name != l.upstream {
+			s.Via = via.scheduler.name
+		}
+	}
+	return s
+}
+
+// Status describes lanes, upstreams and orphans as they are now.
+func (s *Set) Status() Status {
+	lanes, plan, history := s.activeLanes(), s.plan.Load(), s.history.load()
+	status := Status{Lanes: make([]LaneStatus, 0, len(lanes)), Upstreams: []UpstreamStatus{}}
+	overdue, backlog := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter }), map[string]int64{}
+	for l, forwarders := range lanes {
+		one := l.status(forwarders, overdue)
+		status.Lanes, backlog[l.upstream] = append(status.Lanes, one), backlog[l.upstream]+one.Backlog
+	}
+	slices.SortFunc(status.Lanes, func(a, b LaneStatus) int {
+		return cmp.Or(cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.Topic, b.Topic))
+	})
+	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
+		u := plan.schedulers[name].status()
+		u.Backlog, u.TransferTo = backlog[name], history[name].Heir
+		status.Upstreams = append(status.Upstreams, u)
+	}
+	status.Orphans = s.orphans(func(name, topic string) bool { return !plan.rules.join(name, topic) })
+	return status
+}
+
+// Progressing returns an error if a forwarder has been in one read, write or send for so long that only a
+// new process will help. An upstream that is down or silent is no such case.
+func (s *Set) Progressing() error {
+	for f, since := range s.overdue(func(stallAfter time.Duration) time.Duration { return max(2*stallAfter, time.Minute) }) {
+		return fmt.Errorf("the lane of %s/%d to %s has been stuck for %s", f.queue.Topic(), f.queue.ID(), f.lane.upstream, time.Since(since).Round(time.Second))
+	}
+	return nil
+}

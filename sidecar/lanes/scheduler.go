@@ -1,0 +1,231 @@
+package lanes
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A scheduler decides which batch goes to one upstream next, and how large it is.
+type scheduler struct {
+	name       string
+	log        *slog.Logger
+	quota      *ledger
+	deliveries *upstream.Ledger // nil without Options.Ledger
+	settings   atomic.Pointer[Upstream]
+	sender     atomic.Pointer[sender]
+	changed    notifier // wakes run
+	running    bool     // guarded by Set.mu
+
+	mu            sync.Mutex
+	retired       bool
+	profile       string
+	limits        Profile
+	rate, share   bucket // share is the part of rate that is reserved for live data
+	window        window
+	live, backlog fairQueue
+	permits       map[*permit]struct{}
+	health
+	throttle      condition // why entries were last held back
+	throttleUntil time.Time
+	counts        Counts
+}
+
+// A sender is an upstream.Sender for as long as a scheduler uses it.
+type sender struct {
+	upstream.Sender
+	life    context.Context
+	retire  context.CancelFunc
+	running bool   // guarded by Set.mu
+	charged uint64 // of its wire bytes; guarded by scheduler.mu
+}
+
+func newScheduler(name string, quota *ledger, deliveries *upstream.Ledger, log *slog.Logger) *scheduler {
+	return &scheduler{
+		name: name, log: log, quota: quota, deliveries: deliveries, changed: newNotifier(),
+		window: newWindow(), health: newHealth(), permits: map[*permit]struct{}{},
+		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
+	}
+}
+
+// run issues permits until ctx ends or the scheduler is retired, and then waits for their batches.
+func (s *scheduler) run(ctx context.Context) {
+	var batches sync.WaitGroup
+	defer batches.Wait()
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		if s.retired {
+			s.mu.Unlock()
+			return
+		}
+		p, wait := s.nextLocked(time.Now())
+		if p != nil {
+			p.ctx, p.cancel = context.WithCancel(p.sender.life)
+		}
+		s.mu.Unlock()
+		if p == nil {
+			s.changed.wait(ctx, wait)
+			continue
+		}
+		batches.Go(func() {
+			defer p.release()
+			p.entry.client.use(ctx, p)
+		})
+	}
+}
+
+// retire stops the scheduler and its sender.
+func (s *scheduler) retire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retired = true
+	s.sender.Load().retire()
+	s.changed.notify()
+}
+
+// run runs the sender until it is replaced or ctx ends.
+func (s *sender) run(ctx context.Context, name string) error {
+	defer context.AfterFunc(ctx, s.retire)()
+	if err := s.Run(s.life); err != nil && s.life.Err() == nil {
+		return fmt.Errorf("upstream %s: %w", name, err)
+	}
+	return nil
+}
+
+// apply puts settings into force. A new sender is tried at once.
+func (s *scheduler) apply(u Upstream) {
+	profile := u.Profile
+	if c := s.quota.page().choice; c.Instead == u.Profile && u.hasProfile(c.Chosen) {
+		profile = c.Chosen
+	} else if c.Chosen != "" {
+		s.quota.choose(choice{})
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settings.Store(&u)
+	if old := s.sender.Load(); old == nil || old.Sender != u.Sender {
+		life, retire := context.WithCancel(context.Background())
+		s.sender.Store(&sender{Sender: u.Sender, life: life, retire: retire, charged: u.Sender.Stats().WireBytes})
+		if old != nil {
+			old.retire()
+		}
+		s.quietUntil = time.Time{}
+		s.retryNowLocked()
+	}
+	s.setProfileLocked(profile)
+}
+
+// chooseProfile puts an operator's profile into force. That means another network, so the window is reset.
+func (s *scheduler) chooseProfile(profile string) error {
+	u := s.settings.Load()
+	if !u.hasProfile(profile) {
+		return fmt.Errorf("%w: upstream %s has no profile %q; 'sluice upstream list' shows those it has", ErrUnknown, s.name, profile)
+	}
+	durable := s.quota.choose(choice{profile, u.Profile})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window = newWindow()
+	s.retryNowLocked()
+	s.setProfileLocked(profile)
+	if !durable {
+		return fmt.Errorf("profile %s is in force, but could not be saved and ends with the process; the log says why", profile)
+	}
+	return nil
+}
+
+func (s *scheduler) setProfileLocked(name string) {
+	u, now := s.settings.Load(), time.Now()
+	s.profile, s.limits, s.throttleUntil = name, u.Profiles[name], time.Time{}
+	s.rate.setRate(now, float64(s.limits.Rate))
+	s.share.setRate(now, float64(s.limits.Rate)*u.FreshShare)
+	s.changed.notify()
+}
+
+// allowanceLocked returns the bytes that the daily budget leaves for live data and for backlogs, and when
+// that changes. A backlog must leave the fresh share of the day's remaining hours.
+func (s *scheduler) allowanceLocked() (live, backlog int64, again time.Duration) {
+	if s.limits.DailyBudget == 0 {
+		return math.MaxInt64, math.MaxInt64, forever
+	}
+	used, left := s.quota.today(s.profile)
+	hours := (left - 1).Truncate(time.Hour)
+	reserved := float64(s.limits.DailyBudget) * s.settings.Load().FreshShare * hours.Hours() / day.Hours()
+	live = s.limits.DailyBudget - used
+	return live, live - int64(reserved), left - hours
+}
+
+// nextLocked issues a permit, or returns when time alone may allow one.
+func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
+	if s.live.empty() && s.backlog.empty() {
+		return nil, forever
+	}
+	if wait := s.quietUntil.Sub(now); wait > 0 {
+		return nil, s.throttleLocked(now, wait, "the upstream has asked for a pause")
+	}
+	forLive, forBacklog, again := s.allowanceLocked()
+	if forLive <= 0 {
+		return nil, s.throttleLocked(now, again, "the daily budget is used up")
+	}
+	if forBacklog <= 0 && s.live.empty() {
+		return nil, s.throttleLocked(now, again, "what is left of the daily budget is kept for live data")
+	}
+	if s.outage != nil {
+		return s.nextProbeLocked(now)
+	}
+	size := min(s.window.batchBytes(), int64(s.settings.Load().Limit.Bytes))
+	if s.limits.Rate > 0 {
+		size = min(size, max(s.limits.Rate/8, 1))
+	}
+	// Each queue may fill the window by itself, so neither waits for the other's acknowledgements.
+	var live, backlog *flow
+	if s.live.inFlight.bytes < s.window.bytes {
+		live = s.live.next(0)
+	}
+	if s.backlog.inFlight.bytes < s.window.bytes && forBacklog > 0 {
+		backlog = s.backlog.next(4 * size)
+	}
+	switch wait := s.rate.wait(now); {
+	case live != nil && s.share.rate > 0 && s.share.wait(now) == 0: // within its share, whatever others owe
+		p := s.issueLocked(live.first(), true, min(size, forLive, int64(s.share.rate/4)+1))
+		p.shared = true
+		s.share.take(now, p.charged)
+		return p, 0
+	case live == nil && backlog == nil:
+		return nil, forever
+	case wait > 0:
+		if live != nil && s.share.rate > 0 {
+			wait = min(wait, s.share.wait(now))
+		}
+		return nil, s.throttleLocked(now, wait, "the rate limit is reached")
+	case live != nil && (backlog == nil || s.limits.Rate == 0 || live.priority > backlog.priority):
+		return s.issueLocked(live.first(), true, min(size, forLive)), 0
+	}
+	return s.issueLocked(backlog.first(), false, min(size, forBacklog)), 0
+}
+
+// throttleLocked records why entries must wait, and returns wait. The state is shown a second longer, so
+// that it does not flicker from batch to batch.
+func (s *scheduler) throttleLocked(now time.Time, wait time.Duration, why string) time.Duration {
+	if now.After(s.throttleUntil) {
+		s.throttle.since = now
+	}
+	s.throttle.state, s.throttle.why, s.throttleUntil = Throttled, why, now.Add(wait+time.Second)
+	return wait
+}
+
+// cancelBatches aborts the batches of the chosen clients.
+func (s *scheduler) cancelBatches(chosen func(client) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p := range s.permits {
+		if chosen(p.entry.client) {
+			p.cancel()
+		}
+	}
+}

@@ -1,0 +1,216 @@
+package lanes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// freeRestarts is how often in a row a batch is sent again without a pause after upstream.ErrRestart.
+const freeRestarts = 3
+
+// unrecorded is a loss that must be in a gap record before its track may advance to an offset.
+type unrecorded struct {
+	gap   streams.Gap
+	track int
+	to    int64
+}
+
+// settleLocked moves the track past the messages of a batch that need no further attempt. If those are
+// not all, the track's later batches are void and it starts again when they have ended.
+func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r upstream.Result, void bool) {
+	t.cutShort = true
+	if !void && f.current() { // otherwise the offsets belong to other messages by now
+		err := f.acceptLocked(ctx, t, r)
+		if err != nil && ctx.Err() == nil {
+			f.faultLocked(err)
+		} else if len(t.fates) > 0 {
+			f.fault = nil
+		}
+		t.cutShort = err != nil || r.Err != nil
+	} else if void {
+		f.lane.count(t.permit.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
+	}
+	if o := f.overtaking; o != nil && t.track == mainTrack {
+		o.mainKnown = !t.cutShort
+	}
+	if f.halted[t.track] = f.halted[t.track] || t.cutShort; f.last[t.track] == t {
+		f.last[t.track], f.halted[t.track] = nil, false
+	}
+	t.previous = nil
+	close(t.settled)
+}
+
+// acceptLocked cuts the batch's fates to those that are settled, and accounts for them.
+func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r upstream.Result) (err error) {
+	counts := Counts{Sent: int64(t.outgoing)}
+	if r.Accepted > 0 {
+		f.acknowledgedBy(t.permit.entry, int64(r.Accepted))
+	}
+	switch rejected := rejection(r.Err); {
+	case errors.Is(r.Err, errNoTraceTopic):
+		counts.Sent = 0
+		for i := range t.fates {
+			if t.fates[i] == outgoing {
+				t.fates[i] = filtered
+			}
+		}
+	case r.Accepted == t.outgoing:
+	case rejected != nil:
+		t.cutAfter(r.Accepted)
+		f.maxInFlight, f.acceptedRun = max(f.acceptedRun, 1), 0
+		err = f.parkNext(ctx, t, rejected)
+	case errors.Is(r.Err, upstream.ErrRestart):
+		t.cutAfter(r.Accepted)
+		if f.restarts = min(f.restarts+1, freeRestarts+1); f.restarts > freeRestarts {
+			err = r.Err // shown as a stall for as long as it lasts
+		}
+	default:
+		t.cutAfter(r.Accepted)
+		counts.Failures++
+	}
+	return errors.Join(f.accountLocked(ctx, t, counts, !r.Unconfirmed), err)
+}
+
+// cutAfter drops the fates from the first outgoing message on that was not accepted.
+func (t *transmission) cutAfter(accepted int) {
+	t.fates = t.fates[:slices.IndexFunc(t.fates, func(f fate) bool {
+		if f == outgoing {
+			accepted--
+		}
+		return accepted < 0
+	})]
+}
+
+// acknowledgedBy records which upstream has accepted n messages.
+func (f *forwarder) acknowledgedBy(e *entry, n int64) {
+	f.restarts, f.acceptedRun = 0, f.acceptedRun+n
+	if f.maxInFlight > 0 {
+		f.maxInFlight += n
+	}
+	via := f.via.Load()
+	if e.scheduler == via.scheduler {
+		return
+	}
+	for i := range f.entries {
+		if e == &f.entries[i] {
+			if via == &f.entries[0] {
+				via.scheduler.countFailover()
+			}
+			f.log().Info("forwarding has switched upstreams", "from", via.scheduler.name, "to", e.scheduler.name)
+			f.via.Store(e)
+		}
+	}
+}
+
+// parkNext reads the first message without a fate again, and parks it.
+func (f *forwarder) parkNext(ctx context.Context, t *transmission, rejected *upstream.RejectedError) error {
+	at := t.from + int64(len(t.fates))
+	next := span{from: at, to: at + 1}
+	b := takeBatch(next)
+	defer b.free()
+	if _, err := b.fill(f.lane.set.read, f.queue, next, spool.Limit{Messages: 1, Bytes: 1}); err != nil || len(b.read) == 0 {
+		return err // a message that is gone is accounted for by the next batch
+	}
+	return f.park(ctx, t, &b.read[0], rejected)
+}
+
+// park hands m, the first message without a fate, to the dead letters.
+func (f *forwarder) park(ctx context.Context, t *transmission, m *message.Message, rejected *upstream.RejectedError) (err error) {
+	o, fate := &f.lane.set.o, parked
+	if o.Defer != nil && !rejected.NotBefore.IsZero() {
+		fate, err = held, o.Defer(ctx, f.lane.upstream, m, rejected.NotBefore)
+	} else {
+		err = o.Letters.Park(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected.Reason)
+	}
+	if err != nil {
+		return fmt.Errorf("%w at offset %d, refused with %q: %w", errPoison, m.QueueOffset, rejected.Reason, err)
+	}
+	t.fates = append(t.fates, fate)
+	return nil
+}
+
+// blockingKey returns the key that a rejection of m blocks, or nil if it blocks none.
+func blockingKey(p *streams.Policy, m *message.Message) []byte {
+	if p.Poison != streams.BlockKey {
+		return nil
+	}
+	if key, _ := message.Property(m.Properties, p.OrderingKey); key != nil {
+		return key
+	}
+	return []byte{}
+}
+
+// accountLocked counts the fates and moves the track past them. confirmed is false if the upstream may
+// still lose the accepted messages.
+func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts, confirmed bool) error {
+	var of [parked + 1]int64
+	gap, run := streams.Gap{Cause: streams.Superseded}, t.from
+	for i, fate := range t.fates {
+		at := t.from + int64(i)
+		if of[fate]++; fate == superseded {
+			if gap.Count == 0 {
+				gap.From = at
+			}
+			gap.To, gap.Count, gap.Bytes = at+1, gap.Count+1, gap.Bytes+int64(t.superseded[gap.Count])
+		}
+		if fate != outgoing {
+			run = at + 1
+		} else if confirmed && (i+1 == len(t.fates) || t.fates[i+1] != outgoing) {
+			f.lane.set.o.Streams.Acknowledged(f.lane.upstream, f.queue, run, at+1)
+		}
+	}
+	own := int64(len(t.fates)) - of[otherTrack]
+	if t.track == liveTrack {
+		f.ahead += own
+	} else {
+		f.ahead = max(f.ahead-of[otherTrack], 0)
+	}
+	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
+	f.lane.count(t.permit.entry.scheduler, c, own)
+	if f.owed != nil && gap.Count == 0 { // of the other track
+		f.advance(t.track, t.from+int64(len(t.fates)))
+		return nil
+	}
+	if err := f.recordLossLocked(ctx); err != nil {
+		return err
+	}
+	f.owed = &unrecorded{gap, t.track, t.from + int64(len(t.fates))}
+	return f.recordLossLocked(ctx)
+}
+
+// recordLossLocked writes the gap record that is owed, if any, and then advances its track.
+func (f *forwarder) recordLossLocked(ctx context.Context) error {
+	if f.owed == nil {
+		return nil
+	}
+	if gap := f.owed.gap; gap.Count > 0 {
+		gap.Topic, gap.Queue, gap.Upstream = f.queue.Topic(), f.queue.ID(), f.lane.upstream
+		if err := f.lane.set.o.Streams.Lost(ctx, gap); err != nil {
+			return fmt.Errorf("cannot record %d %s messages: %w", gap.Count, gap.Cause, err)
+		}
+	}
+	f.advance(f.owed.track, f.owed.to)
+	f.owed = nil
+	return nil
+}
+
+// pauseLive gives the backlog its share of the forwarder's time after a live batch that took so long.
+func (f *forwarder) pauseLive(took time.Duration) {
+	if f.overtaking == nil || !f.current() {
+		return
+	}
+	share := max(f.settings().FreshShare, 0.01)
+	pause := min(time.Duration(float64(took)*(1-share)/share), maxLivePause)
+	if f.spanFrom(liveTrack, 0, f.queue.Max()).empty() {
+		pause = max(pause, minLivePause)
+	}
+	f.overtaking.liveDue = time.Now().Add(pause)
+}

@@ -1,0 +1,313 @@
+package lanes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A transmission is one batch of a forwarder, from reading to settling. It does not keep the messages,
+// so a large window costs little memory.
+type transmission struct {
+	span
+	permit *permit
+	route  *route
+	policy *streams.Policy
+
+	fates      []fate  // of the messages from span.from on
+	superseded []int32 // record sizes of those with that fate
+	outgoing   int     // number of those that are sent
+	full       bool    // the permit's limit has left messages for the next batch
+
+	previous *transmission // of the track, if it was in flight when this one began; nil once it is settled
+	settled  chan struct{}
+	cutShort bool // not all messages were settled; valid once settled is closed
+}
+
+// use reads a batch, sends it, and settles it after the earlier batches of its track.
+func (f *forwarder) use(ctx context.Context, p *permit) {
+	f.mu.Lock()
+	if f.starting { // for a permit of another upstream
+		f.unlock()
+		return
+	}
+	f.starting = true
+	t, b := f.readLocked(ctx, p)
+	if t == nil {
+		f.starting = false
+		f.planLocked(ctx)
+		f.unlock()
+		return
+	}
+	divert := f.divertLocked(p.entry)
+	f.unlock()
+
+	divert()
+	began := time.Now()
+	pending := f.start(t, b)
+	rest := f.lane.set.pacer.restAfter(time.Since(began))
+	if t.track == liveTrack || t.policy.Ack == protocol.LevelUpstream { // in the latter case producers wait for it
+		rest = 0
+	}
+	f.mu.Lock()
+	f.notBefore = later(f.notBefore, time.Now().Add(rest))
+	if p.pipelined() {
+		f.starting = false
+		f.planLocked(ctx)
+	}
+	f.unlock()
+
+	result, void := t.wait(pending)
+	f.mu.Lock()
+	defer f.unlock()
+	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
+		f.pauseLive(time.Since(began))
+	}
+	if !p.pipelined() {
+		f.starting = false
+	}
+	f.planLocked(ctx)
+}
+
+// wait returns the result of the batch once the earlier ones are settled. void means that one of those was
+// cut short, so this batch will be sent again whatever its result.
+func (t *transmission) wait(pending upstream.Pending) (r upstream.Result, void bool) {
+	if t.previous != nil {
+		if t.outgoing == 0 {
+			t.permit.awaitOthers()
+		}
+		<-t.previous.settled
+		void = t.previous.cutShort
+	}
+	if r = pending.Wait(); void {
+		r = upstream.Result{}
+	}
+	t.permit.complete(r)
+	return r, void
+}
+
+// readLocked returns the next batch, or nil if there is none. It releases mu while it waits for
+// conflicting batches.
+func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *batch) {
+	track := mainTrack
+	if p.live && f.liveNext {
+		track, p.limit.Messages = liveTrack, min(p.limit.Messages, liveBatch)
+	}
+	for other := f.conflict(p, track); other != nil; other = f.conflict(p, track) {
+		f.unlock()
+		p.awaitOthers()
+		<-other.settled
+		f.mu.Lock()
+	}
+	if !f.maySend(p, track) || ctx.Err() != nil {
+		p.weigh(0, 0)
+		return nil, nil
+	}
+	t := &transmission{
+		span: f.nextSpan(track, f.allowedEnd(f.queue.Max())), permit: p, route: f.route,
+		policy: f.lane.set.o.Policy(f.queue.Topic()), previous: f.last[track], settled: make(chan struct{}),
+	}
+	b := takeBatch(t.span)
+	err := f.fill(ctx, t, b)
+	if err != nil && t.previous == nil && len(t.fates) == 0 {
+		f.faultLocked(err)
+	}
+	// A message that needs attention is handled when it is the first unsettled one.
+	f.halted[track] = t.previous != nil && (err != nil || len(t.fates) == 0)
+	if len(t.fates) == 0 {
+		p.weigh(0, 0)
+		b.free()
+		return nil, nil
+	}
+	t.full, t.outgoing = t.from+int64(len(t.fates)) < t.to, len(b.out)
+	t.to, f.last[track] = t.from+int64(len(t.fates)), t
+	if o := f.overtaking; o != nil {
+		o.reach[track] = max(o.reach[track], t.to)
+	}
+	p.weigh(len(b.copied), b.bytes)
+	return t, b
+}
+
+// conflict returns a batch that must be settled before the permit is used, or nil.
+func (f *forwarder) conflict(p *permit, track int) *transmission {
+	for _, t := range f.last {
+		if t == nil {
+			continue
+		}
+		overtakesOldValues := track == liveTrack && t.track == mainTrack && f.overtaking != nil && f.overtaking.newest != nil
+		if t.permit.entry != p.entry || t.permit.sender != p.sender || overtakesOldValues {
+			return t
+		}
+	}
+	return nil
+}
+
+// maySend reports whether the plan for which the permit was issued still holds.
+func (f *forwarder) maySend(p *permit, track int) bool {
+	if f.paused || f.route == nil || f.route != f.lane.route.Load() || f.route.err != nil || !f.current() || f.owed != nil || f.fault != nil && time.Now().Before(f.notBefore) {
+		return false
+	}
+	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, f.queue.Max()).empty() {
+		return false
+	}
+	for i := range f.entries {
+		if &f.entries[i] == p.entry {
+			f.entries[:i].withdraw()
+			f.entries[i+1:].withdraw()
+			return true
+		}
+	}
+	return false
+}
+
+// fill reads messages into b and decides their fates. If there is an error, it concerns the first message
+// without a fate.
+func (f *forwarder) fill(ctx context.Context, t *transmission, b *batch) error {
+	if t.empty() {
+		return nil
+	}
+	goneTo, err := b.fill(f.lane.set.read, f.queue, t.span, t.permit.limit)
+	switch {
+	case !f.current():
+		return nil
+	case err != nil:
+		return err
+	case len(b.read) > 0:
+		return f.judge(ctx, t, b)
+	case t.previous != nil:
+		return nil
+	}
+	from := max(t.from, f.lane.set.o.Streams.Floor(f.queue))
+	f.owed = &unrecorded{track: t.track, to: goneTo}
+	// Both tracks pass the holes in a partial split. Only the main track reports them.
+	if from < goneTo && (t.track == mainTrack || t.in.whole()) {
+		f.log().Error("messages are gone from the spool before they were forwarded", "from", from, "to", goneTo)
+		f.owed.gap = streams.Gap{From: from, To: goneTo, Count: goneTo - from, Cause: streams.Damaged}
+	}
+	return f.recordLossLocked(ctx)
+}
+
+// maxHoldingTime bounds how long one batch hands messages to the dead letters, each with a flush.
+const maxHoldingTime = 250 * time.Millisecond
+
+// judge decides the fates of as many messages as the permit allows.
+func (f *forwarder) judge(ctx context.Context, t *transmission, b *batch) error {
+	began, letters := time.Now(), f.lane.set.o.Letters.Concerns(f.lane.upstream, f.queue.Topic())
+	var newest newest
+	if f.overtaking != nil && t.track == liveTrack && !f.overtaking.newest.full() {
+		newest = f.overtaking.newest
+	}
+	t.fates = make([]fate, 0, len(b.read))
+	for i := range b.read {
+		m := &b.read[i]
+		if i > 0 && (b.bytes > t.permit.limit.Bytes || letters && time.Since(began) > maxHoldingTime) {
+			break
+		}
+		fate, err := f.fateOf(ctx, t, m, letters)
+		if err != nil {
+			return err
+		}
+		switch fate {
+		case superseded:
+			t.superseded = append(t.superseded, m.StoreSize)
+		case outgoing:
+			if err := b.add(m, t.route.transform); err != nil {
+				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
+					return nil
+				}
+				return f.park(ctx, t, m, &upstream.RejectedError{Reason: err.Error()})
+			}
+			if newest != nil {
+				newest.note(t.in.keyOf(m.Properties), m.QueueOffset)
+			}
+		}
+		t.fates = append(t.fates, fate)
+	}
+	return nil
+}
+
+func (f *forwarder) fateOf(ctx context.Context, t *transmission, m *message.Message, askLetters bool) (fate, error) {
+	switch o := f.overtaking; {
+	case t.in.track(m.Properties) != t.track:
+		return otherTrack, nil
+	case !t.route.wants(m.Properties):
+		if localOnly(m.Properties) {
+			return local, nil
+		}
+		return filtered, nil
+	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
+		return superseded, nil
+	case askLetters:
+		taken, err := f.lane.set.o.Letters.Hold(ctx, f.lane.upstream, m, blockingKey(t.policy, m))
+		if err != nil {
+			return held, fmt.Errorf("%w at offset %d: %w", errPoison, m.QueueOffset, err)
+		}
+		if taken {
+			return held, nil
+		}
+	}
+	return outgoing, nil
+}
+
+// divertLocked returns a function that reports the messages which another upstream of the route may have
+// too. The function may block, so it is called without mu.
+func (f *forwarder) divertLocked(via *entry) func() {
+	if len(f.entries) == 1 || f.sentVia == via {
+		return func() {}
+	}
+	f.sentVia = via
+	all, name, q := f.entries, f.lane.upstream, f.queue
+	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, q.Max()).from}
+	return func() {
+		for i := range all {
+			if e := &all[i]; e != via && e.scheduler.deliveries != nil {
+				for track, offset := range from {
+					e.scheduler.deliveries.Divert(e.source(name, q.Topic(), q.ID(), track), offset)
+				}
+			}
+		}
+	}
+}
+
+// errNoTraceTopic is the result of traces that the upstream has no topic for. They count as filtered.
+var errNoTraceTopic = fmt.Errorf("%w: the upstream has no trace topic", upstream.ErrRestart)
+
+// start gives the batch to the sender and frees its memory.
+func (f *forwarder) start(t *transmission, b *batch) upstream.Pending {
+	defer b.free()
+	p := t.permit
+	if t.outgoing == 0 {
+		return upstream.Result{}
+	}
+	if f.queue.Topic() == message.TopicTrace {
+		if n, err := p.sender.Queues(p.ctx, t.route.topic); n == 0 {
+			return upstream.Result{Err: cmp.Or(err, errNoTraceTopic)}
+		}
+	}
+	return p.start(upstream.Batch{
+		Source: p.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
+		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy), Messages: b.out,
+	})
+}
+
+func compressionOf(p *streams.Policy) upstream.Compression {
+	return cmp.Or(upstream.Compression(p.Compression), upstream.Auto)
+}
+
+// orderingKeyOf returns the value for upstream.Batch.OrderingKey.
+func orderingKeyOf(p *streams.Policy) string {
+	if p.Order == streams.OrderQueue {
+		return ""
+	}
+	return p.OrderingKey
+}
+
+// errPoison marks the errors of a forwarder that cannot get past a rejected message.
+var errPoison = errors.New("cannot put a message aside")
