@@ -8,15 +8,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func TestMain(m *testing.M) {
-	// The shared zstd encoder creates a channel on first use, which must not belong to a bubble.
-	if _, err := cargo.Compress(nil, cargo.Zstd, []byte("x")); err != nil {
-		panic(err)
-	}
 	goleak.VerifyTestMain(m)
 }
 

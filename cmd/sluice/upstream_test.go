@@ -31,9 +31,20 @@ func TestUpstreamCommands(t *testing.T) {
 	says("upstream drain core --timeout 100ms", exitFailure, "not drained yet")
 	says("upstream profile core default", exitOK, "now uses profile default")
 	says("upstream drain core --timeout 1m", exitOK, "core is drained")
-	says("upstream list", exitOK, "next demo 3")
+	says("upstream list", exitOK, "next takes over from core")
 	says("upstream discard next", exitUsage, "--yes")
-	says("upstream discard next --yes", exitOK, "discarded 3 messages")
+	says("upstream discard next --yes", exitOK, "discarded 0 messages")
+	says("upstream discard next --yes", exitUsage, "no upstream") // the transfer is cancelled
+	says("upstream replay core", exitUsage, "--since")
+	says("upstream replay core --since 1h --topic other", exitUsage, "no lane")
+	says("upstream replay core --since 1h --topic de*", exitOK, "4 messages will be sent to core again")
+	says("upstream drain core --timeout 1m", exitOK, "core is drained")
+	says("upstream dismiss core", exitOK, "possible loss of 0 messages")
+	says("upstream profile core drip", exitOK, "now uses profile drip")
+	for range 3 {
+		send()
+	}
+	says("upstream discard core --yes", exitOK, "discarded")
 	says("gaps", exitOK, "discarded")
 	says("upstream discard nobody --yes", exitUsage, "no upstream")
 }

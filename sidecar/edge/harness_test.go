@@ -16,7 +16,6 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
@@ -26,14 +25,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The shared zstd encoder and decoder create channels on first use, which must not belong to a bubble.
-	packed, err := cargo.Compress(nil, cargo.Zstd, []byte("x"))
-	if err == nil {
-		_, err = cargo.Decompress(nil, cargo.Zstd, packed, 1)
-	}
-	if err != nil {
-		panic(err)
-	}
 	goleak.VerifyTestMain(m)
 }
 

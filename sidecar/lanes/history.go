@@ -95,6 +95,24 @@ func (all records) setHeir(name, heir string) {
 	all[name] = r
 }
 
+// replaceHeir redirects the transfers to one upstream to another, or with an empty name cancels them.
+func (all records) replaceHeir(old, heir string) {
+	for name, r := range all {
+		if r.Heir == old {
+			all.setHeir(name, heir)
+		}
+	}
+}
+
+func (all records) isHeir(name string) bool {
+	for _, r := range all {
+		if r.Heir == name {
+			return name != ""
+		}
+	}
+	return false
+}
+
 // succeed records that heir takes over cursors of old.
 func (all records) succeed(old, heir string) {
 	r := all[heir]

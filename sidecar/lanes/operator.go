@@ -19,14 +19,14 @@ var ErrUnknown = errors.New("wrong name")
 
 var upstreamName = regexp.MustCompile(`^[\w-]{1,64}$`)
 
-// cursorsOf fails for a name that is neither configured nor an orphan's.
+// cursorsOf fails for a name that is neither configured, nor an orphan's, nor the target of a transfer.
 func (s *Set) cursorsOf(name string) (cursors []*spool.Cursor, err error) {
 	for c := range s.cursors() {
 		if c.Name() == name {
 			cursors = append(cursors, c)
 		}
 	}
-	if cursors == nil {
+	if cursors == nil && !s.history.load().isHeir(name) {
 		_, err = s.scheduler(name)
 	}
 	return cursors, err
@@ -109,9 +109,9 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 			orphans.cursors = append(orphans.cursors, c)
 		}
 	}
-	previous := s.history.load()[from].Heir
-	if err := s.history.update(func(all records) { all.setHeir(from, to); all.setHeir(to, "") }); err != nil {
-		s.saveHistory(func(all records) { all.setHeir(from, previous) })
+	previous := s.history.load()
+	if err := s.history.update(func(all records) { all.replaceHeir(from, to); all.setHeir(from, to); all.setHeir(to, "") }); err != nil {
+		s.saveHistory(func(all records) { clear(all); maps.Copy(all, previous) })
 		return 0, fmt.Errorf("cannot save the transfer: %w", err)
 	}
 	delete(s.releases, from)
@@ -126,7 +126,7 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 
 // Discard gives up all that waits for an upstream, and its dead letters; or with orphansOnly what
 // no lane leads to it any more. It returns the number of messages. Each gap record is durable before
-// its cursor moves. A batch that is under way may still arrive.
+// its cursor moves. A batch that is under way may still arrive. It cancels transfers from and to the upstream.
 func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messages int64, err error) {
 	s.operating.Lock()
 	defer s.operating.Unlock()
@@ -148,7 +148,7 @@ func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messa
 			return messages, err
 		}
 		s.releases[name] = release{how: discarded, when: time.Now()}
-		s.saveHistory(func(all records) { all.setHeir(name, "") })
+		s.saveHistory(func(all records) { all.setHeir(name, ""); all.replaceHeir(name, "") })
 	}
 	return messages, s.removeOrphans(name, cursors)
 }
