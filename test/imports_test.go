@@ -27,7 +27,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock"}},
 }
 
 // neighbours are the arrows inside a row.

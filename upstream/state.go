@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"hash/maphash"
 	"sort"
-	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -17,7 +17,7 @@ import (
 //
 //	First ── acknowledged ── Acked ── unknown outcome ── Sent ── in flight or unsent ── savedSent
 type deliveryState struct {
-	mu sync.Mutex
+	mu longlock.Mutex
 	Note
 	ledger *Ledger
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -37,7 +37,7 @@ type forwarder struct {
 	via   atomic.Pointer[entry]    // that got the last acknowledgement
 
 	// mu is held over disk I/O, but never while a sender runs. It is released by unlock.
-	mu sync.Mutex
+	mu longlock.Mutex
 	position
 	overtaking *overtaking // nil until the first split is considered
 	route      *route

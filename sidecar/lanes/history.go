@@ -14,9 +14,13 @@ import (
 // history durably holds what is known about each upstream name beyond the current settings. Changes need
 // Set.operating; reading needs no lock.
 type history struct {
-	file    *stateFile[records]
+	file    *stateFile[historyFile]
 	current atomic.Pointer[records]
 	unsaved bool
+}
+
+type historyFile struct {
+	Upstreams records `json:"upstreams"`
 }
 
 // records are by upstream name. A value that history has returned must not be changed.
@@ -42,12 +46,12 @@ type filterUse struct {
 const maxFilterUses = 256
 
 func (h *history) open(fs segment.FS, path string, log *slog.Logger) error {
-	h.file = newStateFile[records](fs, path)
+	h.file = newStateFile[historyFile](fs, path)
 	loaded, err := h.file.load(log)
 	if err != nil {
 		return fmt.Errorf("cannot read the history of upstreams: %w", err)
 	}
-	h.current.Store(&loaded)
+	h.current.Store(&loaded.Upstreams)
 	return nil
 }
 
@@ -64,7 +68,7 @@ func (h *history) update(change func(records)) error {
 		return nil
 	}
 	h.current.Store(&next)
-	err := h.file.save(next)
+	err := h.file.save(historyFile{next})
 	h.unsaved = err != nil
 	return err
 }

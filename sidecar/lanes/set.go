@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -74,7 +75,7 @@ type Set struct {
 	due     notifier     // wakes maintain
 	losses  lossQueue
 
-	operating sync.Mutex // one change of settings or cursors at a time
+	operating longlock.Mutex // one change of settings or cursors at a time
 	history   history
 	releases  map[string]release // by upstream
 	retiring  map[laneKey]release
