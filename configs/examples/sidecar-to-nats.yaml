@@ -1,5 +1,5 @@
 # An edge host in front of NATS JetStream. The topic flights goes to the subject EDGE.flights
-# of the stream EDGE; the message's unique key goes along as Nats-Msg-Id.
+# of the stream EDGE; the message's unique key goes along as Sluice-Unique-Key.
 roles: [sidecar]
 data: /var/lib/sluice
 
