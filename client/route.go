@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"weak"
 
 	"github.com/sluicemq/sluice/client/rebalance"
 	"github.com/sluicemq/sluice/protocol"
@@ -122,29 +123,72 @@ func (r *Route) equal(o *Route) bool {
 		maps.EqualFunc(r.brokers, o.brokers, maps.Equal[map[int64]string, map[int64]string])
 }
 
-// routeTable holds the last route known of each topic in use.
+// routeTable holds the last route known of each topic in use. Most topics have the same queues on the
+// same brokers, so it keeps a shared layout for each topic, and a Route only while a caller does.
 type routeTable struct {
-	mu     sync.RWMutex
-	routes map[string]*Route
+	mu      sync.RWMutex
+	routes  map[string]routeEntry
+	layouts []*Route // the most recent distinct ones
 }
 
-func newRouteTable() *routeTable { return &routeTable{routes: make(map[string]*Route)} }
+type routeEntry struct {
+	layout *Route // with empty topic names
+	route  weak.Pointer[Route]
+}
+
+const maxRecentLayouts = 32
+
+func newRouteTable() *routeTable { return &routeTable{routes: make(map[string]routeEntry)} }
+
+// withTopic returns a copy of the route for another topic.
+func (r *Route) withTopic(topic string) *Route {
+	c := &Route{Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers}
+	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read} {
+		for i := range queues {
+			queues[i].Topic = topic
+		}
+	}
+	return c
+}
 
 func (t *routeTable) get(topic string) *Route {
 	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.routes[topic]
+	entry := t.routes[topic]
+	t.mu.RUnlock()
+	if r := entry.route.Value(); r != nil || entry.layout == nil {
+		return r
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.getLocked(topic)
+}
+
+// getLocked returns the topic's route, rebuilt if it has been collected, or nil.
+func (t *routeTable) getLocked(topic string) *Route {
+	entry := t.routes[topic]
+	r := entry.route.Value()
+	if r == nil && entry.layout != nil {
+		r = entry.layout.withTopic(topic)
+		t.routes[topic] = routeEntry{entry.layout, weak.Make(r)}
+	}
+	return r
 }
 
 // put stores a route unless it equals the one that is there, so that holders of
 // an unchanged route can compare pointers.
 func (t *routeTable) put(r *Route) (kept *Route, changed bool) {
+	layout := r.withTopic("")
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old := t.routes[r.Topic]; old != nil && old.equal(r) {
-		return old, false
+	if old := t.routes[r.Topic].layout; old != nil && old.equal(layout) {
+		return t.getLocked(r.Topic), false
 	}
-	t.routes[r.Topic] = r
+	if i := slices.IndexFunc(t.layouts, layout.equal); i >= 0 {
+		layout = t.layouts[i]
+	} else {
+		t.layouts = append(slices.Delete(t.layouts, 0, max(len(t.layouts)+1-maxRecentLayouts, 0)), layout)
+	}
+	t.routes[r.Topic] = routeEntry{layout, weak.Make(r)}
 	return r, true
 }
 
@@ -166,8 +210,8 @@ func (t *routeTable) addresses(all bool) []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	found := make(map[string]bool)
-	for _, r := range t.routes {
-		for _, members := range r.brokers {
+	for _, entry := range t.routes {
+		for _, members := range entry.layout.brokers {
 			for id, addr := range members {
 				if all || id == masterID {
 					found[addr] = true

@@ -2,6 +2,7 @@ package client
 
 import (
 	"net"
+	"runtime"
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -117,5 +118,21 @@ func TestChooseIP(t *testing.T) {
 		if got := chooseIP(tt.addrs).String(); got != tt.want {
 			t.Errorf("%v: %s, want %s", tt.addrs, got, tt.want)
 		}
+	}
+}
+
+func TestCollectedRouteIsRebuiltFromASharedLayout(t *testing.T) {
+	table := newRouteTable()
+	held, _ := table.put(newRoute("held", twoBrokers("", 6, 6)))
+	table.put(newRoute("idle", twoBrokers("", 6, 6)))
+	runtime.GC()
+	if table.routes["idle"].route.Value() != nil || table.routes["idle"].layout != table.routes["held"].layout {
+		t.Error("an idle topic keeps a route or a layout of its own")
+	}
+	if r := table.get("idle"); r.Topic != "idle" || !r.equal(newRoute("idle", twoBrokers("", 6, 6))) {
+		t.Errorf("rebuilt as %+v", r)
+	}
+	if table.get("held") != held || table.get("unknown") != nil {
+		t.Error("a route in use was replaced, or an unknown one invented")
 	}
 }
