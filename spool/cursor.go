@@ -24,7 +24,6 @@ type Cursor struct {
 	name  string
 	queue *Queue
 	since int64 // log offset where the topic was deleted last, before the cursor was made
-	set   *cursorSet
 
 	offset  atomic.Int64
 	durable atomic.Int64
@@ -48,7 +47,6 @@ type cursorSet struct {
 	wake   chan struct{}
 
 	saving sync.Mutex
-	listed []*Cursor // the list that the file has, nil if that is unknown; guarded by saving
 
 	mu sync.Mutex
 	// all is appended to or replaced, so a copy of the slice stays valid. Lookups go through Queue.Cursors.
@@ -86,12 +84,12 @@ func (c *Cursor) Advance(to int64) {
 			break
 		}
 	}
-	c.set.changed()
+	c.queue.spool.cursors.changed()
 }
 
 // holdsFrom is the offset from which on the cursor keeps messages from being deleted.
 func (c *Cursor) holdsFrom() int64 {
-	if c.set.noRoom.Load() {
+	if c.queue.spool.cursors.noRoom.Load() {
 		// On a full disk no position can be made durable before something is
 		// deleted. What was passed was passed: at worst a restart finds the
 		// cursor below the queue's minimum and moves it there.
@@ -102,7 +100,7 @@ func (c *Cursor) holdsFrom() int64 {
 
 // standIn holds a queue from an offset on, in memory only. It is for recovery.
 func (set *cursorSet) standIn(q *Queue, at int64, until time.Time) {
-	c := &Cursor{name: "(lost)", queue: q, set: set}
+	c := &Cursor{name: "(lost)", queue: q}
 	c.offset.Store(at)
 	c.durable.Store(at)
 	if set.standIns == nil {
@@ -142,7 +140,7 @@ func (s *Spool) Cursor(name string, q *Queue, start int64) (*Cursor, error) {
 	if c := q.cursor(name); c != nil {
 		return c, nil
 	}
-	c := &Cursor{name: unique.Make(name).Value(), queue: q, since: s.deletedAt(q.topic), set: set}
+	c := &Cursor{name: unique.Make(name).Value(), queue: q, since: s.deletedAt(q.topic)}
 	c.offset.Store(start)
 	c.durable.Store(start)
 	c = set.add(c)
@@ -249,11 +247,11 @@ func (s *Spool) RemoveCursors(name string, queues ...*Queue) error {
 }
 
 // saveCursors makes all positions durable.
-func (s *Spool) saveCursors() error { return s.writeCursors(false) }
+func (s *Spool) saveCursors() error { return s.writeCursors((*positions.File).SaveList) }
 
-// writeCursors saves all positions; with settle, in the list alone. They count as durable only
+// writeCursors passes all positions to a way of saving them. They count as durable only
 // after that.
-func (s *Spool) writeCursors(settle bool) error {
+func (s *Spool) writeCursors(save func(*positions.File, positions.List) error) error {
 	set := &s.cursors
 	set.saving.Lock()
 	defer set.saving.Unlock()
@@ -263,10 +261,10 @@ func (s *Spool) writeCursors(settle bool) error {
 	for i, c := range cs {
 		offsets[i] = c.offset.Load()
 	}
-	err := set.save(cs, offsets, settle)
+	err := save(set.file, cursorList{cs, offsets})
 	if segment.NoSpace(err) {
 		s.dropBallast()
-		err = set.save(cs, offsets, settle)
+		err = save(set.file, cursorList{cs, offsets})
 	}
 	set.noRoom.Store(segment.NoSpace(err))
 	if err != nil {
@@ -280,25 +278,17 @@ func (s *Spool) writeCursors(settle bool) error {
 	return nil
 }
 
-// save writes the offsets of cs. Names are passed on only if cursors were added or removed.
-func (set *cursorSet) save(cs []*Cursor, offsets []int64, settle bool) error {
-	if !settle && len(cs) > 0 && slices.Equal(cs, set.listed) {
-		return set.file.Move(offsets)
-	}
-	at := make([]positions.Position, len(cs))
-	for i, c := range cs {
-		at[i] = positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: offsets[i], Since: c.since}
-	}
-	save := set.file.Save
-	if settle {
-		save = set.file.Settle
-	}
-	set.listed = nil
-	err := save(at)
-	if err == nil {
-		set.listed = cs
-	}
-	return err
+// A cursorList is a positions.List of cursors with the offsets that they had at one moment.
+type cursorList struct {
+	cursors []*Cursor
+	offsets []int64
+}
+
+func (l cursorList) Len() int { return len(l.cursors) }
+
+func (l cursorList) At(i int) positions.Position {
+	c := l.cursors[i]
+	return positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: l.offsets[i], Since: c.since}
 }
 
 const (
@@ -388,7 +378,7 @@ func (s *Spool) loadCursors() error {
 			continue
 		}
 		q := s.Queue(r.Topic, r.Queue)
-		c := &Cursor{name: unique.Make(r.Name).Value(), queue: q, since: s.deletedAt(q.topic), set: &s.cursors}
+		c := &Cursor{name: unique.Make(r.Name).Value(), queue: q, since: s.deletedAt(q.topic)}
 		at := r.Offset
 		if r.Since < c.since { // the power went while the topic was deleted
 			at, back = q.Min(), true

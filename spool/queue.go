@@ -15,6 +15,8 @@ type Queue struct {
 	topic *topic
 	id    int32
 
+	waited atomic.Bool // somebody may wait on grown, or watch; placed here to fill padding
+
 	next int64 // offset of the next append, guarded by Spool.appendMu
 
 	tailMu  sync.Mutex
@@ -30,7 +32,6 @@ type Queue struct {
 	pending []byte
 	packed  *pack.Queue // set once, by packedUnits
 
-	waited  atomic.Bool // somebody may wait on grown, or watch
 	mu      sync.Mutex
 	grown   chan struct{} // closed at the next growth; made by the first waiter
 	watches *Watch        // a list

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/positions"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
@@ -199,7 +200,7 @@ func (s *Spool) stop() (err error) {
 	if err := s.dispatchAll(); err != nil {
 		return err
 	}
-	err = s.writeCursors(true)
+	err = s.writeCursors((*positions.File).SettleList)
 	if segment.NoSpace(err) {
 		err = s.saveCursors()
 	}

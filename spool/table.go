@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -23,7 +24,7 @@ type table struct {
 // A topic is the queues of one name.
 type topic struct {
 	name   string
-	queues map[int32]*Queue // guarded by table.mu
+	queues []*Queue // sorted by id; guarded by table.mu
 	// deletions counts how often the topic was deleted: it wakes waiters.
 	deletions atomic.Int64
 	// deletedAt is the log offset before which the topic's records are dead:
@@ -31,12 +32,27 @@ type topic struct {
 	deletedAt int64
 }
 
+// queue returns the queue with an id, or nil. The caller holds table.mu.
+func (tp *topic) queue(id int32) *Queue {
+	if id >= 0 && int(id) < len(tp.queues) && tp.queues[id].id == id { // ids seldom have gaps
+		return tp.queues[id]
+	}
+	if at, found := tp.search(id); found {
+		return tp.queues[at]
+	}
+	return nil
+}
+
+func (tp *topic) search(id int32) (at int, found bool) {
+	return slices.BinarySearchFunc(tp.queues, id, func(q *Queue, id int32) int { return cmp.Compare(q.id, id) })
+}
+
 // lookup returns the queue, or nil. It does not allocate.
 func (t *table) lookup(name []byte, id int32) *Queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if tp := t.topics[string(name)]; tp != nil {
-		return tp.queues[id]
+		return tp.queue(id)
 	}
 	return nil
 }
@@ -58,7 +74,7 @@ func (t *table) topic(name []byte) *topic {
 func (t *table) topicLocked(name string) *topic {
 	tp := t.topics[name]
 	if tp == nil {
-		tp = &topic{name: name, queues: make(map[int32]*Queue)}
+		tp = &topic{name: name}
 		t.topics[name] = tp
 	}
 	return tp
@@ -67,16 +83,17 @@ func (t *table) topicLocked(name string) *topic {
 // queue returns a topic's queue, made if need be.
 func (t *table) queue(s *Spool, tp *topic, id int32) *Queue {
 	t.mu.RLock()
-	q := tp.queues[id]
+	q := tp.queue(id)
 	t.mu.RUnlock()
 	if q != nil {
 		return q
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if q = tp.queues[id]; q == nil {
+	if q = tp.queue(id); q == nil {
 		q = &Queue{spool: s, topic: tp, id: id}
-		tp.queues[id] = q
+		at, _ := tp.search(id)
+		tp.queues = slices.Insert(tp.queues, at, q)
 		t.created = append(t.created, q)
 		if message.IsLightQueue(tp.name) {
 			t.light++
@@ -102,17 +119,11 @@ func (s *Spool) QueuesAfter(known int) ([]*Queue, <-chan struct{}) {
 	return slices.Clone(t.created[min(known, len(t.created)):]), t.more
 }
 
-// all returns a snapshot of the queues in no order.
+// all returns the queues in the order of their creation, in a slice that must not be changed.
 func (t *table) all() []*Queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	var qs []*Queue
-	for _, tp := range t.topics {
-		for _, q := range tp.queues {
-			qs = append(qs, q)
-		}
-	}
-	return qs
+	return slices.Clip(t.created)
 }
 
 // of returns a topic and a snapshot of its queues.
@@ -123,11 +134,7 @@ func (t *table) of(name string) (*topic, []*Queue) {
 	if tp == nil {
 		return nil, nil
 	}
-	qs := make([]*Queue, 0, len(tp.queues))
-	for _, q := range tp.queues {
-		qs = append(qs, q)
-	}
-	return tp, qs
+	return tp, slices.Clone(tp.queues)
 }
 
 // validTopic tells whether a name can be a directory's. What names a client

@@ -3,8 +3,7 @@ package statefile
 import (
 	"hash/maphash"
 	"iter"
-	"maps"
-	"reflect"
+	"slices"
 
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -21,7 +20,33 @@ type View[R any] struct {
 	branches [fan]*branch[R]
 }
 
-type branch[R any] [fan]map[string]*R
+type branch[R any] [fan]leaf[R]
+
+// A leaf is a short list in no order. A map would take several times the memory.
+type leaf[R any] []entry[R]
+
+type entry[R any] struct {
+	hash uint64 // of name
+	name string
+	row  *R
+}
+
+// find returns the index of a name in l, or -1.
+func find[R any, S string | []byte](l leaf[R], hash uint64, name S) int {
+	for i := range l {
+		if l[i].hash == hash && l[i].name == string(name) {
+			return i
+		}
+	}
+	return -1
+}
+
+func get[R any, S string | []byte](l leaf[R], hash uint64, name S) *R {
+	if i := find(l, hash, name); i >= 0 {
+		return l[i].row
+	}
+	return nil
+}
 
 var seed = maphash.MakeSeed()
 
@@ -33,15 +58,17 @@ func (v *View[R]) Len() int { return v.count }
 
 // Get returns the row called name, nil when there is none.
 func (v *View[R]) Get(name string) *R {
-	return v.leaf(maphash.String(seed, name))[name]
+	hash := maphash.String(seed, name)
+	return get(v.leaf(hash), hash, name)
 }
 
 // GetBytes is Get for a name that lies in a request; it does not allocate.
 func (v *View[R]) GetBytes(name []byte) *R {
-	return v.leaf(maphash.Bytes(seed, name))[string(name)]
+	hash := maphash.Bytes(seed, name)
+	return get(v.leaf(hash), hash, name)
 }
 
-func (v *View[R]) leaf(hash uint64) map[string]*R {
+func (v *View[R]) leaf(hash uint64) leaf[R] {
 	if b := v.branches[hash%fan]; b != nil {
 		return b[hash/fan%fan]
 	}
@@ -67,8 +94,8 @@ func (v *View[R]) Since(old *View[R]) iter.Seq2[string, *R] {
 				if same(leaf, before[k]) {
 					continue
 				}
-				for name, row := range leaf {
-					if before[k][name] != row && !yield(name, row) {
+				for _, e := range leaf {
+					if get(before[k], e.hash, e.name) != e.row && !yield(e.name, e.row) {
 						return
 					}
 				}
@@ -77,9 +104,9 @@ func (v *View[R]) Since(old *View[R]) iter.Seq2[string, *R] {
 	}
 }
 
-// same says whether two maps are one.
-func same[R any](a, b map[string]*R) bool {
-	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
+// same reports whether two leaves are one.
+func same[R any](a, b leaf[R]) bool {
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
 // with returns the next version of v, in which rows are set, and those that are nil
@@ -100,15 +127,14 @@ func (v *View[R]) with(rows map[string]*R, version protocol.DataVersion) *View[R
 		leaf := &next.branches[i][k]
 		if !own[i][k] {
 			own[i][k] = true
-			if *leaf = maps.Clone(*leaf); *leaf == nil {
-				*leaf = make(map[string]*R)
-			}
+			*leaf = append(make([]entry[R], 0, len(*leaf)+1), *leaf...)
 		}
 		next.count -= len(*leaf)
-		if row == nil {
-			delete(*leaf, name)
-		} else {
-			(*leaf)[name] = row
+		if at := find(*leaf, hash, name); at >= 0 {
+			*leaf = slices.Delete(*leaf, at, at+1)
+		}
+		if row != nil {
+			*leaf = append(*leaf, entry[R]{hash, name, row})
 		}
 		next.count += len(*leaf)
 	}

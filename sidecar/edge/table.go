@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -18,14 +19,11 @@ type table struct {
 
 // A packedNote is a note with the fields that differ between queues split from those that repeat.
 type packedNote struct {
-	shared      unique.Handle[sharedFields]
-	queue       int32
-	targetQueue int32
-	offsets     [8]int64 // see offsetFields
-	cursor      string
+	shared unique.Handle[sharedFields]
+	own    string // as varints the queue, the target queue and offsetFields; then the cursor's name
 }
 
-// sharedFields are the upstream's name and a note without the fields of packedNote and the topic.
+// sharedFields are the upstream's name and a note without its topic and the fields in packedNote.own.
 type sharedFields struct {
 	upstream  string
 	note      upstream.Note
@@ -37,36 +35,45 @@ func offsetFields(n *upstream.Note) [8]*int64 {
 }
 
 func pack(name string, n upstream.Note) packedNote {
-	p := packedNote{queue: int32(n.Source.Queue), targetQueue: n.Target.QueueID, cursor: n.Site.Cursor}
-	for i, field := range offsetFields(&n) {
-		p.offsets[i], *field = *field, 0
+	own := binary.AppendVarint(make([]byte, 0, 128), int64(n.Source.Queue))
+	own = binary.AppendVarint(own, int64(n.Target.QueueID))
+	for _, field := range offsetFields(&n) {
+		own, *field = binary.AppendVarint(own, *field), 0
 	}
+	own = append(own, n.Site.Cursor...)
 	sameTopic := n.Target.Topic == n.Source.Topic
 	if sameTopic {
 		n.Target.Topic = ""
 	}
 	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = "", 0, 0, ""
-	p.shared = unique.Make(sharedFields{name, n, sameTopic})
-	return p
+	return packedNote{unique.Make(sharedFields{name, n, sameTopic}), string(own)}
 }
 
 // unpack returns the upstream's name and the note.
 func (p *packedNote) unpack(topic string) (string, upstream.Note) {
 	shared := p.shared.Value()
 	n := shared.note
-	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = topic, int(p.queue), p.targetQueue, p.cursor
+	queue, rest := cutVarint(p.own)
+	targetQueue, rest := cutVarint(rest)
+	for _, field := range offsetFields(&n) {
+		*field, rest = cutVarint(rest)
+	}
+	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = topic, int(queue), int32(targetQueue), rest
 	if shared.sameTopic {
 		n.Target.Topic = topic
-	}
-	for i, field := range offsetFields(&n) {
-		*field = p.offsets[i]
 	}
 	return shared.upstream, n
 }
 
+func cutVarint(s string) (value int64, rest string) {
+	value, size := binary.Varint([]byte(s[:min(len(s), binary.MaxVarintLen64)]))
+	return value, s[size:]
+}
+
 // sameSource reports whether two notes of one topic have the same upstream and source.
 func (p *packedNote) sameSource(other *packedNote) bool {
-	if p.queue != other.queue {
+	queue, _ := cutVarint(p.own)
+	if otherQueue, _ := cutVarint(other.own); queue != otherQueue {
 		return false
 	}
 	a, b := p.shared.Value(), other.shared.Value()

@@ -25,24 +25,22 @@ var countAtOnce int64 = 1 << 18
 // counts it from its end, so that no start waits for that.
 type account struct {
 	queue *spool.Queue
-	local bool // of a topic that is the engine's own matter, such as retries
 
 	moving sync.Mutex // held while head or counted are moved, which reads the queue; before Table.mu
 
+	local bool // of a topic that is the engine's own matter, such as retries
+
 	// Guarded by Table.mu.
+	read          bool // the queue has cursors; without them it holds nothing
+	closed        bool // its topic was deleted
 	stream        *Stream
 	head, counted int64
 	tail          spool.Tail
 	exact, mean   int64  // bytes
 	first         int64  // log offset of the message at head; unplaced until it is known
-	read          bool   // the queue has cursors; without them it holds nothing
-	closed        bool   // its topic was deleted
 	admitted      amount // on its way into the log
 	held, coming  amount // its share of the stream's
-
-	confirmed spans            // acknowledged by any upstream
-	arrivals  map[string]spans // by upstream: acknowledged, and not yet compared with the gaps
-	settled   signal
+	acks          *acks  // nil while there are none to remember and no send waits
 }
 
 const unplaced = math.MaxInt64
@@ -171,7 +169,7 @@ func (t *Table) survey(a *account) error {
 	a.head, a.counted, a.exact, a.first, a.mean, a.read = head, max(counted, head), a.exact-passed, first, mean, len(cursors) > 0
 	a.bookLocked()
 	if head != was {
-		a.settled.raise()
+		a.acks.notify()
 	}
 	return unlessGone(err)
 }

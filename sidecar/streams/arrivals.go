@@ -2,11 +2,40 @@ package streams
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
+
+// acks are the acknowledged offsets of one queue. Guarded by Table.mu.
+type acks struct {
+	confirmed spans     // acknowledged by any upstream
+	arrivals  []arrival // not yet compared with the gaps
+	settled   signal
+	awaited   bool // Confirm has used this value, so it must not be released
+}
+
+// An arrival lists the offsets that one upstream has acknowledged.
+type arrival struct {
+	upstream string
+	offsets  spans
+}
+
+func (a *account) acksLocked() *acks {
+	if a.acks == nil {
+		a.acks = new(acks)
+	}
+	return a.acks
+}
+
+// notify wakes the sends that wait for an acknowledgement. k may be nil.
+func (k *acks) notify() {
+	if k != nil {
+		k.settled.raise()
+	}
+}
 
 // Acknowledged tells that the upstream with a cursor's name has the messages of q at [from, to).
 // It is called before the cursor passes them, and not for what was parked or filtered.
@@ -18,13 +47,15 @@ func (t *Table) Acknowledged(upstream string, q *spool.Queue, from, to int64) {
 	if a == nil || from >= to || to > q.Max() { // or of a topic that was deleted
 		return
 	}
-	if a.arrivals == nil {
-		a.arrivals = map[string]spans{}
+	k := a.acksLocked()
+	i := slices.IndexFunc(k.arrivals, func(other arrival) bool { return other.upstream == upstream })
+	if i < 0 {
+		i, k.arrivals = len(k.arrivals), append(k.arrivals, arrival{upstream: upstream})
 	}
-	a.arrivals[upstream] = a.arrivals[upstream].with(span{from, to})
-	if a.stream.Policy().Ack == protocol.LevelUpstream || a.settled.c != nil {
-		a.confirmed = a.confirmed.with(span{from, to})
-		a.settled.raise()
+	k.arrivals[i].offsets = k.arrivals[i].offsets.with(span{from, to})
+	if a.stream.Policy().Ack == protocol.LevelUpstream || k.settled.c != nil {
+		k.confirmed = k.confirmed.with(span{from, to})
+		k.notify()
 	}
 }
 
@@ -36,12 +67,14 @@ func (t *Table) Confirm(ctx context.Context, q *spool.Queue, from, to int64, dea
 	if a == nil {
 		return false
 	}
-	for again := true; a.confirmed.within(from, to) < to-from; {
+	k := a.acksLocked()
+	k.awaited = true
+	for again := true; k.confirmed.within(from, to) < to-from; {
 		if !again || a.closed || !a.read || a.head >= to {
 			a.stream.unconfirmed += to - from
 			return false
 		}
-		settled := a.settled.next()
+		settled := k.settled.next()
 		t.mu.Unlock()
 		again = t.await(ctx, settled, time.Until(deadline))
 		t.mu.Lock()
@@ -55,20 +88,20 @@ func (t *Table) creditArrivals() {
 	arrived := map[int]int64{} // by index of the gap
 	t.mu.Lock()
 	for _, a := range t.list {
-		if len(a.arrivals) == 0 {
+		k := a.acks
+		if k == nil || len(k.arrivals) == 0 {
 			continue
 		}
 		floor := now.floor(a.queue).Offset
-		for upstream, list := range a.arrivals {
-			if len(list) > 0 && list[0].from < floor {
-				now.findArrivals(a.queue, upstream, list, arrived)
+		for i, from := range k.arrivals {
+			if from.offsets[0].from < floor {
+				now.findArrivals(a.queue, from.upstream, from.offsets, arrived)
 			}
-			if a.arrivals[upstream] = list.since(max(floor, a.head)); len(a.arrivals[upstream]) == 0 {
-				delete(a.arrivals, upstream)
-			}
+			k.arrivals[i].offsets = from.offsets.since(max(floor, a.head))
 		}
-		if len(a.arrivals) == 0 {
-			a.arrivals = nil // an empty map takes more memory than the rest of the account
+		k.arrivals = slices.DeleteFunc(k.arrivals, func(from arrival) bool { return len(from.offsets) == 0 })
+		if len(k.arrivals) == 0 && len(k.confirmed) == 0 && !k.awaited {
+			a.acks = nil
 		}
 	}
 	t.mu.Unlock()

@@ -130,7 +130,7 @@ func (t *Table) DeleteTopic(topic string, remove func() error) error {
 	for _, a := range t.list {
 		if a.closed = its(a); a.closed {
 			a.bookLocked()
-			a.settled.raise()
+			a.acks.notify()
 			delete(t.accounts, a.queue)
 		}
 	}

@@ -9,7 +9,6 @@ type Queue struct {
 	ID    int32
 
 	number uint32 // in the catalog
-	listed bool   // it has a number
 	min    int64  // offset of the first unit that is kept
 	max    int64  // behind the last unit
 
@@ -23,9 +22,10 @@ type Queue struct {
 	blocks []place
 	life   atomic.Uint32 // rises when blocks are given back
 
+	listed   bool  // it has a number
+	named    bool  // in the catalog
 	changed  bool  // since the last snapshot
 	unsynced int64 // with changed: offset from which on units may not be on disk
-	named    bool  // in the catalog
 	known    int   // blocks before it are in the catalog
 }
 

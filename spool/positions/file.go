@@ -38,6 +38,39 @@ func (p *Position) same(o *Position) bool {
 	return p.Name == o.Name && p.Topic == o.Topic && p.Queue == o.Queue && p.Since == o.Since
 }
 
+// A List is a sequence of positions that never changes. It lets a caller with many readers save
+// them without a copy.
+type List interface {
+	Len() int
+	At(i int) Position
+}
+
+type sliceList []Position
+
+func (l sliceList) Len() int          { return len(l) }
+func (l sliceList) At(i int) Position { return l[i] }
+
+func collect(l List) []Position {
+	at := slices.Grow([]Position(nil), l.Len())
+	for i := range l.Len() {
+		at = append(at, l.At(i))
+	}
+	return at
+}
+
+// sameReaders reports whether two lists differ in nothing but offsets.
+func sameReaders(a, b List) bool {
+	if a.Len() != b.Len() {
+		return false
+	}
+	for i := range a.Len() {
+		if p, q := a.At(i), b.At(i); !p.same(&q) {
+			return false
+		}
+	}
+	return true
+}
+
 const (
 	listFile = "cursors.json"
 	// MovesFile has the moves, in a store's directory.
@@ -55,8 +88,8 @@ type File struct {
 	fs     segment.FS
 	dir    string
 	list   *segment.StateFile
-	listed []Position // what the list has
-	sum    uint32     // that the moves refer to; of the list's text
+	listed List   // what the list has
+	sum    uint32 // that the moves refer to; of the list's text
 	moves  moves
 }
 
@@ -64,15 +97,15 @@ type File struct {
 // no sense any more and that the caller has to set aside; backup, that the list is
 // an older one, and why.
 func Open(fsys segment.FS, dir string) (f *File, at []Position, backup, lost, err error) {
-	f = &File{fs: fsys, dir: dir, list: segment.NewStateFile(fsys, filepath.Join(dir, listFile))}
+	f = &File{fs: fsys, dir: dir, listed: sliceList{}, list: segment.NewStateFile(fsys, filepath.Join(dir, listFile))}
 	found, backup, err := f.list.Load(func(text []byte) error { return f.decode(text) })
 	switch {
 	case errors.Is(err, segment.ErrStateLost):
-		f.listed, lost, err = nil, err, nil
+		f.listed, lost, err = sliceList{}, err, nil
 	case err == nil:
 		at, err = f.moved(fsys.ReadFile)
 		if errors.Is(err, syscall.EIO) {
-			at, backup, err = f.listed, fmt.Errorf("%w: %w", ErrMovesLost, err), nil
+			at, backup, err = collect(f.listed), fmt.Errorf("%w: %w", ErrMovesLost, err), nil
 		}
 	}
 	if !found || backup != nil {
@@ -111,7 +144,7 @@ func Read(readFile func(path string) ([]byte, error), dir string) ([]Position, e
 func (f *File) decode(text []byte) error {
 	var l list
 	err := segment.DecodeState(text, &l)
-	f.listed, f.sum = l.Cursors, checksum(text)
+	f.listed, f.sum = sliceList(l.Cursors), checksum(text)
 	f.moves.sequence = l.Sequence
 	return err
 }
@@ -122,7 +155,7 @@ func (f *File) moved(readFile func(string) ([]byte, error)) ([]Position, error) 
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read moves of cursors: %w", err)
 	}
-	at := append([]Position(nil), f.listed...)
+	at := collect(f.listed)
 	for i, offset := range f.moves.decode(data, f.sum, len(at)) {
 		at[i].Offset = offset // which is lower where a log lost its end
 	}
@@ -131,43 +164,39 @@ func (f *File) moved(readFile func(string) ([]byte, error)) ([]Position, error) 
 
 // Save makes positions durable. When there is no room for a reader that is new, those of
 // the others are durable nevertheless.
-func (f *File) Save(at []Position) error {
-	if len(at) > 0 && slices.EqualFunc(at, f.listed, func(a, b Position) bool { return a.same(&b) }) {
+func (f *File) Save(at []Position) error { return f.SaveList(sliceList(slices.Clone(at))) }
+
+// SaveList is Save for a List, which the File keeps.
+func (f *File) SaveList(at List) error {
+	if at.Len() > 0 && sameReaders(at, f.listed) {
 		return f.move(at)
 	}
-	err := f.Settle(at)
-	if segment.NoSpace(err) && len(f.listed) > 0 {
+	err := f.SettleList(at)
+	if segment.NoSpace(err) && f.listed.Len() > 0 {
 		return errors.Join(err, f.move(f.amongListed(at)))
 	}
 	return err
 }
 
-func (f *File) move(at []Position) error {
-	offsets := make([]int64, len(at))
-	for i := range at {
-		offsets[i] = at[i].Offset
+// move saves new offsets of the listed readers.
+func (f *File) move(at List) error {
+	err := f.moves.save(f.fs, filepath.Join(f.dir, MovesFile), f.sum, at)
+	if err == nil {
+		f.listed = at // releases the copy that Open has read
 	}
-	return f.Move(offsets)
-}
-
-// Move makes new offsets durable for the positions of the last Save or Settle, which must have
-// succeeded. They are in the same order.
-func (f *File) Move(offsets []int64) error {
-	if len(offsets) != len(f.listed) {
-		return fmt.Errorf("cannot save %d offsets for a list of %d cursors", len(offsets), len(f.listed))
-	}
-	return f.moves.save(f.fs, filepath.Join(f.dir, MovesFile), f.sum, offsets)
+	return err
 }
 
 // amongListed returns what the list has, with the offsets of at.
-func (f *File) amongListed(at []Position) []Position {
-	offsets := make(map[Position]int64, len(at))
-	for _, p := range at {
+func (f *File) amongListed(at List) sliceList {
+	offsets := make(map[Position]int64, at.Len())
+	for i := range at.Len() {
+		p := at.At(i)
 		offset := p.Offset
 		p.Offset = 0
 		offsets[p] = offset
 	}
-	listed := slices.Clone(f.listed)
+	listed := collect(f.listed)
 	for i, p := range listed {
 		p.Offset = 0
 		if offset, ok := offsets[p]; ok {
@@ -178,7 +207,10 @@ func (f *File) amongListed(at []Position) []Position {
 }
 
 // Settle makes positions durable in the list alone.
-func (f *File) Settle(at []Position) error {
+func (f *File) Settle(at []Position) error { return f.SettleList(sliceList(slices.Clone(at))) }
+
+// SettleList is Settle for a List, which the File keeps.
+func (f *File) SettleList(at List) error {
 	f.moves.sequence++
 	object, err := encodeList(at, f.moves.sequence)
 	if err != nil {
@@ -187,29 +219,31 @@ func (f *File) Settle(at []Position) error {
 	text := segment.EncodeState(object)
 	if err := f.list.Save(text); err != nil {
 		if !segment.NoSpace(err) {
-			f.listed = nil // it may be this one or that before: moves are of neither
+			f.listed = sliceList{} // it may be this one or that before: moves are of neither
 		}
 		return err
 	}
-	f.listed, f.sum = append(f.listed[:0], at...), checksum(text)
+	f.listed, f.sum = at, checksum(text)
 	return nil
 }
 
 // encodeList returns the JSON text of a list. Encoding it as one value would grow a buffer to
 // several times its size, and leave that buffer in a pool.
-func encodeList(at []Position, sequence int64) ([]byte, error) {
-	const fixed = 56 // about the bytes of a position, without its names
+func encodeList(at List, sequence int64) ([]byte, error) {
+	const fixed = 64 // about the bytes of a position, without its names
 	size := fixed
-	for i := range at {
-		size += fixed + len(at[i].Name) + len(at[i].Topic)
+	var p Position
+	for i := range at.Len() {
+		p = at.At(i)
+		size += fixed + len(p.Name) + len(p.Topic)
 	}
 	text := bytes.NewBuffer(append(make([]byte, 0, size), `{"cursors":[`...))
 	encoder := json.NewEncoder(text)
-	for i := range at {
-		if i > 0 {
+	for i := range at.Len() {
+		if p = at.At(i); i > 0 {
 			text.WriteByte(',')
 		}
-		if err := encoder.Encode(&at[i]); err != nil {
+		if err := encoder.Encode(&p); err != nil {
 			return nil, err
 		}
 		text.Truncate(text.Len() - 1) // the line end

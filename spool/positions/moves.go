@@ -66,17 +66,17 @@ func decodeSlot(b []byte, list uint32, positions int) (sequence int64, offsets [
 }
 
 // save notes where the readers of a list are.
-func (m *moves) save(fsys segment.FS, path string, list uint32, at []int64) error {
-	size := slotLen(len(at))
+func (m *moves) save(fsys segment.FS, path string, list uint32, at List) error {
+	size := slotLen(at.Len())
 	if err := m.open(fsys, path, 2*int64(size)); err != nil {
 		return err
 	}
 	be := binary.BigEndian
 	b := be.AppendUint64(make([]byte, 0, size), movesMagic)
-	b = be.AppendUint32(be.AppendUint32(b, list), uint32(len(at)))
+	b = be.AppendUint32(be.AppendUint32(b, list), uint32(at.Len()))
 	b = be.AppendUint64(b, uint64(m.sequence+1))
-	for _, offset := range at {
-		b = be.AppendUint64(b, uint64(offset))
+	for i := range at.Len() {
+		b = be.AppendUint64(b, uint64(at.At(i).Offset))
 	}
 	b = be.AppendUint32(b, checksum(b))
 	next := 1 - m.newest
