@@ -39,7 +39,7 @@ func (s *Spool) RenameCursors(names map[string]string, queues ...*Queue) error {
 	set.saving.Lock() // no save may see half of the change
 	set.remove(func(c *Cursor) bool { return replaced[c] })
 	for old, name := range renamed { // added first, so that the messages are always held
-		c := &Cursor{name: name, queue: old.queue, since: old.since, set: set}
+		c := &Cursor{name: name, queue: old.queue, since: old.since}
 		c.offset.Store(old.Offset())
 		c.durable.Store(old.Durable())
 		set.add(c)
