@@ -188,7 +188,8 @@ func (s *scheduler) failedLocked(p *permit, err error) []upstream.Remedy {
 		return nil
 	}
 	o.add(p.since, err)
-	o.backOff(u.Backoff)
+	// The time that the attempt took counts towards the wait, or timeouts would delay the recovery.
+	o.retryAt = later(p.since.Add(u.Backoff.Delay(o.failures-1)), o.untriedAt)
 	return s.escalateLocked(o, u)
 }
 

@@ -21,7 +21,7 @@ func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
 		pass(time.Hour)
 		before := s.core.seen().attempts
 		pass(2 * time.Hour)
-		within(t, "attempts of 100 lanes, 7.5 s apart and 20 ms long", s.core.seen().attempts-before, 957, 958)
+		within(t, "attempts of 100 lanes, at half of 15 s", s.core.seen().attempts-before, 959, 961)
 		want(t, "state", s.lane("t7").State, Offline)
 		s.must(s.Progressing())
 		s.core.behave(nil)

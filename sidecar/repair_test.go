@@ -1,0 +1,187 @@
+package sidecar
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+func (c *cluster) newSender() upstream.Sender {
+	c.t.Helper()
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return sender
+}
+
+// backup copies the broker's store, and returns a function that restarts the broker on that copy.
+func (c *cluster) backup() (restore func()) {
+	c.stop()
+	copied := c.t.TempDir()
+	if err := os.CopyFS(copied, os.DirFS(c.dir)); err != nil {
+		c.t.Fatal(err)
+	}
+	c.start()
+	return func() {
+		c.stop()
+		c.dir = copied
+		c.start()
+	}
+}
+
+func (c *cluster) bodiesOf(topic string) (bodies []string) {
+	for _, m := range c.read(topic)[0] {
+		bodies = append(bodies, string(m.Body))
+	}
+	return bodies
+}
+
+func (c *cluster) wantBodies(topic, want string) {
+	c.t.Helper()
+	if got := strings.Join(c.bodiesOf(topic), " "); got != want {
+		c.t.Errorf("topic %s has %q, want %q", topic, got, want)
+	}
+}
+
+func (i *instance) forward(upstream, topic, words string) {
+	i.t.Helper()
+	i.mustLines(topic, "", strings.Fields(words)...)
+	i.drained(upstream, topic)
+}
+
+func (i *instance) wantHealth(want status.Verdict) {
+	i.t.Helper()
+	if r := i.sidecar.Status(); r.Status != want {
+		i.t.Errorf("status %s with problems %q, want %s", r.Status, r.Problems, want)
+	}
+}
+
+func singleQueue(s *setup) { s.DefaultQueues = 1 }
+
+func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "busy", "a b")
+		s.forward("core", "idle", "a")
+		restore := core.backup()
+		s.forward("core", "busy", "c")
+		s.forward("core", "idle", "b c")
+		s.forward("core", "young", "a b")
+		s.stop()
+		restore()
+		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		time.Sleep(time.Minute)
+		s.forward("core", "busy", "d")
+		core.wantBodies("busy", "a b c d")
+		core.wantBodies("idle", "a b c")
+		core.wantBodies("young", "a b")
+		s.wantHealth(status.OK)
+	})
+}
+
+func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "t", "a")
+		restore := core.backup()
+		s.forward("core", "t", "b c d")
+		s.spool.Queue("t", 0).GiveUp(3) // as retention would
+		restore()
+		s.forward("core", "t", "e")
+		core.wantBodies("t", "a d e")
+		gaps := s.sidecar.streams.Gaps().Gaps
+		if len(gaps) != 1 || gaps[0].Cause != streams.UpstreamLost || gaps[0].From != 1 || gaps[0].To != 3 {
+			t.Errorf("gaps %+v", gaps)
+		}
+		s.stop()
+		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.wantHealth(status.Degraded)
+		if n, err := s.sidecar.lanes.Dismiss("core"); n != 2 || err != nil {
+			t.Errorf("dismissed %d: %v", n, err)
+		}
+		s.wantHealth(status.OK)
+	})
+}
+
+func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, func(s *setup) {
+			u := s.Upstreams["core"]
+			u.FreshShare, u.Profiles = 0.3, map[string]lanes.Profile{lanes.DefaultProfile: {Rate: 4000}}
+			s.Upstreams["core"], s.DefaultQueues = u, 1
+			s.Streams.Policies = []streams.Policy{{Name: "all", Topics: []string{"*"}, Order: streams.OrderNone, Compression: "none"}}
+		})
+		want := numbered("old", 300)
+		s.mustLines("t", "", want...)
+		time.Sleep(3 * time.Second)
+		restore := core.backup()
+		for _, body := range numbered("live", 10) {
+			time.Sleep(500 * time.Millisecond)
+			s.must("t", body)
+			want = append(want, body)
+		}
+		time.Sleep(time.Minute)
+		s.forward("core", "t", "last")
+		if got := core.bodiesOf("t"); slices.Index(got, want[len(want)-1]) > slices.Index(got, want[299]) {
+			t.Fatal("nothing has overtaken")
+		}
+		restore()
+		time.Sleep(2 * time.Minute)
+		got := core.bodiesOf("t")
+		for _, body := range append(want, "last") {
+			if !slices.Contains(got, body) {
+				t.Fatalf("%s is missing", body)
+			}
+		}
+		s.wantHealth(status.OK)
+	})
+}
+
+func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "t", "a b")
+		time.Sleep(time.Hour)
+		s.forward("core", "t", "c d")
+		s.forward("core", "other", "x")
+		if n, err := s.sidecar.lanes.Replay("core", "t*", time.Now().Add(-time.Minute)); n != 2 || err != nil {
+			t.Fatalf("replayed %d: %v", n, err)
+		}
+		s.forward("core", "t", "e")
+		core.wantBodies("t", "a b c d c d e")
+		core.wantBodies("other", "x")
+		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
+		if len(ranges) != 1 || ranges[0].Cause != upstream.CauseReplay || ranges[0].From != 2 || ranges[0].To != 4 {
+			t.Errorf("ranges %+v", ranges)
+		}
+	})
+}
+
+func TestMovingToAnotherClusterIsNoLoss(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		old, next := startCluster(t), startCluster(t) // their brokers have the same name
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": old.newSender()}, singleQueue)
+		s.forward("core", "t", "a b")
+		settings := s.sidecar.Settings()
+		u := settings.Upstreams["core"]
+		u.Sender = next.newSender()
+		settings.Upstreams = map[string]Upstream{"core": u}
+		s.sidecar.Apply(settings)
+		time.Sleep(time.Minute)
+		s.forward("core", "t", "c")
+		next.wantBodies("t", "c")
+		s.wantHealth(status.OK)
+	})
+}
