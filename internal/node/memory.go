@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"sync"
 
 	"github.com/sluicemq/sluice/configs"
@@ -21,7 +22,11 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (rest
 	}
 	floor := max(baseMemoryLimit, 16*int64(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)))
 	previous := debug.SetMemoryLimit(floor)
-	stop := afterEachGC(func() { debug.SetMemoryLimit(memoryLimit(floor, liveMemory())) })
+	limit := memoryLimit
+	if slices.Equal(c.Roles, []string{"sidecar"}) {
+		limit = sidecarMemoryLimit
+	}
+	stop := afterEachGC(func() { debug.SetMemoryLimit(limit(floor, liveMemory())) })
 	return func() {
 		stop()
 		debug.SetMemoryLimit(previous)
@@ -31,6 +36,12 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (rest
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000
 // topics, the garbage collector would run continuously. The floor holds up to two thirds live bytes.
 func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, live/4+floor/2)) }
+
+// sidecarMemoryLimit is memoryLimit for an edge host, where memory is scarcer than processor time. It
+// leaves only a sixteenth as headroom while live bytes are below the floor, and then approaches memoryLimit.
+func sidecarMemoryLimit(floor, live int64) int64 {
+	return min(memoryLimit(floor, live), max(floor, live+live/16+2*max(live-floor, 0)))
+}
 
 // liveMemory returns the bytes that the garbage collector cannot free. That includes stacks, which
 // can exceed the heap when there are many connections.

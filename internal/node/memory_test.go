@@ -55,6 +55,14 @@ func TestMemoryLimitFollowsTheHeap(t *testing.T) {
 	}
 }
 
+func TestSidecarKeepsItsMemoryLimitLonger(t *testing.T) {
+	for live, want := range map[int64]int64{20: 84, 78: 84, 96: 126, 320: 442} { // MiB
+		if got := sidecarMemoryLimit(baseMemoryLimit, live<<20); got != want<<20 {
+			t.Errorf("%d MiB with %d MiB in use, want %d", got>>20, live, want)
+		}
+	}
+}
+
 func TestStacksAreInUse(t *testing.T) {
 	const stacks, size = 100, 128 << 10
 	// Keep the live heap, which only a collection updates, out of the difference.

@@ -159,6 +159,9 @@ func (j *journal) queue(f *fields) (*Queue, error) {
 		if number != int64(len(j.queues)) {
 			return nil, fmt.Errorf("%w: queue %d is named twice", ErrDamaged, number)
 		}
+		if number > 0 && j.queues[number-1].Topic == q.Topic { // a topic's queues share one string
+			q.Topic = j.queues[number-1].Topic
+		}
 		j.queues = append(j.queues, q)
 		return q, nil
 	}
