@@ -24,7 +24,7 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (rest
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
 	if slices.Equal(c.Roles, []string{"sidecar"}) {
-		limit = sidecarMemoryLimit
+		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
 	stop := afterEachGC(func() { debug.SetMemoryLimit(limit(floor, liveMemory())) })
 	return func() {
@@ -41,6 +41,17 @@ func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, l
 // leaves only a sixteenth as headroom while live bytes are below the floor, and then approaches memoryLimit.
 func sidecarMemoryLimit(floor, live int64) int64 {
 	return min(memoryLimit(floor, live), max(floor, live+live/16+2*max(live-floor, 0)))
+}
+
+// ignoringPeaks returns limit applied to the least live bytes of the last few calls. Memory that is
+// live only briefly, such as a status report, then does not raise the limit.
+func ignoringPeaks(limit func(floor, live int64) int64) func(floor, live int64) int64 {
+	var recent [8]int64
+	return func(floor, live int64) int64 {
+		copy(recent[1:], recent[:])
+		recent[0] = live
+		return limit(floor, slices.Min(recent[:]))
+	}
 }
 
 // liveMemory returns the bytes that the garbage collector cannot free. That includes stacks, which

@@ -63,6 +63,21 @@ func TestSidecarKeepsItsMemoryLimitLonger(t *testing.T) {
 	}
 }
 
+func TestOnlyLastingGrowthRaisesTheLimit(t *testing.T) {
+	limit := ignoringPeaks(func(_, live int64) int64 { return live })
+	for i := range 20 {
+		if got := limit(0, 10+int64(i%2)*90); got > 10 {
+			t.Fatalf("a peak raised the limit to %d", got)
+		}
+	}
+	for range 7 {
+		limit(0, 100)
+	}
+	if got := limit(0, 100); got != 100 {
+		t.Errorf("limit %d after lasting growth", got)
+	}
+}
+
 func TestStacksAreInUse(t *testing.T) {
 	const stacks, size = 100, 128 << 10
 	// Keep the live heap, which only a collection updates, out of the difference.

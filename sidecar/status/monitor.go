@@ -98,7 +98,9 @@ func median(samples [3]map[string]float64) map[string]float64 {
 	for _, sample := range samples {
 		for topic := range sample {
 			a, b, c := samples[0][topic], samples[1][topic], samples[2][topic]
-			middle[topic] = max(min(a, b), min(max(a, b), c))
+			if rate := max(min(a, b), min(max(a, b), c)); rate > 0 {
+				middle[topic] = rate
+			}
 		}
 	}
 	return middle

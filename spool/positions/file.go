@@ -13,6 +13,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"path/filepath"
@@ -212,43 +214,43 @@ func (f *File) Settle(at []Position) error { return f.SettleList(sliceList(slice
 // SettleList is Settle for a List, which the File keeps.
 func (f *File) SettleList(at List) error {
 	f.moves.sequence++
-	object, err := encodeList(at, f.moves.sequence)
+	write, err := segment.StreamState(func(w io.Writer) error { return writeList(w, at, f.moves.sequence) })
 	if err != nil {
 		return err
 	}
-	text := segment.EncodeState(object)
-	if err := f.list.Save(text); err != nil {
+	sum := crc32.NewIEEE()
+	if err := write(sum); err != nil {
+		return err
+	}
+	if err := f.list.SaveFrom(write); err != nil {
 		if !segment.NoSpace(err) {
 			f.listed = sliceList{} // it may be this one or that before: moves are of neither
 		}
 		return err
 	}
-	f.listed, f.sum = at, checksum(text)
+	f.listed, f.sum = at, sum.Sum32()
 	return nil
 }
 
-// encodeList returns the JSON text of a list. Encoding it as one value would grow a buffer to
-// several times its size, and leave that buffer in a pool.
-func encodeList(at List, sequence int64) ([]byte, error) {
-	const fixed = 64 // about the bytes of a position, without its names
-	size := fixed
-	var p Position
-	for i := range at.Len() {
-		p = at.At(i)
-		size += fixed + len(p.Name) + len(p.Topic)
-	}
-	text := bytes.NewBuffer(append(make([]byte, 0, size), `{"cursors":[`...))
+// writeList writes the members of a list's JSON object, one position at a time.
+func writeList(w io.Writer, at List, sequence int64) error {
+	text := bytes.NewBufferString(`"cursors":[`)
 	encoder := json.NewEncoder(text)
+	var p Position
 	for i := range at.Len() {
 		if p = at.At(i); i > 0 {
 			text.WriteByte(',')
 		}
 		if err := encoder.Encode(&p); err != nil {
-			return nil, err
+			return err
 		}
 		text.Truncate(text.Len() - 1) // the line end
+		if _, err := text.WriteTo(w); err != nil {
+			return err
+		}
 	}
-	return fmt.Appendf(text.Bytes(), `],"sequence":%d}`, sequence), nil
+	_, err := fmt.Fprintf(w, `%s],"sequence":%d`, text, sequence)
+	return err
 }
 
 // Close closes the files.

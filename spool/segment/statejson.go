@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 )
 
 // A state file's text is a JSON object whose first member is the CRC-32 of the
@@ -26,6 +27,26 @@ func EncodeState(object []byte) []byte {
 	text = append(text, '\n')
 	copy(text[len(crcBefore):], fmt.Sprintf("%08x", crc32.ChecksumIEEE(text)))
 	return text
+}
+
+// StreamState is EncodeState for a large object. members writes what is between its braces, the same
+// on each call. The result writes the text, as for StateFile.SaveFrom.
+func StreamState(members func(io.Writer) error) (write func(io.Writer) error, err error) {
+	var sum uint32
+	write = func(w io.Writer) error {
+		if _, err := fmt.Fprintf(w, `%s%08x",`, crcBefore, sum); err != nil {
+			return err
+		}
+		if err := members(w); err != nil {
+			return err
+		}
+		_, err := io.WriteString(w, "}\n")
+		return err
+	}
+	zeroed := crc32.NewIEEE()
+	err = write(zeroed)
+	sum = zeroed.Sum32()
+	return write, err
 }
 
 // DecodeState reads what EncodeState made into v. Text without a checksum, as
