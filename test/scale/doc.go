@@ -9,5 +9,6 @@
 //	go test ./test/scale -tags system,scale -v -timeout 1h -run Scale
 //
 // SCALE_GB (50), SCALE_TOPICS (100000) and SCALE_FLASH_SECONDS (60) change their sizes.
+// SCALE_SIDECAR_TOPICS (10000) sets the topics that a sidecar forwards.
 // SCALE_DOOR_MESSAGES (400000) and SCALE_DOOR_ROUNDS (3) do so for the doors of a sidecar.
 package scale
