@@ -176,8 +176,12 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 	sidecar := o.ForwardDelayed && o.UpstreamDelays != nil
 	b.delays, err = delay.Open(delay.Options{
 		Spool: sp, Dir: o.Dir, Levels: o.DelayLevels, MaxDelay: o.MaxDelay, FS: o.FS, Logger: o.Logger, Now: o.Now,
-		Release: func(ctx context.Context, due []message.Message) error { return b.putter.release(ctx, due) },
-		Replace: func(ctx context.Context, waiting []message.Message) error { return b.putter.replace(ctx, waiting) },
+		Release: func(ctx context.Context, due []message.Message) error {
+			return b.putter.withoutDeleted(ctx, due, b.putter.release)
+		},
+		Replace: func(ctx context.Context, waiting []message.Message) error {
+			return b.putter.withoutDeleted(ctx, waiting, b.putter.replace)
+		},
 		Sidecar: sidecar,
 	})
 	if sidecar {

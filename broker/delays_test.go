@@ -37,9 +37,42 @@ func testDelayedMessages(t *testing.T) {
 		if after := time.UnixMilli(m.StoreTimestamp).Sub(began); after != wait[string(m.Body)] {
 			t.Errorf("%s came after %v", m.Body, after)
 		}
-		if property(&m, "TAGS") != "a" || property(&m, "DELAY") != "" || property(&m, "UNIQ_KEY") == "" || m.BornTimestamp != 1 {
+		level := map[string]string{"level": "1", "beyond the last level": "2"}[string(m.Body)]
+		if property(&m, "TAGS") != "a" || property(&m, "DELAY") != level || property(&m, "SLUICE_DELAY_LEVEL") != "" || property(&m, "UNIQ_KEY") == "" || m.BornTimestamp != 1 {
 			t.Errorf("%s came as %+v with %q", m.Body, m, m.Properties)
 		}
+	}
+}
+
+func TestDelayedMessagesGoWithTheirTopic(t *testing.T) {
+	for name, filler := range map[string]int{"in place": 0, "moved to the log's end": 80} {
+		t.Run(name, func(t *testing.T) { simulate(t, func(t *testing.T) { testDelayedMessagesGoWithTheirTopic(t, filler) }) })
+	}
+}
+
+func testDelayedMessagesGoWithTheirTopic(t *testing.T, filler int) {
+	dir, small := t.TempDir(), func(_ *Options, so *spool.Options) {
+		so.SegmentBytes, so.MaxBytes, so.MaxMessageBytes = 64<<10, 512<<10, 32<<10
+	}
+	e := start(t, dir, small)
+	e.createTopic("t", 1)
+	e.mustSend("t", 0, "TIMER_DELAY_SEC\x01600\x02", "old timer")
+	e.mustSend("t", 0, "DELAY\x0114\x02", "old level")
+	e.must(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "t"}, nil)
+	e.createTopic("t", 1)
+	e.mustSend("t", 0, "DELAY\x0114\x02", "new")
+	e.stop()
+	e = start(t, dir, small)
+	for range filler {
+		e.mustSend("bulk", 0, "", strings.Repeat("x", 15<<10))
+		time.Sleep(2 * time.Second)
+	}
+	if begin, _, _ := e.spool.Extent(); (begin > 0) != (filler > 0) {
+		t.Fatalf("the log begins at %d", begin)
+	}
+	time.Sleep(602 * time.Second)
+	if got := e.pullAll("t", 0, 0); fmt.Sprint(bodies(got)) != "[new]" || property(&got[0], "DELAY") != "14" {
+		t.Errorf("the new topic has %q, want only the new message with its level", bodies(got))
 	}
 }
 

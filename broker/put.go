@@ -178,11 +178,7 @@ func (p *putter) stageReleased(batch *spool.Batch, m *message.Message) error {
 			return err
 		}
 	} else if !ok {
-		p.log.Warn("message not released: its topic was deleted", "topic", m.Topic)
-		if p.gate != nil {
-			return p.gate.Homeless(m)
-		}
-		return nil
+		return p.dropHomeless(m)
 	}
 	m.Topic, m.StoreHost = topic.Name, p.storeHost
 	if m.QueueID < 0 || m.QueueID >= max(topic.WriteQueueNums, topic.ReadQueueNums) {
@@ -200,6 +196,7 @@ func (p *putter) stageReleased(batch *spool.Batch, m *message.Message) error {
 	if err != nil {
 		return err
 	}
+	p.delays.restoreLevel(m)
 	q := p.spool.Queue(m.Topic, m.QueueID)
 	_, err = p.add(batch, q, m, t)
 	if coded := (*protocol.Error)(nil); t.light && errors.As(err, &coded) { // others wait behind it

@@ -30,6 +30,9 @@ type remover struct {
 // only unreachable, never half there. What groups have read goes before the messages: it
 // would count for a new topic's.
 func (r *remover) remove(topic string) error {
+	if _, exists := r.topics.Get(topic); exists {
+		r.spool.Queue(topic, 0) // the spool records the deletion only of a topic that it knows; this one may have only delayed messages
+	}
 	if _, err := r.topics.Delete(topic); err != nil {
 		return err
 	}

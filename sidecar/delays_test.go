@@ -3,7 +3,9 @@ package sidecar
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -18,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sidecar/web"
+	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -180,6 +183,83 @@ func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
 	}
 }
 
+func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
+	const years = 20 * 365 * 24 * time.Hour
+	for _, skew := range []time.Duration{years, -years} {
+		bubble(t, func(t *testing.T) {
+			c := startCluster(t)
+			c.stop()
+			up, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network})
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := start(t, t.TempDir(), core(up), oneQueue(50))
+			due := time.Now().Add(time.Minute)
+			s.mustSendOrder("level", "DELAY=5")
+			s.mustSendOrder("seconds", "TIMER_DELAY_SEC=60")
+			s.must("orders", "http", "X-Sluice-Delay", "1m")
+			time.Sleep(20 * time.Second)
+			c.skew = skew
+			c.start()
+			time.Sleep(time.Minute)
+			got := slices.Concat(slices.Collect(maps.Values(c.read("orders")))...)
+			for _, m := range got {
+				late := time.UnixMilli(m.StoreTimestamp).Sub(due.Add(skew))
+				level, _ := m.Property("DELAY")
+				if late < 0 || late > 100*time.Millisecond || (level == "5") != (string(m.Body) == "level") || strings.Contains(string(m.Properties), "NOT_BEFORE") {
+					t.Errorf("skew %v: %s came %v late with %q", skew, m.Body, late, m.Properties)
+				}
+			}
+			if len(got) != 3 {
+				t.Errorf("skew %v: %d messages came, want 3", skew, len(got))
+			}
+		})
+	}
+}
+
+func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up, levels := newScript(nil), message.DelayLevels{time.Hour}
+		s := start(t, t.TempDir(), core(withoutTimer{up}), func(s *setup) { s.DefaultQueues, s.DelayLevels, s.Spool.DelayLevels = 1, levels, levels })
+		s.must("orders", "now")
+		var b spool.Batch // as the first release stored it
+		if _, err := b.Add(s.spool.Queue("orders", 0), &message.Message{Topic: "orders", Body: []byte("later"), Properties: []byte("DELAY\x011\x02")}); err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(s.spool.Append(&b), s.spool.Flush(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour - time.Second)
+		up.wantBodies(t, "orders/0", 1, []string{"now"})
+		time.Sleep(2 * time.Second)
+		up.wantBodies(t, "orders/0", 1, []string{"now", "later"})
+	})
+}
+
+// docs/DELAYS.md states this overcount.
+func TestGapCountsALocalCopy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up := newScript(func(call int, topic string, batch []message.Message) verdict {
+			if string(batch[0].Body) == "later" {
+				return verdict{accept: 1}
+			}
+			return down(call, topic, batch)
+		})
+		s := start(t, t.TempDir(), core(withTimer{up}), withPolicy(streams.Policy{Ack: protocol.LevelUpstream, AckTimeout: time.Second, TTL: time.Minute}))
+		if _, text := s.post("/v1/topics/orders/messages?delay=2s", "", "later"); !strings.Contains(text, `"upstream"`) {
+			t.Errorf("the forwarded message: %s", text)
+		}
+		time.Sleep(1500 * time.Millisecond) // the copy is released while the next send waits
+		if _, text := s.post("/v1/topics/orders/messages", "", "lost"); strings.Contains(text, `"level":"upstream"`) {
+			t.Errorf("the message that is not forwarded: %s", text)
+		}
+		time.Sleep(5 * time.Minute)
+		if g := s.sidecar.streams.Gaps().Gaps; len(g) != 1 || g[0].From != 1 || g[0].Count != 2 {
+			t.Errorf("gaps %+v, want one of the lost message and the copy", g)
+		}
+	})
+}
+
 func TestMalformedDelayIsRejected(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), oneQueue(50))
@@ -331,6 +411,25 @@ func TestDeletedTopicLeavesGapsOnlyForItsReaders(t *testing.T) {
 	}
 }
 
+func TestWaitingMessageDoesNotEnterANewTopicOfTheSameName(t *testing.T) {
+	for timer, lost := range map[bool]int{false: 1, true: 0} {
+		bubble(t, func(t *testing.T) {
+			s := start(t, t.TempDir(), core(upstreamWith(timer, newScript(nil))), oneQueue(50))
+			s.mustSendOrder("old", "DELAY=3")
+			time.Sleep(time.Second)
+			if err := s.request(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "orders"}, nil).Err(); err != nil {
+				t.Fatal(err)
+			}
+			s.mustSendOrder("new", "DELAY=3")
+			time.Sleep(time.Minute)
+			s.wantLocal("new")
+			if gaps := s.sidecar.streams.Gaps().Gaps; len(gaps) != lost {
+				t.Errorf("upstream timer %t: gaps %+v, want %d", timer, gaps, lost)
+			}
+		})
+	}
+}
+
 func TestHiddenRecordsAreNotRetainedForAGroup(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), withPolicy(streams.Policy{RetainFor: []string{"g"}, TTL: time.Minute}))
@@ -362,7 +461,7 @@ func TestWaitingMessagesOutliveTheirLogFiles(t *testing.T) {
 			time.Sleep(441 * time.Second)
 			s.events("?from=first", "").want("later")
 			s.wantDelayed(status.Delayed{})
-			if got := up.of("orders/0"); len(got) != 1 || got[0].props["SLUICE_NOT_BEFORE"] != "" {
+			if got := up.of("orders/0"); len(got) != 1 || (got[0].props["SLUICE_NOT_BEFORE"] != "") != timer { // a sender converts the mark
 				t.Errorf("upstream timer %t: it has %v", timer, got)
 			}
 		})

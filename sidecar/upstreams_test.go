@@ -33,6 +33,7 @@ type cluster struct {
 	namesrv string
 	address netip.AddrPort
 	stop    func()
+	skew    time.Duration // of the broker's wall clock, from its next start
 }
 
 func startCluster(t testing.TB) *cluster {
@@ -50,13 +51,15 @@ func startCluster(t testing.TB) *cluster {
 // start runs the broker and waits until the name server has it.
 func (c *cluster) start() {
 	c.t.Helper()
-	sp, err := spool.Open(spool.Options{Dir: c.dir, SegmentBytes: 1 << 20, MaxMessageBytes: 128 << 10})
+	skew := c.skew
+	now := func() time.Time { return time.Now().Add(skew) }
+	sp, err := spool.Open(spool.Options{Dir: c.dir, Now: now, SegmentBytes: 1 << 20, MaxMessageBytes: 128 << 10})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	b, err := broker.New(broker.Options{
 		Listen: c.address.String(), Network: network, Dir: c.dir, NameServers: []string{c.namesrv}, AutoCreateTopics: true,
-		MaxMessageBytes: 64 << 10, FlushSync: true, Logger: slog.New(slog.DiscardHandler),
+		MaxMessageBytes: 64 << 10, FlushSync: true, Now: now, Logger: slog.New(slog.DiscardHandler),
 	}, sp)
 	if err != nil {
 		_ = sp.Close()

@@ -58,6 +58,10 @@ func (s *Spool) deletedAt(tp *topic) int64 {
 	return tp.deletedAt
 }
 
+// DeletedBefore returns the log offset at which a topic was last deleted. It may return 0 once the log
+// begins after that offset, and does for a topic that was never deleted.
+func (s *Spool) DeletedBefore(topic string) int64 { return s.deletedBefore(topic) }
+
 // DeleteTopic empties a topic's queues and forgets their cursors: their next
 // offset is 0, and messages appended before are never read again, whatever
 // happens to the queue files. It is durable on return. Handles stay good; who

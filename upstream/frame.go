@@ -3,6 +3,7 @@ package upstream
 import (
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -13,6 +14,7 @@ type frame struct {
 	entries []byte // uncompressed body
 	packed  []byte // compressed body
 	props   []byte // of the current message
+	delayed []byte // its properties with the remaining delay
 }
 
 // load returns the body of a landing request, and describes it in h.
@@ -36,6 +38,7 @@ func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c Co
 func (f *frame) forward(m *message.Message) {
 	keyed := false
 	f.props = f.props[:0]
+	f.delayed = duetime.ForBroker(f.delayed[:0], m)
 	message.EachProperty(m.Properties, func(name, value []byte) bool {
 		if !setByUpstream(name) {
 			keyed = keyed || string(name) == message.PropertyUniqueKey
@@ -53,7 +56,7 @@ func (f *frame) forward(m *message.Message) {
 func setByUpstream(name []byte) bool {
 	switch string(name) {
 	case message.PropertyMessageRegion, message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32,
-		PropertyEdge, cargo.PropertyMark:
+		PropertyEdge, cargo.PropertyMark, duetime.PropertyNotBefore:
 		return true
 	}
 	return false

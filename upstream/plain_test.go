@@ -428,6 +428,12 @@ func TestPlainSendCountsDelaysFromAcceptance(t *testing.T) {
 			if i < 3 {
 				want["TIMER_DELIVER_MS"] = due
 			}
+			if i < 2 {
+				want["TIMER_DELAY_MS"] = "40000"
+			}
+			if i == 0 {
+				want["SLUICE_DELAY_LEVEL"] = "5"
+			}
 			if got := message.ParseProperties(m.Properties); fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("message %d has properties %v, want %v", i, got, want)
 			}

@@ -130,12 +130,14 @@ func (r *plainRequest) compress(m *message.Message, c Compression) bool {
 // rejects a message on which Apache would fail, or which it would deliver at the wrong time.
 func (r *plainRequest) prepare(m *message.Message, o *plainOptions) (sendTraits, *RejectedError) {
 	original := *m
-	// A relative delay would start again upstream. Without a store time it can only start now.
-	if m.StoreTimestamp == 0 {
-		m.StoreTimestamp = time.Now().UnixMilli()
+	due, valid := dueTime(m)
+	r.pinned = duetime.ForBroker(r.pinned[:0], m)
+	delayed := valid && time.Now().Before(due)
+	if valid && !delayed { // Apache rejects even a past time if its timers are disabled
+		m.Properties = message.AppendPropertiesIf(m.Properties[:0], m.Properties, func(name []byte) bool { // in r.pinned
+			return string(name) != message.PropertyTimerDeliverMillis && string(name) != message.PropertyTimerDelayMillis
+		})
 	}
-	r.pinned = duetime.Pin(r.pinned[:0], m)
-	due, delayed := dueTime(m)
 	found := r.copyProperties(m.Properties, delayed)
 	if !found.uniqueKey {
 		r.scratch = message.AppendProperty(r.scratch, message.PropertyUniqueKey, fallbackKey(&original))
@@ -179,10 +181,6 @@ func (r *plainRequest) copyProperties(properties []byte, validDelay bool) (found
 		switch string(name) {
 		case message.PropertyTransactionPrepared: // no producer would ever commit the message upstream
 			return true
-		case message.PropertyTimerOutMillis: // with it, Apache ignores the timer
-			if validDelay {
-				return true
-			}
 		case message.PropertyDelay:
 			found.level = len(value) > 0
 			if _, err := strconv.ParseInt(string(value), 10, 32); found.level && err != nil {

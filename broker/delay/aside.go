@@ -3,6 +3,7 @@ package delay
 import (
 	"strconv"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -12,7 +13,7 @@ type ask struct {
 	level                    []byte
 	seconds, millis, deliver []byte
 	timed                    bool   // it waited for its time already
-	notBefore                []byte // see stopwatch
+	notBefore                []byte // see duetime.PropertyNotBefore
 	enqueued                 bool   // it has TIMER_ENQUEUE_MS
 	recall                   bool   // it takes back another one
 }
@@ -32,7 +33,7 @@ func (a *ask) read(props []byte) {
 			a.timed = true
 		case message.PropertyTimerEnqueueMillis:
 			a.enqueued = true
-		case propertyNotBefore:
+		case duetime.PropertyNotBefore:
 			a.notBefore = value
 		case message.PropertyTimerDeleteUniqueKey:
 			a.recall = true

@@ -3,7 +3,9 @@ package delay
 import (
 	"bytes"
 	"strconv"
+	"time"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -11,7 +13,15 @@ import (
 // upstreams get another record of the same message.
 const PropertyLocal = "SLUICE_LOCAL"
 
-// Accept is SetAside for a sidecar. It replaces the delay of m, in any form, by an absolute time.
+// earliestRealTime is the start of 2026, in ms since 1970. A clock that shows less has not been set,
+// and must not make a producer's absolute time look too far ahead.
+const earliestRealTime = 1_767_225_600_000
+
+// clockTolerance covers the rounding of due times to milliseconds.
+const clockTolerance = 10 * time.Millisecond
+
+// Accept is SetAside for a sidecar. It replaces the delay of m, in any form, by an absolute time. A
+// relative delay also gets duetime.PropertyNotBefore, so it keeps its length when the clock is set.
 //
 // Without forward, m is readdressed to the timer. With forward, m stays in its topic for an
 // upstream that waits, and local is the copy that waits in the timer for local consumers. The
@@ -26,9 +36,9 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 	a.read(m.Properties)
 	released := a.notBefore != nil
 	if released {
-		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, propertyNotBefore)
-		if left := s.stopwatch.remaining(a.notBefore); left > 0 {
-			a, forward = ask{millis: strconv.AppendInt(nil, left, 10)}, false
+		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, duetime.PropertyNotBefore)
+		if end, ok := duetime.MarkedEnd(a.notBefore); ok && time.Until(end) > clockTolerance {
+			a, forward = ask{millis: strconv.AppendInt(nil, time.Until(end).Milliseconds(), 10)}, false
 		}
 	}
 	marked := a.forwarded()
@@ -36,7 +46,11 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 	now := s.o.Now().UnixMilli()
 	due, delayed, err := a.due(now, s.o.Levels)
 	if err == nil && delayed {
-		err = s.checkTime(&a, due, now)
+		from := now
+		if !a.relative() {
+			from = max(now, min(earliestRealTime, due-1))
+		}
+		err = s.checkTime(&a, due, from)
 	}
 	switch {
 	case err != nil:
@@ -48,18 +62,20 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 		return nil, nil
 	}
 	m.Properties = withDueTime(m.Properties, due)
-	waiting := *m
+	if level, _ := a.levelNumber(); level > 0 {
+		m.Properties = appendLevel(nil, m.Properties, min(level, s.o.Levels.Max()))
+	}
 	if a.relative() {
-		waiting.Properties = s.stopwatch.mark(waiting.Properties, due-now)
+		m.Properties = duetime.AppendMark(m.Properties, time.Now().Add(time.Duration(due-now)*time.Millisecond))
 	}
 	if !forward {
-		*m = waiting
 		err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, a.recall))
 		if released { // longer times may use the room that was reserved on acceptance
 			return nil, nil
 		}
 		return nil, err
 	}
+	waiting := *m
 	m.Properties = message.AppendProperty(m.Properties, message.PropertyTimerEnqueueMillis, strconv.FormatInt(now, 10))
 	return localCopy(waiting, due, a.recall)
 }

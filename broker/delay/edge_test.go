@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -155,7 +156,7 @@ func TestPendingIsExactAfterAPowerCut(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := start(t, dir, c.wall, sidecar, func(o *Options, so *spool.Options) { o.FS, so.FS = disk, disk })
-		s.send(in(time.Second, "first"), in(time.Hour, "second"))
+		s.send(in(time.Second, "first"), at(c.ms.Load()+3600_000, "second"))
 		time.Sleep(syncInterval + saveInterval) // the counts are saved
 		c.add(2 * time.Second)                  // the delivery is saved, and the counts are not
 		if err := disk.Crash(rand.New(rand.NewPCG(1, 1)), image); err != nil {
@@ -184,10 +185,20 @@ func TestRelativeDelayOutlastsAClockThatIsSetForward(t *testing.T) {
 		time.Sleep(40*time.Second - time.Millisecond)
 		wantBodies(t, s.came(), "absolute")
 		got := s.await(2)
-		if _, marked := got[1].Property(propertyNotBefore); marked || string(got[1].Body) != "relative" {
+		if _, marked := got[1].Property(duetime.PropertyNotBefore); marked || string(got[1].Body) != "relative" {
 			t.Errorf("came %q with %q", got[1].Body, got[1].Properties)
 		}
 	})
+}
+
+func TestUnsetClockAcceptsAnAbsoluteTime(t *testing.T) {
+	s := &Scheduler{o: Options{Now: func() time.Time { return time.Unix(60, 0) }, MaxDelay: 10 * 365 * 24 * time.Hour}}
+	for year, accepted := range map[int]bool{1971: true, 2025: true, 2027: true, 2037: false} {
+		m := at(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), "later")
+		if _, err := s.Accept(&m, true); (err == nil) != accepted {
+			t.Errorf("a time in %d: %v, want accepted %t", year, err, accepted)
+		}
+	}
 }
 
 // FuzzAccept checks that a record is hidden exactly when it has a local copy, whatever a producer sends.
@@ -199,7 +210,7 @@ func FuzzAccept(f *testing.F) {
 		f.Add([]byte(strings.NewReplacer("=", "\x01", " ", "\x02").Replace(props)), true)
 	}
 	c := newClock()
-	scheduler := &Scheduler{o: Options{Now: c.now, MaxDelay: 24 * time.Hour}, stopwatch: stopwatch{"p:", time.Now()}}
+	scheduler := &Scheduler{o: Options{Now: c.now, MaxDelay: 24 * time.Hour}}
 	f.Fuzz(func(t *testing.T, props []byte, forward bool) {
 		m := mail("body")
 		m.Properties = props

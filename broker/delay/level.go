@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -186,11 +187,13 @@ func (l *level) ripen(m *message.Message) bool {
 	from := len(l.props)
 	l.props = message.AppendPropertiesIf(l.props, m.Properties, func(name []byte) bool {
 		switch string(name) {
-		case message.PropertyDelay, message.PropertyTimerDeliverMillis, message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis:
+		case message.PropertyDelay, message.PropertyTimerDeliverMillis, message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis,
+			duetime.PropertyLevel:
 			return false
 		}
 		return true
 	})
+	l.props = message.AppendProperty(l.props, duetime.PropertyLevel, strconv.Itoa(l.number))
 	m.Properties = l.props[from:len(l.props):len(l.props)]
 	return l.senders.home(l.o, m)
 }
@@ -217,7 +220,7 @@ func (n *senders) home(o *Options, m *message.Message) bool {
 // toTimer has a message wait on by the timer, when its place in the log has to go.
 func (l *level) toTimer(m *message.Message, due int64) {
 	from := len(l.props)
-	l.props = message.AppendPropertiesWithout(l.props, m.Properties, message.PropertyDelay)
+	l.props = appendLevel(l.props, m.Properties, l.number)
 	l.props = message.AppendProperty(l.props, message.PropertyTimerOutMillis, strconv.FormatInt(outOf(due, false), 10))
 	m.Properties = l.props[from:len(l.props):len(l.props)]
 	m.Topic, m.QueueID = message.TopicWheelTimer, 0

@@ -56,7 +56,6 @@ type Scheduler struct {
 	levels *levels
 	timer  *timer
 
-	stopwatch stopwatch
 	migration *migration // nil without Options.Sidecar
 }
 
@@ -75,7 +74,7 @@ func Open(o Options) (*Scheduler, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	s := &Scheduler{o: o, stopwatch: newStopwatch()}
+	s := &Scheduler{o: o}
 	err := o.FS.MkdirAll(filepath.Join(o.Dir, "config"))
 	if err != nil {
 		return nil, err

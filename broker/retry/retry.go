@@ -7,6 +7,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -87,7 +88,7 @@ func Strip(dst, props []byte) []byte {
 		case message.PropertyDelay, message.PropertyRealTopic, message.PropertyRealQueueID,
 			message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis, message.PropertyTimerDeliverMillis,
 			message.PropertyTimerOutMillis, message.PropertyTimerEnqueueMillis, message.PropertyTimerDequeueMillis,
-			message.PropertyTimerRollTimes, message.PropertyTimerDelayLevel, message.PropertyTimerDeleteUniqueKey:
+			message.PropertyTimerRollTimes, message.PropertyTimerDelayLevel, message.PropertyTimerDeleteUniqueKey, duetime.PropertyLevel:
 			return false
 		}
 		return !past(name)

@@ -198,6 +198,7 @@ func (a *audit) explain(m *message.Message) Verdict {
 
 // delayed reports whether a message entered its topic before it was due, so that an upstream may hold it.
 func delayed(m *message.Message) bool {
+	_, relative := message.Property(m.Properties, duetime.PropertyNotBefore) // whatever the clock says now
 	due, ok := duetime.Of(m)
-	return ok && due.UnixMilli() > m.StoreTimestamp
+	return ok && (relative || due.UnixMilli() > m.StoreTimestamp)
 }

@@ -103,7 +103,7 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 }
 
 // add takes a message into what is sent. An error is the message's for good.
-func (b *batch) add(m *message.Message, t *transform) (err error) {
+func (b *batch) add(m *message.Message, t *transform, levels message.DelayLevels) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
 	if t != nil {
@@ -112,7 +112,7 @@ func (b *batch) add(m *message.Message, t *transform) (err error) {
 			return err
 		}
 	}
-	b.room = duetime.Pin(b.room, m)
+	b.room = duetime.Pin(b.room, m, levels)
 	b.bytes += len(m.Body) + len(m.Properties)
 	return nil
 }
