@@ -71,9 +71,14 @@ func TestProducersCannotWriteGapRecords(t *testing.T) {
 }
 
 func TestChainedSidecarRelaysGapRecords(t *testing.T) {
+	t.Run("default group", func(t *testing.T) { testChainedSidecar(t, "") })
+	t.Run("custom group", func(t *testing.T) { testChainedSidecar(t, "plant-7") })
+}
+
+func testChainedSidecar(t *testing.T, group string) {
 	bubble(t, func(t *testing.T) {
 		gateway, core := upstreamOf(t, oneQueue(10))
-		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{gateway.sidecar.RocketMQAddr().String()}, Network: network})
+		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{gateway.sidecar.RocketMQAddr().String()}, Network: network, Group: group})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,8 @@ type brokerConn struct {
 	unsupportedAt atomic.Pointer[time.Time] // when the broker rejected the request code; nil if it has not
 	silent        atomic.Bool               // the last request for a cursor got no response
 	maxBody       atomic.Int32              // largest message body that it accepts, in bytes; 0 if unknown
+	apache        atomic.Bool               // the response that rejected the request code came from Java
+	losses        atomic.Uint64             // found in queues that take plain sends
 }
 
 const (
@@ -104,7 +106,7 @@ func (c *brokerConn) call(ctx context.Context, code protocol.RequestCode, topic 
 			return nil, err
 		}
 		if resp.Language == protocol.LanguageJava {
-			return nil, c.markUnsupported()
+			return nil, c.markUnsupported(resp)
 		}
 	}
 	resp, err := c.await(ctx, c.start(ctx, protocol.NewRequest(code, h, nil)))
@@ -116,7 +118,7 @@ func (c *brokerConn) call(ctx context.Context, code protocol.RequestCode, topic 
 	}
 	// Apache's broker may reject the request for lack of rights or threads before it looks at the code.
 	if resp.ResponseCode() == protocol.RequestCodeNotSupported || resp.Err() != nil && resp.Language == protocol.LanguageJava {
-		return nil, c.markUnsupported()
+		return nil, c.markUnsupported(resp)
 	}
 	if err := resp.Err(); err != nil {
 		return nil, fmt.Errorf("%s to %s: %w", code, c.addr, err)
@@ -124,7 +126,8 @@ func (c *brokerConn) call(ctx context.Context, code protocol.RequestCode, topic 
 	return resp, nil
 }
 
-func (c *brokerConn) markUnsupported() error {
+func (c *brokerConn) markUnsupported(resp *protocol.Command) error {
+	c.apache.Store(resp.Language == protocol.LanguageJava)
 	if now := time.Now(); c.unsupportedAt.Swap(&now) == nil {
 		c.s.logger.Info("the broker does not deduplicate; using plain sends, at least once", "broker", c.addr)
 	}

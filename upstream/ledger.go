@@ -30,6 +30,7 @@ type Ledger struct {
 	o       LedgerOptions
 	ranges  rangeLog
 	targets targetTable
+	tails   tailTable
 	onLoss  atomic.Pointer[func(Source)]
 
 	mu     sync.Mutex
@@ -46,6 +47,7 @@ func NewLedger(o LedgerOptions) *Ledger {
 		}
 		l.targets.restore(&n)
 		l.states[n.Source] = &deliveryState{Note: n, ledger: l, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent}
+		l.tails.join(l.states[n.Source])
 	}
 	o.Notes, o.Ranges, o.Logger = nil, nil, cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l.o = o

@@ -25,6 +25,10 @@ type Note struct {
 
 	// Stream locates the acknowledged messages in a JetStream stream; see streamPosition.
 	Stream string `json:"stream,omitempty"`
+	// Offsets locates them in Target, if that takes plain sends; it is a streamPosition too. AckedAt is
+	// when it last grew, in Unix milliseconds.
+	Offsets string `json:"offsets,omitempty"`
+	AckedAt int64  `json:"acked_at,omitempty"`
 	// ReplayedTo is the offset after the messages that an operator has asked to send again.
 	ReplayedTo int64 `json:"replayed_to,omitempty"`
 

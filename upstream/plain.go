@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,7 +20,8 @@ const autoCreatedQueues = 4
 type plainState struct {
 	limits   limitTable
 	queues   plainQueues
-	requests sync.Pool // of *plainRequest
+	requests sync.Pool     // of *plainRequest
+	cut      chan struct{} // notifies keepPositions of a loss
 }
 
 // CanDelay reports whether the cluster holds delayed messages until they are due, as far as is known.
@@ -31,6 +33,9 @@ type plainSend struct {
 	*attempt
 	queue *plainQueue
 	req   *plainRequest
+
+	key      tailKey
+	position streamPosition // the decoded Note.Offsets
 
 	// suspects is the number of next messages that were rejected together. They are sent in halves
 	// until the invalid one is found. If there is none, the rejectedBytes of their batch were too many.
@@ -51,7 +56,8 @@ func (a *attempt) sendPlain() error {
 	if !ok {
 		req = new(plainRequest)
 	}
-	p := plainSend{attempt: a, queue: queue, req: req}
+	p := plainSend{attempt: a, queue: queue, req: req, key: a.conn.tailKey(a.target)}
+	err = p.checkQueue()
 	for before := len(a.rest); err == nil && (len(a.rest) == before || p.suspects > 0); {
 		err = p.sendNext()
 	}
@@ -70,6 +76,7 @@ func (p *plainSend) sendNext() error {
 	}
 	ms := p.rest[:p.req.count]
 	st.announce(p.rest)
+	tail := st.ledger.tails.get(p.key)
 	resp, err := p.call(p.command())
 	if err == nil {
 		err = p.checkStored(resp, ms)
@@ -82,10 +89,13 @@ func (p *plainSend) sendNext() error {
 		p.s.resent.Add(uint64(countBelow(ms, st.Sent)))
 	}
 	if err == nil {
-		p.stored()
-		return nil
+		if err = p.recordOffset(resp, ms, &tail); err == nil {
+			p.stored()
+		}
+		return err
 	}
 	if failure.mayBeStored() {
+		p.recordUnanswered(len(ms))
 		st.Sent = max(st.Sent, offsetAfter(ms))
 	}
 	return p.handleFailure(failure, err)
@@ -141,10 +151,19 @@ func (p *plainSend) command() *protocol.Command {
 		code = protocol.SendBatchMessage
 	}
 	return protocol.NewRequest(code, &protocol.SendMessageRequestV2{
-		ProducerGroup: []byte(p.s.o.Group), Topic: []byte(p.topic), BrokerName: []byte(p.target.BrokerName), QueueID: p.target.QueueID,
+		ProducerGroup: []byte(p.group()), Topic: []byte(p.topic), BrokerName: []byte(p.target.BrokerName), QueueID: p.target.QueueID,
 		DefaultTopic: []byte(client.DefaultTopic), DefaultTopicQueueNums: autoCreatedQueues,
 		Batch: r.batch, Flag: r.flag, SysFlag: int32(r.sysFlag), BornTimestamp: r.born, Properties: r.properties,
 	}, r.body)
+}
+
+// group returns the producer group of a request. A receiving sidecar keeps loop markers and gap records
+// only from a group with the default one as its prefix.
+func (p *plainSend) group() string {
+	if group := p.s.o.Group; p.conn.apache.Load() || strings.HasPrefix(group, defaultGroup) {
+		return group
+	}
+	return defaultGroup + "_" + p.s.o.Group
 }
 
 // call waits for the response to a request for as long as bytes move.

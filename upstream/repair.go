@@ -73,6 +73,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 	var notes []Note
 	for _, from := range old.allStates() {
 		from.mu.Lock()
+		from.applyCut(0)
 		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
 		from.mu.Unlock()
 		if !chosen(n.Source) {
@@ -84,6 +85,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		s.mu.Lock()
 		s.Note, s.savedSent, s.savedHash, s.session = n, n.Sent, destinationHash(n), session{}
 		s.inherited, s.reportedTo, s.since = inherited, reportedTo, since
+		l.tails.join(s)
 		s.mu.Unlock()
 		notes = append(notes, n)
 	}

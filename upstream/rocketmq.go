@@ -118,6 +118,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 		frames:  sync.Pool{New: func() any { return new(frame) }},
 	}
 	s.cluster = int64(xxhash.Sum64String(s.Destination()))
+	s.plain.cut = make(chan struct{}, 1)
 	s.audit = auditor{s: s, wake: make(chan struct{}, 1), brokers: map[string]brokerProcess{}}
 	s.remote = remoting.NewClient(remoting.ClientOptions{
 		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout,
@@ -137,6 +138,8 @@ func (s *RocketMQ) Run(ctx context.Context) error {
 	group.Go(func() error { return s.client.Run(ctx) })
 	group.Go(func() error { return s.remote.Run(ctx) })
 	group.Go(func() error { return s.audit.run(ctx) })
+	group.Go(func() error { return s.auditTails(ctx) })
+	group.Go(func() error { return s.keepPositions(ctx) })
 	return group.Wait()
 }
 

@@ -125,6 +125,14 @@ func (b *Broker) Expire(name string, id int32, before int64) {
 	q.min = max(before, q.min)
 }
 
+// Truncate drops the messages of a queue from an offset on, as a power cut or a restored backup does.
+func (b *Broker) Truncate(name string, id int32, from int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q := &b.topics[name].queues[id]
+	q.messages = q.messages[:min(max(from-q.min, 0), int64(len(q.messages)))]
+}
+
 // Offset returns what a group has committed, -1 when nothing.
 func (b *Broker) Offset(group, topic string, id int32) int64 {
 	b.mu.Lock()

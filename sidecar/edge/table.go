@@ -20,7 +20,7 @@ type table struct {
 // A packedNote is a note with the fields that differ between queues split from those that repeat.
 type packedNote struct {
 	shared unique.Handle[sharedFields]
-	own    string // as varints the queue, the target queue and offsetFields; then the cursor's name
+	own    string // as varints the queue, the target queue, offsetFields and the length of Offsets; then Offsets and the cursor's name
 }
 
 // sharedFields are the upstream's name and a note without its topic and the fields in packedNote.own.
@@ -30,8 +30,8 @@ type sharedFields struct {
 	sameTopic bool // the target topic is the source topic, and is left out of note
 }
 
-func offsetFields(n *upstream.Note) [8]*int64 {
-	return [...]*int64{&n.First, &n.Sent, &n.Acked, &n.Fingerprint, &n.LostFrom, &n.LostTo, &n.Landed, &n.Site.First}
+func offsetFields(n *upstream.Note) [9]*int64 {
+	return [...]*int64{&n.First, &n.Sent, &n.Acked, &n.Fingerprint, &n.LostFrom, &n.LostTo, &n.Landed, &n.Site.First, &n.AckedAt}
 }
 
 func pack(name string, n upstream.Note) packedNote {
@@ -40,12 +40,13 @@ func pack(name string, n upstream.Note) packedNote {
 	for _, field := range offsetFields(&n) {
 		own, *field = binary.AppendVarint(own, *field), 0
 	}
+	own = append(binary.AppendVarint(own, int64(len(n.Offsets))), n.Offsets...)
 	own = append(own, n.Site.Cursor...)
 	sameTopic := n.Target.Topic == n.Source.Topic
 	if sameTopic {
 		n.Target.Topic = ""
 	}
-	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = "", 0, 0, ""
+	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor, n.Offsets = "", 0, 0, "", ""
 	return packedNote{unique.Make(sharedFields{name, n, sameTopic}), string(own)}
 }
 
@@ -58,6 +59,8 @@ func (p *packedNote) unpack(topic string) (string, upstream.Note) {
 	for _, field := range offsetFields(&n) {
 		*field, rest = cutVarint(rest)
 	}
+	size, rest := cutVarint(rest)
+	n.Offsets, rest = rest[:size], rest[size:]
 	n.Source.Topic, n.Source.Queue, n.Target.QueueID, n.Site.Cursor = topic, int(queue), int32(targetQueue), rest
 	if shared.sameTopic {
 		n.Target.Topic = topic

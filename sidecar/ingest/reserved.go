@@ -11,7 +11,8 @@ import (
 
 const (
 	reservedPrefix = "SLUICE_"
-	// sidecarGroup starts the producer group of a sidecar that forwards to this one.
+	// sidecarGroup starts the producer group of a sidecar that forwards to this one. The sender adds it
+	// to a configured group that lacks it.
 	sidecarGroup = "SLUICE_SIDECAR"
 
 	propertyTTL     = "SLUICE_TTL"

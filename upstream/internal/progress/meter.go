@@ -28,6 +28,7 @@ type Meter struct {
 
 	mu          sync.Mutex
 	conn        *conn
+	connections uint64 // wrapped so far
 	outstanding int
 	large       map[int]int // number of outstanding large requests, by size
 	timer       *time.Timer
@@ -52,6 +53,7 @@ func (m *Meter) Wrap(c net.Conn) net.Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conn, m.movedAt, m.received, m.answeredAt = w, time.Now(), 0, 0
+	m.connections++
 	return w
 }
 
@@ -117,6 +119,13 @@ func (m *Meter) Connected() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.conn != nil && !m.conn.closed.Load()
+}
+
+// Connections returns the number of connections that have been wrapped.
+func (m *Meter) Connections() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.connections
 }
 
 func (m *Meter) restartLocked() {
