@@ -34,6 +34,14 @@ func newIDScope(edge, localTopic, topic, subject string, shared bool) idScope {
 	return idScope{hash: xxhash.Sum64String(edge + " " + localTopic + " " + topic + " " + subject), shared: shared, qualifiedFrom: math.MaxInt64}
 }
 
+// identity returns a hash that changes with the configuration that ids depend on.
+func (s *idScope) identity() uint32 {
+	if s.shared {
+		return ^uint32(s.hash)
+	}
+	return uint32(s.hash)
+}
+
 func (s *idScope) allowsBare(m *message.Message) bool {
 	return !s.shared && s.replayedTo <= m.QueueOffset && m.QueueOffset < s.qualifiedFrom
 }

@@ -116,6 +116,9 @@ func (s *NATS) reconcile(state *deliveryState, g *cohort, destination, stream ui
 	if p.destination == 0 { // a new epoch has begun
 		return
 	}
+	if p.route.destination == p.destination { // it is the same stream, even if the address has changed
+		p.route.destination = destination
+	}
 	p.destination, p.stream = destination, cmp.Or(stream, p.stream)
 	if !g.lost {
 		s.setPosition(state, &p)

@@ -19,6 +19,15 @@ type streamPosition struct {
 	published int64
 	// collision is the offset after the first message whose bare id belonged to another one, or 0.
 	collision int64
+
+	route route // of the last publish, whether or not it was acknowledged
+}
+
+// A route holds hashes of what a stream needs to recognize a message that is sent again. The zero
+// route is unknown.
+type route struct {
+	destination uint32 // as in streamPosition
+	ids         uint32 // of the inputs of message ids
 }
 
 // A mark says that all messages before offset end are stored at or before a sequence. The last run
@@ -103,7 +112,10 @@ func (p *streamPosition) truncate(intact uint64) (from int64) {
 // encode returns the position as base64 of varints. Marks are differences from their predecessor.
 func (p *streamPosition) encode() string {
 	raw := make([]byte, 0, 192)
-	for _, n := range [...]uint64{uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.collision)} {
+	for _, n := range [...]uint64{
+		uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.collision),
+		uint64(p.route.destination), uint64(p.route.ids),
+	} {
 		raw = binary.AppendUvarint(raw, n)
 	}
 	previous := mark{end: p.start}
@@ -118,7 +130,7 @@ func (p *streamPosition) encode() string {
 
 // decodePosition returns the zero position for an empty or malformed text.
 func decodePosition(text string) streamPosition {
-	const fixed, perMark = 5, 3
+	const fixed, perMark = 7, 3
 	raw, err := base64.RawStdEncoding.DecodeString(text)
 	if err != nil {
 		return streamPosition{}
@@ -137,6 +149,7 @@ func decodePosition(text string) streamPosition {
 	p := streamPosition{
 		destination: uint32(numbers[0]), stream: uint32(numbers[1]),
 		start: int64(numbers[2]), published: int64(numbers[3]), collision: int64(numbers[4]),
+		route: route{destination: uint32(numbers[5]), ids: uint32(numbers[6])},
 	}
 	m := mark{end: p.start}
 	for rest := numbers[fixed:]; len(rest) > 0; rest = rest[perMark:] {

@@ -113,9 +113,7 @@ func (p *publication) settle(lossErr error, found collision, window time.Duratio
 	if accepted > 0 {
 		p.accept(&position, p.slots[:accepted])
 	}
-	if position.destination != 0 || position.published > 0 || position.collision > 0 {
-		p.s.setPosition(state, &position)
-	}
+	p.s.setPosition(state, &position)
 	if collided { // the new ids must be durable before they are used
 		state.save(state.savedSent)
 	}

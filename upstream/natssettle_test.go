@@ -3,6 +3,7 @@ package upstream
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/natstest"
@@ -42,6 +43,65 @@ func testNATSHoldsTheDuplicateWindowAgainstTheOutage(t *testing.T) {
 		if got != tt.want {
 			t.Errorf("%s: reported %q, want %q", tt.name, got, tt.want)
 		}
+	}
+}
+
+// loseAcks publishes b and lets the stream store it, but settles it as unanswered.
+func loseAcks(t *testing.T, s *NATS, b Batch) {
+	t.Helper()
+	pending := s.Start(t.Context(), b)
+	synctest.Wait()
+	s.generation.Add(1)
+	if r := pending.Wait(); r.Accepted != 0 {
+		t.Fatalf("accepted %d", r.Accepted)
+	}
+}
+
+func TestNATSReportsUnacknowledgedMessagesThatChangeTheirRoute(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		change   func(t *testing.T, j *jetStreamServer, o *NATSOptions)
+		rerouted bool
+	}{
+		{"nothing", func(*testing.T, *jetStreamServer, *NATSOptions) {}, false},
+		{"address of the same stream", func(_ *testing.T, j *jetStreamServer, o *NATSOptions) { o.URL = j.URL() + ",nats://127.0.0.1:1" }, false},
+		{"server", func(t *testing.T, j *jetStreamServer, o *NATSOptions) {
+			time.Sleep(time.Second) // streams are told apart by their creation time
+			other := startJetStreamOn(t, j.Network())
+			other.update(edgeStream())
+			o.URL = other.URL()
+		}, true},
+		{"stream", func(_ *testing.T, _ *jetStreamServer, o *NATSOptions) {
+			o.Stream, o.Subject, o.Create = "NEW", "new.{topic}", &StreamOptions{}
+		}, true},
+		{"subject", func(_ *testing.T, _ *jetStreamServer, o *NATSOptions) { o.Subject = "sluice.new.{topic}" }, true},
+		{"ids", func(_ *testing.T, _ *jetStreamServer, o *NATSOptions) { o.SharedStream = true }, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				j, ledger, before := startJetStream(t), newNoteStore().open("north"), NATSOptions{Stream: "EDGE"}
+				j.update(edgeStream())
+				after := before
+				tt.change(t, j, &after)
+				s, stop := startSender(t, j, before, ledger)
+				sendAll(t, s, spooled(0, 2))
+				loseAcks(t, s, orders(0, spooled(2, 5)))
+				stop()
+
+				s, stop = startSender(t, j, after, ledger)
+				loseAcks(t, s, orders(0, spooled(2, 8)))
+				if reported(s, CauseRerouted, 2) != tt.rerouted || reported(s, CauseRerouted, 4) != tt.rerouted || reported(s, CauseRerouted, 5) {
+					t.Errorf("after the change: %+v", s.Stats().Ranges)
+				}
+				stop()
+
+				s, _ = startSender(t, j, before, ledger)
+				sendAll(t, s, spooled(2, 10))
+				if reported(s, CauseRerouted, 5) != tt.rerouted || reported(s, CauseRerouted, 7) != tt.rerouted || reported(s, CauseRerouted, 8) {
+					t.Errorf("after changing back: %+v", s.Stats().Ranges)
+				}
+			})
+		})
 	}
 }
 

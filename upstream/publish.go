@@ -99,7 +99,8 @@ func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, erro
 	source.epoch, source.generation, source.retrying = state.Epoch, p.generation, false
 
 	position := decodePosition(state.Stream)
-	if s.o.Stream != "" && position.destination != s.identity(s.Destination()) {
+	p.recordRoute(&position, ms[0].QueueOffset)
+	if s.o.Stream != "" && position.destination != position.route.destination {
 		if c.described.Load() {
 			p.beginPosition(&position, ms[0].QueueOffset)
 			s.setPosition(state, &position)
@@ -116,6 +117,21 @@ func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, erro
 	state.announce(ms)
 	p.chain.unsettled++
 	return p, nil
+}
+
+// recordRoute notes where, and with which ids, the messages from offset on are about to go. If that
+// has changed, it reports the unacknowledged ones, which the stream will not recognize.
+func (p *publication) recordRoute(position *streamPosition, offset int64) {
+	current := route{destination: p.s.identity(p.s.Destination()), ids: p.ids.identity()}
+	if position.route == current {
+		return
+	}
+	if position.route != (route{}) {
+		p.state.reportDuplicates(offset, CauseRerouted)
+	}
+	position.route = current
+	p.s.setPosition(p.state, position)
+	p.state.savedHash = 0 // makes announce save the note
 }
 
 // beginPosition points a position at the configured stream, which gets the messages from offset on.
