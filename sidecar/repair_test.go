@@ -1,7 +1,9 @@
 package sidecar
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -183,5 +185,74 @@ func TestMovingToAnotherClusterIsNoLoss(t *testing.T) {
 		s.forward("core", "t", "c")
 		next.wantBodies("t", "c")
 		s.wantHealth(status.OK)
+	})
+}
+
+// forgetNotes returns a function that puts the current edge.json back into a stopped sidecar's store, as if
+// it had crashed instead.
+func forgetNotes(t *testing.T, dir string) (crash func()) {
+	saved := map[string][]byte{}
+	names, _ := filepath.Glob(filepath.Join(dir, "edge.json*"))
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved[name] = text
+	}
+	return func() {
+		names, _ := filepath.Glob(filepath.Join(dir, "edge.json*"))
+		var err error
+		for _, name := range names {
+			err = errors.Join(err, os.Remove(name))
+		}
+		for name, text := range saved {
+			err = errors.Join(err, os.WriteFile(name, text, 0o600))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		filtering := func(s *setup) { s.DefaultQueues, s.Lanes[0].Filter = 1, "TAGS IS NULL" }
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, filtering)
+		s.forward("core", "lost", "a")
+		s.forward("core", "filtered", "a")
+		restore := core.backup()
+		s.forward("core", "lost", "b c")
+		s.must("filtered", "x", "X-Sluice-Tag", "debug")
+		s.drained("core", "filtered")
+		crash := forgetNotes(t, dir)
+		s.stop()
+		crash()
+		restore()
+		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, filtering)
+		time.Sleep(time.Minute)
+		core.wantBodies("lost", "a b c")
+		core.wantBodies("filtered", "a")
+		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
+		if len(ranges) != 1 || ranges[0].Source.Topic != "lost" || ranges[0].From != 1 {
+			t.Errorf("ranges %+v", ranges)
+		}
+	})
+}
+
+func TestARenameAfterACrashKeepsTheBrokersCursorOfAQueueWithoutASavedOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "t", "a b")
+		time.Sleep(time.Second)
+		if err := s.spool.RemoveCursors("core", s.spool.Queue("t", 0)); err != nil {
+			t.Fatal(err)
+		}
+		s.stop()
+		s = start(t, dir, map[string]upstream.Sender{"central": core.newSender()}, singleQueue)
+		s.forward("central", "t", "c")
+		core.wantBodies("t", "a b c")
 	})
 }

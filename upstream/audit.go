@@ -107,7 +107,7 @@ func (a *auditor) pass(ctx context.Context) {
 
 // idle reports whether a Sluice broker has messages of the source, and no send is about to check that.
 func (s *deliveryState) idle() bool {
-	return s.Site.Broker != "" && s.Landed > 0 && s.inFlight == 0 && s.LostTo == 0
+	return s.Site.Broker != "" && (s.Landed > 0 || s.inherited > 0) && s.inFlight == 0 && s.LostTo == 0
 }
 
 // check compares one cursor with what its broker has acknowledged. A nil conn is looked up in the route.

@@ -117,10 +117,16 @@ func (s *deliveryState) adopt(c *brokerCursor) {
 
 // checkLoss records a loss if the cursor is behind what its broker has acknowledged, and reports that.
 func (s *deliveryState) checkLoss(c *brokerCursor) bool {
-	if s.Site.Store == c.Store && c.Next >= s.Landed {
-		return false
-	}
 	from := max(c.Next, s.Site.First)
+	if s.Site.Store == c.Store && c.Next >= s.Landed {
+		if c.Boot != 0 && c.Boot == s.Site.Boot {
+			return false
+		}
+		var found bool
+		if from, found = s.firstSettled(max(from, s.Acked)); !found {
+			return false
+		}
+	}
 	s.Site.Store, s.Landed = c.Store, c.Next
 	s.lose(from)
 	s.Acked, s.Fingerprint = c.Next, c.Fingerprint

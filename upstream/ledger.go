@@ -31,7 +31,9 @@ type Ledger struct {
 	ranges  rangeLog
 	targets targetTable
 	tails   tailTable
-	onLoss  atomic.Pointer[func(Source)]
+
+	onLoss       atomic.Pointer[func(Source)]
+	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
 
 	mu     sync.Mutex
 	states map[Source]*deliveryState

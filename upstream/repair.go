@@ -21,6 +21,13 @@ func (l *Ledger) OnLoss(handler func(Source)) {
 	}
 }
 
+// UseHistory gives the ledger a way to find losses that its notes are too old to show, as they are after a
+// crash. firstSettled returns the first offset in [from, to) that the caller has passed as acknowledged for
+// the source. It may ask the ledgers about other sources only.
+func (l *Ledger) UseHistory(firstSettled func(source Source, from, to int64) (offset int64, found bool)) {
+	l.firstSettled.Store(&firstSettled)
+}
+
 // Resend records that the caller has durably gone back to offset from to repair a loss. Lost messages
 // before from are reported as unresolved.
 func (l *Ledger) Resend(source Source, from int64) {
@@ -55,6 +62,13 @@ func (l *Ledger) Replay(source Source, from int64) {
 func (l *Ledger) Repeat(source Source, from int64) {
 	l.withState(source, func(s *deliveryState) { l.report(source, max(from, s.First), max(s.Acked, s.Sent), CauseReplay) })
 	l.resolveFrom(source, from)
+}
+
+// Rewound records that the caller has gone back from offset to. It reports the messages after from that it
+// had passed without sending them as part of this source: another upstream may have them.
+func (l *Ledger) Rewound(source Source, from, to int64) {
+	l.withState(source, func(s *deliveryState) { from = max(from, s.Acked, s.Sent, s.LostTo) })
+	l.report(source, from, to, CauseReplay)
 }
 
 func (l *Ledger) resolveFrom(source Source, from int64) {

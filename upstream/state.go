@@ -152,6 +152,15 @@ func (s *deliveryState) lose(from int64) {
 	(*handler)(s.Source)
 }
 
+// firstSettled returns the first offset from an offset on that was acknowledged before a crash, although
+// the saved note does not say so. found is false if there is none, or the process has stopped cleanly.
+func (s *deliveryState) firstSettled(from int64) (offset int64, found bool) {
+	if ask := s.ledger.firstSettled.Load(); ask != nil && from < s.inherited {
+		return (*ask)(s.Source, from, s.inherited)
+	}
+	return 0, false
+}
+
 // countBelow returns the number of messages in ms with a smaller offset.
 func countBelow(ms []message.Message, offset int64) int {
 	return sort.Search(len(ms), func(i int) bool { return ms[i].QueueOffset >= offset })

@@ -93,7 +93,11 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	s.applying = true
 	s.mu.Unlock()
 
-	old, handovers := s.plan.Load(), s.planHandovers(rules, to.Upstreams)
+	old := s.plan.Load()
+	if old.schedulers == nil {
+		s.restoreUnsavedCursors(rules, to.Upstreams)
+	}
+	handovers := s.planHandovers(rules, to.Upstreams)
 	resume := s.pause(s.forwardersOf(handovers))
 	defer resume()
 	s.saveHistory(func(all records) {
@@ -156,6 +160,9 @@ func (s *Set) newScheduler(name string) *scheduler {
 	log := s.o.Logger.With("upstream", name)
 	sched := newScheduler(name, openLedger(s.quotaFile(name), time.Now().Unix(), log), s.deliveries(name), log)
 	if sched.deliveries != nil {
+		sched.deliveries.UseHistory(func(source upstream.Source, from, to int64) (int64, bool) {
+			return s.firstSettled(name, source, from, to)
+		})
 		sched.deliveries.OnLoss(func(source upstream.Source) {
 			s.losses.add(loss{name, source})
 			s.due.notify()

@@ -30,13 +30,38 @@ func (s *Set) successor(c *spool.Cursor, rules rules, upstreams map[string]Upstr
 	case own.Heir != "":
 		return own.Heir
 	}
-	for _, r := range lanes {
-		renamed := own.Destination != "" && own.Destination == destinationOf(upstreams[r.Upstream])
-		if cursorOf(q, r.Upstream) == nil && (renamed || slices.Contains(own.Formerly, r.Upstream)) {
-			return r.Upstream
+	return own.replacement(q, lanes, upstreams)
+}
+
+// replacement returns the upstream of a lane that is new to a queue and continues the work of r, or "".
+func (r record) replacement(q *spool.Queue, lanes rules, upstreams map[string]Upstream) string {
+	for _, lane := range lanes {
+		name := lane.Upstream
+		renamed := r.Destination != "" && r.Destination == destinationOf(upstreams[name])
+		if cursorOf(q, name) == nil && (renamed || r.Heir == name || slices.Contains(r.Formerly, name)) {
+			return name
 		}
 	}
 	return ""
+}
+
+// restoreUnsavedCursors runs at a start. A crash can leave a queue that has been forwarded without a cursor,
+// and then without a handover of its delivery state.
+func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) {
+	if s.o.Ledger == nil {
+		return
+	}
+	for q := range s.spool.Queues() {
+		lanes := rules.of(q.Topic())
+		for name, r := range s.history.load() {
+			if lanes.to(name) != nil || cursorOf(q, name) != nil || r.replacement(q, lanes, upstreams) == "" {
+				continue
+			}
+			if n, _ := s.o.Ledger(name).Note(upstream.Source{Topic: q.Topic(), Queue: int(q.ID())}); n.Sent > 0 {
+				_, _ = s.spool.Cursor(name, q, q.Min()) // fails only if the spool is closed
+			}
+		}
+	}
 }
 
 // leavesOut reports whether the heir's own lane may have filtered out messages that wait at a cursor.

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // ledgerWriters is the number of queues whose delivery state is saved at once, so that they share flushes.
@@ -48,10 +49,10 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 // rewind durably moves paused forwarders back and ends their splits. It then calls finish for each with
 // the offset that it has reached.
 func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, from int64)) error {
-	cursors := make(map[*spool.Cursor]int64, len(targets))
+	cursors, reached := make(map[*spool.Cursor]int64, len(targets)), make(map[*spool.Cursor]int64, len(targets))
 	for f, from := range targets {
 		if c := cursorOf(f.queue, f.lane.upstream); c != nil {
-			cursors[c] = max(from, s.o.Streams.Floor(f.queue))
+			cursors[c], reached[c] = max(from, s.o.Streams.Floor(f.queue)), c.Offset()
 		}
 	}
 	if err := s.spool.RewindCursors(cursors); err != nil {
@@ -66,6 +67,9 @@ func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, fro
 		}
 		group.Go(func() error {
 			s.o.Streams.Passed(f.queue)
+			if ledger := s.deliveries(f.lane.upstream); ledger != nil {
+				ledger.Rewound(upstream.Source{Topic: f.queue.Topic(), Queue: int(f.queue.ID())}, c.Offset(), reached[c])
+			}
 			file := s.splitsFile(f.lane.upstream, f.queue)
 			saved, err := file.load(s.o.Logger)
 			if err == nil && len(saved.Splits) > 0 {

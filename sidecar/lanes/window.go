@@ -9,6 +9,9 @@ const (
 	maxWindow     = 32 << 20
 )
 
+// maxGrowth is the factor by which a window grows at most in one round trip.
+const maxGrowth = 6
+
 // queueDelay is how much longer than two round trips a batch may take.
 const queueDelay = 150 * time.Millisecond
 
@@ -40,8 +43,10 @@ func (w *window) update(inFlight int64, took time.Duration) {
 	target := 2*w.roundTrip + queueDelay
 	fitting := int64(float64(inFlight) * target.Seconds() / took.Seconds())
 	switch {
+	case took <= w.roundTrip+w.roundTrip/8: // nothing queues yet, so the bound says little
+		w.bytes = min(max(w.bytes, maxGrowth*inFlight), maxWindow)
 	case took <= target:
-		w.bytes = min(max(w.bytes, min(fitting, 8*inFlight)), maxWindow)
+		w.bytes = min(max(w.bytes, min(fitting, maxGrowth*inFlight)), maxWindow)
 	case w.bytes == minWindow && inFlight <= 2*minWindow: // the path has become longer
 		w.roundTrip = took / 2
 	case inFlight > w.bytes/4: // a few bytes say nothing about the bandwidth

@@ -1,0 +1,59 @@
+package lanes
+
+import (
+	"context"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// firstSettled is the function for upstream.Ledger.UseHistory of the named upstream. It takes no lock of
+// the Set or of a forwarder, because a sender calls it.
+func (s *Set) firstSettled(name string, source upstream.Source, from, to int64) (offset int64, found bool) {
+	q, r := s.spool.LookupQueue([]byte(source.Topic), int32(source.Queue)), s.plan.Load().route(name, source.Topic)
+	if q == nil || r == nil || source.Track != mainTrack || source.For != "" {
+		return 0, false
+	}
+	c := cursorOf(q, name)
+	if c == nil {
+		return 0, false
+	}
+	from, to = max(from, s.o.Streams.Floor(q), sentElsewhere(r, q)), min(to, c.Offset())
+	b := takeBatch(span{from: from, to: to})
+	defer b.free()
+	for from < to {
+		if _, err := b.fill(s.read, q, span{from: from, to: to}, spool.Limit{Messages: liveBatch, Bytes: 1 << 20}); err != nil || len(b.read) == 0 {
+			return from, true // nothing shows that it was left out
+		}
+		for i := range b.read {
+			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) {
+				return m.QueueOffset, true
+			}
+		}
+		from += int64(len(b.read))
+	}
+	return 0, false
+}
+
+// sentElsewhere returns the offset after all messages of a queue that may have gone on the live track or to
+// a failover upstream.
+func sentElsewhere(r *route, q *spool.Queue) (end int64) {
+	for i, e := range newEntries(r, nil) {
+		for track := range replayTrack {
+			if i > 0 || track != mainTrack {
+				n, _ := e.scheduler.deliveries.Note(e.source(r.Upstream, q.Topic(), q.ID(), track))
+				end = max(end, n.Sent)
+			}
+		}
+	}
+	return end
+}
+
+func (s *Set) isLetter(upstream string, m *message.Message) bool {
+	if !s.o.Letters.Concerns(upstream, m.Topic) {
+		return false
+	}
+	taken, _ := s.o.Letters.Hold(context.Background(), upstream, m, nil) // without a key it only looks
+	return taken
+}
