@@ -125,6 +125,8 @@ func (s series) upstream(u Upstream) {
 	s.put("upstream_duplicate_messages_total", float64(u.Sender.Duplicates), "Messages that the upstream itself recognised as doubles.")
 	s.put("upstream_uncertain_messages_total", float64(u.Sender.Uncertain), "Messages that the upstream may hold twice.")
 	s.count("upstream_lost_messages", u.Forgotten(), "Messages that the upstream acknowledged and no longer knows of, in the ranges that are remembered.")
+	unresolved, _ := u.possiblyLost()
+	s.count("upstream_unresolved_messages", unresolved, "Messages that the upstream may have lost, and that were neither sent again nor dismissed.")
 	s.count("lane_sent_messages_total", u.Sent, "Messages sent to the upstream, each attempt counted.")
 	s.count("lane_forwarded_messages_total", u.Forwarded, "Messages that the upstream has acknowledged.")
 	s.count("lane_parked_messages_total", u.Parked, "Messages that the upstream refused for good and that became dead letters.")
