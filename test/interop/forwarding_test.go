@@ -217,6 +217,7 @@ func TestForwardingToApache(t *testing.T) {
 		run("outage", "", testOutage)
 		run("no replica", "", testNoReplica)
 		run("timers", via.delayType, testTimers)
+		run("relative delay", via.delayType, testRelativeDelay)
 		run("timers disabled", via.delayType, testTimersDisabled)
 	}
 	for _, topicType := range []string{"NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY"} {
@@ -319,6 +320,18 @@ func testTimers(t *testing.T, f *forwarding) {
 	f.expectRejected(t, f.delayed("far", far), far)
 	if f.CanDelay() {
 		t.Error("CanDelay is true after a due time was out of range")
+	}
+}
+
+func testRelativeDelay(t *testing.T, f *forwarding) {
+	m := f.message("level", message.PropertyDelay, "3") // 10 s
+	m.StoreTimestamp -= 7000
+	f.send(t, m)
+	got := f.expectStored(t, message.Message{Body: m.Body})[0]
+	level, _ := got.Property("SLUICE_DELAY_LEVEL")
+	_, relative := got.Property(message.PropertyTimerDelayMillis)
+	if early := m.StoreTimestamp + 10_000 - got.StoreTimestamp; early > 0 || level != "3" || !relative {
+		t.Errorf("delivered %d ms early with %q", early, got.Properties)
 	}
 }
 
