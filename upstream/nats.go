@@ -171,6 +171,7 @@ type NATS struct {
 	// connection and each loss. Batches that were started earlier are then sent again.
 	generation atomic.Uint64
 	sources    natsSources
+	keys       recentKeys
 
 	counters
 }

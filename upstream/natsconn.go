@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"golang.org/x/sync/semaphore"
 )
 
 // A natsConn is one publishing connection and its unanswered messages. Reply subjects have the form
@@ -34,8 +35,9 @@ type natsConn struct {
 	// writer holds the encoder while no flight is being published. Flights therefore reach the server
 	// whole and in the order of their reply numbers.
 	writer     chan *encoder
-	room       chan struct{} // signalled when the writer should check the window again
-	batchLimit atomic.Int64  // messages in an atomic batch
+	room       chan struct{}       // signalled when the writer should check the window again
+	batchLimit atomic.Int64        // messages in an atomic batch
+	reads      *semaphore.Weighted // of readUnits
 
 	inspection
 
@@ -60,7 +62,7 @@ const watchdogTicks = 4
 func newNATSConn(s *NATS, nc *nats.Conn, socket *queuedConn) (*natsConn, error) {
 	c := &natsConn{
 		s: s, nc: nc, socket: socket, inbox: s.o.InboxPrefix + "." + rand.Text()[:12] + ".", opened: time.Now(),
-		writer: make(chan *encoder, 1), room: make(chan struct{}, 1), requests: map[uint64]*apiRequest{},
+		writer: make(chan *encoder, 1), room: make(chan struct{}, 1), requests: map[uint64]*apiRequest{}, reads: semaphore.NewWeighted(readUnits),
 		acks:       newAckReader(s.o.Stream, cmp.Or(s.o.Domain, nc.ConnectedDomain()), s.o.Domain != ""),
 		inspection: inspection{lock: make(chan struct{}, 1), denied: map[string]error{}},
 	}
@@ -172,6 +174,9 @@ func (c *natsConn) publish(ctx context.Context, f *flight, i int, e *encoder, re
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+	if e.bareID {
+		c.s.keys.add(e.key, e.ids.identity())
 	}
 	reply := ""
 	if f.batchID == "" || i == len(f.slots)-1 {
@@ -368,6 +373,16 @@ func (c *natsConn) expire() {
 	}
 	c.watching = false
 	c.watchLocked()
+}
+
+// lastKnownSequence returns the highest sequence that the stream is known to have assigned, or 0.
+func (c *natsConn) lastKnownSequence() (sequence uint64) {
+	if c.described.Load() {
+		sequence = c.s.info.Load().State.LastSequence
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(sequence, c.highest)
 }
 
 // suspectsLoss reports whether the stream has assigned a sequence twice.

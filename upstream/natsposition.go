@@ -19,6 +19,8 @@ type streamPosition struct {
 	published int64
 	// collision is the offset after the first message whose bare id belonged to another one, or 0.
 	collision int64
+	// floor is a sequence that the stream had assigned before any unacknowledged message was published.
+	floor uint64
 
 	route route // of the last publish, whether or not it was acknowledged
 }
@@ -114,7 +116,7 @@ func (p *streamPosition) encode() string {
 	raw := make([]byte, 0, 192)
 	for _, n := range [...]uint64{
 		uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.collision),
-		uint64(p.route.destination), uint64(p.route.ids),
+		uint64(p.route.destination), uint64(p.route.ids), p.floor,
 	} {
 		raw = binary.AppendUvarint(raw, n)
 	}
@@ -130,7 +132,7 @@ func (p *streamPosition) encode() string {
 
 // decodePosition returns the zero position for an empty or malformed text.
 func decodePosition(text string) streamPosition {
-	const fixed, perMark = 7, 3
+	const fixed, perMark = 8, 3
 	raw, err := base64.RawStdEncoding.DecodeString(text)
 	if err != nil {
 		return streamPosition{}
@@ -149,7 +151,7 @@ func decodePosition(text string) streamPosition {
 	p := streamPosition{
 		destination: uint32(numbers[0]), stream: uint32(numbers[1]),
 		start: int64(numbers[2]), published: int64(numbers[3]), collision: int64(numbers[4]),
-		route: route{destination: uint32(numbers[5]), ids: uint32(numbers[6])},
+		route: route{destination: uint32(numbers[5]), ids: uint32(numbers[6])}, floor: numbers[7],
 	}
 	m := mark{end: p.start}
 	for rest := numbers[fixed:]; len(rest) > 0; rest = rest[perMark:] {

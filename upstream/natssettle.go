@@ -2,18 +2,13 @@ package upstream
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
-var (
-	errSuperseded = fmt.Errorf("%w: the stream may have lost messages since it was published", ErrRestart)
-	errIDInUse    = fmt.Errorf("%w: its id belongs to another message", ErrRestart)
-)
+var errSuperseded = fmt.Errorf("%w: the stream may have lost messages since it was published", ErrRestart)
 
 // Wait returns the result of the batch, and records it in the source's delivery state.
 func (p *publication) Wait() Result {
@@ -25,7 +20,7 @@ func (p *publication) Wait() Result {
 	if p.c.suspectsLoss() {
 		lossErr = p.s.inspect(p.ctx, p.c)
 	}
-	collision := p.findCollision()
+	duplicates, interrupted := p.checkDuplicates()
 	var window time.Duration
 	if slices.ContainsFunc(p.slots, slot.mayBeSecondCopy) {
 		window = p.s.duplicateWindow(p.ctx, p.c, p.subject)
@@ -35,7 +30,7 @@ func (p *publication) Wait() Result {
 	if lossErr == nil && p.s.generation.Load() != p.generation {
 		lossErr = errSuperseded
 	}
-	r := p.settle(lossErr, collision, window)
+	r := p.settle(lossErr, duplicates, interrupted, window)
 	p.state.mu.Unlock()
 
 	p.s.stored.Add(uint64(r.Accepted))
@@ -55,48 +50,15 @@ func (s slot) mayBeSecondCopy() bool {
 	return !s.firstCopy && !s.remembered && (s.outcome == storedNew || s.outcome == unanswered)
 }
 
-// unexpectedDuplicate reports whether the stream knew a bare id that this source never sent.
-func (s *slot) unexpectedDuplicate() bool {
-	return s.outcome == storedBefore && s.bareID && s.firstCopy && !s.remembered
-}
-
-// A collision is a message whose bare id the stream knew for another message.
-type collision struct {
-	index    int   // -1: there is none
-	unproven bool  // the other message cannot be read, so it may be this one after all
-	err      error // the check was interrupted
-}
-
-// findCollision reads the stored copies of unexpected duplicates. A generated key is not unique if
-// an application sends one message object to several topics or edges.
-func (p *publication) findCollision() collision {
-	for i := range p.slots {
-		s := &p.slots[i]
-		if !s.unexpectedDuplicate() {
-			continue
-		}
-		var m *storedMessage
-		stream, err := p.c.streamOf(p.ctx, p.subject)
-		if err == nil {
-			m, err = p.c.message(p.ctx, stream, s.sequence)
-		}
-		switch {
-		case err != nil:
-			return collision{index: i, unproven: true, err: cmp.Or(p.ctx.Err(), context.Cause(p.c.alive))}
-		case m.Subject != p.subject || m.header.Get(PropertyEdge) != p.edge:
-			return collision{index: i}
-		case strings.HasPrefix(m.header.Get(HeaderOrigin), string(appendOrigin(nil, p.queue, s.offset))):
-			return collision{index: -1} // another upstream of this edge has sent this part of the queue
-		}
-	}
-	return collision{index: -1}
-}
-
 // settle updates the locked state. lossErr, if set, says why no acknowledgement can be trusted.
-func (p *publication) settle(lossErr error, found collision, window time.Duration) Result {
+// duplicates and interrupted are the results of checkDuplicates.
+func (p *publication) settle(lossErr error, duplicates []duplicate, interrupted error, window time.Duration) Result {
 	state, source, chain := p.state, p.source, p.chain
 	position := decodePosition(state.Stream)
-	collided := p.refuseCollisions(&position, found)
+	if p.resentTo <= p.slots[0].offset && !chain.broken && lossErr == nil {
+		position.floor = max(position.floor, p.floor)
+	}
+	collided := p.refuseCollisions(&position, duplicates, interrupted)
 	if lossErr != nil {
 		for i := range p.slots {
 			if s := &p.slots[i]; s.stored() {
@@ -128,31 +90,6 @@ func (p *publication) settle(lossErr error, found collision, window time.Duratio
 	return r
 }
 
-// refuseCollisions marks the messages that the stream mistook for duplicates as not stored. It
-// reports whether the source has to use qualified ids from an earlier offset than before.
-func (p *publication) refuseCollisions(position *streamPosition, found collision) (changed bool) {
-	if found.index < 0 {
-		return false
-	}
-	for i := found.index; i < len(p.slots); i++ {
-		if s := &p.slots[i]; s.unexpectedDuplicate() {
-			s.outcome, s.err = refused, cmp.Or(found.err, errIDInUse)
-		}
-	}
-	if found.err != nil {
-		return false
-	}
-	offset := p.slots[found.index].offset
-	if found.unproven {
-		p.s.ledger.report(p.state.Source, offset, p.slots[len(p.slots)-1].offset+1, CauseRerouted)
-	}
-	if position.collision > 0 && position.collision <= offset+1 {
-		return false
-	}
-	position.collision = offset + 1
-	return true
-}
-
 // trackSent moves Sent past the messages that may be stored, and reports those that may be stored
 // twice because the stream no longer remembered their ids.
 func (p *publication) trackSent(position *streamPosition, window time.Duration) {
@@ -171,7 +108,7 @@ func (p *publication) trackSent(position *streamPosition, window time.Duration) 
 	if i := slices.IndexFunc(p.slots, slot.mayBeSecondCopy); i >= 0 && p.slots[i].offset < state.Sent {
 		from := p.slots[i].offset
 		switch {
-		case i > 0 && p.slots[i-1].outcome == storedBefore && !p.slots[i-1].remembered && p.slots[i].outcome == storedNew:
+		case i > 0 && p.slots[i-1].outcome == storedBefore && !p.slots[i-1].remembered && p.slots[i].outcome == storedNew && !p.idChanged(from):
 			// The stream remembers an older message, and thus all later ones that it has.
 			position.published = max(position.published, state.Sent)
 			state.Sent, state.inherited, state.since = from, 0, p.began
@@ -198,6 +135,9 @@ func (p *publication) accept(position *streamPosition, slots []slot) {
 	state, last := p.state, &slots[len(slots)-1]
 	state.acknowledgeTo(last.offset+1, last.fingerprint)
 	p.source.wrongStream = false
+	if last.outcome == storedNew && !last.retried {
+		position.floor = last.sequence
+	}
 	for i := 0; i < len(slots) && len(p.source.outcomes) > 0; i++ {
 		p.s.sources.forget(p.source, slots[i].offset)
 	}

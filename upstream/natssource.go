@@ -21,6 +21,8 @@ type natsSource struct {
 	retrying bool
 	// wrongStream means that another stream has answered. Publishes then name the expected one.
 	wrongStream bool
+	// interruptedReads counts consecutive checks of duplicates that ended with the connection.
+	interruptedReads atomic.Int32
 
 	// outcomes holds, by offset, the answers to messages after one that was not accepted.
 	outcomes    map[int64]slot

@@ -40,15 +40,17 @@ type streamInfo struct {
 
 // covers reports whether the stream takes a subject.
 func (i *streamInfo) covers(subject string) bool {
-	return slices.ContainsFunc(i.Config.Subjects, func(pattern string) bool {
-		want, have := strings.Split(pattern, "."), strings.Split(subject, ".")
-		for n, token := range want {
-			if n == len(have) || token != have[n] && token != "*" && token != ">" {
-				return false
-			}
+	return slices.ContainsFunc(i.Config.Subjects, func(pattern string) bool { return subjectMatches(pattern, subject) })
+}
+
+func subjectMatches(pattern, subject string) bool {
+	want, have := strings.Split(pattern, "."), strings.Split(subject, ".")
+	for n, token := range want {
+		if n == len(have) || token != have[n] && token != "*" && token != ">" {
+			return false
 		}
-		return len(want) == len(have) || want[len(want)-1] == ">"
-	})
+	}
+	return len(want) == len(have) || want[len(want)-1] == ">"
 }
 
 // capacity returns the size of the largest message on subject that the empty stream could keep.

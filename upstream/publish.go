@@ -37,6 +37,9 @@ type publication struct {
 	info        *streamInfo
 	mode        OrderMode // OrderAuto means atomic batches
 	resentTo    int64     // earlier messages may have been published before
+	acked       int64     // earlier messages are known to be stored
+	floor       uint64    // a sequence that the stream had assigned before this batch
+	largest     int       // bytes of the largest published message
 }
 
 // Send publishes a batch and waits for its result; see Sender.
@@ -112,7 +115,7 @@ func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, erro
 		p.ids.qualifiedFrom = position.collision - 1
 	}
 	p.ids.replayedTo, p.ids.epoch = state.ReplayedTo, state.Epoch
-	p.resentTo = max(state.Sent, position.published)
+	p.resentTo, p.acked, p.floor = max(state.Sent, position.published), state.Acked, c.lastKnownSequence()
 	p.fillSlots(ms)
 	state.announce(ms)
 	p.chain.unsettled++
@@ -129,7 +132,7 @@ func (p *publication) recordRoute(position *streamPosition, offset int64) {
 	if position.route != (route{}) {
 		p.state.reportDuplicates(offset, CauseRerouted)
 	}
-	position.route = current
+	position.route, position.floor = current, 0
 	p.s.setPosition(p.state, position)
 	p.state.savedHash = 0 // makes announce save the note
 }
@@ -294,6 +297,7 @@ func (p *publication) encode(e *encoder, m *message.Message) error {
 	if err := e.encode(&p.envelope, m); err != nil {
 		return err
 	}
+	p.largest = max(p.largest, e.size())
 	switch {
 	case e.size() <= p.info.capacity(p.subject):
 		return nil

@@ -1,0 +1,167 @@
+package upstream
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// This file decides whether a duplicate acknowledgement for a bare id is about the message itself. A
+// generated key is not unique if an application sends one message object to several topics or edges.
+
+// An owner says whose message the stream holds under a bare id.
+type owner uint8
+
+const (
+	ownerUnknown owner = iota
+	ownerSelf
+	ownerOther
+)
+
+// A duplicate is a slot that the stream answered with the sequence of an earlier message.
+type duplicate struct {
+	*slot
+	owner owner
+}
+
+var errIDInUse = fmt.Errorf("%w: its id belongs to another message", ErrRestart)
+
+// maxInterruptedReads is how many checks in a row may end with the connection before a source stops
+// reading. A server drops a client whose link is too slow for a large response.
+const maxInterruptedReads = 3
+
+// checkDuplicates returns the duplicates with a bare id, and the owners that the stored messages
+// show. It returns an error if it was interrupted.
+func (p *publication) checkDuplicates() (found []duplicate, err error) {
+	for i := range p.slots {
+		if s := &p.slots[i]; s.outcome == storedBefore && s.bareID && !s.remembered && s.offset >= p.acked {
+			found = append(found, duplicate{slot: s})
+		}
+	}
+	if len(found) == 0 || p.source.interruptedReads.Load() >= maxInterruptedReads {
+		return found, nil
+	}
+	if stream, err := p.c.streamOf(p.ctx, p.subject); err == nil {
+		p.readOwners(stream, found)
+	}
+	if err = cmp.Or(p.ctx.Err(), context.Cause(p.c.alive)); err != nil {
+		p.source.interruptedReads.Add(1)
+	} else {
+		p.source.interruptedReads.Store(0)
+	}
+	return found, err
+}
+
+// readOwners sets the owners of the duplicates whose stored messages can be read.
+func (p *publication) readOwners(stream string, rest []duplicate) {
+	var unreadable atomic.Bool
+	units := int64(min(1+p.largest/readUnitBytes, readUnits))
+	read := func(d *duplicate) (batched uint64) {
+		defer p.c.reads.Release(units)
+		m, err := p.c.message(p.ctx, stream, d.sequence)
+		if err != nil {
+			if errorCode(err) != codeNoMessage {
+				unreadable.Store(true)
+			}
+			return 0
+		}
+		if d.owner = p.ownerOf(m, d.slot); d.owner == ownerSelf {
+			batched, _ = strconv.ParseUint(m.header.Get(headerBatchSequence), 10, 64) // 0 outside a batch
+		}
+		return batched
+	}
+	// An atomic batch has one source and consecutive sequences, so a message proves those before it.
+	for proven := true; proven && len(rest) > 0; {
+		last := &rest[len(rest)-1]
+		if p.c.reads.Acquire(p.ctx, units) != nil {
+			return
+		}
+		batched := read(last)
+		for rest, proven = rest[:len(rest)-1], false; len(rest) > 0; rest, proven = rest[:len(rest)-1], true {
+			d := &rest[len(rest)-1]
+			if d.sequence > last.sequence || last.sequence-d.sequence >= batched {
+				break
+			}
+			d.owner = ownerSelf
+		}
+	}
+	// Elsewhere, another message with the same key can have taken exactly the sequence of this one.
+	var reads sync.WaitGroup
+	for i := 0; i < len(rest) && !unreadable.Load() && p.c.reads.Acquire(p.ctx, units) == nil; i++ {
+		reads.Go(func() { read(&rest[i]) })
+	}
+	reads.Wait()
+}
+
+// ownerOf compares a stored message with the slot whose id it has.
+func (p *publication) ownerOf(m *storedMessage, s *slot) owner {
+	switch {
+	case m.header.Get(PropertyEdge) != p.edge || m.header.Get(HeaderTopic) != p.topic:
+		return ownerOther
+	case m.Subject == p.subject:
+		return ownerSelf
+	case s.firstCopy || subjectMatches(subjectPattern(p.s.o.Subject), m.Subject):
+		return ownerOther
+	}
+	return ownerUnknown // the server has rewritten the subject
+}
+
+// fits reports whether an earlier attempt explains a duplicate whose stored message cannot be read.
+func (p *publication) fits(s *slot, position *streamPosition) bool {
+	return !s.firstCopy && s.sequence > position.floor && !p.s.keys.isReusedIn(p.ids.identity())
+}
+
+// refuseCollisions marks the duplicates that are not known to be this source's messages as not stored.
+// It reports whether the source has to use qualified ids from an earlier offset than before.
+func (p *publication) refuseCollisions(position *streamPosition, found []duplicate, interrupted error) (changed bool) {
+	found = slices.DeleteFunc(found, func(d duplicate) bool {
+		return d.owner == ownerSelf || d.owner == ownerUnknown && interrupted == nil && p.fits(d.slot, position)
+	})
+	for _, d := range found {
+		d.outcome, d.err = refused, cmp.Or(interrupted, errIDInUse)
+	}
+	if len(found) == 0 || interrupted != nil {
+		return false
+	}
+	if i := slices.IndexFunc(found, func(d duplicate) bool { return d.owner == ownerUnknown }); i >= 0 {
+		p.s.ledger.report(p.state.Source, found[i].offset, found[len(found)-1].offset+1, CauseRerouted)
+	}
+	offset := found[0].offset
+	if position.collision > 0 && position.collision <= offset+1 {
+		return false
+	}
+	position.collision = offset + 1
+	return true
+}
+
+// A connection reads at most readUnits stored messages at once, or about readUnits*readUnitBytes bytes.
+const (
+	readUnits     = 512
+	readUnitBytes = 4 << 10
+)
+
+// recentKeys finds the id scopes that share bare ids, among the messages that were published last.
+type recentKeys struct {
+	table  [1 << 15]atomic.Uint64 // high half of a key's hash, and the identity of its scope
+	reused sync.Map               // set of scope identities
+}
+
+func (r *recentKeys) add(key []byte, scope uint32) {
+	hash := xxhash.Sum64(key)
+	old := r.table[hash%uint64(len(r.table))].Swap(hash>>32<<32 | uint64(scope))
+	if old>>32 == hash>>32 && uint32(old) != scope {
+		r.reused.Store(scope, nil)
+		r.reused.Store(uint32(old), nil)
+	}
+}
+
+func (r *recentKeys) isReusedIn(scope uint32) bool {
+	_, found := r.reused.Load(scope)
+	return found
+}
