@@ -95,9 +95,11 @@ func (a *apacheUpstream) set(t *testing.T, key, value, original string) (restore
 // A forwarding is a new sender and a new upstream topic with one queue.
 type forwarding struct {
 	*upstream.RocketMQ
-	apache *apacheUpstream
-	queue  protocol.MessageQueue
-	next   int64 // queue offset of the next message
+	apache  *apacheUpstream
+	queue   protocol.MessageQueue
+	create  *protocol.CreateTopicRequest
+	namesrv string
+	next    int64 // queue offset of the next message
 }
 
 // forwardTo creates a topic of the given type, or of none, and a sender that reaches it through namesrv.
@@ -115,12 +117,17 @@ func (a *apacheUpstream) forwardTo(t *testing.T, namesrv, topicType string) *for
 	if err := eventually(bootTime, func(ctx context.Context) error { return routed(ctx, a.namesrv, h.Topic) }); err != nil {
 		t.Fatal(err)
 	}
+	return &forwarding{RocketMQ: a.sender(t, namesrv), apache: a, create: h, namesrv: namesrv, queue: protocol.MessageQueue{Topic: h.Topic, BrokerName: "broker-a"}}
+}
+
+func (a *apacheUpstream) sender(t *testing.T, namesrv string) *upstream.RocketMQ {
+	t.Helper()
 	s, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Signer: a.signer, Timeout: bootTime})
 	if err != nil {
 		t.Fatal(err)
 	}
 	runUntilCleanup(t, s.Run)
-	return &forwarding{RocketMQ: s, apache: a, queue: protocol.MessageQueue{Topic: h.Topic, BrokerName: "broker-a"}}
+	return s
 }
 
 // message returns the next message of the local queue. properties are pairs of name and value.
@@ -216,6 +223,7 @@ func TestForwardingToApache(t *testing.T) {
 		run("size limit", "", testSizeLimit)
 		run("outage", "", testOutage)
 		run("no replica", "", testNoReplica)
+		run("lost tail", "", testLostTail)
 		run("timers", via.delayType, testTimers)
 		run("relative delay", via.delayType, testRelativeDelay)
 		run("timers disabled", via.delayType, testTimersDisabled)
@@ -307,6 +315,46 @@ func testNoReplica(t *testing.T, f *forwarding) {
 	f.expectStored(t, ms...)
 }
 
+// testLostTail checks the offsets from which a sender infers a loss, and then deletes the topic.
+func testLostTail(t *testing.T, f *forwarding) {
+	ms := []message.Message{f.message("a"), f.message("b"), f.message("c"), f.message("d"), f.message("e")}
+	f.send(t, ms[:3]...)
+	f.send(t, ms[3])
+	f.send(t, ms[4])
+	afterLast := time.UnixMilli(f.expectStored(t, ms...)[4].StoreTimestamp + 1)
+	if r := f.Stats().Ranges; len(r) != 0 {
+		t.Fatalf("ranges %+v without a loss", r)
+	}
+	c, ctx := f.apache.connect(t, f.namesrv), t.Context()
+	end, maxErr := c.MaxOffset(ctx, f.queue)
+	found, searchErr := c.OffsetByTime(ctx, f.queue, afterLast)
+	if err := errors.Join(maxErr, searchErr); err != nil || end != 5 || found != 5 {
+		t.Errorf("end %d, first offset after the last store time %d, want 5: %v", end, found, err)
+	}
+
+	for _, req := range []*protocol.Command{
+		protocol.NewRequest(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: f.queue.Topic}, nil),
+		protocol.NewRequest(protocol.UpdateAndCreateTopic, f.create, nil),
+	} {
+		if _, err := f.apache.client.CallOK(ctx, f.apache.broker, req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if end, err := c.MaxOffset(ctx, f.queue); err != nil || end != 0 {
+		t.Errorf("the new queue ends at %d: %v", end, err)
+	}
+	// Another edge writes first, so only the search by time shows that nothing is left.
+	other, refill := f.apache.sender(t, f.namesrv), []message.Message{ms[0], ms[1]}
+	if _, err := other.Send(ctx, f.batch(refill...)); err != nil {
+		t.Fatal(err)
+	}
+	f.expectStored(t, refill...)
+	f.send(t, f.message("f"))
+	if r := f.Stats().Ranges; len(r) != 1 || r[0].Cause != upstream.CauseUpstreamLost || r[0].From != 0 || r[0].To != 5 {
+		t.Errorf("ranges %+v, want a loss of [0, 5)", r)
+	}
+}
+
 func testTimers(t *testing.T, f *forwarding) {
 	due := inFuture(2 * time.Second)
 	f.send(t, f.delayed("soon", due))
@@ -367,6 +415,13 @@ func testTopicType(t *testing.T, f *forwarding, topicType string) {
 		f.expectRejected(t, f.delayed("later", due), due)
 	}
 	f.expectStored(t, all...)
+	if topicType == "PRIORITY" {
+		f.send(t, f.message("urgent", "_SYS_MSG_PRIORITY_", "1"))
+	}
+	f.send(t, f.message("last"))
+	if r := f.Stats().Ranges; len(r) != 0 {
+		t.Errorf("the offsets of other queues were taken for a loss: %+v", r)
+	}
 }
 
 // testReadThroughProxy makes the requests of a downlink.
