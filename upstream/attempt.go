@@ -21,6 +21,8 @@ type session struct {
 	failed   bool        // a Wait has failed, so later ones have nothing to acknowledge
 	retried  bool        // the last failure was returned as ErrRestart
 
+	tailRecovered bool // see recoverTail
+
 	waitingSince *time.Time // for a broker that has left the route; nil if not waiting
 }
 

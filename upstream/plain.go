@@ -46,6 +46,7 @@ type plainSend struct {
 
 // sendPlain stores at least one of the remaining messages or returns an error. It needs state.mu.
 func (a *attempt) sendPlain() error {
+	a.state.recoverTail()
 	plain := &a.s.plain
 	queue, err := plain.queues.acquire(a.ctx, a.target, a.conn)
 	if err != nil {

@@ -186,6 +186,12 @@ func (s *RocketMQ) auditTails(ctx context.Context) error {
 // one of each broker: that finds losses behind a proxy, and keeps Apache from closing an idle connection.
 // Failures are left to the next pass.
 func (s *RocketMQ) checkIdleTails(ctx context.Context) {
+	for _, st := range s.ledger.allStates() {
+		if st.mu.TryLock() {
+			st.recoverTail()
+			st.mu.Unlock()
+		}
+	}
 	conns, intact, unrouted := map[string]*brokerConn{}, 0, 0
 	for _, key := range s.ledger.tails.settledKeys() {
 		if key.destination != s.destinationOf(key.queue) {

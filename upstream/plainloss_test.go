@@ -41,6 +41,20 @@ func (f *lossFixture) start(l *Ledger) {
 	f.ledger, f.sender = l, s
 }
 
+// crash continues with the saved notes, as a forwarder whose cursor has passed settled.
+func (f *lossFixture) crash(settled []message.Message) {
+	l := f.store.open("edge")
+	l.UseCount(func(_ Source, from, to int64, counts func(*message.Message) bool) (n int64) {
+		for i := countBelow(settled, from); i < countBelow(settled, to); i++ {
+			if counts(&settled[i]) {
+				n++
+			}
+		}
+		return n
+	})
+	f.start(l)
+}
+
 // send requires that ms are accepted, and lets a moment pass.
 func (f *lossFixture) send(queue int, ms []message.Message) {
 	f.t.Helper()
@@ -156,11 +170,20 @@ func TestPlainLossIsFoundAndBounded(t *testing.T) {
 		},
 		"after a crash of the sidecar": func(f *lossFixture) {
 			time.Sleep(savePositionInterval)
-			f.start(f.store.open("edge"))
+			f.crash(spooled(0, 20))
 			saved, _ := f.ledger.Note(Source{Topic: "orders"})
 			f.restore(13)
 			f.expectRestart(0, spooled(20, 25))
 			f.expectLost(0, 13, saved.Sent)
+		},
+		"acknowledged just before a crash of the sidecar": func(f *lossFixture) {
+			time.Sleep(savePositionInterval)
+			f.send(0, spooled(20, 30))
+			f.crash(spooled(0, 30))
+			saved, _ := f.ledger.Note(Source{Topic: "orders"})
+			f.restore(27)
+			f.expectRestart(0, spooled(30, 35))
+			f.expectLost(0, 20, saved.Sent)
 		},
 		"after a rename": func(f *lossFixture) {
 			renamed := newNoteStore().open("edge")
@@ -251,6 +274,12 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			f.otherProducer(7)
 			f.restore(22)
 		},
+		"crash after a delayed message": func(f *lossFixture) {
+			storedAt(f, 0, 0)
+			delayed := []message.Message{dueIn(20, time.Hour)}
+			f.send(0, delayed)
+			f.crash(slices.Concat(spooled(0, 20), delayed))
+		},
 		"namesake in another cluster": func(f *lossFixture) {
 			f.cluster = clienttest.NewOn(f.t, f.cluster.Network(), 1, 1)
 			f.cluster.Broker("broker-a").CreateTopic("orders", 1)
@@ -264,7 +293,7 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			time.Sleep(dispatchLag + 2*auditInterval)
 			f.send(0, spooled(30, 35))
 			f.expectLost(0, 0, 0)
-			if r := f.sender.Stats().Ranges; len(r) != 0 {
+			if r := f.sender.Stats().Ranges; slices.ContainsFunc(r, func(r Range) bool { return r.Cause != CauseRestart }) {
 				t.Errorf("ranges %+v", r)
 			}
 		})

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -82,6 +84,8 @@ type cut struct {
 // tailTable holds the tails of the queues that got plain sends. Several sources can share a queue, and
 // the one that finds a loss cannot lock the others, so it leaves them a cut. mu is a leaf lock.
 type tailTable struct {
+	countSettled atomic.Pointer[func(Source, int64, int64, func(*message.Message) bool) int64] // see Ledger.UseCount
+
 	mu      sync.Mutex
 	tails   map[tailKey]*queueTail
 	cuts    map[*deliveryState]cut
@@ -193,8 +197,40 @@ func (s *deliveryState) applyCut(sent int64) {
 	s.lose(from)
 }
 
+// UseCount is like UseHistory, for brokers that take plain sends. countSettled returns the number of messages
+// in [from, to) that the caller has passed as acknowledged for the source, and for which counts is true.
+func (l *Ledger) UseCount(countSettled func(source Source, from, to int64, counts func(*message.Message) bool) int64) {
+	l.tails.countSettled.Store(&countSettled)
+}
+
+// recoverTail adds to the tail of the source's queue, once, the messages that were acknowledged between
+// the last save and a crash. It may lock other sources, so the caller holds none of them, and no token.
+func (s *deliveryState) recoverTail() {
+	count := s.ledger.tails.countSettled.Load()
+	if s.tailRecovered || count == nil {
+		return
+	}
+	s.tailRecovered = true
+	s.applyCut(0)
+	p := decodePosition(s.Offsets)
+	from := max(s.Acked, p.start)
+	if p.destination == 0 || s.Site.Broker != "" || s.LostTo > 0 || from >= s.inherited {
+		return
+	}
+	var scratch plainRequest
+	end := int64(p.top()) + (*count)(s.Source, from, s.inherited, func(m *message.Message) bool {
+		found := scratch.copyProperties(m.Properties, true)
+		return !found.level && !found.timer && !found.priority && !strings.HasPrefix(m.Topic, message.RetryPrefix)
+	})
+	s.ledger.tails.update(tailKey{s.Target, p.destination, p.stream}, func(t *queueTail) {
+		if end > t.end {
+			t.end, t.ackedAt, t.checkedIn = end, time.UnixMilli(s.AckedAt), 0
+		}
+	})
+}
+
 // savePositions applies the cuts of idle sources, and saves the notes whose positions have changed. If a
-// crash comes first, the next start misses a loss of only the newest messages.
+// crash comes first, recoverTail makes up for it.
 func (s *RocketMQ) savePositions() {
 	var notes []Note
 	for state := range s.ledger.tails.takeUnsaved() {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -162,6 +163,9 @@ func (s *Set) newScheduler(name string) *scheduler {
 	if sched.deliveries != nil {
 		sched.deliveries.UseHistory(func(source upstream.Source, from, to int64) (int64, bool) {
 			return s.firstSettled(name, source, from, to)
+		})
+		sched.deliveries.UseCount(func(source upstream.Source, from, to int64, counts func(*message.Message) bool) int64 {
+			return s.countSettled(name, source, from, to, counts)
 		})
 		sched.deliveries.OnLoss(func(source upstream.Source) {
 			s.losses.add(loss{name, source})

@@ -11,6 +11,23 @@ import (
 // firstSettled is the function for upstream.Ledger.UseHistory of the named upstream. It takes no lock of
 // the Set or of a forwarder, because a sender calls it.
 func (s *Set) firstSettled(name string, source upstream.Source, from, to int64) (offset int64, found bool) {
+	return s.findSettled(name, source, from, to, func(*message.Message) bool { return true })
+}
+
+// countSettled is the function for upstream.Ledger.UseCount of the named upstream.
+func (s *Set) countSettled(name string, source upstream.Source, from, to int64, counts func(*message.Message) bool) (n int64) {
+	s.findSettled(name, source, from, to, func(m *message.Message) bool {
+		if counts(m) {
+			n++
+		}
+		return false
+	})
+	return n
+}
+
+// findSettled returns the first offset in [from, to) whose message has been passed as acknowledged and
+// matches, or cannot be read.
+func (s *Set) findSettled(name string, source upstream.Source, from, to int64, match func(*message.Message) bool) (offset int64, found bool) {
 	q, r := s.spool.LookupQueue([]byte(source.Topic), int32(source.Queue)), s.plan.Load().route(name, source.Topic)
 	if q == nil || r == nil || source.Track != mainTrack || source.For != "" {
 		return 0, false
@@ -27,7 +44,7 @@ func (s *Set) firstSettled(name string, source upstream.Source, from, to int64) 
 			return from, true // nothing shows that it was left out
 		}
 		for i := range b.read {
-			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) {
+			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) && match(m) {
 				return m.QueueOffset, true
 			}
 		}
