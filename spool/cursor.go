@@ -46,7 +46,8 @@ type cursorSet struct {
 	noRoom atomic.Bool
 	wake   chan struct{}
 
-	saving sync.Mutex
+	saving     sync.Mutex
+	beforeSave func() // guarded by saving; may be nil
 
 	mu sync.Mutex
 	// all is appended to or replaced, so a copy of the slice stays valid. Lookups go through Queue.Cursors.
@@ -246,6 +247,15 @@ func (s *Spool) RemoveCursors(name string, queues ...*Queue) error {
 	return err
 }
 
+// BeforeCursorSave sets a function, or nil, that each save of the cursors calls after it has read their
+// offsets and before it writes them. State that f makes durable is thus never older than a durable cursor.
+// f must not save cursors or wait for a caller that does.
+func (s *Spool) BeforeCursorSave(f func()) {
+	s.cursors.saving.Lock()
+	defer s.cursors.saving.Unlock()
+	s.cursors.beforeSave = f
+}
+
 // saveCursors makes all positions durable.
 func (s *Spool) saveCursors() error { return s.writeCursors((*positions.File).SaveList) }
 
@@ -260,6 +270,9 @@ func (s *Spool) writeCursors(save func(*positions.File, positions.List) error) e
 	offsets := make([]int64, len(cs))
 	for i, c := range cs {
 		offsets[i] = c.offset.Load()
+	}
+	if set.beforeSave != nil {
+		set.beforeSave()
 	}
 	err := save(set.file, cursorList{cs, offsets})
 	if segment.NoSpace(err) {

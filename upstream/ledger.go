@@ -25,12 +25,13 @@ type LedgerOptions struct {
 // A Ledger holds the delivery state of all sources of one upstream, and the ranges that did not arrive
 // exactly once. It outlives senders, which change with the configuration. It is safe for concurrent use.
 //
-// Lock order: a deliveryState's mu, ranges.saving, ranges.mu. Ledger.mu is a leaf.
+// Lock order: unsaved.saving, a deliveryState's mu, ranges.saving, ranges.mu. Ledger.mu is a leaf.
 type Ledger struct {
 	o       LedgerOptions
 	ranges  rangeLog
 	targets targetTable
 	tails   tailTable
+	unsaved unsavedPositions
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]

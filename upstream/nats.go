@@ -214,7 +214,7 @@ func (s *NATS) Run(ctx context.Context) error {
 		if !logged {
 			s.logger.Warn("nats disconnected", "err", err)
 		}
-		s.savePositions()
+		s.ledger.SavePositions()
 		wait := s.o.ReconnectWait
 		if !pause(ctx, wait+rand.N(wait)) {
 			return nil
@@ -277,7 +277,7 @@ func (s *NATS) serve(ctx context.Context, c *natsConn, server natsServer) error 
 		case <-ping.C:
 			c.pingIfIdle()
 		case <-save.C:
-			s.savePositions()
+			s.ledger.SavePositions()
 		case <-inspect.C:
 			_ = s.inspect(ctx, c) // fails only with the connection
 			wait = min(2*wait, inspectionInterval)

@@ -200,28 +200,10 @@ func (g *cohort) newestWitness(limit uint64) (w witness) {
 	return w
 }
 
-// setPosition changes the position of a locked state. savePositions makes it durable.
+// setPosition changes the position of a locked state. Ledger.SavePositions makes it durable.
 func (s *NATS) setPosition(state *deliveryState, p *streamPosition) {
 	if text := p.encode(); text != state.Stream {
 		state.Stream = text
-		s.sources.markUnsaved(state)
+		s.ledger.unsaved.add(state)
 	}
-}
-
-// savePositions saves the notes whose positions have changed. If a crash comes first, the next start
-// has older marks: it sends more messages again after a loss, and misses a loss of only newer ones.
-func (s *NATS) savePositions() {
-	var notes []Note
-	for state := range s.sources.takeUnsaved() {
-		// The locks are held during the save, so that it cannot overwrite a newer one.
-		if !state.mu.TryLock() {
-			s.sources.markUnsaved(state)
-			continue
-		}
-		defer state.mu.Unlock()
-		n := state.Note
-		n.Sent = max(n.Sent, state.savedSent)
-		notes = append(notes, n)
-	}
-	s.ledger.keepNotes(notes)
 }

@@ -46,9 +46,8 @@ type chain struct {
 type natsSources struct {
 	remembered atomic.Int64 // outcomes of all sources
 
-	mu      sync.Mutex
-	active  map[Source]*natsSource
-	unsaved map[*deliveryState]struct{}
+	mu     sync.Mutex
+	active map[Source]*natsSource
 }
 
 func (t *natsSources) lookup(id Source) *natsSource {
@@ -99,21 +98,4 @@ func (t *natsSources) forget(source *natsSource, offset int64) {
 func (t *natsSources) forgetAll(source *natsSource) {
 	t.remembered.Add(-int64(len(source.outcomes)))
 	source.outcomes, source.outcomesEnd = nil, 0
-}
-
-func (t *natsSources) markUnsaved(state *deliveryState) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.unsaved == nil {
-		t.unsaved = map[*deliveryState]struct{}{}
-	}
-	t.unsaved[state] = struct{}{}
-}
-
-func (t *natsSources) takeUnsaved() map[*deliveryState]struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	unsaved := t.unsaved
-	t.unsaved = nil
-	return unsaved
 }

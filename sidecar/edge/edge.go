@@ -72,7 +72,18 @@ func Open(o Options) (*Edge, error) {
 			was.Rows.setNote(name, n)
 		}
 	}
+	o.Spool.BeforeCursorSave(e.savePositions)
 	return e, nil
+}
+
+// savePositions saves where the upstreams have stored the messages that cursors have passed.
+func (e *Edge) savePositions() {
+	e.mu.Lock()
+	ledgers := maps.Clone(e.ledgers)
+	e.mu.Unlock()
+	for _, ledger := range ledgers {
+		ledger.SavePositions()
+	}
 }
 
 // boundedSent cuts what a note says may have been sent to what there was to send.
@@ -137,6 +148,7 @@ func (e *Edge) ledgerLocked(name string) *upstream.Ledger {
 // Close writes down exactly what was sent, when no Send is under way any more. Without it, or
 // when that fails, the next start has more in doubt.
 func (e *Edge) Close() {
+	e.o.Spool.BeforeCursorSave(nil)
 	e.mu.Lock()
 	ledgers := maps.Clone(e.ledgers)
 	e.mu.Unlock()
