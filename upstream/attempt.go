@@ -21,7 +21,8 @@ type session struct {
 	failed   bool        // a Wait has failed, so later ones have nothing to acknowledge
 	retried  bool        // the last failure was returned as ErrRestart
 
-	tailRecovered bool // see recoverTail
+	tailRecovered bool   // see recoverTail
+	formerOffsets string // Note.Offsets in the previous target
 
 	waitingSince *time.Time // for a broker that has left the route; nil if not waiting
 }

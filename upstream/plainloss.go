@@ -68,10 +68,15 @@ func (c *brokerConn) checkTail(ctx context.Context, key tailKey) (lost bool, err
 	if err != nil {
 		return false, err
 	}
-	if lost = known && end < tail.end; lost {
-		c.cutTail(ctx, key, &tail, end)
-	}
 	period := c.period()
+	switch {
+	case !known || end >= tail.end:
+	case c.s.masterOf(ctx, q) == nil: // the topic may have moved to other brokers
+		period = 0
+	default:
+		c.cutTail(ctx, key, &tail, end)
+		lost, period = true, c.period()
+	}
 	tails.update(key, func(t *queueTail) { t.checkedAt, t.checkedIn = time.Now(), period })
 	return lost, nil
 }
@@ -104,12 +109,12 @@ func (p *plainSend) checkQueue() error {
 			return p.transient(err)
 		}
 	}
-	if st.applyCut(0); st.LostTo > 0 {
+	if st.applyCuts(0); st.LostTo > 0 {
 		return st.verify(p.rest)
 	}
 	if p.position = decodePosition(st.Offsets); !p.position.refersTo(p.key) {
 		p.position = streamPosition{destination: p.key.destination, stream: p.key.server, start: p.rest[0].QueueOffset}
-		st.Offsets = p.position.encode()
+		st.formerOffsets, st.Offsets, st.savedHash = st.Offsets, p.position.encode(), 0 // announce saves it
 		tails.join(st)
 	}
 	return nil
@@ -126,7 +131,7 @@ func (p *plainSend) recordOffset(resp *protocol.Command, ms []message.Message, b
 	st, tails := p.state, &p.s.ledger.tails
 	if h.QueueOffset < before.end {
 		p.conn.cutTail(p.ctx, p.key, before, h.QueueOffset)
-		st.applyCut(offsetAfter(ms))
+		st.applyCuts(offsetAfter(ms))
 		p.position = decodePosition(st.Offsets)
 	}
 	end, now, period := h.QueueOffset+int64(len(ms)), time.Now(), p.conn.period()

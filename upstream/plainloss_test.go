@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -296,6 +297,48 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			if r := f.sender.Stats().Ranges; slices.ContainsFunc(r, func(r Range) bool { return r.Cause != CauseRestart }) {
 				t.Errorf("ranges %+v", r)
 			}
+		})
+	}
+}
+
+func TestPlainLossInTheFormerTarget(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(*clienttest.Broker)
+		from, to int64
+	}{
+		"lost":             {func(b *clienttest.Broker) { b.Truncate("orders", 0, 7) }, 7, 20},
+		"intact":           {func(*clienttest.Broker) {}, 0, 0},
+		"topic moved away": {func(b *clienttest.Broker) { b.DeleteTopic("orders") }, 0, 0},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			f := &lossFixture{t: t, cluster: clienttest.NewOn(t, memnet.New(), 1, 2)}
+			old := f.cluster.Broker("broker-a")
+			old.CreateTopic("orders", 1)
+			old.CreateTopic("other", 1)
+			f.cluster.Broker("broker-b").CreateTopic("orders", 1)
+			f.cluster.Control(protocol.GetMaxOffset, func(r clienttest.Request) clienttest.Verdict {
+				topic, _ := r.Command.Fields.Get("topic")
+				if broker, _ := r.Command.Fields.Get("bname"); string(broker) != old.Name || old.Messages(string(topic), 0) != nil {
+					return clienttest.Verdict{}
+				}
+				// Apache's response for a topic that it does not have.
+				return clienttest.Verdict{Answer: protocol.NewResponse(protocol.Success, "", &protocol.OffsetResponse{}, nil)}
+			})
+			f.start(newNoteStore().open("edge"))
+			if _, err := f.sender.Send(t.Context(), Batch{Source: Source{Topic: "other"}, Messages: spooled(0, 1)}); err != nil {
+				t.Fatal(err)
+			}
+			f.send(0, spooled(0, 10))
+			old.SetPerm("orders", protocol.PermRead)
+			time.Sleep(time.Minute)
+			f.send(0, spooled(10, 20))
+			c.change(old)
+			time.Sleep(time.Second)
+			old.Stop()
+			time.Sleep(time.Minute)
+			old.Restart()
+			time.Sleep(3 * auditInterval)
+			f.expectLost(0, c.from, c.to)
 		})
 	}
 }

@@ -88,7 +88,7 @@ type tailTable struct {
 
 	mu      sync.Mutex
 	tails   map[tailKey]*queueTail
-	cuts    map[*deliveryState]cut
+	cuts    map[*deliveryState][]cut
 	unsaved map[*deliveryState]struct{} // sources with a cut, or whose position has changed
 }
 
@@ -97,7 +97,7 @@ func (t *tailTable) update(key tailKey, change func(*queueTail)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.tails == nil {
-		t.tails, t.cuts = map[tailKey]*queueTail{}, map[*deliveryState]cut{}
+		t.tails, t.cuts = map[tailKey]*queueTail{}, map[*deliveryState][]cut{}
 	}
 	if t.tails[key] == nil {
 		t.tails[key] = new(queueTail)
@@ -131,20 +131,18 @@ func (t *tailTable) cut(key tailKey, from, end int64) {
 	t.update(key, func(tail *queueTail) {
 		tail.end, tail.unanswered = end, 0
 		for _, s := range tail.sources {
-			if earlier, ok := t.cuts[s]; !ok || earlier.key != key || from < earlier.from {
-				t.cuts[s] = cut{key, from}
-			}
+			t.cuts[s] = append(t.cuts[s], cut{key, from})
 			t.markUnsavedLocked(s)
 		}
 	})
 }
 
-func (t *tailTable) takeCut(s *deliveryState) (c cut, ok bool) {
+func (t *tailTable) takeCuts(s *deliveryState) []cut {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c, ok = t.cuts[s]
+	cuts := t.cuts[s]
 	delete(t.cuts, s)
-	return c, ok
+	return cuts
 }
 
 func (t *tailTable) hasCuts() bool {
@@ -174,21 +172,24 @@ func (t *tailTable) takeUnsaved() map[*deliveryState]struct{} {
 	return unsaved
 }
 
-// applyCut records the loss that a cut means for the source, if it has one. The messages before offset
+// applyCuts records the losses that its cuts mean for the source. The messages before offset
 // sent have reached the broker, so a resend repeats them.
-func (s *deliveryState) applyCut(sent int64) {
-	c, ok := s.ledger.tails.takeCut(s)
-	if !ok {
-		return
+func (s *deliveryState) applyCuts(sent int64) {
+	from := int64(math.MaxInt64)
+	for _, c := range s.ledger.tails.takeCuts(s) {
+		if p := decodePosition(s.Offsets); p.refersTo(c.key) {
+			from = min(from, p.truncate(uint64(c.from)))
+			s.Offsets = p.encode()
+		} else if former := decodePosition(s.formerOffsets); former.refersTo(c.key) && former.top() > uint64(c.from) {
+			from = min(from, former.truncate(uint64(c.from)))
+			s.formerOffsets = former.encode()
+			p.start, p.marks = min(from, p.start), nil // all that follows goes to the current target again
+			s.Offsets = p.encode()
+		}
 	}
-	p := decodePosition(s.Offsets)
-	if !p.refersTo(c.key) || s.Site.Broker != "" { // the source has moved, or a Sluice broker has taken over
-		return
-	}
-	from := p.truncate(uint64(c.from))
-	s.Offsets = p.encode()
-	// After a crash of the sidecar, the note may lack the messages that were acknowledged last.
-	if from >= max(s.Acked, s.inherited) {
+	// After a crash of the sidecar, the note may lack the messages that were acknowledged last. A Sluice
+	// broker that has taken over would discard what is sent again.
+	if from >= max(s.Acked, s.inherited) || s.Site.Broker != "" {
 		return
 	}
 	if s.ledger.onLoss.Load() != nil {
@@ -211,7 +212,7 @@ func (s *deliveryState) recoverTail() {
 		return
 	}
 	s.tailRecovered = true
-	s.applyCut(0)
+	s.applyCuts(0)
 	p := decodePosition(s.Offsets)
 	from := max(s.Acked, p.start)
 	if p.destination == 0 || s.Site.Broker != "" || s.LostTo > 0 || from >= s.inherited {
@@ -240,7 +241,7 @@ func (s *RocketMQ) savePositions() {
 			continue
 		}
 		defer state.mu.Unlock()
-		state.applyCut(0)
+		state.applyCuts(0)
 		n := state.Note
 		n.Sent = max(n.Sent, state.savedSent)
 		notes = append(notes, n)

@@ -87,7 +87,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 	var notes []Note
 	for _, from := range old.allStates() {
 		from.mu.Lock()
-		from.applyCut(0)
+		from.applyCuts(0)
 		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
 		from.mu.Unlock()
 		if !chosen(n.Source) {
