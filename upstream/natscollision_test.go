@@ -1,7 +1,10 @@
 package upstream
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -14,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // generated returns n messages with keys as a client generates them.
@@ -174,6 +178,49 @@ func TestNATSResendIsStoredOnceWhereTheStoredCopyProvesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A server drops a client that takes too long to receive a large stored message.
+func TestNATSResendProceedsIfEveryReadBreaksTheConnection(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		j, o := startSecured(t, []string{"sluice.>", "$JS.API.STREAM.MSG.GET.EDGE"}, []string{"_INBOX.>"})
+		network := &readCuttingNetwork{Network: o.Network}
+		o.Network = network
+		s, _ := startSender(t, j, o, nil)
+		ms := generated(3)
+		forwardAll(t, s, ofTopic("a", ms[:1]), 1)
+		loseAcks(t, s, ofTopic("a", ms[1:]))
+		network.cutting.Store(true)
+		forwardAll(t, s, ofTopic("a", ms[1:]), 2)
+		if got := j.bodies("EDGE"); len(got) != 3 || network.cuts.Load() < maxInterruptedReads {
+			t.Errorf("stored %v after %d cuts", got, network.cuts.Load())
+		}
+	})
+}
+
+// A readCuttingNetwork closes a connection that asks for the message at sequence 3.
+type readCuttingNetwork struct {
+	sockets.Network
+	cutting atomic.Bool
+	cuts    atomic.Int32
+}
+
+func (n *readCuttingNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	c, err := n.Network.Dial(ctx, address)
+	return &readCuttingConn{c, n}, err
+}
+
+type readCuttingConn struct {
+	net.Conn
+	network *readCuttingNetwork
+}
+
+func (c *readCuttingConn) Write(p []byte) (int, error) {
+	if c.network.cutting.Load() && bytes.Contains(p, []byte(`{"seq":3}`)) {
+		c.network.cuts.Add(1)
+		_ = c.Close()
+	}
+	return c.Conn.Write(p)
 }
 
 func TestNATSStoresAGeneratedKeyForEachTopicOfOneSubject(t *testing.T) {
