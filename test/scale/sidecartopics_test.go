@@ -5,6 +5,7 @@ package scale
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -39,7 +40,7 @@ func TestScaleSidecarTopics(t *testing.T) {
 		if _, err := (flow{addr: edge.RocketMQ, request: oneEach, connections: 4, burst: 64, count: count * topicQueues}).run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		edge.Drained()
+		awaitDrain(t, edge)
 		took := time.Since(began)
 		stopPolling()
 		life.end(edge.Child)
@@ -48,6 +49,19 @@ func TestScaleSidecarTopics(t *testing.T) {
 			"≤ "+mega(limit), "%s, %s", mega(most), short(took))
 		if most > limit {
 			t.Errorf("%s: %d bytes of anonymous memory", life.name, most)
+		}
+	}
+}
+
+// awaitDrain waits for an empty backlog, however slow the host is, for as long as it shrinks.
+func awaitDrain(t *testing.T, edge *harness.Edge) {
+	t.Helper()
+	least, shrunk := int64(math.MaxInt64), time.Now()
+	for tick := time.Tick(time.Second); least > 0; <-tick {
+		if backlog := edge.Backlog(); backlog < least {
+			least, shrunk = backlog, time.Now()
+		} else if time.Since(shrunk) > time.Minute {
+			t.Fatalf("the backlog of %d has not shrunk for a minute", backlog)
 		}
 	}
 }
