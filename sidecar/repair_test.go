@@ -256,3 +256,29 @@ func TestARenameAfterACrashKeepsTheBrokersCursorOfAQueueWithoutASavedOne(t *test
 		core.wantBodies("t", "a b c")
 	})
 }
+
+func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "t", "a")
+		restore := core.backup()
+		s.forward("core", "t", "b")
+		time.Sleep(time.Minute)
+		s.forward("core", "t", "c")
+		if _, err := s.sidecar.lanes.Replay("core", "", time.Now().Add(-time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		s.drained("core", "t")
+		restore()
+		s.forward("core", "t", "d")
+		core.wantBodies("t", "a c d")
+		s.wantHealth(status.Degraded)
+		if _, err := s.sidecar.lanes.Replay("core", "", time.Now().Add(-time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		s.drained("core", "t")
+		core.wantBodies("t", "a c d a b c d")
+		s.wantHealth(status.OK)
+	})
+}

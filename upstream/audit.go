@@ -137,7 +137,12 @@ func (a *auditor) check(ctx context.Context, st *deliveryState, conn *brokerConn
 	c, err := conn.openCursor(ctx, st, topic)
 	switch {
 	case err == nil:
-		lost := a.s.continues(&st.Site, broker, &c) && st.checkLoss(&c)
+		continues := a.s.continues(&st.Site, broker, &c)
+		lost := continues && st.checkLoss(&c)
+		if continues && !lost {
+			st.Landed = c.Next
+			st.adopt(&c)
+		}
 		st.Site.Boot = a.observe(broker, conn, c.Boot, lost && n.Site.Boot == a.process(broker).boot)
 	case codeOf(err) == protocol.NoPermission:
 		st.Site.Boot = a.process(broker).boot // asking again would not help

@@ -127,6 +127,10 @@ func (s *deliveryState) checkLoss(c *brokerCursor) bool {
 			return false
 		}
 	}
+	if c.Next == 0 && s.Renewed && s.Source.Spooled() && s.Site.First <= s.First {
+		// The broker's state is older than this epoch, so earlier ones may have lost messages too.
+		s.ledger.report(s.Source, 0, s.First, CauseUpstreamLost)
+	}
 	s.Site.Store, s.Landed = c.Store, c.Next
 	s.lose(from)
 	s.Acked, s.Fingerprint = c.Next, c.Fingerprint

@@ -64,9 +64,9 @@ func (l *Ledger) Repeat(source Source, from int64) {
 	l.resolveFrom(source, from)
 }
 
-// Rewound records that the caller has gone back from offset to. It reports the messages after from that it
+// Rewinding records that the caller is about to go back from offset to. It reports the messages after from that it
 // had passed without sending them as part of this source: another upstream may have them.
-func (l *Ledger) Rewound(source Source, from, to int64) {
+func (l *Ledger) Rewinding(source Source, from, to int64) {
 	l.withState(source, func(s *deliveryState) { from = max(from, s.Acked, s.Sent, s.LostTo) })
 	l.report(source, from, to, CauseReplay)
 }

@@ -99,7 +99,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 		s.restoreUnsavedCursors(rules, to.Upstreams)
 	}
 	handovers := s.planHandovers(rules, to.Upstreams)
-	resume := s.pause(s.forwardersOf(handovers))
+	resume, _ := s.pause(s.forwardersOf(handovers)) // a late batch finds its cursor gone, and is sent again
 	defer resume()
 	s.saveHistory(func(all records) {
 		all.remember(to)
@@ -110,7 +110,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	next := s.newPlan(old, rules, to, handovers)
 	s.plan.Store(next)
 	// Queues made since planHandovers still got cursors under the old names. From now on none does.
-	if err := s.handOver(s.planHandovers(rules, to.Upstreams)); err != nil {
+	if err := s.handOver(s.extendHandovers(handovers, rules, to.Upstreams)); err != nil {
 		s.o.Logger.Error("cannot hand a backlog over; it stays under the old name", "err", err)
 	}
 	for name, sched := range old.schedulers {

@@ -100,7 +100,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	}
 	delete(s.resting, e)
 	e.placeLocked(d)
-	return forever, s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e))
+	return forever, !now.Before(s.quietUntil) && (s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e)))
 }
 
 // placeLocked puts the entry into the queues that d names and removes it from the others.

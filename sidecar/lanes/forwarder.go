@@ -58,8 +58,8 @@ type forwarder struct {
 	sentVia  *entry           // that got the last batch
 
 	// After a rejection, the messages in flight behind it are wasted. So their number is limited to
-	// the messages that were accepted since the rejection before.
-	acceptedRun int64 // since the last rejection
+	// the messages that were settled since the rejection before.
+	settledRun int64 // since the last rejection
 	maxInFlight int64 // 0: no limit
 }
 

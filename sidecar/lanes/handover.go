@@ -67,19 +67,17 @@ func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) 
 // leavesOut reports whether the heir's own lane may have filtered out messages that wait at a cursor.
 // Removing a filter does not bring those back.
 func (s *Set) leavesOut(heir string, c *spool.Cursor) bool {
-	topic, filter := c.Queue().Topic(), ""
-	if r := s.plan.Load().rules.of(topic).to(c.Name()); r != nil {
-		filter = r.Filter
-	}
-	return before(c) > 0 && !implicit(topic) && s.history.load()[heir].hadOtherFilter(topic, filter)
+	topic, history := c.Queue().Topic(), s.history.load()
+	return before(c) > 0 && !implicit(topic) && history[heir].hadOtherFilter(topic, history[c.Name()].filterOf(topic))
 }
 
 // startOffset returns where a new cursor begins: at the cursor of an upstream that is transferring to this
-// one or has taken over from it, or else at the oldest message.
+// one, has taken over from it, or has failed to hand over to it. Otherwise it begins at the oldest message.
 func (s *Set) startOffset(name string, q *spool.Queue) int64 {
 	history := s.history.load()
 	for _, c := range q.Cursors() {
-		if r := history[c.Name()]; r.Heir == name || slices.Contains(r.Formerly, name) {
+		failed := slices.Contains(history[name].Formerly, c.Name()) && !s.plan.Load().rules.join(c.Name(), q.Topic())
+		if r := history[c.Name()]; failed || r.Heir == name || slices.Contains(r.Formerly, name) {
 			return c.Offset()
 		}
 	}
@@ -87,10 +85,21 @@ func (s *Set) startOffset(name string, q *spool.Queue) int64 {
 }
 
 // planHandovers groups the cursors that have a successor.
-func (s *Set) planHandovers(rules rules, upstreams map[string]Upstream) (all []*handover) {
+func (s *Set) planHandovers(rules rules, upstreams map[string]Upstream) []*handover {
+	return s.extendHandovers(nil, rules, upstreams)
+}
+
+// extendHandovers adds the cursors that have a successor and are in no handover yet.
+func (s *Set) extendHandovers(all []*handover, rules rules, upstreams map[string]Upstream) []*handover {
+	planned := map[*spool.Cursor]bool{}
+	for _, h := range all {
+		for _, c := range h.cursors {
+			planned[c] = true
+		}
+	}
 	for c := range s.cursors() {
 		to := s.successor(c, rules, upstreams)
-		if to == "" {
+		if to == "" || planned[c] {
 			continue
 		}
 		at := slices.IndexFunc(all, func(h *handover) bool { return h.from == c.Name() && h.to == to })

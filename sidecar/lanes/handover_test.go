@@ -2,9 +2,12 @@ package lanes
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -221,4 +224,65 @@ func TestPowerCutAtEveryStepOfARename(t *testing.T) {
 			s.wantOrphans("[]")
 		}
 	})
+}
+
+// both returns the upstreams and rules of a and b.
+func both(a, b Settings) Settings {
+	all := Settings{slices.Concat(a.Rules, b.Rules), maps.Clone(a.Upstreams)}
+	maps.Copy(all.Upstreams, b.Upstreams)
+	return all
+}
+
+func TestRenameWhileTheOldNameIsUsedForSomethingElse(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.settings = only("core", s.core, "a")
+		s.start()
+		s.put("t", "", 10)
+		s.drained()
+		s.settings = both(only("legacy", s.core, "a"), only("core", newFar(t), "b"))
+		s.settings.Rules[1].Topics = []string{"u"}
+		s.reload()
+		s.drained()
+		s.core.wantSent(10)
+		s.wantOrphans("[]")
+	})
+}
+
+// stuckLetters is a dead-letter store that cannot transfer.
+type stuckLetters struct{ Letters }
+
+func (stuckLetters) Transfer(string, string) error { return syscall.EIO }
+
+func TestAFailedHandoverLeavesAnOrphanAndSendsNothingOld(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.settings = only("core", s.core, "a")
+		s.start()
+		s.put("t", "", 10)
+		s.drained()
+		s.o.Letters = stuckLetters{s.o.Letters}
+		s.settings = only("central", s.core, "a")
+		s.reload()
+		s.put("t", "", 1)
+		s.drained()
+		s.core.wantSent(11)
+		s.wantOrphans("[{core t 1}]")
+	})
+}
+
+func TestTransferBetweenLanesWithTheSameFilter(t *testing.T) {
+	for _, change := range []func(*site){(*site).reload, func(s *site) { s.stop(); s.start() }} {
+		simulate(t, func(t *testing.T, s *site) {
+			old, heir := only("core", s.core, "a"), only("heir", newFar(t), "b")
+			old.Rules[0].Filter, heir.Rules[0].Filter = "k = 'x'", "k = 'x'"
+			s.settings = both(old, heir)
+			s.core.behave(refusing)
+			s.start()
+			s.put("t", "x", 10)
+			_, err := s.Transfer("core", "heir")
+			s.must(err)
+			s.settings = heir
+			change(s)
+			s.wantOrphans("[]")
+		})
+	}
 }

@@ -33,6 +33,8 @@ type record struct {
 	Heir string `json:"heir,omitempty"`
 	// Formerly lists the upstreams whose cursors it has taken over.
 	Formerly []string `json:"formerly,omitempty"`
+	// Lanes lists its rules when it was last configured.
+	Lanes []filterUse `json:"lanes,omitempty"`
 	// Filters lists the filters that its lanes have ever had.
 	Filters []filterUse `json:"filters,omitempty"`
 }
@@ -77,15 +79,15 @@ func (h *history) update(change func(records)) error {
 func (all records) remember(to Settings) {
 	for name, u := range to.Upstreams {
 		r := all[name]
-		r.Destination = destinationOf(u)
+		r.Destination, r.Lanes = destinationOf(u), nil
 		all[name] = r
 	}
 	for _, rule := range to.Rules {
 		r, use := all[rule.Upstream], filterUse{rule.Topics, rule.Filter}
-		if use.Filter == "" || slices.ContainsFunc(r.Filters, func(f filterUse) bool { return reflect.DeepEqual(f, use) }) {
-			continue
+		if use.Filter != "" && !slices.ContainsFunc(r.Filters, func(f filterUse) bool { return reflect.DeepEqual(f, use) }) {
+			r.Filters = append(slices.Clip(r.Filters), use)
 		}
-		if r.Filters = append(slices.Clip(r.Filters), use); len(r.Filters) > maxFilterUses {
+		if r.Lanes = append(r.Lanes, use); len(r.Filters) > maxFilterUses {
 			r.Filters = []filterUse{{Topics: []string{"*"}, Filter: "many"}}
 		}
 		all[rule.Upstream] = r
@@ -131,9 +133,19 @@ func (all records) succeed(old, heir string) {
 // hadOtherFilter reports whether the upstream's lane for a topic has ever had a filter other than this one.
 func (r record) hadOtherFilter(topic, filter string) bool {
 	return slices.ContainsFunc(r.Filters, func(f filterUse) bool {
-		return f.Filter != filter && (&Rule{Topics: f.Topics}).Matches(topic)
+		return f.Filter != filter && f.matches(topic)
 	})
 }
+
+// filterOf returns the filter of the upstream's last lane for a topic, or "".
+func (r record) filterOf(topic string) string {
+	if i := slices.IndexFunc(r.Lanes, func(f filterUse) bool { return f.matches(topic) }); i >= 0 {
+		return r.Lanes[i].Filter
+	}
+	return ""
+}
+
+func (f filterUse) matches(topic string) bool { return (&Rule{Topics: f.Topics}).Matches(topic) }
 
 func destinationOf(u Upstream) string {
 	if d, ok := u.Sender.(interface{ Destination() string }); ok {

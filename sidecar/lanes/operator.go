@@ -120,7 +120,8 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	if err := s.o.Letters.Transfer(from, to); err != nil || orphans.cursors == nil {
 		return messages, err
 	}
-	defer s.pause(s.forwardersOf([]*handover{orphans}))()
+	resume, _ := s.pause(s.forwardersOf([]*handover{orphans})) // a late batch finds its cursor gone, and is sent again
+	defer resume()
 	return messages, s.handOver([]*handover{orphans})
 }
 

@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 )
@@ -10,8 +11,8 @@ import (
 const drainPeriod = 5 * time.Second
 
 // pause stops forwarders and waits until they have no batch in flight. resume restarts them from their
-// cursors. The caller holds operating.
-func (s *Set) pause(forwarders []*forwarder) (resume func()) {
+// cursors, and must be called even if there is an error. The caller holds operating.
+func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 	paused := make(map[client]bool, len(forwarders))
 	for _, f := range forwarders {
 		f.mu.Lock()
@@ -23,7 +24,9 @@ func (s *Set) pause(forwarders []*forwarder) (resume func()) {
 		for _, sched := range s.plan.Load().schedulers {
 			sched.cancelBatches(func(c client) bool { return paused[c] })
 		}
-		awaitIdle(forwarders) // a sender that ignores its context is the watchdog's matter
+		if !awaitIdle(forwarders) {
+			err = errors.New("a batch in flight does not end; try again")
+		}
 	}
 	return func() {
 		for _, f := range forwarders {
@@ -35,7 +38,7 @@ func (s *Set) pause(forwarders []*forwarder) (resume func()) {
 			f.unlock()
 			f.wake()
 		}
-	}
+	}, err
 }
 
 // awaitIdle reports whether the forwarders have become idle within drainPeriod.

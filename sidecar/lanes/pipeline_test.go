@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -237,4 +238,63 @@ func TestPipelinedRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// flakyRoutes is a pipelined upstream whose second lookup of a topic fails.
+type flakyRoutes struct {
+	*pipelined
+	lookups atomic.Int32
+}
+
+func (f *flakyRoutes) Queues(context.Context, string) (int, error) {
+	if f.lookups.Add(1) == 2 {
+		return 0, errRefused
+	}
+	return 1, nil
+}
+
+func TestAFailedLookupOfTheTraceTopicLosesNoTrace(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		sender := &flakyRoutes{pipelined: s.pipeline(200 * time.Millisecond)}
+		s.tune(func(u *Upstream) { u.Sender = sender })
+		s.start()
+		s.put(message.TopicTrace, "", 200)
+		s.drained()
+		want(t, "traces", s.core.seen().stored, 200)
+	})
+}
+
+func TestABusyPreferredUpstreamDoesNotHoldUpItsFailover(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		spare := s.add("spare")
+		s.settings.Rules[0].Failover = []string{"spare"}
+		s.core.behave(refusing)
+		s.start()
+		s.put("t", "", 1)
+		pass(time.Minute)
+		s.core.behave(func(upstream.Batch) (int, int, error) {
+			return 0, 0, &upstream.BusyError{After: time.Second, Err: errRefused}
+		})
+		for range 30 {
+			s.put("t", "", 1)
+			pass(10 * time.Second)
+		}
+		want(t, "messages at the failover upstream", spare.seen().stored, 31)
+	})
+}
+
+func TestARejectionDoesNotThrottleAFilteredLaneForLong(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.settings.Rules[0].Filter = "k = 'wanted'"
+		s.pipeline(200 * time.Millisecond)
+		s.core.behave(picky)
+		s.start()
+		s.put("t", "wanted", 1, "bad", "1")
+		for range 50 {
+			s.put("t", "other", 99)
+			s.put("t", "wanted", 1)
+		}
+		pass(3 * time.Second)
+		want(t, "messages", s.core.seen().stored, 50)
+	})
 }

@@ -84,8 +84,10 @@ func (s *Set) repairLosses(ctx context.Context) time.Duration {
 			losses[f] = append(losses[f], l)
 		}
 	}
-	resume := s.pause(slices.Collect(maps.Keys(targets)))
-	err := s.rewind(targets, func(f *forwarder, from int64) { s.finishRepair(ctx, f, losses[f], from) })
+	resume, err := s.pause(slices.Collect(maps.Keys(targets)))
+	if err == nil {
+		err = s.rewind(targets, func(f *forwarder, from int64) { s.finishRepair(ctx, f, losses[f], from) })
+	}
 	resume()
 	if err != nil {
 		s.o.Logger.Error("cannot send again what an upstream has lost; retrying", "err", err)

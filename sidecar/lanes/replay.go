@@ -35,12 +35,18 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 	if chosen == nil && topics != "" {
 		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s", ErrUnknown, topics, name)
 	}
-	defer s.pause(chosen)()
+	resume, err := s.pause(chosen)
+	defer resume()
+	if err != nil {
+		return 0, err
+	}
 	targets := map[*forwarder]int64{}
 	for _, f := range chosen {
 		from := max(s.spool.OffsetByTime(f.queue, since.UnixMilli(), false), s.o.Streams.Floor(f.queue))
-		if c := cursorOf(f.queue, name); c != nil && from < c.Offset() {
-			targets[f], messages = from, messages+c.Offset()-from
+		at, end := f.snapshot().position, f.queue.Max()
+		if at.cursor != nil && (from < at.cursor.Offset() || at.live != nil && from < at.live.Offset()) {
+			targets[f] = min(from, at.cursor.Offset())
+			messages += end - targets[f] - at.backlog(end)
 		}
 	}
 	return messages, s.rewind(targets, func(f *forwarder, from int64) { f.restartSources(from, true) })
@@ -49,10 +55,14 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 // rewind durably moves paused forwarders back and ends their splits. It then calls finish for each with
 // the offset that it has reached.
 func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, from int64)) error {
-	cursors, reached := make(map[*spool.Cursor]int64, len(targets)), make(map[*spool.Cursor]int64, len(targets))
+	cursors := make(map[*spool.Cursor]int64, len(targets))
 	for f, from := range targets {
-		if c := cursorOf(f.queue, f.lane.upstream); c != nil {
-			cursors[c], reached[c] = max(from, s.o.Streams.Floor(f.queue)), c.Offset()
+		q, name := f.queue, f.lane.upstream
+		if c := cursorOf(q, name); c != nil {
+			cursors[c] = max(from, s.o.Streams.Floor(q), q.Min())
+			if ledger := s.deliveries(name); ledger != nil { // first, because a crash would leave no trace of the old offset
+				ledger.Rewinding(upstream.Source{Topic: q.Topic(), Queue: int(q.ID())}, cursors[c], c.Offset())
+			}
 		}
 	}
 	if err := s.spool.RewindCursors(cursors); err != nil {
@@ -67,9 +77,6 @@ func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, fro
 		}
 		group.Go(func() error {
 			s.o.Streams.Passed(f.queue)
-			if ledger := s.deliveries(f.lane.upstream); ledger != nil {
-				ledger.Rewound(upstream.Source{Topic: f.queue.Topic(), Queue: int(f.queue.ID())}, c.Offset(), reached[c])
-			}
 			file := s.splitsFile(f.lane.upstream, f.queue)
 			saved, err := file.load(s.o.Logger)
 			if err == nil && len(saved.Splits) > 0 {

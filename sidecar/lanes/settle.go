@@ -52,7 +52,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r upstrea
 func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r upstream.Result) (err error) {
 	counts := Counts{Sent: int64(t.outgoing)}
 	if r.Accepted > 0 {
-		f.acknowledgedBy(t.permit.entry, int64(r.Accepted))
+		f.acknowledgedBy(t.permit.entry)
 	}
 	switch rejected := rejection(r.Err); {
 	case errors.Is(r.Err, errNoTraceTopic):
@@ -63,9 +63,12 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r upstrea
 			}
 		}
 	case r.Accepted == t.outgoing:
+		if f.settledRun += int64(len(t.fates)); f.maxInFlight > 0 {
+			f.maxInFlight += int64(len(t.fates))
+		}
 	case rejected != nil:
 		t.cutAfter(r.Accepted)
-		f.maxInFlight, f.acceptedRun = max(f.acceptedRun, 1), 0
+		f.maxInFlight, f.settledRun = max(f.settledRun+int64(len(t.fates)), 1), 0
 		err = f.parkNext(ctx, t, rejected)
 	case errors.Is(r.Err, upstream.ErrRestart):
 		t.cutAfter(r.Accepted)
@@ -89,12 +92,9 @@ func (t *transmission) cutAfter(accepted int) {
 	})]
 }
 
-// acknowledgedBy records which upstream has accepted n messages.
-func (f *forwarder) acknowledgedBy(e *entry, n int64) {
-	f.restarts, f.acceptedRun = 0, f.acceptedRun+n
-	if f.maxInFlight > 0 {
-		f.maxInFlight += n
-	}
+// acknowledgedBy records which upstream has accepted messages.
+func (f *forwarder) acknowledgedBy(e *entry) {
+	f.restarts = 0
 	via := f.via.Load()
 	if e.scheduler == via.scheduler {
 		return

@@ -29,14 +29,18 @@ func (s *Set) countSettled(name string, source upstream.Source, from, to int64, 
 // matches, or cannot be read.
 func (s *Set) findSettled(name string, source upstream.Source, from, to int64, match func(*message.Message) bool) (offset int64, found bool) {
 	q, r := s.spool.LookupQueue([]byte(source.Topic), int32(source.Queue)), s.plan.Load().route(name, source.Topic)
-	if q == nil || r == nil || source.Track != mainTrack || source.For != "" {
+	if q == nil || r == nil || !source.Spooled() || source.For != "" {
 		return 0, false
 	}
 	c := cursorOf(q, name)
+	if source.Track == liveTrack { // once its splits are gone, nothing says which messages it had
+		c = cursorOf(q, name+LiveSuffix)
+	}
 	if c == nil {
 		return 0, false
 	}
-	from, to = max(from, s.o.Streams.Floor(q), sentElsewhere(r, q)), min(to, c.Offset())
+	from, to = max(from, s.o.Streams.Floor(q)), min(to, c.Offset())
+	from, to = withoutFailovers(r, source, from, to)
 	b := takeBatch(span{from: from, to: to})
 	defer b.free()
 	for from < to {
@@ -53,18 +57,17 @@ func (s *Set) findSettled(name string, source upstream.Source, from, to int64, m
 	return 0, false
 }
 
-// sentElsewhere returns the offset after all messages of a queue that may have gone on the live track or to
-// a failover upstream.
-func sentElsewhere(r *route, q *spool.Queue) (end int64) {
-	for i, e := range newEntries(r, nil) {
-		for track := range replayTrack {
-			if i > 0 || track != mainTrack {
-				n, _ := e.scheduler.deliveries.Note(e.source(r.Upstream, q.Topic(), q.ID(), track))
-				end = max(end, n.Sent)
-			}
+// withoutFailovers shortens [from, to) by the offsets that may have gone to a failover upstream.
+func withoutFailovers(r *route, source upstream.Source, from, to int64) (int64, int64) {
+	source.For = r.Upstream
+	for _, failover := range r.schedulers[1:] {
+		if n, _ := failover.deliveries.Note(source); n.First <= from {
+			from = max(from, n.Sent)
+		} else {
+			to = min(to, n.First)
 		}
 	}
-	return end
+	return from, to
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {

@@ -49,6 +49,8 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	divert := f.divertLocked(p.entry)
 	f.unlock()
 
+	// A trace batch can end without reaching the sender, which then could not hold back the next one.
+	pipelined := p.pipelined() && f.queue.Topic() != message.TopicTrace
 	divert()
 	began := time.Now()
 	pending := f.start(t, b)
@@ -58,7 +60,7 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	}
 	f.mu.Lock()
 	f.notBefore = later(f.notBefore, time.Now().Add(rest))
-	if p.pipelined() {
+	if pipelined {
 		f.starting = false
 		f.planLocked(ctx)
 	}
@@ -70,7 +72,7 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
 		f.pauseLive(time.Since(began))
 	}
-	if !p.pipelined() {
+	if !pipelined {
 		f.starting = false
 	}
 	f.planLocked(ctx)
