@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -113,6 +114,23 @@ func (s *Server) Restart() {
 	}
 	s.Stop()
 	s.start()
+}
+
+// BackUp copies the store, for which it restarts the server. The returned function restarts the
+// server on that copy, so that it loses everything since; call it at most once.
+func (s *Server) BackUp() (restore func()) {
+	s.t.Helper()
+	s.Stop()
+	backup := s.t.TempDir()
+	if err := os.CopyFS(backup, os.DirFS(s.options.StoreDir)); err != nil {
+		s.t.Fatalf("cannot copy the NATS store: %v", err)
+	}
+	s.Restart()
+	return func() {
+		s.t.Helper()
+		s.options.StoreDir = backup
+		s.Restart()
+	}
 }
 
 // URL returns the URL that clients connect to.

@@ -1,0 +1,60 @@
+package forwarding
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/memnet"
+)
+
+// maxBody is the size above which every upstream rejects a message permanently.
+const maxBody = 16 << 10
+
+// A cluster is the servers behind one upstream.
+type cluster interface {
+	// settings returns the upstream's keys that reach the cluster at a host.
+	settings(host string) object
+	// stored returns the cluster's messages, each partition in its order.
+	stored() []record
+	// crashDuring stops a server during work, and starts it again after downtime.
+	crashDuring(rng *rand.Rand, work func(), downtime time.Duration)
+	// backUp returns a function that puts a server back into its present state.
+	backUp(rng *rand.Rand) (restore func())
+	// degrade makes the cluster fail requests transiently until the returned function is called.
+	degrade(rng *rand.Rand) (repair func())
+}
+
+// A routedCluster has several brokers and a name server.
+type routedCluster interface {
+	changeRoute(rng *rand.Rand)
+}
+
+// A record is a message that an upstream has stored.
+type record struct {
+	topic     string
+	partition string // has a total order: a broker's queue, or a stream
+	stored    time.Time
+	body      []byte
+}
+
+// A startCluster function starts a cluster whose routes, if it has any, name its brokers at host.
+type startCluster func(t *testing.T, network *memnet.Network, name, host string) cluster
+
+// A kind is a type of upstream.
+type kind struct {
+	name      string
+	start     startCluster
+	readFrame frameReader
+	// A kind that deduplicates, or keeps order, does so without exceptions until a step that voids it.
+	deduplicates, keepsOrder bool
+	// acknowledgesUnflushed is set if a crash may lose what a degraded server has acknowledged.
+	acknowledgesUnflushed bool
+}
+
+var kinds = []kind{
+	{name: "sluice", start: startSluice, readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true},
+	{name: "jetstream", start: startJetStream(false), readFrame: readNATSFrame, deduplicates: true},
+	{name: "jetstream-atomic", start: startJetStream(true), readFrame: readNATSFrame, deduplicates: true, keepsOrder: true},
+	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
+}

@@ -1,0 +1,15 @@
+// Package forwarding holds the model test of forwarding. A seed selects a sequence of sends, faults
+// and operator actions. The test applies it to a sidecar and its upstreams in virtual time, and then
+// checks the forwarding invariant against what the upstreams have stored:
+//
+//   - Every acknowledged message is upstream, filtered, a dead letter or in a gap record.
+//   - It arrives once and in key order, or the status reports a range that contains it.
+//   - Possible loss fails the status check until it is repaired or dismissed.
+//   - A reachable upstream gets progress.
+//
+// The test uses only the configuration, the inputs and the control routes. A seed fixes the steps, but
+// not the scheduling of goroutines, so a failure may need -count to recur.
+//
+//	go test ./test/forwarding -seeds 200
+//	go test ./test/forwarding -run 'Model/sluice/17$' -seeds 17 -without rename,outage -log -v
+package forwarding

@@ -1,0 +1,242 @@
+package forwarding
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+var (
+	seeds     = flag.Int("seeds", 4, "run the seeds from 1 to this number for each kind of upstream")
+	stepCount = flag.Int("steps", 30, "steps per seed")
+	without   = flag.String("without", "", "leave out these steps, given by name or number and separated by commas; the others stay the same")
+	showLog   = flag.Bool("log", false, "show the logs of the sidecar and the brokers")
+)
+
+const (
+	// resumeWithin is the longest time without progress on a reachable upstream, with the default back-off.
+	resumeWithin = 30 * time.Second
+	// detectLossWithin is how long an idle sidecar may take to notice that its upstream was restored.
+	detectLossWithin = 65 * time.Second
+	// drainWithin ends a run that makes progress and never finishes.
+	drainWithin = 15 * time.Minute
+)
+
+func TestMain(m *testing.M) {
+	// The shared zstd codecs create channels on first use, which must not belong to a bubble.
+	packed, err := cargo.Compress(nil, cargo.Zstd, []byte("x"))
+	if err == nil {
+		_, err = cargo.Decompress(nil, cargo.Zstd, packed, 1)
+	}
+	if err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+func TestModel(t *testing.T) {
+	for _, k := range kinds {
+		for seed := 1; seed <= *seeds; seed++ {
+			t.Run(fmt.Sprint(k.name, "/", seed), func(t *testing.T) {
+				natstest.Bubble(t, func(t *testing.T) { runModel(t, k, uint64(seed)) })
+			})
+		}
+	}
+}
+
+// A model is one run: a sidecar, clusters of one kind, and the history so far.
+type model struct {
+	t        *testing.T
+	kind     kind
+	network  *memnet.Network
+	link     *link
+	sidecar  sidecar
+	clusters []cluster // the two behind the link, then those used for failover
+	config   config    // in force
+	history  history
+
+	sendsOversized bool
+	names          int       // upstream names used so far
+	faultsEnd      time.Time // of the link
+}
+
+func runModel(t *testing.T, k kind, seed uint64) {
+	// Each step has a generator of its own, so that leaving one out does not change the others.
+	generator := func(step int) *rand.Rand {
+		return rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(k.name)))<<32|uint64(step)))
+	}
+	m := newModel(t, k, generator(0))
+	enabled := selectSteps(seed, generator(0))
+	skipped := strings.Split(*without, ",")
+	for n := 1; n <= *stepCount; n++ {
+		rng := generator(n)
+		s := pick(rng, enabled...)
+		if seed == 1 { // covers every step
+			s = enabled[(n-1)%len(enabled)]
+		}
+		if slices.Contains(skipped, s.name) || slices.Contains(skipped, fmt.Sprint(n)) {
+			continue
+		}
+		t.Logf("%s step %d, from message #%d: %s", clock(time.Now()), n, len(m.history.sent), s.name)
+		m.traffic(rng)
+		s.run(m, rng)
+	}
+	m.finish(generator(*stepCount + 1))
+}
+
+func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
+	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0}
+	m.history = history{ranges: map[upstream.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder}
+	m.clusters = []cluster{k.start(t, m.network, "east", linkHost), k.start(t, m.network, "west", linkHost)}
+	ctx, cancel := context.WithCancel(context.Background())
+	m.link = &link{
+		Network: m.network, ctx: ctx, readFrame: k.readFrame, connections: map[*connection]bool{},
+		latency: pick[time.Duration](rng, 1, 20, 100, 300) * time.Millisecond,
+	}
+	t.Cleanup(func() {
+		cancel()
+		m.link.relays.Wait()
+	})
+	m.config = config{
+		upstream: m.newName("core"), cluster: m.clusters[0], host: linkHost, canary: startApache(t, m.network, "canary", localHost), canaryHost: localHost,
+		batchMessages: pick(rng, batchSizes...), timeout: "10s", shortRetention: rng.IntN(4) == 0,
+	}
+	t.Logf("latency %v, batches of %d, short retention: %t", m.link.latency, m.config.batchMessages, m.config.shortRetention)
+	m.sidecar = newSidecar(t, m.link)
+	m.sidecar.writeConfig(m.config)
+	m.sidecar.start()
+	return m
+}
+
+func (m *model) newName(prefix string) string {
+	m.names++
+	return fmt.Sprint(prefix, m.names)
+}
+
+// status reads the status and records its ranges.
+func (m *model) status() *status.Report {
+	var report status.Report
+	must(m.t, m.sidecar.control("GET /v1/status", nil, &report))
+	if m.sidecar.plug.pulled.Load() {
+		return &report // an operator could not have read it
+	}
+	m.history.unresolved = nil
+	for _, u := range report.Upstreams {
+		for _, r := range u.Sender.Ranges {
+			if r.Unresolved {
+				m.history.unresolved = append(m.history.unresolved, r)
+			}
+			if r.At = (time.Time{}); !m.history.ranges[r] {
+				m.history.ranges[r] = true
+				m.t.Logf("\t%s %s reports %s [%d, %d): %s", clock(time.Now()), u.Name, r.Source.Key(), r.From, r.To, r.Cause)
+			}
+		}
+	}
+	return &report
+}
+
+// sleep lets time pass, and reads the status at the end.
+func (m *model) sleep(d time.Duration) {
+	time.Sleep(d)
+	m.status()
+}
+
+// drain waits for the end of all faults, and then demands progress until the backlog is empty.
+func (m *model) drain() {
+	m.sleep(time.Until(m.faultsEnd))
+	began, progressed, backlog := time.Now(), time.Now(), int64(-1)
+	for ; ; time.Sleep(time.Second) {
+		report := m.status()
+		if report.Drained() {
+			return
+		}
+		if report.Backlog != backlog {
+			backlog, progressed = report.Backlog, time.Now()
+		}
+		if time.Since(progressed) > resumeWithin || time.Since(began) > drainWithin {
+			for _, l := range report.Lanes {
+				m.t.Logf("\t%s to %s: %s, backlog %d %s", l.Topic, l.Upstream, l.State, l.Backlog, l.LastError)
+			}
+			m.t.Fatalf("no progress: the upstream has been reachable since %s, and the backlog has been %d since %s: %q",
+				clock(began), backlog, clock(progressed), report.Problems)
+		}
+	}
+}
+
+// finish checks the invariant.
+func (m *model) finish(rng *rand.Rand) {
+	m.t.Logf("%s last messages, from #%d", clock(time.Now()), len(m.history.sent))
+	m.traffic(rng)
+	m.drain()
+	m.sleep(5 * time.Second) // for requests whose sender has given up
+	m.collect()
+	h := &m.history
+	v := h.check()
+	m.t.Logf("%d sent, %d stored, %d gap records, %d dead letters; %d duplicated, %d pairs reordered, %d lost",
+		len(h.sent), len(h.stored), len(h.gaps), len(h.letters), v.duplicated, v.reordered, v.lost)
+	for violation, cases := range v.violations {
+		m.t.Errorf("%s, %d times:\n%s", violation, len(cases), strings.Join(cases[:min(len(cases), 5)], "\n"))
+	}
+
+	// Without dead letters, only possible loss may fail the status check.
+	must(m.t, m.sidecar.control("POST /v1/dlq/drop", object{}, nil))
+	m.drain()
+	if report := m.status(); v.lost > 0 && report.Status == status.OK {
+		m.t.Errorf("the status is ok, although %d messages are lost", v.lost)
+	}
+	if len(h.mayLose) > 0 {
+		must(m.t, m.sidecar.control("POST /v1/upstreams/dismiss", object{"upstream": m.config.upstream}, nil))
+	}
+	if report := m.status(); report.Status != status.OK {
+		m.t.Errorf("the status is %s after everything was forwarded or dismissed: %q", report.Status, report.Problems)
+	}
+}
+
+// collect adds the dead letters and the contents of all clusters to the history.
+func (m *model) collect() {
+	h := &m.history
+	must(m.t, m.sidecar.control("POST /v1/dlq/list", object{}, &h.letters))
+	for _, c := range m.clusters {
+		for _, r := range c.stored() {
+			if r.topic != streams.GapTopic {
+				h.stored = append(h.stored, r)
+				continue
+			}
+			var gap streams.Gap
+			must(m.t, json.Unmarshal(r.body, &gap))
+			h.gaps = append(h.gaps, gap)
+		}
+	}
+	// An upstream can lose gap records too. If that is reported, the sidecar's own list counts.
+	if slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
+		var local streams.Gaps
+		must(m.t, m.sidecar.control("GET /v1/gaps", nil, &local))
+		m.t.Logf("the upstream has lost gap records; adding the sidecar's %d", len(local.Gaps))
+		h.gaps = append(h.gaps, local.Gaps...)
+	}
+}
+
+func clock(at time.Time) string { return at.UTC().Format("15:04:05.000") }
+
+func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
