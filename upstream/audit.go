@@ -15,6 +15,7 @@ import (
 const (
 	// auditInterval is how often a broker without a connection is asked whether it has restarted.
 	auditInterval = 30 * time.Second
+	firstAudit    = time.Second
 	// auditRequests is the number of cursors that are checked at once.
 	auditRequests = 32
 )
@@ -62,18 +63,19 @@ func (a *auditor) process(broker string) brokerProcess {
 }
 
 func (a *auditor) run(ctx context.Context) error {
-	ticker := time.NewTicker(auditInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(firstAudit)
+	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-timer.C:
 		case <-a.wake:
 		}
 		if a.s.ledger.onLoss.Load() != nil {
 			a.pass(ctx)
 		}
+		timer.Reset(auditInterval)
 	}
 }
 

@@ -298,3 +298,15 @@ func TestARejectionDoesNotThrottleAFilteredLaneForLong(t *testing.T) {
 		want(t, "messages", s.core.seen().stored, 50)
 	})
 }
+
+func TestACleanStopWaitsForAcknowledgements(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.pipeline(time.Second)
+		s.start()
+		s.put("t", "", 100)
+		s.stop()
+		s.start()
+		s.drained()
+		s.core.wantSent(100)
+	})
+}

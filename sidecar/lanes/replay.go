@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"time"
@@ -32,8 +33,8 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 			chosen = append(chosen, forwarders...)
 		}
 	}
-	if chosen == nil && topics != "" {
-		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s", ErrUnknown, topics, name)
+	if chosen == nil {
+		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s; for a failover upstream, replay the preferred one", ErrUnknown, cmp.Or(topics, "*"), name)
 	}
 	resume, err := s.pause(chosen)
 	defer resume()

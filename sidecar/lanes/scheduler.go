@@ -89,9 +89,15 @@ func (s *scheduler) retire() {
 	s.changed.notify()
 }
 
-// run runs the sender until it is replaced or ctx ends.
-func (s *sender) run(ctx context.Context, name string) error {
-	defer context.AfterFunc(ctx, s.retire)()
+// idle reports whether no batch is in flight.
+func (s *scheduler) idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.permits) == 0
+}
+
+// run runs the sender until it is retired.
+func (s *sender) run(name string) error {
 	if err := s.Run(s.life); err != nil && s.life.Err() == nil {
 		return fmt.Errorf("upstream %s: %w", name, err)
 	}

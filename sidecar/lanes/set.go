@@ -125,7 +125,7 @@ func (s *Set) Run(ctx context.Context) error {
 		for _, sched := range s.plan.Load().schedulers {
 			if sender := sched.sender.Load(); !sender.running {
 				sender.running = true
-				group.Go(func() error { return sender.run(ctx, sched.name) })
+				group.Go(func() error { return sender.run(sched.name) })
 			}
 			if !sched.running {
 				sched.running = true
@@ -142,11 +142,22 @@ func (s *Set) Run(ctx context.Context) error {
 			s.saveQuotas()
 		}
 	}
-	for _, sched := range s.plan.Load().schedulers {
-		sched.retire()
-	}
+	s.stopSenders()
 	defer s.saveQuotas()
 	return group.Wait()
+}
+
+// stopPeriod is how long a shutdown waits for acknowledgements, so that the next start need not repeat them.
+const stopPeriod = 2 * time.Second
+
+func (s *Set) stopSenders() {
+	deadline := time.Now().Add(stopPeriod)
+	for _, sched := range s.plan.Load().schedulers {
+		for !sched.idle() && time.Now().Before(deadline) {
+			sleep(context.Background(), time.Millisecond)
+		}
+		sched.retire()
+	}
 }
 
 // maintain repairs losses and removes the cursors of former lanes.
