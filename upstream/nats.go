@@ -171,7 +171,6 @@ type NATS struct {
 	// connection and each loss. Batches that were started earlier are then sent again.
 	generation atomic.Uint64
 	sources    natsSources
-	keys       recentKeys
 
 	counters
 }
@@ -258,6 +257,9 @@ func (s *NATS) serve(ctx context.Context, c *natsConn, server natsServer) error 
 	defer context.AfterFunc(ctx, func() { c.close(nats.ErrConnectionClosed) })()
 	s.logger.Info("nats connected", "server", withoutUsers(server.url))
 	s.generation.Add(1)
+	if s.o.Stream == "" {
+		c.probeUnnamedStreams(ctx)
+	}
 	if err := s.inspect(ctx, c); err != nil {
 		return err
 	}

@@ -131,14 +131,21 @@ func (c *natsConn) streamOf(ctx context.Context, subject string) (string, error)
 	if c.s.o.Stream != "" {
 		return c.s.o.Stream, nil
 	}
+	streams, err := c.streamsOf(ctx, subject)
+	if err != nil {
+		return "", err
+	}
+	if len(streams) != 1 {
+		return "", ErrNoStream
+	}
+	return streams[0], nil
+}
+
+// streamsOf returns the names of the streams that take a subject, which may have wildcards.
+func (c *natsConn) streamsOf(ctx context.Context, subject string) ([]string, error) {
 	var response struct {
 		Streams []string `json:"streams"`
 	}
-	if err := c.call(ctx, "STREAM.NAMES", map[string]string{"subject": subject}, &response); err != nil {
-		return "", err
-	}
-	if len(response.Streams) != 1 {
-		return "", ErrNoStream
-	}
-	return response.Streams[0], nil
+	err := c.call(ctx, "STREAM.NAMES", map[string]string{"subject": subject}, &response)
+	return response.Streams, err
 }

@@ -3,17 +3,19 @@ package upstream
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 
-	"github.com/cespare/xxhash/v2"
+	"github.com/nats-io/nats.go"
 )
 
 // This file decides whether a duplicate acknowledgement for a bare id is about the message itself. A
 // generated key is not unique if an application sends one message object to several topics or edges.
+// Only the stored message can tell, so a source gives up bare ids where that cannot be read.
 
 // An owner says whose message the stream holds under a bare id.
 type owner uint8
@@ -112,17 +114,10 @@ func (p *publication) ownerOf(m *storedMessage, s *slot) owner {
 	return ownerUnknown // the server has rewritten the subject
 }
 
-// fits reports whether an earlier attempt explains a duplicate whose stored message cannot be read.
-func (p *publication) fits(s *slot, position *streamPosition) bool {
-	return !s.firstCopy && s.sequence > position.floor && !p.s.keys.isReusedIn(p.ids.identity())
-}
-
 // refuseCollisions marks the duplicates that are not known to be this source's messages as not stored.
 // It reports whether the source has to use qualified ids from an earlier offset than before.
 func (p *publication) refuseCollisions(position *streamPosition, found []duplicate, interrupted error) (changed bool) {
-	found = slices.DeleteFunc(found, func(d duplicate) bool {
-		return d.owner == ownerSelf || d.owner == ownerUnknown && interrupted == nil && p.fits(d.slot, position)
-	})
+	found = slices.DeleteFunc(found, func(d duplicate) bool { return d.owner == ownerSelf })
 	for _, d := range found {
 		d.outcome, d.err = refused, cmp.Or(interrupted, errIDInUse)
 	}
@@ -132,12 +127,8 @@ func (p *publication) refuseCollisions(position *streamPosition, found []duplica
 	if i := slices.IndexFunc(found, func(d duplicate) bool { return d.owner == ownerUnknown }); i >= 0 {
 		p.s.ledger.report(p.state.Source, found[i].offset, found[len(found)-1].offset+1, CauseRerouted)
 	}
-	offset := found[0].offset
-	if position.collision > 0 && position.collision <= offset+1 {
-		return false
-	}
-	position.collision = offset + 1
-	return true
+	// savedSent covers the later batches that are in flight.
+	return position.qualify(found[0].offset, max(p.state.savedSent, p.state.Sent, p.resentTo))
 }
 
 // A connection reads at most readUnits stored messages at once, or about readUnits*readUnitBytes bytes.
@@ -146,22 +137,35 @@ const (
 	readUnitBytes = 4 << 10
 )
 
-// recentKeys finds the id scopes that share bare ids, among the messages that were published last.
-type recentKeys struct {
-	table  [1 << 15]atomic.Uint64 // high half of a key's hash, and the identity of its scope
-	reused sync.Map               // set of scope identities
-}
-
-func (r *recentKeys) add(key []byte, scope uint32) {
-	hash := xxhash.Sum64(key)
-	old := r.table[hash%uint64(len(r.table))].Swap(hash>>32<<32 | uint64(scope))
-	if old>>32 == hash>>32 && uint32(old) != scope {
-		r.reused.Store(scope, nil)
-		r.reused.Store(uint32(old), nil)
+// probeReads finds out whether duplicates in a stream can be checked as a rule. info and err are the
+// result of asking for its description. Calls must not overlap.
+func (c *natsConn) probeReads(ctx context.Context, stream string, info *streamInfo, err error) {
+	switch {
+	case errors.Is(err, nats.ErrPermissionViolation), err == nil && !info.keepsMessages():
+		c.unreadable.Store(true)
+	case err == nil && c.readable != stream && !c.unreadable.Load():
+		// No message has sequence 0, so a user who may read gets a short error from the API.
+		if _, err := c.message(ctx, stream, 0); errorCode(err) != 0 {
+			c.readable = stream
+		} else if ctx.Err() == nil {
+			c.unreadable.Store(true)
+		}
 	}
 }
 
-func (r *recentKeys) isReusedIn(scope uint32) bool {
-	_, found := r.reused.Load(scope)
-	return found
+// probeUnnamedStreams calls probeReads for the streams that take the subjects of a sender without a
+// configured stream.
+func (c *natsConn) probeUnnamedStreams(ctx context.Context) {
+	streams, err := c.streamsOf(ctx, subjectPattern(c.s.o.Subject))
+	c.unreadable.Store(err != nil)
+	for i := 0; i < len(streams) && err == nil && !c.unreadable.Load(); i++ {
+		info := new(streamInfo)
+		err = c.call(ctx, "STREAM.INFO."+streams[i], struct{}{}, info)
+		c.probeReads(ctx, streams[i], info, err)
+	}
+}
+
+// canCheckDuplicates reports whether stored messages can be read as a rule, as far as is known.
+func (c *natsConn) canCheckDuplicates() bool {
+	return !c.unreadable.Load() && (c.s.o.Stream == "" || !c.silent.Load())
 }

@@ -112,16 +112,106 @@ func (c *collisionScene) check(topic string, ms []message.Message) {
 	}
 }
 
+// The other edge's copy is stored while this edge's messages are in flight.
 func TestNATSResendDoesNotBelieveAnotherEdgesCopy(t *testing.T) {
 	eachCollisionScene(t, func(t *testing.T, c *collisionScene, _ bool) {
 		ms := generated(8)
-		south, _ := startSender(t, c.j, c.o, newNoteStore().open("south"))
-		forwardAll(t, south, ofTopic("a", ms[4:5]), 1)
+		south, _ := startSender(t, c.j, NATSOptions{Stream: "EDGE"}, newNoteStore().open("south"))
 		forwardAll(t, c.s, ofTopic("a", ms[:2]), 2)
-		time.Sleep(savePositionInterval + time.Second)
+		forwardAll(t, south, ofTopic("a", ms[4:5]), 1)
 		c.publishUnheard(ofTopic("a", ms[2:]))
 		forwardAll(t, c.s, ofTopic("a", ms[2:]), 2)
 		c.check("a", ms)
+	})
+}
+
+// The first attempt had bare ids, as with an earlier release or before a right was withdrawn.
+func TestNATSResendKeepsBareIDsAndReportsUnverifiedDuplicates(t *testing.T) {
+	eachCollisionScene(t, func(t *testing.T, c *collisionScene, readable bool) {
+		ms := generated(10)
+		c.stop()
+		before, stop := startSender(t, c.j, NATSOptions{Stream: "EDGE", Order: c.o.Order}, c.s.ledger)
+		south, _ := startSender(t, c.j, NATSOptions{Stream: "EDGE"}, newNoteStore().open("south"))
+		forwardAll(t, before, ofTopic("a", ms[:2]), 2)
+		loseAcks(t, before, ofTopic("a", ms[2:6]))
+		stop()
+		ledger := c.s.ledger
+		if ledger.lookup(Source{Topic: "a"}).Sent = 7; c.crash { // message 6 never arrived
+			ledger = c.store.open("north")
+		}
+		forwardAll(t, south, ofTopic("a", ms[6:7]), 1)
+		c.s, c.stop = startSender(t, c.j, c.o, ledger)
+		forwardAll(t, c.s, ofTopic("a", ms[2:]), 2)
+		c.check("a", ms)
+		if reported(c.s, CauseRerouted, 2) == readable {
+			t.Errorf("reported %+v", c.s.Stats().Ranges)
+		}
+	})
+}
+
+func TestNATSUsesBareIDsOnlyWhereMessagesCanBeRead(t *testing.T) {
+	const names, info, get = "$JS.API.STREAM.NAMES", "$JS.API.STREAM.INFO.EDGE", "$JS.API.STREAM.MSG.GET.EDGE"
+	all := []string{names, info, get}
+	for _, tt := range []struct {
+		name      string
+		rights    []string
+		retention jetstream.RetentionPolicy
+		transform *jetstream.SubjectTransformConfig
+		bare      bool
+	}{
+		{name: "readable", rights: all, bare: true},
+		{name: "no rights"},
+		{name: "no information", rights: []string{names, get}},
+		{name: "no messages", rights: []string{names, info}},
+		{name: "work queue", rights: all, retention: jetstream.WorkQueuePolicy},
+		{name: "interest", rights: all, retention: jetstream.InterestPolicy},
+		{name: "transform", rights: all, transform: &jetstream.SubjectTransformConfig{Source: "sluice.>", Destination: "edges.>"}},
+	} {
+		for _, stream := range []string{"EDGE", ""} {
+			t.Run(tt.name+", stream "+stream, func(t *testing.T) {
+				natstest.Bubble(t, func(t *testing.T) {
+					j, o := startSecured(t, append([]string{"sluice.>"}, tt.rights...), []string{"_INBOX.>"})
+					nc, config, store, ms := j.Connect(), edgeStream(), newNoteStore(), generated(4)
+					config.Retention, config.SubjectTransform, o.Stream = tt.retention, tt.transform, stream
+					if err := must(jetstream.New(nc)).DeleteStream(t.Context(), "EDGE"); err != nil {
+						t.Fatal(err)
+					}
+					j.update(config)
+					published, reads := must(nc.SubscribeSync("sluice.>")), must(nc.SubscribeSync(get))
+					synctest.Wait()
+					s, stop := startSender(t, j, o, store.open("north"))
+					time.Sleep(time.Minute) // several inspections
+					forwardAll(t, s, ofTopic("a", ms[:2]), 1)
+					if n, _, _ := reads.Pending(); n > 1 {
+						t.Errorf("%d probes", n)
+					}
+					// The choice outlasts a crash and a user with all rights.
+					stop()
+					s, _ = startSender(t, j, NATSOptions{Stream: stream}, store.open("north"))
+					forwardAll(t, s, ofTopic("a", ms[2:]), 2)
+					for range ms {
+						h := must(published.NextMsg(time.Second)).Header
+						if bare := h.Get(jetstream.MsgIDHeader) == h.Get(HeaderUniqueKey); bare != tt.bare {
+							t.Errorf("published %v", h)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestNATSQualifiedResendThatIsNewIsNotReported(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		j, o := startSecured(t, []string{"sluice.>", "$JS.API.STREAM.INFO.EDGE"}, []string{"_INBOX.>"})
+		s, _ := startSender(t, j, o, nil)
+		ms := generated(4)
+		forwardAll(t, s, ofTopic("a", ms[:1]), 1)
+		s.ledger.lookup(Source{Topic: "a"}).Sent = 4 // the others never arrived
+		forwardAll(t, s, ofTopic("a", ms[1:]), 3)
+		if got := j.bodies("EDGE"); len(got) != 4 || len(s.Stats().Ranges) > 0 {
+			t.Errorf("stored %v; reported %+v", got, s.Stats().Ranges)
+		}
 	})
 }
 
@@ -159,31 +249,25 @@ func TestNATSOrdinaryResendOfGeneratedKeysIsStoredOnce(t *testing.T) {
 	})
 }
 
-func TestNATSResendIsStoredOnceWhereTheStoredCopyProvesNothing(t *testing.T) {
-	for name, change := range map[string]func(*jetstream.StreamConfig){
-		"removed": func(c *jetstream.StreamConfig) { c.MaxMsgs = 1 },
-		"rewritten subject": func(c *jetstream.StreamConfig) {
-			c.SubjectTransform = &jetstream.SubjectTransformConfig{Source: "sluice.>", Destination: "edges.>"}
-		},
-	} {
-		natstest.Bubble(t, func(t *testing.T) {
-			j, config, ms := startJetStream(t), edgeStream(), generated(6)
-			change(&config)
-			j.update(config)
-			s, _ := startSender(t, j, NATSOptions{Stream: "EDGE"}, nil)
-			loseAcks(t, s, ofTopic("a", ms))
-			forwardAll(t, s, ofTopic("a", ms), 6)
-			if all := j.messages("EDGE"); all[len(all)-1].Sequence != 6 || len(s.Stats().Ranges) > 0 {
-				t.Errorf("%s: %d messages; reported %+v", name, all[len(all)-1].Sequence, s.Stats().Ranges)
-			}
-		})
-	}
+func TestNATSResendIsRepeatedAndReportedIfTheStoredCopyIsGone(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		j, config, ms := startJetStream(t), edgeStream(), generated(6)
+		config.MaxMsgs = 1
+		j.update(config)
+		s, _ := startSender(t, j, NATSOptions{Stream: "EDGE"}, nil)
+		loseAcks(t, s, ofTopic("a", ms))
+		forwardAll(t, s, ofTopic("a", ms), 6)
+		// The stream still had the last message.
+		if last := j.messages("EDGE")[0].Sequence; last != 11 || !reported(s, CauseRerouted, 0) || !reported(s, CauseRerouted, 4) {
+			t.Errorf("%d messages; reported %+v", last, s.Stats().Ranges)
+		}
+	})
 }
 
 // A server drops a client that takes too long to receive a large stored message.
 func TestNATSResendProceedsIfEveryReadBreaksTheConnection(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		j, o := startSecured(t, []string{"sluice.>", "$JS.API.STREAM.MSG.GET.EDGE"}, []string{"_INBOX.>"})
+		j, o := startSecured(t, []string{"sluice.>", "$JS.API.>"}, []string{"_INBOX.>"})
 		network := &readCuttingNetwork{Network: o.Network}
 		o.Network = network
 		s, _ := startSender(t, j, o, nil)
@@ -192,7 +276,7 @@ func TestNATSResendProceedsIfEveryReadBreaksTheConnection(t *testing.T) {
 		loseAcks(t, s, ofTopic("a", ms[1:]))
 		network.cutting.Store(true)
 		forwardAll(t, s, ofTopic("a", ms[1:]), 2)
-		if got := j.bodies("EDGE"); len(got) != 3 || network.cuts.Load() < maxInterruptedReads {
+		if got := j.bodies("EDGE"); len(got) < 3 || !reported(s, CauseRerouted, 2) || network.cuts.Load() < maxInterruptedReads {
 			t.Errorf("stored %v after %d cuts", got, network.cuts.Load())
 		}
 	})

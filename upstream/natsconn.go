@@ -175,9 +175,6 @@ func (c *natsConn) publish(ctx context.Context, f *flight, i int, e *encoder, re
 			return ctx.Err()
 		}
 	}
-	if e.bareID {
-		c.s.keys.add(e.key, e.ids.identity())
-	}
 	reply := ""
 	if f.batchID == "" || i == len(f.slots)-1 {
 		reply = c.reply(f.first + uint64(i))
@@ -373,16 +370,6 @@ func (c *natsConn) expire() {
 	}
 	c.watching = false
 	c.watchLocked()
-}
-
-// lastKnownSequence returns the highest sequence that the stream is known to have assigned, or 0.
-func (c *natsConn) lastKnownSequence() (sequence uint64) {
-	if c.described.Load() {
-		sequence = c.s.info.Load().State.LastSequence
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(sequence, c.highest)
 }
 
 // suspectsLoss reports whether the stream has assigned a sequence twice.

@@ -126,7 +126,7 @@ func (s *NATS) reconcile(state *deliveryState, g *cohort, destination, stream ui
 	}
 	top := p.top()
 	from := p.truncate(g.intact)
-	p.published, p.floor = max(p.published, state.Sent), 0
+	p.published = max(p.published, state.Sent)
 	s.setPosition(state, &p)
 	if source := s.sources.lookup(state.Source); source != nil {
 		source.order = orderCheck{}

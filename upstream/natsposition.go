@@ -17,10 +17,10 @@ type streamPosition struct {
 
 	// published is a high-water mark of Note.Sent, which is lowered at times.
 	published int64
-	// collision is the offset after the first message whose bare id belonged to another one, or 0.
-	collision int64
-	// floor is a sequence that the stream had assigned before any unacknowledged message was published.
-	floor uint64
+	// bareEnd is 0 while the source uses bare ids. Otherwise it is 1 + the offset from which it does not.
+	bareEnd int64
+	// bareSent is an offset from which no message was ever published with a bare id, if bareEnd is set.
+	bareSent int64
 
 	route route // of the last publish, whether or not it was acknowledged
 }
@@ -42,6 +42,18 @@ type mark struct {
 
 // maxMarks bounds the marks of a source. A source that is alone in its stream needs only one.
 const maxMarks = 16
+
+// qualify makes the ids from an offset on qualified, and reports whether that is a change. No message
+// from sent on has been published.
+func (p *streamPosition) qualify(from, sent int64) (changed bool) {
+	if p.bareEnd == 0 {
+		p.bareSent = sent
+	} else if p.bareEnd <= from+1 {
+		return false
+	}
+	p.bareEnd = from + 1
+	return true
+}
 
 // top returns the highest sequence of the source, or 0.
 func (p *streamPosition) top() uint64 {
@@ -115,8 +127,8 @@ func (p *streamPosition) truncate(intact uint64) (from int64) {
 func (p *streamPosition) encode() string {
 	raw := make([]byte, 0, 192)
 	for _, n := range [...]uint64{
-		uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.collision),
-		uint64(p.route.destination), uint64(p.route.ids), p.floor,
+		uint64(p.destination), uint64(p.stream), uint64(p.start), uint64(p.published), uint64(p.bareEnd),
+		uint64(p.route.destination), uint64(p.route.ids), uint64(p.bareSent),
 	} {
 		raw = binary.AppendUvarint(raw, n)
 	}
@@ -150,8 +162,8 @@ func decodePosition(text string) streamPosition {
 	}
 	p := streamPosition{
 		destination: uint32(numbers[0]), stream: uint32(numbers[1]),
-		start: int64(numbers[2]), published: int64(numbers[3]), collision: int64(numbers[4]),
-		route: route{destination: uint32(numbers[5]), ids: uint32(numbers[6])}, floor: numbers[7],
+		start: int64(numbers[2]), published: int64(numbers[3]), bareEnd: int64(numbers[4]),
+		route: route{destination: uint32(numbers[5]), ids: uint32(numbers[6])}, bareSent: int64(numbers[7]),
 	}
 	m := mark{end: p.start}
 	for rest := numbers[fixed:]; len(rest) > 0; rest = rest[perMark:] {

@@ -55,9 +55,6 @@ func (s slot) mayBeSecondCopy() bool {
 func (p *publication) settle(lossErr error, duplicates []duplicate, interrupted error, window time.Duration) Result {
 	state, source, chain := p.state, p.source, p.chain
 	position := decodePosition(state.Stream)
-	if p.resentTo <= p.slots[0].offset && !chain.broken && lossErr == nil {
-		position.floor = max(position.floor, p.floor)
-	}
 	collided := p.refuseCollisions(&position, duplicates, interrupted)
 	if lossErr != nil {
 		for i := range p.slots {
@@ -107,12 +104,14 @@ func (p *publication) trackSent(position *streamPosition, window time.Duration) 
 	p.s.resent.Add(uint64(again))
 	if i := slices.IndexFunc(p.slots, slot.mayBeSecondCopy); i >= 0 && p.slots[i].offset < state.Sent {
 		from := p.slots[i].offset
+		// Some of the messages from here on were published with a bare id and now have a qualified one.
+		idChanged := max(from, p.ids.qualifiedFrom) < position.bareSent
 		switch {
-		case i > 0 && p.slots[i-1].outcome == storedBefore && !p.slots[i-1].remembered && p.slots[i].outcome == storedNew && !p.idChanged(from):
+		case i > 0 && p.slots[i-1].outcome == storedBefore && !p.slots[i-1].remembered && p.slots[i].outcome == storedNew && !idChanged:
 			// The stream remembers an older message, and thus all later ones that it has.
 			position.published = max(position.published, state.Sent)
 			state.Sent, state.inherited, state.since = from, 0, p.began
-		case from < state.inherited, time.Since(state.since) >= window, p.idChanged(from):
+		case from < state.inherited, time.Since(state.since) >= window, idChanged:
 			state.reportDuplicates(from, CauseWindow)
 		}
 	}
@@ -124,20 +123,11 @@ func (p *publication) trackSent(position *streamPosition, window time.Duration) 
 	}
 }
 
-// idChanged reports whether the message at offset may have been in flight with a bare id when the
-// source changed to qualified ids.
-func (p *publication) idChanged(offset int64) bool {
-	return offset >= p.ids.qualifiedFrom && offset-p.ids.qualifiedFrom < int64(p.s.o.MaxPending)
-}
-
 // accept records the leading messages that are stored.
 func (p *publication) accept(position *streamPosition, slots []slot) {
 	state, last := p.state, &slots[len(slots)-1]
 	state.acknowledgeTo(last.offset+1, last.fingerprint)
 	p.source.wrongStream = false
-	if last.outcome == storedNew && !last.retried {
-		position.floor = last.sequence
-	}
 	for i := 0; i < len(slots) && len(p.source.outcomes) > 0; i++ {
 		p.s.sources.forget(p.source, slots[i].offset)
 	}

@@ -26,6 +26,8 @@ type streamInfo struct {
 		NoAck       bool          `json:"no_ack"`
 		AllowAtomic bool          `json:"allow_atomic"`
 		RePublish   *struct{}     `json:"republish"`
+		Retention   string        `json:"retention"`
+		Transform   *struct{}     `json:"subject_transform"`
 	} `json:"config"`
 	Created time.Time `json:"created"`
 	Domain  string    `json:"domain"`
@@ -36,6 +38,11 @@ type streamInfo struct {
 	Cluster *struct {
 		Leader string `json:"leader"`
 	} `json:"cluster"`
+}
+
+// keepsMessages reports whether messages stay in the stream as published, also once they are consumed.
+func (i *streamInfo) keepsMessages() bool {
+	return i.Config.Retention == "limits" && i.Config.Transform == nil
 }
 
 // covers reports whether the stream takes a subject.
@@ -76,9 +83,12 @@ type inspection struct {
 	// longer wait for inspections.
 	silent    atomic.Bool
 	createErr atomic.Pointer[error]
+	// unreadable means that stored messages cannot be read as a rule; see probeReads.
+	unreadable atomic.Bool
 
 	completed uint64           // number of the last complete inspection; guarded by lock
 	verified  bool             // the positions have been compared with a description; guarded by lock
+	readable  string           // the last stream whose messages the user was found to have the right to read
 	denied    map[string]error // by API subject; guarded by the connection's mutex
 }
 
@@ -102,6 +112,7 @@ func (s *NATS) inspect(ctx context.Context, c *natsConn) error {
 	// The description must be newer than the positions that it is compared with.
 	positions := s.positions()
 	info, err := s.describe(ctx, c)
+	c.probeReads(ctx, s.o.Stream, info, err)
 	if err := cmp.Or(ctx.Err(), context.Cause(c.alive)); err != nil {
 		return err
 	}

@@ -38,7 +38,6 @@ type publication struct {
 	mode        OrderMode // OrderAuto means atomic batches
 	resentTo    int64     // earlier messages may have been published before
 	acked       int64     // earlier messages are known to be stored
-	floor       uint64    // a sequence that the stream had assigned before this batch
 	largest     int       // bytes of the largest published message
 }
 
@@ -111,15 +110,25 @@ func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, erro
 			p.cautious = true
 		}
 	}
-	if position.collision > 0 {
-		p.ids.qualifiedFrom = position.collision - 1
-	}
-	p.ids.replayedTo, p.ids.epoch = state.ReplayedTo, state.Epoch
-	p.resentTo, p.acked, p.floor = max(state.Sent, position.published), state.Acked, c.lastKnownSequence()
+	p.resentTo, p.acked = max(state.Sent, position.published), state.Acked
+	p.chooseIDs(&position, ms[0].QueueOffset)
 	p.fillSlots(ms)
 	state.announce(ms)
 	p.chain.unsettled++
 	return p, nil
+}
+
+// chooseIDs sets the ids of a batch that begins at offset. If duplicates cannot be checked, the source
+// changes to qualified ids for all messages that it has never published.
+func (p *publication) chooseIDs(position *streamPosition, offset int64) {
+	if from := max(offset, p.resentTo); !p.c.canCheckDuplicates() && position.qualify(from, from) {
+		p.s.setPosition(p.state, position)
+		p.state.savedHash = 0 // makes announce save the note
+	}
+	if position.bareEnd > 0 {
+		p.ids.qualifiedFrom = position.bareEnd - 1
+	}
+	p.ids.replayedTo, p.ids.epoch = p.state.ReplayedTo, p.state.Epoch
 }
 
 // recordRoute notes where, and with which ids, the messages from offset on are about to go. If that
@@ -132,7 +141,7 @@ func (p *publication) recordRoute(position *streamPosition, offset int64) {
 	if position.route != (route{}) {
 		p.state.reportDuplicates(offset, CauseRerouted)
 	}
-	position.route, position.floor = current, 0
+	position.route = current
 	p.s.setPosition(p.state, position)
 	p.state.savedHash = 0 // makes announce save the note
 }
