@@ -21,8 +21,7 @@ type session struct {
 	failed   bool        // a Wait has failed, so later ones have nothing to acknowledge
 	retried  bool        // the last failure was returned as ErrRestart
 
-	tailRecovered bool   // see recoverTail
-	formerOffsets string // Note.Offsets in the previous target
+	tailRecovered bool // see recoverTail
 
 	waitingSince *time.Time // for a broker that has left the route; nil if not waiting
 }
@@ -81,8 +80,12 @@ func (a *attempt) step() error {
 		if len(a.requests) > 0 || st.inFlight > 0 && st.ticket != 0 {
 			return ErrRestart // opening the cursor would fence the requests in flight
 		}
+		previous := st.Target
 		if err := a.open(); err != nil {
 			return err
+		}
+		if st.Target != previous {
+			st.leaveQueue(previous)
 		}
 	}
 	idempotent := st.ticket != 0

@@ -32,6 +32,7 @@ type Ledger struct {
 	targets targetTable
 	tails   tailTable
 	unsaved unsavedPositions
+	keeper  orderedKeeper // is o.Keeper
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
@@ -53,6 +54,7 @@ func NewLedger(o LedgerOptions) *Ledger {
 		l.tails.join(l.states[n.Source])
 	}
 	o.Notes, o.Ranges, o.Logger = nil, nil, cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	l.keeper.Keeper, o.Keeper = o.Keeper, &l.keeper
 	l.o = o
 	return l
 }

@@ -29,12 +29,24 @@ type Note struct {
 	// when it last grew, in Unix milliseconds.
 	Offsets string `json:"offsets,omitempty"`
 	AckedAt int64  `json:"acked_at,omitempty"`
+	// Addr is where the broker of Offsets was last reached.
+	Addr string `json:"addr,omitempty"`
+	// Former locates the messages that went to the previous target, if that took plain sends.
+	Former QueuePosition `json:"former,omitzero"`
 	// ReplayedTo is the offset after the messages that an operator has asked to send again.
 	ReplayedTo int64 `json:"replayed_to,omitempty"`
 
 	Target protocol.MessageQueue `json:"target,omitzero"` // RocketMQ queue that was sent to last
 	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
+}
+
+// A QueuePosition locates acknowledged messages in a queue that takes plain sends. Its fields are as in Note.
+type QueuePosition struct {
+	Target  protocol.MessageQueue `json:"target"`
+	Addr    string                `json:"addr"`
+	Offsets string                `json:"offsets"`
+	AckedAt int64                 `json:"acked_at"`
 }
 
 // A Site identifies a cursor on a Sluice broker. It is zero for any other receiver.

@@ -92,6 +92,7 @@ func (p *plainSend) sendNext() error {
 	if err == nil {
 		if err = p.recordOffset(resp, ms, &tail); err == nil {
 			p.stored()
+			st.deferSave()
 		}
 		return err
 	}

@@ -2,10 +2,12 @@ package upstream
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -24,6 +26,9 @@ const (
 	maxIntactChecks = 256
 	// maxRouteFailures bounds the routes that a pass requests in vain.
 	maxRouteFailures = 4
+	// unroutedFor is how long after its last acknowledgement a queue is checked without a route. It is
+	// Apache's default retention.
+	unroutedFor = 72 * time.Hour
 	// earliestSetClock is the year 2000 in Unix seconds. A clock before it has not been set.
 	earliestSetClock = 946684800
 )
@@ -69,16 +74,31 @@ func (c *brokerConn) checkTail(ctx context.Context, key tailKey) (lost bool, err
 		return false, err
 	}
 	period := c.period()
-	switch {
-	case !known || end >= tail.end:
-	case c.s.masterOf(ctx, q) == nil: // the topic may have moved to other brokers
-		period = 0
-	default:
+	if lost = known && end < tail.end; lost && end == 0 {
+		moved, err := c.topicMoved(ctx, q)
+		if err != nil {
+			return false, err
+		}
+		lost = !moved
+	}
+	if lost {
 		c.cutTail(ctx, key, &tail, end)
-		lost, period = true, c.period()
+		period = c.period()
 	}
 	tails.update(key, func(t *queueTail) { t.checkedAt, t.checkedIn = time.Now(), period })
 	return lost, nil
+}
+
+// topicMoved reports whether the topic of q has been deleted on this broker and is not routed to it. Apache
+// states 0 as the end of such a queue, as it does for one that has lost everything.
+func (c *brokerConn) topicMoved(ctx context.Context, q protocol.MessageQueue) (bool, error) {
+	if c.s.brokerOf(ctx, q, "") != nil {
+		return false, nil
+	}
+	req := protocol.NewRequest(protocol.GetTopicStatsInfo, &protocol.TopicRequest{Topic: q.Topic}, nil)
+	req.AddField("bname", q.BrokerName)
+	resp, err := c.await(ctx, c.start(ctx, req))
+	return err == nil && resp.ResponseCode() == protocol.TopicNotExist, err
 }
 
 // cutTail tells the sources of a queue that it ends before its tail. Messages that were stored since the
@@ -114,7 +134,8 @@ func (p *plainSend) checkQueue() error {
 	}
 	if p.position = decodePosition(st.Offsets); !p.position.refersTo(p.key) {
 		p.position = streamPosition{destination: p.key.destination, stream: p.key.server, start: p.rest[0].QueueOffset}
-		st.formerOffsets, st.Offsets, st.savedHash = st.Offsets, p.position.encode(), 0 // announce saves it
+		st.leaveQueue(p.target)
+		st.Offsets, st.savedHash = p.position.encode(), 0 // announce saves it
 		tails.join(st)
 	}
 	return nil
@@ -137,13 +158,13 @@ func (p *plainSend) recordOffset(resp *protocol.Command, ms []message.Message, b
 	end, now, period := h.QueueOffset+int64(len(ms)), time.Now(), p.conn.period()
 	tails.update(p.key, func(t *queueTail) {
 		t.end, t.unanswered, t.ackedAt, t.checkedAt, t.checkedIn = max(t.end, end), 0, now, now, period
+		t.addr = p.conn.addr
 	})
 	if st.LostTo > 0 {
 		return st.verify(ms)
 	}
 	p.position.addRequest(ms, uint64(end))
-	st.Offsets, st.AckedAt = p.position.encode(), now.UnixMilli()
-	tails.markUnsaved(st)
+	st.Offsets, st.AckedAt, st.Addr = p.position.encode(), now.UnixMilli(), p.conn.addr
 	return nil
 }
 
@@ -202,10 +223,10 @@ func (s *RocketMQ) checkIdleTails(ctx context.Context) {
 		if key.destination != s.destinationOf(key.queue) {
 			continue
 		}
-		broker := key.queue.BrokerName
+		broker, tail := key.queue.BrokerName, s.ledger.tails.get(key)
 		conn, asked := conns[broker]
 		if !asked && unrouted < maxRouteFailures {
-			if conn = s.masterOf(ctx, key.queue); conn == nil {
+			if conn = s.brokerOf(ctx, key.queue, tail.fallbackAddr()); conn == nil {
 				unrouted++
 				s.ledger.tails.update(key, func(t *queueTail) { t.checkedAt = time.Now() }) // the next pass tries others
 			}
@@ -213,7 +234,7 @@ func (s *RocketMQ) checkIdleTails(ctx context.Context) {
 		if conn == nil || key.server != 0 && key.server != shortHash(conn.addr) {
 			continue
 		}
-		if tail := s.ledger.tails.get(key); asked && (tail.checkedOn(conn) || intact >= maxIntactChecks) {
+		if asked && (tail.checkedOn(conn) || intact >= maxIntactChecks) {
 			continue
 		}
 		queue, err := s.plain.queues.acquire(ctx, key.queue, conn)
@@ -224,20 +245,41 @@ func (s *RocketMQ) checkIdleTails(ctx context.Context) {
 		s.plain.queues.release(key.queue, queue)
 		if conns[broker] = conn; err != nil {
 			conns[broker] = nil
+			s.ledger.tails.update(key, func(t *queueTail) { t.checkedAt = time.Now() }) // another may have a newer address
 		} else if !lost {
 			intact++
 		}
 	}
 }
 
-// masterOf returns the connection to the broker of a queue, or nil if the route does not have it.
-func (s *RocketMQ) masterOf(ctx context.Context, q protocol.MessageQueue) *brokerConn {
-	if route, err := s.producer.Route(ctx, q.Topic); err == nil {
-		if addr, ok := route.Master(q.BrokerName); ok {
-			return s.conn(addr)
-		}
+// fallbackAddr returns where to check the queue if its broker has left the route, or "" to leave it unchecked.
+func (t *queueTail) fallbackAddr() string {
+	if time.Since(t.ackedAt) > unroutedFor && t.ackedAt.Unix() >= earliestSetClock {
+		return ""
 	}
-	return nil
+	return t.addr
+}
+
+// brokerOf returns the connection to the broker of a queue. If the route lacks that broker, it returns the
+// one to fallback, unless that is empty or now belongs to another broker. It returns nil if neither works.
+func (s *RocketMQ) brokerOf(ctx context.Context, q protocol.MessageQueue, fallback string) *brokerConn {
+	route, err := s.producer.Route(ctx, q.Topic)
+	if errors.Is(err, client.ErrTopicNotFound) {
+		route = new(client.Route)
+	} else if err != nil {
+		return nil
+	}
+	if addr, ok := route.Master(q.BrokerName); ok {
+		return s.conn(addr)
+	}
+	reused := slices.ContainsFunc(route.Write, func(other protocol.MessageQueue) bool {
+		addr, _ := route.Master(other.BrokerName)
+		return addr == fallback
+	})
+	if fallback == "" || reused {
+		return nil
+	}
+	return s.conn(fallback)
 }
 
 // settledKeys returns the keys of the settled tails, the least recently checked first.

@@ -186,6 +186,14 @@ func TestPlainLossIsFoundAndBounded(t *testing.T) {
 			f.expectRestart(0, spooled(30, 35))
 			f.expectLost(0, 20, saved.Sent)
 		},
+		"after a crash, when the spool no longer has the messages": func(f *lossFixture) {
+			f.ledger.SavePositions()
+			f.crash(nil)
+			saved, _ := f.ledger.Note(Source{Topic: "orders"})
+			f.restore(13)
+			f.expectRestart(0, spooled(20, 25))
+			f.expectLost(0, 13, saved.Sent)
+		},
 		"after a rename": func(f *lossFixture) {
 			renamed := newNoteStore().open("edge")
 			renamed.Inherit(f.ledger, func(Source) bool { return true })
@@ -324,6 +332,9 @@ func TestPlainLossInTheFormerTarget(t *testing.T) {
 				// Apache's response for a topic that it does not have.
 				return clienttest.Verdict{Answer: protocol.NewResponse(protocol.Success, "", &protocol.OffsetResponse{}, nil)}
 			})
+			f.cluster.Control(protocol.GetTopicStatsInfo, func(clienttest.Request) clienttest.Verdict {
+				return clienttest.Refuse(protocol.TopicNotExist, "topic[orders] not exist")
+			})
 			f.start(newNoteStore().open("edge"))
 			if _, err := f.sender.Send(t.Context(), Batch{Source: Source{Topic: "other"}, Messages: spooled(0, 1)}); err != nil {
 				t.Fatal(err)
@@ -340,6 +351,85 @@ func TestPlainLossInTheFormerTarget(t *testing.T) {
 			time.Sleep(3 * auditInterval)
 			f.expectLost(0, c.from, c.to)
 		})
+	}
+}
+
+func TestPlainLossInABrokerOffTheRoute(t *testing.T) {
+	for name, c := range map[string]struct {
+		keep             int64
+		moved, restarted bool
+		lost             bool
+	}{
+		"idle source":                  {keep: 7, lost: true},
+		"moved source":                 {keep: 7, moved: true, lost: true},
+		"emptied queue":                {keep: 0, moved: true, lost: true},
+		"idle source after a restart":  {keep: 7, restarted: true, lost: true},
+		"moved source after a restart": {keep: 7, moved: true, restarted: true, lost: true},
+		"intact":                       {keep: 10, moved: true, restarted: true},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			f := &lossFixture{t: t, cluster: clienttest.NewOn(t, memnet.New(), 1, 2), store: newNoteStore()}
+			f.broker = f.cluster.Broker("broker-a")
+			f.broker.CreateTopic("orders", 1)
+			other := f.cluster.Broker("broker-b")
+			other.CreateTopic("orders", 1)
+			f.start(f.store.open("edge"))
+			f.send(0, spooled(0, 10))
+			f.cluster.Control(protocol.GetRouteInfoByTopic, func(clienttest.Request) clienttest.Verdict {
+				resp, err := protocol.NewJSONResponse(nil, &protocol.TopicRouteData{
+					BrokerDatas: []protocol.BrokerData{{BrokerName: other.Name, BrokerAddrs: map[int64]string{0: other.Addr()}}},
+					QueueDatas:  []protocol.QueueData{{BrokerName: other.Name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead | protocol.PermWrite}},
+				})
+				if err != nil {
+					t.Error(err)
+				}
+				return clienttest.Verdict{Answer: resp}
+			})
+			time.Sleep(time.Minute)
+			if c.moved {
+				f.send(0, spooled(10, 20))
+				if n := len(other.Messages("orders", 0)); n != 10 {
+					t.Fatalf("the other broker has %d messages", n)
+				}
+			}
+			if c.restarted {
+				f.ledger.SavePositions()
+				f.crash(nil)
+			}
+			before, _ := f.ledger.Note(Source{Topic: "orders"})
+			f.restore(c.keep)
+			time.Sleep(2 * auditInterval)
+			if c.lost {
+				f.expectLost(0, c.keep, before.Sent)
+			} else {
+				f.expectLost(0, 0, 0)
+			}
+		})
+	}
+}
+
+func TestSavePositionsDoesNotWaitForAPlainSend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newLossFixture(t)
+		f.send(0, spooled(0, 10))
+		state := f.ledger.lookup(Source{Topic: "orders"})
+		state.mu.Lock() // as a send that waits for its response does
+		defer state.mu.Unlock()
+		f.ledger.SavePositions()
+		if saved, _ := f.store.open("edge").Note(state.Source); saved.Acked != 10 || saved.Offsets != state.Offsets || saved.Sent != state.savedSent {
+			t.Errorf("saved note %+v", saved)
+		}
+	})
+}
+
+func TestDeferredNoteDoesNotReplaceANewerOne(t *testing.T) {
+	store, source := newNoteStore(), Source{Topic: "orders"}
+	k := orderedKeeper{Keeper: store}
+	k.deferNote(Note{Source: source, Sent: 10})
+	k.KeepNote(Note{Source: source, Sent: 20})
+	k.flush()
+	if sent := store.notes[source].Sent; sent != 20 {
+		t.Errorf("saved Sent is %d", sent)
 	}
 }
 

@@ -67,6 +67,7 @@ func (p *streamPosition) addRequest(ms []message.Message, sequence uint64) {
 
 // A queueTail is what is known about the end of an upstream queue.
 type queueTail struct {
+	addr       string    // where the broker was last reached; empty if unknown
 	end        int64     // upstream offset after the last acknowledged message of any source
 	ackedAt    time.Time // when that message was acknowledged
 	unanswered int64     // messages with an unknown outcome since then
@@ -89,7 +90,7 @@ type tailTable struct {
 	mu      sync.Mutex
 	tails   map[tailKey]*queueTail
 	cuts    map[*deliveryState][]cut
-	unsaved map[*deliveryState]struct{} // sources with a cut, or whose position has changed
+	unsaved map[*deliveryState]struct{} // sources with a cut
 }
 
 // update calls change with the tail of a queue and mu held.
@@ -110,20 +111,41 @@ func (t *tailTable) get(key tailKey) (tail queueTail) {
 	return tail
 }
 
-// join adds a source and its position to the tail of its target. The caller owns the state.
+// join adds a source and its positions to the tails of its target and the former one. The caller owns the state.
 func (t *tailTable) join(s *deliveryState) {
-	p := decodePosition(s.Offsets)
-	if p.destination == 0 {
-		return
+	for _, in := range [...]QueuePosition{s.Former, s.positionIn(s.Target)} {
+		p := decodePosition(in.Offsets)
+		if p.destination == 0 {
+			continue
+		}
+		t.update(tailKey{in.Target, p.destination, p.stream}, func(tail *queueTail) {
+			if !slices.Contains(tail.sources, s) {
+				tail.sources = append(tail.sources, s)
+			}
+			if top := int64(min(p.top(), math.MaxInt64)); top > tail.end {
+				tail.end, tail.ackedAt, tail.addr = top, time.UnixMilli(in.AckedAt), in.Addr
+			}
+		})
 	}
-	t.update(tailKey{s.Target, p.destination, p.stream}, func(tail *queueTail) {
-		if !slices.Contains(tail.sources, s) {
-			tail.sources = append(tail.sources, s)
-		}
-		if top := int64(min(p.top(), math.MaxInt64)); top > tail.end {
-			tail.end, tail.ackedAt = top, time.UnixMilli(s.AckedAt)
-		}
-	})
+}
+
+func (n *Note) positionIn(target protocol.MessageQueue) QueuePosition {
+	return QueuePosition{Target: target, Addr: n.Addr, Offsets: n.Offsets, AckedAt: n.AckedAt}
+}
+
+// leaveQueue ends the source's position in a queue. It becomes the former one if it has any messages.
+func (s *deliveryState) leaveQueue(target protocol.MessageQueue) {
+	if p := decodePosition(s.Offsets); p.top() > 0 {
+		s.Former = s.positionIn(target)
+	}
+	s.Offsets, s.Addr = "", ""
+}
+
+// deferSave leaves the note for Ledger.SavePositions, which precedes each save of the cursors.
+func (s *deliveryState) deferSave() {
+	n := s.Note
+	n.Sent = max(n.Sent, s.savedSent)
+	s.ledger.keeper.deferNote(n)
 }
 
 // cut records that a queue now ends at end, and that its messages from an offset on may be lost.
@@ -177,12 +199,14 @@ func (t *tailTable) takeUnsaved() map[*deliveryState]struct{} {
 func (s *deliveryState) applyCuts(sent int64) {
 	from := int64(math.MaxInt64)
 	for _, c := range s.ledger.tails.takeCuts(s) {
-		if p := decodePosition(s.Offsets); p.refersTo(c.key) {
+		p := decodePosition(s.Offsets)
+		if p.refersTo(c.key) {
 			from = min(from, p.truncate(uint64(c.from)))
 			s.Offsets = p.encode()
-		} else if former := decodePosition(s.formerOffsets); former.refersTo(c.key) && former.top() > uint64(c.from) {
+		}
+		if former := decodePosition(s.Former.Offsets); former.refersTo(c.key) && former.top() > uint64(c.from) {
 			from = min(from, former.truncate(uint64(c.from)))
-			s.formerOffsets = former.encode()
+			s.Former.Offsets = former.encode()
 			p.start, p.marks = min(from, p.start), nil // all that follows goes to the current target again
 			s.Offsets = p.encode()
 		}
@@ -204,8 +228,8 @@ func (l *Ledger) UseCount(countSettled func(source Source, from, to int64, count
 	l.tails.countSettled.Store(&countSettled)
 }
 
-// recoverTail adds to the tail of the source's queue, once, the messages that were acknowledged between
-// the last save and a crash. It may lock other sources, so the caller holds none of them, and no token.
+// recoverTail adds to the tail of the source's queue, once, the messages that were acknowledged after
+// the last successful save and before a crash. It may lock other sources, so the caller holds none of them, and no token.
 func (s *deliveryState) recoverTail() {
 	count := s.ledger.tails.countSettled.Load()
 	if s.tailRecovered || count == nil {
@@ -230,9 +254,9 @@ func (s *deliveryState) recoverTail() {
 	})
 }
 
-// savePositions applies the cuts of idle sources, and saves the notes whose positions have changed. If a
-// crash comes first, recoverTail makes up for it.
+// savePositions applies the cuts of idle sources, and saves the notes whose positions have changed.
 func (s *RocketMQ) savePositions() {
+	s.ledger.keeper.flush()
 	var notes []Note
 	for state := range s.ledger.tails.takeUnsaved() {
 		// The locks are held during the save, so that it cannot overwrite a newer one.

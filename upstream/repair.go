@@ -143,12 +143,4 @@ func (l *Ledger) withState(source Source, f func(*deliveryState)) {
 	}
 }
 
-func (l *Ledger) keepNotes(notes []Note) {
-	if bulk, ok := l.o.Keeper.(interface{ KeepNotes([]Note) }); ok && len(notes) > 0 {
-		bulk.KeepNotes(notes)
-		return
-	}
-	for _, n := range notes {
-		l.o.Keeper.KeepNote(n)
-	}
-}
+func (l *Ledger) keepNotes(notes []Note) { l.keeper.KeepNotes(notes) }

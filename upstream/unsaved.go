@@ -31,9 +31,10 @@ func (u *unsavedPositions) take() map[*deliveryState]struct{} {
 	return states
 }
 
-// SavePositions makes durable where JetStream has stored the messages acknowledged so far. It must be
+// SavePositions makes durable where the upstream has stored the messages acknowledged so far. It must be
 // called before a cursor that has passed them becomes durable, or a crash can hide their loss.
 func (l *Ledger) SavePositions() {
+	l.keeper.flush()
 	l.unsaved.saving.Lock()
 	defer l.unsaved.saving.Unlock()
 	var notes []Note
