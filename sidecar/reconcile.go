@@ -65,7 +65,8 @@ func (s *Sidecar) excuses(c spool.CursorInfo, course lanes.Course) (func(*messag
 		}
 	}
 	gaps := slices.DeleteFunc(s.streams.Gaps().Gaps, func(g streams.Gap) bool {
-		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || cmp.Or(g.Upstream, c.Name) != c.Name
+		ours := cmp.Or(g.Upstream, c.Name) == c.Name || slices.Contains(course.Formerly, g.Upstream)
+		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || !ours
 	})
 	return func(m *message.Message) edge.Verdict {
 		if parked[m.QueueOffset] {

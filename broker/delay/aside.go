@@ -93,7 +93,9 @@ func (s *Scheduler) checkTime(a *ask, deliver, now int64) error {
 	case deliver <= now && a.recall:
 		return protocol.Errorf(protocol.MessageIllegal, "the message to be taken back was due %d ms ago", now-deliver)
 	case deliver-now > s.o.MaxDelay.Milliseconds():
-		return protocol.Errorf(protocol.MessageIllegal, "timer message illegal, the delay time should not be bigger than the max delay %dms", s.o.MaxDelay.Milliseconds())
+		// Senders parse the milliseconds, which are in the words of Apache's broker.
+		return protocol.Errorf(protocol.MessageIllegal, "timer message illegal, the delay time should not be bigger than the max delay %dms (%s)",
+			s.o.MaxDelay.Milliseconds(), s.o.MaxDelay)
 	}
 	return nil
 }

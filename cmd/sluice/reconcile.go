@@ -91,6 +91,8 @@ func judgeComparisons(all []edge.Comparison) error {
 		}
 	}
 	switch {
+	case wrong == 1:
+		return errors.New("1 message is missing, doubled or different upstream")
 	case wrong > 0:
 		return fmt.Errorf("%d messages are missing, doubled or different upstream", wrong)
 	case open > 0:

@@ -117,7 +117,7 @@ For ten minutes afterwards a reload may remove the upstream.`,
 		} else if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s is drained: %d messages were waiting\n", args[0], n)
+		fmt.Fprintf(cmd.OutOrStdout(), "%s is drained: %s had been waiting\n", args[0], messageCount(n))
 		return nil
 	}
 	return cmd
@@ -137,7 +137,8 @@ needs no transfer.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		n, err := orderLanes(cmd.Context(), ctl, "transfer", lanes.Order{Upstream: args[0], To: args[1]})
 		if err == nil {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s has taken over %d messages from %s\n", args[1], n, args[0])
+			fmt.Fprintf(cmd.OutOrStdout(), "%s takes over from %s (backlog now: %s)\n"+
+				"%[2]s keeps forwarding each topic that still has a lane to it, until a reload or restart removes that lane\n", args[1], args[0], messageCount(n))
 		}
 		return err
 	}
@@ -162,7 +163,7 @@ reload removes the upstream within ten minutes, what has come for it in between 
 		}
 		n, err := orderLanes(cmd.Context(), ctl, "discard", lanes.Order{Upstream: args[0], OrphansOnly: *orphans})
 		if err == nil {
-			fmt.Fprintf(cmd.OutOrStdout(), "discarded %d messages that waited for %s\n", n, args[0])
+			fmt.Fprintf(cmd.OutOrStdout(), "discarded %s that waited for %s\n", messageCount(n), args[0])
 		}
 		return err
 	}
@@ -173,4 +174,12 @@ func orderLanes(ctx context.Context, ctl *controlFlags, verb string, o lanes.Ord
 	var outcome lanes.Outcome
 	err = ctl.call(ctx, http.MethodPost, "/v1/upstreams/"+verb, o, &outcome)
 	return outcome.Messages, err
+}
+
+// messageCount returns "1 message" or "n messages".
+func messageCount(n int64) string {
+	if n == 1 {
+		return "1 message"
+	}
+	return fmt.Sprintf("%d messages", n)
 }

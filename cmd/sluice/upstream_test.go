@@ -21,7 +21,9 @@ func TestUpstreamCommands(t *testing.T) {
 	send := func() { post(t, "http://"+r.http_+"/v1/topics/demo/messages", strings.Repeat("x", 1000)) }
 	send()
 	says("upstream drain core --timeout 1m", exitOK, "core is drained")
-	says("upstream transfer core next", exitOK, "next has taken over 0 messages")
+	says("upstream transfer core next", exitOK, "next takes over from core (backlog now: 0 messages) core keeps forwarding")
+	says("upstream transfer core core", exitUsage, "to itself")
+	says("upstream transfer core bad!", exitUsage, "letters, digits")
 	says("upstream profile core lte", exitUsage, `no profile "lte"`)
 	says("upstream profile core drip", exitOK, "now uses profile drip")
 	says("upstream list", exitOK, "default [drip]")

@@ -16,7 +16,8 @@ func newUpstreamReplay() *cobra.Command {
 		Short: "Send messages that the spool still has to an upstream again",
 		Long: `Send the messages that were stored since a time to an upstream again, in order, as far as the spool still
 has them. The upstream gets duplicates of those that it has kept, with the same unique keys.
-New messages wait behind the replay, as behind any backlog.`,
+New messages wait behind the replay, as behind any backlog.
+Only the lanes that prefer the upstream are replayed: for failover traffic, name the lane's preferred upstream.`,
 		Example: "  sluice upstream replay core --since 2h\n  sluice upstream replay core --since 2026-03-01T08:00:00Z --topic 'orders*'",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -32,7 +33,7 @@ New messages wait behind the replay, as behind any backlog.`,
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d messages will be sent to %s again; 'sluice upstream drain %[2]s' waits for them\n", n, args[0])
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them\n", messageCount(n), args[0])
 		return err
 	}
 	return cmd
@@ -62,7 +63,7 @@ func newUpstreamDismiss() *cobra.Command {
 		Use:   "dismiss UPSTREAM",
 		Short: "Accept the possible losses that the status reports for an upstream",
 		Long: `Accept the possible losses that the status reports for an upstream, so that 'sluice status --check' passes
-again. The ranges stay listed. To repair them instead, use 'sluice upstream replay'.`,
+again. The ranges stay listed. If the spool still has the messages, 'sluice upstream replay' repairs the loss instead.`,
 		Example: "  sluice upstream dismiss core",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -72,7 +73,7 @@ again. The ranges stay listed. To repair them instead, use 'sluice upstream repl
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "dismissed the possible loss of %d messages at %s\n", n, args[0])
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "dismissed the possible loss of %s at %s\n", messageCount(n), args[0])
 		return err
 	}
 	return cmd

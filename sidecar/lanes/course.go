@@ -4,6 +4,7 @@ package lanes
 type Course struct {
 	Topic     string   // its name there
 	Upstreams []string // that one, and those that stand in for it
+	Formerly  []string // removed upstreams whose cursors it has taken over
 	Rewrites  bool     // bodies are made by a template
 	Wants     func(properties []byte) bool
 }
@@ -14,7 +15,7 @@ func (s *Set) Course(upstream, topic string) (Course, bool) {
 	if r == nil {
 		return Course{}, false
 	}
-	c := Course{Topic: r.topic, Rewrites: r.Body != "", Wants: r.wants}
+	c := Course{Topic: r.topic, Formerly: r.formerNames, Rewrites: r.Body != "", Wants: r.wants}
 	for _, k := range r.schedulers {
 		c.Upstreams = append(c.Upstreams, k.name)
 	}

@@ -59,7 +59,7 @@ type forwarder struct {
 
 	// After a rejection, the messages in flight behind it are wasted. So their number is limited to
 	// the messages that were settled since the rejection before.
-	settledRun int64 // since the last rejection
+	settledRun  int64 // since the last rejection
 	maxInFlight int64 // 0: no limit
 }
 
@@ -125,7 +125,7 @@ func (f *forwarder) planLocked(ctx context.Context) {
 func (f *forwarder) faultLocked(err error) time.Duration {
 	if f.fault == nil {
 		f.fault = new(retryState)
-		f.log().Error("cannot forward the queue; retrying", "err", err)
+		logFault(f.log(), err)
 	}
 	f.fault.add(time.Now(), err)
 	pause := min(f.settings().Backoff.Delay(f.fault.failures-1), maxFaultPause)

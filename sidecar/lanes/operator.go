@@ -96,8 +96,11 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if to == from || !upstreamName.MatchString(to) {
-		return 0, fmt.Errorf("%w: %q cannot take over from %s", ErrUnknown, to, from)
+	if to == from {
+		return 0, fmt.Errorf("%w: cannot transfer %s to itself", ErrUnknown, from)
+	}
+	if !upstreamName.MatchString(to) {
+		return 0, fmt.Errorf("%w: %q: an upstream's name is 1 to 64 letters, digits, '-' and '_'", ErrUnknown, to)
 	}
 	plan, orphans := s.plan.Load(), &handover{from: from, to: to}
 	for _, c := range cursors {

@@ -3,7 +3,10 @@ package lanes
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,13 +31,23 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 		return 0, fmt.Errorf("%w: topic pattern %q: %w", ErrUnknown, topics, err)
 	}
 	var chosen []*forwarder
+	preferred := map[string]bool{} // of the lanes that fail over to it
 	for l, forwarders := range s.activeLanes() {
-		if matches, _ := path.Match(topics, l.topic); l.upstream == name && (matches || topics == "") {
+		if matches, _ := path.Match(topics, l.topic); !matches && topics != "" {
+			continue
+		}
+		if l.upstream == name {
 			chosen = append(chosen, forwarders...)
+		} else if r := l.route.Load(); r != nil && slices.Contains(r.Failover, name) {
+			preferred[l.upstream] = true
 		}
 	}
+	if chosen == nil && len(preferred) > 0 {
+		return 0, fmt.Errorf("%w: no lane prefers %s; to send its failover traffic again, replay %s", ErrUnknown, name,
+			strings.Join(slices.Sorted(maps.Keys(preferred)), " and "))
+	}
 	if chosen == nil {
-		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s; for a failover upstream, replay the preferred one", ErrUnknown, cmp.Or(topics, "*"), name)
+		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s", ErrUnknown, cmp.Or(topics, "*"), name)
 	}
 	resume, err := s.pause(chosen)
 	defer resume()
@@ -51,6 +64,20 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 		}
 	}
 	return messages, s.rewind(targets, func(f *forwarder, from int64) { f.restartSources(from, true) })
+}
+
+// unreplayable counts the messages of unresolved ranges that no replay can reach.
+func (s *Set) unreplayable(ranges []upstream.Range) (messages int64) {
+	for _, r := range ranges {
+		if !r.Unresolved {
+			continue
+		}
+		if q := s.spool.LookupQueue([]byte(r.Source.Topic), int32(r.Source.Queue)); q != nil && r.Source.Spooled() {
+			r.To = min(r.To, max(s.o.Streams.Floor(q), q.Min()))
+		}
+		messages += max(r.To-r.From, 0)
+	}
+	return messages
 }
 
 // rewind durably moves paused forwarders back and ends their splits. It then calls finish for each with

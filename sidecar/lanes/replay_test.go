@@ -1,10 +1,12 @@
 package lanes
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestReplayFailsWhileABatchDoesNotEnd(t *testing.T) {
@@ -44,5 +46,35 @@ func TestReplayIncludesMessagesThatOvertookTheBacklog(t *testing.T) {
 		s.drained()
 		want(t, "replayed", n, 10)
 		s.core.wantSent(1520)
+	})
+}
+
+func TestReplayOfAFailoverUpstreamNamesThePreferredOne(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.add("spare")
+		s.settings.Rules[0].Failover = []string{"spare"}
+		s.start()
+		s.put("t", "", 1)
+		_, err := s.Replay("spare", "", time.Now())
+		want(t, "error", fmt.Sprint(err), "wrong name: no lane prefers spare; to send its failover traffic again, replay core")
+	})
+}
+
+func TestUnreplayableCountsWhatTheSpoolNoLongerHas(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start()
+		s.put("t", "", 20)
+		s.drained()
+		s.locked(func() { s.floor = 10 })
+		for r, gone := range map[upstream.Range]int64{
+			{Source: upstream.Source{Topic: "t"}, To: 5}:                                        0,
+			{Source: upstream.Source{Topic: "t"}, To: 5, Unresolved: true}:                      5,
+			{Source: upstream.Source{Topic: "t"}, From: 7, To: 15, Unresolved: true}:            3,
+			{Source: upstream.Source{Topic: "t"}, From: 12, To: 15, Unresolved: true}:           0,
+			{Source: upstream.Source{Topic: "t", Track: 2}, From: 12, To: 15, Unresolved: true}: 3,
+			{Source: upstream.Source{Topic: "deleted"}, From: 12, To: 15, Unresolved: true}:     3,
+		} {
+			want(t, fmt.Sprintf("%+v", r), s.unreplayable([]upstream.Range{r}), gone)
+		}
 	})
 }

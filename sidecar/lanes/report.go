@@ -173,7 +173,7 @@ func (s *Set) Status() Status {
 	})
 	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
 		u := plan.schedulers[name].status()
-		u.Backlog, u.TransferTo = backlog[name], history[name].Heir
+		u.Backlog, u.TransferTo, u.Unreplayable = backlog[name], history[name].Heir, s.unreplayable(u.Sender.Ranges)
 		status.Upstreams = append(status.Upstreams, u)
 	}
 	status.Orphans = s.orphans(func(name, topic string) bool { return !plan.rules.join(name, topic) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -79,7 +80,20 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r upstrea
 		t.cutAfter(r.Accepted)
 		counts.Failures++
 	}
-	return errors.Join(f.accountLocked(ctx, t, counts, !r.Unconfirmed), err)
+	local := f.accountLocked(ctx, t, counts, !r.Unconfirmed)
+	if local != nil && errors.Is(err, upstream.ErrRestart) {
+		return local // or logFault would take it for part of a recovery
+	}
+	return errors.Join(local, err)
+}
+
+// logFault logs why a forwarder pauses. upstream.ErrRestart is part of an ordinary recovery.
+func logFault(log *slog.Logger, err error) {
+	if errors.Is(err, upstream.ErrRestart) {
+		log.Info("pausing the queue before sending again", "reason", err)
+	} else {
+		log.Error("cannot forward the queue; retrying", "err", err)
+	}
 }
 
 // cutAfter drops the fates from the first outgoing message on that was not accepted.

@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -20,8 +21,25 @@ func (u *Upstream) possiblyLost() (messages int64, first *upstream.Range) {
 func (r *Report) notePossibleLosses() {
 	for _, u := range r.Upstreams {
 		if messages, first := u.possiblyLost(); first != nil {
-			r.notef("upstream %s may have lost %d messages, the first in topic %s (%s); use 'sluice upstream replay' or 'dismiss'",
-				u.Name, messages, first.Source.Topic, first.Cause)
+			noun := "messages"
+			if messages == 1 {
+				noun = "message"
+			}
+			r.notef("upstream %s may have lost %d %s, the first in topic %s (%s); %s",
+				u.Name, messages, noun, first.Source.Topic, first.Cause, lossAdvice(&u, messages, first))
 		}
 	}
+}
+
+// lossAdvice names the remedy for possibly lost messages. It advises a replay only if one can bring some back.
+func lossAdvice(u *Upstream, messages int64, first *upstream.Range) string {
+	replay := "'sluice upstream replay " + cmp.Or(first.Source.For, u.Name) + "'"
+	dismiss := "'sluice upstream dismiss " + u.Name + "'"
+	switch {
+	case u.Unreplayable == 0:
+		return "use " + replay + " or " + dismiss
+	case u.Unreplayable < messages:
+		return fmt.Sprintf("the spool no longer has %d of them: resend those at the source, use %s for the rest, then %s", u.Unreplayable, replay, dismiss)
+	}
+	return "the spool no longer has them: resend them at the source if you can, then use " + dismiss
 }

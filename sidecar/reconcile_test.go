@@ -1,0 +1,36 @@
+package sidecar
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/edge"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		startAs := func(name string) *instance {
+			sender := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network}))
+			return start(t, dir, map[string]upstream.Sender{name: sender}, oneQueue(10))
+		}
+		s := startAs("core")
+		s.mustLines("orders", "", "a", strings.Repeat("x", 100<<10), "b")
+		s.drained("core", "orders")
+		s.parked("core", 1)
+		sure(s.sidecar.letters.Drop(t.Context(), deadletters.Selection{}))
+		s.stop()
+
+		s = startAs("renamed")
+		s.drained("renamed", "orders")
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"orders"}`))
+		queues := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues
+		if len(queues) != 1 || queues[0].Counts[edge.Dropped] != 1 {
+			t.Errorf("%+v, want one dropped message", queues)
+		}
+	})
+}
