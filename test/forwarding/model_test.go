@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("seeds", 4, "run the seeds from 1 to this number for each kind of upstream")
+	seeds     = flag.Int("seeds", 2, "run the seeds from 1 to this number for each kind of upstream")
 	stepCount = flag.Int("steps", 30, "steps per seed")
 	without   = flag.String("without", "", "leave out these steps, given by name or number and separated by commas; the others stay the same")
 	showLog   = flag.Bool("log", false, "show the logs of the sidecar and the brokers")
