@@ -36,6 +36,7 @@ type Ledger struct {
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
+	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
 
 	mu     sync.Mutex
 	states map[Source]*deliveryState

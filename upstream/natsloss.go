@@ -14,7 +14,7 @@ import (
 // it syncs, so a power cut can take back the newest messages. A stream can also be restored from a
 // backup, or deleted and created again.
 
-// A sourcePosition is a snapshot of a source's encoded streamPosition.
+// A sourcePosition is a snapshot of one encoded streamPosition of a source, current or former.
 type sourcePosition struct {
 	state *deliveryState
 	queue int
@@ -24,7 +24,9 @@ type sourcePosition struct {
 func (s *NATS) positions() (all []sourcePosition) {
 	for _, state := range s.ledger.allStates() {
 		if n := state.note(); n.Stream != "" {
-			all = append(all, sourcePosition{state, n.Source.Queue, n.Stream})
+			for text := range strings.SplitSeq(n.Stream, ",") {
+				all = append(all, sourcePosition{state, n.Source.Queue, text})
+			}
 		}
 	}
 	return all
@@ -43,8 +45,15 @@ func (s *NATS) streamID(info *streamInfo) uint32 {
 	return s.identity(s.o.Stream + " " + strconv.FormatInt(info.Created.UnixNano(), 10))
 }
 
+// leadsTo reports whether the position is one in the configured stream. After a change of
+// configuration, another stream is a move and not a loss.
+func (p *streamPosition) leadsTo(destination, stream uint32) bool {
+	return p.destination == destination || stream != 0 && p.stream == stream
+}
+
 // A cohort is the sources whose positions refer to the same incarnation of the stream.
 type cohort struct {
+	stream  uint32
 	sources []sourcePosition
 	top     uint64 // their highest sequence
 	intact  uint64 // the stream has lost none of their messages up to this sequence
@@ -58,12 +67,11 @@ func (s *NATS) checkForLoss(ctx context.Context, c *natsConn, positions []source
 	cohorts := map[uint32]*cohort{}
 	for _, source := range positions {
 		p := decodePosition(source.text)
-		// After a change of configuration, another stream is a move and not a loss.
-		if p.destination != destination && (stream == 0 || p.stream != stream) {
+		if !p.leadsTo(destination, stream) {
 			continue
 		}
 		if cohorts[p.stream] == nil {
-			cohorts[p.stream] = new(cohort)
+			cohorts[p.stream] = &cohort{stream: p.stream}
 		}
 		g := cohorts[p.stream]
 		g.sources, g.top = append(g.sources, source), max(g.top, p.top())
@@ -85,13 +93,14 @@ func (s *NATS) checkForLoss(ctx context.Context, c *natsConn, positions []source
 	if err := cmp.Or(ctx.Err(), context.Cause(c.alive)); err != nil {
 		return err
 	}
+	first := c.completed == 0 || info != nil && !c.verified
 	c.verified = c.verified || info != nil
 
 	if lost || regressed > 0 {
 		s.generation.Add(1)
 	}
 	for id, g := range cohorts {
-		if g.lost || stream != 0 && id != stream || c.completed == 0 {
+		if g.lost || stream != 0 && id != stream || first {
 			for _, source := range g.sources {
 				s.reconcile(source.state, g, destination, stream)
 			}
@@ -108,33 +117,37 @@ func (s *NATS) checkForLoss(ctx context.Context, c *natsConn, positions []source
 	return nil
 }
 
-// reconcile points a source's position at the current stream, and records what the stream has lost.
+// reconcile points a source's positions in a cohort at the current stream, and records what the stream
+// has lost. The source has none if a new epoch has begun.
 func (s *NATS) reconcile(state *deliveryState, g *cohort, destination, stream uint32) {
 	state.mu.Lock()
 	defer state.mu.Unlock()
-	p := decodePosition(state.Stream)
-	if p.destination == 0 { // a new epoch has begun
-		return
+	current := decodePosition(state.Stream)
+	lostFrom := int64(math.MaxInt64)
+	for _, p := range current.all() {
+		if p.stream != g.stream || !p.leadsTo(destination, stream) {
+			continue
+		}
+		if current.route.destination == p.destination { // it is the same stream, even if the address has changed
+			current.route.destination = destination
+		}
+		p.destination, p.stream = destination, cmp.Or(stream, p.stream)
+		if g.lost {
+			top := p.top()
+			// After a crash of the sidecar, the current marks may lack the messages that were acknowledged last.
+			if from := p.truncate(g.intact); top > g.intact || p == &current && from < state.inherited {
+				lostFrom = min(lostFrom, from)
+			}
+			current.published = max(current.published, state.Sent)
+			if source := s.sources.lookup(state.Source); source != nil {
+				source.order = orderCheck{}
+			}
+		}
 	}
-	if p.route.destination == p.destination { // it is the same stream, even if the address has changed
-		p.route.destination = destination
+	if current.destination != 0 {
+		s.setPosition(state, &current)
 	}
-	p.destination, p.stream = destination, cmp.Or(stream, p.stream)
-	if !g.lost {
-		s.setPosition(state, &p)
-		return
-	}
-	top := p.top()
-	from := p.truncate(g.intact)
-	p.published = max(p.published, state.Sent)
-	s.setPosition(state, &p)
-	if source := s.sources.lookup(state.Source); source != nil {
-		source.order = orderCheck{}
-	}
-	// After a crash of the sidecar, the marks may lack the messages that were acknowledged last.
-	if top > g.intact || from < state.inherited {
-		state.lose(from)
-	}
+	state.lose(lostFrom)
 }
 
 // lastIntact returns a sequence up to which the stream has lost none of a cohort's messages. Other

@@ -216,6 +216,90 @@ func TestNATSSeesNoLossWhereThereIsNone(t *testing.T) {
 	}
 }
 
+// A source sends 0-20 to A, 20-30 to B, and 30-40 to A again.
+func TestNATSFindsALossAfterAReturn(t *testing.T) {
+	for _, c := range []struct {
+		name              string
+		transfer          bool
+		backUp, restoreAt int64 // offsets; a restore at 30 comes before the return
+		want              int64
+	}{
+		{"url", false, 10, 40, 10},
+		{"url, only later messages", false, 20, 40, 30},
+		{"url, while away", false, 10, 30, 10},
+		{"url, nothing lost", false, 20, 30, -1},
+		{"transfer", true, 10, 40, 10},
+		{"transfer, while away", true, 10, 30, 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				a, o, all := startJetStream(t), NATSOptions{Stream: "EDGE"}, func(Source) bool { return true }
+				b, store := startJetStreamOn(t, a.Network()), newNoteStore()
+				a.update(edgeStream())
+				time.Sleep(time.Second)
+				b.update(edgeStream())
+				ledger := store.open("north")
+				visit := func(j *jetStreamServer, from, to int64) {
+					old := ledger
+					if c.transfer {
+						store = newNoteStore()
+						ledger = store.open("north")
+					}
+					s, stop := startSender(t, j, o, ledger)
+					defer stop()
+					if c.transfer { // to a sender that is connected already
+						ledger.Inherit(old, all)
+						old.Retire(all)
+					}
+					if n, err := s.Send(t.Context(), orders(0, spooled(int(from), int(to)))); int64(n) != to-from && lostFrom(ledger, 0) < 0 {
+						t.Fatalf("accepted %d from offset %d: %v", n, from, err)
+					}
+					ledger.SavePositions()
+				}
+				visit(a, 0, c.backUp)
+				restore := a.backUp()
+				if c.backUp < 20 {
+					visit(a, c.backUp, 20)
+				}
+				visit(b, 20, 30)
+				if c.restoreAt == 40 {
+					visit(a, 30, 40)
+				}
+				restore()
+				a.Restart()
+				a.publishOthers(50)
+				visit(a, c.restoreAt, c.restoreAt+1)
+				if got := lostFrom(store.open("north"), 0); got != c.want {
+					t.Fatalf("lost from %d, want %d", got, c.want)
+				}
+				if c.want >= 0 {
+					ledger.Resend(Source{Topic: "orders"}, c.want)
+					visit(a, c.want, 41)
+					if got, want := len(a.bodies("EDGE")), int(c.backUp+50+41-c.want); got != want {
+						t.Errorf("%d messages after the repair, want %d", got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestFormerPositionsAreBoundedAndFollowARewind(t *testing.T) {
+	var p streamPosition
+	for i := range int64(10) {
+		p.moveTo(uint32(i+1), 0, 10*i)
+		p.advance([]slot{{offset: 10*i + 9, sequence: 7, outcome: storedNew, tracked: true}})
+	}
+	if len(p.former) != maxFormer {
+		t.Fatalf("%d former positions", len(p.former))
+	}
+	p.moveTo(9, 0, 85) // which has had the offsets 80 to 90
+	p.advance([]slot{{offset: 85, sequence: 8, outcome: storedNew, tracked: true}})
+	if later, all := p.truncate(7), p.truncate(0); later != 85 || all != 80 {
+		t.Errorf("lost from %d and %d, want 85 and 80", later, all)
+	}
+}
+
 // For every surviving sequence, the marks lead to an offset at or before the first lost message, and
 // not much before it.
 func TestMarksBoundWhatIsSentAgain(t *testing.T) {
@@ -241,6 +325,7 @@ func TestMarksBoundWhatIsSentAgain(t *testing.T) {
 
 func FuzzDecodePosition(f *testing.F) {
 	f.Add((&streamPosition{destination: 1, stream: 2, start: 3, marks: []mark{{10, 7, 7}, {20, 90, 0}}}).encode())
+	f.Add((&streamPosition{destination: 1, former: []streamPosition{{destination: 2, marks: []mark{{10, 7, 7}}}}}).encode())
 	f.Add("")
 	f.Fuzz(func(t *testing.T, text string) {
 		p := decodePosition(text)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strings"
 )
 
 // A streamPosition maps a source's queue offsets to the sequences of a JetStream stream, so that a
@@ -23,6 +24,10 @@ type streamPosition struct {
 	bareSent int64
 
 	route route // of the last publish, whether or not it was acknowledged
+
+	// former holds the positions in streams that the source has left, oldest first. They have only
+	// destination, stream, start and marks.
+	former []streamPosition
 }
 
 // A route holds hashes of what a stream needs to recognize a message that is sent again. The zero
@@ -55,6 +60,48 @@ func (p *streamPosition) qualify(from, sent int64) (changed bool) {
 	return true
 }
 
+// maxFormer bounds the former positions of a source.
+const maxFormer = 4
+
+// moveTo points the position at a destination that gets the messages from offset on. If the source
+// has been there before, it continues that position.
+func (p *streamPosition) moveTo(destination, stream uint32, offset int64) {
+	next := streamPosition{stream: stream, start: offset}
+	if i := slices.IndexFunc(p.former, func(f streamPosition) bool { return f.destination == destination }); i >= 0 {
+		next = p.former[i]
+		next.skipTo(offset)
+		p.former = slices.Delete(p.former, i, i+1)
+	}
+	if len(p.marks) > 0 {
+		p.former = append(p.former, streamPosition{destination: p.destination, stream: p.stream, start: p.start, marks: p.marks})
+		p.former = p.former[max(len(p.former)-maxFormer, 0):]
+	}
+	p.destination, p.stream, p.start, p.marks = destination, next.stream, next.start, next.marks
+}
+
+// skipTo makes offset the next one, so that a loss of later messages does not repeat those that went
+// to other streams meanwhile. The source may also have gone back.
+func (p *streamPosition) skipTo(offset int64) {
+	top := p.top()
+	if top == 0 || offset <= p.start {
+		p.start, p.marks = offset, nil
+		return
+	}
+	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.end > offset })
+	if p.marks = append(p.marks, mark{end: offset, sequence: top}); len(p.marks) > maxMarks {
+		p.thin()
+	}
+}
+
+// all returns the position itself and its former ones.
+func (p *streamPosition) all() []*streamPosition {
+	all := []*streamPosition{p}
+	for i := range p.former {
+		all = append(all, &p.former[i])
+	}
+	return all
+}
+
 // top returns the highest sequence of the source, or 0.
 func (p *streamPosition) top() uint64 {
 	if len(p.marks) == 0 {
@@ -84,7 +131,7 @@ func (p *streamPosition) advance(slots []slot) {
 	if m == last {
 		return
 	}
-	if len(p.marks) > 0 && m.sequence-m.run <= last.sequence-last.run { // m includes last
+	if len(p.marks) > 0 && m.sequence-m.run <= last.sequence-last.run && (last.run > 0 || m.run == 0) { // m includes last
 		p.marks = p.marks[:len(p.marks)-1]
 	}
 	if p.marks = append(p.marks, m); len(p.marks) > maxMarks {
@@ -124,6 +171,7 @@ func (p *streamPosition) truncate(intact uint64) (from int64) {
 }
 
 // encode returns the position as base64 of varints. Marks are differences from their predecessor.
+// Each former position follows after a comma.
 func (p *streamPosition) encode() string {
 	raw := make([]byte, 0, 192)
 	for _, n := range [...]uint64{
@@ -139,11 +187,25 @@ func (p *streamPosition) encode() string {
 		raw = binary.AppendUvarint(raw, m.run)
 		previous = m
 	}
-	return base64.RawStdEncoding.EncodeToString(raw)
+	text := base64.RawStdEncoding.EncodeToString(raw)
+	for i := range p.former {
+		text += "," + p.former[i].encode()
+	}
+	return text
 }
 
 // decodePosition returns the zero position for an empty or malformed text.
 func decodePosition(text string) streamPosition {
+	text, rest, _ := strings.Cut(text, ",")
+	p := decodeOnePosition(text)
+	for rest != "" && len(p.former) < maxFormer {
+		text, rest, _ = strings.Cut(rest, ",")
+		p.former = append(p.former, decodeOnePosition(text))
+	}
+	return p
+}
+
+func decodeOnePosition(text string) streamPosition {
 	const fixed, perMark = 8, 3
 	raw, err := base64.RawStdEncoding.DecodeString(text)
 	if err != nil {

@@ -83,6 +83,7 @@ type inspection struct {
 	// longer wait for inspections.
 	silent    atomic.Bool
 	createErr atomic.Pointer[error]
+	handovers atomic.Uint64 // Ledger.handovers before the last complete inspection
 	// unreadable means that stored messages cannot be read as a rule; see probeReads.
 	unreadable atomic.Bool
 
@@ -109,6 +110,8 @@ func (s *NATS) inspect(ctx context.Context, c *natsConn) error {
 		return nil
 	}
 	number := c.started.Add(1)
+	handovers := s.ledger.handovers.Load()
+	c.verified = c.verified && handovers == c.handovers.Load()
 	// The description must be newer than the positions that it is compared with.
 	positions := s.positions()
 	info, err := s.describe(ctx, c)
@@ -131,6 +134,7 @@ func (s *NATS) inspect(ctx context.Context, c *natsConn) error {
 	}
 	c.described.Store(info != nil)
 	c.missing.Store(errorCode(err) == codeStreamNotFound)
+	c.handovers.Store(handovers)
 	c.completed = number
 	return nil
 }

@@ -148,11 +148,11 @@ func (p *publication) recordRoute(position *streamPosition, offset int64) {
 
 // beginPosition points a position at the configured stream, which gets the messages from offset on.
 func (p *publication) beginPosition(position *streamPosition, offset int64) {
-	position.destination, position.stream = p.s.identity(p.s.Destination()), 0
-	position.start, position.marks = offset, nil
+	var stream uint32
 	if p.c.described.Load() {
-		position.stream = p.s.streamID(p.s.info.Load())
+		stream = p.s.streamID(p.s.info.Load())
 	}
+	position.moveTo(p.s.identity(p.s.Destination()), stream, offset)
 }
 
 // fillSlots sets up the slots, with the outcomes that earlier attempts have established.
@@ -215,7 +215,7 @@ var errNoAcks = errors.New("the stream has no_ack set and would not acknowledge 
 // prepare chooses how to publish, after inspecting the stream if asked to or if a loss is suspected.
 func (p *publication) prepare(inspect bool) error {
 	s, c := p.s, p.c
-	if inspect && !c.silent.Load() || c.suspectsLoss() {
+	if inspect && !c.silent.Load() || c.suspectsLoss() || c.handovers.Load() != s.ledger.handovers.Load() {
 		if err := s.inspect(p.ctx, c); err != nil {
 			return err
 		}

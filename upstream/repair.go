@@ -103,6 +103,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		s.mu.Unlock()
 		notes = append(notes, n)
 	}
+	l.handovers.Add(1)
 	l.keepNotes(notes)
 	if handler := l.onLoss.Load(); handler != nil {
 		l.OnLoss(*handler)
