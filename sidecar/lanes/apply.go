@@ -72,8 +72,8 @@ func (s *Set) Forecast(to Settings) Forecast {
 	return f
 }
 
-// Apply puts settings into force that Check has accepted. Batches in flight continue unless their sender is
-// replaced; the new sender then gets the unacknowledged messages.
+// Apply puts settings into force that Check has accepted. It waits up to drainPeriod for the batches of a
+// sender that is replaced; the new sender gets the messages that are still unacknowledged.
 func (s *Set) Apply(to Settings) { s.apply(to, false) }
 
 // RollBack is Apply for the settings that were in force before a failed reload. It also removes the
@@ -101,6 +101,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	handovers := s.planHandovers(rules, to.Upstreams)
 	resume, _ := s.pause(s.forwardersOf(handovers)) // a late batch finds its cursor gone, and is sent again
 	defer resume()
+	defer suspendReplaced(old, to.Upstreams)()
 	s.saveHistory(func(all records) {
 		all.remember(to)
 		for _, h := range handovers {

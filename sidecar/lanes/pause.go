@@ -41,6 +41,27 @@ func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 	}, err
 }
 
+// suspendReplaced stops the schedulers whose senders are not among upstreams, and waits up to drainPeriod
+// for their batches. Another receiver would not recognize those if they were sent again.
+func suspendReplaced(old *plan, upstreams map[string]Upstream) (resume func()) {
+	var replaced []*scheduler
+	for name, sched := range old.schedulers {
+		if sched.sender.Load().Sender != upstreams[name].Sender {
+			sched.setSuspended(true)
+			replaced = append(replaced, sched)
+		}
+	}
+	deadline := time.Now().Add(drainPeriod)
+	for slices.ContainsFunc(replaced, (*scheduler).expectsAnswers) && time.Now().Before(deadline) {
+		sleep(context.Background(), 10*time.Millisecond)
+	}
+	return func() {
+		for _, sched := range replaced {
+			sched.setSuspended(false)
+		}
+	}
+}
+
 // awaitIdle reports whether the forwarders have become idle within drainPeriod.
 func awaitIdle(forwarders []*forwarder) bool {
 	busy, deadline := slices.Clone(forwarders), time.Now().Add(drainPeriod)

@@ -310,3 +310,50 @@ func TestACleanStopWaitsForAcknowledgements(t *testing.T) {
 		s.core.wantSent(100)
 	})
 }
+
+func TestAReplacedSenderGetsTimeForItsAcknowledgements(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		roundTrip, wait time.Duration
+		duplicates      bool
+	}{
+		{"healthy", time.Second, time.Second, false},
+		{"silent", time.Hour, drainPeriod, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *site) {
+				s.pipeline(c.roundTrip)
+				s.start()
+				s.put("t", "", 5000)
+				next, began := s.add("core"), time.Now()
+				s.reload()
+				within(t, "time of the reload", time.Since(began), c.wait/2, c.wait+500*time.Millisecond)
+				s.drained()
+				old := s.core.seen().stored
+				within(t, "messages at the old upstream", old, 1, 4999)
+				if c.duplicates {
+					old = 0
+				}
+				want(t, "messages at the new upstream", next.seen().stored, 5000-old)
+			})
+		})
+	}
+}
+
+func TestASenderThatIsDownIsReplacedAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.core.behave(refusing)
+		s.start()
+		s.put("t", "", 5)
+		pass(time.Minute)
+		s.core.behave(silent)
+		s.plan.Load().schedulers["core"].retryNow()
+		pass(time.Millisecond)
+		want(t, "a probe is in flight", s.plan.Load().schedulers["core"].idle(), false)
+		next, began := s.add("core"), time.Now()
+		s.reload()
+		want(t, "time of the reload", time.Since(began), 0)
+		s.drained()
+		want(t, "messages", next.seen().stored, 5)
+	})
+}

@@ -25,6 +25,7 @@ type scheduler struct {
 
 	mu            sync.Mutex
 	retired       bool
+	suspended     bool // no permits are issued, because the sender is about to be replaced
 	profile       string
 	limits        Profile
 	rate, share   bucket // share is the part of rate that is reserved for live data
@@ -87,6 +88,20 @@ func (s *scheduler) retire() {
 	s.retired = true
 	s.sender.Load().retire()
 	s.changed.notify()
+}
+
+func (s *scheduler) setSuspended(suspended bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspended = suspended
+	s.changed.notify()
+}
+
+// expectsAnswers reports whether batches are in flight to an upstream that is not known to be down.
+func (s *scheduler) expectsAnswers() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.permits) > 0 && s.outage == nil
 }
 
 // idle reports whether no batch is in flight.
@@ -168,7 +183,7 @@ func (s *scheduler) allowanceLocked() (live, backlog int64, again time.Duration)
 
 // nextLocked issues a permit, or returns when time alone may allow one.
 func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
-	if s.live.empty() && s.backlog.empty() {
+	if s.suspended || s.live.empty() && s.backlog.empty() {
 		return nil, forever
 	}
 	if wait := s.quietUntil.Sub(now); wait > 0 {
