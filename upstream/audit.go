@@ -85,7 +85,7 @@ func (a *auditor) pass(ctx context.Context) {
 	var checks errgroup.Group
 	checks.SetLimit(auditRequests)
 	probed := map[string]bool{}
-	for _, st := range a.s.ledger.allStates() {
+	for st := range a.s.ledger.allStates() {
 		if ctx.Err() != nil || !st.mu.TryLock() {
 			continue
 		}

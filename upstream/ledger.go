@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"unique"
 )
 
 // LedgerOptions configure a Ledger and hold the state that its Keeper has saved.
@@ -39,20 +37,17 @@ type Ledger struct {
 	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
 
 	mu     sync.Mutex
-	states map[Source]*deliveryState
+	states map[string][]*stateRecord // by topic; only appended to
 }
 
 // NewLedger returns a ledger that continues from the saved state in o.
 func NewLedger(o LedgerOptions) *Ledger {
-	l := &Ledger{states: make(map[Source]*deliveryState, len(o.Notes))}
+	l := &Ledger{states: map[string][]*stateRecord{}}
 	l.ranges.list = slices.Clone(o.Ranges)
 	for _, n := range o.Notes {
-		for _, text := range [...]*string{&n.Epoch, &n.Alias, &n.Source.Topic, &n.Target.Topic, &n.Target.BrokerName, &n.Site.Broker, &n.Site.Addr, &n.Site.Store} {
-			*text = unique.Make(*text).Value() // most notes repeat these
-		}
 		l.targets.restore(&n)
-		l.states[n.Source] = &deliveryState{Note: n, ledger: l, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent}
-		l.tails.join(l.states[n.Source])
+		r := l.addLocked(stateValues{Note: n, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent})
+		l.tails.join(l.stateLocked(n.Source.Topic, r))
 	}
 	o.Notes, o.Ranges, o.Logger = nil, nil, cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l.keeper.Keeper, o.Keeper = o.Keeper, &l.keeper
@@ -73,10 +68,9 @@ func (noKeeper) KeepRanges([]Range)                       {}
 
 // Notes returns the current note of each source, in no order. It waits for senders that use them.
 func (l *Ledger) Notes() []Note {
-	states := l.allStates()
-	notes := make([]Note, len(states))
-	for i, s := range states {
-		notes[i] = s.note()
+	var notes []Note
+	for s := range l.allStates() {
+		notes = append(notes, s.note())
 	}
 	return notes
 }
@@ -95,32 +89,29 @@ func (s *deliveryState) note() Note {
 	return s.Note
 }
 
-func (l *Ledger) allStates() []*deliveryState {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.AppendSeq(make([]*deliveryState, 0, len(l.states)), maps.Values(l.states))
-}
-
 // lookup returns nil for an unknown source.
 func (l *Ledger) lookup(source Source) *deliveryState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.states[source]
+	if r := l.recordLocked(source); r != nil {
+		return l.stateLocked(source.Topic, r)
+	}
+	return nil
 }
 
 // state returns the state of a source, unlocked. A new one begins at offset first.
 func (l *Ledger) state(source Source, first int64) *deliveryState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.states[source]
-	if s == nil {
-		s = &deliveryState{ledger: l, Note: Note{Source: source, Epoch: l.o.Epoch, First: first}}
+	r := l.recordLocked(source)
+	if r == nil {
+		n := Note{Source: source, Epoch: l.o.Epoch, First: first}
 		if source.Track != 0 { // a restored spool may put other messages on this track than the original did
-			s.Epoch = NewEpoch()
+			n.Epoch = NewEpoch()
 		}
-		l.states[source] = s
+		r = l.addLocked(stateValues{Note: n})
 	}
-	return s
+	return l.stateLocked(source.Topic, r)
 }
 
 // sourceName returns the name by which a broker knows the source of a note.

@@ -22,7 +22,7 @@ type sourcePosition struct {
 }
 
 func (s *NATS) positions() (all []sourcePosition) {
-	for _, state := range s.ledger.allStates() {
+	for state := range s.ledger.allStates() {
 		if n := state.note(); n.Stream != "" {
 			for text := range strings.SplitSeq(n.Stream, ",") {
 				all = append(all, sourcePosition{state, n.Source.Queue, text})

@@ -212,7 +212,7 @@ func (s *RocketMQ) auditTails(ctx context.Context) error {
 // one of each broker: that finds losses behind a proxy, and keeps Apache from closing an idle connection.
 // Failures are left to the next pass.
 func (s *RocketMQ) checkIdleTails(ctx context.Context) {
-	for _, st := range s.ledger.allStates() {
+	for st := range s.ledger.allStates() {
 		if st.mu.TryLock() {
 			st.recoverTail()
 			st.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 // is only reported.
 func (l *Ledger) OnLoss(handler func(Source)) {
 	l.onLoss.Store(&handler)
-	for _, s := range l.allStates() {
+	for s := range l.allStates() {
 		if n := s.note(); n.LostTo > 0 {
 			handler(n.Source)
 		}
@@ -85,7 +85,7 @@ func (l *Ledger) Divert(source Source, from int64) {
 // the upstream that this one replaces. A broker then continues their cursors under the old name.
 func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 	var notes []Note
-	for _, from := range old.allStates() {
+	for from := range old.allStates() {
 		from.mu.Lock()
 		from.applyCuts(0)
 		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
@@ -122,7 +122,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 func (l *Ledger) Retire(chosen func(Source) bool) {
 	var notes []Note
 	epoch := NewEpoch()
-	for _, s := range l.allStates() {
+	for s := range l.allStates() {
 		s.mu.Lock()
 		if chosen(s.Source) {
 			s.Note = Note{Source: s.Source, Epoch: epoch, Renewed: true, First: s.Sent}

@@ -7,7 +7,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -17,9 +16,14 @@ import (
 //
 //	First ── acknowledged ── Acked ── unknown outcome ── Sent ── in flight or unsent ── savedSent
 type deliveryState struct {
-	mu longlock.Mutex
-	Note
+	mu     stateLock
 	ledger *Ledger
+	stateValues
+}
+
+// stateValues are the contents of a deliveryState. A change that is made without mu can be lost; see stateRecord.
+type stateValues struct {
+	Note
 
 	savedSent int64  // Sent in the saved note
 	savedHash uint64 // of the other fields that must be saved before a send; see announce
