@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"time"
 	"unique"
 	"weak"
 
@@ -40,9 +41,9 @@ func (l *stateLock) Unlock() {
 }
 
 // ownNumbers returns the fields that usually differ between sources. Leaving one out only costs memory.
-func (v *stateValues) ownNumbers() [14]*int64 {
+func (v *stateValues) ownNumbers() [15]*int64 {
 	return [...]*int64{
-		&v.First, &v.Sent, &v.Acked, &v.Fingerprint, &v.LostFrom, &v.LostTo, &v.ReplayedTo, &v.Landed, &v.Site.First,
+		&v.First, &v.Sent, &v.Acked, &v.Fingerprint, &v.LostFrom, &v.LostTo, &v.ReplayedTo, &v.AckedAt, &v.Landed, &v.Site.First,
 		&v.savedSent, &v.inherited, &v.reportedTo, &v.ticket, &v.next,
 	}
 }
@@ -52,17 +53,20 @@ const sameTopic = "="
 
 func (r *stateRecord) packLocked(v stateValues) {
 	own := make([]byte, 0, 256)
-	for _, n := range [...]int64{int64(v.Source.Queue), int64(v.Target.QueueID), int64(v.savedHash), int64(len(v.Site.Cursor))} {
+	for _, n := range [...]int64{int64(v.Source.Queue), int64(v.Target.QueueID), int64(v.savedHash), int64(len(v.Site.Cursor)), int64(len(v.Offsets))} {
 		own = binary.AppendVarint(own, n)
 	}
 	for _, field := range v.ownNumbers() {
 		own, *field = binary.AppendVarint(own, *field), 0
 	}
-	own = append(append(own, v.Site.Cursor...), v.Stream...)
+	own = append(append(append(own, v.Site.Cursor...), v.Offsets...), v.Stream...)
+	if v.Sent <= v.Acked { // no outcome is unknown
+		v.since = time.Time{}
+	}
 	if v.Target.Topic == v.Source.Topic {
 		v.Target.Topic = sameTopic
 	}
-	v.Source.Topic, v.Source.Queue, v.Target.QueueID, v.savedHash, v.Site.Cursor, v.Stream = "", 0, 0, 0, "", ""
+	v.Source.Topic, v.Source.Queue, v.Target.QueueID, v.savedHash, v.Site.Cursor, v.Offsets, v.Stream = "", 0, 0, 0, "", "", ""
 	r.shared, r.own = unique.Make(v), string(own)
 }
 
@@ -72,11 +76,12 @@ func (r *stateRecord) unpackLocked(topic string) stateValues {
 	targetQueue, rest := cutVarint(rest)
 	hash, rest := cutVarint(rest)
 	cursorLen, rest := cutVarint(rest)
+	offsetsLen, rest := cutVarint(rest)
 	for _, field := range v.ownNumbers() {
 		*field, rest = cutVarint(rest)
 	}
 	v.Source.Topic, v.Source.Queue, v.Target.QueueID, v.savedHash = topic, int(queue), int32(targetQueue), uint64(hash)
-	v.Site.Cursor, v.Stream = rest[:cursorLen], rest[cursorLen:]
+	v.Site.Cursor, v.Offsets, v.Stream = rest[:cursorLen], rest[cursorLen:][:offsetsLen], rest[cursorLen+offsetsLen:]
 	if v.Target.Topic == sameTopic {
 		v.Target.Topic = topic
 	}

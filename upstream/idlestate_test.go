@@ -18,6 +18,7 @@ func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
 			}
 			s.Target.Topic, s.Target.QueueID, s.savedHash = upstreamTopic, 7, 1<<63+5
 			s.Site.Cursor, s.Stream, s.since, s.halted, s.conn = "cursor", "position", time.Now(), true, new(brokerConn)
+			s.Offsets, s.Sent = "offsets", s.Acked+1
 			want = s.stateValues
 		})
 		runtime.GC()

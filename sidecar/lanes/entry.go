@@ -70,7 +70,8 @@ func (all entries) enqueue(d demand) (again time.Duration) {
 	return again
 }
 
-func (all entries) withdraw() {
+// withdraw leaves all queues, and reports whether the last attempt at any upstream has failed.
+func (all entries) withdraw() (failing bool) {
 	for i := range all {
 		e := &all[i]
 		e.scheduler.mu.Lock()
@@ -79,8 +80,10 @@ func (all entries) withdraw() {
 		}
 		e.placeLocked(demand{})
 		delete(e.scheduler.resting, e)
+		failing = failing || e.retry != nil
 		e.scheduler.mu.Unlock()
 	}
+	return failing
 }
 
 // enqueue puts the entry into its scheduler's queues, unless it must back off for the time returned.

@@ -34,15 +34,21 @@ type forwarder struct {
 	queue *spool.Queue
 	woken atomic.Bool
 	shown atomic.Pointer[snapshot] // nil if there is nothing unusual to show
-	via   atomic.Pointer[entry]    // that got the last acknowledgement
+	via   atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
 
-	// mu is held over disk I/O, but never while a sender runs. It is released by unlock.
-	mu longlock.Mutex
+	// mu is held over disk I/O, but never while a sender runs. Use lock and unlock.
+	mu        longlock.Mutex
+	watch     spool.Watch
+	loaded    *spool.Cursor // the cursor of the last activity, which had no splits
+	*activity               // nil while the forwarder is unlocked and has nothing to do or remember
+}
+
+// activity is the state of a forwarder that is not idle.
+type activity struct {
 	position
 	overtaking *overtaking // nil until the first split is considered
 	route      *route
 	entries    entries
-	watch      spool.Watch
 	timer      *time.Timer
 	lag        lag
 	notBefore  time.Time   // of the next batch
@@ -52,6 +58,7 @@ type forwarder struct {
 	last     [2]*transmission // by track: the newest batch in flight
 	halted   [2]bool          // by track: the next batch must wait until none is in flight
 	starting bool             // a batch is being read or given to the sender
+	dormant  bool             // the last plan found no backlog, and no failure to remember
 	paused   bool             // by an operator's action
 	liveNext bool             // a permit for live data is meant for the live track
 	restarts uint8            // consecutive results with upstream.ErrRestart
@@ -83,13 +90,30 @@ func (f *forwarder) wake() {
 // planIfFree plans, unless the forwarder is locked. Then the holder of the lock does so; see unlock.
 func (f *forwarder) planIfFree(ctx context.Context) {
 	if f.mu.TryLock() {
+		f.activate()
 		f.planLocked(ctx)
 		f.unlock()
 	}
 }
 
-// unlock releases mu. It queues the forwarder again if a planner may have found it locked.
+func (f *forwarder) lock() {
+	f.mu.Lock()
+	f.activate()
+}
+
+func (f *forwarder) activate() {
+	if f.activity == nil {
+		f.activity = &activity{position: position{cursor: f.loaded}, dormant: true}
+	}
+}
+
+// unlock releases mu, and the activity if it holds nothing. It queues the forwarder again if a planner may
+// have found it locked.
 func (f *forwarder) unlock() {
+	if f.dormant && f.idleLocked() && !f.paused && f.timer == nil && f.overtaking == nil && f.owed == nil {
+		f.loaded, f.activity = f.cursor, nil
+		f.via.Store(nil)
+	}
 	f.mu.Unlock()
 	if f.woken.Load() {
 		f.lane.set.planner.push(f)
@@ -140,8 +164,10 @@ func (f *forwarder) idleLocked() bool { return !f.starting && f.last == [2]*tran
 
 // enqueueLocked returns when it must run again if nothing else happens.
 func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err error) {
+	f.dormant = false
 	if f.followLocked(f.lane.route.Load()); f.route == nil || f.paused || !f.current() && !f.idleLocked() {
 		f.entries.withdraw()
+		f.dormant = f.route == nil
 		return forever, nil
 	}
 	if wait := time.Until(f.notBefore); wait > 0 {
@@ -166,8 +192,8 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	}
 	d, wait := f.demandLocked(policy, main, live, end)
 	if !d.live && !d.backlog {
-		if f.entries.withdraw(); f.idleLocked() {
-			f.fault = nil
+		if failing := f.entries.withdraw(); f.idleLocked() {
+			f.fault, f.dormant = nil, !failing && f.via.Load() == &f.entries[0] && f.cursor.Offset() == end
 		}
 		return again, nil
 	}
@@ -243,6 +269,7 @@ func (f *forwarder) followLocked(r *route) {
 // resetLocked drops what the forwarder knows about its queue. It continues as after a restart.
 func (f *forwarder) resetLocked() {
 	f.setKeyed(false)
+	f.loaded = nil
 	f.position, f.overtaking, f.owed, f.lag = position{}, nil, nil, lag{behind: true}
 }
 

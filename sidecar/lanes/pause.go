@@ -15,7 +15,7 @@ const drainPeriod = 5 * time.Second
 func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 	paused := make(map[client]bool, len(forwarders))
 	for _, f := range forwarders {
-		f.mu.Lock()
+		f.lock()
 		f.paused, paused[f] = true, true
 		f.entries.withdraw()
 		f.unlock()
@@ -30,7 +30,7 @@ func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 	}
 	return func() {
 		for _, f := range forwarders {
-			f.mu.Lock()
+			f.lock()
 			f.paused, f.notBefore, f.restarts, f.fault = false, time.Time{}, 0, nil
 			if f.idleLocked() {
 				f.resetLocked()
@@ -67,7 +67,7 @@ func awaitIdle(forwarders []*forwarder) bool {
 	busy, deadline := slices.Clone(forwarders), time.Now().Add(drainPeriod)
 	for {
 		busy = slices.DeleteFunc(busy, func(f *forwarder) bool {
-			f.mu.Lock()
+			f.lock()
 			defer f.unlock()
 			return f.idleLocked()
 		})

@@ -132,8 +132,12 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 	l.mu.Lock()
 	s.Counts, s.Rate = l.counts, math.Round(l.rateLocked()*100)/100
 	l.mu.Unlock()
+	var idle *entry
+	if r := l.route.Load(); r != nil {
+		idle = &entry{scheduler: r.schedulers[0]}
+	}
 	for _, f := range forwarders {
-		shown, via, backlog := f.snapshot(), f.via.Load(), int64(0)
+		shown, via, backlog := f.snapshot(), cmp.Or(f.via.Load(), idle), int64(0)
 		if shown.cursor != nil {
 			backlog = shown.backlog(f.queue.Max())
 		}

@@ -33,7 +33,7 @@ type transmission struct {
 
 // use reads a batch, sends it, and settles it after the earlier batches of its track.
 func (f *forwarder) use(ctx context.Context, p *permit) {
-	f.mu.Lock()
+	f.lock()
 	if f.starting { // for a permit of another upstream
 		f.unlock()
 		return
@@ -58,7 +58,7 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	if t.track == liveTrack || t.policy.Ack == protocol.LevelUpstream { // in the latter case producers wait for it
 		rest = 0
 	}
-	f.mu.Lock()
+	f.lock()
 	f.notBefore = later(f.notBefore, time.Now().Add(rest))
 	if pipelined {
 		f.starting = false
@@ -67,7 +67,7 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	f.unlock()
 
 	result, void := t.wait(pending)
-	f.mu.Lock()
+	f.lock()
 	defer f.unlock()
 	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
 		f.pauseLive(time.Since(began))
@@ -106,7 +106,7 @@ func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *
 		f.unlock()
 		p.awaitOthers()
 		<-other.settled
-		f.mu.Lock()
+		f.lock()
 	}
 	if !f.maySend(p, track) || ctx.Err() != nil {
 		p.weigh(0, 0)
