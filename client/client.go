@@ -152,8 +152,10 @@ func every(ctx context.Context, interval time.Duration, f func(context.Context))
 		f(ctx)
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
 		case <-ticker.C:
+		}
+		if err := ctx.Err(); err != nil { // a tick may be ready too
+			return err
 		}
 	}
 }

@@ -52,6 +52,9 @@ func (v *stateValues) ownNumbers() [15]*int64 {
 const sameTopic = "="
 
 func (r *stateRecord) packLocked(v stateValues) {
+	if v.Sent <= v.Acked { // no outcome is unknown
+		v.since = time.Time{}
+	}
 	own := make([]byte, 0, 256)
 	for _, n := range [...]int64{int64(v.Source.Queue), int64(v.Target.QueueID), int64(v.savedHash), int64(len(v.Site.Cursor)), int64(len(v.Offsets))} {
 		own = binary.AppendVarint(own, n)
@@ -60,9 +63,6 @@ func (r *stateRecord) packLocked(v stateValues) {
 		own, *field = binary.AppendVarint(own, *field), 0
 	}
 	own = append(append(append(own, v.Site.Cursor...), v.Offsets...), v.Stream...)
-	if v.Sent <= v.Acked { // no outcome is unknown
-		v.since = time.Time{}
-	}
 	if v.Target.Topic == v.Source.Topic {
 		v.Target.Topic = sameTopic
 	}
