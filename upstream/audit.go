@@ -85,23 +85,28 @@ func (a *auditor) pass(ctx context.Context) {
 	var checks errgroup.Group
 	checks.SetLimit(auditRequests)
 	probed := map[string]bool{}
+	visit := func(st *deliveryState, site Site, check func(context.Context, *deliveryState, *brokerConn)) {
+		switch p := a.process(site.Broker); {
+		case p.conn != nil && p.conn.meter.Connected():
+			if site.Boot != p.boot {
+				checks.Go(func() error { check(ctx, st, p.conn); return nil })
+			}
+		case !probed[site.Broker]:
+			probed[site.Broker] = true
+			check(ctx, st, nil)
+		}
+	}
 	for st := range a.s.ledger.allStates() {
 		if ctx.Err() != nil || !st.mu.TryLock() {
 			continue
 		}
-		site, idle := st.Site, st.idle()
+		site, previous, idle := st.Site, st.PreviousSite.Site, st.idle()
 		st.mu.Unlock()
-		if !idle {
-			continue
+		if idle {
+			visit(st, site, a.check)
 		}
-		switch p := a.process(site.Broker); {
-		case p.conn != nil && p.conn.meter.Connected():
-			if site.Boot != p.boot {
-				checks.Go(func() error { a.check(ctx, st, p.conn); return nil })
-			}
-		case !probed[site.Broker]:
-			probed[site.Broker] = true
-			a.check(ctx, st, nil)
+		if previous.Broker != "" && previous.Cluster == a.s.cluster {
+			visit(st, previous, a.checkPrevious)
 		}
 	}
 	_ = checks.Wait()
@@ -112,21 +117,34 @@ func (s *deliveryState) idle() bool {
 	return s.Site.Broker != "" && (s.Landed > 0 || s.inherited > 0) && s.inFlight == 0 && s.LostTo == 0
 }
 
+// locate returns the address of a broker in the route of a topic.
+func (a *auditor) locate(ctx context.Context, broker, topic string) (addr string, routed bool, err error) {
+	route, err := a.s.client.RefreshRoute(ctx, topic)
+	if err != nil {
+		route, err = a.s.producer.Route(ctx, topic) // an empty broker has lost the topic too
+	}
+	if err != nil {
+		return "", false, err
+	}
+	addr, routed = route.Master(broker)
+	return addr, routed, nil
+}
+
 // check compares one cursor with what its broker has acknowledged. A nil conn is looked up in the route.
 func (a *auditor) check(ctx context.Context, st *deliveryState, conn *brokerConn) {
 	n := st.note()
 	broker, topic := n.Site.Broker, cmp.Or(n.Target.Topic, n.Source.Topic)
+	offRoute := false
 	if conn == nil {
-		route, err := a.s.client.RefreshRoute(ctx, topic)
-		if err != nil {
-			route, err = a.s.producer.Route(ctx, topic) // an empty broker has lost the topic too
-		}
+		addr, routed, err := a.locate(ctx, broker, topic)
 		if err != nil {
 			return
 		}
-		addr, ok := route.Master(broker)
-		if !ok {
-			return
+		if offRoute = !routed; offRoute {
+			if n.Site.Cluster != a.s.cluster {
+				return
+			}
+			addr = n.Site.Addr
 		}
 		conn = a.s.conn(addr)
 	}
@@ -138,6 +156,7 @@ func (a *auditor) check(ctx context.Context, st *deliveryState, conn *brokerConn
 	st.ticket = 0
 	c, err := conn.openCursor(ctx, st, topic)
 	switch {
+	case err == nil && offRoute && !st.Site.owns(&c): // another broker has the address now
 	case err == nil:
 		continues := a.s.continues(&st.Site, broker, &c)
 		lost := continues && st.checkLoss(&c)

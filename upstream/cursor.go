@@ -58,6 +58,12 @@ func (a *attempt) open() error {
 		if err := a.leave(); err != nil {
 			return err
 		}
+		if p := st.PreviousSite; idempotent && a.s.continues(&p.Site, name, &c) {
+			st.checkPrevious(&c)
+		}
+		if st.Site.Cluster == site.Cluster && st.Site.Broker != name && st.Landed > st.Site.First {
+			st.PreviousSite = PreviousSite{Site: st.Site, Landed: st.Landed, LeftAt: time.Now().Unix()}
+		}
 	}
 	st.Site, st.Target, st.Landed = Site{}, a.target, c.Next
 	st.conn, st.ticket, st.next, st.waitingSince = a.conn, c.Ticket, c.Next, nil
@@ -93,6 +99,7 @@ func (a *attempt) leave() error {
 	if err == nil && st.Site.owns(&c) {
 		st.checkLoss(&c)
 		st.adopt(&c)
+		st.Landed = c.Next
 		return nil
 	}
 	if err != nil && !errors.Is(err, ErrNoLanding) {

@@ -14,7 +14,7 @@ func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
 		l.state(source, 0)
 		l.withState(source, func(s *deliveryState) {
 			for i, field := range s.ownNumbers() {
-				*field = int64(i-3) << (4 * i)
+				*field = int64(i-3) << (3 * i)
 			}
 			s.Target.Topic, s.Target.QueueID, s.savedHash = upstreamTopic, 7, 1<<63+5
 			s.Site.Cursor, s.Stream, s.since, s.halted, s.conn = "cursor", "position", time.Now(), true, new(brokerConn)

@@ -22,6 +22,8 @@ type Note struct {
 	// The upstream has lost [LostFrom, LostTo), and the forwarder has not gone back yet.
 	LostFrom int64 `json:"lost_from,omitempty"`
 	LostTo   int64 `json:"lost_to,omitempty"`
+	// LostElsewhere means that PreviousSite has lost them. The cursor at Site would discard them as duplicates.
+	LostElsewhere bool `json:"lost_elsewhere,omitempty"`
 
 	// Stream locates the acknowledged messages in a JetStream stream; see streamPosition.
 	Stream string `json:"stream,omitempty"`
@@ -39,6 +41,15 @@ type Note struct {
 	Target protocol.MessageQueue `json:"target,omitzero"` // RocketMQ queue that was sent to last
 	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
+
+	PreviousSite PreviousSite `json:"previous_site,omitzero"`
+}
+
+// A PreviousSite is the cursor on the Sluice broker that a source left at its last route change.
+type PreviousSite struct {
+	Site   Site  `json:"site"`
+	Landed int64 `json:"landed"`
+	LeftAt int64 `json:"left_at"` // in Unix seconds
 }
 
 // A QueuePosition locates acknowledged messages in a queue that takes plain sends. Its fields are as in Note.

@@ -37,7 +37,11 @@ func (l *Ledger) Resend(source Source, from int64) {
 		}
 		l.report(source, s.LostFrom, min(from, s.LostTo), CauseUpstreamLost)
 		l.reportRange(Range{Source: source, From: max(from, s.LostFrom), To: s.LostTo, Cause: CauseUpstreamLost})
-		s.LostFrom, s.LostTo = 0, 0
+		if s.LostElsewhere && from < s.LostTo {
+			s.renew(s.LostTo, CauseReplay)
+			s.First = from
+		}
+		s.LostFrom, s.LostTo, s.LostElsewhere = 0, 0, false
 		s.Sent, s.inherited, s.reportedTo = s.Acked, 0, 0
 		s.save(0)
 	})
@@ -48,9 +52,9 @@ func (l *Ledger) Resend(source Source, from int64) {
 func (l *Ledger) Replay(source Source, from int64) {
 	l.withState(source, func(s *deliveryState) {
 		if to := max(s.Acked, s.Sent); to > from {
-			lostFrom, lostTo := s.LostFrom, s.LostTo
+			lostFrom, lostTo, elsewhere := s.LostFrom, s.LostTo, s.LostElsewhere
 			s.renew(from, CauseReplay)
-			s.LostFrom, s.LostTo, s.ReplayedTo = lostFrom, lostTo, to
+			s.LostFrom, s.LostTo, s.LostElsewhere, s.ReplayedTo = lostFrom, lostTo, elsewhere, to
 			s.save(0)
 		}
 	})
@@ -78,7 +82,12 @@ func (l *Ledger) resolveFrom(source Source, from int64) {
 // Divert records that the messages of a source go to another upstream from an offset on. Those that
 // this upstream may have received already are reported.
 func (l *Ledger) Divert(source Source, from int64) {
-	l.withState(source, func(s *deliveryState) { s.reportDuplicates(from, CauseFailover) })
+	l.withState(source, func(s *deliveryState) {
+		if from < s.reportedFrom { // the caller has not taken an acknowledgement that the ledger has
+			s.reportedTo = 0
+		}
+		s.reportDuplicates(from, CauseFailover)
+	})
 }
 
 // Inherit durably copies the state of the chosen sources, with their ranges, from the ledger of

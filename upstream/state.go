@@ -28,9 +28,10 @@ type stateValues struct {
 	savedSent int64  // Sent in the saved note
 	savedHash uint64 // of the other fields that must be saved before a send; see announce
 
-	inherited  int64     // Sent when the process started
-	reportedTo int64     // possible duplicates below this offset have already been reported
-	since      time.Time // when the oldest message with an unknown outcome was published to JetStream
+	inherited    int64 // Sent when the process started
+	reportedFrom int64 // possible duplicates from here to reportedTo have already been reported
+	reportedTo   int64
+	since        time.Time // when the oldest message with an unknown outcome was published to JetStream
 
 	session // of a RocketMQ sender
 }
@@ -125,6 +126,9 @@ func (s *deliveryState) renew(first int64, cause Cause) {
 // reportDuplicates reports, once, that the messages sent from an offset on go again to a receiver that
 // will not recognize them.
 func (s *deliveryState) reportDuplicates(from int64, cause Cause) {
+	if from > s.reportedTo || s.reportedTo == 0 {
+		s.reportedFrom = from
+	}
 	from = max(from, s.reportedTo)
 	if from < s.inherited && cause != CauseRerouted && cause != CauseFailover {
 		cause = CauseRestart
@@ -148,12 +152,17 @@ func (s *deliveryState) lose(from int64) {
 		s.ledger.report(s.Source, from, to, CauseUpstreamLost)
 		return
 	}
+	s.awaitResend(from, to, *handler)
+}
+
+// awaitResend durably records a loss and tells the handler.
+func (s *deliveryState) awaitResend(from, to int64, handler func(Source)) {
 	if s.LostTo > 0 {
 		from, to = min(from, s.LostFrom), max(to, s.LostTo)
 	}
 	s.LostFrom, s.LostTo = from, to
 	s.save(s.savedSent)
-	(*handler)(s.Source)
+	handler(s.Source)
 }
 
 // firstSettled returns the first offset from an offset on that was acknowledged before a crash, although

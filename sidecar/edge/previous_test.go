@@ -1,0 +1,94 @@
+package edge
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// reopen starts a stopped broker on a copy of a store, and returns the directory of the copy.
+func (c *core) reopen(from string) (dir string) {
+	dir = c.t.TempDir()
+	must(c.t, os.CopyFS(dir, os.DirFS(from)))
+	c.start(spool.Options{Dir: dir, SegmentBytes: 1 << 20})
+	return dir
+}
+
+func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
+	for _, tc := range []struct {
+		name             string
+		moved, restored  bool
+		wantFrom, wantTo int64
+		wantAtCurrent    string
+		wantReports      []string
+	}{
+		{"moved and restored", true, true, 1, 3, "d b c d", []string{"upstream-lost 1-3", "replay 3-4"}},
+		{"idle and restored", false, true, 1, 3, "b c d", []string{"upstream-lost 1-3"}},
+		{"moved and restarted", true, false, 0, 0, "d", nil},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := memnet.New()
+				a, b := newCore(t, network, "a"), newCore(t, network, "b")
+				a.stop()
+				backup := a.reopen(t.TempDir())
+				s := newSite(t, a, t.TempDir())
+				s.put("a b c d")
+				s.send(0, 1)
+				a.stop()
+				current := a.reopen(backup)
+				s.restart()
+				s.send(1, 3)
+				s.route.Store(b)
+				time.Sleep(time.Minute) // the route is refreshed
+				if tc.moved {
+					s.send(3, 4)
+				}
+				if a.stop(); tc.restored {
+					current = backup
+				}
+				a.reopen(current)
+				s.edge.Close()
+				s.restart()
+				ledger := s.edge.Ledger("core")
+				ledger.OnLoss(func(upstream.Source) {})
+				time.Sleep(time.Minute)
+				if n, _ := ledger.Note(orders); n.LostFrom != tc.wantFrom || n.LostTo != tc.wantTo {
+					t.Fatalf("lost [%d, %d)", n.LostFrom, n.LostTo)
+				}
+				if tc.restored {
+					if _, err := s.sender.Send(t.Context(), s.batch(3, 4)); !errors.Is(err, upstream.ErrRestart) {
+						t.Errorf("a send before the repair: %v", err)
+					}
+					ledger.Resend(orders, 1)
+					s.send(1, 4)
+				}
+				b.has(tc.wantAtCurrent)
+				s.reports(tc.wantReports...)
+			})
+		})
+	}
+}
+
+func TestAFailoverReportsWhatPrecedesAReportedRange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, a := pair(t)
+		a.refuse(protocol.OpenLanding, protocol.RequestCodeNotSupported)
+		s.put("a b c")
+		s.send(0, 1)
+		a.loseAnswer(protocol.SendBatchMessage)
+		_ = s.fail(1, 3)
+		s.send(1, 3)
+		s.reports("unanswered 1-3")
+		s.edge.Ledger("core").Divert(orders, 0)
+		s.edge.Ledger("core").Divert(orders, 0)
+		s.reports("unanswered 1-3", "failover 0-3")
+	})
+}
