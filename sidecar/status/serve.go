@@ -103,7 +103,7 @@ func (m *Monitor) Metrics() http.Handler {
 		if acceptsGzip(request) {
 			w.Header().Set("Content-Encoding", "gzip")
 			compressor, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
-			defer func() { _ = compressor.Close() }() // fails when the client has gone
+			defer func() { _ = compressor.Close() }()               // fails when the client has gone
 			out = compressor
 		}
 		_ = writeMetrics(out, m.sharedReport(), process) // fails when the client has gone
