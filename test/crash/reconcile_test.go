@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-func TestReconcileFindsWhatAnUpstreamLostWithItsDisk(t *testing.T) {
+func TestReconcileFindsAllAfterAnUpstreamLostItsDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts and kills processes")
 	}
@@ -49,7 +49,7 @@ func TestReconcileFindsWhatAnUpstreamLostWithItsDisk(t *testing.T) {
 	}
 	s.Start()
 	forward("c")
-	reconciles(1, "offsets 0 to 1: missing")
+	reconciles(0, "3 equal, 1 parked") // the lost messages were sent again
 	if status, err := e.Get(t.Context(), "/v1/status"); err != nil || !strings.Contains(string(status), "upstream-lost") {
 		t.Errorf("status %s: %v", status, err)
 	}
