@@ -19,7 +19,7 @@ type (
 func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 	s.lanes, err = lanes.New(lanes.Options{
 		Settings: lanes.Settings{Rules: o.Lanes, Upstreams: o.Upstreams},
-		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Streams: s.streams, Letters: s.letters, Defer: s.letters.Defer,
+		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Streams: s.streams, Letters: s.letters, Defer: s.letters.Defer, GaveUp: s.streams.GaveUp,
 		Policy:   func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Barrier:  s.topics.barrier,

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -237,6 +238,50 @@ func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testin
 		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
 		if len(ranges) != 1 || ranges[0].Source.Topic != "lost" || ranges[0].From != 1 {
 			t.Errorf("ranges %+v", ranges)
+		}
+	})
+}
+
+func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s.forward("core", "t", "a "+strings.Repeat("x", 65<<10))
+		sure(s.sidecar.letters.Drop(t.Context(), deadletters.Selection{}))
+		time.Sleep(time.Minute)
+		crash := forgetNotes(t, dir)
+		s.stop()
+		crash()
+		core.stop()
+		core.start()
+		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		time.Sleep(time.Minute)
+		core.wantBodies("t", "a")
+		if ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges; len(ranges) != 0 {
+			t.Errorf("ranges %+v", ranges)
+		}
+		s.wantHealth(status.OK)
+	})
+}
+
+func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, dir := startCluster(t), t.TempDir()
+		padding := func(s *setup) { s.DefaultQueues, s.Lanes[0].Body = 1, "{body}"+strings.Repeat("x", 40<<10) }
+		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, padding)
+		s.forward("core", "t", "a "+strings.Repeat("b", 30<<10))
+		s.parked("core", 1)
+		crash := forgetNotes(t, dir)
+		s.stop()
+		crash()
+		core.stop()
+		core.start()
+		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		sure(s.sidecar.letters.Replay(deadletters.Selection{}))
+		time.Sleep(time.Minute)
+		s.parked("core", 0)
+		if got, ranges := len(core.bodiesOf("t")), s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges; got != 2 || len(ranges) != 0 {
+			t.Errorf("%d messages upstream, ranges %+v", got, ranges)
 		}
 	})
 }

@@ -48,6 +48,9 @@ func (s *RocketMQ) Start(ctx context.Context, b Batch) Pending {
 	if len(b.Messages) == 0 {
 		return Result{}
 	}
+	if !b.Source.Spooled() {
+		s.audit.checkInherited(ctx, b.Source)
+	}
 	st := s.ledger.state(b.Source, b.Messages[0].QueueOffset)
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -85,10 +85,10 @@ func (a *auditor) pass(ctx context.Context) {
 	var checks errgroup.Group
 	checks.SetLimit(auditRequests)
 	probed := map[string]bool{}
-	visit := func(st *deliveryState, site Site, check func(context.Context, *deliveryState, *brokerConn)) {
+	visit := func(st *deliveryState, site Site, unconfirmed bool, check func(context.Context, *deliveryState, *brokerConn)) {
 		switch p := a.process(site.Broker); {
 		case p.conn != nil && p.conn.meter.Connected():
-			if site.Boot != p.boot {
+			if site.Boot != p.boot || unconfirmed {
 				checks.Go(func() error { check(ctx, st, p.conn); return nil })
 			}
 		case !probed[site.Broker]:
@@ -100,16 +100,33 @@ func (a *auditor) pass(ctx context.Context) {
 		if ctx.Err() != nil || !st.mu.TryLock() {
 			continue
 		}
-		site, previous, idle := st.Site, st.PreviousSite.Site, st.idle()
+		site, previous, idle, inherited := st.Site, st.PreviousSite.Site, st.idle(), st.inherited > st.Acked
 		st.mu.Unlock()
 		if idle {
-			visit(st, site, a.check)
+			visit(st, site, inherited && site.Boot == 0, a.check)
 		}
 		if previous.Broker != "" && previous.Cluster == a.s.cluster {
-			visit(st, previous, a.checkPrevious)
+			visit(st, previous, false, a.checkPrevious)
 		}
 	}
 	_ = checks.Wait()
+}
+
+// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
+// letter has been sent and removed, its offset would look like a message that those cursors have lost.
+func (a *auditor) checkInherited(ctx context.Context, letters Source) {
+	for source := (Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
+		st := a.s.ledger.lookup(source)
+		if st == nil {
+			continue
+		}
+		st.mu.Lock()
+		due := st.idle() && st.inherited > st.Acked
+		st.mu.Unlock()
+		if due {
+			a.check(ctx, st, nil)
+		}
+	}
 }
 
 // idle reports whether a Sluice broker has messages of the source, and no send is about to check that.

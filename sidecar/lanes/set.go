@@ -51,6 +51,8 @@ type Options struct {
 	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
 	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
 	Ledger func(upstream string) *upstream.Ledger
+	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
+	GaveUp func(upstream string, m *message.Message) bool
 	// DelayLevels apply to records that still have a delay level; nil means RocketMQ's.
 	DelayLevels message.DelayLevels
 	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.

@@ -48,7 +48,7 @@ func (s *Set) findSettled(name string, source upstream.Source, from, to int64, m
 			return from, true // nothing shows that it was left out
 		}
 		for i := range b.read {
-			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) && match(m) {
+			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
 				return m.QueueOffset, true
 			}
 		}
@@ -68,6 +68,10 @@ func withoutFailovers(r *route, source upstream.Source, from, to int64) (int64, 
 		}
 	}
 	return from, to
+}
+
+func (s *Set) gaveUp(upstream string, m *message.Message) bool {
+	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m)
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {
