@@ -160,7 +160,10 @@ func (s *server) start(listen string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	s.mu.Lock()
-	s.addr, s.halt, s.done = server.Addr(), cancel, done
+	if !s.addr.IsValid() { // a restart keeps it, and it is read without the lock
+		s.addr = server.Addr()
+	}
+	s.halt, s.done = cancel, done
 	s.mu.Unlock()
 	go func() {
 		defer close(done)
