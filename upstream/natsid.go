@@ -87,6 +87,8 @@ func isGeneratedKey(key []byte, m *message.Message) bool {
 			tail = tail<<4 | uint64(c-'0')
 		case 'A' <= c && c <= 'F':
 			tail = tail<<4 | uint64(c-'A'+10)
+		case 'a' <= c && c <= 'f': // from Apache's Go client
+			tail = tail<<4 | uint64(c-'a'+10)
 		default:
 			return false
 		}
