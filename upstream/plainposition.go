@@ -270,5 +270,5 @@ func (s *RocketMQ) savePositions() {
 		n.Sent = max(n.Sent, state.savedSent)
 		notes = append(notes, n)
 	}
-	s.ledger.keepNotes(notes)
+	s.ledger.keeper.KeepNotes(notes)
 }

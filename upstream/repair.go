@@ -113,7 +113,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		notes = append(notes, n)
 	}
 	l.handovers.Add(1)
-	l.keepNotes(notes)
+	l.keeper.KeepNotes(notes)
 	if handler := l.onLoss.Load(); handler != nil {
 		l.OnLoss(*handler)
 	}
@@ -140,7 +140,7 @@ func (l *Ledger) Retire(chosen func(Source) bool) {
 		}
 		s.mu.Unlock()
 	}
-	l.keepNotes(notes)
+	l.keeper.KeepNotes(notes)
 	l.resolve(func(r Range) bool { return chosen(r.Source) })
 }
 
@@ -152,5 +152,3 @@ func (l *Ledger) withState(source Source, f func(*deliveryState)) {
 		f(s)
 	}
 }
-
-func (l *Ledger) keepNotes(notes []Note) { l.keeper.KeepNotes(notes) }

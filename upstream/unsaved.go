@@ -46,5 +46,5 @@ func (l *Ledger) SavePositions() {
 		n.Sent = max(n.Sent, state.savedSent)
 		notes = append(notes, n)
 	}
-	l.keepNotes(notes)
+	l.keeper.KeepNotes(notes)
 }

@@ -274,7 +274,7 @@ func (f *forwarder) resetLocked() {
 }
 
 // current reports whether the forwarder's cursor is still the spool's. A deleted topic loses its cursors,
-// and its offsets begin anew.
+// and its offsets restart at zero.
 func (f *forwarder) current() bool {
 	return f.cursor != nil && f.cursor == cursorOf(f.queue, f.lane.upstream)
 }

@@ -130,7 +130,7 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 
 // Discard gives up all that waits for an upstream, and its dead letters; or with orphansOnly what
 // no lane leads to it any more. It returns the number of messages. Each gap record is durable before
-// its cursor moves. A batch that is under way may still arrive. It cancels transfers from and to the upstream.
+// its cursor moves. A batch in flight may still arrive. It cancels transfers from and to the upstream.
 func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messages int64, err error) {
 	s.operating.Lock()
 	defer s.operating.Unlock()

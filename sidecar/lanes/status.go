@@ -70,7 +70,7 @@ type UpstreamStatus struct {
 	DailyBudget  int64            `json:"daily_budget"`           // bytes; 0: none
 	UsedToday    int64            `json:"used_today"`             // bytes of the budget
 	Healings     map[string]int64 `json:"healings"`               // by step: reconnect, failover, resolve, restart
-	Sender       upstream.Stats   `json:"sender"`                 // begins anew when the sender is replaced
+	Sender       upstream.Stats   `json:"sender"`                 // reset when the sender is replaced
 	TransferTo   string           `json:"transfer_to,omitempty"`  // the upstream that takes over when this one's lanes go
 	Unreplayable int64            `json:"unreplayable,omitempty"` // possibly lost messages that the spool no longer has
 	Counts
