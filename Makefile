@@ -24,7 +24,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-wan bench-sdk fuzz crash scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-wan bench-sdk fuzz crash scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -92,6 +92,11 @@ cross-client:
 
 bench:
 	$(GO) test -tags system -run '^$$' -bench . -benchmem ./...
+
+# Sends, pulls and MQTT beside the null server, the bare disk and, with a JDK and Maven, Apache's broker; $(ROUNDS) rounds.
+# Needs an idle machine and 15 GB for temporary files. For a quick look: SPEED='-apache=false -loads 64x1,pull -messages 100000'.
+bench-speed:
+	$(GO) test -tags interop -run '^$$' -bench Speed -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
 bench-wan:

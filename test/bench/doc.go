@@ -1,4 +1,5 @@
-// Package bench measures Sluice beside other programs. BenchmarkWAN (make bench-wan) drains a backlog over
-// a link with a long round trip. BenchmarkSDK (make bench-sdk) compares the SDK with Apache's clients. The
-// script run measures throughput on loopback. docs/BENCHMARKS.md has the methods and the figures.
+// Package bench measures Sluice beside other programs. BenchmarkSpeed (make bench-speed) measures sends, pulls
+// and MQTT on loopback. BenchmarkWAN (make bench-wan) drains a backlog over a link with a long round trip.
+// BenchmarkSDK (make bench-sdk) compares the SDK with Apache's clients. The script run measures draining,
+// start time and memory. docs/BENCHMARKS.md has the methods and the figures.
 package bench

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	sdkRounds   = flag.Int("rounds", 5, "measured rounds of BenchmarkSDK, after the warm-up")
-	sdkMessages = flag.Int("messages", 300_000, "messages per run of BenchmarkSDK")
+	rounds      = flag.Int("rounds", 5, "measured rounds, after the warm-up")
+	runMessages = flag.Int("messages", 300_000, "messages per run; BenchmarkSpeed scales it for each load")
 )
 
 const (
@@ -52,14 +52,14 @@ type result map[string]float64
 // BenchmarkSDK compares the SDK with Apache's Go and Java clients, in asynchronous sends and in push
 // consumption of a backlog. The clients alternate within each round. It needs a JDK and Maven.
 func BenchmarkSDK(b *testing.B) {
-	if *sdkRounds < 1 || *sdkMessages < 10 {
+	if *rounds < 1 || *runMessages < 10 {
 		b.Fatal("-rounds must be at least 1, and -messages at least 10")
 	}
 	p, interop := buildClients(b)
 	for _, w := range []workload{send, consume} {
 		b.Run(string(w), func(b *testing.B) {
 			contenders := startContenders(b, p, interop, w)
-			for round := range *sdkRounds {
+			for round := range *rounds {
 				b.Run(fmt.Sprint("round-", round+1), func(b *testing.B) {
 					first := round % len(contenders)
 					runRound(b, p, w, slices.Concat(contenders[first:], contenders[:first]))
@@ -96,7 +96,7 @@ func startContenders(b *testing.B, p programs, interop string, w workload) []*co
 		return startClient(b, append([]string{"java", "-Duser.home=" + b.TempDir(), "-Drocketmq.client.rebalance.minInterval=250",
 			"-cp", jars + "/classes:" + jars + "/lib/*"}, args...)...)
 	}
-	all := *sdkMessages
+	all := *runMessages
 	goMessages, javaMessages := all, all
 	if w == send { // unbatched sends are so slow that they would take most of the time
 		goMessages, javaMessages = all/10, all/2
@@ -118,7 +118,7 @@ func startContenders(b *testing.B, p programs, interop string, w workload) []*co
 func runRound(b *testing.B, p programs, w workload, contenders []*contender) {
 	var backlog *sdkBroker
 	if w == consume {
-		backlog = startBroker(b, p, *sdkMessages)
+		backlog = startBroker(b, p, *runMessages)
 	}
 	for _, c := range contenders {
 		b.Run(c.name, func(b *testing.B) {
@@ -154,22 +154,29 @@ func (c *contender) run(b *testing.B, broker *sdkBroker, w workload) result {
 		await(b, fmt.Sprintf("exactly %d stored messages", want), func() bool { return broker.stored(b) == want })
 	}
 	return result{
-		"msg/s":      float64(c.messages) / elapsed.Seconds(),
-		"cpu-µs/msg": float64(cpu.Microseconds()) / float64(c.messages),
-		peakRSS:      float64(c.peakRSS(b)) / 1e6,
+		rate:    float64(c.messages) / elapsed.Seconds(),
+		cpuCost: float64(cpu.Microseconds()) / float64(c.messages),
+		peakRSS: float64(c.peakRSS(b)) / 1e6,
 	}
 }
 
 func reportMedians(b *testing.B, results []result) {
 	for unit := range results[0] {
-		var values []float64
-		for _, r := range results {
-			values = append(values, r[unit])
-		}
-		slices.Sort(values)
-		b.ReportMetric((values[(len(values)-1)/2]+values[len(values)/2])/2, unit)
+		b.ReportMetric(median(valuesOf(results, unit)), unit)
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+func valuesOf(results []result, unit string) (values []float64) {
+	for _, r := range results {
+		values = append(values, r[unit])
+	}
+	return values
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // An sdkBroker is a name server and a broker in one process.

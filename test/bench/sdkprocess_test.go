@@ -23,10 +23,11 @@ const clockTick = 10 * time.Millisecond
 
 // A clientProcess is a child that executes the commands described in sdkclient.
 type clientProcess struct {
-	process *os.Process
-	stdin   io.Writer
-	stdout  *bufio.Scanner
-	log     string // path of its standard error
+	process
+	child  *os.Process
+	stdin  io.Writer
+	stdout *bufio.Scanner
+	log    string // path of its standard error
 }
 
 // startClient runs a command line until the benchmark ends. It may begin with environment variables.
@@ -44,12 +45,12 @@ func startClient(b *testing.B, argv ...string) *clientProcess {
 	must(b, cmd.Start())
 	must(b, log.Close())
 	b.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	return &clientProcess{cmd.Process, stdin, bufio.NewScanner(stdout), log.Name()}
+	return &clientProcess{process(cmd.Process.Pid), cmd.Process, stdin, bufio.NewScanner(stdout), log.Name()}
 }
 
 // execute sends one command and returns the time that the client reports for it.
 func (c *clientProcess) execute(b *testing.B, command ...any) (elapsed time.Duration) {
-	timeout := time.AfterFunc(harness.Patience, func() { _ = c.process.Kill() })
+	timeout := time.AfterFunc(harness.Patience, func() { _ = c.child.Kill() })
 	defer timeout.Stop()
 	_, err := fmt.Fprintln(c.stdin, command...)
 	for err == nil && c.stdout.Scan() {
@@ -64,23 +65,23 @@ func (c *clientProcess) execute(b *testing.B, command ...any) (elapsed time.Dura
 }
 
 // cpuTime returns the user and system time of all threads so far.
-func (c *clientProcess) cpuTime(b *testing.B) time.Duration {
-	fields := c.procFields(b, "stat", ") ") // from the third field of proc_pid_stat(5)
+func (p process) cpuTime(b *testing.B) time.Duration {
+	fields := p.procFields(b, "stat", ") ") // from the third field of proc_pid_stat(5)
 	return time.Duration(atoi(b, fields[11])+atoi(b, fields[12])) * clockTick
 }
 
 // peakRSS returns the largest resident set size so far, in bytes.
-func (c *clientProcess) peakRSS(b *testing.B) int {
-	return atoi(b, c.procFields(b, "status", "VmHWM:")[0]) << 10
+func (p process) peakRSS(b *testing.B) int {
+	return atoi(b, p.procFields(b, "status", "VmHWM:")[0]) << 10
 }
 
 // procFields returns the words after a marker in one of the process's files under /proc.
-func (c *clientProcess) procFields(b *testing.B, file, marker string) []string {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", c.process.Pid, file))
+func (p process) procFields(b *testing.B, file, marker string) []string {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p, file))
 	must(b, err)
 	_, rest, found := strings.Cut(string(text), marker)
 	if !found {
-		b.Fatalf("no %q in the client's /proc/PID/%s", marker, file)
+		b.Fatalf("no %q in /proc/%d/%s", marker, p, file)
 	}
 	return strings.Fields(rest)
 }

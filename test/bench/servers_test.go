@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -32,9 +33,18 @@ func buildPrograms(b *testing.B) programs {
 func (p programs) start(b *testing.B, address, config, name string, args ...string) {
 	dir := b.TempDir()
 	must(b, os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600))
+	startServer(b, dir, address, slices.Concat([]string{filepath.Join(string(p), name)}, args, []string{"-c", "config"})...)
+}
+
+// A process is the id of a running process.
+type process int
+
+// startServer runs a command line in dir until the benchmark ends, and waits until it listens.
+func startServer(b *testing.B, dir, address string, argv ...string) process {
+	name := filepath.Base(argv[0])
 	log, err := os.Create(filepath.Join(dir, "log"))
 	must(b, err)
-	cmd := exec.Command(filepath.Join(string(p), name), append(args, "-c", "config")...)
+	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(b, cmd.Start())
@@ -49,6 +59,7 @@ func (p programs) start(b *testing.B, address, config, name string, args ...stri
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})
+	return process(cmd.Process.Pid)
 }
 
 func (p programs) startSluice(b *testing.B, address, config string) {
