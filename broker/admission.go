@@ -14,8 +14,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// admission decides which messages may be stored, and where. It is shared by
-// the remoting sender and by Put, so that every door keeps the same rules.
+// admission decides which messages may be stored, and where. It holds the rules of the producePath.
 type admission struct {
 	gate       Gate // may be nil
 	topics     *topics.Table
@@ -119,14 +118,6 @@ type traits struct {
 	delayed bool   // it asks for later delivery
 	asker   []byte // the client that waits for a reply to it; aliases the properties
 	light   bool   // something is said of light queues
-}
-
-// inspect checks a message against the limit of new ones and finds its traits.
-func (a *admission) inspect(m *message.Message, props []byte) (traits, error) {
-	if len(m.Body) > a.maxMessage {
-		return traits{}, tooLarge(len(m.Body), a.maxMessage)
-	}
-	return traitsOf(m, props)
 }
 
 // traitsOf reads the properties that matter to the store.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -17,15 +16,16 @@ import (
 func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushErr error) {
 	var late []lateReceipt
 	var stored tally
-	for i := range s.owed {
-		o, send := &s.owed[i], &s.sends[i]
+	burst := &s.staged.burst
+	for i := range burst.owed {
+		o, send := &burst.owed[i], &s.staged.sends[i]
 		err := cmp.Or(send.Err, flushErr)
 		switch {
 		case o.oneWay:
 		case err != nil:
 			w.Buf = appendSendRefusal(w.Buf, o.coding, o.opaque, protocol.AsError(storeError(err)), s.region)
 		case send.Wanted == protocol.LevelUpstream:
-			late = append(late, s.lateReceipt(*o, s.began.Add(send.Patience)))
+			late = append(late, s.lateReceipt(*o, burst.began.Add(send.Patience)))
 		default:
 			w.Buf = s.appendReceipt(w.Buf, s.receipt(o), protocol.Success, level)
 		}
@@ -47,20 +47,6 @@ func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushEr
 	}
 }
 
-// A tally is what requests that follow each other have stored in one topic.
-type tally struct {
-	in                        *stats.Topic
-	messages, bytes, requests int64
-}
-
-func (s *sender) count(t tally) {
-	if t.in != nil {
-		t.in.Stored.Add(t.messages, t.bytes, t.requests)
-		s.counters.stored.Add(t.messages)
-		s.counters.storedBytes.Add(t.bytes)
-	}
-}
-
 // A receipt is the answer to a send that was stored.
 type receipt struct {
 	*owed
@@ -71,14 +57,15 @@ type receipt struct {
 
 // receipt is valid until the next one is made.
 func (s *sendStream) receipt(o *owed) receipt {
-	s.ids = s.ids[:0]
+	batch, burst := &s.staged.batch, &s.staged.burst
+	burst.ids = slices.Grow(burst.ids[:0], o.count*len(",7F00000100002A9F0000000000000000"))
 	for i := o.first; i < o.first+o.count; i++ {
 		if i > o.first {
-			s.ids = append(s.ids, ',')
+			burst.ids = append(burst.ids, ',')
 		}
-		s.ids = message.AppendOffsetID(s.ids, s.storeHost, s.batch.Result(i).PhysicalOffset)
+		burst.ids = message.AppendOffsetID(burst.ids, s.storeHost, batch.Result(i).PhysicalOffset)
 	}
-	return receipt{o, s.batch.Result(o.first).QueueOffset, s.ids, s.transactions[o.transaction[0]:o.transaction[1]]}
+	return receipt{o, batch.Result(o.first).QueueOffset, burst.ids, burst.transactionIDs[o.transaction[0]:o.transaction[1]]}
 }
 
 func (s *sender) appendReceipt(dst []byte, r receipt, code protocol.ResponseCode, level protocol.Level) []byte {
@@ -110,7 +97,7 @@ type lateReceipt struct {
 func (s *sendStream) lateReceipt(o owed, deadline time.Time) lateReceipt {
 	r := s.receipt(&o)
 	r.ids, r.transactionID = slices.Clone(r.ids), slices.Clone(r.transactionID)
-	q, _ := s.batch.Record(o.first)
+	q, _ := s.staged.batch.Record(o.first)
 	return lateReceipt{r, q, deadline}
 }
 

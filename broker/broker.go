@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -56,7 +55,7 @@ type Broker struct {
 	transactions *transaction.Coordinator
 
 	registrar *registrar
-	putter    *putter
+	produce   *producePath
 	delays    *delay.Scheduler
 	visible   *visibleFilter // nil: no record is hidden
 	rates     *rates
@@ -105,7 +104,7 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 		return nil, err
 	}
 	b.registrar.announce(b.address.String())
-	b.putter.storeHost, parts.sender.storeHost = b.address, b.address
+	b.produce.storeHost = b.address
 	parts.info.address = b.address
 	return b, nil
 }
@@ -177,10 +176,10 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 	b.delays, err = delay.Open(delay.Options{
 		Spool: sp, Dir: o.Dir, Levels: o.DelayLevels, MaxDelay: o.MaxDelay, FS: o.FS, Logger: o.Logger, Now: o.Now,
 		Release: func(ctx context.Context, due []message.Message) error {
-			return b.putter.withoutDeleted(ctx, due, b.putter.release)
+			return b.produce.withoutDeleted(ctx, due, b.produce.release)
 		},
 		Replace: func(ctx context.Context, waiting []message.Message) error {
-			return b.putter.withoutDeleted(ctx, waiting, b.putter.replace)
+			return b.produce.withoutDeleted(ctx, waiting, b.produce.replace)
 		},
 		Sidecar: sidecar,
 	})
@@ -230,8 +229,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		light: b.light, maySendTo: b.access.MaySendTo, gate: o.Gate,
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
-	b.putter = &putter{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger,
-		batches: sync.Pool{New: func() any { return new(spool.Batch) }}}
+	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
 		return nil, err
 	}
@@ -241,14 +239,14 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	queueLocks := &queueLocks{locks: &locks.Table{}, groups: b.groups, topics: b.topics}
 	returns := &returns{topics: b.topics, groups: b.groups, locks: queueLocks.locks, spool: sp, live: &b.live,
-		mayRead: b.access.MayRead, release: b.putter.release, stats: b.stats}
-	replier := &replier{admission: admission, clients: b.clients, host: func() netip.AddrPort { return b.address }, log: o.Logger}
+		mayRead: b.access.MayRead, release: b.produce.release, stats: b.stats}
+	replier := &replier{admission: &b.produce.admission, clients: b.clients, host: func() netip.AddrPort { return b.address }, log: o.Logger}
 	if o.StoreReplies {
 		replier.store = b.Put
 	}
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, gate: o.Gate}
 	answering := &parts{
-		sender:  &sender{admission: admission, spool: sp, counters: b.counters, stats: b.stats, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen},
+		sender:  &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen},
 		returns: returns,
 		locks:   queueLocks,
 		replier: replier,
@@ -275,7 +273,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		transactions: b.transactions,
 	}
 	if !o.ForwardDelayed {
-		answering.lander = &lander{inflating: semaphore.NewWeighted(maxInflating), sender: answering.sender, cursors: b.landed}
+		answering.lander = &lander{inflating: semaphore.NewWeighted(maxInflating), producePath: b.produce, cursors: b.landed}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil
@@ -291,7 +289,7 @@ func (b *Broker) openTransactions(o *Options, sp *spool.Spool) (*transaction.Coo
 			}
 			return nil
 		},
-		Append: b.putter.append, MayEnd: b.access.MaySendTo, Limits: o.Transactions, FS: o.FS, Logger: o.Logger, Now: o.Now,
+		Append: b.produce.releaseNoWait, MayEnd: b.access.MaySendTo, Limits: o.Transactions, FS: o.FS, Logger: o.Logger, Now: o.Now,
 	})
 }
 
@@ -392,12 +390,16 @@ func (b *Broker) Delays() *delay.Scheduler { return b.delays }
 // Totals reads the engine's counters.
 func (b *Broker) Totals() Totals { return b.counters.Totals() }
 
-// Put stores messages for a door other than remoting; see putter.put.
+// Put stores messages of one topic atomically, for an input other than remoting. Messages with a
+// negative QueueID go together to a queue that the broker selects.
+//
+// On success each message has the level in its result. After an error with code 13, 16, 17 or 29
+// none is stored. Any other error leaves the outcome unknown; retry with the same unique keys.
 func (b *Broker) Put(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error) {
-	return b.putter.put(ctx, topic, from, messages, false)
+	return b.produce.put(ctx, topic, from, messages, newMessage)
 }
 
 // PutReserved is Put for what must be stored so that a full store can be emptied.
 func (b *Broker) PutReserved(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error) {
-	return b.putter.put(ctx, topic, from, messages, true)
+	return b.produce.put(ctx, topic, from, messages, reservedMessage)
 }

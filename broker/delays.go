@@ -145,7 +145,7 @@ func (p delayPolicy) restoreLevel(m *message.Message) {
 // withoutDeleted calls store, which releases delayed messages or moves them to the log's end. It drops
 // those whose topic was deleted while they waited, even if a topic of that name exists again. Moves
 // need the check too, because a copy's log offset is after the deletion.
-func (p *putter) withoutDeleted(ctx context.Context, messages []message.Message, store func(context.Context, []message.Message) error) error {
+func (p *producePath) withoutDeleted(ctx context.Context, messages []message.Message, store func(context.Context, []message.Message) error) error {
 	kept := make([]message.Message, 0, len(messages))
 	for _, m := range messages {
 		home := m
@@ -167,7 +167,7 @@ func (p *putter) withoutDeleted(ctx context.Context, messages []message.Message,
 }
 
 // dropHomeless accounts for a message whose topic was deleted while it was set aside.
-func (p *putter) dropHomeless(m *message.Message) error {
+func (p *producePath) dropHomeless(m *message.Message) error {
 	p.log.Warn("message not released: its topic was deleted", "topic", m.Topic)
 	if p.gate != nil {
 		return p.gate.Homeless(m)

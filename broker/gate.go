@@ -52,26 +52,6 @@ func (s *Send) UsualLevel(sp *spool.Spool) protocol.Level {
 	return protocol.LevelFlushed
 }
 
-// appendAll is Gate.Append where there is no Gate.
-func appendAll(sp *spool.Spool, b *spool.Batch, sends []Send) {
-	_ = sp.Append(b) // each entry carries its own result
-	for i := range sends {
-		s := &sends[i]
-		s.Err, s.Wanted = b.Result(s.First).Err, s.UsualLevel(sp)
-	}
-}
-
-// secure flushes an appended batch if one of its sends wants that, and returns the level that
-// all of it has then. What nobody waits for the spool flushes soon by itself.
-func secure(ctx context.Context, sp *spool.Spool, b *spool.Batch, sends []Send) (protocol.Level, error) {
-	for i := range sends {
-		if sends[i].Err == nil && sends[i].Wanted >= protocol.LevelFlushed {
-			return protocol.LevelFlushed, sp.FlushTo(ctx, b.End())
-		}
-	}
-	return protocol.LevelWritten, nil
-}
-
 func deleteThrough(gate Gate, topic string, remove func() error) error {
 	if gate == nil {
 		return remove()

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -20,12 +21,12 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// lander stores what sidecars forward, each message once and by the sender's rules of
+// lander stores what sidecars forward, each message once and by the usual rules of
 // admission: it answers requests 7301 to 7303 (docs/PROTOCOL.md, "Landing").
 type lander struct {
-	*sender
+	*producePath
 	cursors *landing.Table
-	buffers sync.Pool // of *landBuffers: edges are many, and mostly quiet
+	buffers sync.Pool // of *[]byte for decompressed payloads: edges are many, and mostly quiet
 
 	inflating *semaphore.Weighted // see maxInflating
 }
@@ -122,7 +123,7 @@ func (s *landStream) Flush(*remoting.Writer) {}
 // outcome is the answer to a request, once the log is durable up to end. err is why no more landed.
 func (l *lander) outcome(began time.Time, landed int, end int64, err error) *protocol.Command {
 	if landed > 0 {
-		if flushErr := l.spool.WaitDurable(context.Background(), end); flushErr != nil {
+		if flushErr := commit.Wait(context.Background(), l.spool, end, commit.AsConfigured); flushErr != nil {
 			landed, err = 0, flushErr
 		}
 		l.counters.puts.add(time.Since(began), landed)

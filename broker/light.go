@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -52,20 +51,4 @@ func (a *admission) mayReach(conn *remoting.Conn, req *protocol.Command, propert
 		}
 	}
 	return nil
-}
-
-// add puts a message into a batch, for its queue and the light ones that it asks for. One
-// that waits for something gets there when it is released.
-func (a *admission) add(batch *spool.Batch, q *spool.Queue, m *message.Message, t traits) (int, error) {
-	if !t.light {
-		return batch.Add(q, m)
-	}
-	var also []*spool.Queue
-	if a.light != nil && !topics.Internal(m.Topic) {
-		var err error
-		if also, err = a.light.of(m.Properties); err != nil {
-			return 0, err
-		}
-	}
-	return batch.AddLight(q, m, also)
 }

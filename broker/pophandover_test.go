@@ -59,7 +59,7 @@ func testWhatApachesBrokerPopped(t *testing.T) {
 	put := func(tag, body string) {
 		t.Helper()
 		m := message.Message{Topic: revive, QueueID: 3, Body: []byte(body), Properties: []byte("TAGS\x01" + tag + "\x02")}
-		if err := e.broker.putter.release(t.Context(), []message.Message{m}); err != nil {
+		if err := e.broker.produce.release(t.Context(), []message.Message{m}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -25,7 +25,7 @@ const (
 // replier hands replies to the clients that asked: 324 and 325. The request itself is a
 // message like any other, which names its sender and is answered by who consumes it.
 type replier struct {
-	admission admission
+	admission *admission
 	clients   *clients.Table
 	// store keeps a reply in its topic, too; nil when that is not wanted.
 	store func(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error)

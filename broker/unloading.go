@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"errors"
+
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -13,21 +15,16 @@ import (
 // is refused.
 type unloading struct {
 	*lander
-	*landBuffers
-	conn   *remoting.Conn
-	req    *protocol.Command
-	header protocol.LandMessagesRequest
-	queue  *spool.Queue
-	last   landing.Mark // of the message staged last
+	staged  *staging
+	conn    *remoting.Conn
+	req     *protocol.Command
+	header  protocol.LandMessagesRequest
+	topic   string
+	queueID int32
+	last    landing.Mark // of the message staged last
 
 	landed int
 	end    int64 // log offset behind them
-}
-
-type landBuffers struct {
-	batch        spool.Batch
-	plain, props []byte
-	staged       message.Message
 }
 
 const (
@@ -53,15 +50,8 @@ func (u *unloading) run() (err error) {
 	if err != nil {
 		return err
 	}
-	u.queue = u.spool.Queue(topic.Name, queueID)
-	if u.landBuffers, _ = u.buffers.Get().(*landBuffers); u.landBuffers == nil {
-		u.landBuffers = new(landBuffers)
-	}
-	defer func() {
-		if cap(u.plain) <= maxPooledPlain {
-			u.buffers.Put(u.landBuffers)
-		}
-	}()
+	u.topic, u.queueID, u.staged = topic.Name, queueID, u.borrow()
+	defer u.staged.recycle()
 	if h.Compression == "" {
 		return u.store(u.req.Body)
 	}
@@ -70,71 +60,69 @@ func (u *unloading) run() (err error) {
 		return protocol.Errorf(protocol.ServiceNotAvailable, "the broker is stopping")
 	}
 	defer u.inflating.Release(weight)
-	if u.plain, err = cargo.Decompress(u.plain, h.Compression, u.req.Body, int(h.Size)); err != nil {
+	plain, ok := u.buffers.Get().(*[]byte)
+	if !ok {
+		plain = new([]byte)
+	}
+	defer func() {
+		if cap(*plain) <= maxPooledPlain {
+			u.buffers.Put(plain)
+		}
+	}()
+	if *plain, err = cargo.Decompress(*plain, h.Compression, u.req.Body, int(h.Size)); err != nil {
 		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	return u.store(u.plain)
+	return u.store(*plain)
 }
 
 // store appends entries in pieces that fit into a segment. A piece is stored whole or not at all,
-// so nothing lands behind a message that did not.
+// so no message is stored after one that failed.
 func (u *unloading) store(entries []byte) error {
-	after, most := u.header.After, maxLandPiece
+	s, after, most := u.staged, u.header.After, maxLandPiece
 	for len(entries) > 0 {
-		u.batch.Reset()
+		s.reset()
 		u.last.Sequence = after - 1
-		rest, refused := entries, error(nil)
-		for len(rest) > 0 && refused == nil && u.batch.Len() < most {
-			rest, refused = u.stage(rest)
-		}
-		n := u.batch.Len()
-		if n == 0 {
-			return refused
-		}
-		if n > 1 && u.batch.Join() != nil {
+		rest, n, rejected := entries, 0, error(nil)
+		_, err := s.request(u.topic, func() error {
+			for ; len(rest) > 0 && rejected == nil && n < most; n = s.batch.Len() {
+				rest, rejected = u.stageNext(rest)
+			}
+			return nil // the messages before a rejected one are stored
+		})
+		switch {
+		case n == 0:
+			return rejected
+		case n > 1 && errors.Is(err, spool.ErrTooLarge):
 			most = n / 2
 			continue
-		}
-		if err := u.cursors.Append(&u.batch, u.header.Ticket, after, u.last); err != nil {
+		case err != nil:
 			return err
 		}
-		u.count(tally{in: u.stats.Topic(u.queue.Topic()), messages: int64(n), bytes: int64(u.batch.Size()), requests: 1})
-		u.landed, u.end = u.landed+n, u.batch.End()
-		if refused != nil {
-			return refused
+		// The table appends under its lock, so that the cursor and the log advance together.
+		if err := u.cursors.Append(&s.batch, u.header.Ticket, after, u.last); err != nil {
+			return err
+		}
+		u.count(tally{in: s.statsOf(u.topic), messages: int64(n), bytes: int64(s.batch.Size()), requests: 1})
+		u.landed, u.end = u.landed+n, s.batch.End()
+		if rejected != nil {
+			return rejected
 		}
 		entries, after = rest, u.last.Sequence+1
 	}
 	return nil
 }
 
-// stage admits the first of the entries, marks it and adds it to the batch.
-func (u *unloading) stage(entries []byte) (rest []byte, err error) {
-	m := &u.staged
+// stageNext stages the first of entries with its cursor mark, and returns the others.
+func (u *unloading) stageNext(entries []byte) (rest []byte, err error) {
+	s, m := u.staged, &u.staged.message
 	fingerprint, rest, err := cargo.NextEntry(entries, m)
 	if err != nil || m.QueueOffset <= u.last.Sequence {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "the entry after sequence %d is malformed or out of order", u.last.Sequence)
 	}
 	mark := landing.Mark{Cursor: u.last.Cursor, Sequence: m.QueueOffset, Fingerprint: fingerprint}
-	m.Topic, m.QueueID, m.BornHost, m.StoreHost = u.queue.Topic(), u.queue.ID(), u.conn.RemoteAddr(), u.storeHost
-	t, err := u.inspect(m, m.Properties)
-	if err == nil && t.light {
-		err = u.mayReach(u.conn, u.req, m.Properties)
-	}
-	if err != nil {
-		return nil, err
-	}
-	u.props = message.AppendProperty(u.stamp(u.props[:0], m.Properties, t), cargo.PropertyEdge, u.header.Edge)
-	u.props = u.cursors.AppendMark(u.props, mark, u.last.Sequence+1)
-	m.Properties = u.props
-	if _, err := u.setAside(m, t); err != nil { // only a sidecar makes local copies
-		return nil, err
-	}
-	q := u.queue
-	if m.Topic != q.Topic() {
-		q = u.spool.Queue(m.Topic, m.QueueID)
-	}
-	if _, err := u.add(&u.batch, q, m, t); err != nil {
+	m.Topic, m.QueueID, m.BornHost = u.topic, u.queueID, u.conn.RemoteAddr()
+	s.extra = u.cursors.AppendMark(message.AppendProperty(s.extra[:0], cargo.PropertyEdge, u.header.Edge), mark, u.last.Sequence+1)
+	if _, err := s.stage(&stageOptions{kind: newMessage, conn: u.conn, req: u.req, extra: s.extra}); err != nil {
 		return nil, err
 	}
 	u.last = mark

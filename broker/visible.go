@@ -55,7 +55,7 @@ func (b *Broker) skipHidden(q *spool.Queue, at int64) int64 {
 	for _, limit := range [...]spool.Limit{{Messages: 1}, {Messages: 1024, Bytes: 1 << 20}} {
 		var records spool.Records
 		hidden := false
-		b.putter.spool.Read(q, at, limit, nil, &records)
+		b.produce.spool.Read(q, at, limit, nil, &records)
 		records.Each(func(record []byte) bool {
 			v, err := message.ViewOf(record)
 			if hidden = err == nil && v.QueueOffset() == at && b.delays.Hidden(v); hidden {

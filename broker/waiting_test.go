@@ -71,7 +71,7 @@ func testReleaseWithoutLightQueues(t *testing.T) {
 	e.createTopic("t", 1)
 	e.broker.light.max = 0
 	m := message.Message{Topic: "t", Body: []byte("x"), Properties: []byte(also("%LMQ%a"))}
-	if err := e.broker.putter.release(t.Context(), []message.Message{m}); err != nil {
+	if err := e.broker.produce.release(t.Context(), []message.Message{m}); err != nil {
 		t.Fatal(err)
 	}
 	e.awaitMax("t", 0, 1)

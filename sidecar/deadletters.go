@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"path/filepath"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -22,7 +23,7 @@ func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 			if _, err := s.engine.Put(ctx, topic, netip.AddrPort{}, []message.Message{notice}); err != nil {
 				return err
 			}
-			return sp.Flush(ctx)
+			return commit.Barrier(ctx, sp)
 		},
 		Lost: func(ctx context.Context, l deadletters.Loss) error {
 			return s.streams.Lost(ctx, streams.Gap{

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/syslog"
@@ -53,7 +54,7 @@ func (s *Sidecar) openDevices(o Options, sp *spool.Spool) (err error) {
 		d.add(d.syslog, l.Ingest)
 	}
 	if t := o.Tail; len(t.Sources) > 0 {
-		t.Ingest, t.Flush, t.Dir, t.Logger = s.ingest.Door("tail"), sp.Flush, dir, o.Logger
+		t.Ingest, t.Flush, t.Dir, t.Logger = s.ingest.Door("tail"), barrier(sp), dir, o.Logger
 		door, err := tail.New(t)
 		if err != nil {
 			return fmt.Errorf("open the tail door: %w", err)
@@ -97,4 +98,9 @@ func (s *Sidecar) SyslogAddrs() []net.Addr {
 		return nil
 	}
 	return s.devices.syslog.Addrs()
+}
+
+// barrier returns commit.Barrier for inputs that save their own read position.
+func barrier(sp *spool.Spool) func(context.Context) error {
+	return func(ctx context.Context) error { return commit.Barrier(ctx, sp) }
 }

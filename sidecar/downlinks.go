@@ -11,7 +11,7 @@ import (
 
 func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	s.downlinks, err = downlink.New(downlink.Options{
-		Settings: o.settings().downlinks(), Edge: s.edge.ID(), Flush: sp.Flush, Logger: o.Logger,
+		Settings: o.settings().downlinks(), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage,
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
 			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)

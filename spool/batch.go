@@ -34,6 +34,13 @@ type Batch struct {
 	scan    keyScan
 	notes   []note
 	light   []lightPlace
+	open    openGroup
+}
+
+// openGroup is the position at which BeginGroup was called.
+type openGroup struct {
+	active              bool
+	entry, start, light int
 }
 
 type entry struct {
@@ -62,7 +69,7 @@ type Result struct {
 func (b *Batch) Reset() {
 	clear(b.entries)
 	clear(b.light)
-	b.light = b.light[:0]
+	b.light, b.open = b.light[:0], openGroup{}
 	b.buf, b.entries, b.groups, b.end, b.reserve = b.buf[:0], b.entries[:0], 0, 0, noReserve
 }
 
@@ -102,8 +109,31 @@ func (b *Batch) Add(q *Queue, m *message.Message) (int, error) {
 	if err := b.encode(q, m); err != nil {
 		return 0, err
 	}
-	b.groups++
+	if !b.open.active {
+		b.groups++
+	}
 	return len(b.entries) - 1, nil
+}
+
+// BeginGroup starts a group: the messages that Add and AddLight add until EndGroup are stored in
+// one segment, all or none of them. Groups do not nest.
+func (b *Batch) BeginGroup() {
+	b.open = openGroup{active: true, entry: len(b.entries), start: len(b.buf), light: len(b.light)}
+}
+
+// EndGroup completes the group and returns the index of its first message. If cause is not nil, or
+// the group does not fit into a segment, it removes the group and returns the error.
+func (b *Batch) EndGroup(cause error) (first int, err error) {
+	g := b.open
+	b.open = openGroup{}
+	if len(b.entries) == g.entry {
+		return g.entry, cause
+	}
+	if first, err = b.endGroup(b.entries[g.entry].queue, g.entry, g.start, cause); err != nil {
+		clear(b.light[g.light:])
+		b.light = b.light[:g.light]
+	}
+	return first, err
 }
 
 // AddGroup adds messages that get consecutive offsets in one segment, all or

@@ -26,6 +26,7 @@ var rows = []struct {
 	{"roles", []string{"sidecar/...", "namesrv/...", "console/..."}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
+	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
 	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock"}},
 }

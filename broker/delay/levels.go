@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -90,7 +91,7 @@ func (t *levels) save() error {
 	if !changed {
 		return nil
 	}
-	if err := t.o.Spool.Flush(context.Background()); err != nil {
+	if err := commit.Barrier(context.Background(), t.o.Spool); err != nil {
 		return fmt.Errorf("delay levels: %w", err)
 	}
 	state := &levelsFile{DataVersion: t.version.Next(t.o.Now().UnixMilli()), OffsetTable: now}

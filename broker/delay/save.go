@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
+	"github.com/sluicemq/sluice/internal/commit"
 )
 
 // syncInterval is how often the timer log is flushed. What came since is taken in from the
@@ -32,7 +33,7 @@ func (t *timer) save(whole bool) error {
 	if !news {
 		return nil
 	}
-	if err := t.o.Spool.Flush(context.Background()); err != nil {
+	if err := commit.Barrier(context.Background(), t.o.Spool); err != nil {
 		return err // for good: only a restart goes on
 	}
 	if err := changes.Sync(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -147,7 +148,7 @@ func (t *Table) save() error {
 	s := t.snapshot()
 	data, err := json.Marshal(s)
 	if err == nil {
-		err = t.o.Spool.Flush(context.Background())
+		err = commit.Barrier(context.Background(), t.o.Spool)
 	}
 	if err == nil {
 		err = t.file.Save(segment.EncodeState(data))

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -80,7 +81,7 @@ func (t *Table) Claim(ctx context.Context, id ID) (protocol.OpenLandingResponse,
 	return protocol.OpenLandingResponse{
 		Store: strconv.FormatUint(t.secret.seal(Mark{}, -1), 36), Cursor: id.String(),
 		Ticket: c.ticket, Next: c.next, Fingerprint: c.fingerprint, Boot: t.boot,
-	}, t.o.Spool.WaitDurable(ctx, c.used)
+	}, commit.Wait(ctx, t.o.Spool, c.used, commit.AsConfigured)
 }
 
 // Append stores a joined batch of marked messages and moves the cursor from after behind the last
@@ -91,7 +92,7 @@ func (t *Table) Append(batch *spool.Batch, ticket, after int64, last Mark) error
 	if c := t.cursors[last.Cursor]; ticket == 0 || c.ticket != ticket || c.next != after {
 		return ErrStale
 	}
-	if err := t.o.Spool.Append(batch); err != nil {
+	if err := commit.Append(t.o.Spool, batch, 0, batch.Len()); err != nil {
 		return err
 	}
 	t.cursors[last.Cursor] = cursor{next: last.Sequence + 1, fingerprint: last.Fingerprint, used: batch.End(), ticket: ticket}

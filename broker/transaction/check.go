@@ -132,7 +132,7 @@ func (c *Coordinator) halfOrLost(u unit) (half message.Message, ok bool) {
 
 // ask sends the question to a living producer of the group; false when none takes it.
 func (c *Coordinator) ask(group string, half *message.Message) bool {
-	told, _ := commit(half, nil) // for topic and queue
+	told, _ := asCommitted(half, nil) // for topic and queue
 	key, _ := half.Property(message.PropertyUniqueKey)
 	header := &protocol.CheckTransactionStateRequest{
 		Topic: told.Topic, TranStateTableOffset: half.QueueOffset, CommitLogOffset: half.PhysicalOffset,

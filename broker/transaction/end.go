@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -162,7 +163,7 @@ func (s *endStream) conclude(ends []end) error {
 	}
 	end, err := s.store.put(s.Coordinator, ends)
 	if err == nil && !oneWay {
-		err = s.o.Spool.WaitDurable(context.Background(), max(end, others))
+		err = commit.Wait(context.Background(), s.o.Spool, max(end, others), commit.AsConfigured)
 	}
 	if err != nil {
 		return err
@@ -226,7 +227,7 @@ func (p *endings) put(c *Coordinator, ends []end) (end int64, err error) {
 		switch {
 		case e.to == committed:
 			err = message.Decode(e.record, &half)
-			m, p.props = commit(&half, p.props)
+			m, p.props = asCommitted(&half, p.props)
 			p.messages = append(p.messages, m)
 		case e.own:
 			err = p.rollBack(c, e)
@@ -246,11 +247,7 @@ func (p *endings) rollBack(c *Coordinator, e *end) error {
 	if !ok {
 		return errNotFound
 	}
-	end := rollback(&half)
 	p.batch.Reset()
 	p.batch.UseReserve()
-	if _, err := p.batch.Add(c.o.Spool.Queue(end.Topic, end.QueueID), &end); err != nil {
-		return err
-	}
-	return c.o.Spool.Append(&p.batch)
+	return commit.AppendVerbatim(c.o.Spool, &p.batch, []message.Message{rollback(&half)})
 }

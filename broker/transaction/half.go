@@ -56,9 +56,9 @@ func topicOf(v *message.View) []byte {
 	return v.Topic()
 }
 
-// commit makes of a half message what its consumers get, with the properties that are not
+// asCommitted makes of a half message what its consumers get, with the properties that are not
 // of the transaction appended to props.
-func commit(half *message.Message, props []byte) (m message.Message, used []byte) {
+func asCommitted(half *message.Message, props []byte) (m message.Message, used []byte) {
 	m = *half
 	m.SysFlag = m.SysFlag&^message.TransactionMask | message.TransactionCommit
 	m.PreparedTransactionOffset = half.PhysicalOffset

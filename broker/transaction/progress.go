@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -65,7 +66,7 @@ func (c *Coordinator) saveAll() error {
 		return err
 	}
 	_, end, _ := c.o.Spool.Extent()
-	if err := c.o.Spool.WaitDurable(context.Background(), end); err != nil {
+	if err := commit.Wait(context.Background(), c.o.Spool, end, commit.AsConfigured); err != nil {
 		return err
 	}
 	c.table.settleDurable(end)
@@ -139,7 +140,7 @@ func (c *Coordinator) addMissing(ctx context.Context) error {
 	}
 	end, err := c.o.Append(ops)
 	if err == nil {
-		err = c.o.Spool.WaitDurable(ctx, end)
+		err = commit.Wait(ctx, c.o.Spool, end, commit.AsConfigured)
 	}
 	if err == nil {
 		p.missing = nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -69,29 +70,28 @@ func (c *Coordinator) replace(list []removal, to state) error {
 }
 
 func (c *Coordinator) replaceTogether(list []removal, to state) error {
-	q := c.halves
+	topic := message.TopicTransactionHalf
 	if to == givenUp {
 		if err := c.o.Ensure(message.TopicTransactionCheckMax); err != nil {
 			return err
 		}
-		q = c.o.Spool.Queue(message.TopicTransactionCheckMax, 0)
+		topic = message.TopicTransactionCheckMax
 	}
 	by := &burst{from: c.o.Spool.Dispatched()}
 	defer c.table.giveBack(by) // what is not settled
-	c.batch.Reset()
-	c.batch.ReplaceOlder() // until they are out, the files that they are in stay
 	var taken []removal
 	var ended []int64
-	var ends []message.Message
+	var copies, ends []message.Message
 	for i := range list {
 		r := &list[i]
 		if what, err := c.table.claim(r.offset, to, by); err != nil || what != claimed {
 			continue
 		}
-		if err := c.addCopy(q, r); err != nil {
+		m, err := r.copyFor(topic)
+		if err != nil {
 			return err
 		}
-		taken = append(taken, *r)
+		copies, taken = append(copies, m), append(taken, *r)
 		if r.own {
 			ends = append(ends, rollback(&r.half))
 		} else {
@@ -105,25 +105,26 @@ func (c *Coordinator) replaceTogether(list []removal, to state) error {
 	for i := range ends {
 		ends[i].Flag = int32(to)
 	}
-	if err := c.store(ends); err != nil {
+	c.batch.Reset()
+	c.batch.ReplaceOlder() // the files that hold the originals can be deleted only afterwards
+	if err := c.store(append(copies, ends...)); err != nil {
 		return err
 	}
 	c.settleRemovals(by, taken, to)
 	return nil
 }
 
-// addCopy stages a half message for its new place.
-func (c *Coordinator) addCopy(q *spool.Queue, r *removal) error {
+// copyFor returns the half message as it is stored in queue 0 of topic.
+func (r *removal) copyFor(topic string) (message.Message, error) {
 	m := r.half
 	if r.own {
 		if err := (Halves{}).SetAside(&m); err != nil {
-			return err
+			return m, err
 		}
 	}
-	m.PreparedTransactionOffset = r.offset
+	m.Topic, m.QueueID, m.PreparedTransactionOffset = topic, 0, r.offset
 	setChecks(&m, r.checks)
-	_, err := c.batch.Add(q, &m)
-	return err
+	return m, nil
 }
 
 // setChecks notes how often producers were asked about m, unless its properties have no room.
@@ -135,22 +136,12 @@ func setChecks(m *message.Message, checks uint8) {
 	}
 }
 
-// store appends what is staged and what ends the old places, all or nothing, and returns when
-// it is durable.
-func (c *Coordinator) store(ends []message.Message) error {
-	b := &c.batch
-	for i := range ends {
-		if _, err := b.Add(c.o.Spool.Queue(ends[i].Topic, ends[i].QueueID), &ends[i]); err != nil {
-			return err
-		}
-	}
-	if err := b.Join(); err != nil {
+// store appends all records or none through the empty c.batch, and waits for their commit.
+func (c *Coordinator) store(records []message.Message) error {
+	if err := commit.AppendVerbatim(c.o.Spool, &c.batch, records); err != nil {
 		return err
 	}
-	if err := c.o.Spool.Append(b); err != nil {
-		return err
-	}
-	return c.o.Spool.WaitDurable(context.Background(), b.End())
+	return commit.Wait(context.Background(), c.o.Spool, c.batch.End(), commit.AsConfigured)
 }
 
 func (c *Coordinator) settleRemovals(by *burst, list []removal, to state) {

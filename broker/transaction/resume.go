@@ -44,13 +44,10 @@ func (c *Coordinator) resume(offset int64) error {
 			return err
 		}
 	}
-	m.PreparedTransactionOffset = 0
+	m.Topic, m.QueueID, m.PreparedTransactionOffset = message.TopicTransactionHalf, 0, 0
 	setChecks(&m, 0)
 	c.batch.Reset()
-	if _, err := c.batch.Add(c.halves, &m); err != nil {
-		return err
-	}
-	if err := c.store(nil); err != nil {
+	if err := c.store([]message.Message{m}); err != nil {
 		return err
 	}
 	now := c.batch.Result(0)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/commit"
 )
 
 // A cut says for some queues before which offset their messages are to be given up.
@@ -25,7 +27,7 @@ func (t *Table) giveUp(c cut, cause Cause) error {
 	if len(gaps) == 0 {
 		return nil
 	}
-	if err := t.spool.Flush(context.Background()); err != nil {
+	if err := commit.Barrier(context.Background(), t.spool); err != nil {
 		return err
 	}
 	known := len(t.ledger.read().waiting())
@@ -84,7 +86,7 @@ func (t *Table) giveUpAll(which func(*account) bool, cause Cause) error {
 	c := cut{}
 	for _, a := range t.those(which) {
 		if c[a] = a.queue.Tail().Next; c[a] > a.queue.Max() {
-			if err := cmp.Or(t.spool.Flush(ctx), a.queue.Wait(ctx, c[a]-1)); err != nil {
+			if err := cmp.Or(commit.Barrier(ctx, t.spool), a.queue.Wait(ctx, c[a]-1)); err != nil {
 				return fmt.Errorf("wait for the last messages of %s/%d: %w", a.queue.Topic(), a.queue.ID(), err)
 			}
 		}

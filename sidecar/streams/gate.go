@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -52,7 +53,7 @@ func (t *Table) try(b *spool.Batch, sends []broker.Send) int {
 	n := t.admit(b, sends)
 	if n > 0 {
 		last := &sends[n-1]
-		_ = t.spool.AppendPart(b, sends[0].First, last.First+last.Count+last.Copies) // each entry carries its own result
+		_ = commit.Append(t.spool, b, sends[0].First, last.First+last.Count+last.Copies) // each entry carries its own result
 		t.enter(b, sends[:n])
 	}
 	return min(n+1, len(sends))

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -81,7 +82,7 @@ func (t *Table) publish(ctx context.Context) error {
 	if stored == 0 {
 		return err
 	}
-	if err := t.spool.Flush(ctx); err != nil {
+	if err := commit.Barrier(ctx, t.spool); err != nil {
 		return err
 	}
 	t.work.Lock()

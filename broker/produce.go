@@ -1,0 +1,174 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// producePath stores messages from every source: remoting sends (send.go), other inputs and replies
+// (put.go), forwarded batches (unloading.go), and timers, retries and transactions (release.go).
+// Each source borrows a staging and takes the same steps:
+//
+//	admit            find or create the topic, and select the queue
+//	staging.request  validate and encode the messages of one request with staging.stage
+//	staging.append   write all staged requests to the log, through the Gate if there is one
+//	staging.wait     wait for the commit
+//
+// It is safe for concurrent use.
+type producePath struct {
+	admission
+	spool    *spool.Spool
+	counters *Counters
+	stats    *stats.Table
+	log      *slog.Logger
+	pool     sync.Pool // of *staging
+}
+
+// A staging holds the encoded requests of one append, and all scratch memory that they need. It is
+// borrowed only until the responses are built, so an idle connection holds none of this memory.
+type staging struct {
+	*producePath
+	batch spool.Batch
+	sends []Send // one for each staged request
+
+	message message.Message    // input of stage; a field, so that it is not allocated per message
+	props   []byte             // backs message.Properties
+	extra   []byte             // backs stageOptions.extra
+	copies  []*message.Message // local copies of the current request's delayed messages
+	burst   sendBurst
+
+	queueTopic string
+	queues     []*spool.Queue // of queueTopic by id; they stay valid when the topic is deleted
+	statsTopic string
+	topicStats *stats.Topic
+
+	peak int // largest batch size so far, in bytes
+}
+
+const (
+	// smallStaging is the batch size in bytes up to which a staging is always reused.
+	smallStaging = 1 << 20
+	// largeStaging is the size above which it never is. Between the two it is reused while bursts
+	// fill a quarter of it, so large messages need no allocation and small ones pin no large buffer.
+	largeStaging = 6 << 20
+)
+
+// borrow returns an empty staging. The caller must recycle it.
+func (p *producePath) borrow() *staging {
+	if s, ok := p.pool.Get().(*staging); ok {
+		return s
+	}
+	return &staging{producePath: p}
+}
+
+// recycle ends the use of s.
+func (s *staging) recycle() {
+	used := s.batch.Size()
+	s.reset()
+	if s.peak <= smallStaging || s.peak <= largeStaging && used >= s.peak/4 {
+		s.pool.Put(s)
+	}
+}
+
+// reset empties s and drops its references to the buffers of requests.
+func (s *staging) reset() {
+	s.batch.Reset()
+	s.burst.reset()
+	s.sends, s.message = s.sends[:0], message.Message{}
+}
+
+var errStagingPanicked = errors.New("staging panicked")
+
+// request calls stageAll, which stages the messages of one request, and makes them a group that is
+// stored whole or not at all. topic is the topic that the producer named. On an error or a panic
+// nothing stays staged. The result is valid until the next call, and nil if there was no message.
+func (s *staging) request(topic string, stageAll func() error) (send *Send, err error) {
+	before, count := s.batch.Len(), 0
+	s.batch.BeginGroup()
+	err = errStagingPanicked
+	defer func() {
+		s.peak = max(s.peak, s.batch.Size())
+		if _, err = s.batch.EndGroup(err); err == nil && count > 0 {
+			s.sends = append(s.sends, Send{Topic: topic, First: before, Count: count, Copies: len(s.copies)})
+			send = &s.sends[len(s.sends)-1]
+		}
+		clear(s.copies)
+		s.copies = s.copies[:0]
+	}()
+	if err := stageAll(); err != nil {
+		return nil, err
+	}
+	count = s.batch.Len() - before
+	return nil, s.addCopies()
+}
+
+// append writes the staged requests to the log and sets the outcome of each in s.sends.
+// A Gate may wait for free space until ctx ends.
+func (s *staging) append(ctx context.Context) {
+	if s.gate != nil {
+		s.gate.Append(ctx, &s.batch, s.sends)
+		return
+	}
+	_ = commit.Append(s.spool, &s.batch, 0, s.batch.Len()) // each record has its own result
+	for i := range s.sends {
+		send := &s.sends[i]
+		send.Err, send.Wanted = s.batch.Result(send.First).Err, send.UsualLevel(s.spool)
+	}
+}
+
+// wait waits for the commit of the appended requests if any of them needs a flush, and returns the
+// level that all of them then have. The spool flushes the others in the background.
+func (s *staging) wait(ctx context.Context) (protocol.Level, error) {
+	for i := range s.sends {
+		if send := &s.sends[i]; send.Err == nil && send.Wanted >= protocol.LevelFlushed {
+			return protocol.LevelFlushed, commit.Wait(ctx, s.spool, s.batch.End(), commit.Flushed)
+		}
+	}
+	return protocol.LevelWritten, nil
+}
+
+// queue returns a queue of the spool. Consecutive messages mostly share a topic, so it caches one topic.
+func (s *staging) queue(topic string, id int32) *spool.Queue {
+	if topic != s.queueTopic {
+		clear(s.queues)
+		s.queueTopic, s.queues = topic, s.queues[:0]
+	}
+	for int(id) >= len(s.queues) {
+		s.queues = append(s.queues, nil)
+	}
+	if s.queues[id] == nil {
+		s.queues[id] = s.spool.Queue(topic, id)
+	}
+	return s.queues[id]
+}
+
+// statsOf returns the statistics of a topic, and caches them like queue.
+func (s *staging) statsOf(topic string) *stats.Topic {
+	if s.topicStats == nil || topic != s.statsTopic || s.topicStats.Gone() {
+		s.statsTopic, s.topicStats = topic, s.stats.Topic(topic)
+	}
+	return s.topicStats
+}
+
+// A tally sums up consecutive requests that were stored in one topic.
+type tally struct {
+	in                        *stats.Topic
+	messages, bytes, requests int64
+}
+
+// count adds a tally to the statistics of its topic and of the broker.
+func (p *producePath) count(t tally) {
+	if t.in != nil {
+		t.in.Stored.Add(t.messages, t.bytes, t.requests)
+		p.counters.stored.Add(t.messages)
+		p.counters.storedBytes.Add(t.bytes)
+	}
+}

@@ -1,0 +1,93 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// release stores messages that the broker accepted earlier in the topics that they name, and waits
+// for the commit: due timers, retries and revived pops. It stores all of them or none. Messages that
+// ask for a delay are diverted again, and those whose topic was deleted are dropped.
+//
+// They may exceed the store's size limit, because the files that hold the originals can be deleted
+// only afterwards.
+func (p *producePath) release(ctx context.Context, messages []message.Message) error {
+	return p.commitReleased(ctx, messages, (*spool.Batch).UseReserve)
+}
+
+// replace is release for copies of messages that keep a log file from being deleted. They have a
+// larger reserve, so they still fit when other released messages have used up theirs.
+func (p *producePath) replace(ctx context.Context, messages []message.Message) error {
+	return p.commitReleased(ctx, messages, (*spool.Batch).ReplaceOlder)
+}
+
+// releaseNoWait is release for transactions, which wait for the commit of end themselves.
+func (p *producePath) releaseNoWait(messages []message.Message) (end int64, err error) {
+	return p.appendReleased(messages, (*spool.Batch).UseReserve)
+}
+
+func (p *producePath) commitReleased(ctx context.Context, messages []message.Message, reserve func(*spool.Batch)) error {
+	end, err := p.appendReleased(messages, reserve)
+	if err != nil {
+		return err
+	}
+	return commit.Wait(ctx, p.spool, end, commit.AsConfigured)
+}
+
+func (p *producePath) appendReleased(messages []message.Message, reserve func(*spool.Batch)) (end int64, err error) {
+	s := p.borrow()
+	defer s.recycle()
+	reserve(&s.batch)
+	stored := make([]tally, 0, len(messages))
+	send, err := s.request("", func() error {
+		for i := range messages {
+			before := s.batch.Size()
+			s.message = messages[i]
+			if err := s.stageReleased(); err != nil {
+				return fmt.Errorf("release a message to %s: %w", s.message.Topic, err)
+			}
+			if size := s.batch.Size() - before; size > 0 {
+				stored = append(stored, tally{in: s.statsOf(s.message.Topic), messages: 1, bytes: int64(size), requests: 1})
+			}
+		}
+		return nil
+	})
+	if send == nil {
+		return 0, err
+	}
+	send.Owed = true
+	if s.append(context.Background()); send.Err != nil {
+		return 0, send.Err
+	}
+	for _, t := range stored { // the broker's own counters had them when they were accepted
+		t.in.Stored.Add(t.messages, t.bytes, t.requests)
+	}
+	return s.batch.End(), nil
+}
+
+// stageReleased stages s.message for its topic as that is now, or drops it if the topic is gone.
+func (s *staging) stageReleased() (err error) {
+	m := &s.message
+	topic, ok := s.topics.Get(m.Topic)
+	if !ok {
+		if !strings.HasPrefix(m.Topic, message.RetryPrefix) && !strings.HasPrefix(m.Topic, message.DeadLetterPrefix) {
+			return s.dropHomeless(m)
+		}
+		if topic, err = s.topics.Ensure(topics.ReadWrite(m.Topic, 1)); err != nil {
+			return err
+		}
+	}
+	m.Topic = topic.Name
+	if m.QueueID < 0 || m.QueueID >= max(topic.WriteQueueNums, topic.ReadQueueNums) {
+		m.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
+	}
+	_, err = s.stage(&stageOptions{kind: releasedMessage})
+	return err
+}

@@ -1,0 +1,133 @@
+package broker
+
+import (
+	"errors"
+
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// A messageKind selects the checks and the properties that a message gets when it is staged.
+type messageKind uint8
+
+const (
+	// newMessage is checked against the size limit, and gets a unique key and the broker's properties.
+	newMessage messageKind = iota
+	// batchEntry is a newMessage from a remoting batch. It gets only a unique key, as on Apache's
+	// broker, and cannot be delayed, transactional or in light queues.
+	batchEntry
+	// reservedMessage is a newMessage to which the size limit does not apply; see Broker.PutReserved.
+	reservedMessage
+	// releasedMessage was stored before. It keeps its properties, and no current limit rejects it.
+	releasedMessage
+)
+
+// stageOptions describe the source of a message.
+type stageOptions struct {
+	kind messageKind
+	// conn and req identify the user, who needs permission for the message's light queues.
+	// Both are nil if the caller has checked permissions.
+	conn *remoting.Conn
+	req  *protocol.Command
+	// extra holds encoded properties to store after all others.
+	extra []byte
+}
+
+var errNotInBatch = protocol.Errorf(protocol.MessageIllegal, "messages of a batch can neither be delayed nor part of a transaction nor in light queues")
+
+// stage validates s.message, completes its properties, diverts it to a system topic if it is delayed
+// or transactional, and encodes it into the batch. Afterwards s.message is the message as stored.
+// stage must be called within s.request, and does not modify the caller's body or properties.
+func (s *staging) stage(o *stageOptions) (traits, error) {
+	m := &s.message
+	t, err := s.validate(m, o)
+	if err != nil {
+		return t, err
+	}
+	m.Properties, m.StoreHost = s.complete(s.props[:0], m.Properties, t, o), s.storeHost
+	local, err := s.setAside(m, t)
+	if err != nil {
+		return t, err
+	}
+	s.props = m.Properties
+	if local != nil {
+		s.copies = append(s.copies, local)
+	}
+	if o.kind == releasedMessage {
+		// The local copy goes first: recovery takes the message itself as proof that a transaction
+		// was committed, even if a power cut has torn the append after it.
+		if err := s.addCopies(); err != nil {
+			return t, err
+		}
+		s.copies = nil
+		s.delays.restoreLevel(m)
+	}
+	return t, s.add(m, t, o.kind)
+}
+
+func (s *staging) validate(m *message.Message, o *stageOptions) (traits, error) {
+	if (o.kind == newMessage || o.kind == batchEntry) && len(m.Body) > s.maxMessage {
+		return traits{}, tooLarge(len(m.Body), s.maxMessage)
+	}
+	t, err := traitsOf(m, m.Properties)
+	switch {
+	case err != nil:
+	case o.kind == batchEntry && (t.half || t.delayed || t.light && s.light != nil):
+		err = errNotInBatch
+	case t.light && o.conn != nil:
+		err = s.mayReach(o.conn, o.req, m.Properties)
+	}
+	return t, err
+}
+
+// complete appends the properties to store to dst.
+func (s *staging) complete(dst, props []byte, t traits, o *stageOptions) []byte {
+	switch {
+	case o.kind == newMessage, o.kind == reservedMessage:
+		dst = s.stamp(dst, props, t)
+	case o.kind == batchEntry && !t.unique:
+		dst = s.identify(append(dst, props...))
+	default:
+		dst = append(dst, props...)
+	}
+	if len(o.extra) > 0 {
+		dst = append(terminate(dst), o.extra...)
+	}
+	return dst
+}
+
+// add encodes m for its queue and its light queues. A diverted message enters its light queues
+// when it is released.
+func (s *staging) add(m *message.Message, t traits, kind messageKind) (err error) {
+	q := s.queue(m.Topic, m.QueueID)
+	if !t.light {
+		_, err = s.batch.Add(q, m)
+		return err
+	}
+	var also []*spool.Queue
+	if s.light != nil && !topics.Internal(m.Topic) {
+		also, err = s.light.of(m.Properties)
+	}
+	if coded := (*protocol.Error)(nil); kind == releasedMessage && errors.As(err, &coded) {
+		// Rejecting it would block all messages that are due after it.
+		s.log.Warn("message released without its light queues", "topic", m.Topic, "err", err)
+		err = nil
+	}
+	if err == nil {
+		_, err = s.batch.AddLight(q, m, also)
+	}
+	return err
+}
+
+// addCopies encodes the pending local copies of delayed messages.
+func (s *staging) addCopies() error {
+	for _, local := range s.copies {
+		if _, err := s.batch.Add(s.spool.Queue(local.Topic, local.QueueID), local); err != nil {
+			return err
+		}
+	}
+	return nil
+}
