@@ -302,7 +302,7 @@ func (b *Broker) open(o *Options, table remoting.Table) (err error) {
 	vip := vipChannel(o)
 	b.server, err = remoting.NewServer(remoting.ServerOptions{
 		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: b.access.Guard, SecondGuard: o.Guard,
-		Network: o.Network, Farewell: o.Farewell, Logger: o.Logger,
+		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, Logger: o.Logger,
 		OnClose: func(c *remoting.Conn) { b.clients.ConnClosed(c) },
 	}, table)
 	if err != nil {

@@ -180,5 +180,5 @@ func (h *heldPull) read(ctx context.Context) {
 		}
 	}
 	h.room.leave(h)
-	_ = h.room.conn.Write(func(dst []byte) []byte { return h.room.appendResult(dst, &h.pull, records, result) })
+	_ = h.room.conn.WriteSized(records.Bytes()+pullHeaderMax, func(dst []byte) []byte { return h.room.appendResult(dst, &h.pull, records, result) })
 }

@@ -74,6 +74,10 @@ func (i *informant) runtimeTable() map[string]string {
 		"commitLogDirCapacity":     fmt.Sprintf("Total : %s, Free : %s.", humanBytes(st.DiskTotal), humanBytes(st.DiskFree)),
 		"earliestMessageTimeStamp": number(i.earliest(st.MinOffset)), "startAcceptSendRequestTimeStamp": "0",
 	}
+	for _, u := range i.options.Budget.Usage() {
+		info["memoryLimit_"+u.Share], info["memoryUsed_"+u.Share] = number(u.Limit), number(u.Used)
+		info["memoryWaits_"+u.Share], info["memoryEvictions_"+u.Share] = number(u.Waits), number(u.Evictions)
+	}
 	// What explains messages that a group does not get, or gets twice.
 	warnings := i.clients.Stats().Warnings
 	info["groupSubscriptionConflicts"], info["duplicateClientIds"] = number(warnings.Subscriptions), number(warnings.ClientIDs)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -62,6 +63,9 @@ type Options struct {
 
 	Network sockets.Network // binds Listen and dials name servers; nil: the operating system's
 
+	// Budget is the memory that requests share with the rest of the process. Nil: a budget of the broker's own.
+	Budget *membudget.Budget
+
 	// Listeners are served beside Listen, or instead of it. If New fails they stay the caller's.
 	Listeners []net.Listener
 	Farewell  time.Duration // see remoting.ServerOptions
@@ -113,6 +117,9 @@ func (o *Options) setDefaults() {
 		o.MaxPullMessages = 32
 	}
 	o.Transactions = o.Transactions.WithDefaults()
+	if o.Budget == nil {
+		o.Budget = membudget.New(membudget.Default)
+	}
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}

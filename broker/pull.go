@@ -20,6 +20,9 @@ import (
 // that is larger; as Apache's for records in memory.
 const pullMaxBytes = 256 << 10
 
+// pullHeaderMax bounds the bytes of a pull response apart from its records.
+const pullHeaderMax = 512
+
 // puller answers pull requests (11) and holds those that find nothing.
 type puller struct {
 	topics   *topics.Table
@@ -99,6 +102,7 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 		}
 		return
 	}
+	w.Reserve(s.records.Bytes() + pullHeaderMax)
 	w.Buf = s.appendResult(w.Buf, &p, &s.records, result)
 	s.records.Release()
 }

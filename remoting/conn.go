@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -42,8 +43,11 @@ type Conn struct {
 	in       frameBuffer
 	cmd      protocol.Command // what the present frame says
 	w        Writer
-	streams  []Stream // by index of the StreamFactory in the routes
-	touched  []int    // streams that saw a request since the last flush
+	staging  membudget.Lease // for the burst
+	staged   int             // bytes that the burst has staged
+	stagers  []StagingStream // like streams; nil for one that stages nothing
+	streams  []Stream        // by index of the StreamFactory in the routes
+	touched  []int           // streams that saw a request since the last flush
 	lastRead time.Duration
 	watched  bool   // the read deadline will notice silence in time to give up large buffers
 	last     *route // the route of the request before, most often that of the next
@@ -53,11 +57,15 @@ func newConn(ep *endpoint, nc net.Conn) *Conn {
 	c := &Conn{
 		ep: ep, id: ep.nextID(), raw: nc, nc: nc, name: nc.RemoteAddr().String(),
 		remote: sockets.AddrPort(nc.RemoteAddr()), local: sockets.AddrPort(nc.LocalAddr()),
-		streams: make([]Stream, ep.routes.streams), lastRead: ep.now(),
+		streams: make([]Stream, ep.routes.streams), stagers: make([]StagingStream, ep.routes.streams), lastRead: ep.now(),
 	}
 	c.lastWrite.Store(int64(c.lastRead))
-	c.in.max, c.in.room = ep.maxFrame, ep.room
-	c.w.c = c
+	c.in = newFrameBuffer(ep.maxFrame, ep.budget)
+	c.staging = ep.budget.Lease(membudget.Staging)
+	c.w = Writer{c: c, spare: ep.budget.Lease(membudget.Spare), lease: ep.budget.Lease(membudget.Output)}
+	if c.out.limit = queueMax; ep.budget != nil {
+		c.out.limit = serverQueueMax
+	}
 	c.ctx, c.cancel = context.WithCancelCause(ep.ctx)
 	return c
 }
@@ -143,7 +151,12 @@ func (c *Conn) Reply(req, resp *protocol.Command) error {
 		return nil
 	}
 	frame := answerTo(req, resp)
-	err := c.sendFrame(context.Background(), &frame, nil, inline)
+	var err error
+	if c.ep.budget != nil && len(frame.Body) > membudget.Allowance {
+		err = c.replyLarge(&frame)
+	} else {
+		err = c.sendFrame(context.Background(), &frame, nil, inline)
+	}
 	if errors.Is(err, ErrTooLarge) {
 		frame = answerTo(req, &protocol.Command{Code: int32(protocol.SystemError), Remark: "the answer: " + err.Error()})
 		err = c.sendFrame(context.Background(), &frame, nil, inline)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -64,17 +65,22 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 
 // spawn handles a request on a goroutine of its own, if there is a place for it.
 func (c *Conn) spawn(rt *route, req *protocol.Command, size int) {
-	if busy := c.enter(rt, size); busy != nil {
+	lease, ok := c.leaseCopy(req, size)
+	if !ok {
+		return
+	}
+	defer lease.Release()
+	if busy := c.enter(rt); busy != nil {
 		c.refuse(req, busy.Code, busy.Remark)
 		return
 	}
 	if !c.tasks.enter() {
-		c.leave(rt, size)
+		c.leave(rt)
 		c.handling.Add(-1)
 		c.turnAway(req)
 		return
 	}
-	go c.handle(rt, req.Clone(), size)
+	go c.handle(rt, req.Clone(), lease.Move())
 }
 
 // refuse answers on the reader, with no more than a code and a reason.
@@ -107,6 +113,13 @@ func (c *Conn) streamRequest(rt *route, req *protocol.Command) {
 	if s == nil {
 		s = rt.factory.New(c)
 		c.streams[rt.stream] = s
+		c.stagers[rt.stream], _ = s.(StagingStream)
+	}
+	if stager := c.stagers[rt.stream]; stager != nil {
+		if !c.leaseStaging(req, stager.StagingSize(req)) {
+			return
+		}
+		before = len(c.w.Buf)
 	}
 	c.touch(rt.stream)
 	s.Request(req, &c.w)
@@ -124,13 +137,29 @@ func (c *Conn) touch(stream int) {
 // flushBurst lets the streams append what they owe and writes all answers with
 // one write.
 func (c *Conn) flushBurst() error {
+	if err := c.flushStreams(); err != nil {
+		return err
+	}
+	if c.in.large != nil && c.in.r == c.in.w {
+		c.in.endLarge()
+		c.cmd = protocol.Command{} // it points into the frame
+	}
+	return c.w.Drain()
+}
+
+// flushStreams collects the responses of the burst and releases its staging memory, which must not
+// wait for a slow peer.
+func (c *Conn) flushStreams() error {
 	for _, i := range c.touched {
 		if err := c.flushStream(c.streams[i]); err != nil {
 			return err
 		}
 	}
 	c.touched = c.touched[:0]
-	return c.w.Drain()
+	c.w.cover()
+	c.staging.Release()
+	c.staged = 0
+	return nil
 }
 
 // flushStream cannot know which answers a panic swallowed, so it ends the
@@ -147,11 +176,12 @@ func (c *Conn) flushStream(s Stream) (err error) {
 }
 
 // handle runs a handler on its own goroutine and sends the answer.
-func (c *Conn) handle(rt *route, req *protocol.Command, size int) {
+func (c *Conn) handle(rt *route, req *protocol.Command, lease membudget.Lease) {
 	defer c.tasks.leave()
 	defer c.handling.Add(-1)
 	resp := c.answer(rt, req)
-	c.leave(rt, size)
+	c.leave(rt)
+	lease.Release()
 	if resp != nil { // what is left of the request while a slow peer takes its time
 		if err := c.Reply(&protocol.Command{Opaque: req.Opaque, Coding: req.Coding, Flag: req.Flag}, resp); err != nil {
 			c.ep.log.Debug("answer lost", "remote", c.name, "code", rt.code, "reason", err)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
 )
 
@@ -27,7 +28,7 @@ type endpoint struct {
 	maxFrame     int
 	maxCalls     int64
 	maxWaiting   int64
-	room         *bulkRoom // of large read buffers; nil for a client
+	budget       *membudget.Budget // nil for a client
 	idleTimeout  time.Duration
 	writeTimeout time.Duration
 	onClose      func(*Conn)
@@ -36,7 +37,6 @@ type endpoint struct {
 	leaving  atomic.Bool  // a server takes no more connections
 	stopping atomic.Bool  // requests are turned away
 	calls    atomic.Int64 // under way in handlers with their own goroutine
-	held     atomic.Int64 // bytes of their requests
 	waiting  atomic.Int64
 
 	epoch  time.Time
@@ -50,6 +50,14 @@ func (ep *endpoint) now() time.Duration { return time.Since(ep.epoch) }
 // nextID is unique in the process without shared state: a random upper half for
 // each endpoint, a counter below it.
 func (ep *endpoint) nextID() uint64 { return ep.idBase | ep.ids.Add(1) }
+
+// checkFrame returns ErrTooLarge for a frame of size bytes that no peer would accept.
+func (ep *endpoint) checkFrame(size int) error {
+	if size > ep.maxFrame {
+		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, ep.maxFrame)
+	}
+	return nil
+}
 
 type limits struct {
 	maxFrame, maxCalls, maxWaiting int

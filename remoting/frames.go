@@ -3,6 +3,9 @@ package remoting
 import (
 	"encoding/binary"
 	"fmt"
+	"math/bits"
+
+	"github.com/sluicemq/sluice/internal/membudget"
 )
 
 // A frameBuffer holds what one connection has received and not yet handled.
@@ -10,38 +13,55 @@ import (
 //	0 ──────── r ─────────────────── w ──────── len(buf)
 //	 handled   │ frames, maybe half   │ room for the next read
 //
-// Its memory follows bytes received: it doubles only when it is full, whatever
-// length a frame declares.
+// The buffer doubles only when it is full, whatever length a frame declares. On a server it grows
+// to readMax at most, and only while the budget has spare memory. A frame that does not fit then is
+// a large frame: it is read into a leased buffer of its own, which is returned once it is handled.
 type frameBuffer struct {
 	buf   []byte
 	r, w  int
 	max   int   // largest frame, the length word included
 	total int64 // bytes ever received
 
-	room    *bulkRoom // nil: without a limit
-	charged int64     // what this buffer takes of room
-
 	filled bool // the last read left no room: there may be more to get at once
 	calm   int  // bursts in a row that needed no buffer above readMax
+
+	budget   *membudget.Budget // nil: no limit
+	spare    membudget.Lease   // for the connection's own buffer
+	lease    membudget.Lease   // for a large frame
+	large    *membudget.Buffer // buf is in it; nil unless a large frame is being read or handled
+	own      []byte            // the connection's own buffer meanwhile
+	watchdog *membudget.Watchdog
 }
 
-// prepare makes room for a read. It returns false when the buffer would have to
-// grow and may not.
+func newFrameBuffer(maxFrame int, budget *membudget.Budget) frameBuffer {
+	return frameBuffer{max: maxFrame, budget: budget, spare: budget.Lease(membudget.Spare), lease: budget.Lease(membudget.Input)}
+}
+
+// prepare makes room for a read. It returns false if the buffer is full and may not grow; the
+// caller then leases the frame and calls beginLarge.
 func (b *frameBuffer) prepare() bool {
-	n := copy(b.buf, b.buf[b.r:b.w])
-	b.r, b.w = 0, n
+	if b.large != nil {
+		return true
+	}
+	burst := b.w
+	if b.r > 0 {
+		b.r, b.w = 0, copy(b.buf, b.buf[b.r:b.w])
+	}
 	switch {
 	case len(b.buf) == 0:
 		b.buf = make([]byte, readStart)
 	case b.w == len(b.buf):
-		if !b.resize(min(2*len(b.buf), b.max)) {
+		size := min(2*len(b.buf), b.max)
+		if b.budget != nil && size > readMax || !b.resize(size) {
 			return false
 		}
 	case b.filled && len(b.buf) < readMax:
 		b.resize(2 * len(b.buf))
+	case len(b.buf) > readStart && burst <= len(b.buf)/4 && b.spare.Scarce():
+		b.resize(max(readStart, 1<<bits.Len(uint(burst)))) // busier connections need it
 	case len(b.buf) > readMax && b.w <= readMax/2:
 		// A large frame has passed. Keep its memory while such frames are usual.
-		if b.calm++; b.calm > 64 || b.crowded() {
+		if b.calm++; b.calm > 64 {
 			b.resize(readMax)
 		}
 	}
@@ -52,7 +72,7 @@ func (b *frameBuffer) prepare() bool {
 }
 
 func (b *frameBuffer) resize(size int) bool {
-	if !b.charge(size) {
+	if !b.spare.TryResize(size - readStart) {
 		return false
 	}
 	buf := make([]byte, size)
@@ -61,20 +81,52 @@ func (b *frameBuffer) resize(size int) bool {
 	return true
 }
 
+// frameSize returns the bytes of the incomplete frame that fills the buffer. next has checked them.
+func (b *frameBuffer) frameSize() int { return 4 + int(binary.BigEndian.Uint32(b.buf)) }
+
+// beginLarge moves the incomplete frame into a buffer that ends with it.
+func (b *frameBuffer) beginLarge(evict func(error)) {
+	size := b.frameSize()
+	b.large, b.own = b.budget.Buffer(size), b.buf
+	b.buf = b.large.Bytes[:size]
+	copy(b.buf, b.own)
+	b.watchdog = b.lease.Watch(evict)
+}
+
+// endLarge returns the memory of a large frame, if there is one.
+func (b *frameBuffer) endLarge() {
+	if b.large == nil {
+		return
+	}
+	b.watchdog.Stop()
+	b.budget.Recycle(b.large)
+	b.lease.Release()
+	b.buf, b.r, b.w, b.filled = b.own, 0, 0, false
+	b.large, b.own, b.watchdog = nil, nil, nil
+}
+
 // received counts n bytes that were read behind w.
 func (b *frameBuffer) received(n int) {
 	b.w += n
 	b.total += int64(n)
 	b.filled = b.w == len(b.buf)
+	if b.watchdog.Progress(n); b.filled {
+		b.watchdog.Stop()
+	}
 }
 
 // shrink gives an idle connection a small buffer. A frame that has begun to
 // arrive keeps what it has.
 func (b *frameBuffer) shrink() {
-	if b.r == b.w {
-		b.charge(readStart)
+	switch {
+	case b.large != nil:
+		b.own = make([]byte, readStart)
+	case b.r == b.w:
 		b.buf, b.r, b.w, b.filled = make([]byte, readStart), 0, 0, false
+	default:
+		return
 	}
+	b.spare.Release()
 }
 
 // next returns the next whole frame without its length word, nil when more bytes

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -25,16 +26,18 @@ type outbox struct {
 	writing  bool   // somebody writes and will look at the queue again
 	accepted uint64
 	handed   uint64
-	err      error         // set when the connection has failed
-	room     chan struct{} // closed when the queue is taken; nil when nobody waits for that
-	bulky    atomic.Bool   // it keeps large buffers, which an idle connection need not
+	err      error           // set when the connection has failed
+	room     chan struct{}   // closed when the queue is taken; nil when nobody waits for that
+	limit    int             // bytes in the queue from which senders wait
+	turns    []chan struct{} // senders of large frames that wait to become the writer
+	bulky    atomic.Bool     // it keeps large buffers, which an idle connection need not
 }
 
 // lockWithRoom returns with the lock held, once the queue has room. The wait ends
 // in any case: a peer that takes nothing is cut by the write time-out.
 func (o *outbox) lockWithRoom(ctx context.Context) error {
 	o.mu.Lock()
-	for o.err == nil && len(o.queue) > queueMax {
+	for o.err == nil && len(o.queue) > o.limit {
 		if o.room == nil {
 			o.room = make(chan struct{})
 		}
@@ -81,6 +84,10 @@ func (o *outbox) close(err error) bool {
 	}
 	o.err = err
 	o.queue, o.spare = nil, nil
+	for _, turn := range o.turns {
+		close(turn)
+	}
+	o.turns = nil
 	o.signalRoomLocked()
 	return true
 }
@@ -127,10 +134,10 @@ func (c *Conn) sendFrame(ctx context.Context, frame *protocol.Command, p *call, 
 	before := len(c.out.queue)
 	c.out.queue = frame.AppendTo(c.out.queue)
 	size := len(c.out.queue) - before
-	if size > c.ep.maxFrame {
+	if err := c.ep.checkFrame(size); err != nil {
 		c.out.queue = c.out.queue[:before]
 		c.out.mu.Unlock()
-		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, c.ep.maxFrame)
+		return err
 	}
 	if p != nil {
 		p.start = c.out.accepted
@@ -247,8 +254,8 @@ func (c *Conn) rewind(buf []byte) bool {
 	if c.out.err != nil {
 		return false
 	}
-	keep := keepQueue
-	if c.ep.room == nil { // a client has few connections, and may keep one of them full
+	keep := membudget.Allowance
+	if c.ep.budget == nil { // a client has few connections, and may keep one of them full
 		keep = queueMax
 	}
 	if buf != nil && cap(buf) <= keep {
@@ -256,6 +263,11 @@ func (c *Conn) rewind(buf []byte) bool {
 		if cap(buf) > readStart {
 			c.out.bulky.Store(true)
 		}
+	}
+	if len(c.out.turns) > 0 { // that sender also writes the queue
+		close(c.out.turns[0])
+		c.out.turns = c.out.turns[1:]
+		return false
 	}
 	c.out.writing = len(c.out.queue) > 0
 	return c.out.writing

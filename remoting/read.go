@@ -7,6 +7,9 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // lingerTime is how long a connection that stops waits for the peer's end, so
@@ -23,6 +26,7 @@ func (c *Conn) run(upgrade func() error) {
 	if err == nil {
 		err = c.readLoop()
 	}
+	c.releaseMemory()
 	if errors.Is(err, errStopping) {
 		<-c.tasks.shut()
 		c.out.close(ErrClosed)
@@ -34,7 +38,6 @@ func (c *Conn) run(upgrade func() error) {
 	}
 	c.cancel(ErrClosed)
 	c.raw.Close()
-	c.in.charge(0)
 	c.failCalls()
 	<-c.tasks.shut()
 	if c.ep.onClose != nil {
@@ -65,7 +68,7 @@ func (c *Conn) readLoop() error {
 		frame, err := c.in.next()
 		if err == nil && frame != nil {
 			err = c.handleFrame(frame)
-			if err == nil && len(c.w.Buf) < burstMax {
+			if err == nil && len(c.w.Buf) < burstMax && c.w.borrowed == nil {
 				continue
 			}
 		}
@@ -88,7 +91,7 @@ func (c *Conn) readLoop() error {
 // fill waits for bytes and takes what there is.
 func (c *Conn) fill() error {
 	if !c.in.prepare() {
-		if err := c.awaitRoom(); err != nil {
+		if err := c.leaseFrame(); err != nil {
 			return err
 		}
 	}
@@ -128,6 +131,8 @@ func (c *Conn) rest() error {
 	if c.watched && now-c.lastRead >= shrinkAfter {
 		c.in.shrink()
 		c.w.Buf = nil
+		c.w.spare.Release()
+		c.cmd = protocol.Command{} // it points into the old buffer
 		c.out.trim()
 		c.watched = c.large()
 	}
@@ -181,7 +186,7 @@ func (c *Conn) logEnd() {
 	switch {
 	case errors.As(err, &bad):
 		c.ep.warn.Warn("connection closed: malformed input", "remote", c.name, "reason", bad.reason)
-	case errors.Is(err, errWriteStuck), errors.Is(err, errHandshake), errors.Is(err, errFlushPanic), errors.Is(err, errCrowded):
+	case errors.Is(err, errWriteStuck), errors.Is(err, errHandshake), errors.Is(err, errFlushPanic), errors.Is(err, membudget.ErrEvicted):
 		c.ep.warn.Warn("connection closed", "remote", c.name, "reason", err)
 	case errors.Is(err, io.EOF), errors.Is(err, ErrClosed), errors.Is(err, errIdle), errors.Is(err, syscall.ECONNRESET):
 		c.ep.log.Debug("connection closed", "remote", c.name, "reason", err)

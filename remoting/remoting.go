@@ -18,6 +18,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -86,21 +87,34 @@ type Guard interface {
 type Writer struct {
 	Buf []byte // Streams append whole frames
 	c   *Conn
+
+	spare    membudget.Lease   // for a buffer that is kept between bursts
+	lease    membudget.Lease   // of output, until the next Drain
+	borrowed *membudget.Buffer // Buf is in it; nil if Buf is the Writer's own
+	own      []byte            // the Writer's own buffer meanwhile
 }
 
 // Drain writes out what has been collected so far, for streams whose answers are
 // large. An error means that the connection is gone.
 func (w *Writer) Drain() error {
-	if len(w.Buf) == 0 {
-		return nil
-	}
-	err := w.c.sendBytes(w.Buf)
-	if cap(w.Buf) > keepWriter {
-		w.Buf = nil
-	} else {
-		w.Buf = w.Buf[:0]
-	}
+	w.cover()
+	err := w.send()
+	w.release()
 	return err
+}
+
+func (w *Writer) send() error {
+	switch {
+	case len(w.Buf) == 0:
+		return nil
+	case w.c.ep.budget == nil || len(w.Buf) <= membudget.Allowance && w.lease.Size() == 0:
+		return w.c.sendBytes(w.Buf)
+	case w.lease.Size() == 0:
+		return w.c.writeInTurn(w.Buf, nil)
+	}
+	watchdog := w.lease.Watch(w.c.fail)
+	defer watchdog.Stop()
+	return w.c.writeInTurn(w.Buf, watchdog)
 }
 
 // Defaults of the options, after Apache's where it has them.
@@ -122,12 +136,13 @@ const (
 	readMax    = 256 << 10 // the most that one read asks for, unless a frame is larger
 	burstMax   = 256 << 10 // answers collected before an early flush
 	keepWriter = 512 << 10 // larger answer buffers are not reused
-	keepQueue  = 1 << 20   // larger queue buffers are not reused
 	queueMax   = 4 << 20   // frames that may wait for a slow peer; beyond, senders wait
 	writeChunk = 1 << 20   // what a peer must take within one write time-out
 
-	maxCallBytes = 256 << 20 // requests held by handlers with their own goroutine, over all connections
-	maxConnCalls = 1024      // requests of one connection that are handled or whose answers wait to be taken
+	serverQueueMax = 64 << 10 // a server's senders wait from here on, because it has many connections
+	watchedChunk   = 64 << 10 // bytes of one write whose progress a watchdog follows
+
+	maxConnCalls = 1024 // requests of one connection that are handled or whose answers wait to be taken
 )
 
 // shrinkAfter is how long a connection with large buffers may be silent

@@ -68,11 +68,11 @@ func (c *Conn) lookup(code protocol.RequestCode) *route {
 	return rt
 }
 
-// enter counts one more request of size bytes under way. Over a limit it counts nothing
+// enter counts one more request under way. Over a limit it counts nothing
 // and returns why.
-func (c *Conn) enter(rt *route, size int) *protocol.Error {
+func (c *Conn) enter(rt *route) *protocol.Error {
 	ep := c.ep
-	calls, held, running, own := ep.calls.Add(1), ep.held.Add(int64(size)), rt.running.Add(1), c.handling.Add(1)
+	calls, running, own := ep.calls.Add(1), rt.running.Add(1), c.handling.Add(1)
 	var busy *protocol.Error
 	switch {
 	case own > maxConnCalls:
@@ -81,20 +81,17 @@ func (c *Conn) enter(rt *route, size int) *protocol.Error {
 		busy = protocol.Busy("%d requests of %v are under way, as many as may; try again in a second", rt.limit, rt.code)
 	case calls > ep.maxCalls:
 		busy = protocol.Busy("%d requests are under way, as many as may; try again in a second", ep.maxCalls)
-	case held > maxCallBytes:
-		busy = protocol.Busy("requests of %d bytes are under way, as many as may; try again in a second", int64(maxCallBytes))
 	default:
 		return nil
 	}
-	c.leave(rt, size)
+	c.leave(rt)
 	c.handling.Add(-1)
 	return busy
 }
 
 // leave gives back the places of a request that has been handled. That of its connection
 // is kept until the answer is taken: who does not read gets no more done.
-func (c *Conn) leave(rt *route, size int) {
+func (c *Conn) leave(rt *route) {
 	rt.running.Add(-1)
-	c.ep.held.Add(-int64(size))
 	c.ep.calls.Add(-1)
 }

@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -46,9 +46,12 @@ type ServerOptions struct {
 	MaxCalls   int // requests handled at once by handlers with their own goroutine
 	MaxWaiting int // goroutines of Conn.Go at once
 	MaxConns   int
-	// MaxBulk is what read buffers above 256 KiB take together, in bytes; frames
-	// that need more wait. The default is the memory limit of the Go runtime.
+	// MaxBulk is the bytes that large frames take together; further ones wait. A frame that is
+	// larger is read alone. The default is 14 MiB. It is ignored if Budget is set.
 	MaxBulk int64
+	// Budget is the memory that the server shares with the rest of its process. Nil gives the server
+	// a budget of its own.
+	Budget *membudget.Budget
 
 	// Guard (may be nil: everything is served) makes the Guard of each connection.
 	Guard func(*Conn) Guard
@@ -87,7 +90,14 @@ func NewServer(o ServerOptions, t Table) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	ep.room = &bulkRoom{limit: orDefault(o.MaxBulk, debug.SetMemoryLimit(-1))}
+	switch {
+	case o.Budget != nil:
+		ep.budget = o.Budget
+	case o.MaxBulk > 0:
+		ep.budget = membudget.WithInput(o.MaxBulk)
+	default:
+		ep.budget = membudget.New(membudget.Default)
+	}
 	listeners := o.Listeners
 	if o.Listen != "" || len(listeners) == 0 {
 		l, err := sockets.OrSystem(o.Network).Listen(o.Listen)
@@ -212,7 +222,7 @@ func (s *Server) upgrade(c *Conn) error {
 		return nil
 	}
 	t := tls.Server(&replayConn{Conn: c.raw, head: slices.Clone(c.in.buf[:c.in.w])}, s.o.TLS)
-	c.in = frameBuffer{max: c.in.max, room: c.in.room}
+	c.in = newFrameBuffer(c.in.max, c.in.budget)
 	ctx, cancel := context.WithTimeout(c.ctx, s.o.HandshakeTimeout)
 	defer cancel()
 	if err := t.HandshakeContext(ctx); err != nil {

@@ -92,7 +92,7 @@ func (s *Sidecar) openHTTP(o Options) {
 	}
 	s.http = web.New(web.Options{
 		Path: s.ingest, Listeners: s.listeners.http, TLS: o.HTTP.TLS, Farewell: o.farewell(),
-		MaxBody: o.HTTP.MaxBody, MaxMessage: o.MaxMessage, Logger: o.Logger,
+		MaxBody: o.HTTP.MaxBody, MaxMessage: o.MaxMessage, Budget: o.Budget, Logger: o.Logger,
 		Health: http.HandlerFunc(s.monitor.ServeHealth), Ready: http.HandlerFunc(s.monitor.ServeReady),
 		Status: http.HandlerFunc(s.monitor.ServeStatus), Metrics: s.monitor.Metrics(),
 	})

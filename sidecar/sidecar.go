@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -51,6 +52,7 @@ type Options struct {
 	DeadLetters   deadletters.Settings
 	Downlinks     downlink.Settings // their senders and back-off are taken from Upstreams
 	Access        *access.Control   // who may do what at the RocketMQ door; nil: see broker.Options
+	Budget        *membudget.Budget // memory that the inputs share with the rest of the process; nil: a budget of their own
 	Logger        *slog.Logger
 	FS            segment.FS // of the files in Dir; nil: the operating system's
 }
@@ -97,6 +99,9 @@ func (o *Options) setDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.Budget == nil {
+		o.Budget = membudget.New(membudget.Default)
+	}
 	if o.Name == "" {
 		o.Name = "sluice"
 	}
@@ -141,7 +146,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
 		Screen: ingest.Screen, TraceTopic: true, UpdateTopics: s.topics.update,
-		AutoQueues: queues.forTopic, Access: o.Access, Logger: o.Logger, Routes: door.routes(),
+		AutoQueues: queues.forTopic, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels,
 	}, sp)
 	if err != nil {
@@ -168,7 +173,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
-	s.openStatus(sp)
+	s.openStatus(sp, o.Budget)
 	s.openHTTP(o)
 	return s, nil
 }

@@ -1,11 +1,12 @@
 package sidecar
 
 import (
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
 )
 
-func (s *Sidecar) openStatus(sp *spool.Spool) {
+func (s *Sidecar) openStatus(sp *spool.Spool, budget *membudget.Budget) {
 	s.monitor = status.New(status.Sources{
 		Edge: s.edge.ID(), Spool: sp, Lanes: s.lanes, Totals: s.engine.Totals,
 		Streams:     s.streams.Status,
@@ -13,6 +14,7 @@ func (s *Sidecar) openStatus(sp *spool.Spool) {
 		Delayed:     s.delayStatus,
 		Doors:       s.ingest.Status,
 		Unrouted:    s.topics.unrouted.list,
+		Memory:      budget.Usage,
 		Downlinks:   s.downlinks.Status,
 	})
 }

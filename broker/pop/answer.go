@@ -35,6 +35,12 @@ func (t *taker) appendAnswer(dst []byte, coding protocol.Coding, opaque int32, c
 	return f.End(t.appendBody(f.BeginBody()))
 }
 
+// responseSize estimates the bytes of appendAnswer. A retried message gains a handle.
+func (t *taker) responseSize() int {
+	const header, perMessage = 512, 256
+	return header + t.bytes + t.count*perMessage
+}
+
 func (t *taker) appendBody(body []byte) []byte {
 	for i := range t.taken[:t.used] {
 		k := &t.taken[i]

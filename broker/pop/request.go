@@ -145,8 +145,9 @@ func (s *stream) popMessages(req *protocol.Command, w *remoting.Writer) {
 			return
 		}
 	}
+	s.passOn(t, &s.want) // first, because Reserve may wait
+	w.Reserve(t.responseSize())
 	w.Buf = t.appendAnswer(w.Buf, req.Coding, req.Opaque, code)
-	s.passOn(t, &s.want)
 }
 
 // read reads what a pop wants.
@@ -236,6 +237,7 @@ func (s *stream) peek(req *protocol.Command, w *remoting.Writer) {
 	if t.used == 0 {
 		code = protocol.PullNotFound
 	}
+	w.Reserve(t.responseSize())
 	w.Buf = t.appendAnswer(w.Buf, req.Coding, req.Opaque, code)
 }
 

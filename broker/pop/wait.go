@@ -168,7 +168,7 @@ func (s *Service) lookForMessages(w *waiter, last bool) {
 	}
 	s.passOn(t, &w.want) // the others do not wait for this one's client
 	// An answer that is lost leaves the messages hidden for their time.
-	_ = w.conn.Write(func(dst []byte) []byte { return t.appendAnswer(dst, w.coding, w.opaque, code) })
+	_ = w.conn.WriteSized(t.responseSize(), func(dst []byte) []byte { return t.appendAnswer(dst, w.coding, w.opaque, code) })
 }
 
 // passOn wakes the next in the line, and the next who waits to be told, when messages are

@@ -8,26 +8,44 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/membudget"
 )
 
 // baseMemoryLimit keeps all anonymous memory below 96 MB under load. Stored messages are read from
 // mapped files, which do not count.
 const baseMemoryLimit = 84 << 20
 
-// limitMemory manages the Go runtime's soft memory limit until restore is called. It does nothing if
-// GOMEMLIMIT is set. The limit always has space for 16 messages of the maximum size.
-func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (restore func()) {
+// memoryFloor returns the least memory limit of a process. It has space for 16 messages of the
+// maximum size.
+func memoryFloor(c *configs.Config) int64 {
+	return max(baseMemoryLimit, 16*int64(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)))
+}
+
+// budgetSize returns the part of a memory limit that requests in flight may take. The rest is for
+// tables, forwarding, goroutine stacks and garbage.
+func budgetSize(limit int64) int64 {
+	const least, most = membudget.Default / 2, 16 << 30
+	return min(max(limit/7*4, least), most)
+}
+
+// limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
+// budget that fits it. If GOMEMLIMIT is set, the limit stays and the budget follows it.
+func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budget *membudget.Budget, restore func()) {
 	if _, set := lookupEnv("GOMEMLIMIT"); set {
-		return func() {}
+		return membudget.New(budgetSize(debug.SetMemoryLimit(-1))), func() {}
 	}
-	floor := max(baseMemoryLimit, 16*int64(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)))
+	floor := memoryFloor(c)
+	budget = membudget.New(budgetSize(floor))
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
 	if slices.Equal(c.Roles, []string{"sidecar"}) {
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
-	stop := afterEachGC(func() { debug.SetMemoryLimit(limit(floor, liveMemory())) })
-	return func() {
+	stop := afterEachGC(func() {
+		// Requests in flight are bounded and pass, so they get no headroom.
+		debug.SetMemoryLimit(limit(floor, max(liveMemory()-budget.Used(), 0)))
+	})
+	return budget, func() {
 		stop()
 		debug.SetMemoryLimit(previous)
 	}

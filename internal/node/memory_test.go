@@ -14,7 +14,8 @@ func TestMemoryLimit(t *testing.T) {
 	limit := func(maxMessage configs.Size, inEnvironment bool) int64 {
 		var c configs.Config
 		c.Sidecar.MaxMessage = maxMessage
-		defer limitMemory(&c, func(string) (string, bool) { return "1GiB", inEnvironment })()
+		_, restore := limitMemory(&c, func(string) (string, bool) { return "1GiB", inEnvironment })
+		defer restore()
 		return debug.SetMemoryLimit(-1)
 	}
 	if got := limit(4<<20, true); got != before {

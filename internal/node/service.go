@@ -25,7 +25,9 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	if err != nil {
 		return err
 	}
-	defer limitMemory(n.Config(), os.LookupEnv)()
+	budget, restoreLimit := limitMemory(n.Config(), os.LookupEnv)
+	defer restoreLimit()
+	n.budget = budget
 	systemd := newNotifier(n.log)
 	stopExtending := systemd.extendStartTimeout()
 	err = n.openWithInheritedSockets()

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	mochi "github.com/mochi-mqtt/server/v2"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sockets"
@@ -41,8 +41,9 @@ type Options struct {
 	Ingest  Ingest
 	Topics  Topics // needed for Feeds
 	Sockets *sockets.Set
-	Dir     string     // for the retained messages; it exists
-	FS      segment.FS // default the operating system's
+	Budget  *membudget.Budget // memory that messages share with the other inputs; nil: a budget of the door's own
+	Dir     string            // for the retained messages; it exists
+	FS      segment.FS        // default the operating system's
 	Logger  *slog.Logger
 }
 
@@ -68,6 +69,9 @@ type Topics interface {
 func (o *Options) setDefaults() {
 	o.MaxPacket, o.MaxConnections = cmp.Or(o.MaxPacket, 1<<20), cmp.Or(o.MaxConnections, 1024)
 	o.MaxRetained, o.MaxQueued = cmp.Or(o.MaxRetained, 8<<20), cmp.Or(o.MaxQueued, 32<<20)
+	if o.Budget == nil {
+		o.Budget = membudget.New(membudget.Default)
+	}
 	o.SessionExpiry = cmp.Or(o.SessionExpiry, 72*time.Hour)
 	o.FS, o.Logger = cmp.Or(o.FS, segment.OS()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 }
@@ -78,7 +82,6 @@ type Door struct {
 	settings atomic.Pointer[Settings]
 	listener net.Listener
 	server   *mochi.Server
-	room     *semaphore.Weighted // of the inboxes
 	queued   queued
 	sessions sessions
 	retained *retained
@@ -97,7 +100,7 @@ func New(o Options) (*Door, error) {
 	o.setDefaults()
 	d := &Door{
 		o: o, log: o.Logger, warnings: rate.NewLimiter(rate.Every(10*time.Second), 5), mark: rand.Text()[:10],
-		room: semaphore.NewWeighted(int64(max(sharedRoom, o.MaxPacket+overhead))), queued: queued{limit: int64(o.MaxQueued)},
+		queued:   queued{limit: int64(o.MaxQueued)},
 		sessions: sessions{latest: map[string]*tenancy{}, served: map[string]subscriber{}, absent: map[*tenancy]time.Time{}},
 	}
 	err := o.Settings.Check()
@@ -156,7 +159,7 @@ func (d *Door) serve(ctx context.Context, conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	c := &connection{Conn: conn, socket: conn, door: d, client: ingest.ClientOf(conn), inbox: newInbox(d.room), aliases: map[uint16]string{}}
+	c := &connection{Conn: conn, socket: conn, door: d, client: ingest.ClientOf(conn), inbox: newInbox(d.o.Budget), aliases: map[uint16]string{}}
 	if d.o.TLS != nil {
 		c.Conn = tls.Server(conn, d.o.TLS)
 	}

@@ -68,7 +68,7 @@ func (s *site) start(overPipes bool) {
 	s.t.Cleanup(func() {
 		running.Wait()
 		left := len(door.sessions.latest) + len(door.sessions.served) + len(door.sessions.absent) + door.server.Clients.Len()
-		if left > 0 || door.queued.bytes.Load() != 0 || door.filterBytes.Load() != 0 || !door.room.TryAcquire(sharedRoom) {
+		if left > 0 || door.queued.bytes.Load() != 0 || door.filterBytes.Load() != 0 || door.o.Budget.Used() != 0 {
 			s.t.Error("sessions or room are left over after the stop")
 		}
 	})

@@ -4,27 +4,27 @@ import (
 	"context"
 	"sync"
 
-	"golang.org/x/sync/semaphore"
+	"github.com/sluicemq/sluice/internal/membudget"
 )
 
 const (
-	ownRoom     = 8 << 10  // bytes that an inbox may always hold, whatever the others do
-	mostPending = 2 << 20  // bytes from which a connection is not read any more
-	sharedRoom  = 16 << 20 // bytes that all inboxes may hold beyond their own
-	overhead    = 512      // bytes that a message costs in memory beside its packet
+	ownRoom     = 8 << 10 // bytes that an inbox may always hold, whatever the others do
+	mostPending = 2 << 20 // bytes from which a connection is not read any more
+	overhead    = 512     // bytes that a message costs in memory beside its packet
 )
 
 // An arrival is a PUBLISH or a PUBREL that is not answered yet.
 type arrival struct {
 	publication
-	id         uint16
-	release    bool // it is a PUBREL
-	repeated   bool // it was stored before: QoS 2, sent again
-	dup        bool // the client says that it may have been
-	stored     bool
-	awaits     *receipt // it is stored, and short of its level
-	err        error    // why it is not stored
-	size, lent int      // bytes in the inbox, and those of them from the shared room
+	id       uint16
+	release  bool // it is a PUBREL
+	repeated bool // it was stored before: QoS 2, sent again
+	dup      bool // the client says that it may have been
+	stored   bool
+	awaits   *receipt        // it is stored, and short of its level
+	err      error           // why it is not stored
+	size     int             // bytes in the inbox
+	lease    membudget.Lease // empty while the inbox is within ownRoom
 }
 
 // due tells whether the arrival is yet to be stored.
@@ -32,7 +32,7 @@ func (a *arrival) due() bool { return !a.release && !a.repeated && !a.stored && 
 
 // An inbox collects what a connection brings while the burst before is being stored.
 type inbox struct {
-	shared *semaphore.Weighted
+	budget *membudget.Budget
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -41,27 +41,28 @@ type inbox struct {
 	closed  bool
 }
 
-func newInbox(shared *semaphore.Weighted) *inbox {
-	in := &inbox{shared: shared}
+func newInbox(budget *membudget.Budget) *inbox {
+	in := &inbox{budget: budget}
 	in.changed.L = &in.mu
 	return in
 }
 
 // add waits for room for a packet of so many bytes, and only then has it read. One goroutine calls it.
-func (in *inbox) add(ctx context.Context, size int, read func() (arrival, error)) error {
+func (in *inbox) add(ctx context.Context, size int, read func(membudget.Lease) (arrival, error)) error {
 	size += overhead
-	lent, ok := in.findRoom(size)
+	cost := 2 * size // the packet, and its record while it is stored
+	lease, ok := in.findRoom(size, cost)
 	if !ok {
-		if err := in.shared.Acquire(ctx, int64(lent)); err != nil {
+		if err := lease.Acquire(ctx, cost); err != nil {
 			return err
 		}
 	}
-	a, err := read()
+	a, err := read(lease)
 	if err != nil {
-		in.shared.Release(int64(lent))
+		lease.Release()
 		return err
 	}
-	a.size, a.lent = size, lent
+	a.size, a.lease = size, lease
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.waiting = append(in.waiting, a)
@@ -70,30 +71,32 @@ func (in *inbox) add(ctx context.Context, size int, read func() (arrival, error)
 	return nil
 }
 
-// findRoom waits while the inbox can make room by itself; ok is false when others have to.
-func (in *inbox) findRoom(size int) (lent int, ok bool) {
+// findRoom waits while the inbox can make room by itself. If ok is false, the inbox is empty and
+// the caller must acquire the lease. Reading ahead takes only spare memory, so that a client that
+// is over its rate limit does not make other inputs wait.
+func (in *inbox) findRoom(size, cost int) (lease membudget.Lease, ok bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for in.bytes+size > ownRoom {
 		if in.bytes == 0 {
-			return size, false
+			return in.budget.Lease(membudget.Input), false
 		}
-		if in.bytes < mostPending && in.shared.TryAcquire(int64(size)) {
-			return size, true
+		if lease = in.budget.Lease(membudget.Spare); in.bytes < mostPending && lease.TryGrow(cost) {
+			break
 		}
 		in.changed.Wait()
 	}
-	return 0, true
+	return lease, true
 }
 
 // next takes back the burst that is answered, and waits for another. It is empty at the end.
 func (in *inbox) next(answered []arrival) []arrival {
-	size, lent := 0, 0
+	size := 0
 	for i := range answered {
-		size, lent = size+answered[i].size, lent+answered[i].lent
+		size += answered[i].size
+		answered[i].lease.Release()
 	}
 	clear(answered)
-	in.shared.Release(int64(lent))
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.bytes -= size

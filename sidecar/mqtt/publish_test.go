@@ -184,7 +184,7 @@ func TestStuckStoreBoundsWhatIsReadAndDoesNotHoldUpAStop(t *testing.T) {
 		p, read := s.connect(4, "p", withWill("state", "gone", 0)), 0
 		began := time.Now()
 		must(t, p.SetWriteDeadline(began.Add(time.Second)))
-		for ; time.Since(began) == 0 && read < sharedRoom; read += 100_000 {
+		for ; time.Since(began) == 0 && read < 8*mostPending; read += 100_000 {
 			p.publish(1, 1, "t", strings.Repeat("x", 100_000))
 		}
 		if s.stop(); read > mostPending+200_000 || time.Since(began) > 6*time.Second {

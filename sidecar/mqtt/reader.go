@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
+
+	"github.com/sluicemq/sluice/internal/membudget"
 )
 
 const (
@@ -43,7 +45,7 @@ func (c *connection) readPacket() error {
 	case header.Remaining > mostControl:
 		return packets.ErrPacketTooLarge
 	}
-	body, err := c.readBody(header.Remaining)
+	body, err := c.readBody(header.Remaining, membudget.Lease{})
 	if err != nil {
 		return err
 	}
@@ -80,7 +82,7 @@ func (c *connection) readHeader() (header packets.FixedHeader, err error) {
 }
 
 // readBody returns bytes that are never written again: mochi's decoder makes strings of them.
-func (c *connection) readBody(n int) ([]byte, error) {
+func (c *connection) readBody(n int, lease membudget.Lease) ([]byte, error) {
 	if c.established {
 		if err := c.expect(n, packetWithin); err != nil {
 			return nil, err
@@ -95,7 +97,13 @@ func (c *connection) readBody(n int) ([]byte, error) {
 		}
 		body, c.slab = c.slab[:n:n], c.slab[n:]
 	}
-	_, err := io.ReadFull(c.in, body)
+	var in io.Reader = c.in
+	if c.in.Buffered() < n {
+		watchdog := lease.Watch(c.hangUp)
+		defer watchdog.Stop()
+		in = watchdog.Reader(in)
+	}
+	_, err := io.ReadFull(in, body)
 	return body, err
 }
 
@@ -118,8 +126,8 @@ func (c *connection) readPublish(header packets.FixedHeader) error {
 		c.door.warn("MQTT packet is over max_packet", "client", c.attached.ID, "bytes", header.Remaining)
 		return packets.ErrPacketTooLarge
 	}
-	return c.inbox.add(c.reading, header.Remaining, func() (arrival, error) {
-		body, err := c.readBody(header.Remaining)
+	return c.inbox.add(c.reading, header.Remaining, func(lease membudget.Lease) (arrival, error) {
+		body, err := c.readBody(header.Remaining, lease)
 		if err != nil {
 			return arrival{}, err
 		}
@@ -162,7 +170,7 @@ func (c *connection) takeAck(kind byte, body []byte) error {
 	id, refused := uint16(body[0])<<8|uint16(body[1]), len(body) > 2 && body[2] >= packets.ErrUnspecifiedError.Code
 	switch {
 	case kind == packets.Pubrel:
-		return c.inbox.add(c.reading, 0, func() (arrival, error) { return arrival{id: id, release: true}, nil })
+		return c.inbox.add(c.reading, 0, func(membudget.Lease) (arrival, error) { return arrival{id: id, release: true}, nil })
 	case kind == packets.Pubrec && !refused:
 		c.tenancy.session.outbox.received(id)
 		var release bytes.Buffer

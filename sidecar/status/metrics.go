@@ -27,6 +27,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	s.deadLetters(r)
 	s.delayed(r.Delayed)
 	s.doors(r)
+	s.memory(r)
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
 	}
@@ -197,6 +198,17 @@ func (s series) doors(r *Report) {
 				at.with("cause", cause).count("door_dropped_total", n, "What the door could not store or deliver.")
 			}
 		}
+	}
+}
+
+func (s series) memory(r *Report) {
+	for _, u := range r.Memory {
+		of := s.with("share", u.Share)
+		of.count("memory_limit_bytes", u.Limit, "Size of this share of the memory budget.")
+		of.count("memory_used_bytes", u.Used, "Bytes of the share that requests and connections hold.")
+		of.count("memory_waiting_requests", int64(u.Waiting), "Requests that wait for memory now.")
+		of.count("memory_waits_total", u.Waits, "Requests that have had to wait for memory.")
+		of.count("memory_evictions_total", u.Evictions, "Connections closed because they stalled while others waited for their memory.")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -39,6 +40,7 @@ type Sources struct {
 	Doors       func() []ingest.DoorStatus
 	Downlinks   func() []downlink.Status
 	Unrouted    func() []UnroutedTopic
+	Memory      func() []membudget.Usage
 }
 
 func ask[T any](source func() T) (answer T) {
@@ -148,6 +150,7 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
 		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: sumUnrouted(ask(m.from.Unrouted)),
+		Memory: ask(m.from.Memory),
 		Spool: Spool{
 			Writable: st.Refusing == nil, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 			UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -53,6 +54,7 @@ type Report struct {
 	Doors       []ingest.DoorStatus    `json:"doors"`
 	Downlinks   []downlink.Status      `json:"downlinks"`
 	Spool       Spool                  `json:"spool"`
+	Memory      []membudget.Usage      `json:"memory,omitempty"` // the shares of the process's memory budget
 }
 
 // An Outlook sums up lanes, and says when they will have caught up.

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -46,6 +47,9 @@ type Options struct {
 	// whose answer tells them to connect anew.
 	Farewell time.Duration
 
+	// Budget is the memory that requests share with the other inputs. Nil: a budget of the door's own.
+	Budget *membudget.Budget
+
 	Health, Ready, Status, Metrics http.Handler // nil: not served
 	Logger                         *slog.Logger
 }
@@ -54,7 +58,6 @@ type Options struct {
 type Door struct {
 	o         Options
 	ingest    *ingest.Door
-	room      bodyRoom
 	crowd     crowd
 	followers atomic.Int64
 	unsent    atomic.Int64 // bytes of large events that their consumers have not taken yet
@@ -68,8 +71,11 @@ type Door struct {
 func New(o Options) *Door {
 	o.MaxBody, o.MaxMessage = cmp.Or(o.MaxBody, 16<<20), cmp.Or(o.MaxMessage, 4<<20)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.Budget == nil {
+		o.Budget = membudget.New(membudget.Default)
+	}
 	d := &Door{o: o, ingest: o.Path.Door(Name), open: context.Background()}
-	d.room.limit, d.crowd.most = max(2*o.MaxBody, minBodyRoom), remoting.DefaultMaxConns
+	d.crowd.most = remoting.DefaultMaxConns
 	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postMessages))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))

@@ -81,24 +81,6 @@ func TestRetryAfterIsWhatTheRateDemands(t *testing.T) {
 	})
 }
 
-// Who comes too much is told to send again, and is served when others are through.
-func TestBodiesUnderWayAreBounded(t *testing.T) {
-	d := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{})
-	text := strings.Repeat("0123456", 1<<20)[:4<<20] // passes all sizes of buffers, and fills the last
-	d.room.limit = int64(len(text)) + 2
-	other := body{room: &d.room}
-	if got, err := other.read(strings.NewReader(text), int64(len(text))); err != nil || string(got) != text {
-		t.Fatalf("%d of %d bytes: %v", len(got), len(text), err)
-	}
-	if w := post(d, "123"); w.Code != http.StatusTooManyRequests {
-		t.Errorf("beyond the room: %d %s", w.Code, w.Body)
-	}
-	other.giveBack()
-	if w := post(d, "123"); w.Code != http.StatusOK || d.room.used.Load() != 0 {
-		t.Errorf("alone: %d %s, and %d bytes stay taken", w.Code, w.Body, d.room.used.Load())
-	}
-}
-
 // between is a connection that has nothing but its addresses.
 type between struct {
 	net.Conn

@@ -19,15 +19,18 @@ func (d *Door) postMessages(w http.ResponseWriter, r *http.Request, c ingest.Cli
 	if err := d.ingest.MaySend(c, topic); err != nil { // before a stranger's body takes room
 		return err
 	}
-	b := body{room: &d.room}
-	defer b.giveBack()
-	text, err := b.read(http.MaxBytesReader(w, r.Body, d.o.MaxBody), d.o.MaxBody)
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	batch := kind == "application/x-ndjson" || kind == "application/ndjson"
+	b := newBody(d.o.Budget)
+	defer b.release()
+	text, err := b.read(w, r, d.o.MaxBody)
+	if err == nil {
+		err = b.stage(r.Context(), batch)
+	}
 	if err != nil {
 		w.Header().Set("Connection", "close") // the rest of the body is not waited for
 		return unread(err)
 	}
-	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	batch := kind == "application/x-ndjson" || kind == "application/ndjson"
 	messages, err := parse(r, text, batch)
 	if err != nil {
 		return protocol.Errorf(protocol.MessageIllegal, "%v", err)
@@ -40,6 +43,7 @@ func (d *Door) postMessages(w http.ResponseWriter, r *http.Request, c ingest.Cli
 	stored, err := d.ingest.Put(r.Context(), c, topic, messages)
 	d.partAtStop(w) // it may have begun meanwhile
 	if err == nil {
+		b.release() // the client may be slow to take the response
 		acknowledge(w, stored, batch)
 	}
 	return err
@@ -50,7 +54,7 @@ func unread(err error) error {
 	if over, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return tooLarge(fmt.Sprintf("the request body is over the limit of %d bytes", over.Limit))
 	}
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errNoMemory) || errors.Is(err, errTooSlow) {
 		return err
 	}
 	return protocol.Errorf(protocol.MessageIllegal, "the request body ended early: %v", err)

@@ -1,0 +1,132 @@
+// Package membudget bounds the memory that requests in flight take in one process.
+//
+// A Budget is divided into shares, one for each stage of a request:
+//
+//	socket ─▶ Input ─▶ Staging ─▶ Output ─▶ socket
+//
+// Two rules exclude deadlock. A goroutine waits for a share only while it holds nothing of that
+// share or of a later one. A request that is larger than its share gets the share to itself.
+// A holder that depends on a peer must run a Watchdog, so that a stalled peer cannot keep memory
+// that others wait for.
+package membudget
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+)
+
+// A Share is the part of a Budget that serves one purpose.
+type Share int
+
+// The shares, in the order in which they are acquired.
+const (
+	// Spare is for buffers that only make a connection faster. Nobody waits for it.
+	Spare Share = iota
+	// Input is for received requests.
+	Input
+	// Staging is for encoded records and their bookkeeping, until they are stored.
+	Staging
+	// Output is for responses, until the socket has accepted them.
+	Output
+	shares
+)
+
+// String returns the name of the share in status reports and metrics.
+func (s Share) String() string { return [shares]string{"spare", "input", "staging", "output"}[s] }
+
+// Sizes in bytes.
+const (
+	// Default is the budget of a process that holds 96 MB of anonymous memory.
+	Default = 48 << 20
+	// Allowance is what a request may take of each share without a lease, so that small requests
+	// neither wait nor touch shared state.
+	Allowance = 8 << 10
+	// smallRequest is the largest request that may use the reserve of a share. An ordinary pull
+	// response fits.
+	smallRequest = 320 << 10
+)
+
+// A Budget is safe for concurrent use. A nil *Budget has no limit.
+type Budget struct {
+	size    int64
+	shares  [shares]share
+	buffers bufferCache
+}
+
+// A share has two pools. Small requests that find main exhausted queue for reserve, so they never
+// wait behind large ones.
+type share struct {
+	mu            sync.Mutex
+	main, reserve pool
+	slow          int64 // bytes that slow peers keep while others wait; see Watchdog
+	waits         int64
+	evictions     atomic.Int64
+}
+
+// New returns a budget of size bytes.
+func New(size int64) *Budget {
+	b := &Budget{size: size}
+	for s, parts := range [shares]struct{ main, reserve int64 }{ // of 48
+		Spare: {6, 0}, Input: {14, 2}, Staging: {13, 2}, Output: {9, 2},
+	} {
+		b.shares[s].main.limit, b.shares[s].reserve.limit = size/48*parts.main, size/48*parts.reserve
+	}
+	return b
+}
+
+// WithInput returns a budget of the default size in which large requests share input bytes.
+func WithInput(input int64) *Budget {
+	b := New(Default)
+	b.size += input - b.shares[Input].main.limit
+	b.shares[Input].main.limit = input
+	return b
+}
+
+// CheckRequest returns an error if one request must not take size bytes even when it is alone.
+func (b *Budget) CheckRequest(size int) error {
+	if b == nil {
+		return nil
+	}
+	if limit := max(b.size, Default) / 3 * 4; int64(size) > limit {
+		return fmt.Errorf("the request needs %d bytes of memory and the limit for one request is %d; "+
+			"send fewer messages in a batch, or raise the server's GOMEMLIMIT", size, limit)
+	}
+	return nil
+}
+
+// Usage describes one share.
+type Usage struct {
+	Share     string `json:"share"`
+	Limit     int64  `json:"limit_bytes"`
+	Used      int64  `json:"used_bytes"` // above Limit while one oversized request has the share
+	Waiting   int    `json:"waiting"`    // requests that wait now
+	Waits     int64  `json:"waits"`      // requests that have had to wait
+	Evictions int64  `json:"evictions"`  // connections closed by a Watchdog
+}
+
+// Usage returns the state of each share, indexed by Share. It returns nil for a nil Budget.
+func (b *Budget) Usage() []Usage {
+	if b == nil {
+		return nil
+	}
+	all := make([]Usage, shares)
+	for i := range shares {
+		s := &b.shares[i]
+		s.mu.Lock()
+		all[i] = Usage{
+			Share: i.String(), Limit: s.main.limit + s.reserve.limit, Used: s.main.used + s.reserve.used,
+			Waiting: len(s.main.queue) + len(s.reserve.queue), Waits: s.waits, Evictions: s.evictions.Load(),
+		}
+		s.mu.Unlock()
+	}
+	return all
+}
+
+// Used returns the bytes that are leased now.
+func (b *Budget) Used() (sum int64) {
+	for _, u := range b.Usage() {
+		sum += u.Used
+	}
+	return sum
+}

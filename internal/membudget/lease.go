@@ -1,0 +1,127 @@
+package membudget
+
+import (
+	"context"
+	"runtime"
+)
+
+// A Lease is the bytes that one holder has of one share. It belongs to one goroutine at a time.
+// The zero value is a lease of a budget without a limit.
+type Lease struct {
+	share         *share
+	main, reserve int64
+}
+
+// Lease returns an empty lease of a share.
+func (b *Budget) Lease(s Share) Lease {
+	if b == nil {
+		return Lease{}
+	}
+	return Lease{share: &b.shares[s]}
+}
+
+// Size returns the bytes held.
+func (l *Lease) Size() int { return int(l.main + l.reserve) }
+
+// TryGrow adds size bytes if they are free and no earlier request waits for them.
+func (l *Lease) TryGrow(size int) bool {
+	s, n := l.share, int64(size)
+	if s == nil {
+		l.main += n
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.main.tryTake(n):
+		l.main += n
+	case l.main+l.reserve+n <= smallRequest && s.reserve.tryTake(n):
+		l.reserve += n
+	default:
+		return false
+	}
+	return true
+}
+
+// TryResize makes the lease size bytes. It returns false, and changes nothing, if the bytes are not
+// free. A scarce share is kept for leases of up to 32 KiB, so that it serves many holders.
+func (l *Lease) TryResize(size int) bool {
+	const smallLease = 32 << 10
+	if size <= l.Size() {
+		l.Shrink(size)
+		return true
+	}
+	return (size <= smallLease || !l.Scarce()) && l.TryGrow(size-l.Size())
+}
+
+// Scarce reports whether more than two thirds of the share are in use.
+func (l *Lease) Scarce() bool {
+	s := l.share
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.main.used > s.main.limit/3*2
+}
+
+// Acquire releases what the lease holds and then waits in turn for size bytes. It fails only if it
+// has to wait and ctx ends. The caller must hold nothing else of this share or of a later one.
+func (l *Lease) Acquire(ctx context.Context, size int) error {
+	if l.Release(); l.TryGrow(size) {
+		return nil
+	}
+	s := l.share
+	p, held := &s.main, &l.main
+	if size <= smallRequest {
+		p, held = &s.reserve, &l.reserve
+	}
+	s.mu.Lock()
+	s.waits++
+	w := &waiter{size: int64(size), ticket: s.waits, granted: make(chan struct{})}
+	p.queue = append(p.queue, w)
+	p.grant()
+	s.mu.Unlock()
+	select {
+	case <-w.granted:
+	case <-ctx.Done():
+		s.mu.Lock()
+		p.cancel(w)
+		s.mu.Unlock()
+		return context.Cause(ctx)
+	}
+	if *held = w.size; w.size > s.main.limit {
+		// The collector runs beside the program, too late for an allocation of this size: the
+		// garbage of the previous holder would still be resident.
+		runtime.GC()
+	}
+	return nil
+}
+
+// Shrink gives back all but size bytes.
+func (l *Lease) Shrink(size int) {
+	excess := l.main + l.reserve - int64(size)
+	if excess <= 0 {
+		return
+	}
+	reserve := min(excess, l.reserve)
+	main := excess - reserve
+	l.main, l.reserve = l.main-main, l.reserve-reserve
+	if s := l.share; s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.main.used, s.reserve.used = s.main.used-main, s.reserve.used-reserve
+		s.main.grant()
+		s.reserve.grant()
+	}
+}
+
+// Release gives back all bytes. The lease can be used again.
+func (l *Lease) Release() { l.Shrink(0) }
+
+// Move returns a lease with the bytes of l, and leaves l empty.
+func (l *Lease) Move() Lease {
+	moved := *l
+	l.main, l.reserve = 0, 0
+	return moved
+}

@@ -1,0 +1,215 @@
+package remoting
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// A StagingStream is a Stream whose requests take memory until Flush. A server leases that memory
+// from its budget before it calls Request. If none is free, it flushes the connection's burst and
+// stops reading until there is.
+type StagingStream interface {
+	Stream
+	// StagingSize returns an upper estimate of the bytes that req takes between Request and the end
+	// of Flush, apart from the frame itself.
+	StagingSize(req *protocol.Command) int
+}
+
+// leaseStaging adds size bytes to the burst. If it returns false, it has responded to req.
+func (c *Conn) leaseStaging(req *protocol.Command, size int) bool {
+	const step = 64 << 10 // so that a burst of small requests rarely touches the budget
+	missing := c.staged + size - membudget.Allowance - c.staging.Size()
+	if missing > 0 && !c.staging.TryGrow(max(missing, step)) {
+		if err := c.ep.budget.CheckRequest(size); err != nil {
+			c.refuse(req, protocol.MessageIllegal, err.Error())
+			return false
+		}
+		if !c.waitFor(&c.staging, size) {
+			c.turnAway(req)
+			return false
+		}
+	}
+	c.staged += size
+	return true
+}
+
+// leaseCopy returns the lease for a handler's copy of a request. If ok is false, it has responded
+// to req.
+func (c *Conn) leaseCopy(req *protocol.Command, size int) (lease membudget.Lease, ok bool) {
+	if c.in.lease.Size() > 0 { // the copy replaces the frame
+		return c.in.lease.Move(), true
+	}
+	lease = c.ep.budget.Lease(membudget.Input)
+	if size <= membudget.Allowance || lease.TryGrow(size) || c.waitFor(&lease, size) {
+		return lease, true
+	}
+	c.turnAway(req)
+	return lease, false
+}
+
+// waitFor acquires size bytes in the middle of a burst. It first completes the earlier requests,
+// because they hold memory of the same or a later share. It returns false if the connection or the
+// server ends first.
+func (c *Conn) waitFor(lease *membudget.Lease, size int) bool {
+	err := c.flushStreams()
+	if err == nil {
+		err = c.w.Drain()
+	}
+	if err != nil {
+		c.fail(err)
+		return false
+	}
+	err = lease.Acquire(c.ctx, size)
+	c.lastRead = c.ep.now() // the peer was not idle
+	return err == nil
+}
+
+// leaseFrame waits for the memory of the frame that has filled the read buffer. The peer is not
+// read meanwhile.
+func (c *Conn) leaseFrame() error {
+	if err := c.in.lease.Acquire(c.ctx, membudget.BufferSize(c.in.frameSize())); err != nil {
+		if c.ep.stopping.Load() {
+			return errStopping
+		}
+		return err
+	}
+	c.lastRead = c.ep.now()
+	c.in.beginLarge(c.fail)
+	return nil
+}
+
+// releaseMemory gives back all that the reader holds, when the connection has ended.
+func (c *Conn) releaseMemory() {
+	c.in.endLarge()
+	c.in.spare.Release()
+	c.staging.Release()
+	c.w.release()
+	c.w.spare.Release()
+}
+
+// Reserve makes space in w.Buf for a response of up to size bytes. On a server it may write out
+// the responses collected so far, and then wait for memory while slow peers hold all of it. A
+// stream calls it before it builds a large response.
+func (w *Writer) Reserve(size int) {
+	if cap(w.Buf)-len(w.Buf) >= size || w.c == nil {
+		return
+	}
+	want := max(len(w.Buf)+size, min(2*cap(w.Buf), keepWriter))
+	if w.lease.Size() == 0 && (want <= membudget.Allowance || want <= keepWriter && w.spare.TryResize(want)) {
+		w.Buf = append(make([]byte, 0, want), w.Buf...)
+		return
+	}
+	if w.Drain() != nil {
+		w.Buf = nil // nobody will read the response
+	}
+	if cap(w.Buf) < size {
+		w.borrow(size)
+	}
+}
+
+// borrow replaces the empty w.Buf by a leased buffer, until the next Drain.
+func (w *Writer) borrow(size int) {
+	w.acquire(membudget.BufferSize(size))
+	w.borrowed, w.own = w.c.ep.budget.Buffer(size), w.Buf
+	w.Buf = w.borrowed.Bytes[:0]
+}
+
+// acquire waits for size bytes of output. Responses are still owed while the server stops, so it
+// goes on without a lease once the connection's context has ended.
+func (w *Writer) acquire(size int) { _ = w.lease.Acquire(w.c.ctx, size) }
+
+// cover accounts for a buffer that has grown without Reserve.
+func (w *Writer) cover() {
+	size := cap(w.Buf)
+	if size <= max(membudget.Allowance, w.spare.Size()) || w.lease.Size() > 0 || w.borrowed != nil {
+		return
+	}
+	if size > keepWriter || !w.spare.TryResize(size) {
+		w.spare.Release()
+		w.acquire(size)
+	}
+}
+
+// release empties w.Buf, and keeps its memory only if that needs no output lease.
+func (w *Writer) release() {
+	if w.spare.Size() > 4*len(w.Buf) && len(w.Buf) > 0 && w.spare.Scarce() {
+		w.spare.Release() // busier connections need it
+	}
+	if w.borrowed != nil {
+		w.c.ep.budget.Recycle(w.borrowed)
+		w.Buf, w.own, w.borrowed = w.own, nil, nil
+	}
+	if w.Buf = w.Buf[:0]; cap(w.Buf) > max(membudget.Allowance, w.spare.Size()) {
+		w.Buf = nil
+	}
+	w.lease.Release()
+}
+
+// WriteSized is Write for frames of up to size bytes. On a server, large ones wait for memory
+// before appendFrames is called, and WriteSized returns once the socket has accepted them.
+func (c *Conn) WriteSized(size int, appendFrames func(dst []byte) []byte) error {
+	if size <= membudget.Allowance || c.ep.budget == nil {
+		return c.Write(appendFrames)
+	}
+	if err := c.out.cause(); err != nil {
+		return err
+	}
+	w := Writer{c: c, lease: c.ep.budget.Lease(membudget.Output)}
+	defer w.release()
+	w.borrow(size)
+	w.Buf = appendFrames(w.Buf)
+	return w.send()
+}
+
+// replyLarge sends a response of a server within the budget.
+func (c *Conn) replyLarge(frame *protocol.Command) (err error) {
+	const header = 1 << 10
+	writeErr := c.WriteSized(len(frame.Body)+header, func(dst []byte) []byte {
+		dst = frame.AppendTo(dst)
+		if err = c.ep.checkFrame(len(dst)); err != nil {
+			return nil
+		}
+		return dst
+	})
+	return errors.Join(err, writeErr)
+}
+
+// writeInTurn writes p without copying it into the queue. It waits for the write in progress, and
+// keeps the order by writing the queue first.
+func (c *Conn) writeInTurn(p []byte, watchdog *membudget.Watchdog) error {
+	o := &c.out
+	o.mu.Lock()
+	if o.writing && o.err == nil {
+		turn := make(chan struct{})
+		o.turns = append(o.turns, turn)
+		o.mu.Unlock()
+		<-turn
+		o.mu.Lock()
+	}
+	if o.err != nil {
+		defer o.mu.Unlock()
+		return o.err
+	}
+	o.writing = true
+	queued := o.takeLocked()
+	o.accepted, o.handed = o.accepted+uint64(len(p)), o.handed+uint64(len(p))
+	o.mu.Unlock()
+	if !c.writeTaken(queued) {
+		return o.cause()
+	}
+	chunk := writeChunk
+	if watchdog != nil {
+		chunk = watchedChunk
+	}
+	for part := range slices.Chunk(p, chunk) {
+		if !c.writeTaken(part) {
+			return o.cause()
+		}
+		watchdog.Progress(len(part))
+	}
+	c.finishWriting(queued)
+	return nil
+}

@@ -1,0 +1,133 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+const (
+	firstBuffer = 2 << 10   // bytes for a body of unknown length
+	maxUnleased = 256 << 10 // bytes up to which that buffer may grow in spare memory
+)
+
+var (
+	errNoMemory = protocol.Busy("other requests have held all memory for too long; send again later")
+	errTooSlow  = protocol.Busy("the request body arrives too slowly, and other requests wait for its memory; send again later")
+)
+
+// A body is the content of one request, and the memory that the request has leased.
+type body struct {
+	budget                *membudget.Budget
+	spare, input, staging membudget.Lease
+	buffer                *membudget.Buffer
+	text                  []byte // in buffer
+}
+
+func newBody(b *membudget.Budget) body {
+	return body{budget: b, spare: b.Lease(membudget.Spare), input: b.Lease(membudget.Input), staging: b.Lease(membudget.Staging)}
+}
+
+// read returns the body of r, which is valid until release. It waits in turn for the memory of a
+// large body, and reads nothing meanwhile.
+func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	if r.ContentLength > limit {
+		return nil, &http.MaxBytesError{Limit: limit}
+	}
+	in, longest := http.MaxBytesReader(w, r.Body, limit), int(limit)
+	size := firstBuffer
+	if r.ContentLength >= 0 {
+		longest = int(r.ContentLength)
+		size = max(longest+1, firstBuffer) // the read that finds the end needs space
+	}
+	for ; size <= membudget.Allowance || size <= maxUnleased && r.ContentLength < 0 && b.spare.TryResize(size); size *= 2 {
+		if ended, err := b.fill(in, size); ended || err != nil {
+			return b.text, err
+		}
+	}
+	// Requests that held a part of their memory and waited for the rest could block each other, so
+	// a body of unknown length leases the limit.
+	if err := acquire(r.Context(), &b.input, membudget.BufferSize(longest+1)); err != nil {
+		return nil, err
+	}
+	b.spare.Release()
+	err := b.fillWatched(http.NewResponseController(w), in, longest+1)
+	return b.text, err
+}
+
+// fillWatched is fill for a leased buffer that the rest of the body fits into.
+func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) error {
+	_ = control.SetReadDeadline(time.Now().Add(patience)) // the wait for memory does not count
+	evicted := false
+	watchdog := b.input.Watch(func(error) {
+		evicted = true
+		_ = control.SetReadDeadline(time.Now())
+	})
+	ended, err := b.fill(watchdog.Reader(in), size)
+	switch watchdog.Stop(); {
+	case evicted:
+		return errTooSlow
+	case err == nil && !ended:
+		return errors.New("it is longer than its Content-Length")
+	}
+	return err
+}
+
+// fill moves the text into a buffer of size bytes, and reads until that is full or the body ends.
+func (b *body) fill(in io.Reader, size int) (ended bool, err error) {
+	larger := b.budget.Buffer(size)
+	n := copy(larger.Bytes, b.text)
+	b.budget.Recycle(b.buffer)
+	for n < len(larger.Bytes) && err == nil {
+		var more int
+		more, err = in.Read(larger.Bytes[n:])
+		n += more
+	}
+	b.buffer, b.text = larger, larger.Bytes[:n:n]
+	if err == io.EOF { //nolint:errorlint // a reader's end is never wrapped, and a wrapped one is a failure
+		return true, nil
+	}
+	return false, err
+}
+
+// stage waits for the memory that parsing and storing the body take.
+func (b *body) stage(ctx context.Context, batch bool) error {
+	const perMessage, perProperty = 1 << 10, 64 // bytes of parsed forms, record header and receipt
+	size := len(b.text) + perMessage
+	if batch {
+		size += min(bytes.Count(b.text, []byte{'\n'}), maxBatchLines) * perMessage
+		size += min(bytes.Count(b.text, []byte(`":`)), maxBatchProperties) * perProperty
+	}
+	if size <= membudget.Allowance {
+		return nil
+	}
+	return acquire(ctx, &b.staging, size)
+}
+
+// release gives back all memory. It may be called again.
+func (b *body) release() {
+	b.budget.Recycle(b.buffer)
+	b.buffer, b.text = nil, nil
+	b.spare.Release()
+	b.input.Release()
+	b.staging.Release()
+}
+
+// acquire waits for size bytes, for as long as a client is expected to wait for its response.
+func acquire(ctx context.Context, lease *membudget.Lease, size int) error {
+	if lease.TryGrow(size) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if lease.Acquire(ctx, size) != nil {
+		return errNoMemory
+	}
+	return nil
+}

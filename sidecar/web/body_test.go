@@ -1,0 +1,93 @@
+package web
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
+
+func TestBodiesOfAllSizesAreReadWhole(t *testing.T) {
+	const limit = 1 << 20
+	budget, all := membudget.New(membudget.Default), strings.Repeat("0123456", limit)
+	for _, size := range []int{0, 1, firstBuffer, membudget.Allowance - 1, membudget.Allowance, maxUnleased, limit, limit + 1} {
+		for _, declared := range []int64{int64(size), -1} {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader(all[:size]))
+			r.ContentLength = declared
+			b := newBody(budget)
+			text, err := b.read(httptest.NewRecorder(), r, limit)
+			if (err != nil) != (size > limit) || err == nil && string(text) != all[:size] {
+				t.Errorf("%d bytes, declared as %d: read %d, %v", size, declared, len(text), err)
+			}
+			if b.release(); budget.Used() != 0 {
+				t.Fatalf("%d bytes stay leased", budget.Used())
+			}
+		}
+	}
+}
+
+func TestLargeBodiesWaitForMemory(t *testing.T) {
+	for _, share := range []membudget.Share{membudget.Input, membudget.Staging} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{})
+			others, large := d.o.Budget.Lease(share), strings.Repeat("x", 2<<20)
+			others.TryGrow(13 << 20)
+			began := time.Now()
+			if w := post(d, large[:100_000]); w.Code != http.StatusOK || time.Since(began) != 0 {
+				t.Errorf("a small body: %d after %v", w.Code, time.Since(began))
+			}
+			if w := post(d, large); w.Code != http.StatusTooManyRequests || time.Since(began) != patience {
+				t.Errorf("while %v stays exhausted: %d after %v", share, w.Code, time.Since(began))
+			}
+			time.AfterFunc(time.Second, others.Release)
+			if w := post(d, large); w.Code != http.StatusOK || d.o.Budget.Used() != 0 {
+				t.Errorf("once %v is free: %d, and %d bytes stay leased", share, w.Code, d.o.Budget.Used())
+			}
+		})
+	}
+}
+
+func TestStalledUploadYieldsItsMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		l, err := network.Listen("127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		d := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{Listeners: []net.Listener{l}})
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- d.Run(ctx) }()
+		defer func() { stop(); <-ended }()
+		conn, err := network.Dial(ctx, l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_, _ = fmt.Fprintf(conn, "POST /v1/topics/t/messages HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\nx", l.Addr(), 15<<20)
+		synctest.Wait()
+		began := time.Now()
+		if w := post(d, strings.Repeat("x", 2<<20)); w.Code != http.StatusOK || time.Since(began) != membudget.StallTimeout {
+			t.Errorf("behind the stalled upload: %d after %v", w.Code, time.Since(began))
+		}
+		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if text, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusTooManyRequests || !strings.Contains(string(text), "too slowly") {
+			t.Errorf("the stalled upload: %d %s", response.StatusCode, text)
+		}
+	})
+}
