@@ -67,8 +67,7 @@ type Command struct {
 	Body     []byte // nil when the frame has none
 	Coding   Coding
 
-	scratch []byte   // text of unescaped strings and of encoded headers; Fields point into it
-	shape   [][]byte // of the JSON header decoded before, see jsonScanner.expectedKey
+	scratch []byte // text of unescaped strings and of encoded headers; Fields point into it
 }
 
 // NewRequest returns a request in JSON with the fields of h, which may be nil.
@@ -174,13 +173,12 @@ func (c *Command) reset(header int) {
 	if cap(fields) > MaxFields/8 {
 		fields = nil
 	}
-	*c = Command{Fields: fields, scratch: scratch, shape: c.shape}
+	*c = Command{Fields: fields, scratch: scratch}
 }
 
 // Clone returns a copy that shares no memory with c.
 func (c *Command) Clone() *Command {
 	n := *c
-	n.shape = nil
 	size := 0
 	for _, f := range c.Fields {
 		size += len(f.Key) + len(f.Value)

@@ -47,21 +47,22 @@ func beginFrame(dst []byte, s frameStart, remark string) FrameWriter {
 		w.buf = append(b, 0, 0, 0, 0)
 		return w
 	}
-	b = append(b, `{"code":`...)
-	b = strconv.AppendInt(b, int64(s.code), 10)
-	b = append(b, `,"flag":`...)
-	b = strconv.AppendInt(b, int64(s.flag), 10)
-	b = append(b, `,"language":"`...)
-	b = append(b, s.language.String()...)
-	b = append(b, `","opaque":`...)
-	b = strconv.AppendInt(b, int64(s.opaque), 10)
+	if s.code == int32(Success) && s.flag == FlagResponse && s.language == LanguageGo {
+		b = append(b, `{"code":0,"flag":1,"language":"GO","opaque":`...)
+	} else {
+		b = appendDecimal(append(b, `{"code":`...), int64(s.code))
+		b = appendDecimal(append(b, `,"flag":`...), int64(s.flag))
+		b = append(append(b, `,"language":"`...), s.language.String()...)
+		b = append(b, `","opaque":`...)
+	}
+	b = appendDecimal(b, int64(s.opaque))
 	if remark != "" {
 		b = append(b, `,"remark":"`...)
 		b = appendEscaped(b, remark)
 		b = append(b, '"')
 	}
 	b = append(b, `,"serializeTypeCurrentRPC":"JSON","version":`...)
-	w.buf = strconv.AppendInt(b, int64(s.version), 10)
+	w.buf = appendDecimal(b, int64(s.version))
 	return w
 }
 
@@ -71,12 +72,12 @@ func beginFrame(dst []byte, s frameStart, remark string) FrameWriter {
 // Int writes a number.
 func (w *FrameWriter) Int(key string, v int64) {
 	if w.coding == JSON {
-		b := strconv.AppendInt(append(w.openJSON(key), '"'), v, 10)
+		b := appendDecimal(append(w.openJSON(key), '"'), v)
 		w.buf = append(b, '"')
 		return
 	}
 	at := w.openBinary(key)
-	w.buf = strconv.AppendInt(w.buf, v, 10)
+	w.buf = appendDecimal(w.buf, v)
 	w.closeBinary(at)
 }
 
@@ -192,6 +193,19 @@ func (w *FrameWriter) openBinary(key string) (at int) {
 
 func (w *FrameWriter) closeBinary(at int) {
 	binary.BigEndian.PutUint32(w.buf[at-4:], uint32(len(w.buf)-at))
+}
+
+// appendDecimal is strconv.AppendInt in base 10, without a call for the short numbers that fill most headers.
+func appendDecimal(dst []byte, v int64) []byte {
+	switch {
+	case v < 0 || v >= 1000:
+		return strconv.AppendInt(dst, v, 10)
+	case v < 10:
+		return append(dst, '0'+byte(v))
+	case v < 100:
+		return append(dst, '0'+byte(v/10), '0'+byte(v%10))
+	}
+	return append(dst, '0'+byte(v/100), '0'+byte(v/10%10), '0'+byte(v%10))
 }
 
 const hexDigits = "0123456789abcdef"

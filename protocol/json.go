@@ -24,7 +24,14 @@ type jsonScanner struct {
 // decodeJSON reads the header object of the RocketMQ remoting protocol. Keys
 // may come in any order, unknown ones are passed over.
 func (c *Command) decodeJSON(h []byte) error {
-	s := jsonScanner{b: h, scratch: c.scratch}
+	if c.decodeCompactJSON(h) {
+		return nil
+	}
+	return c.decodeAnyJSON(h)
+}
+
+func (c *Command) decodeAnyJSON(h []byte) error {
+	s := jsonScanner{b: h, scratch: c.scratch[:0]}
 	err := s.command(c)
 	c.scratch = s.scratch
 	if err != nil {
@@ -113,24 +120,12 @@ func (s *jsonScanner) extFields(c *Command) error {
 		return s.expected("an object or null as extFields")
 	}
 	for n := 0; ; n++ {
-		if key, ok := s.expectedKey(c.shape, n); ok {
-			value, err := s.str()
-			if err != nil {
-				return fmt.Errorf("ext field %.40q: %w", key, err)
-			}
-			c.Fields = append(c.Fields, Field{Key: key, Value: value})
-			continue
-		}
-		from := s.i
 		key, more, err := s.key(n == 0)
 		if err != nil {
 			return fmt.Errorf("extFields: %w", err)
 		}
 		if !more {
 			return nil
-		}
-		if s.peek() == '"' {
-			c.learnKey(n, s.b[from:s.i+1], len(key))
 		}
 		value, present, err := s.scalar()
 		if err != nil {
@@ -147,48 +142,6 @@ func (s *jsonScanner) extFields(c *Command) error {
 		}
 		c.Fields = append(c.Fields, Field{Key: key, Value: value})
 	}
-}
-
-// The shape of a command's ext fields is what stood before each value in the
-// header before, such as `,"topic":"`. A peer sends the same names in the same
-// order again and again: one comparison then stands for reading the name.
-const (
-	maxShape    = 32 // fields that are remembered
-	maxShapeKey = 64 // bytes of one
-)
-
-// expectedKey passes over what stood before value n in the header before, if it
-// stands here again, and leaves s at the value's opening quote.
-func (s *jsonScanner) expectedKey(shape [][]byte, n int) (key []byte, ok bool) {
-	if n >= len(shape) {
-		return nil, false
-	}
-	end := s.i + len(shape[n])
-	if end > len(s.b) || string(s.b[s.i:end]) != string(shape[n]) {
-		return nil, false
-	}
-	from := s.i + 1
-	if n > 0 {
-		from++ // the comma
-	}
-	s.i = end - 1
-	return s.b[from : end-3 : end-3], true
-}
-
-// learnKey remembers what stands before value n, unless there is white space or
-// an escape in it.
-func (c *Command) learnKey(n int, text []byte, key int) {
-	plain := key + len(`"":"`)
-	if n > 0 {
-		plain++ // the comma
-	}
-	if len(text) != plain || len(text) > maxShapeKey || n >= maxShape || n > len(c.shape) {
-		return
-	}
-	if n == len(c.shape) {
-		c.shape = append(c.shape, nil)
-	}
-	c.shape[n] = append(c.shape[n][:0], text...)
 }
 
 // key reads up to the value of the next member: the comma, the key, the colon.
@@ -421,15 +374,19 @@ func (s *jsonScanner) expected(what string) error {
 	return fmt.Errorf("expected %s at byte %d, got %q", what, s.i, s.b[s.i:min(s.i+24, len(s.b))])
 }
 
-// indexSpecial returns the place of the first quote or backslash at or after i,
-// len(b) when there is none. It looks at eight bytes at a time: a byte of x is
-// zero where the wanted byte is, and subtracting 1 from it sets its top bit.
-func indexSpecial(b []byte, i int) int {
+// specialBytes returns a word whose lowest set bit is in the first quote or backslash of word, or 0 if
+// there is none. A byte of quote or slash is zero at a match, and subtracting 1 then sets its top bit.
+func specialBytes(word uint64) uint64 {
 	const ones, tops = 0x0101010101010101, 0x8080808080808080
+	quote, slash := word^('"'*ones), word^('\\'*ones)
+	return ((quote-ones)&^quote | (slash-ones)&^slash) & tops
+}
+
+// indexSpecial returns the place of the first quote or backslash at or after i,
+// len(b) when there is none.
+func indexSpecial(b []byte, i int) int {
 	for ; i+8 <= len(b); i += 8 {
-		x := binary.LittleEndian.Uint64(b[i:])
-		quote, slash := x^('"'*ones), x^('\\'*ones)
-		if m := ((quote-ones)&^quote | (slash-ones)&^slash) & tops; m != 0 {
+		if m := specialBytes(binary.LittleEndian.Uint64(b[i:])); m != 0 {
 			return i + bits.TrailingZeros64(m)>>3
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // The offset id is the store host and the physical offset in upper-case hex:
@@ -52,8 +53,11 @@ func ParseOffsetID(id string) (store netip.AddrPort, physicalOffset int64, err e
 }
 
 func appendHex(dst, raw []byte) []byte {
-	for _, b := range raw {
-		dst = append(dst, upperHex[b>>4], upperHex[b&0xF])
+	start := len(dst)
+	dst = slices.Grow(dst, 2*len(raw))[:start+2*len(raw)]
+	digits := dst[start:]
+	for i, b := range raw {
+		binary.LittleEndian.PutUint16(digits[2*i:], uint16(upperHex[b>>4])|uint16(upperHex[b&0xF])<<8)
 	}
 	return dst
 }

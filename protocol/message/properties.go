@@ -2,9 +2,11 @@ package message
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
+	"math/bits"
 	"slices"
 	"strings"
 )
@@ -19,18 +21,21 @@ const (
 // ErrBadProperty means that a name or a value cannot be encoded.
 var ErrBadProperty = errors.New("bad property")
 
-// cutPair splits the first pair off a properties text. ok is false for what
-// the parser drops: no separator, no name or no value.
-func cutPair(props []byte) (name, value, rest []byte, ok bool) {
-	pair := props
-	if i := bytes.IndexByte(props, pairSeparator); i >= 0 {
-		pair, rest = props[:i], props[i+1:]
+// indexSeparator returns the index of the first separator of either kind at or after i, or len(props).
+// Names and values are short, so it tests eight bytes at a time instead of calling bytes.IndexByte.
+func indexSeparator(props []byte, i int) int {
+	const ones, tops = 0x0101010101010101, 0x8080808080808080
+	for ; i+8 <= len(props); i += 8 {
+		word := binary.LittleEndian.Uint64(props[i:])
+		name, pair := word^(nameSeparator*ones), word^(pairSeparator*ones)
+		if m := ((name-ones)&^name | (pair-ones)&^pair) & tops; m != 0 {
+			return i + bits.TrailingZeros64(m)>>3
+		}
 	}
-	i := bytes.IndexByte(pair, nameSeparator)
-	if i <= 0 || i == len(pair)-1 {
-		return nil, nil, rest, false
+	for i < len(props) && props[i] != nameSeparator && props[i] != pairSeparator {
+		i++
 	}
-	return pair[:i], pair[i+1:], rest, true
+	return i
 }
 
 // Property returns the value of a property, which aliases props, and whether
@@ -54,12 +59,17 @@ func Property(props []byte, name string) (value []byte, ok bool) {
 // EachProperty calls f for every pair in the order of the text until f answers
 // false. Duplicates are all passed: the last counts.
 func EachProperty(props []byte, f func(name, value []byte) bool) {
-	for len(props) > 0 {
-		name, value, rest, ok := cutPair(props)
-		if ok && !f(name, value) {
+	for from := 0; from < len(props); {
+		nameEnd := indexSeparator(props, from)
+		end := nameEnd
+		for end < len(props) && props[end] != pairSeparator { // a value may contain name separators
+			end = indexSeparator(props, end+1)
+		}
+		// A pair without a name or without a value is dropped.
+		if from < nameEnd && nameEnd+1 < end && !f(props[from:nameEnd], props[nameEnd+1:end]) {
 			return
 		}
-		props = rest
+		from = end + 1
 	}
 }
 

@@ -8,6 +8,10 @@ import (
 // the tags code of a consume queue entry. No tag has code 0.
 func TagHash(tag []byte) int64 {
 	var h int32
+	// Four ASCII bytes per step shorten the chain of dependent multiplications.
+	for ; len(tag) >= 4 && tag[0]|tag[1]|tag[2]|tag[3] < utf8.RuneSelf; tag = tag[4:] {
+		h = 31*31*31*31*h + (31*31*31*int32(tag[0]) + 31*31*int32(tag[1]) + 31*int32(tag[2]) + int32(tag[3]))
+	}
 	for i := 0; i < len(tag); i++ {
 		if tag[i] >= utf8.RuneSelf {
 			return tagHashUTF16(h, tag[i:])
