@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -34,7 +33,7 @@ type file struct {
 
 	written int32 // entries below this number are in the file
 	pending []byte
-	chunks  map[int32]*chunk
+	chunks  []*chunk // by number; nil or missing if not in memory
 	// stale slots in the file say nothing: those in memory are all there are.
 	stale bool
 }
@@ -42,15 +41,26 @@ type file struct {
 // slot returns where the newest entry of a hash is noted.
 func (f *file) slot(g Geometry, hash int32) (*chunk, *int32, error) {
 	n := hash % int32(g.Slots)
-	c := f.chunks[n/chunkSlots]
+	i := n / chunkSlots
+	c := f.cachedChunk(i)
 	if c == nil {
 		var err error
-		if c, err = f.loadChunk(g, n/chunkSlots); err != nil {
+		if c, err = f.loadChunk(g, i); err != nil {
 			return nil, nil, err
 		}
-		f.chunks[n/chunkSlots] = c
+		if missing := int(i) + 1 - len(f.chunks); missing > 0 {
+			f.chunks = append(f.chunks, make([]*chunk, missing)...)
+		}
+		f.chunks[i] = c
 	}
 	return c, &c.slots[n%chunkSlots], nil
+}
+
+func (f *file) cachedChunk(i int32) *chunk {
+	if int(i) < len(f.chunks) {
+		return f.chunks[i]
+	}
+	return nil
 }
 
 func chunkBounds(g Geometry, i int32) (at int64, n int) {
@@ -124,17 +134,12 @@ func (f *file) writeEntries(g Geometry) error {
 
 // writeSlots writes what changed. After that the slots need not stay in memory.
 func (f *file) writeSlots(g Geometry) error {
-	var order []int32
-	for i, c := range f.chunks {
-		if c.dirty || f.stale {
-			order = append(order, i)
-		}
-	}
-	slices.Sort(order)
 	var b [chunkSlots * slotLen]byte
-	for _, i := range order {
-		c := f.chunks[i]
-		at, n := chunkBounds(g, i)
+	for i, c := range f.chunks {
+		if c == nil || !c.dirty && !f.stale {
+			continue
+		}
+		at, n := chunkBounds(g, int32(i))
 		for j := range n {
 			binary.BigEndian.PutUint32(b[j*slotLen:], uint32(c.slots[j]))
 		}
@@ -174,7 +179,7 @@ const scanBytes = 1 << 20
 func (f *file) rebuild(g Geometry, end int64) error {
 	count := f.h.next
 	f.h.next, f.h.used, f.written = 1, 0, 1
-	f.chunks, f.stale, f.pending = make(map[int32]*chunk), true, nil
+	f.chunks, f.stale, f.pending = nil, true, nil
 	buf := make([]byte, scanBytes/entryLen*entryLen)
 	last := f.h
 	for n := int32(1); n < count; {
@@ -220,7 +225,7 @@ func (f *file) finishRebuild(g Geometry, h header) error {
 func (f *file) clearSlots(g Geometry) error {
 	zeros := make([]byte, chunkSlots*slotLen)
 	for i := int32(0); int(i)*chunkSlots < g.Slots; i++ {
-		if f.chunks[i] != nil {
+		if f.cachedChunk(i) != nil {
 			continue
 		}
 		at, n := chunkBounds(g, i)

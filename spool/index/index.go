@@ -156,9 +156,6 @@ func (x *Index) openLast() error {
 		return err
 	}
 	f.handle, x.grows = h, true
-	if f.chunks == nil {
-		f.chunks = make(map[int32]*chunk)
-	}
 	return nil
 }
 
@@ -234,7 +231,7 @@ func (x *Index) createLocked() (*file, error) {
 			name = following(last)
 		}
 	}
-	f := &file{path: filepath.Join(x.o.Dir, name), h: header{next: 1}, written: 1, chunks: make(map[int32]*chunk)}
+	f := &file{path: filepath.Join(x.o.Dir, name), h: header{next: 1}, written: 1}
 	h, err := x.o.FS.Create(f.path)
 	if err != nil {
 		return nil, err
@@ -309,7 +306,7 @@ func (x *Index) Rest() error {
 	if err := errors.Join(f.writeEntries(x.o.Geometry), f.writeSlots(x.o.Geometry)); err != nil {
 		return fmt.Errorf("write index file %s: %w", f.path, err)
 	}
-	f.chunks, f.stale, f.pending = make(map[int32]*chunk), false, nil
+	f.chunks, f.stale, f.pending = nil, false, nil
 	return nil
 }
 

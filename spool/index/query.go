@@ -103,7 +103,7 @@ func (c *chain) newest(q Query) (int32, error) {
 	if c.own, err = c.x.o.FS.Open(c.file.path); err != nil {
 		return 0, err
 	}
-	sealed := file{handle: c.own, chunks: make(map[int32]*chunk, 1)}
+	sealed := file{handle: c.own}
 	_, slot, err := sealed.slot(c.x.o.Geometry, q.Hash)
 	if err != nil || *slot <= 0 {
 		c.close()
