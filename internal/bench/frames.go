@@ -49,6 +49,16 @@ func (r *frameReader) read() (*protocol.Command, error) {
 	if err != nil {
 		return nil, err
 	}
+	if size <= bufferBytes { // decoded in place
+		frame, err := r.in.Peek(size)
+		if err == nil {
+			_, err = r.in.Discard(size)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return &r.command, r.command.Decode(frame[lengthBytes:])
+	}
 	r.frame = slices.Grow(r.frame[:0], size)[:size]
 	if _, err := io.ReadFull(r.in, r.frame); err != nil {
 		return nil, err
