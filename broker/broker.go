@@ -122,6 +122,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 		AutoCreate: o.AutoCreateTopics, DefaultQueues: o.DefaultQueues, Cluster: o.Cluster, Broker: o.Name,
 		Parts: partTopics(o), Light: isLight,
 		Stored:   func() map[string]int32 { return storedTopics(sp) },
+		Stale:    func(loaded *topics.View) bool { return tableIsStale(sp, loaded, o.Logger) },
 		OnChange: b.registrar.topicsChanged, Logger: o.Logger, Now: o.Now,
 	})
 	if err != nil {

@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"log/slog"
 	"strconv"
 
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -23,7 +25,44 @@ func storedTopics(sp *spool.Spool) map[string]int32 {
 	return queues
 }
 
-// addAwaited adds the topics that the messages of a queue are for.
+// tableIsStale reports whether the store has messages that the loaded table would have rejected: they
+// are newer than the table, and in a topic or queue that it lacks. Older ones there are only logged,
+// because an interrupted deletion or a lowered queue count leaves them on purpose.
+func tableIsStale(sp *spool.Spool, table *topics.View, log *slog.Logger) bool {
+	var unlisted []*spool.Queue
+	for q := range sp.Queues() {
+		t := table.Get(q.Topic())
+		listed := t != nil && q.ID() < max(t.ReadQueueNums, t.WriteQueueNums)
+		if listed || q.Min() == q.Max() || topics.Internal(q.Topic()) || message.IsLightQueue(q.Topic()) {
+			continue
+		}
+		if lastStoreTime(sp, q) > table.Version().Timestamp {
+			return true
+		}
+		unlisted = append(unlisted, q)
+	}
+	if len(unlisted) > 0 {
+		log.Warn("messages are stored in queues that the topic table lacks; create the topic or raise its queue count to read them",
+			"queues", len(unlisted), "topic", unlisted[0].Topic(), "queue", unlisted[0].ID())
+	}
+	return false
+}
+
+// lastStoreTime returns the store time of the newest message of q in ms, or 0 if it is unreadable.
+func lastStoreTime(sp *spool.Spool, q *spool.Queue) (stored int64) {
+	var records spool.Records
+	defer records.Release()
+	sp.Read(q, q.Max()-1, spool.Limit{Messages: 1, Bytes: 1}, nil, &records)
+	records.Each(func(record []byte) bool {
+		if v, err := message.ViewOf(record); err == nil {
+			stored = v.StoreTimestamp()
+		}
+		return false
+	})
+	return stored
+}
+
+// addAwaited adds the topics that the messages of a queue are for, unless they were deleted since.
 func addAwaited(sp *spool.Spool, q *spool.Queue, queues map[string]int32) {
 	var records spool.Records
 	for at := q.Min(); at < q.Max(); {
@@ -35,7 +74,7 @@ func addAwaited(sp *spool.Spool, q *spool.Queue, queues map[string]int32) {
 			}
 			topic, _ := message.Property(v.Properties(), message.PropertyRealTopic)
 			id, _ := message.Property(v.Properties(), message.PropertyRealQueueID)
-			if n, err := strconv.ParseInt(string(id), 10, 16); err == nil && n >= 0 && len(topic) > 0 {
+			if n, err := strconv.ParseInt(string(id), 10, 16); err == nil && n >= 0 && len(topic) > 0 && v.PhysicalOffset() >= sp.DeletedBefore(string(topic)) {
 				queues[string(topic)] = max(queues[string(topic)], int32(n)+1)
 			}
 			return true

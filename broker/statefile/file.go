@@ -49,11 +49,12 @@ type File[T any] struct {
 	check   func(*T) error
 	log     *slog.Logger
 
-	small  int    // largest text that every change replaces
-	size   int    // of the text
-	sum    uint32 // of the text
-	behind bool   // the journal has changes that the text lacks
-	foldAt int64  // length of the journal at which the text is written anew
+	small   int    // largest text that every change replaces
+	size    int    // of the text
+	sum     uint32 // of the text
+	partial bool   // see Partial
+	behind  bool   // the journal has changes that the text lacks
+	foldAt  int64  // length of the journal at which the text is written anew
 }
 
 // smallText is that of some 1500 topics.
@@ -83,6 +84,7 @@ func (f *File[T]) Load() (*T, error) {
 		}
 		return err
 	})
+	f.partial = fallback != nil
 	switch {
 	case err != nil:
 		return nil, err
@@ -94,6 +96,10 @@ func (f *File[T]) Load() (*T, error) {
 	return state, f.replay(state)
 }
 
+// Partial reports whether the state from the last Load may lack changes that were saved: it came
+// from the backup, or journal lines were lost. A truncated or missing journal is not detected.
+func (f *File[T]) Partial() bool { return f.partial }
+
 // replay makes the changes of the journal in state.
 func (f *File[T]) replay(state *T) error {
 	changes, lost, err := f.journal.open(f.sum)
@@ -101,6 +107,7 @@ func (f *File[T]) replay(state *T) error {
 		return err
 	}
 	if lost > 0 {
+		f.partial = true
 		f.log.Error("changes of a table are lost", "path", f.journal.path, "changes", lost)
 	}
 	for _, change := range changes {

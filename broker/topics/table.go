@@ -34,9 +34,12 @@ type Options struct {
 	// OnChange (may be nil) is called when a change is saved and visible. It must
 	// not wait and must not change the table. Open does not call it.
 	OnChange func()
-	// Stored (may be nil) tells the topics that have messages, and how many queues
-	// of each: what a table that is missing is made from.
+	// Stored (may be nil) returns the topics that have messages, with the number of queues that
+	// reading them needs. Open repairs the table with it if the file is missing, damaged or Stale.
 	Stored func() map[string]int32
+	// Stale (may be nil) reports whether the stored messages show that a table, although it loaded
+	// without an error, has lost changes.
+	Stale  func(loaded *View) bool
 	Logger *slog.Logger
 	Now    func() time.Time // wall clock for data versions; time.Now
 }
@@ -102,8 +105,7 @@ func form(version protocol.DataVersion, rows iter.Seq2[string, *Topic]) *topicsF
 }
 
 // Open loads the table at path, or begins a new one, and adds the system topics.
-// When none of the file is whole, the topics of the messages that are stored take
-// its place.
+// If the table has lost changes, the stored messages repair it; see Options.Stored.
 func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	o.setDefaults()
 	onChange := o.OnChange
@@ -115,24 +117,29 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("topics: %w", err)
 	}
+	damaged := loaded == nil || file.Partial()
 	if loaded == nil {
-		loaded = t.fromStored()
+		loaded = &topicsFile{}
 	}
 	rows := make(map[string]*Topic, len(loaded.TopicConfigTable))
 	for name, c := range loaded.TopicConfigTable {
 		if c == nil {
 			continue
 		}
+		damaged = damaged || c.TopicName != name // the file has no checksum, but it has each name twice
 		c.TopicName = name
 		if err := t.checkStored(c); err != nil {
 			o.Logger.Warn("topic in the table is left out", "path", path, "topic", name, "err", err)
+			damaged = true
 			continue
 		}
 		rows[name] = t.newTopic(*c)
 	}
-	t.rows = statefile.NewTable(loaded.DataVersion, rows, statefile.TableOptions[Topic, topicsFile]{
-		File: file, Form: form, Saved: t.saved, Now: o.Now,
-	})
+	options := statefile.TableOptions[Topic, topicsFile]{File: file, Form: form, Saved: t.saved, Now: o.Now}
+	t.rows = statefile.NewTable(loaded.DataVersion, rows, options)
+	if o.Stored != nil && (damaged || o.Stale != nil && o.Stale(t.View())) {
+		t.repair(options)
+	}
 	if err := t.rows.Change(t.systemChanges); err != nil {
 		return nil, fmt.Errorf("topics: %w", err)
 	}
@@ -153,20 +160,6 @@ func (t *Table) Settle() error {
 		return fmt.Errorf("topics: %w", err)
 	}
 	return nil
-}
-
-// fromStored makes a table of the topics that have messages.
-func (t *Table) fromStored() *topicsFile {
-	file := &topicsFile{TopicConfigTable: map[string]*protocol.TopicConfig{}}
-	if t.o.Stored == nil {
-		return file
-	}
-	for name, queues := range t.o.Stored() {
-		t.o.Logger.Warn("topic is known by its messages only", "topic", name, "queues", queues)
-		c := ReadWrite(name, int(queues))
-		file.TopicConfigTable[name] = &c
-	}
-	return file
 }
 
 // systemChanges make the table agree with the options: the template for
