@@ -3,7 +3,7 @@
 //
 // The table is an index of the log. Every landed record carries a Mark, so a cursor is as
 // durable as its messages, one by one; a snapshot only spares a start the reading of the whole
-// log. docs/STORAGE.md tells what a power cut leaves.
+// log. docs/STORAGE-FORMATS.md tells what a power cut leaves.
 package landing
 
 import (
