@@ -146,13 +146,14 @@ func (s *Segment) fillLocked(window, chunk int64, write func(from, to int64) err
 	if s.fill.done.Load() || s.file == nil {
 		return false, nil
 	}
-	from, to, ok := s.fill.begin(s.seq.size, window, chunk)
+	from, to, ok := s.fill.begin(s.seq.Quota(), window, chunk)
 	if !ok {
 		return false, nil
 	}
 	err := write(from, to)
 	s.fill.end(err == nil)
 	if err == nil {
+		s.noteWritten(to)
 		err = s.sync()
 	}
 	return true, err

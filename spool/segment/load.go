@@ -112,6 +112,7 @@ func (s *Segment) restoreSize() (extended bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	s.allocated.Store(allocatedBytes(fi))
 	switch size := fi.Size(); {
 	case size == s.seq.size:
 		return false, nil
@@ -141,8 +142,8 @@ func (q *Sequence) loadSpare() error {
 		if err != nil {
 			return err
 		}
-		if q.spare == "" && fi.Size() == q.size {
-			q.spare = path
+		if q.spare.path == "" && fi.Size() == q.size {
+			q.spare = retiredFile{path, allocatedBytes(fi)}
 			continue
 		}
 		if err := q.fs.Remove(path); err != nil {

@@ -3,6 +3,7 @@ package segment
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 )
 
 // defaultMapBytes bounds the address space that idle mappings take on a
@@ -102,12 +103,13 @@ func (q *Sequence) idleLocked(s *Segment) {
 		return
 	}
 	s.freed = true
-	q.pinned--
+	q.pinned = slices.DeleteFunc(q.pinned, func(p *Segment) bool { return p == s })
+	file := retiredFile{s.name, s.Allocated()}
 	switch {
 	case s.name == "" || q.closed:
-	case q.spare == "":
-		q.spare = s.name
+	case q.spare.path == "":
+		q.spare = file
 	default:
-		q.doomed = append(q.doomed, s.name)
+		q.doomed = append(q.doomed, file)
 	}
 }

@@ -38,7 +38,8 @@ type Segment struct {
 	failed       error      // of a sync, for good
 	unsyncedDirs []string   // those that a power cut may find without the file's name
 
-	fill filler
+	fill      filler
+	allocated atomic.Int64 // see Allocated
 }
 
 // FileName is the name of the log file that begins at offset: 20 digits, as
@@ -85,7 +86,11 @@ func (s *Segment) WriteAt(p []byte, offset int64) (int, error) {
 	}
 	at := offset - s.base
 	s.fill.reserve(at, at+int64(len(p)), s.seq.size)
-	return s.file.WriteAt(p, at)
+	n, err := s.file.WriteAt(p, at)
+	if n > 0 {
+		s.noteWritten(at + int64(n))
+	}
+	return n, err
 }
 
 // Sync makes the segment's bytes durable. Once it, or the sync of a fill step,

@@ -42,13 +42,22 @@ type Sequence struct {
 
 	list atomic.Pointer[[]*Segment] // ascending, no gaps; the last is written to
 
+	quota atomic.Int64 // see SetQuota; 0 for none
+	dense atomic.Bool  // the file system allocates a new file in full
+
 	mu     sync.Mutex
-	next   *Segment // ready to follow the last of list, or nil
-	doomed []string // paths of further ones, to be deleted by Reap
-	spare  string   // path of a retired file that nobody reads any more, or ""
-	pinned int      // retired files that somebody still reads
-	mapped int      // segments that the sequence itself keeps mapped
+	next   *Segment      // ready to follow the last of list, or nil
+	spare  retiredFile   // one that nobody reads any more; its path is "" for none
+	doomed []retiredFile // further ones, to be deleted by Reap
+	pinned []*Segment    // retired segments that somebody still reads
+	mapped int           // segments that the sequence itself keeps mapped
 	closed bool
+}
+
+// A retiredFile is a file in the spare directory.
+type retiredFile struct {
+	path      string
+	allocated int64
 }
 
 // Segments returns the segments in order. The slice must not be changed.
@@ -84,7 +93,7 @@ func (q *Sequence) Find(offset int64) *Segment {
 func (q *Sequence) Files() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.unpinnedLocked() + q.pinned
+	return q.unpinnedLocked() + len(q.pinned)
 }
 
 // Unpinned is Files without the retired ones that somebody still reads.
@@ -99,7 +108,7 @@ func (q *Sequence) unpinnedLocked() int {
 	if q.next != nil {
 		n++
 	}
-	if q.spare != "" {
+	if q.spare.path != "" {
 		n++
 	}
 	return n
@@ -134,7 +143,10 @@ func (q *Sequence) prepareLocked(reuseOnly bool) (bool, error) {
 	}
 	base := q.Last().End()
 	var failed error
-	if q.spare != "" {
+	if q.Quota() < q.size {
+		q.dropSpareLocked()
+	}
+	if q.spare.path != "" {
 		if q.next, failed = q.recycleLocked(base); failed == nil {
 			return true, nil
 		}
@@ -169,6 +181,10 @@ func (q *Sequence) create(base int64) (*Segment, error) {
 		return nil, errors.Join(err, f.Close(), q.fs.Remove(path))
 	}
 	s := q.newSegment(base, f)
+	if n, err := f.Allocated(); err == nil && n >= q.size {
+		q.dense.Store(true)
+		s.allocated.Store(q.size)
+	}
 	s.unsyncedDirs = []string{q.dir}
 	return s, nil
 }
@@ -184,8 +200,8 @@ func (q *Sequence) newSegment(base int64, f File) *Segment {
 // else in it can be taken for a record of the new place either, because every record
 // states its own offset. A file with which any of that fails is given up.
 func (q *Sequence) recycleLocked(base int64) (*Segment, error) {
-	at := q.spare
-	q.spare = ""
+	at, allocated := q.spare.path, q.spare.allocated
+	q.spare = retiredFile{}
 	f, err := q.fs.Open(at)
 	if err != nil {
 		return nil, errors.Join(err, q.fs.Remove(at))
@@ -200,6 +216,7 @@ func (q *Sequence) recycleLocked(base int64) (*Segment, error) {
 	}
 	s := q.newSegment(base, f)
 	s.unsyncedDirs = []string{q.dir, q.spareDir}
+	s.allocated.Store(allocated)
 	s.fill.done.Store(true)
 	return s, nil
 }
@@ -279,13 +296,13 @@ func (q *Sequence) Reap() error {
 			q.mu.Unlock()
 			return nil
 		}
-		path := q.doomed[0]
+		path := q.doomed[0].path
 		q.mu.Unlock()
 		if err := q.removeInSlices(path); err != nil {
 			return err
 		}
 		q.mu.Lock()
-		q.doomed = slices.DeleteFunc(q.doomed, func(p string) bool { return p == path })
+		q.doomed = slices.DeleteFunc(q.doomed, func(f retiredFile) bool { return f.path == path })
 		q.mu.Unlock()
 	}
 }
@@ -312,15 +329,19 @@ func (q *Sequence) removeInSlices(path string) error {
 func (q *Sequence) DropSpare() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.spare != "" {
-		q.doomed, q.spare = append(q.doomed, q.spare), ""
+	q.dropSpareLocked()
+}
+
+func (q *Sequence) dropSpareLocked() {
+	if q.spare.path != "" {
+		q.doomed, q.spare = append(q.doomed, q.spare), retiredFile{}
 	}
 }
 
 // dropLocked marks a segment retired and lets go of its mapping.
 func (q *Sequence) dropLocked(s *Segment) {
 	s.retired = true
-	q.pinned++
+	q.pinned = append(q.pinned, s)
 	switch {
 	case s.mapped:
 		q.unkeepLocked(s)
