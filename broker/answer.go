@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -27,7 +28,11 @@ func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushEr
 		case send.Wanted == protocol.LevelUpstream:
 			late = append(late, s.lateReceipt(*o, burst.began.Add(send.Patience)))
 		default:
-			w.Buf = s.appendReceipt(w.Buf, s.receipt(o), protocol.Success, level)
+			r := s.receipt(o)
+			if len(r.ids) > membudget.Allowance {
+				w.Reserve(len(r.ids) + membudget.Allowance)
+			}
+			w.Buf = s.appendReceipt(w.Buf, r, protocol.Success, level)
 		}
 		if err != nil {
 			s.counters.refused.Add(int64(o.count))
@@ -117,7 +122,7 @@ func (s *sendStream) answerLate(w *remoting.Writer, late []lateReceipt) {
 		var frame []byte
 		for _, r := range late {
 			frame = s.appendLate(ctx, frame[:0], r)
-			if s.conn.Write(func(dst []byte) []byte { return append(dst, frame...) }) != nil {
+			if s.conn.WriteSized(len(frame), func(dst []byte) []byte { return append(dst, frame...) }) != nil {
 				return
 			}
 		}

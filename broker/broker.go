@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/assignment"
@@ -230,7 +229,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		light: b.light, maySendTo: b.access.MaySendTo, gate: o.Gate,
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
-	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger}
+	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger, budget: o.Budget}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
 		return nil, err
 	}
@@ -274,7 +273,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		transactions: b.transactions,
 	}
 	if !o.ForwardDelayed {
-		answering.lander = &lander{inflating: semaphore.NewWeighted(maxInflating), producePath: b.produce, cursors: b.landed}
+		answering.lander = &lander{producePath: b.produce, cursors: b.landed}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil

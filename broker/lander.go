@@ -5,11 +5,8 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/commit"
@@ -26,9 +23,6 @@ import (
 type lander struct {
 	*producePath
 	cursors *landing.Table
-	buffers sync.Pool // of *[]byte for decompressed payloads: edges are many, and mostly quiet
-
-	inflating *semaphore.Weighted // see maxInflating
 }
 
 func (l *lander) routes() remoting.Table {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -29,7 +30,8 @@ type producePath struct {
 	counters *Counters
 	stats    *stats.Table
 	log      *slog.Logger
-	pool     sync.Pool // of *staging
+	budget   *membudget.Budget
+	pools    [len(stagingClasses)]sync.Pool // of *staging
 }
 
 // A staging holds the encoded requests of one append, and all scratch memory that they need. It is
@@ -53,28 +55,35 @@ type staging struct {
 	peak int // largest batch size so far, in bytes
 }
 
-const (
-	// smallStaging is the batch size in bytes up to which a staging is always reused.
-	smallStaging = 1 << 20
-	// largeStaging is the size above which it never is. Between the two it is reused while bursts
-	// fill a quarter of it, so large messages need no allocation and small ones pin no large buffer.
-	largeStaging = 6 << 20
-)
+// stagingClasses are the largest batch sizes, in bytes, of the stagings in each pool. With one pool,
+// small bursts would keep the buffers of large ones alive outside the memory budget.
+var stagingClasses = [...]int{16 << 10, 128 << 10, 1 << 20, 6 << 20}
 
-// borrow returns an empty staging. The caller must recycle it.
-func (p *producePath) borrow() *staging {
-	if s, ok := p.pool.Get().(*staging); ok {
-		return s
+// poolFor returns the pool of stagings for size bytes, or nil if they are too large to keep.
+func (p *producePath) poolFor(size int) *sync.Pool {
+	for i, limit := range stagingClasses {
+		if size <= limit {
+			return &p.pools[i]
+		}
+	}
+	return nil
+}
+
+// borrow returns an empty staging for about size bytes of records. The caller must recycle it.
+func (p *producePath) borrow(size int) *staging {
+	if pool := p.poolFor(size); pool != nil {
+		if s, ok := pool.Get().(*staging); ok {
+			return s
+		}
 	}
 	return &staging{producePath: p}
 }
 
 // recycle ends the use of s.
 func (s *staging) recycle() {
-	used := s.batch.Size()
 	s.reset()
-	if s.peak <= smallStaging || s.peak <= largeStaging && used >= s.peak/4 {
-		s.pool.Put(s)
+	if pool := s.poolFor(s.peak); pool != nil {
+		pool.Put(s)
 	}
 }
 

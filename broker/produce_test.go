@@ -29,6 +29,7 @@ func newDirectSender(t testing.TB) *directSender {
 func (d *directSender) burst(requests ...*protocol.Command) {
 	d.out.Buf = d.out.Buf[:0]
 	for _, req := range requests {
+		d.stream.(remoting.StagingStream).StagingSize(req, len(req.Body)+200)
 		d.stream.Request(req, &d.out)
 	}
 	d.stream.Flush(&d.out)
@@ -93,7 +94,7 @@ func TestFailedRequestStagesNothing(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.createTopic("t", 1)
-		s := e.broker.produce.borrow()
+		s := e.broker.produce.borrow(0)
 		defer s.recycle()
 		request := func(body string, finish func() error) {
 			defer func() { _ = recover() }()

@@ -26,7 +26,8 @@ func (p *producePath) put(ctx context.Context, topic string, from netip.AddrPort
 	if len(messages) == 0 {
 		return results, nil
 	}
-	s := p.borrow()
+	size := footprintOf(messages)
+	s := p.borrow(size.records)
 	defer s.recycle()
 	if kind == reservedMessage {
 		s.batch.UseReserve()

@@ -42,7 +42,8 @@ func (p *producePath) commitReleased(ctx context.Context, messages []message.Mes
 }
 
 func (p *producePath) appendReleased(messages []message.Message, reserve func(*spool.Batch)) (end int64, err error) {
-	s := p.borrow()
+	size := footprintOf(messages)
+	s := p.borrow(size.records)
 	defer s.recycle()
 	reserve(&s.batch)
 	stored := make([]tally, 0, len(messages))

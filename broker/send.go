@@ -42,6 +42,10 @@ type sendStream struct {
 	asker  string       // the client that was last noted to wait for replies over conn
 	late   atomic.Int64 // messages whose responses wait for an upstream
 	staged *staging     // nil between bursts
+	next   footprint    // of the request that StagingSize has measured
+	recent int          // bytes of recent bursts, to select a staging
+
+	measured protocol.SendMessageRequest // scratch of measure; a field, so that it is not allocated
 }
 
 // sendBurst is the part of a staging that only remoting sends use.
@@ -76,7 +80,7 @@ type owed struct {
 // Request stages one send, or rejects it at once.
 func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 	if s.staged == nil {
-		s.staged = s.borrow()
+		s.staged = s.borrow(max(s.recent, s.next.records))
 	}
 	err := s.stageRequest(req)
 	if err == nil {
@@ -100,7 +104,8 @@ func (s *sendStream) Flush(w *remoting.Writer) {
 		s.counters.puts.add(time.Since(st.burst.began), st.batch.Len())
 		s.answerAll(w, level, err)
 	}
-	s.staged = nil
+	const maxRecent = 512 << 10 // more than a burst of small requests; a large request selects its own staging
+	s.staged, s.recent = nil, min(max(st.batch.Size(), s.recent/8*7), maxRecent)
 	st.recycle()
 }
 

@@ -27,14 +27,6 @@ type unloading struct {
 	end    int64 // log offset behind them
 }
 
-const (
-	// maxInflating bounds the decompressed bytes of all requests at once: a few bytes on each of many
-	// connections can stand for megabytes.
-	maxInflating = 2 * cargo.MaxPlain
-	// maxPooledPlain keeps the buffers of a rare large request out of the pool.
-	maxPooledPlain = 1 << 20
-)
-
 // maxLandPiece is how many messages are appended at once.
 const maxLandPiece = 4096
 
@@ -50,34 +42,24 @@ func (u *unloading) run() (err error) {
 	if err != nil {
 		return err
 	}
-	u.topic, u.queueID, u.staged = topic.Name, queueID, u.borrow()
-	defer u.staged.recycle()
+	u.topic, u.queueID = topic.Name, queueID
 	if h.Compression == "" {
 		return u.store(u.req.Body)
 	}
-	weight := min(max(int64(h.Size), 0), cargo.MaxPlain)
-	if err := u.inflating.Acquire(u.conn.Context(), weight); err != nil {
-		return protocol.Errorf(protocol.ServiceNotAvailable, "the broker is stopping")
-	}
-	defer u.inflating.Release(weight)
-	plain, ok := u.buffers.Get().(*[]byte)
-	if !ok {
-		plain = new([]byte)
-	}
-	defer func() {
-		if cap(*plain) <= maxPooledPlain {
-			u.buffers.Put(plain)
-		}
-	}()
-	if *plain, err = cargo.Decompress(*plain, h.Compression, u.req.Body, int(h.Size)); err != nil {
+	buffer := u.budget.Buffer(plainSize(h) + 1) // Decompress uses one more byte to detect excess
+	defer u.budget.Recycle(buffer)
+	plain, err := cargo.Decompress(buffer.Bytes, h.Compression, u.req.Body, int(h.Size))
+	if err != nil {
 		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	return u.store(*plain)
+	return u.store(plain)
 }
 
 // store appends entries in pieces that fit into a segment. A piece is stored whole or not at all,
 // so no message is stored after one that failed.
 func (u *unloading) store(entries []byte) error {
+	u.staged = u.borrow(len(entries))
+	defer u.staged.recycle()
 	s, after, most := u.staged, u.header.After, maxLandPiece
 	for len(entries) > 0 {
 		s.reset()

@@ -37,7 +37,7 @@ func (c *Conn) handleRequest(req *protocol.Command, size int) {
 	case c.guard != nil && !c.admitted(c.guard, req):
 	case c.second != nil && !c.admitted(c.second, req):
 	case rt.factory != nil:
-		c.streamRequest(rt, req)
+		c.streamRequest(rt, req, size)
 	case rt.inline:
 		if resp := c.answer(rt, req); resp != nil {
 			c.w.Buf = AppendResponse(c.w.Buf, req, resp)
@@ -100,7 +100,7 @@ func (c *Conn) turnAway(req *protocol.Command) {
 
 // streamRequest gives a request to its stream. A panic costs that request, not
 // the connection.
-func (c *Conn) streamRequest(rt *route, req *protocol.Command) {
+func (c *Conn) streamRequest(rt *route, req *protocol.Command, size int) {
 	before := len(c.w.Buf)
 	defer func() {
 		if r := recover(); r != nil {
@@ -116,7 +116,7 @@ func (c *Conn) streamRequest(rt *route, req *protocol.Command) {
 		c.stagers[rt.stream], _ = s.(StagingStream)
 	}
 	if stager := c.stagers[rt.stream]; stager != nil {
-		if !c.leaseStaging(req, stager.StagingSize(req)) {
+		if !c.leaseStaging(req, stager.StagingSize(req, size)) {
 			return
 		}
 		before = len(c.w.Buf)

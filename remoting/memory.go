@@ -14,8 +14,9 @@ import (
 type StagingStream interface {
 	Stream
 	// StagingSize returns an upper estimate of the bytes that req takes between Request and the end
-	// of Flush, apart from the frame itself.
-	StagingSize(req *protocol.Command) int
+	// of Flush, apart from its frame of frameSize bytes. Unless the server rejects req, the next
+	// call of Request is for req; a Flush may come between the two.
+	StagingSize(req *protocol.Command, frameSize int) int
 }
 
 // leaseStaging adds size bytes to the burst. If it returns false, it has responded to req.

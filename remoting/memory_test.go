@@ -29,7 +29,7 @@ func declared(req *protocol.Command) int {
 	return size
 }
 
-func (s *storeStream) StagingSize(req *protocol.Command) int {
+func (s *storeStream) StagingSize(req *protocol.Command, _ int) int {
 	if req.RequestCode() == codeOther {
 		return 0
 	}

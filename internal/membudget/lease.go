@@ -90,7 +90,7 @@ func (l *Lease) Acquire(ctx context.Context, size int) error {
 		s.mu.Unlock()
 		return context.Cause(ctx)
 	}
-	if *held = w.size; w.size > s.main.limit {
+	if *held = w.size; w.size > max(s.main.limit, Default/4) {
 		// The collector runs beside the program, too late for an allocation of this size: the
 		// garbage of the previous holder would still be resident.
 		runtime.GC()

@@ -74,6 +74,25 @@ func (r watchedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Writer returns out with its progress recorded after each write.
+func (w *Watchdog) Writer(out io.Writer) io.Writer {
+	if w == nil {
+		return out
+	}
+	return watchedWriter{out, w}
+}
+
+type watchedWriter struct {
+	io.Writer
+	watchdog *Watchdog
+}
+
+func (w watchedWriter) Write(p []byte) (int, error) {
+	n, err := w.Writer.Write(p)
+	w.watchdog.Progress(n)
+	return n, err
+}
+
 // Stop ends the watch. No call of evict is running or follows once it returns.
 func (w *Watchdog) Stop() {
 	if w == nil {

@@ -41,7 +41,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 			MaxChecks: int(b.Transactions.MaxChecks),
 		},
 		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig,
-		Network: n.options.Network, Budget: n.budget, Logger: n.log.With("role", configs.RoleBroker),
+		Network: n.options.Network, Budget: n.budget.core, Logger: n.log.With("role", configs.RoleBroker),
 	}, store)
 	if err != nil {
 		return err

@@ -28,14 +28,36 @@ func budgetSize(limit int64) int64 {
 	return min(max(limit/7*4, least), most)
 }
 
+// budgets holds the memory budget of each role.
+type budgets struct{ core, sidecar *membudget.Budget } // core: name server and broker
+
+// newBudgets gives all roles one budget, unless a sidecar runs beside a broker. Then each gets half:
+// sends that wait for the sidecar to forward must not hold the memory that the broker needs to
+// receive the forwarded messages.
+func newBudgets(c *configs.Config, limit int64) budgets {
+	size := budgetSize(limit)
+	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
+		return budgets{membudget.New(size / 2), membudget.New(size / 2)}
+	}
+	one := membudget.New(size)
+	return budgets{one, one}
+}
+
+func (b budgets) used() int64 {
+	if b.core == b.sidecar {
+		return b.core.Used()
+	}
+	return b.core.Used() + b.sidecar.Used()
+}
+
 // limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
 // budget that fits it. If GOMEMLIMIT is set, the limit stays and the budget follows it.
-func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budget *membudget.Budget, restore func()) {
+func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budget budgets, restore func()) {
 	if _, set := lookupEnv("GOMEMLIMIT"); set {
-		return membudget.New(budgetSize(debug.SetMemoryLimit(-1))), func() {}
+		return newBudgets(c, debug.SetMemoryLimit(-1)), func() {}
 	}
 	floor := memoryFloor(c)
-	budget = membudget.New(budgetSize(floor))
+	budget = newBudgets(c, floor)
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
 	if slices.Equal(c.Roles, []string{"sidecar"}) {
@@ -43,7 +65,7 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budg
 	}
 	stop := afterEachGC(func() {
 		// Requests in flight are bounded and pass, so they get no headroom.
-		debug.SetMemoryLimit(limit(floor, max(liveMemory()-budget.Used(), 0)))
+		debug.SetMemoryLimit(limit(floor, max(liveMemory()-budget.used(), 0)))
 	})
 	return budget, func() {
 		stop()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/membudget"
 )
 
 func TestMemoryLimit(t *testing.T) {
@@ -101,4 +102,28 @@ func TestStacksAreInUse(t *testing.T) {
 	}
 	close(end)
 	all.Wait()
+}
+
+func TestBudgetFollowsTheLimitAndTheRoles(t *testing.T) {
+	size := func(b *membudget.Budget) (sum int64) {
+		for _, u := range b.Usage() {
+			sum += u.Limit
+		}
+		return sum
+	}
+	for _, tt := range []struct {
+		roles       []string
+		limit, want int64
+		shared      bool
+	}{
+		{[]string{"sidecar"}, baseMemoryLimit, 48 << 20, true},
+		{[]string{"namesrv", "broker"}, 840 << 20, 480 << 20, true},
+		{[]string{"broker"}, 1 << 20, 24 << 20, true},
+		{[]string{"broker", "sidecar"}, baseMemoryLimit, 24 << 20, false},
+	} {
+		b := newBudgets(&configs.Config{Roles: tt.roles}, tt.limit)
+		if size(b.core) != tt.want || size(b.sidecar) != tt.want || (b.core == b.sidecar) != tt.shared {
+			t.Errorf("%v under %d: budgets of %d and %d bytes, shared: %v", tt.roles, tt.limit, size(b.core), size(b.sidecar), b.core == b.sidecar)
+		}
+	}
 }

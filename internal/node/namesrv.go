@@ -20,7 +20,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 		SettingsPath:  filepath.Join(c.Data, "namesrv", "settings.json"),
 		BrokerTimeout: time.Duration(c.Namesrv.BrokerTimeout),
 		Access:        n.auth.control,
-		Server:        remoting.ServerOptions{TLS: tlsConfig, Network: n.trackedNetwork(), Budget: n.budget},
+		Server:        remoting.ServerOptions{TLS: tlsConfig, Network: n.trackedNetwork(), Budget: n.budget.core},
 		Logger:        n.log.With("role", configs.RoleNamesrv),
 	})
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -57,7 +56,7 @@ type Node struct {
 	log      *slog.Logger
 	logLevel slog.LevelVar
 
-	budget    *membudget.Budget // shared by all roles
+	budget    budgets
 	auth      *auth
 	certs     *certificateCache
 	stores    map[string]*spool.Spool // by role
@@ -90,7 +89,7 @@ func load(o Options) (*Node, error) {
 	}
 	c := reloader.Config()
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}}
-	n.budget = membudget.New(budgetSize(memoryFloor(c)))
+	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
 	n.certs = newCertificateCache(n.log)

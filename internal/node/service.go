@@ -4,8 +4,10 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
@@ -55,6 +57,8 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 			return nil
 		})
 	}
+	// An idle process would keep the garbage of recovery and of its first saves for minutes.
+	defer time.AfterFunc(time.Second, debug.FreeOSMemory).Stop()
 	systemd.send(daemon.SdNotifyReady)
 	ready(n)
 	return n.Run(ctx)

@@ -24,7 +24,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage),
 		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
-		Sockets: inputs, Budget: n.budget, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
+		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 	}
 	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -45,7 +46,13 @@ func (p *Path) readQueues(topic string) (int, error) {
 // the call. A slow f holds up nobody else, and misses what is removed meanwhile. The topic need
 // not exist yet.
 func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(batch []message.Message) error) error {
-	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, grown: make(chan struct{}, 1)}
+	return p.FollowReserving(ctx, topic, from, func(int) error { return nil }, f)
+}
+
+// FollowReserving is Follow, and calls reserve with the bytes of each batch before it copies them
+// into memory. reserve may wait. Its error ends the call.
+func (p *Path) FollowReserving(ctx context.Context, topic string, from Position, reserve func(bytes int) error, f func(batch []message.Message) error) error {
+	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, reserve: reserve, grown: make(chan struct{}, 1)}
 	for ctx.Err() == nil {
 		n, err := p.readQueues(topic)
 		if err != nil {
@@ -76,6 +83,7 @@ func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(b
 type follower struct {
 	spool   *spool.Spool
 	visible spool.Filter
+	reserve func(bytes int) error
 	places  []*place
 	grown   chan struct{}
 	records spool.Records
@@ -112,6 +120,12 @@ func (f *follower) read(at *place) (err error) {
 	if at.next = r.Next; r.Status == spool.OffsetOverflowBadly {
 		at.next = r.Min // the position is of another life of the queue: nothing here has been seen
 	}
+	if size := f.records.Bytes(); size > 0 {
+		if err := f.reserve(size); err != nil {
+			return err
+		}
+		f.copied = slices.Grow(f.copied, size)
+	}
 	f.records.Each(func(record []byte) bool {
 		from := len(f.copied)
 		f.copied = append(f.copied, record...)
@@ -134,6 +148,9 @@ func (f *follower) wake() {
 
 // wait returns when there may be more to read.
 func (f *follower) wait(ctx context.Context) {
+	if cap(f.copied) > followLimit.Bytes/8 { // an idle follower keeps little
+		f.batch, f.copied = nil, nil
+	}
 	patience := lookForTopic
 	for _, at := range f.places {
 		patience = lookForQueues

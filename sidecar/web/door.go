@@ -60,7 +60,6 @@ type Door struct {
 	ingest    *ingest.Door
 	crowd     crowd
 	followers atomic.Int64
-	unsent    atomic.Int64 // bytes of large events that their consumers have not taken yet
 	// A web page must not act in the name of a browser that runs on this host.
 	ownSite http.CrossOriginProtection
 	mux     http.ServeMux

@@ -164,14 +164,3 @@ func TestStopAnswersWhoHasBeenLetIn(t *testing.T) {
 		})
 	}
 }
-
-func TestLargeEventsUnderWayAreBounded(t *testing.T) {
-	f, large := &feed{Door: &Door{}, w: httptest.NewRecorder()}, strings.Repeat("x", largeEvent)
-	if err := f.write("", large); err != nil || f.unsent.Load() != 0 {
-		t.Errorf("alone: %v, and %d bytes stay taken", err, f.unsent.Load())
-	}
-	f.unsent.Store(maxUnsent + 1)
-	if small, refused := f.write("", "x"), f.write("", large); small != nil || refused == nil {
-		t.Errorf("beside stuck consumers a small event gives %v, a large one %v", small, refused)
-	}
-}

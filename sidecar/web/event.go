@@ -1,6 +1,8 @@
 package web
 
 import (
+	"encoding/json"
+	"io"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -22,7 +24,8 @@ type Event struct {
 	Compressed bool `json:"compressed,omitempty"`
 }
 
-func eventOf(m *message.Message, maxBody int) *Event {
+// eventOf returns the event of m without its body.
+func eventOf(m *message.Message) *Event {
 	e := &Event{Queue: m.QueueID, Offset: m.QueueOffset, Stored: m.StoreTimestamp, Properties: map[string]string{}}
 	message.EachProperty(m.Properties, func(name, value []byte) bool {
 		switch string(name) {
@@ -41,13 +44,55 @@ func eventOf(m *message.Message, maxBody int) *Event {
 		}
 		return true
 	})
-	switch body, err := message.Decompress(m.SysFlag, m.Body, maxBody); {
-	case err != nil:
-		e.BodyBase64, e.Compressed = m.Body, true
-	case utf8.Valid(body):
+	return e
+}
+
+// largeBody is the most bytes of a body that are encoded at once. As a multiple of three it needs no
+// base64 padding.
+const largeBody = 12 << 10
+
+// encode writes e with a body as JSON. It encodes a large body piece by piece, because the text can
+// have six times its size.
+func (e *Event) encode(w io.Writer, body []byte) error {
+	isText := !e.Compressed && utf8.Valid(body)
+	field := `,"body_base64":"`
+	switch {
+	case len(body) > largeBody && isText:
+		field = `,"body":"`
+	case len(body) > largeBody:
+	case isText:
 		e.Body = new(string(body))
+		return writeJSON(w, e, 0, 0)
 	default:
 		e.BodyBase64 = body
+		return writeJSON(w, e, 0, 0)
 	}
-	return e
+	err := writeJSON(w, e, 0, len("}"))
+	if err == nil {
+		_, err = io.WriteString(w, field)
+	}
+	for len(body) > 0 && err == nil {
+		n := min(len(body), largeBody)
+		var piece any = body[:n]
+		if isText {
+			for n < len(body) && !utf8.RuneStart(body[n]) {
+				n--
+			}
+			piece = string(body[:n])
+		}
+		body, err = body[n:], writeJSON(w, piece, len(`"`), len(`"`))
+	}
+	if err == nil {
+		_, err = io.WriteString(w, `"}`)
+	}
+	return err
+}
+
+// writeJSON writes v without the first head and the last tail bytes of its text.
+func writeJSON(w io.Writer, v any, head, tail int) error {
+	text, err := json.Marshal(v)
+	if err == nil {
+		_, err = w.Write(text[head : len(text)-tail])
+	}
+	return err
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -22,9 +23,7 @@ import (
 const (
 	maxFollowers = 256              // each holds a batch in memory
 	heartbeat    = 15 * time.Second // between comments, by which both ends find that the other is gone
-	largeEvent   = 64 << 10         // bytes from which one counts towards maxUnsent
-	maxUnsent    = 16 << 20
-	maxPosition  = 32 << 10 // bytes of an event's id
+	maxPosition  = 32 << 10         // bytes of an event's id
 )
 
 // A feed is the server-sent events of one request. The id of an event is the position behind it.
@@ -35,10 +34,14 @@ type feed struct {
 	topic, group string
 	autoCommit   bool
 	at           ingest.Position
+
+	memory   membudget.Lease     // for the batch that is being delivered
+	watchdog *membudget.Watchdog // of memory
 }
 
 func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
-	f := &feed{Door: d, w: w, client: c, topic: topic}
+	f := &feed{Door: d, w: w, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
+	defer f.release()
 	from, err := f.readQuery(r)
 	if err != nil {
 		return err
@@ -115,7 +118,9 @@ func (f *feed) run(ctx context.Context) error {
 	err := f.flush("retry: 1000\n" + f.id() + "\n\n")
 	for err == nil {
 		beat, cancel := context.WithTimeout(ctx, heartbeat)
-		err = f.o.Path.Follow(beat, f.topic, f.at, f.deliver)
+		err = f.o.Path.FollowReserving(beat, f.topic, f.at,
+			func(bytes int) error { return f.reserve(ctx, min(4*bytes, bytes+f.o.MaxMessage)) }, // bodies may be compressed
+			func(batch []message.Message) error { return f.deliver(ctx, batch) })
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 			err = f.flush(":\n\n")
@@ -126,14 +131,33 @@ func (f *feed) run(ctx context.Context) error {
 
 func (f *feed) id() string { return "id: " + f.o.Path.FormatPosition(f.at) }
 
-func (f *feed) deliver(batch []message.Message) error {
+// reserve replaces the lease by one of size bytes, and watches the consumer while it holds them.
+func (f *feed) reserve(ctx context.Context, size int) error {
+	if f.release(); size <= membudget.Allowance {
+		return nil
+	}
+	if err := f.memory.Acquire(ctx, size); err != nil {
+		return err
+	}
+	bePatient(f.w)
+	f.watchdog = f.memory.Watch(func(error) { _ = http.NewResponseController(f.w).SetWriteDeadline(time.Now()) })
+	return nil
+}
+
+func (f *feed) release() {
+	f.watchdog.Stop()
+	f.memory.Release()
+}
+
+func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
+	defer f.release()
 	if err := f.mayConsume(f.client, f.topic, f.group); err != nil { // it may have lost the right
 		return err
 	}
 	bePatient(f.w)
 	for i := range batch {
 		f.at = f.at.Behind(&batch[i])
-		if err := f.write(f.id(), eventOf(&batch[i], f.o.MaxMessage)); err != nil {
+		if err := f.writeMessage(ctx, &batch[i]); err != nil {
 			return err
 		}
 	}
@@ -143,17 +167,35 @@ func (f *feed) deliver(batch []message.Message) error {
 	return f.o.Path.Commit(f.topic, f.group, f.at)
 }
 
-// write sends one event. Consumers that take nothing must not hold a large one each.
+// writeMessage sends the event of a message.
+func (f *feed) writeMessage(ctx context.Context, m *message.Message) error {
+	body, err := message.Decompress(m.SysFlag, m.Body, f.o.MaxMessage)
+	if size := len(body) + len(m.Body); err == nil && len(body) > largeBody && size > f.memory.Size() {
+		if err := f.reserve(ctx, size); err != nil {
+			return err
+		}
+		body, err = message.Decompress(m.SysFlag, m.Body, f.o.MaxMessage) // the first result was not kept during the wait
+	}
+	e := eventOf(m)
+	if err != nil {
+		body, e.Compressed = m.Body, true
+	}
+	out := f.watchdog.Writer(f.w)
+	if _, err := io.WriteString(out, f.id()+"\ndata: "); err != nil {
+		return err
+	}
+	if err := e.encode(out, body); err != nil {
+		return err
+	}
+	_, err = io.WriteString(out, "\n\n")
+	return err
+}
+
+// write sends one small event.
 func (f *feed) write(head string, data any) error {
 	text, err := json.Marshal(data)
 	if err != nil {
 		return err
-	}
-	if size := int64(len(text)); size > largeEvent {
-		defer f.unsent.Add(-size)
-		if f.unsent.Add(size)-size > maxUnsent {
-			return protocol.Errorf(protocol.SystemBusy, "too many large events at once; connect anew")
-		}
 	}
 	_, err = (&net.Buffers{[]byte(head + "\ndata: "), text, []byte("\n\n")}).WriteTo(f.w)
 	return err
