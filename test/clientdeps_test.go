@@ -15,6 +15,7 @@ var clientDependencies = []string{
 	module + "/client/rebalance",
 	module + "/internal/javaprops",
 	module + "/internal/longlock",
+	module + "/internal/membudget",
 	module + "/protocol/...",
 	module + "/remoting",
 	module + "/sockets",
