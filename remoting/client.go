@@ -334,6 +334,6 @@ func (c *Client) dial(addr string) (*Conn, error) {
 		conn.Close()
 		return nil, fmt.Errorf("%w: %w", errHandshake, err)
 	}
-	conn.nc = t
+	conn.nc, conn.stream = t, t
 	return conn, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"runtime/debug"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -20,9 +22,10 @@ import (
 type Conn struct {
 	ep            *endpoint
 	id            uint64
-	raw           net.Conn // for deadlines and closing
-	nc            net.Conn // raw, or TLS above it; set before the first frame
-	name          string   // the peer, for people
+	raw           net.Conn      // for deadlines and closing
+	nc            net.Conn      // raw, or TLS above it; set before the first frame
+	stream        io.ReadWriter // reads and writes nc
+	name          string        // the peer, for people
 	remote, local netip.AddrPort
 
 	ctx    context.Context
@@ -55,7 +58,7 @@ type Conn struct {
 
 func newConn(ep *endpoint, nc net.Conn) *Conn {
 	c := &Conn{
-		ep: ep, id: ep.nextID(), raw: nc, nc: nc, name: nc.RemoteAddr().String(),
+		ep: ep, id: ep.nextID(), raw: nc, nc: nc, stream: rawsocket.Wrap(nc), name: nc.RemoteAddr().String(),
 		remote: sockets.AddrPort(nc.RemoteAddr()), local: sockets.AddrPort(nc.LocalAddr()),
 		streams: make([]Stream, ep.routes.streams), stagers: make([]StagingStream, ep.routes.streams), lastRead: ep.now(),
 	}

@@ -300,7 +300,7 @@ func (c *Conn) writeOut(p []byte) (n int, err error) {
 				return n, err
 			}
 		}
-		m, err := c.nc.Write(p[n:min(n+writeChunk, len(p))])
+		m, err := c.stream.Write(p[n:min(n+writeChunk, len(p))])
 		n += m
 		if err != nil {
 			if isTimeout(err) {

@@ -102,7 +102,7 @@ func (c *Conn) fill() error {
 		}
 	}
 	for {
-		n, err := c.nc.Read(c.in.buf[c.in.w:])
+		n, err := c.stream.Read(c.in.buf[c.in.w:])
 		if n > 0 {
 			c.in.received(n)
 			c.lastRead = c.ep.now()

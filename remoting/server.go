@@ -231,7 +231,7 @@ func (s *Server) upgrade(c *Conn) error {
 		}
 		return fmt.Errorf("%w: %w", errHandshake, err)
 	}
-	c.nc = t
+	c.nc, c.stream = t, t
 	return nil
 }
 

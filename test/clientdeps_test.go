@@ -16,6 +16,7 @@ var clientDependencies = []string{
 	module + "/internal/javaprops",
 	module + "/internal/longlock",
 	module + "/internal/membudget",
+	module + "/internal/rawsocket",
 	module + "/protocol/...",
 	module + "/remoting",
 	module + "/sockets",

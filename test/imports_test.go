@@ -28,7 +28,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock", "internal/membudget"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock", "internal/membudget", "internal/rawsocket"}},
 }
 
 // neighbours are the arrows inside a row.

@@ -28,7 +28,8 @@ const (
 // end that are not mochi's to decide.
 type connection struct {
 	net.Conn
-	socket  net.Conn // below TLS, whose Close would wait for the peer
+	socket  net.Conn      // below TLS, whose Close would wait for the peer
+	stream  io.ReadWriter // reads and writes Conn
 	door    *Door
 	client  ingest.Client
 	inbox   *inbox
@@ -113,7 +114,7 @@ func (c *connection) Write(p []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	_ = c.SetWriteDeadline(time.Now().Add(packetWithin))
-	n, err := c.Conn.Write(p)
+	n, err := c.stream.Write(p)
 	if errors.Is(err, os.ErrDeadlineExceeded) { // after any other error the reader still takes what has arrived
 		c.hangUp(err)
 		_ = c.socket.Close() // nothing may follow half a packet

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sockets"
@@ -163,7 +164,8 @@ func (d *Door) serve(ctx context.Context, conn net.Conn) {
 	if d.o.TLS != nil {
 		c.Conn = tls.Server(conn, d.o.TLS)
 	}
-	c.in = bufio.NewReaderSize(c.Conn, readBuffer)
+	c.stream = rawsocket.Wrap(c.Conn)
+	c.in = bufio.NewReaderSize(c.stream, readBuffer)
 	c.serve(ctx)
 	d.connections.Add(-1)
 	if c.tenancy != nil {
