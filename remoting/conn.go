@@ -30,6 +30,10 @@ type Conn struct {
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// open ends only when the connection fails or is closed, not when the server begins to stop.
+	open    context.Context
+	endOpen context.CancelFunc
+
 	guard  Guard // of requests, called by the reader; nil: everything is served
 	second Guard // of what guard has admitted; may be nil
 	calls  callTable
@@ -70,6 +74,7 @@ func newConn(ep *endpoint, nc net.Conn) *Conn {
 		c.out.limit = serverQueueMax
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ep.ctx)
+	c.open, c.endOpen = context.WithCancel(context.Background())
 	return c
 }
 
@@ -103,6 +108,7 @@ func (c *Conn) Close() { c.fail(ErrClosed) }
 func (c *Conn) fail(err error) {
 	if c.out.close(err) {
 		c.cancel(err)
+		c.endOpen()
 		c.raw.Close()
 	}
 }

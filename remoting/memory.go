@@ -118,9 +118,9 @@ func (w *Writer) borrow(size int) {
 	w.Buf = w.borrowed.Bytes[:0]
 }
 
-// acquire waits for size bytes of output. Responses are still owed while the server stops, so it
-// goes on without a lease once the connection's context has ended.
-func (w *Writer) acquire(size int) { _ = w.lease.Acquire(w.c.ctx, size) }
+// acquire waits for size bytes of output, also while the server stops, because responses are still
+// owed then. If the connection ends first it returns without a lease, and the write will fail.
+func (w *Writer) acquire(size int) { _ = w.lease.Acquire(w.c.open, size) }
 
 // cover accounts for a buffer that has grown without Reserve.
 func (w *Writer) cover() {

@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"bytes"
-	"context"
 	"strconv"
 	"strings"
 	"testing"
@@ -232,20 +231,24 @@ func TestOpenConnectionsKeepOnlySpareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, unstall := budgetServer(t, ServerOptions{})
 		unstall()
-		for _, p := range sendFromMany(t, s, 200, sized(codeStream, 1, 100_000, 100_000), sized(codeOther, 2, 100_000, 0)) {
-			p.next()
-			p.next()
+		load := func() {
+			for _, p := range sendFromMany(t, s, 100, sized(codeStream, 1, 100_000, 100_000), sized(codeOther, 2, 100_000, 0)) {
+				p.next()
+				p.next()
+			}
+			synctest.Wait()
 		}
-		synctest.Wait()
+		load()
+		if time.Sleep(2 * shrinkAfter); s.ep.budget.Used() != 0 {
+			t.Errorf("idle connections keep %+v", s.ep.budget.Usage())
+		}
+		load()
 		kept, spare := 0, s.ep.budget.Usage()[membudget.Spare]
 		for _, c := range s.snapshot() {
 			kept += cap(c.in.buf) - readStart + cap(c.w.Buf)
 		}
 		if s.ep.budget.Used() != spare.Used || int64(kept) > spare.Limit+200*membudget.Allowance {
 			t.Errorf("the connections keep %d bytes: %+v", kept, s.ep.budget.Usage())
-		}
-		if time.Sleep(2 * shrinkAfter); s.ep.budget.Used() != 0 {
-			t.Errorf("idle connections keep %+v", s.ep.budget.Usage())
 		}
 	})
 }
@@ -274,18 +277,26 @@ func TestStopEndsWaitsForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		budget := membudget.New(membudget.Default)
 		streams := &StreamFactory{New: func(*Conn) Stream { return new(storeStream) }}
-		s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0", Network: memnet.New(), Budget: budget}, Table{codeStream: {Stream: streams}})
+		s, err := NewServer(ServerOptions{Listen: "127.0.0.1:0", Network: memnet.New(), Budget: budget}, Table{
+			codeStream: {Stream: streams}, codeOther: {Stream: streams},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		stop := runUntilEnd(t, s.Run)
-		input, staging := budget.Lease(membudget.Input), budget.Lease(membudget.Staging)
-		_, _ = input.Acquire(context.Background(), 14*mib), staging.Acquire(context.Background(), 13*mib)
+		for share, size := range map[membudget.Share]int{membudget.Input: 14 * mib, membudget.Staging: 13 * mib, membudget.Output: 9 * mib} {
+			l := budget.Lease(share)
+			l.TryGrow(size)
+		}
+		pulling := sendFromMany(t, s, 1, sized(codeOther, 1, mib, 0))[0]
 		reading := sendFromMany(t, s, 1, sized(codeStream, 1, 0, mib))[0]
 		staged := sendFromMany(t, s, 1, sized(codeStream, 1, mib, 0))[0]
 		stop()
 		reading.wantClosed()
-		if got := staged.next(); got.Code == 0 || budget.Used() != 27*mib {
+		if _, err := pulling.read(); err == nil {
+			t.Error("a response was sent without memory for it")
+		}
+		if got := staged.next(); got.Code == 0 || budget.Used() != 36*mib {
 			t.Errorf("code %d, and %+v", got.Code, budget.Usage())
 		}
 	})

@@ -37,6 +37,7 @@ func (c *Conn) run(upgrade func() error) {
 		c.logEnd()
 	}
 	c.cancel(ErrClosed)
+	c.endOpen()
 	c.raw.Close()
 	c.failCalls()
 	<-c.tasks.shut()

@@ -69,12 +69,16 @@ func TestStalledUploadYieldsItsMemory(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- d.Run(ctx) }()
-		defer func() { stop(); <-ended }()
+		defer func() {
+			if stop(); <-ended != nil {
+				t.Error("Run has failed")
+			}
+		}()
 		conn, err := network.Dial(ctx, l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 		_, _ = fmt.Fprintf(conn, "POST /v1/topics/t/messages HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\nx", l.Addr(), 15<<20)
 		synctest.Wait()
 		began := time.Now()
@@ -85,7 +89,7 @@ func TestStalledUploadYieldsItsMemory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer response.Body.Close()
+		defer func() { _ = response.Body.Close() }()
 		if text, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusTooManyRequests || !strings.Contains(string(text), "too slowly") {
 			t.Errorf("the stalled upload: %d %s", response.StatusCode, text)
 		}
