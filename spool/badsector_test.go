@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
+	"golang.org/x/sys/unix"
 )
 
 // badSector is a file system on which one page of one file cannot be read
@@ -116,7 +116,7 @@ func TestBadSectorWhileReading(t *testing.T) {
 	if at == 0 || at >= 60 || r.Next != at || !errors.Is(r.Err, segment.ErrFault) {
 		t.Errorf("reads end at %d and %d: %v", at, r.Next, r.Err)
 	}
-	later = 2 * faultPatience
+	later = 2 * commitlog.FaultTimeout
 	if got := bodies(t, s, q); len(got) < 56 || len(got) >= 60 {
 		t.Errorf("%d messages of 60", len(got))
 	}

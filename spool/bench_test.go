@@ -16,7 +16,7 @@ func benchSpool(b *testing.B, mode FlushMode) *Spool {
 	start(b, s)
 	deadline := time.Now().Add(20 * time.Second)
 	for time.Now().Before(deadline) {
-		if did, err := s.seq.Last().FillStep(1 << 40); err != nil {
+		if did, err := s.log.Segments().Last().FillStep(1 << 40); err != nil {
 			b.Fatal(err)
 		} else if !did {
 			break
@@ -69,56 +69,20 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkAppendLocked is the part of an append that excludes others: sealing
-// and writing 256 messages of 1 KiB, without dispatch.
-func BenchmarkAppendLocked(b *testing.B) {
-	o := Options{Dir: b.TempDir(), Flush: FlushAsync, SegmentBytes: 64 << 20, MaxBytes: 1 << 30}
-	s := mustOpen(b, o)
-	defer s.Close()
-	queues := benchQueues(s, 8)
-	m := msg(string(make([]byte, 1024)))
-	var batch Batch
-	for i := range 256 {
-		if _, err := batch.Add(queues[i%8], m); err != nil {
-			b.Fatal(err)
-		}
-	}
-	b.ReportAllocs()
-	b.ResetTimer()
-	for i := 0; i < b.N; i += 256 {
-		if s.w.seg.End()-s.w.end < 1<<20 { // stay in one segment
-			s.w.end = s.w.seg.Base()
-		}
-		if err := s.Append(&batch); err != nil {
-			b.Fatal(err)
-		}
-	}
-	b.StopTimer()
-}
-
-// BenchmarkDispatch dispatches a log of 1 KiB messages for 8 queues; ns/op is
-// per message.
+// BenchmarkDispatch dispatches 1 KiB messages for 8 queues; ns/op is per message.
 func BenchmarkDispatch(b *testing.B) {
-	const n = 100 << 10
-	s := mustOpen(b, Options{Dir: b.TempDir(), Flush: FlushAsync, SegmentBytes: 256 << 20})
+	s := mustOpen(b, Options{Dir: b.TempDir(), Flush: FlushAsync, SegmentBytes: 64 << 20, MaxBytes: 256 << 20})
 	defer s.Close()
 	queues := benchQueues(s, 8)
 	m := msg(string(make([]byte, 1024)))
 	var batch Batch
-	for range n / 256 {
-		benchBatch(b, s, &batch, queues, 256, m)
-	}
 	b.ReportAllocs()
-	b.ResetTimer()
-	for i := 0; i < b.N; i += n {
-		s.dispatch.pos.Store(0)
-		for _, q := range queues {
-			q.max.Store(0)
-		}
-		for s.dispatchRound() == nil {
-		}
+	for i := 0; i < b.N; i += 4096 {
+		b.StopTimer()
+		benchBatch(b, s, &batch, queues, 4096, m)
+		b.StartTimer()
+		drain(b, s)
 	}
-	b.StopTimer()
 }
 
 // BenchmarkRead reads 32 messages of 1 KiB at a time and copies them out;
@@ -133,8 +97,7 @@ func BenchmarkRead(b *testing.B) {
 	for range n / 256 {
 		benchBatch(b, s, &batch, queues, 256, m)
 	}
-	for s.dispatchRound() == nil {
-	}
+	drain(b, s)
 	var recs Records
 	var out []byte
 	b.ReportAllocs()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 )
 
 // flipStore makes a small store with every kind of file: three segments, two
@@ -35,7 +36,7 @@ func flipStore(t *testing.T, o Options, properly bool) (bodies map[string]bool) 
 			}
 			bodies[body] = true
 		}
-		if err := s.dispatchAll(); err != nil {
+		if err := s.queues.DispatchAll(); err != nil {
 			t.Fatal(err)
 		}
 		c, err := s.Cursor("reader", s.Queue("keyed", int32(i)), 0)
@@ -43,13 +44,13 @@ func flipStore(t *testing.T, o Options, properly bool) (bodies map[string]bool) 
 			t.Fatal(err)
 		}
 		c.Advance(7)
-		if err := s.saveCursors(); err != nil {
+		if err := s.queues.Cursors().Save(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if !properly {
 		runOnce(t, s)
-		if err := s.saveCheckpoint(); err != nil {
+		if err := s.checkpoints.save(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -67,7 +68,7 @@ func checkFlipped(t *testing.T, o Options, bodies map[string]bool) {
 		return
 	}
 	defer s.Close()
-	if err := s.dispatchAll(); err != nil {
+	if err := s.queues.DispatchAll(); err != nil {
 		t.Error(err)
 	}
 	seen := make(map[string]bool)
@@ -128,7 +129,7 @@ func bitFlips(t *testing.T, stride int) {
 
 func flipAll(t *testing.T, properly, packed bool, stride int) {
 	o := testOptions(t, filepath.Join(t.TempDir(), "origin"))
-	o.SegmentBytes, o.PackQueues = minSegmentBytes, packed
+	o.SegmentBytes, o.PackQueues = checkpoint.MinSegmentBytes, packed
 	bodies := flipStore(t, o, properly)
 	for _, name := range []string{"ballast", "spare"} { // nothing is in them, and copying takes time
 		if err := os.RemoveAll(filepath.Join(o.Dir, name)); err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/pack"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
@@ -152,7 +154,7 @@ func walkFile(t testing.TB, data []byte, base int64, f func(*message.Message)) (
 // have a unit.
 func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[int64]logRecord) map[queueKey]map[int64]bool {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(dir, packedDir)); err == nil {
+	if _, err := os.Stat(filepath.Join(dir, consumequeue.PackedDir)); err == nil {
 		return checkPackedUnits(t, dir, log)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "consumequeue", "*", "*", "*"))
@@ -166,11 +168,11 @@ func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[in
 		id, _ := strconv.Atoi(filepath.Base(filepath.Dir(name)))
 		k := queueKey{filepath.Base(filepath.Dir(filepath.Dir(name))), int32(id)}
 		base, err := strconv.ParseInt(filepath.Base(name), 10, 64)
-		if err != nil || base%(entries*unitSize) != 0 {
+		if err != nil || base%(entries*consumequeue.EntrySize) != 0 {
 			t.Fatalf("queue file %s", name)
 		}
 		data, err := os.ReadFile(name)
-		if err != nil || int64(len(data)) != entries*unitSize {
+		if err != nil || int64(len(data)) != entries*consumequeue.EntrySize {
 			t.Fatalf("queue file %s has %d bytes: %v", name, len(data), err)
 		}
 		if have[k] == nil {
@@ -179,11 +181,11 @@ func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[in
 		}
 		ended := false
 		for i := int64(0); i < entries; i++ {
-			u := parseUnit(data[i*unitSize:])
-			off := base/unitSize + i
-			if !u.valid() {
+			u := consumequeue.DecodeEntry(data[i*consumequeue.EntrySize:])
+			off := base/consumequeue.EntrySize + i
+			if !consumequeue.Written(u) {
 				ended = true
-				if u != (unit{}) {
+				if u != (Entry{}) {
 					t.Errorf("%v: unit %d is neither valid nor zero: %+v", k, off, u)
 				}
 				continue
@@ -192,9 +194,9 @@ func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[in
 				t.Errorf("%v: unit %d behind the end of the queue: %+v", k, off, u)
 			}
 			checkUnit(t, k, off, u, log[k], lastPhys[k])
-			if !u.gap() {
-				have[k][u.phys] = true
-				lastPhys[k] = u.phys
+			if !u.Gap {
+				have[k][u.LogOffset] = true
+				lastPhys[k] = u.LogOffset
 			}
 		}
 	}
@@ -211,17 +213,17 @@ func checkPackedUnits(t testing.TB, dir string, log map[queueKey]map[int64]logRe
 		return nil
 	}
 	have := make(map[queueKey]map[int64]bool)
-	cp := decodeCheckpoint(data)
+	cp := checkpoint.Decode(data)
 	for k, recs := range log {
 		have[k] = make(map[int64]bool)
 		for _, r := range recs {
-			have[k][r.phys] = cp.slot == nil || r.phys >= cp.slot.dispatched
+			have[k][r.phys] = cp.Slot == nil || r.phys >= cp.Slot.Dispatched
 		}
 	}
-	if cp.slot == nil {
+	if cp.Slot == nil {
 		return have
 	}
-	r, err := pack.OpenReader(filepath.Join(dir, packedDir), cp.slot.sequence)
+	r, err := pack.OpenReader(filepath.Join(dir, consumequeue.PackedDir), cp.Slot.Sequence)
 	if err != nil {
 		t.Error(err)
 		return have
@@ -233,40 +235,40 @@ func checkPackedUnits(t testing.TB, dir string, log map[queueKey]map[int64]logRe
 			have[k] = make(map[int64]bool)
 		}
 		for at := q.Min(); at < q.Max(); at++ {
-			var b [unitSize]byte
+			var b [consumequeue.EntrySize]byte
 			if n, err := r.Read(q, at, b[:]); n != 1 || err != nil {
 				t.Errorf("%v: unit %d: %v", k, at, err)
 				return have
 			}
-			u := parseUnit(b[:])
+			u := consumequeue.DecodeEntry(b[:])
 			checkUnit(t, k, at, u, log[k], last)
-			if !u.gap() {
-				have[k][u.phys], last = true, u.phys
+			if !u.Gap {
+				have[k][u.LogOffset], last = true, u.LogOffset
 			}
 		}
 	}
 	return have
 }
 
-func checkUnit(t testing.TB, k queueKey, off int64, u unit, recs map[int64]logRecord, last int64) {
+func checkUnit(t testing.TB, k queueKey, off int64, u Entry, recs map[int64]logRecord, last int64) {
 	t.Helper()
-	if u.gap() {
+	if u.Gap {
 		return
 	}
-	if u.phys <= last {
-		t.Errorf("%v: unit %d at %d does not ascend from %d", k, off, u.phys, last)
+	if u.LogOffset <= last {
+		t.Errorf("%v: unit %d at %d does not ascend from %d", k, off, u.LogOffset, last)
 	}
 	r, ok := recs[off]
 	if !ok {
 		for _, r := range recs {
-			if r.phys <= u.phys {
-				t.Errorf("%v: unit %d points at %d, where no such record is", k, off, u.phys)
+			if r.phys <= u.LogOffset {
+				t.Errorf("%v: unit %d points at %d, where no such record is", k, off, u.LogOffset)
 				return
 			}
 		}
 		return // its record was deleted with its segment
 	}
-	if r.phys != u.phys || r.size != u.size || r.tags != u.tags {
+	if r.phys != u.LogOffset || r.size != u.Size || r.tags != u.TagsCode {
 		t.Errorf("%v: unit %d is %+v, its record %d bytes at %d tags %d", k, off, u, r.size, r.phys, r.tags)
 	}
 }

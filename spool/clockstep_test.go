@@ -26,7 +26,7 @@ func TestClockStepBackExpiresNothing(t *testing.T) {
 
 func testClockSteps(t *testing.T, runs []time.Duration, clean bool) {
 	o := testOptions(t, t.TempDir())
-	o.SegmentBytes, o.MaxAge = 4*tailWindow, time.Hour
+	o.SegmentBytes, o.MaxAge = 256<<10, time.Hour
 	for _, skew := range runs {
 		o.Now = func() time.Time { return time.Now().Add(skew) }
 		fillStore(t, o, 4, clean)

@@ -134,35 +134,3 @@ func checkHoles(t *testing.T, o Options) {
 		t.Errorf("second recovery: %+v", st)
 	}
 }
-
-// A damaged unit leads to the message of its topic's life, not to the deleted one that had
-// the same offset.
-func TestUnitMendedAfterDeletion(t *testing.T) {
-	for _, packed := range []bool{false, true} {
-		o := testOptions(t, t.TempDir())
-		o.PackQueues = packed
-		s := mustOpen(t, o)
-		q := s.Queue("TopicTest", 0)
-		for _, life := range []string{"old", "new"} {
-			if err := s.DeleteTopic("TopicTest"); err != nil {
-				t.Fatal(err)
-			}
-			for range 3 {
-				put(t, s, q, life)
-			}
-			drain(t, s)
-		}
-		s.dispatch.mu.Lock()
-		err := s.units().write(q, 0, unit{phys: 3, size: 100}.append(nil))
-		s.dispatch.mu.Unlock()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := bodies(t, s, q); !slices.Equal(got, []string{"new", "new", "new"}) {
-			t.Errorf("packed %v: read %q", packed, got)
-		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-}

@@ -33,7 +33,7 @@ func TestDeletionCostsTheSame(t *testing.T) {
 			t.Fatal(err)
 		}
 		drain(t, s)
-		if err := s.saveCheckpoint(); err != nil {
+		if err := s.checkpoints.save(); err != nil {
 			t.Fatal(err)
 		}
 		var written, syncs atomic.Int64
@@ -60,8 +60,12 @@ func TestDeletionCostsTheSame(t *testing.T) {
 		if lastBytes > firstBytes*3/2 || lastSyncs > firstSyncs*3/2 {
 			t.Errorf("packed %v: the first 100 write %d bytes with %d syncs, the last 100 %d with %d", packed, firstBytes, firstSyncs, lastBytes, lastSyncs)
 		}
-		if s.dispatch.mins != s.sumMins() {
-			t.Errorf("packed %v: minimum offsets sum up to %d, the checkpoint says %d", packed, s.sumMins(), s.dispatch.mins)
+		mins := int64(0)
+		for q := range s.Queues() {
+			mins += q.Min()
+		}
+		if saved := s.checkpoints.file.Saved().MinSum; saved != mins {
+			t.Errorf("packed %v: minimum offsets sum up to %d, the checkpoint says %d", packed, mins, saved)
 		}
 		ffs.SetHook(nil)
 		if err := s.Close(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -23,7 +24,7 @@ func TestReaderWaitsForADeviceThatDoesNotAnswer(t *testing.T) {
 	for range 40 { // more than one segment
 		put(t, s, q, strings.Repeat("a", 3000))
 	}
-	if err := s.dispatchAll(); err != nil {
+	if err := s.queues.DispatchAll(); err != nil {
 		t.Fatal(err)
 	}
 	file := globSorted(t, o.Dir, "commitlog", "*")[0]
@@ -61,7 +62,7 @@ func TestReaderWaitsForADeviceThatDoesNotAnswer(t *testing.T) {
 		t.Errorf("%v, next %d behind %d", r.Status, r.Next, at)
 	}
 	gone()
-	later = 2 * faultPatience
+	later = 2 * commitlog.FaultTimeout
 	if r := read(at); r.Next <= at {
 		t.Errorf("the reader still waits: %+v", r)
 	}

@@ -1,16 +1,20 @@
-// Package spool is the storage engine of every role: a commit log in RocketMQ's
-// record layout, consume queues that index it, cursors that remember who read
-// how far, and recovery that puts all of them back together.
+// Package spool is the storage engine: one commit log for all topics, a consume queue for each queue
+// of a topic, cursors that remember how far readers are, a key index, retention and recovery.
 //
-// The promise: once WaitDurable returns without error, the messages before its
-// offset survive a power cut, in order, with their queue offsets, and are read
-// by everyone; and nobody reads a message that a power cut could still take
-// back. docs/STORAGE.md tells how, file by file and line by line.
-// The packages below it: segment (files of the log, and the file system's seam), pack
-// (consume queues of a store that has many), positions (cursors) and index (key index
-// files).
+// Once WaitDurable has returned nil under FlushSync, the messages before its offset survive a power
+// cut, in order and with their queue offsets. No reader sees a message before that. See
+// docs/STORAGE.md and docs/STORAGE-FORMATS.md.
 //
-// Lock order, outermost first: life, appendMu, retireMu, checkpointFile.mu,
-// dispatcher.mu, cursorSet.making, cursorSet.saving, then the locks inside segment, pack,
-// queueFiles, table, cursorSet and Queue, which never nest in one another.
+// This package is a facade. It opens, runs and stops these parts, each of which owns its state and
+// locks and knows only the ones listed before it:
+//
+//	internal/storedir       directory lock, run marker, quarantine, loss log, ballast
+//	internal/checkpoint     the checkpoint file
+//	internal/commitlog      append, group commit, committed offset, raw data, truncation, recovery of the log
+//	internal/consumequeue   queues in both layouts, dispatch, reads, cursors, topic deletion
+//	internal/keyindex       search by key
+//	internal/retention      size, age and disk limits; compaction
+//
+// Locks are taken in this order: Spool.life, the log's append lock, retention, the checkpointer, the
+// queues, the cursors.
 package spool

@@ -31,7 +31,7 @@ func TestEachRecord(t *testing.T) {
 		}
 		want, at = append(want, string(m.Body)), append(at, b.Result(0).PhysicalOffset)
 	}
-	if len(s.seq.Segments()) < 3 {
+	if len(s.log.Segments().Segments()) < 3 {
 		t.Fatal("the log has too few segments for this test")
 	}
 	collect := func(from int64, most int) (got []string, err error) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -135,9 +136,9 @@ func TestFailedAppendLeavesNothing(t *testing.T) {
 						t.Errorf("append: %v", err)
 					}
 					if b.End() != 0 || b.Result(0).Err == nil || b.Result(2).Err == nil {
-						t.Errorf("results of a failed append: end %d, %+v", b.End(), b.entries)
+						t.Errorf("results of a failed append: end %d, %+v", b.End(), b.Result(0))
 					}
-					time.Sleep(retainInterval) // retention probes the disk
+					time.Sleep(retention.Interval) // retention probes the disk
 					synctest.Wait()
 					if r := put(t, s, q, "after"); r.QueueOffset != 1 {
 						t.Errorf("the next offset is %d", r.QueueOffset)
@@ -266,7 +267,7 @@ func TestPoisonRecords(t *testing.T) {
 	overwrite(t, file, int(results[1].PhysicalOffset)+4, []byte{1, 2, 3, 4})
 	overwrite(t, file, int(results[2].PhysicalOffset)+84, []byte{0x7f, 0, 0, 0})
 	overwrite(t, file, int(results[4].PhysicalOffset), []byte{0x7f, 0xff, 0xff, 0xff})
-	s.recent.begin = s.recent.end // the followers read the log
+	s.log.ForgetSummaries() // the followers read the log
 	stop := start(t, s)
 	if err := q.Wait(t.Context(), 5); err != nil {
 		t.Fatal(err)
@@ -340,7 +341,7 @@ func testDiskNearlyFull(t *testing.T) {
 	q := s.Queue("TopicTest", 0)
 	put(t, s, q, "first")
 	ffs.SetFree(1000)
-	time.Sleep(retainInterval)
+	time.Sleep(retention.Interval)
 	synctest.Wait()
 	err := s.Writable()
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), s.o.Dir) || !strings.Contains(err.Error(), "1000 bytes free") {
@@ -362,7 +363,7 @@ func testDiskNearlyFull(t *testing.T) {
 		c.Advance(1)
 	}
 	ffs.SetFree(1 << 40)
-	time.Sleep(retainInterval)
+	time.Sleep(retention.Interval)
 	synctest.Wait()
 	if r := put(t, s, q, "second"); r.QueueOffset != 1 {
 		t.Errorf("offset %d", r.QueueOffset)

@@ -4,14 +4,18 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -60,7 +64,7 @@ func TestStoreComesBackFromRocketMQ(t *testing.T) {
 		"stopped": {end: func(t *testing.T, s *Spool) { start(t, s)() }},
 		"killed":  {end: kill},
 		"killed behind a checkpoint": {end: kill, last: func(t *testing.T, s *Spool) {
-			if err := s.saveCheckpoint(); err != nil {
+			if err := s.checkpoints.save(); err != nil {
 				t.Fatal(err)
 			}
 			put(t, s, s.Queue("TopicTest", 0), "last")
@@ -79,7 +83,7 @@ func TestStoreComesBackFromRocketMQ(t *testing.T) {
 				if we.last != nil {
 					we.last(t, s)
 				}
-				n, pos := q.next, s.Stats().MaxOffset
+				n, pos := q.Tail().Next, s.Stats().MaxOffset
 				we.end(t, s)
 				file := globSorted(t, o.Dir, "commitlog", "*")[0]
 				for i := range int64(10) {
@@ -106,7 +110,7 @@ func TestStoreComesBackFromRocketMQ(t *testing.T) {
 					}
 					s.Close()
 				}
-				if s.foreign {
+				if s.lastRun.Foreign {
 					t.Error("the store is still taken for RocketMQ's")
 				}
 			})
@@ -129,8 +133,8 @@ func TestOurRecordsBehindRocketMQs(t *testing.T) {
 	plainStore(t, dir, 5, int(o.SegmentBytes))
 	s := mustOpen(t, o)
 	r := put(t, s, s.Queue("TopicTest", 0), "ours")
-	if s.plain > r.PhysicalOffset {
-		t.Errorf("records from %d on carry a CRC, ours is at %d", s.plain, r.PhysicalOffset)
+	if s.log.CRCFrom() > r.PhysicalOffset {
+		t.Errorf("records from %d on carry a CRC, ours is at %d", s.log.CRCFrom(), r.PhysicalOffset)
 	}
 	end := s.Stats().MaxOffset
 	s.Close()
@@ -264,14 +268,14 @@ func TestTornQueueFilesTellNoSize(t *testing.T) {
 				}
 			}
 			for i, n := range entries {
-				if err := os.Truncate(files[i], n*unitSize); err != nil {
+				if err := os.Truncate(files[i], n*consumequeue.EntrySize); err != nil {
 					t.Fatal(err)
 				}
 			}
 			s := mustOpen(t, o)
 			defer s.Close()
-			if s.units().entries() != 700 {
-				t.Errorf("queue files have %d entries, want 700", s.units().entries())
+			if s.queues.FileEntries() != 700 {
+				t.Errorf("queue files have %d entries, want 700", s.queues.FileEntries())
 			}
 			if got := s.Queue("TopicTest", 0).Max() + s.Queue("TopicTest", 1).Max(); got != 400 {
 				t.Errorf("queues hold %d of 400 offsets", got)
@@ -374,7 +378,9 @@ func TestOffsetByTimeAcrossGap(t *testing.T) {
 }
 
 // A segment whose first record cannot be read does not end retention by age.
-func TestAgeBehindDamage(t *testing.T) {
+func TestAgeBehindDamage(t *testing.T) { synctest.Test(t, testAgeBehindDamage) }
+
+func testAgeBehindDamage(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes = 16 << 10
 	old := time.Now().Add(-1000 * time.Hour)
@@ -385,12 +391,12 @@ func TestAgeBehindDamage(t *testing.T) {
 	o.Now = time.Now
 	s := mustOpen(t, o)
 	defer s.Close()
-	s.clock.start = time.Now().UnixMilli()
+	time.Sleep(1000 * time.Hour) // retention does not believe the wall clock
 	for range 5 {
-		s.retain(t.Context())
+		s.retention.Pass(t.Context())
 	}
-	if got := len(s.seq.Segments()); got > 2 {
-		t.Errorf("%d segments of 1000 hours' age stay, the log begins at %d", got, s.seq.Base())
+	if got := len(s.log.Segments().Segments()); got > 2 {
+		t.Errorf("%d segments of 1000 hours' age stay, the log begins at %d", got, s.log.Segments().Base())
 	}
 }
 
@@ -448,15 +454,16 @@ func TestImpossibleCheckpoint(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for field := range new(slot).fields() {
+		for field := range 10 { // after the magic number
 			for _, v := range []int64{math.MinInt64, -1, 0, 1, math.MaxInt64} {
 				o := o
 				o.Dir = copyStore(t, o.Dir)
-				cp := decodeCheckpoint(data)
-				*cp.slot.fields()[field] = v
+				slot := checkpoint.Decode(data).Slot.Encode()
+				binary.BigEndian.PutUint64(slot[8+8*field:], uint64(v))
+				binary.BigEndian.PutUint32(slot[len(slot)-4:], crc32.ChecksumIEEE(slot[:len(slot)-4]))
 				bad := bytes.Clone(data)
-				copy(bad[slotA:], cp.slot.encode())
-				copy(bad[slotB:], cp.slot.encode())
+				copy(bad[checkpoint.SlotA:], slot)
+				copy(bad[checkpoint.SlotB:], slot)
 				write(t, filepath.Join(o.Dir, "checkpoint"), string(bad))
 				s := mustOpen(t, o)
 				n := 0

@@ -12,6 +12,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -29,8 +32,8 @@ func withoutRoom(t *testing.T, dir string) *faultfs.FS {
 		fi, err := os.Stat(op.Name)
 		needs := op.Kind == faultfs.Mkdir && err != nil
 		if op.Kind == faultfs.Write && err == nil {
-			sparse := strings.Contains(op.Name, queueFilesDir) || strings.Contains(op.Name, "quarantine")
-			needs = sparse || op.Off+int64(op.Len) > (fi.Size()+pageSize-1)/pageSize*pageSize
+			sparse := strings.Contains(op.Name, consumequeue.FilesDir) || strings.Contains(op.Name, "quarantine")
+			needs = sparse || op.Off+int64(op.Len) > (fi.Size()+checkpoint.PageSize-1)/checkpoint.PageSize*checkpoint.PageSize
 		}
 		if needs {
 			return &faultfs.Fault{Err: syscall.ENOSPC}
@@ -70,7 +73,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 					want = append(want, body)
 					if r := put(t, s, q, body); i == 3 {
 						at = r
-						if err := errors.Join(s.dispatchAll(), s.saveCheckpoint()); err != nil {
+						if err := errors.Join(s.queues.DispatchAll(), s.checkpoints.save()); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -139,7 +142,7 @@ func TestStartOnAFullDiskAfterStop(t *testing.T) {
 				t.Errorf("%s has %d messages, want %d", name, len(got), len(bodies))
 			}
 		}
-		if stop, err := s.lastStop(); stop != crashed || err != nil {
+		if stop, err := s.dir.LastRun(); stop.Shutdown != storedir.Crash || err != nil {
 			t.Errorf("a crash now is taken for %v, %v", stop, err)
 		}
 		if err := s.Close(); err != nil {
@@ -166,12 +169,12 @@ func TestCheckpointBetweenUnits(t *testing.T) {
 		a, b := s.Queue("A", 0), s.Queue("B", 0)
 		put(t, s, a, "a")
 		put(t, s, b, "b")
-		if err := errors.Join(s.dispatchAll(), s.saveCheckpoint()); err != nil {
+		if err := errors.Join(s.queues.DispatchAll(), s.checkpoints.save()); err != nil {
 			t.Fatal(err)
 		}
 		units := 0
 		ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
-			if op.Kind == faultfs.Write && (strings.Contains(op.Name, packedDir) || strings.Contains(op.Name, queueFilesDir)) {
+			if op.Kind == faultfs.Write && (strings.Contains(op.Name, consumequeue.PackedDir) || strings.Contains(op.Name, consumequeue.FilesDir)) {
 				if units++; units == 2 {
 					return &faultfs.Fault{Err: syscall.ENOSPC}
 				}
@@ -180,10 +183,10 @@ func TestCheckpointBetweenUnits(t *testing.T) {
 		})
 		put(t, s, a, "a")
 		put(t, s, b, "b")
-		if err := s.dispatchAll(); !errors.Is(err, syscall.ENOSPC) {
+		if err := s.queues.DispatchAll(); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal(err)
 		}
-		if err := s.saveCheckpoint(); err != nil {
+		if err := s.checkpoints.save(); err != nil {
 			t.Fatal(err)
 		}
 		cut := filepath.Join(root, "cut")

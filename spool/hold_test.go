@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -54,7 +55,7 @@ func testHolderKeepsMessages(t *testing.T) {
 		t.Errorf("the log was filled up to %d: copies have no room", end)
 	}
 	free.Store(1 << 40)
-	time.Sleep(retainInterval)
+	time.Sleep(retention.Interval)
 	synctest.Wait()
 	if err := s.Writable(); err != nil {
 		t.Fatalf("still refused: %v", err)
@@ -131,14 +132,14 @@ func TestDeletionFlushesOnlyWhatWasStoredAnew(t *testing.T) {
 	e.restart()
 	before := e.s.Durable()
 	e.must(e.send("local", 10))
-	if e.must(e.s.retireOldest()); e.s.Durable() != before {
+	if e.must(e.s.retention.RetireOldest()); e.s.Durable() != before {
 		t.Error("flushed for an ordinary message")
 	}
 	for _, permission := range []func(*Batch){(*Batch).UseReserve, (*Batch).ReplaceOlder} {
 		var b Batch
 		permission(&b)
 		_, err := b.Add(e.s.Queue("other", 0), msg("copy"))
-		if e.must(errors.Join(err, e.s.Append(&b), e.s.retireOldest())); e.s.Durable() < b.End() {
+		if e.must(errors.Join(err, e.s.Append(&b), e.s.retention.RetireOldest())); e.s.Durable() < b.End() {
 			t.Error("a segment went before the copy was on disk")
 		}
 	}

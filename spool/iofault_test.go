@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -56,16 +55,10 @@ func tryPut(t *testing.T, s *Spool, q *Queue, body string) (Result, error) {
 }
 
 // drain dispatches everything.
-func drain(t *testing.T, s *Spool) {
+func drain(t testing.TB, s *Spool) {
 	t.Helper()
-	for {
-		err := s.dispatchRound()
-		if errors.Is(err, errCaughtUp) {
-			return
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	if err := s.queues.DispatchAll(); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -88,7 +81,7 @@ func TestFillStepTakesSyncError(t *testing.T) {
 		}
 		return nil
 	})
-	_, ferr := s.fillStep() // what runPrepare does beside appends
+	_, ferr := s.log.FillStep() // what runPrepare does beside appends
 	ffs.SetHook(nil)
 	err := s.WaitDurable(t.Context(), b.End())
 	if err != nil {
@@ -110,23 +103,21 @@ func TestUsedFileNeedsDurableName(t *testing.T) {
 	s, ffs, o := faultStore(t, func(o *Options) { o.SegmentBytes = 16 << 10; o.MaxBytes = 64 << 10 })
 	defer s.Close()
 	q := s.Queue("TopicTest", 0)
-	for s.counters.retired.Load() == 0 || s.seq.Next() != nil || s.seq.Files() == len(s.seq.Segments()) {
+	for s.Stats().Retired == 0 || s.log.Segments().Next() != nil || s.log.Segments().Files() == len(s.log.Segments().Segments()) {
 		if _, err := tryPut(t, s, q, strings.Repeat("x", 3000)); err != nil {
 			t.Fatal(err)
 		}
 		drain(t, s)
-		if s.seq.Files() == 4 && s.counters.retired.Load() == 0 && s.seq.Next() == nil {
-			s.retireMu.Lock()
-			if err := s.retireOldest(); err != nil {
+		if s.log.Segments().Files() == 4 && s.Stats().Retired == 0 && s.log.Segments().Next() == nil {
+			if err := s.retention.RetireOldest(); err != nil {
 				t.Fatal(err)
 			}
-			s.retireMu.Unlock()
 		}
 		if s.Stats().MaxOffset > 1<<20 {
 			t.Fatal("no state with a spare")
 		}
 	}
-	if err := s.saveCheckpoint(); err != nil {
+	if err := s.checkpoints.save(); err != nil {
 		t.Fatal(err)
 	}
 	var n int
@@ -145,7 +136,7 @@ func TestUsedFileNeedsDurableName(t *testing.T) {
 			continue
 		}
 		last = r
-		if n == 1 && s.w.seg.Base() > 0 && r.PhysicalOffset-s.w.seg.Base() < 6000 {
+		if n == 1 && s.log.Segments().Last().Base() > 0 && r.PhysicalOffset-s.log.Segments().Last().Base() < 6000 {
 			break
 		}
 	}
@@ -188,12 +179,12 @@ func TestFailedQueueSyncIsNotBelieved(t *testing.T) {
 		}
 		return nil
 	})
-	err1 := s.saveCheckpoint()
+	err1 := s.checkpoints.save()
 	for i := range 65 {
 		put(t, s, q, fmt.Sprint("more", i))
 	}
 	drain(t, s)
-	err2 := s.saveCheckpoint()
+	err2 := s.checkpoints.save()
 	ffs.SetHook(nil)
 	for seed := range uint64(6) {
 		s2 := mustOpen(t, cutPower(t, ffs, o, seed))
@@ -214,9 +205,7 @@ func TestBadSpareIsGivenUp(t *testing.T) {
 		put(t, s, q, strings.Repeat("x", 3000))
 	}
 	drain(t, s)
-	s.retireMu.Lock()
-	err := s.retireOldest()
-	s.retireMu.Unlock()
+	err := s.retention.RetireOldest()
 	if err != nil {
 		t.Fatal(err)
 	}

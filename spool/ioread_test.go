@@ -1,9 +1,7 @@
 package spool
 
 import (
-	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -25,7 +24,7 @@ func TestReadWaitsForMemory(t *testing.T) {
 		put(t, s, q, fmt.Sprintf("%d %s", i, strings.Repeat("x", 1000)))
 	}
 	drain(t, s)
-	if err := s.saveCheckpoint(); err != nil {
+	if err := s.checkpoints.save(); err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
@@ -59,7 +58,7 @@ func TestReadErrorKeepsNext(t *testing.T) {
 		put(t, s, other, fmt.Sprint(i))
 	}
 	drain(t, s)
-	s.units().(*fileUnits).drop(q, math.MaxInt64)
+	bodies(t, s, other) // closes the file of q
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Read {
 			return &faultfs.Fault{Err: syscall.ENOMEM}
@@ -152,17 +151,12 @@ func TestUnreadablePageIsPassed(t *testing.T) {
 	if err := os.Truncate(file, 8192); err != nil {
 		t.Fatal(err)
 	}
-	var errs []error
-	for range 20 {
-		if err := s.dispatchRound(); err != nil {
-			errs = append(errs, err)
-			if errors.Is(err, errCaughtUp) {
-				break
-			}
-		}
+	more, err := true, error(nil)
+	for i := 0; i < 20 && more; i++ {
+		more, err = s.queues.Dispatch()
 	}
-	if !errors.Is(errs[len(errs)-1], errCaughtUp) {
-		t.Errorf("dispatch stays at %d of %d: %v", s.dispatch.pos.Load(), s.Durable(), errs[len(errs)-1])
+	if more {
+		t.Errorf("dispatch stays at %d of %d: %v", s.Dispatched(), s.Durable(), err)
 	}
 }
 
@@ -192,14 +186,14 @@ func testCursorMovesAfterFailedSave(t *testing.T) {
 	if _, err := s.Cursor("other", q, 0); err != nil {
 		t.Fatal(err)
 	}
-	if s.saveCursors() == nil {
+	if s.queues.Cursors().Save() == nil {
 		t.Fatal("no error")
 	}
 	fail.Store(false)
 	c.Advance(5)
-	time.Sleep(cursorPatience * s.o.CursorInterval)
+	time.Sleep(consumequeue.SlowSaveFactor * s.o.CursorInterval)
 	synctest.Wait()
-	if at := c.durable.Load(); at != 5 {
+	if at := c.Durable(); at != 5 {
 		t.Errorf("the cursor is durable at %d, moved to 5", at)
 	}
 }
@@ -236,15 +230,15 @@ func TestFullDiskFreesWhatIsRead(t *testing.T) {
 	}
 	drain(t, s)
 	c.Advance(q.Max())
-	if err := s.saveCursors(); err != nil {
+	if err := s.queues.Cursors().Save(); err != nil {
 		t.Fatal(err)
 	}
 	ffs.SetFree(1000)
 	for range 20 {
-		s.retain(t.Context())
+		s.retention.Pass(t.Context())
 	}
-	if s.seq.Base() == 0 {
-		t.Errorf("nothing deleted, %d segments all read; %v", len(s.seq.Segments()), s.Writable())
+	if s.log.Segments().Base() == 0 {
+		t.Errorf("nothing deleted, %d segments all read; %v", len(s.log.Segments().Segments()), s.Writable())
 	}
 }
 
@@ -258,13 +252,13 @@ func TestDeletionKeepsOffsetsDurable(t *testing.T) {
 		put(t, s, a, strings.Repeat("a", 1000))
 	}
 	drain(t, s)
-	if err := s.saveCheckpoint(); err != nil {
+	if err := s.checkpoints.save(); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
 		put(t, s, a, strings.Repeat("a", 1000))
 	}
-	for s.seq.Base() < 32<<10 {
+	for s.log.Segments().Base() < 32<<10 {
 		if _, err := tryPut(t, s, b, strings.Repeat("b", 3000)); err != nil {
 			t.Fatal(err)
 		}
@@ -315,10 +309,19 @@ func TestReaderBesideDeleteTopic(t *testing.T) {
 		t.Errorf("the new units went to a file without a name")
 	}
 	// The file falls out of the cache, as with more than MaxOpenFiles queues.
-	s.units().(*fileUnits).drop(q, math.MaxInt64)
+	evictQueueFiles(t, s)
 	put(t, s, q, "new5")
 	drain(t, s)
 	if got := bodies(t, s, q); len(got) != 6 {
 		t.Errorf("%d of 6 acknowledged messages are readable: %v", len(got), got)
 	}
+}
+
+// evictQueueFiles makes the spool close the queue files that it has open.
+func evictQueueFiles(t *testing.T, s *Spool) {
+	t.Helper()
+	for id := range int32(s.o.MaxOpenFiles) {
+		put(t, s, s.Queue("Evict", id), "")
+	}
+	drain(t, s)
 }

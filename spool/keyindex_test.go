@@ -2,14 +2,17 @@ package spool
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
 // putKeyed appends messages [from, to) of topic keyed: message i has the unique
@@ -76,15 +79,7 @@ func wantKeys(t testing.TB, s *Spool, from, to int) {
 
 // awaitAllIndexed waits for an index that is made anew, however far behind it is.
 func (s *Spool) awaitAllIndexed() error {
-	<-s.keys.ready
-	if err := s.dispatchAll(); err != nil {
-		return err
-	}
-	for s.keys.pos.Load() < s.dispatch.pos.Load() {
-		nudge(s.keys.wake)
-		<-s.keys.moved
-	}
-	return nil
+	return errors.Join(s.queues.DispatchAll(), indexAll(s))
 }
 
 // An index is there after every kind of stop, and made anew when it is lost in
@@ -145,7 +140,7 @@ func testIndexFollowsRetention(t *testing.T) {
 	if err := s.awaitAllIndexed(); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.ensureNext(noReserve); err != nil { // from here on nothing more has to go
+	if err := s.retention.EnsureNext(commitlog.NoReserve); err != nil { // from here on nothing more has to go
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -154,8 +149,8 @@ func testIndexFollowsRetention(t *testing.T) {
 		t.Fatal("nothing was deleted")
 	}
 	wantKeys(t, s, min, 2000)
-	s.keys.files.RemoveBefore(s.seq.Base())
-	if entries, files := s.keys.files.Entries(), s.keys.files.Files(); entries > int64(4*(2000-min)) {
-		t.Errorf("%d entries in %d files for %d messages", entries, files, 2000-min)
+	time.Sleep(time.Minute) // an idle index deletes its old files
+	if entries := s.Stats().IndexEntries; entries > int64(4*(2000-min)) {
+		t.Errorf("%d entries for %d messages", entries, 2000-min)
 	}
 }

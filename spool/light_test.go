@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -39,7 +40,7 @@ func bodiesOf(t *testing.T, s *Spool, topic string, id int32) string {
 	var bodies []string
 	recs.Each(func(rec []byte) bool {
 		v, err := message.ViewOf(rec)
-		if err != nil || !isOf(&v, q, int64(len(bodies))) {
+		if err != nil || !consumequeue.IsRecordOf(&v, q.inner(), int64(len(bodies))) {
 			t.Errorf("message %d of %s is not there: %v, %q", len(bodies), topic, err, v.Properties())
 		}
 		bodies = append(bodies, string(v.Body()))
@@ -65,7 +66,7 @@ func TestLightQueues(t *testing.T) {
 		t.Error("stored on a disk that fails")
 	}
 	ffs.SetHook(nil)
-	s.gate.set(refuseFault, nil)
+	s.log.ProbeDisk()
 	put(t, s, s.Queue("TopicTest", 3), "two")
 	if err := putLight(t, s, "three", "%LMQ%a"); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -103,9 +104,9 @@ func (l *lives) note(f string, a ...any) { l.log = append(l.log, fmt.Sprintf(f, 
 func (l *lives) open() {
 	l.o.Flush = FlushMode(l.rng.IntN(2))
 	l.o.PlainRecords = l.rng.IntN(3) == 0
-	packAbove = []int{2, 4, 10000}[l.rng.IntN(3)]
+	consumequeue.PackAbove = []int{2, 4, 10000}[l.rng.IntN(3)]
 	l.o.FS = l.ffs
-	l.note("open %v plain %v above %d", l.o.Flush, l.o.PlainRecords, packAbove)
+	l.note("open %v plain %v above %d", l.o.Flush, l.o.PlainRecords, consumequeue.PackAbove)
 	s, err := Open(l.o)
 	if err != nil && l.rate > 0 {
 		l.note("open: %v", err)
@@ -141,7 +142,7 @@ func (l *lives) check() {
 	rate := l.rate
 	l.rate = 0
 	defer func() { l.rate = rate }()
-	if err := l.s.dispatchAll(); err != nil {
+	if err := l.s.queues.DispatchAll(); err != nil {
 		l.fail("dispatch: %v", err)
 	}
 	for i := range 6 {
@@ -196,20 +197,20 @@ func (l *lives) step() {
 		l.lists[name], l.deleting = nil, ""
 	case n < 3:
 		l.note("checkpoint")
-		if err := l.s.saveCheckpoint(); err != nil {
+		if err := l.s.checkpoints.save(); err != nil {
 			l.failed("checkpoint", err)
 			l.over = l.rng.IntN(3) == 0
 		}
 	case n < 6:
 		l.note("retain")
-		l.s.retain(l.t.Context())
+		l.s.retention.Pass(l.t.Context())
 	case n < 12:
-		if err := l.s.dispatchAll(); err != nil {
+		if err := l.s.queues.DispatchAll(); err != nil {
 			l.failed("dispatch", err)
 			l.over = l.rng.IntN(3) == 0
 		}
 	case n < 15:
-		if err := l.s.flushTo(l.t.Context(), l.s.written.Load()); err != nil {
+		if err := l.s.FlushTo(l.t.Context(), l.s.log.End()); err != nil {
 			l.failed("flush", err)
 		}
 	default:
@@ -297,7 +298,7 @@ func (l *lives) run(lives int) {
 			l.note("stop")
 			l.cutIn = -1
 			l.rate = 0
-			broken := l.s.brokenErr() != nil
+			broken := l.s.log.Failure() != nil
 			if err := l.s.stop(); err != nil && !broken {
 				l.fail("stop: %v", err)
 			}
@@ -319,7 +320,7 @@ func TestManyLives(t *testing.T) {
 	if err != nil {
 		n = 8
 	}
-	abovePacked(t, packAbove)
+	abovePacked(t, consumequeue.PackAbove)
 	for seed := range n {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			root := t.TempDir()

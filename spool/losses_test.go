@@ -168,11 +168,11 @@ func TestUnreadableQueues(t *testing.T) {
 			for i := range 40 {
 				put(t, s, q, fmt.Sprint(i, strings.Repeat("x", 1000)))
 			}
-			if err := errors.Join(s.dispatchAll(), s.saveCheckpoint(), s.saveCursors()); err != nil {
+			if err := errors.Join(s.queues.DispatchAll(), s.checkpoints.save(), s.queues.Cursors().Save()); err != nil {
 				t.Fatal(err)
 			}
 			c.Advance(30)
-			if err := errors.Join(s.saveCursors(), s.seq.RetireFirst(), s.Close()); err != nil {
+			if err := errors.Join(s.queues.Cursors().Save(), s.log.Segments().RetireFirst(), s.Close()); err != nil {
 				t.Fatal(err)
 			}
 			ffs, err := faultfs.New(o.Dir)
@@ -218,7 +218,7 @@ func TestReadPastUnreadableUnits(t *testing.T) {
 				put(t, s, q, fmt.Sprint(i))
 				put(t, s, other, fmt.Sprint(i))
 			}
-			if err := s.dispatchAll(); err != nil {
+			if err := s.queues.DispatchAll(); err != nil {
 				t.Fatal(err)
 			}
 			const from, to = 4096, 8192

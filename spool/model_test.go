@@ -62,7 +62,7 @@ func modelRun(t *testing.T, mode FlushMode, packed bool, rng *rand.Rand) {
 				delete(m.cursors, fmt.Sprintf("%s/%d", topic, i))
 			}
 		case op < 92:
-			if err := s.saveCheckpoint(); err != nil {
+			if err := s.checkpoints.save(); err != nil {
 				t.Fatal(err)
 			}
 		case op < 96: // stop and start

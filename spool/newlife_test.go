@@ -29,7 +29,7 @@ func TestNewLifeIsUnread(t *testing.T) {
 	if _, err := s.Cursor("lane", q, 10); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.saveCursors(); err != nil {
+	if err := s.queues.Cursors().Save(); err != nil {
 		t.Fatal(err)
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -88,7 +88,7 @@ func TestPositionOfDeletedMessages(t *testing.T) {
 	if _, err := s.Cursor("lane", q, 5); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.saveCursors(); err != nil {
+	if err := s.queues.Cursors().Save(); err != nil {
 		t.Fatal(err)
 	}
 	list := filepath.Join(o.Dir, "cursors.json")

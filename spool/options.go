@@ -9,6 +9,10 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -95,6 +99,8 @@ type Options struct {
 	Index index.Geometry
 	// MaxOpenFiles bounds the consume queue files held open (256).
 	MaxOpenFiles int
+	// Role says how the spool takes part in replication (Standalone).
+	Role Role
 	// FS is the file system; nil means the operating system's.
 	FS segment.FS
 	// Now is the wall clock, for store times; nil means time.Now.
@@ -103,31 +109,25 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-const (
-	defaultSegmentBytes = 1 << 30
-	minSegmentBytes     = 16 << 10
-	maxSegmentBytes     = 1 << 30
-	recordOverhead      = 64 << 10 // what a record may be longer than its body
-	cutLen              = 8        // bytes of the cut marker, and of a blank record
-	pageSize            = 4096     // what a file system reads and writes at least
-)
-
 func (o *Options) setDefaults() error {
 	if o.Dir == "" {
 		return errors.New("spool: no directory given")
 	}
 	if o.SegmentBytes == 0 {
-		o.SegmentBytes = defaultSegmentBytes
+		o.SegmentBytes = checkpoint.MaxSegmentBytes
 	}
-	if o.SegmentBytes%4096 != 0 || o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
+	if !checkpoint.ValidSegmentSize(o.SegmentBytes) {
 		return fmt.Errorf("spool: segment size %d: want a multiple of 4096 between %d and %d",
-			o.SegmentBytes, minSegmentBytes, maxSegmentBytes)
+			o.SegmentBytes, checkpoint.MinSegmentBytes, checkpoint.MaxSegmentBytes)
 	}
-	if o.MaxBytes != 0 && o.MaxBytes < 2*minSegmentBytes {
-		return fmt.Errorf("spool: limit of %d bytes: want at least %d", o.MaxBytes, 2*minSegmentBytes)
+	if o.MaxBytes != 0 && o.MaxBytes < 2*checkpoint.MinSegmentBytes {
+		return fmt.Errorf("spool: limit of %d bytes: want at least %d", o.MaxBytes, 2*checkpoint.MinSegmentBytes)
 	}
 	if o.MaxUsed < 0 || o.MaxUsed > 100 || o.MinFree < 0 {
 		return fmt.Errorf("spool: %d %% used and %d bytes free: want 0 to 100, and at least 0", o.MaxUsed, o.MinFree)
+	}
+	if o.Role < Standalone || o.Role > Follower {
+		return fmt.Errorf("spool: unknown role %d", o.Role)
 	}
 	setDefault(&o.QueueFileEntries, 300000)
 	setDefault(&o.FlushInterval, 500*time.Millisecond)
@@ -151,5 +151,27 @@ func (o *Options) setDefaults() error {
 func setDefault[T int | int64 | time.Duration](v *T, def T) {
 	if *v <= 0 {
 		*v = def
+	}
+}
+
+func (o *Options) logOptions() commitlog.Options {
+	return commitlog.Options{
+		SegmentBytes: o.SegmentBytes, MaxBytes: o.MaxBytes, MaxMessageBytes: o.MaxMessageBytes,
+		PlainRecords: o.PlainRecords, IndexKeys: o.Index != index.Geometry{}, StoreHost: o.StoreHost, Role: o.Role,
+		AsyncFlush: o.Flush == FlushAsync, FlushInterval: o.FlushInterval, FlushWindow: o.FlushWindow, StallLimit: o.StallLimit,
+	}
+}
+
+func (o *Options) queueOptions() consumequeue.Options {
+	return consumequeue.Options{
+		Packed: o.PackQueues, FileEntries: o.QueueFileEntries, MaxOpenFiles: o.MaxOpenFiles,
+		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval,
+	}
+}
+
+func (o *Options) retentionOptions() retention.Options {
+	return retention.Options{
+		Retention: Retention{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
+		MaxBytes:  o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, TopicMaxAge: o.TopicMaxAge,
 	}
 }

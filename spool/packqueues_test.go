@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -20,9 +21,9 @@ import (
 
 // abovePacked makes stores give up RocketMQ's layout beyond n queues for one test.
 func abovePacked(t *testing.T, n int) {
-	was := packAbove
-	packAbove = n
-	t.Cleanup(func() { packAbove = was })
+	was := consumequeue.PackAbove
+	consumequeue.PackAbove = n
+	t.Cleanup(func() { consumequeue.PackAbove = was })
 }
 
 func wantEach(t *testing.T, s *Spool, topics, messages int) {
@@ -58,14 +59,14 @@ func TestManyQueuesArePacked(t *testing.T) {
 		if err := s.WaitDurable(t.Context(), b.End()); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.dispatchAll(); err != nil {
+		if err := s.queues.DispatchAll(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i := range 10 {
 		putEach(0, 30, i)
 	}
-	if err := s.saveCheckpoint(); err != nil {
+	if err := s.checkpoints.save(); err != nil {
 		t.Fatal(err)
 	}
 	stop := make(chan struct{})
@@ -83,22 +84,22 @@ func TestManyQueuesArePacked(t *testing.T) {
 	for i := range 10 {
 		putEach(30, 60, i)
 	}
-	if _, packed := s.units().(*packedUnits); !packed {
+	if packed := s.queues.FileEntries() == 0; !packed {
 		t.Error("60 queues have files of their own")
 	}
 	before := copyStore(t, o.Dir)
-	if err := s.saveCheckpoint(); err != nil {
+	if err := s.checkpoints.save(); err != nil {
 		t.Fatal(err)
 	}
 	close(stop)
 	readers.Wait()
 	after := copyStore(t, o.Dir)
-	if _, err := os.Stat(filepath.Join(after, queueFilesDir)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(after, consumequeue.FilesDir)); !os.IsNotExist(err) {
 		t.Errorf("the files are still there: %v", err)
 	}
 	// The crash after the checkpoint and before the files were removed.
 	between := copyStore(t, after)
-	if err := os.CopyFS(filepath.Join(between, queueFilesDir), os.DirFS(filepath.Join(before, queueFilesDir))); err != nil {
+	if err := os.CopyFS(filepath.Join(between, consumequeue.FilesDir), os.DirFS(filepath.Join(before, consumequeue.FilesDir))); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -126,7 +127,7 @@ func TestQueuesWithoutMessagesKeepTheLayout(t *testing.T) {
 		name := fmt.Sprint("T", i)
 		s.Queue(name, 1)
 		put(t, s, s.Queue(name, 0), "message")
-		if err := s.dispatchAll(); err != nil {
+		if err := s.queues.DispatchAll(); err != nil {
 			t.Fatal(err)
 		}
 		if i > 0 {
@@ -135,7 +136,7 @@ func TestQueuesWithoutMessagesKeepTheLayout(t *testing.T) {
 			}
 		}
 	}
-	if _, packed := s.units().(*packedUnits); packed {
+	if packed := s.queues.FileEntries() == 0; packed {
 		t.Error("one queue with messages has no files of its own")
 	}
 }
@@ -172,7 +173,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 		}
 		put40("Deleted")
 		put40("Kept") // so that blocks beside stay in use
-		if err := errors.Join(s.dispatchAll(), s.saveCheckpoint()); err != nil {
+		if err := errors.Join(s.queues.DispatchAll(), s.checkpoints.save()); err != nil {
 			t.Fatal(err)
 		}
 		killed := errors.New("killed")
@@ -233,13 +234,13 @@ func TestPackedStoreBackFromRocketMQ(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seg := s.seq.Find(end)
+	seg := s.log.Segments().Find(end)
 	overwrite(t, filepath.Join(o.Dir, "commitlog", segment.FileName(seg.Base())), int(end-seg.Base()), record)
-	theirs := filepath.Join(o.Dir, queueFilesDir, "Begun", "0")
+	theirs := filepath.Join(o.Dir, consumequeue.FilesDir, "Begun", "0")
 	if err := os.MkdirAll(theirs, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(theirs, segment.FileName(0)), string(unit{end, int32(len(record)), 0}.append(nil)))
+	write(t, filepath.Join(theirs, segment.FileName(0)), string(consumequeue.AppendEntry(nil, Entry{LogOffset: end, Size: int32(len(record))})))
 	write(t, filepath.Join(o.Dir, "lock"), "lock")
 	for range 2 { // the second time it is ours again
 		s = mustOpen(t, o)
@@ -266,14 +267,14 @@ func TestQueuesStayWithoutRoom(t *testing.T) {
 	for i := range 5 {
 		put(t, s, s.Queue(fmt.Sprintf("T%d", i), 0), "0")
 	}
-	if err := errors.Join(s.dispatchAll(), s.saveCheckpoint(), s.Close()); err != nil {
+	if err := errors.Join(s.queues.DispatchAll(), s.checkpoints.save(), s.Close()); err != nil {
 		t.Fatal(err)
 	}
 	// A kill in the middle of a try leaves units as well.
-	if err := os.Mkdir(filepath.Join(o.Dir, packedDir), 0o755); err != nil {
+	if err := os.Mkdir(filepath.Join(o.Dir, consumequeue.PackedDir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(o.Dir, packedDir, "units"), "some")
+	write(t, filepath.Join(o.Dir, consumequeue.PackedDir, "units"), "some")
 	abovePacked(t, 2)
 	ffs, err := faultfs.New(o.Dir)
 	if err != nil {
@@ -281,7 +282,7 @@ func TestQueuesStayWithoutRoom(t *testing.T) {
 	}
 	tried := false
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
-		if op.Kind == faultfs.Write && op.Name == filepath.Join(o.Dir, packedDir, "units") {
+		if op.Kind == faultfs.Write && op.Name == filepath.Join(o.Dir, consumequeue.PackedDir, "units") {
 			tried = true
 			return &faultfs.Fault{Err: syscall.ENOSPC}
 		}
@@ -289,14 +290,14 @@ func TestQueuesStayWithoutRoom(t *testing.T) {
 	})
 	o.FS = ffs
 	s = mustOpen(t, o)
-	if err := s.dispatchAll(); err != nil || !tried {
+	if err := s.queues.DispatchAll(); err != nil || !tried {
 		t.Errorf("dispatch: %v, tried %v", err, tried)
 	}
 	wantEach(t, s, 5, 1)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{packedDir, "quarantine"} {
+	for _, name := range []string{consumequeue.PackedDir, "quarantine"} {
 		if _, err := os.Stat(filepath.Join(o.Dir, name)); !os.IsNotExist(err) {
 			t.Errorf("%s is there: %v", name, err)
 		}

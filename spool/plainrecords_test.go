@@ -34,7 +34,7 @@ func TestRecordCRCSwitchedOffAndOn(t *testing.T) {
 						t.Errorf("life %d: record CRC %v", life, !o.PlainRecords)
 					}
 				}
-				if err := s.dispatchAll(); err != nil {
+				if err := s.queues.DispatchAll(); err != nil {
 					t.Fatal(err)
 				}
 				if err := s.Close(); err != nil { // as a crash
@@ -58,7 +58,7 @@ func TestPlainRecordsOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
-		if op.Kind == faultfs.Write && op.Name == s.path("checkpoint") {
+		if op.Kind == faultfs.Write && op.Name == s.dir.Path("checkpoint") {
 			return &faultfs.Fault{Err: syscall.ENOSPC}
 		}
 		return nil
@@ -81,7 +81,7 @@ func TestPlainRecordsOnAFullDisk(t *testing.T) {
 
 func hasCRC(t *testing.T, s *Spool, at Result) bool {
 	t.Helper()
-	seg := s.seq.Find(at.PhysicalOffset)
+	seg := s.log.Segments().Find(at.PhysicalOffset)
 	data, err := os.ReadFile(globSorted(t, s.o.Dir, "commitlog", "*")[seg.Base()/s.o.SegmentBytes])
 	if err != nil {
 		t.Fatal(err)

@@ -188,13 +188,13 @@ func powerCutWork(t *testing.T, s *Spool, acks *acked, rng *rand.Rand, steps int
 		}
 		if acks.limited { // a store this small is soon full of what is not dispatched yet
 			for j := range b.Len() {
-				if err := b.entries[j].queue.Wait(t.Context(), b.Result(j).QueueOffset); err != nil {
+				if err := queueOf(&b, j).Wait(t.Context(), b.Result(j).QueueOffset); err != nil {
 					t.Error(err)
 				}
 			}
 		}
 		if rng.IntN(6) == 0 {
-			if err := s.saveCheckpoint(); err != nil {
+			if err := s.checkpoints.save(); err != nil {
 				t.Errorf("checkpoint: %v", err)
 			}
 		}

@@ -4,14 +4,16 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
 func TestPreparerRefusesNothingThatFits(t *testing.T) {
 	e := newEdge(t, 4, true)
 	for range 16 {
 		e.must(e.send("events", 3900))
-		e.must(e.s.prepareNext())
-		_ = e.s.ensureNext(noReserve) // as a preparer that an append has overtaken
+		e.must(e.s.log.PrepareNext())
+		_ = e.s.retention.EnsureNext(commitlog.NoReserve) // as a preparer that an append has overtaken
 	}
 	if err := e.send("events", 3900); !errors.Is(err, ErrFull) || e.s.Writable() == nil {
 		t.Errorf("a message that does not fit: %v", err)

@@ -2,110 +2,120 @@ package spool
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
+	"fmt"
+	"iter"
+	"unsafe"
 
-	"github.com/sluicemq/sluice/spool/pack"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
-// A Queue is one queue of a topic: a numbered sequence of messages. Offsets
-// count messages from 0. All methods may be called concurrently.
-type Queue struct {
-	spool *Spool
-	topic *topic
-	id    int32
+// A Queue is one queue of a topic. Its offsets count messages from 0. Its methods may be called concurrently.
+type Queue consumequeue.Queue
 
-	waited atomic.Bool // somebody may wait on grown, or watch; placed here to fill padding
+func (q *Queue) inner() *consumequeue.Queue { return (*consumequeue.Queue)(q) }
 
-	next int64 // offset of the next append, guarded by Spool.appendMu
-
-	tailMu  sync.Mutex
-	tail    Tail
-	cursors atomic.Pointer[[]*Cursor] // replaced under cursorSet.mu
-
-	min, max atomic.Int64 // offsets with a unit and a record are [min, max)
-	// floor is the offset below which the topic's own age limit hides messages.
-	floor atomic.Int64
-
-	// Units of records dispatched and not yet written; guarded by
-	// dispatcher.mu.
-	pending []byte
-	packed  *pack.Queue // set once, by packedUnits
-
-	mu      sync.Mutex
-	grown   chan struct{} // closed at the next growth; made by the first waiter
-	watches *Watch        // a list
+// A handle is a facade type, or the internal type that it is defined as.
+type handle interface {
+	Queue | consumequeue.Queue | Cursor | consumequeue.Cursor
 }
 
-// Topic is the name of the topic.
-func (q *Queue) Topic() string { return q.topic.name }
-
-// ID is the queue's number within its topic.
-func (q *Queue) ID() int32 { return q.id }
-
-// Min is the smallest offset whose message is kept. It equals Max when there
-// is none.
-func (q *Queue) Min() int64 {
-	if floor := q.floor.Load(); floor > 0 {
-		return max(q.min.Load(), min(floor, q.max.Load()))
-	}
-	return q.min.Load()
+// convertAll converts a slice of pointers between a facade type and its internal type without copying it.
+func convertAll[To, From handle](list []*From) []*To {
+	return unsafe.Slice((**To)(unsafe.Pointer(unsafe.SliceData(list))), len(list))
 }
 
-// Max is the offset after the newest readable message. An appended message
-// becomes readable shortly after it counts as stored.
-func (q *Queue) Max() int64 { return q.max.Load() }
+// A Tail is the end of a queue as appends see it: the Next offset, and the Bytes appended since the spool
+// was opened or the topic was deleted. It is ahead of Queue.Max while messages are being committed
+// and dispatched. It is not updated for light queues.
+type Tail = commitlog.Tail
 
-// Wait returns nil once Max is above offset, and also when the topic was
-// deleted meanwhile; otherwise ctx's error.
-func (q *Queue) Wait(ctx context.Context, offset int64) error {
-	for {
-		if q.max.Load() > offset {
-			return nil
-		}
-		q.mu.Lock()
-		if q.grown == nil {
-			q.grown = make(chan struct{})
-		}
-		grown, deleted := q.grown, q.topic.deletions.Load()
-		q.waited.Store(true)
-		q.mu.Unlock()
-		// Growth before waited was set is seen here, growth after it closes
-		// the channel: none is missed.
-		if q.max.Load() > offset {
-			return nil
-		}
-		select {
-		case <-grown:
-			if q.topic.deletions.Load() != deleted {
-				return nil
+// A Watch waits for a queue to grow without a goroutine. The zero value with its field Grown set is
+// ready. It must not be copied while it waits, and may be reused afterwards.
+//
+// Grown is called once for each Queue.Watch that returned true, unless Unwatch comes first. It blocks
+// dispatch, so it must only start work, and must not call the queue.
+type Watch = consumequeue.Watch
+
+// Topic returns the name of the queue's topic.
+func (q *Queue) Topic() string { return q.inner().Topic() }
+
+// ID returns the queue's number within its topic.
+func (q *Queue) ID() int32 { return q.inner().ID() }
+
+// Min returns the smallest readable offset, or Max if there is none.
+func (q *Queue) Min() int64 { return q.inner().Min() }
+
+// Max returns the offset after the newest readable message. A message becomes readable shortly after it is committed.
+func (q *Queue) Max() int64 { return q.inner().Max() }
+
+// Tail returns the queue's end without waiting for a running append.
+func (q *Queue) Tail() Tail { return q.inner().Target().Tail() }
+
+// Wait returns nil once Max is above offset or the topic has been deleted, or else ctx's error.
+func (q *Queue) Wait(ctx context.Context, offset int64) error { return q.inner().Wait(ctx, offset) }
+
+// Watch makes w wait until there is a message at offset, which is the Next of a Read, or the topic is
+// deleted. If that is already so, it returns false and w does not wait.
+func (q *Queue) Watch(offset int64, w *Watch) bool { return q.inner().Watch(offset, w) }
+
+// Unwatch ends the wait of w. It returns false if Grown has been or is about to be called.
+func (q *Queue) Unwatch(w *Watch) bool { return q.inner().Unwatch(w) }
+
+// Call wakes all watches as if the queue had grown.
+func (q *Queue) Call() { q.inner().Wake() }
+
+// Queue returns a queue of a topic, creating it if necessary. The pointer stays valid as long as the
+// spool, even if the topic is deleted. A queue without messages exists only in memory.
+func (s *Spool) Queue(topic string, id int32) *Queue { return (*Queue)(s.queues.Queue(topic, id)) }
+
+// LookupQueue returns a queue, or nil. It does not allocate and keeps no reference to topic.
+func (s *Spool) LookupQueue(topic []byte, id int32) *Queue {
+	return (*Queue)(s.queues.Lookup(topic, id))
+}
+
+// Queues iterates over the queues that have had a message since their topic was created.
+func (s *Spool) Queues() iter.Seq[*Queue] {
+	return func(yield func(*Queue) bool) {
+		for _, q := range s.queues.All() {
+			if q.Max() > 0 && !yield((*Queue)(q)) {
+				return
 			}
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 }
 
-// Call wakes all who watch the queue, as if it had grown: there is something else for them
-// to look at.
-func (q *Queue) Call() { q.wake() }
-
-// publish makes messages before offset readable and wakes who waits.
-func (q *Queue) publish(offset int64) {
-	q.max.Store(offset)
-	q.wake()
+// QueuesAfter returns the queues in the order of their creation, without the first known ones, and a
+// channel that is closed when there are more. It includes queues without messages.
+func (s *Spool) QueuesAfter(known int) ([]*Queue, <-chan struct{}) {
+	queues, more := s.queues.QueuesAfter(known)
+	return convertAll[Queue](queues), more
 }
 
-func (q *Queue) wake() {
-	if !q.waited.Load() {
-		return
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waited.Store(false)
-	if q.grown != nil {
-		close(q.grown)
-		q.grown = nil
-	}
-	q.callWatchesLocked()
+// LightQueues returns the number of light queues.
+func (s *Spool) LightQueues() int { return s.queues.LightQueues() }
+
+// DeleteTopic durably empties a topic's queues and removes their cursors. Their next offset is 0, and
+// earlier messages are never read again, whatever happens to the queue files. It wakes all waiters.
+func (s *Spool) DeleteTopic(name string) error {
+	return s.DeleteUnusedTopic(name, func() bool { return false })
 }
+
+// DeleteUnusedTopic is DeleteTopic, but returns ErrInUse if inUse reports that somebody may append to
+// the topic. inUse is called while no append runs, and must not call the spool.
+func (s *Spool) DeleteUnusedTopic(name string, inUse func() bool) error {
+	err := s.whileOpen(func() error {
+		if found, err := s.queues.DeleteTopic(name, inUse); err != nil || !found {
+			return err
+		}
+		return s.checkpoints.save()
+	})
+	if err != nil {
+		return fmt.Errorf("delete topic %s: %w", name, err)
+	}
+	return nil
+}
+
+// DeletedBefore returns the log offset at which a topic was last deleted. It may return 0 once the log
+// begins after that offset, and does for a topic that was never deleted.
+func (s *Spool) DeletedBefore(topic string) int64 { return s.queues.DeletedAt(topic) }

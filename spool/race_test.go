@@ -49,7 +49,7 @@ func TestConcurrent(t *testing.T) {
 			}
 		},
 		func(int) {
-			if err := s.saveCheckpoint(); err != nil {
+			if err := s.checkpoints.save(); err != nil {
 				t.Error(err)
 			}
 		},
@@ -144,7 +144,7 @@ func TestAfterStop(t *testing.T) {
 	if err := s.Append(&b); !errors.Is(err, ErrClosed) || !errors.Is(s.Writable(), ErrClosed) {
 		t.Errorf("append after the stop: %v", err)
 	}
-	if err := s.WaitDurable(t.Context(), s.written.Load()+1); !errors.Is(err, ErrClosed) {
+	if err := s.WaitDurable(t.Context(), s.log.End()+1); !errors.Is(err, ErrClosed) {
 		t.Errorf("wait after the stop: %v", err)
 	}
 	var recs Records

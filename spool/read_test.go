@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -92,9 +91,8 @@ func TestReadLimits(t *testing.T) {
 	if err := s.WaitDurable(t.Context(), b.End()); err != nil {
 		t.Fatal(err)
 	}
-	for s.dispatchRound() == nil {
-	}
-	size := b.entries[0].end - b.entries[0].start
+	drain(t, s)
+	_, size := b.Record(0)
 	rare := testFilter{tags: func(code int64) bool { return code == message.TagHash([]byte("rare")) }}
 	tagged := testFilter{properties: func(p []byte) bool { return bytes.Contains(p, []byte("rare")) }}
 	tests := []struct {
@@ -163,8 +161,7 @@ func TestReadLooksAtSoManyBytes(t *testing.T) {
 	if err := s.Append(&b); err != nil {
 		t.Fatal(err)
 	}
-	for s.dispatchRound() == nil {
-	}
+	drain(t, s)
 	filter := testFilter{properties: func(p []byte) bool { return string(p) == "a\x01b\x02" }}
 	var recs Records
 	for _, want := range []ReadResult{{Status: NoMatchedMessage, Next: 4}, {Status: NoMatchedMessage, Next: 8}, {Status: Found, Next: 12}} {
@@ -221,8 +218,7 @@ func TestOffsetByTime(t *testing.T) {
 		}
 		now = time.UnixMilli(50) // a clock that steps back
 		put(t, s, s.Queue("Back", 0), "m")
-		for s.dispatchRound() == nil {
-		}
+		drain(t, s)
 		tests := []struct {
 			ms    int64
 			upper bool
@@ -291,30 +287,6 @@ func TestWait(t *testing.T) {
 		t.Errorf("wait beyond the end: %v", err)
 	}
 	stop()
-}
-
-// F44: steps of the wall clock, forward or back, are not age.
-func TestRetentionClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const age = 72 * time.Hour
-		newest := time.Now().UnixMilli()
-		c := newRetentionClock(time.Now(), newest, age)
-		wall := time.Now()
-		time.Sleep(time.Hour)
-		for name, step := range map[string]time.Duration{"+25 y": 25 * 365 * 24 * time.Hour, "+1 h": time.Hour, "none": 0} {
-			if got := c.now(wall.Add(time.Hour + step)); got != newest+time.Hour.Milliseconds() {
-				t.Errorf("%s: the clock is at +%v", name, time.Duration(got-newest)*time.Millisecond)
-			}
-		}
-		if got := c.now(wall.Add(-time.Hour)); got >= newest {
-			t.Errorf("a wall clock behind makes messages older: +%v", time.Duration(got-newest)*time.Millisecond)
-		}
-		// Started with a clock in 2050, or after a long time off.
-		c = newRetentionClock(wall.Add(25*365*24*time.Hour), newest, age)
-		if got := c.now(wall.Add(25 * 365 * 24 * time.Hour)); got > newest+age.Milliseconds()/2 {
-			t.Errorf("start in the future: +%v", time.Duration(got-newest)*time.Millisecond)
-		}
-	})
 }
 
 // F13: properties up to the format's limit are stored and read back exactly,

@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -24,7 +26,7 @@ func TestHeldMessagesInEverySegmentRefuseNobody(t *testing.T) {
 		var recs Records
 		defer recs.Release()
 		e.must(e.s.ReadAt(0, &recs))
-		return fmt.Sprint(recs.recs, e.s.StoreTime(e.s.Queue("events", 0), 0))
+		return fmt.Sprint(recs.AppendTo(nil), recs.Bytes(), e.s.StoreTime(e.s.Queue("events", 0), 0))
 	}
 	e.outage(1)
 	before := first()
@@ -38,7 +40,7 @@ func TestHeldMessagesInEverySegmentRefuseNobody(t *testing.T) {
 	if first() != before {
 		t.Error("the first record has changed")
 	}
-	if st, files := e.s.Stats(), len(e.s.held.Files()); files > 30 || st.CopiedBytes > st.AppendedBytes/10 || e.s.Shortage() > 0 {
+	if st, files := e.s.Stats(), len(e.s.log.Retained().Files()); files > 30 || st.CopiedBytes > st.AppendedBytes/10 || e.s.Shortage() > 0 {
 		t.Errorf("%d files, %d bytes copied for %d appended, shortage %d", files, st.CopiedBytes, st.AppendedBytes, e.s.Shortage())
 	}
 }
@@ -57,8 +59,8 @@ func sizeOf(store string, dirs ...string) (n int64) {
 }
 
 func TestRoomComesBackBehindSegmentsThatAreAllHeld(t *testing.T) {
-	defer func(was int64) { countAtOnce = was }(countAtOnce)
-	countAtOnce = 7
+	defer func(was int64) { retention.MaxEntriesPerUpdate = was }(retention.MaxEntriesPerUpdate)
+	retention.MaxEntriesPerUpdate = 7
 	e := newEdge(t, 16, true)
 	for range 32 {
 		e.must(e.send("events", 3900))
@@ -86,13 +88,16 @@ func TestOnlyUnforwardedMessagesFillTheStore(t *testing.T) {
 }
 
 func TestOldSegmentsGoAroundHeldMessages(t *testing.T) {
+	synctest.Test(t, testOldSegmentsGoAroundHeldMessages)
+}
+
+func testOldSegmentsGoAroundHeldMessages(t *testing.T) {
 	e := newEdge(t, 0, true)
 	e.outage(6)
 	if e.retain(); e.s.Stats().CopiedBytes > 0 {
 		t.Error("copied without need")
 	}
-	e.s.o.Now = func() time.Time { return time.Now().Add(100 * time.Hour) }
-	e.s.clock.start += (100 * time.Hour).Milliseconds()
+	time.Sleep(100 * time.Hour)
 	if e.retain(); e.s.Stats().Segments > 2 {
 		t.Errorf("%d segments are left", e.s.Stats().Segments)
 	}
@@ -110,7 +115,7 @@ func (f *smallFS) Space(dir string) (free, total int64, err error) {
 }
 
 func (f *smallFS) used(dir string) (n int64) {
-	if info, err := f.Stat(filepath.Join(dir, copyBallast)); err == nil {
+	if info, err := f.Stat(filepath.Join(dir, retention.CopyBallast)); err == nil {
 		n = info.Size()
 	}
 	return n + sizeOf(dir, "commitlog", "spare", "held")
@@ -151,8 +156,8 @@ func TestACopyThatKeepsFailingIsTriedSeldom(t *testing.T) {
 			e.retain()
 		}
 		e.ffs.SetHook(nil)
-		time.Sleep(failurePause)
-		if e.retain(); tries != failuresAtOnce || e.s.Stats().HeldBytes == 0 {
+		time.Sleep(retention.FailureBackoff)
+		if e.retain(); tries != retention.MaxQuickFailures || e.s.Stats().HeldBytes == 0 {
 			t.Errorf("%d tries, then %d bytes copied", tries, e.s.Stats().HeldBytes)
 		}
 		e.check(e.s, "afterwards")
@@ -177,12 +182,16 @@ func TestHeldMessagesOutliveLostMetadata(t *testing.T) {
 }
 
 func TestHeldMessagesThatNobodyClaimsGo(t *testing.T) {
+	synctest.Test(t, testHeldMessagesThatNobodyClaimsGo)
+}
+
+func testHeldMessagesThatNobodyClaimsGo(t *testing.T) {
 	e := newEdge(t, 5, true)
 	e.outage(12)
 	e.restart("cursors.*")
-	e.s.cursors.standInsEnd = time.Time{}
+	time.Sleep(time.Hour)
 	if e.retain(); e.s.Stats().HeldBytes > 0 {
-		t.Errorf("%v are left", e.s.held.Files())
+		t.Errorf("%v are left", e.s.log.Retained().Files())
 	}
 }
 
@@ -231,10 +240,11 @@ func TestDamageOfHeldRecordsIsReportedAndPassed(t *testing.T) {
 }
 
 func TestUnitOfAHeldRecordIsMended(t *testing.T) {
-	e := newEdge(t, 5, true)
+	e := newEdge(t, 5, false)
 	e.outage(12)
 	e.retain()
-	e.must(e.s.units().write(e.s.Queue("events", 0), 3, unit{phys: 77, size: 200}.append(nil)))
+	overwrite(t, globSorted(t, e.o.Dir, consumequeue.FilesDir, "events", "0", "*")[0], 3*consumequeue.EntrySize,
+		consumequeue.AppendEntry(nil, Entry{LogOffset: 77, Size: 200}))
 	e.check(e.s, "with a damaged unit")
 }
 

@@ -3,7 +3,6 @@ package spool
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -36,7 +35,7 @@ func newEdge(t *testing.T, segments int64, packed bool) *edge {
 		o.KeepUnread, o.PackQueues = true, packed
 	})
 	e.ffs.SetFree(500e9)
-	e.s.ballast.Store(true) // two megabytes to copy at every power cut
+	e.s.dir.HasBallast.Store(true) // two megabytes to copy at every power cut
 	t.Cleanup(func() { _ = e.s.Close() })
 	return e
 }
@@ -59,7 +58,7 @@ func (e *edge) send(topic string, size int) error {
 	if topic != "local" {
 		e.cursor(topic)
 	}
-	body := fmt.Sprintf("%s %0*d", topic, size, e.s.written.Load())
+	body := fmt.Sprintf("%s %0*d", topic, size, e.s.log.End())
 	r, err := tryPut(e.t, e.s, e.s.Queue(topic, 0), body)
 	if err != nil {
 		return err
@@ -68,7 +67,7 @@ func (e *edge) send(topic string, size int) error {
 		e.t.Fatalf("%s: offset %d, want %d", topic, r.QueueOffset, want)
 	}
 	e.sent[topic] = append(e.sent[topic], body)
-	_ = e.s.dispatchAll() // after a fault the next one does it
+	_ = e.s.queues.DispatchAll() // after a fault the next one does it
 	return nil
 }
 
@@ -76,7 +75,7 @@ func (e *edge) send(topic string, size int) error {
 func (e *edge) pass(topic string, keep int) {
 	e.passed[topic] = max(e.passed[topic], int64(len(e.sent[topic])-keep))
 	e.cursor(topic).Advance(e.passed[topic])
-	_ = e.s.saveCursors()
+	_ = e.s.queues.Cursors().Save()
 }
 
 // outage writes about so many segments of telemetry that is given up, each with an event that is not.
@@ -92,7 +91,7 @@ func (e *edge) outage(segments int) {
 	}
 }
 
-func (e *edge) retain() { e.s.retain(e.t.Context()) }
+func (e *edge) retain() { e.s.retention.Pass(e.t.Context()) }
 
 // restart stops properly, removes files, and opens the store again.
 func (e *edge) restart(remove ...string) {
@@ -171,8 +170,8 @@ func (e *edge) checkCut(seed uint64, when string) {
 	s := mustOpen(e.t, o)
 	defer s.Close()
 	e.check(s, when)
-	s.ballast.Store(true)
-	s.retain(e.t.Context())
+	s.dir.HasBallast.Store(true)
+	s.retention.Pass(e.t.Context())
 	e.check(s, when+", and retention")
 }
 
@@ -199,7 +198,7 @@ func (e *edge) lifeOfHeldFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	e.pass("events", 0)
 	e.pass("telemetry", 0)
 	round()
-	if files := e.s.held.Files(); len(files) > 0 {
+	if files := e.s.log.Retained().Files(); len(files) > 0 {
 		e.t.Fatalf("nothing is held, and there are %v", files)
 	}
 }
@@ -290,7 +289,7 @@ func (e *edge) randomStep(rng *rand.Rand, when string) {
 	case op < 917:
 		e.checkCut(rng.Uint64(), when)
 	}
-	e.s.ballast.Store(true)
+	e.s.dir.HasBallast.Store(true)
 	e.retain()
 	e.check(e.s, when)
 	e.checkTally(when)
@@ -309,12 +308,7 @@ func (e *edge) heldBytes() (n int64) {
 
 // checkTally compares the running count with a fresh one.
 func (e *edge) checkTally(when string) {
-	running, fresh := &e.s.reclaimer.tally, &tally{}
-	for _, t := range []*tally{running, fresh} {
-		e.must(t.update(e.s))
-		maps.DeleteFunc(t.bytes, func(_, n int64) bool { return n == 0 })
-	}
-	if !maps.Equal(running.bytes, fresh.bytes) {
-		e.t.Fatalf("%s: counted %v, there are %v", when, running.bytes, fresh.bytes)
+	if err := e.s.retention.AuditTally(); err != nil {
+		e.t.Fatalf("%s: %v", when, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -91,7 +92,7 @@ func TestQueuesRebuiltFromLog(t *testing.T) {
 		"one queue":          func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "consumequeue", "TopicTest", "1")) },
 		"checkpoint":         func(t *testing.T, dir string) { os.Remove(filepath.Join(dir, "checkpoint")) },
 		"checkpoint empty": func(t *testing.T, dir string) {
-			os.WriteFile(filepath.Join(dir, "checkpoint"), make([]byte, checkpointLen), 0o644)
+			os.WriteFile(filepath.Join(dir, "checkpoint"), make([]byte, checkpoint.Size), 0o644)
 		},
 	}
 	for n := 1; n <= 3; n++ {
@@ -393,8 +394,8 @@ func TestReachBehindAsync(t *testing.T) {
 	for i, mode := range []FlushMode{FlushAsync, FlushSync, FlushSync} {
 		o.Flush = mode
 		s := mustOpen(t, o)
-		if s.reach != 0 {
-			t.Errorf("start %d looks only %d bytes behind the log's end", i, s.reach)
+		if s.lastRun.SyncFlush {
+			t.Errorf("start %d limits its search behind the log's end", i)
 		}
 		if err := s.Close(); err != nil { // as a kill
 			t.Fatal(err)

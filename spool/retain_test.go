@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
 // limitedOptions are a store of at most 4 small segments.
@@ -99,7 +101,7 @@ func testUnreadIsKept(t *testing.T) {
 		t.Errorf("%d of %d messages are left", len(got), n)
 	}
 	c.Advance(int64(n))
-	time.Sleep(cursorPatience * o.CursorInterval) // saving the cursor wakes retention
+	time.Sleep(consumequeue.SlowSaveFactor * o.CursorInterval) // saving the cursor wakes retention
 	synctest.Wait()
 	r := put(t, s, q, "again")
 	if r.QueueOffset != int64(n) {
@@ -114,7 +116,9 @@ func testUnreadIsKept(t *testing.T) {
 }
 
 // Messages older than MaxAge go, younger ones stay.
-func TestMaxAge(t *testing.T) {
+func TestMaxAge(t *testing.T) { synctest.Test(t, testMaxAge) }
+
+func testMaxAge(t *testing.T) {
 	o := limitedOptions(t)
 	o.MaxBytes, o.MaxAge = 0, time.Hour
 	now := time.Now()
@@ -125,15 +129,14 @@ func TestMaxAge(t *testing.T) {
 	for i := range 60 {
 		put(t, s, q, fmt.Sprintf("message %04d %0600d", i, i))
 	}
-	for s.dispatchRound() == nil {
-	}
+	drain(t, s)
 	now = now.Add(25 * 365 * 24 * time.Hour) // a step, not age
-	s.retain(t.Context())
+	s.retention.Pass(t.Context())
 	if n := s.Stats().Retired; n != 0 {
 		t.Fatalf("a step of the clock deleted %d segments", n)
 	}
-	s.clock.start += time.Hour.Milliseconds() + 1
-	s.retain(t.Context())
+	time.Sleep(time.Hour + time.Millisecond)
+	s.retention.Pass(t.Context())
 	st := s.Stats()
 	if st.Retired == 0 || st.Segments != 1 {
 		t.Errorf("after an hour: %d segments deleted, %d left", st.Retired, st.Segments)
@@ -348,12 +351,12 @@ func manyQueues(t *testing.T, n int) {
 		t.Fatal(err)
 	}
 	for i := range n {
-		if err := b.entries[i].queue.Wait(t.Context(), 0); err != nil {
+		if err := queueOf(&b, i).Wait(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
 	synctest.Wait()
-	if open := len(s.units().(*fileUnits).open); open > 16 {
+	if open := openQueueFiles(t, o.Dir); open > 16 {
 		t.Errorf("%d queue files are open, limit 16", open)
 	}
 	stop()
@@ -371,16 +374,30 @@ func manyQueues(t *testing.T, n int) {
 func TestManyCursorsShareASave(t *testing.T) {
 	s := mustOpen(t, testOptions(t, t.TempDir()))
 	defer s.Close()
-	before := s.wrote.Load()
+	before := s.dir.Written()
 	for i := range 2000 {
 		if _, err := s.Cursor("lane", s.Queue(fmt.Sprint("topic-", i), 0), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.saveCursors(); err != nil {
+	if err := s.queues.Cursors().Save(); err != nil {
 		t.Fatal(err)
 	}
-	if wrote := s.wrote.Load() - before; wrote > 1<<20 {
+	if wrote := s.dir.Written() - before; wrote > 1<<20 {
 		t.Errorf("%d bytes written", wrote)
 	}
+}
+
+// openQueueFiles counts the process's open files below a store's queue directory.
+func openQueueFiles(t *testing.T, dir string) (n int) {
+	t.Helper()
+	for _, fd := range globSorted(t, "/proc/self/fd", "*") {
+		if path, _ := os.Readlink(fd); strings.HasPrefix(path, filepath.Join(dir, consumequeue.FilesDir)) {
+			n++
+		}
+	}
+	if n == 0 {
+		t.Error("no queue file is open")
+	}
+	return n
 }

@@ -68,33 +68,30 @@ func start(t testing.TB, s *Spool) (stop func()) {
 // leaves the same files every time.
 func runOnce(t testing.TB, s *Spool) {
 	t.Helper()
-	if err := errors.Join(s.Flush(t.Context()), s.dispatchAll(), indexAll(s), s.prepareNext()); err != nil {
+	if err := errors.Join(s.Flush(t.Context()), s.queues.DispatchAll(), indexAll(s), s.log.PrepareNext()); err != nil {
 		t.Fatal(err)
 	}
-	s.retain(t.Context())
+	s.retention.Pass(t.Context())
 	for more := true; more; {
 		var err error
-		if more, err = s.fillStep(); err != nil {
+		if more, err = s.log.FillStep(); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 // indexAll indexes the dispatched records of a spool that does not run.
-func indexAll(s *Spool) (err error) {
-	if s.keys.files == nil {
-		return nil
-	}
-	if !s.keys.isOpen() {
-		err = s.recoverIndex()
-	}
-	for err == nil {
-		err = s.indexRound()
-	}
-	if errors.Is(err, errCaughtUp) {
-		return nil
+func indexAll(s *Spool) error {
+	err := s.index.Recover()
+	for more := true; more && err == nil; {
+		more, err = s.index.Step()
 	}
 	return err
+}
+
+func queueOf(b *Batch, i int) *Queue {
+	q, _ := b.Record(i)
+	return q
 }
 
 // shutDown ends a spool that does not run, cleanly or as kill -9 does.

@@ -34,17 +34,17 @@ func testStalledFlush(t *testing.T) {
 			t.Fatal(err)
 		}
 		flushed := make(chan error)
-		go func() { flushed <- s.flushTo(t.Context(), b.End()) }()
+		go func() { flushed <- s.FlushTo(t.Context(), b.End()) }()
 		<-entered
 		time.Sleep(s.o.StallLimit)
 		if err := s.Append(&b); err != nil {
 			t.Errorf("%v: append at the limit: %v", mode, err)
 		}
 		time.Sleep(time.Nanosecond)
-		before := s.written.Load()
+		before := s.log.End()
 		err := s.Append(&b)
-		if want := mode == FlushSync; errors.Is(err, ErrStalled) != want || (s.written.Load() == before) != want || errors.Is(b.Result(0).Err, ErrStalled) != want {
-			t.Errorf("%v: %v, the log grew by %d", mode, err, s.written.Load()-before)
+		if want := mode == FlushSync; errors.Is(err, ErrStalled) != want || (s.log.End() == before) != want || errors.Is(b.Result(0).Err, ErrStalled) != want {
+			t.Errorf("%v: %v, the log grew by %d", mode, err, s.log.End()-before)
 		}
 		ffs.SetHook(nil)
 		close(release)

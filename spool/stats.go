@@ -1,16 +1,10 @@
 package spool
 
 import (
-	"sync/atomic"
 	"time"
-)
 
-// counters count events since Open.
-type counters struct {
-	badRecords, gaps, unreadable, dispatchErrors atomic.Int64
-	damaged, quarantined, lost, retired, mended  atomic.Int64
-	copied                                       atomic.Int64
-}
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+)
 
 // Stats describe a spool at one moment. Offsets are in bytes of the log,
 // counts are since Open.
@@ -56,50 +50,52 @@ type Stats struct {
 	Refusing error         // why appends are refused, or nil
 }
 
-// Stats returns the spool's figures.
+// Stats returns the spool's statistics.
 func (s *Spool) Stats() Stats {
+	log, queues, index, retention := s.log.Stats(), s.queues.Stats(), s.index.Stats(), s.retention.Stats()
 	st := Stats{
-		MinOffset:        s.seq.Base(),
-		MaxOffset:        s.written.Load(),
-		DurableOffset:    s.durable.Load(),
-		DispatchedOffset: s.dispatch.pos.Load(),
-		Segments:         len(s.seq.Segments()),
-		Bytes:            s.bytes(),
-		HeldBytes:        s.held.Bytes(),
-		CopiedBytes:      s.counters.copied.Load(),
+		MinOffset:        s.log.Base(),
+		MaxOffset:        s.log.End(),
+		DurableOffset:    s.log.Durable(),
+		DispatchedOffset: s.queues.Dispatched(),
+		Segments:         len(s.log.Segments().Segments()),
+		Bytes:            s.retention.Bytes(),
+		HeldBytes:        s.log.Retained().Bytes(),
 		MaxBytes:         s.o.MaxBytes,
 		DiskFree:         -1,
-		BadRecords:       s.counters.badRecords.Load(),
-		Gaps:             s.counters.gaps.Load(),
-		Unreadable:       s.counters.unreadable.Load(),
-		DispatchErrors:   s.counters.dispatchErrors.Load(),
-		DamagedBytes:     s.counters.damaged.Load(),
-		Quarantined:      s.counters.quarantined.Load(),
-		Mended:           s.counters.mended.Load(),
-		LostByCursors:    s.counters.lost.Load(),
-		Retired:          s.counters.retired.Load(),
-		Busy:             s.stall.lasting(),
-		Refusing:         s.gate.err(),
+		Cursors:          len(s.queues.Cursors().All()),
+		BadRecords:       queues.BadRecords,
+		Gaps:             queues.Gaps,
+		Unreadable:       log.Unreadable + queues.Unreadable,
+		DispatchErrors:   queues.DispatchErrors,
+		DamagedBytes:     log.DamagedBytes,
+		Quarantined:      s.dir.Quarantined(),
+		Mended:           queues.Repaired,
+		LostByCursors:    queues.LostByCursors,
+		Retired:          retention.Retired,
+		WrittenBytes:     s.dir.Written(),
+		CopiedBytes:      retention.CopiedBytes,
+		IndexBehind:      index.Behind,
+		IndexEntries:     index.Entries,
+		IndexErrors:      index.Errors,
+		Busy:             log.Busy,
+		Refusing:         s.Writable(),
 	}
-	st.WrittenBytes, st.AppendedBytes = s.wrote.Load(), st.MaxOffset-s.opened
-	st.Losses, st.LostBytes = s.losses.totals()
-	if s.keys.files != nil {
-		st.IndexBehind = max(0, st.DispatchedOffset-s.keys.pos.Load())
-		st.IndexEntries, st.IndexErrors = s.keys.files.Entries(), s.keys.errors.Load()
-	}
-	st.DispatchBehind = max(0, s.readable()-st.DispatchedOffset)
-	if free, total, err := s.fs.Space(s.o.Dir); err == nil {
+	st.AppendedBytes = st.MaxOffset - s.endAtOpen
+	st.DispatchBehind = max(0, s.log.Committed()-st.DispatchedOffset)
+	st.Losses, st.LostBytes = s.dir.LossTotals()
+	if free, total, err := s.dir.Space(); err == nil {
 		st.DiskFree, st.DiskTotal = free, total
 	}
 	for range s.Queues() {
 		st.Queues++
 	}
-	s.cursors.mu.Lock()
-	st.Cursors = len(s.cursors.all)
-	s.cursors.mu.Unlock()
 	return st
 }
 
-// Writable returns nil while messages are taken, else why not: an error that
-// wraps ErrFull, ErrBroken or ErrClosed.
-func (s *Spool) Writable() error { return s.gate.err() }
+// A Loss is a range [From, To) of the log, or of the Queue of a Topic, that damage destroyed. It has the
+// Cause, the time of detection (At, in ms) and any quarantined copy (File). losses.json keeps the last 1000.
+type Loss = storedir.Loss
+
+// Losses returns the detected losses since the store was created, oldest first.
+func (s *Spool) Losses() []Loss { return s.dir.Losses() }

@@ -67,23 +67,23 @@ func (w *sweep) step(i int) {
 		w.twice = w.twice || there
 		w.acked[q][r.QueueOffset] = body
 	}
-	_ = w.s.dispatchRound()
-	_ = w.s.dispatchRound()
+	_, _ = w.s.queues.Dispatch()
+	_, _ = w.s.queues.Dispatch()
 	switch i % 12 {
 	case 1:
 		if w.cursor == nil {
 			w.cursor, _ = w.s.Cursor("lane", w.queues[0], 0)
 		}
 	case 3:
-		_, _ = w.s.fillStep()
+		_, _ = w.s.log.FillStep()
 	case 5:
-		_ = w.s.saveCheckpoint()
+		_ = w.s.checkpoints.save()
 	case 7:
-		w.s.retain(w.t.Context())
+		w.s.retention.Pass(w.t.Context())
 	case 9:
 		if w.cursor != nil {
 			w.cursor.Advance(w.queues[0].Max())
-			_ = w.s.saveCursors()
+			_ = w.s.queues.Cursors().Save()
 		}
 	case 11:
 		if i == 23 || i == 47 {
@@ -197,10 +197,10 @@ func anyCallFails(t *testing.T, stride int) {
 		}
 		w.ffs.SetHook(nil)
 		for range 5 {
-			_ = w.s.dispatchRound()
+			_, _ = w.s.queues.Dispatch()
 		}
-		w.s.correctMins()
-		if wrong := w.check(w.s); wrong != "" && w.s.brokenErr() == nil {
+		_ = w.s.queues.UpdateMins(nil)
+		if wrong := w.check(w.s); wrong != "" && w.s.log.Failure() == nil {
 			t.Errorf("%s failed: %s", failed, wrong)
 		}
 		if wrong := w.checkCrashes(uint64(at)); wrong != "" {

@@ -2,32 +2,33 @@ package spool
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // A topic with an age limit of its own: its old messages are not read any more,
 // those of others are, and a cursor that holds holds them.
-func TestTopicMaxAge(t *testing.T) {
+func TestTopicMaxAge(t *testing.T) { synctest.Test(t, testTopicMaxAge) }
+
+func testTopicMaxAge(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		o := testOptions(t, t.TempDir())
-		now := time.Now().Add(-10 * time.Hour)
-		o.Now, o.KeepUnread = func() time.Time { return now }, keep
+		o.KeepUnread = keep
 		o.TopicMaxAge = func(topic string) (time.Duration, bool) { return time.Hour, topic == "short" }
 		s := mustOpen(t, o)
 		short, long := s.Queue("short", 0), s.Queue("long", 0)
 		for range 10 {
 			put(t, s, short, "m")
 			put(t, s, long, "m")
-			now = now.Add(time.Hour)
+			time.Sleep(time.Hour)
 		}
-		if err := s.dispatchAll(); err != nil {
+		if err := s.queues.DispatchAll(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Cursor("c", short, 3); err != nil {
 			t.Fatal(err)
 		}
-		s.clock = newRetentionClock(now, now.UnixMilli(), o.MaxAge)
-		s.raiseFloors()
+		s.retention.Pass(t.Context())
 		want := int64(9)
 		if keep {
 			want = 3

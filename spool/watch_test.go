@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"sync"
 	"testing"
 )
 
@@ -13,8 +12,7 @@ func TestWatch(t *testing.T) {
 	q := s.Queue("TopicTest", 0)
 	grow := func() {
 		put(t, s, q, "x")
-		for s.dispatchRound() == nil {
-		}
+		drain(t, s)
 	}
 	var told [4]int
 	var watches [4]Watch
@@ -50,25 +48,4 @@ func TestWatch(t *testing.T) {
 	if told[1] != 3 || q.Watch(2, &watches[1]) {
 		t.Errorf("told %v of the topic's end", told)
 	}
-}
-
-// No growth is missed, however it falls together with the beginning or the end of a
-// wait: else this never ends.
-func TestWatchMissesNothing(t *testing.T) {
-	const rounds = 20_000
-	q := &Queue{topic: &topic{}}
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		grown := make(chan struct{}, 1)
-		w := Watch{Grown: func() { grown <- struct{}{} }}
-		for at := int64(0); at < rounds; at = q.max.Load() {
-			if q.Watch(at, &w) && (at%3 > 0 || !q.Unwatch(&w)) {
-				<-grown
-			}
-		}
-	})
-	for at := range int64(rounds) {
-		q.publish(at + 1)
-	}
-	watching.Wait()
 }

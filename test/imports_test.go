@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -31,20 +32,22 @@ var rows = []struct {
 	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock", "internal/membudget", "internal/rawsocket"}},
 }
 
+var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/internal/wake", "spool/segment"}
+
 // neighbours are the arrows inside a row.
 var neighbours = map[string][]string{
 	"cmd/sluice":         {"configs", "internal/node", "reload"},
 	"internal/node":      {"configs", "reload"},
 	"reload":             {"configs"},
 	"spool/replica":      {"spool", "spool/segment"},
-	"spool":              {"spool/held", "spool/index", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
+	"spool":              {"spool/index", "spool/internal/...", "spool/segment"},
 	"spool/held":         {"spool/segment"},
 	"spool/pack":         {"spool/segment"},
 	"spool/positions":    {"spool/segment"},
 	"spool/tombstones":   {"spool/segment"},
 	"spool/index":        {"spool/segment"},
 	"spool/record":       {"spool/segment"},
-	"spool/offline":      {"spool/held", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
+	"spool/offline":      {"spool/held", "spool/internal/checkpoint", "spool/internal/consumequeue", "spool/internal/storedir", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
 	"spool/archive":      {"spool", "spool/offline", "spool/segment"},
 	"client":             {"remoting", "client/rebalance", "client/internal/offsetfile"},
 	"protocol":           {"internal/javaprops", "protocol/message"},
@@ -53,6 +56,14 @@ var neighbours = map[string][]string{
 	"protocol/cargo":     {"protocol/message"},
 	"protocol/rights":    {"protocol"},
 	"protocol/signature": {"protocol"},
+	// Each part of the spool knows only earlier ones, and none knows the facade.
+	"spool/internal/storedir":     {"spool/held", "spool/internal/wake", "spool/segment"},
+	"spool/internal/checkpoint":   {"spool/segment"},
+	"spool/internal/commitlog":    slices.Concat(spoolBase, []string{"spool/held", "spool/index", "spool/record"}),
+	"spool/internal/consumequeue": slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/pack", "spool/positions", "spool/record", "spool/tombstones"}),
+	"spool/internal/keyindex":     slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/index"}),
+	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/held"}),
+	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),
 	// The sidecar composes its parts; all doors lead to ingest.
 	"sidecar":                   {"sidecar/..."},
 	"sidecar/ingest":            {"sidecar/streams"},

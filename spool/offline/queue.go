@@ -2,7 +2,6 @@ package offline
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,8 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
 // A Unit is one entry of a consume queue file: where the message of a queue
@@ -26,20 +27,19 @@ type Unit struct {
 	Tags      int64
 }
 
-const (
-	unitSize = 20
-	gapSize  = math.MaxInt32
-)
+const unitSize = consumequeue.EntrySize
 
 // Gap tells whether the unit stands for an offset without a message.
-func (u Unit) Gap() bool { return u.Size == gapSize }
+func (u Unit) Gap() bool { return u.Size == consumequeue.GapSize }
 
 // Written tells whether the unit was written: one of zeros was not.
-func (u Unit) Written() bool { return u.LogOffset >= 0 && u.Size > 0 }
+func (u Unit) Written() bool {
+	return consumequeue.Written(consumequeue.Entry{LogOffset: u.LogOffset, Size: u.Size})
+}
 
 func parseUnit(b []byte) Unit {
-	be := binary.BigEndian
-	return Unit{int64(be.Uint64(b)), int32(be.Uint32(b[8:])), int64(be.Uint64(b[12:]))}
+	e := consumequeue.DecodeEntry(b)
+	return Unit{e.LogOffset, e.Size, e.TagsCode}
 }
 
 // A Queue is one consume queue.

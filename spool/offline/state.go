@@ -8,8 +8,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/positions"
-	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
 
@@ -41,32 +41,29 @@ type Loss struct {
 	File  string `json:"file"` // the bytes, if they were kept
 }
 
-// Losses lists what losses.json remembers; none without the file.
+// Losses lists what losses.json remembers; none without the file. It reads the backup if the file is
+// missing, as after a power cut in the middle of replacing it.
 func (s *Store) Losses() ([]Loss, error) {
-	var file struct {
-		Losses []Loss `json:"losses"`
-	}
-	err := s.table("losses.json", &file)
-	return file.Losses, err
-}
-
-// table reads a JSON file, or its backup where the file is not there, as a
-// power cut in the middle of replacing it leaves it.
-func (s *Store) table(name string, into any) error {
-	data, err := os.ReadFile(s.path(name))
+	path := s.path(storedir.LossFile)
+	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		data, err = os.ReadFile(s.path(name + ".bak"))
+		data, err = os.ReadFile(path + ".bak")
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
+	var stored []storedir.Loss
 	if err == nil {
-		err = segment.DecodeState(data, into)
+		stored, err = storedir.DecodeLosses(data)
 	}
 	if err != nil {
-		return fmt.Errorf("read %s: %w", s.path(name), err)
+		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
-	return nil
+	var losses []Loss
+	for _, loss := range stored {
+		losses = append(losses, Loss(loss))
+	}
+	return losses, nil
 }
 
 // Files is how many files a part of a store has, and how large they are.

@@ -1,0 +1,101 @@
+package spool
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/keyindex"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+)
+
+// A restart dispatches again what the last checkpoint does not cover, and each checkpoint costs some
+// writes to flash. So the interval depends on how much the log has grown.
+const (
+	checkpointInterval     = 5 * time.Second
+	immediateCheckpointAt  = 128 << 20
+	slowCheckpointBelow    = 4 << 20
+	slowCheckpointInterval = time.Minute
+)
+
+// A checkpointer makes the queues, the log and the index durable, in that order, and then says so in the checkpoint file.
+type checkpointer struct {
+	dir    *storedir.Dir
+	file   *checkpoint.File
+	log    *commitlog.Log
+	queues *consumequeue.Store
+	index  *keyindex.Index
+
+	mu     sync.Mutex // one save at a time
+	offset atomic.Int64
+}
+
+// Offset returns the dispatched offset of the last checkpoint.
+func (c *checkpointer) Offset() int64 { return c.offset.Load() }
+
+// CatchUp flushes the log, dispatches its committed records and saves a checkpoint.
+func (c *checkpointer) CatchUp() error {
+	if err := c.log.Flush(context.Background()); err != nil {
+		return err
+	}
+	if err := c.queues.DispatchAll(); err != nil {
+		return err
+	}
+	return c.save()
+}
+
+func (c *checkpointer) save() error {
+	c.dir.SaveLosses()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var dispatched int64
+	err := c.queues.Checkpoint(c.file.NextSequence(), func(slot checkpoint.Slot, flushTo int64) error {
+		// Under FlushAsync the queues run ahead of the flushed log.
+		if err := c.log.FlushTo(context.Background(), flushTo); err != nil {
+			return err
+		}
+		dispatched = slot.Dispatched
+		return c.file.Save(slot, c.log.Flushed(), c.index.Sync())
+	})
+	if err != nil {
+		return fmt.Errorf("save checkpoint: %w", err)
+	}
+	c.offset.Store(dispatched)
+	return nil
+}
+
+// run saves checkpoints while the log grows, until ctx ends.
+func (c *checkpointer) run(ctx context.Context) {
+	ticker := time.NewTicker(checkpointInterval / 10)
+	defer ticker.Stop()
+	for last := time.Now(); ; {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		if !checkpointDue(c.queues.Dispatched()-c.Offset(), time.Since(last)) {
+			continue
+		}
+		if err := c.save(); err != nil {
+			c.dir.Logger.Error("queues are not durable", "err", err)
+		}
+		last = time.Now()
+	}
+}
+
+// checkpointDue reports whether a checkpoint is due, given the bytes dispatched and the time since the last one.
+func checkpointDue(behind int64, age time.Duration) bool {
+	switch {
+	case behind >= immediateCheckpointAt:
+		return true
+	case behind >= slowCheckpointBelow:
+		return age >= checkpointInterval
+	}
+	return behind > 0 && age >= slowCheckpointInterval
+}

@@ -1,0 +1,188 @@
+package commitlog
+
+import (
+	"math"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/record"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+const (
+	// checkedSegments is the number of full segments whose first record a start checks. Readers find
+	// damage in older ones.
+	checkedSegments = 64
+	// verifyBytes is how much of the log before the checkpoint's offset every start verifies, because
+	// a device is most likely to lose its latest writes.
+	verifyBytes = 4 << 20
+)
+
+func newWalk(l *Log, st checkpoint.State, last storedir.LastRun, queues Replayer) *walk {
+	w := &walk{log: l, queues: queues, last: last, flushed: st.Flushed, clean: last.Shutdown == storedir.Clean}
+	w.flushedUnknown = last.Shutdown != storedir.ForeignCrash && st.Slot == nil && st.Flushed == 0 && !l.findings.fresh
+	if s := st.Slot; s != nil {
+		w.flushed = max(w.flushed, s.Dispatched)
+		w.savedStoreTime, w.clockStepAt, w.commitLimit = s.LastStoreTime, s.ClockStepAt, s.Dispatched
+	}
+	if t := st.Truncation; t != nil {
+		w.flushed = min(w.flushed, t.Offset)
+	}
+	if l.o.Role == Standalone {
+		w.commitLimit = math.MaxInt64
+	}
+	return w
+}
+
+// plan decides where the replay begins, and loads or resets the queues accordingly.
+func (w *walk) plan(st checkpoint.State) (err error) {
+	if err := w.findLastUsed(); err != nil {
+		return err
+	}
+	if err := w.checkFirstRecords(); err != nil {
+		return err
+	}
+	if err := w.findCRCSpan(st.Slot); err != nil {
+		return err
+	}
+	l, saved := w.log, st.Slot
+	switch {
+	case l.findings.fresh:
+		err := w.rebuild()
+		w.clean = true // nothing follows the first byte
+		return err
+	case saved != nil && (saved.Dispatched <= l.segments.Last().End() || st.Truncation != nil):
+		w.from = max(saved.Dispatched, l.Base())
+	case saved == nil && st.LogicsTime > 0:
+		if w.from, err = l.rocketMQStart(st); err != nil {
+			return err
+		}
+	default:
+		return w.rebuild()
+	}
+	if complete, err := w.queues.Load(w.from); complete || err != nil {
+		return err
+	}
+	return w.rebuild()
+}
+
+// rebuild makes the walk replay the whole log into empty queues.
+func (w *walk) rebuild() error {
+	w.from, w.replayedTo, w.clean, w.sawFrom, w.rebuilt = w.log.Base(), 0, false, false, true
+	return w.queues.Reset()
+}
+
+// findLastUsed finds the last segment that does not start with zeros, or that the flushed offset reaches into.
+func (w *walk) findLastUsed() error {
+	segs := w.log.segments.Segments()
+	for i := len(segs) - 1; i > 0; i-- {
+		size, magic, err := firstHeader(segs[i])
+		if err != nil {
+			return err
+		}
+		if size != 0 || magic != 0 || w.flushed > segs[i].Base() {
+			w.lastUsed = i
+			break
+		}
+	}
+	return nil
+}
+
+func firstHeader(seg *segment.Segment) (size int32, magic uint32, err error) {
+	err = withData(seg, func(data []byte) error {
+		size, magic = record.Head(data)
+		return nil
+	})
+	return size, magic, err
+}
+
+// checkFirstRecords marks full segments as damaged that start with neither a record of this log nor
+// the blank record with which an earlier recovery emptied them.
+func (w *walk) checkFirstRecords() error {
+	l := w.log
+	for _, seg := range l.segments.Segments()[max(0, w.lastUsed-checkedSegments):w.lastUsed] {
+		ok, err := withFirstRecord(seg, func(*message.View) {})
+		if err != nil {
+			return err
+		}
+		if ok || l.findings.damaged[seg.Base()] != "" {
+			continue
+		}
+		if size, magic, _ := firstHeader(seg); magic != message.MagicBlank || int64(size) != l.o.SegmentBytes {
+			l.findings.damaged[seg.Base()] = "damaged from its beginning on"
+		}
+	}
+	return nil
+}
+
+// findCRCSpan finds the range in which records must have a record CRC. RocketMQ's broker writes none,
+// and may have had the store before or after Sluice. Only a crash of Sluice leaves its records after the checkpoint.
+func (w *walk) findCRCSpan(saved *checkpoint.Slot) (err error) {
+	w.crcs.To = math.MaxInt64
+	switch {
+	case saved == nil && w.last.Foreign:
+		w.crcs.To = 0
+	case saved == nil:
+		w.crcsGuessed = true
+		w.crcs.From, err = w.guessCRCFrom()
+	default:
+		w.crcs.From = saved.CRCFrom
+		if w.last.Shutdown != storedir.Crash || w.last.Foreign {
+			w.crcs.To = saved.Dispatched
+		}
+	}
+	return err
+}
+
+// guessCRCFrom returns the end of the last segment whose first record has no record CRC, or 0.
+func (w *walk) guessCRCFrom() (int64, error) {
+	segs := w.log.segments.Segments()
+	for i := w.lastUsed; i >= 0; i-- {
+		plain := false
+		if _, err := withFirstRecord(segs[i], func(v *message.View) { plain = !v.HasCRC() && !record.IsHole(v) }); err != nil {
+			return 0, err
+		}
+		if plain {
+			return segs[i].End(), nil
+		}
+	}
+	return 0, nil
+}
+
+// rocketMQStart applies RocketMQ's rule to a store that its broker wrote: recovery starts at the
+// newest segment whose first record is at least 3 s older than the checkpoint.
+func (l *Log) rocketMQStart(st checkpoint.State) (int64, error) {
+	segs := l.segments.Segments()
+	limit := min(st.PhysicTime, st.LogicsTime) - 3000
+	for i := len(segs) - 1; i > 0; i-- {
+		var ms int64
+		if _, err := withFirstRecord(segs[i], func(v *message.View) { ms = v.StoreTimestamp() }); err != nil {
+			return 0, err
+		}
+		if ms > 0 && ms <= limit {
+			return segs[i].Base(), nil
+		}
+	}
+	return segs[0].Base(), nil
+}
+
+// start returns the offset at which the walk begins: a record about verifyBytes before the replay,
+// no later than the last used segment, and no later than any damaged segment.
+func (w *walk) start() (start int64, err error) {
+	l := w.log
+	seg := l.segments.Segments()[max(min((w.from-l.Base())/l.o.SegmentBytes, int64(w.lastUsed)), 0)]
+	start = seg.Base()
+	if from := w.from - verifyBytes; from > seg.Base() && w.from <= seg.End() {
+		err = withData(seg, func(data []byte) error {
+			if at, ok := record.Find(data[from-seg.Base():w.from-seg.Base()], from, w.crcs); ok {
+				start = at
+			}
+			return nil
+		})
+	}
+	for base := range l.findings.damaged {
+		start = min(start, max(base, l.Base()))
+	}
+	return start, err
+}

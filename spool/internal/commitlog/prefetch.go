@@ -1,0 +1,62 @@
+package commitlog
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+const (
+	// cachedBytes is the part at the log's end that is assumed to be in the page cache.
+	cachedBytes = 16 << 20
+	// A range of at least denseBytes is widened to whole chunks, because the next reads of this and
+	// other queues want its neighbours.
+	denseBytes = 64 << 10
+	chunkBytes = 256 << 10
+	// chunkLifetime is how long a prefetched chunk is assumed to stay in the page cache.
+	chunkLifetime = 10 * time.Second
+)
+
+// prefetchedChunks is a direct-mapped cache. Each slot holds a chunk number and the second of its prefetch.
+type prefetchedChunks [1024]atomic.Int64
+
+const secondsMask = 1<<20 - 1
+
+func (c *prefetchedChunks) has(chunk int64, now time.Duration) bool {
+	slot := c[chunk%int64(len(c))].Load()
+	age := (int64(now/time.Second) - slot) & secondsMask
+	return slot/(secondsMask+1) == chunk+1 && age < int64(chunkLifetime/time.Second)
+}
+
+func (c *prefetchedChunks) add(chunk int64, now time.Duration) {
+	c[chunk%int64(len(c))].Store((chunk+1)*(secondsMask+1) | int64(now/time.Second)&secondsMask)
+}
+
+// CachedFrom returns the offset from which Prefetch is not needed.
+func (l *Log) CachedFrom() int64 { return l.End() - cachedBytes }
+
+// Prefetch reads the range [from, to) of one segment from the disk with a system call. A goroutine
+// that page-faults instead keeps its processor while it waits, and a few of those stop all producers.
+func (l *Log) Prefetch(from, to int64) {
+	seg := l.segments.Find(from)
+	if from >= to || seg == nil {
+		return
+	}
+	now, dense := time.Duration(l.stall.now()), to-from >= denseBytes
+	if dense {
+		from, to = from-from%chunkBytes, to+chunkBytes-1-(to-1)%chunkBytes
+	}
+	from, to = max(from, seg.Base()), min(to, seg.End())
+	for from < to && l.prefetched.has(from/chunkBytes, now) {
+		from += chunkBytes - from%chunkBytes
+	}
+	if from >= to || seg.Acquire() != nil {
+		return
+	}
+	defer seg.Release()
+	segment.Populate(seg.Data(), from-seg.Base(), to-seg.Base())
+	for ; dense && from < to; from += chunkBytes - from%chunkBytes {
+		l.prefetched.add(from/chunkBytes, now)
+	}
+}

@@ -1,0 +1,113 @@
+package commitlog
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/record"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// ErrNoRecord means that no committed message is at an offset.
+var ErrNoRecord = errors.New("no record there")
+
+// Record returns the committed record at offset, unverified, and pins its file in pins. It may
+// fault, so the caller must use segment.PanicOnFault and segment.CatchFault.
+func (l *Log) Record(offset int64, pins *Records) (v message.View, err error) {
+	seg := l.segments.Find(offset)
+	if offset >= l.Committed() {
+		return v, ErrNoRecord
+	}
+	if seg != nil {
+		err = pins.pin(seg)
+	}
+	if seg == nil || errors.Is(err, segment.ErrRetired) && l.Begin() <= offset && offset < l.Base() {
+		return l.RetainedRecord(offset, pins)
+	}
+	if err != nil {
+		return v, err
+	}
+	if v, err = messageAt(seg, offset); err != nil {
+		l.unreadable.Add(1)
+		return v, fmt.Errorf("offset %d: %w", offset, err)
+	}
+	return v, nil
+}
+
+// messageAt is viewAt for an acquired segment, and does not return holes.
+func messageAt(seg *segment.Segment, offset int64) (message.View, error) {
+	v, err := viewAt(seg.Data()[offset-seg.Base():], offset)
+	if err == nil && record.IsHole(&v) {
+		err = ErrNoRecord
+	}
+	return v, err
+}
+
+// RetainedRecord is Record for an offset whose segment has been deleted.
+func (l *Log) RetainedRecord(offset int64, pins *Records) (message.View, error) {
+	m, err := pins.pinRetained(l.retained, offset)
+	if errors.Is(err, held.ErrNoFile) {
+		err = ErrNoRecord
+	}
+	if err != nil {
+		return message.View{}, err
+	}
+	v, ok, err := m.Record(offset)
+	if !ok && err == nil {
+		err = ErrNoRecord
+	}
+	return v, err
+}
+
+// WithRecord calls f with the record at offset, unverified, if it can be read. The offset must come from a consume queue.
+func (l *Log) WithRecord(offset int64, f func(v message.View)) {
+	var pins Records
+	defer pins.Release()
+	defer segment.PanicOnFault()()
+	var fault error
+	defer segment.CatchFault(&fault)
+	if seg := l.segments.Find(offset); seg != nil && seg.Acquire() == nil {
+		defer seg.Release()
+		if v, err := messageAt(seg, offset); err == nil {
+			f(v)
+		}
+	} else if v, err := l.RetainedRecord(offset, &pins); err == nil {
+		f(v)
+	}
+}
+
+// ReadAt adds the committed record that begins at offset to into.
+func (l *Log) ReadAt(offset int64, into *Records) (err error) {
+	if offset < l.Begin() {
+		return fmt.Errorf("read at %d: %w, the log begins at %d", offset, ErrNoRecord, l.Base())
+	}
+	defer segment.PanicOnFault()()
+	defer segment.CatchFault(&err)
+	v, err := l.Record(offset, into)
+	if err != nil {
+		return fmt.Errorf("read at %d: %w", offset, err)
+	}
+	into.Add(v.Bytes())
+	return nil
+}
+
+// ScanRetained calls f with the intact records of a file of retained records from a log offset on,
+// until f returns false or damage, which may be nil, returns an error.
+func (l *Log) ScanRetained(file held.File, from int64, f func(*message.View) bool, damage func(Damage) error) (err error) {
+	m, err := l.retained.Acquire(file.From)
+	if err != nil {
+		return err
+	}
+	defer m.Release()
+	defer segment.PanicOnFault()()
+	defer segment.CatchFault(&err)
+	m.Each(from, f, func(d Damage) bool {
+		if damage != nil {
+			err = damage(d)
+		}
+		return err == nil
+	})
+	return err
+}

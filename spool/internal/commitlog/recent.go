@@ -1,0 +1,114 @@
+package commitlog
+
+import (
+	"sort"
+	"sync"
+)
+
+const (
+	// recentCapacity is the number of summaries kept. It exceeds the usual lag of the dispatcher and the index.
+	recentCapacity = 16 << 10
+	// summariesPerRead bounds the result of SummaryReader.Read.
+	summariesPerRead = 2 << 10
+	summaryKeys      = 3
+	tooManyKeys      = -1
+)
+
+// A Summary is what the dispatcher and the key index need to know about a record. While they keep
+// up, they never read the log, where the first touch of a mapped page costs more than a whole append.
+type Summary struct {
+	Target      *Target // nil for the blank record at a segment's end
+	Offset      int64
+	QueueOffset int64
+	StoreTime   int64
+	TagsCode    int64
+	hashes      [summaryKeys]int32
+	Size        int32
+	keyCount    int8 // number of hashes, or tooManyKeys
+	Queued      bool // the record has a consume queue entry
+}
+
+// End returns the offset after the record.
+func (s *Summary) End() int64 { return s.Offset + int64(s.Size) }
+
+// KeyHashes returns the hashes for the key index. ok is false if they must be read from the record.
+func (s *Summary) KeyHashes() (hashes []int32, ok bool) {
+	if s.keyCount == tooManyKeys {
+		return nil, false
+	}
+	return s.hashes[:s.keyCount], true
+}
+
+// recentRecords is a ring of the newest summaries, in log order. Some records have none.
+type recentRecords struct {
+	mu         sync.Mutex
+	ring       []Summary // allocated by the first append
+	begin, end int64     // summary n of [begin, end) is ring[n%recentCapacity]
+}
+
+func (r *recentRecords) at(n int64) *Summary { return &r.ring[n%recentCapacity] }
+
+// pushLocked returns the place for the next summary, and drops the oldest if the ring is full.
+func (r *recentRecords) pushLocked() *Summary {
+	if r.ring == nil {
+		r.ring = make([]Summary, recentCapacity)
+	}
+	r.end++
+	r.begin = max(r.begin, r.end-recentCapacity)
+	return r.at(r.end - 1)
+}
+
+func (r *recentRecords) addRun(run []entry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range run {
+		if e := &run[i]; e.summarized {
+			*r.pushLocked() = Summary{
+				Target: e.target, Offset: e.result.PhysicalOffset, QueueOffset: e.result.QueueOffset, StoreTime: e.result.StoreTimestamp,
+				TagsCode: e.tagsCode, hashes: e.hashes, Size: int32(e.end - e.start), keyCount: e.keyCount, Queued: e.queued,
+			}
+		}
+	}
+}
+
+func (r *recentRecords) addBlank(from, to int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	*r.pushLocked() = Summary{Offset: from, Size: int32(to - from)}
+}
+
+// ForgetSummaries makes the followers read the records appended so far from the log.
+func (l *Log) ForgetSummaries() {
+	l.recent.mu.Lock()
+	defer l.recent.mu.Unlock()
+	l.recent.begin = l.recent.end
+}
+
+// A SummaryReader follows the summaries of a log. One goroutine uses it at a time. The zero value is ready.
+type SummaryReader struct {
+	next int64 // ring position after the last read
+	buf  []Summary
+}
+
+// Read returns the summaries of some consecutive records in [from, to), starting at from. They are
+// valid until the next call. If it returns none, the caller must read the record with Scan.
+func (s *SummaryReader) Read(l *Log, from, to int64) []Summary {
+	r := &l.recent
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := s.next
+	if n < r.begin || n >= r.end || r.at(n).Offset != from {
+		n = r.begin + int64(sort.Search(int(r.end-r.begin), func(i int) bool { return r.at(r.begin+int64(i)).Offset >= from }))
+	}
+	s.buf = s.buf[:0]
+	for ; n < r.end && len(s.buf) < summariesPerRead; n++ {
+		summary := r.at(n)
+		if summary.Offset != from || summary.End() > to {
+			break
+		}
+		s.buf = append(s.buf, *summary)
+		from = summary.End()
+	}
+	s.next = n
+	return s.buf
+}

@@ -1,0 +1,69 @@
+package commitlog
+
+import (
+	"strings"
+	"sync"
+)
+
+// A Queue is a consume queue, as far as the log knows it.
+type Queue interface {
+	Topic() string
+	ID() int32
+}
+
+// A Target assigns the offsets of one queue. The log does this under its append lock, so an offset
+// is taken only by a record that was written.
+type Target struct {
+	log   *Log
+	queue Queue
+	next  int64 // guarded by Log.appendMu
+
+	mu   sync.Mutex
+	tail Tail
+}
+
+// A Tail is the end of a queue as appends see it. It is ahead of the queue's maximum offset while
+// messages are being committed and dispatched. It is not updated for light queues or by raw appends.
+type Tail struct {
+	Next  int64 // offset of the next message
+	Bytes int64 // of the records appended since the spool was opened or the topic was deleted
+}
+
+// Bind connects a zero Target to its log and queue.
+func (t *Target) Bind(l *Log, q Queue) { t.log, t.queue = l, q }
+
+// Queue returns the queue given to Bind.
+func (t *Target) Queue() Queue { return t.queue }
+
+// Tail returns the queue's end without waiting for a running append.
+func (t *Target) Tail() Tail {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.tail
+}
+
+// Reset sets the offset of the next message. It may be called only in recovery or inside PauseAppends.
+func (t *Target) Reset(next int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.next, t.tail = next, Tail{Next: next}
+}
+
+// advanceTails updates the tails after a write. Adjacent entries of one queue share one lock operation.
+func advanceTails(run []entry) {
+	for i := 0; i < len(run); {
+		t := run[i].target
+		t.mu.Lock()
+		for ; i < len(run) && run[i].target == t; i++ {
+			if e := &run[i]; e.queued {
+				t.tail = Tail{Next: e.result.QueueOffset + 1, Bytes: t.tail.Bytes + int64(e.end-e.start)}
+			}
+		}
+		t.mu.Unlock()
+	}
+}
+
+// ValidTopic reports whether name can be a directory inside the store. The inputs decide which names clients may use.
+func ValidTopic(name string) bool {
+	return name != "" && name != "." && name != ".." && len(name) <= 255 && !strings.ContainsAny(name, "/\\\x00")
+}

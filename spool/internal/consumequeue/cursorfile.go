@@ -1,0 +1,183 @@
+package consumequeue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/spool/positions"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// Each save wears the flash, so cursors that have moved by fewer than fewMoves messages in total wait
+// up to SlowSaveFactor intervals.
+const (
+	fewMoves       = 1000
+	SlowSaveFactor = 5
+)
+
+func (set *CursorSet) markDirty() {
+	if !set.dirty.Swap(true) {
+		set.moved.Notify()
+	}
+}
+
+// BeforeSave sets a function, or nil, that each save calls after it has read the offsets and before it writes them.
+func (set *CursorSet) BeforeSave(f func()) {
+	set.saveMu.Lock()
+	defer set.saveMu.Unlock()
+	set.beforeSave = f
+}
+
+// Save makes all cursors durable.
+func (set *CursorSet) Save() error { return set.write((*positions.File).SaveList) }
+
+// SaveAtShutdown is Save into the one file that earlier versions read. A full disk is no error.
+func (set *CursorSet) SaveAtShutdown() error {
+	err := set.write((*positions.File).SettleList)
+	if segment.NoSpace(err) {
+		err = set.Save()
+	}
+	if segment.NoSpace(err) {
+		set.store.logger.Warn("cannot save cursors: disk full; messages will be read again", "err", err)
+		return nil
+	}
+	return err
+}
+
+func (set *CursorSet) write(save func(*positions.File, positions.List) error) error {
+	set.saveMu.Lock()
+	defer set.saveMu.Unlock()
+	set.dirty.Store(false)
+	list := cursorList{cursors: set.All()}
+	list.offsets = make([]int64, len(list.cursors))
+	for i, c := range list.cursors {
+		list.offsets[i] = c.Offset()
+	}
+	if set.beforeSave != nil {
+		set.beforeSave()
+	}
+	err := set.store.dir.WithBallast(func() error { return save(set.file, list) })
+	set.diskFull.Store(segment.NoSpace(err))
+	if err != nil {
+		set.markDirty()
+		return fmt.Errorf("save cursors: %w", err)
+	}
+	for i, c := range list.cursors {
+		c.durable.Store(list.offsets[i])
+	}
+	return nil
+}
+
+// A cursorList is a positions.List of cursors with their offsets at one moment.
+type cursorList struct {
+	cursors []*Cursor
+	offsets []int64
+}
+
+func (l cursorList) Len() int { return len(l.cursors) }
+
+func (l cursorList) At(i int) positions.Position {
+	c := l.cursors[i]
+	return positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: l.offsets[i], Since: c.since}
+}
+
+// Unsaved returns by how many messages the cursors have moved since they were saved.
+func (set *CursorSet) Unsaved() (n int64) {
+	for _, c := range set.All() {
+		n += c.Offset() - c.Durable()
+	}
+	return n
+}
+
+// RunSave saves moved cursors until ctx ends, and spends at most a tenth of the time on it. urgent
+// reports that appends are being rejected, in which case small moves do not wait longer.
+func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
+	for failing := false; set.moved.Wait(ctx); {
+		for range SlowSaveFactor {
+			if !wake.Sleep(ctx, set.store.o.CursorInterval) {
+				return
+			}
+			if set.Unsaved() >= fewMoves || urgent() {
+				break
+			}
+		}
+		start := time.Now()
+		if set.dirty.Load() {
+			err := set.Save()
+			if err != nil && !failing {
+				set.store.logger.Error("cannot save cursors; retrying", "err", err)
+			}
+			failing = err != nil
+			set.store.dir.SpaceCheck.Notify()
+		}
+		wake.Sleep(ctx, 9*time.Since(start))
+	}
+}
+
+// load reads the cursors and moves each into its queue's range. Cursors that moved back are saved at
+// once, or a later start would skip the new messages at their offsets. That may fail on a full disk
+// unless mustSave is set.
+func (set *CursorSet) load(mustSave bool) error {
+	saved, err := set.openFile()
+	if err != nil {
+		return err
+	}
+	rewound := false
+	for _, p := range saved {
+		if commitlog.ValidTopic(p.Topic) && p.Queue >= 0 && set.restore(p) {
+			rewound = true
+		}
+	}
+	if !rewound {
+		return nil
+	}
+	if err = set.Save(); segment.NoSpace(err) && !mustSave {
+		set.store.logger.Error("cannot save rewound cursors: disk full", "err", err)
+		return nil
+	}
+	return err
+}
+
+func (set *CursorSet) openFile() ([]positions.Position, error) {
+	dir, logger := set.store.dir, set.store.logger
+	file, saved, fallback, lost, err := positions.Open(dir.FS, dir.Root)
+	set.file = file
+	switch {
+	case err != nil:
+	case lost != nil: // reading again causes duplicates, but no loss
+		logger.Error("cursors are lost, readers begin again at the oldest message", "err", lost)
+		err = dir.Quarantine(positions.Files()...)
+	case errors.Is(fallback, positions.ErrMovesLost):
+		logger.Error("cursor updates are lost; using the offsets of the last clean shutdown", "err", fallback)
+		err = dir.Quarantine(positions.MovesFile)
+	case fallback != nil:
+		logger.Error("cursors loaded from the backup", "err", fallback)
+	}
+	return saved, err
+}
+
+// restore adds a saved cursor and reports whether it had to move back.
+func (set *CursorSet) restore(p positions.Position) (rewound bool) {
+	q, at := set.store.Queue(p.Topic, p.Queue), p.Offset
+	since := q.topic.deletedAt.Load()
+	if p.Since < since { // a crash interrupted the topic's deletion
+		at, rewound = q.Min(), true
+	}
+	if end := q.target.Tail().Next; at > end { // includes messages that are stored but not dispatched yet
+		set.store.logger.Error("cursor beyond its queue set back", "cursor", p.Name, "topic", p.Topic, "queue", p.Queue, "from", at, "to", end)
+		at, rewound = end, true
+	}
+	if first := q.Min(); at < first {
+		set.reportLost(p.Name, q, at, first)
+		at = first
+	}
+	set.add(newCursor(p.Name, q, since, at, at))
+	if at != p.Offset {
+		set.markDirty()
+	}
+	return rewound
+}

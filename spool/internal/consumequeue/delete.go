@@ -1,0 +1,140 @@
+package consumequeue
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/tombstones"
+)
+
+// ErrInUse means that a topic came into use and was not deleted.
+var ErrInUse = errors.New("topic in use")
+
+// DeletedAt returns the log offset at which a topic was last deleted, or 0.
+func (s *Store) DeletedAt(topic string) int64 {
+	if tp := s.findTopic(topic); tp != nil {
+		return tp.deletedAt.Load()
+	}
+	return 0
+}
+
+// DeleteTopic empties a topic's queues and removes their cursors, unless inUse, which is called while
+// no append runs, returns true. found is false for an unknown topic. The caller saves a checkpoint afterwards.
+//
+// The steps, and what a power cut after each leaves:
+//
+//	log flushed           the topic as it was
+//	tombstone saved       recovery removes the queue files
+//	queue files removed   the same, with less to remove
+//	checkpoint saved      nothing to do
+func (s *Store) DeleteTopic(name string, inUse func() bool) (found bool, err error) {
+	tp := s.findTopic(name)
+	if tp == nil {
+		return false, nil
+	}
+	// Flushing now leaves little to flush while appends wait.
+	if err := s.log.Flush(context.Background()); err != nil {
+		return true, err
+	}
+	s.log.PauseAppends(func() {
+		if err = ErrInUse; !inUse() {
+			err = s.emptyTopic(tp)
+		}
+	})
+	if err == nil && s.cursors.remove(func(c *Cursor) bool { return c.queue.topic == tp }) {
+		err = s.cursors.Save()
+	}
+	return true, err
+}
+
+// emptyTopic runs while appends are paused.
+func (s *Store) emptyTopic(tp *topic) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// A power cut must not leave the tombstone beyond the log's end, or later appends would be dead.
+	end := s.log.End()
+	if err := s.log.FlushTo(context.Background(), end); err != nil {
+		return err
+	}
+	if err := s.tombstones.Bury(tp.name, end, s.log.Begin()); err != nil {
+		return err
+	}
+	queues := s.queuesOf(tp)
+	if err := s.files().remove(tp, queues); err != nil {
+		return err
+	}
+	tp.deletedAt.Store(end)
+	tp.deletions.Add(1)
+	s.dispatcher.touched = slices.DeleteFunc(s.dispatcher.touched, func(q *Queue) bool { return q.topic == tp })
+	for _, q := range queues {
+		s.totals.maxSum -= q.Max()
+		s.totals.minSum -= q.StoredMin()
+		if q.Max() > 0 {
+			s.totals.nonEmpty--
+		}
+		q.pending = nil
+		q.target.Reset(0)
+		q.floor.Store(0)
+		q.setBounds(0, 0)
+		q.Wake()
+	}
+	return nil
+}
+
+func (s *Store) loadTombstones() error {
+	warning, err := s.tombstones.Load()
+	if errors.Is(err, segment.ErrStateLost) {
+		s.logger.Error("cannot read the list of deleted topics; their messages may reappear", "err", err)
+		err = s.dir.Quarantine(tombstones.WholeFile, tombstones.WholeFile+".bak")
+	}
+	if err != nil {
+		return err
+	}
+	if warning != nil {
+		s.logger.Error("the list of deleted topics may be incomplete", "err", warning)
+	}
+	for name, at := range s.tombstones.All() {
+		topicNamed(s, name).deletedAt.Store(at)
+	}
+	return nil
+}
+
+// boundTombstones durably moves tombstones that are beyond the log's end back to it.
+func (s *Store) boundTombstones(end int64) error {
+	topics, err := s.tombstones.Bound(end, s.log.Begin())
+	for _, name := range topics {
+		topicNamed(s, name).deletedAt.Store(end)
+	}
+	return err
+}
+
+func (s *Store) forgetTombstones() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.tombstones.Forget(s.log.Begin()); err != nil {
+		s.logger.Error("cannot save the list of deleted topics", "err", err)
+	}
+}
+
+// CompactTombstones writes all tombstones into the one file that earlier versions read. A full disk is no error.
+func (s *Store) CompactTombstones() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.tombstones.Settle(s.log.Begin()); !segment.NoSpace(err) {
+		return err
+	}
+	return nil
+}
+
+// isStale reports whether a loaded queue that ends at an offset belongs to a deleted topic: a crash
+// came between the tombstone and the removal of the entries.
+func (s *Store) isStale(q *Queue, end int64) (bool, error) {
+	deletedAt := s.tombstones.At(q.Topic())
+	if deletedAt == 0 {
+		return false, nil
+	}
+	e, err := s.EntryAt(q, end-1)
+	return e.LogOffset < deletedAt, err
+}

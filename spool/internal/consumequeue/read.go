@@ -1,0 +1,269 @@
+package consumequeue
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// A Limit bounds the result of one Read. The first record is returned whatever its size. Zero or less
+// means one message, and no bound on bytes.
+type Limit struct{ Messages, Bytes int }
+
+// A Filter selects the messages that a Read returns. A nil Filter selects all.
+type Filter interface {
+	// MatchTags decides by the tags code in the queue entry, before the record is read.
+	MatchTags(code int64) bool
+	// MatchProperties decides by the record's properties, which are valid only during the call.
+	MatchProperties(properties []byte) bool
+}
+
+// A RecordFilter is a Filter that also examines whole records.
+type RecordFilter interface {
+	Filter
+	// MatchRecord decides about a record that passed the other methods. v is valid only during the call.
+	MatchRecord(v message.View) bool
+}
+
+// A ReadStatus is the outcome of a Read, in RocketMQ's terms.
+type ReadStatus int
+
+// The statuses of a Read. Package spool documents them.
+const (
+	Found ReadStatus = iota
+	NoMatchedMessage
+	MessageWasRemoving
+	OffsetFoundNull
+	OffsetOverflowBadly
+	OffsetOverflowOne
+	OffsetTooSmall
+	NoMatchedLogicQueue
+	NoMessageInQueue
+)
+
+var readStatusNames = [...]string{
+	"FOUND", "NO_MATCHED_MESSAGE", "MESSAGE_WAS_REMOVING", "OFFSET_FOUND_NULL", "OFFSET_OVERFLOW_BADLY",
+	"OFFSET_OVERFLOW_ONE", "OFFSET_TOO_SMALL", "NO_MATCHED_LOGIC_QUEUE", "NO_MESSAGE_IN_QUEUE",
+}
+
+// String returns RocketMQ's name of the status.
+func (s ReadStatus) String() string {
+	if s < 0 || int(s) >= len(readStatusNames) {
+		return fmt.Sprintf("ReadStatus(%d)", int(s))
+	}
+	return readStatusNames[s]
+}
+
+// A ReadResult says where the next Read starts and which offsets the queue has.
+type ReadResult struct {
+	Status   ReadStatus
+	Next     int64 // queue offset to read from next
+	Min, Max int64
+	// Err is a transient error, such as a lack of memory or file handles, that stopped the read at Next.
+	Err error
+}
+
+const (
+	entriesPerRead = 128
+	// minScan is how many entries a Read examines before it gives up on a match: RocketMQ's 16,000 bytes.
+	minScan = 16000 / EntrySize
+	// maxFilteredBytes bounds the records that one Read examines without a match.
+	maxFilteredBytes = 4 << 20
+	// Records at most prefetchGap apart are prefetched together, up to prefetchBytes.
+	prefetchGap   = 16 << 10
+	prefetchBytes = 1 << 20
+)
+
+// Read adds the messages of q from offset on that match filter to into, which must be empty.
+func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *commitlog.Records) ReadResult {
+	if q == nil {
+		return ReadResult{Status: NoMatchedLogicQueue}
+	}
+	result := ReadResult{Min: q.Min(), Max: q.Max()}
+	switch {
+	case result.Max == 0:
+		result.Status = NoMessageInQueue
+	case offset < result.Min:
+		result.Status, result.Next = OffsetTooSmall, result.Min
+	case offset == result.Max:
+		result.Status, result.Next = OffsetOverflowOne, offset
+	case offset > result.Max:
+		result.Status, result.Next = OffsetOverflowBadly, result.Max
+	default:
+		defer segment.PanicOnFault()()
+		limit.Messages = max(limit.Messages, 1)
+		r := reader{store: s, queue: q, limit: limit, filter: filter, at: offset, status: NoMatchedMessage}
+		result.Err = r.read(min(result.Max, offset+int64(max(minScan, limit.Messages))), into)
+		result.Status, result.Next = r.status, r.at
+	}
+	return result
+}
+
+// A reader is one Read in progress.
+type reader struct {
+	store    *Store
+	queue    *Queue
+	limit    Limit
+	filter   Filter
+	at       int64
+	status   ReadStatus
+	filtered int // bytes of records that did not match
+}
+
+// read examines the entries from r.at up to end.
+func (r *reader) read(end int64, into *commitlog.Records) error {
+	s, q, buf := r.store, r.queue, into.Scratch(entriesPerRead*EntrySize)
+	for r.at < end && into.Len() < r.limit.Messages {
+		want := min(end-r.at, entriesPerRead)
+		if r.filter == nil {
+			want = min(want, int64(r.limit.Messages-into.Len()))
+		}
+		n, err := s.readEntries(q, r.at, buf[:want*EntrySize])
+		if n == 0 && commitlog.IsDeviceError(err) {
+			n, err = s.readOrRepairEntry(q, r.at, buf)
+		}
+		if n == 0 && errors.Is(err, fs.ErrNotExist) && into.Len() == 0 {
+			r.status, r.at = OffsetFoundNull, min(end, s.files().afterMissing(q, r.at))
+			return nil
+		}
+		if n == 0 {
+			s.readFailed(q, r.at, err)
+			return err
+		}
+		if done, err := r.take(buf[:n*EntrySize], into); done {
+			return err
+		}
+	}
+	return nil
+}
+
+var errFiltered = errors.New("the record does not match the filter")
+
+// take adds the records of some entries and reports whether the read is done.
+func (r *reader) take(entries []byte, into *commitlog.Records) (done bool, err error) {
+	r.prefetch(entries)
+	prefetchedAt := r.filtered
+	for ; len(entries) > 0 && into.Len() < r.limit.Messages; entries, r.at = entries[EntrySize:], r.at+1 {
+		e := DecodeEntry(entries)
+		if r.filter != nil && !e.Gap && !r.filter.MatchTags(e.TagsCode) {
+			continue
+		}
+		if into.Len() > 0 && (into.PinLimitReached() || !e.Gap && r.limit.Bytes > 0 && into.Bytes()+int(e.Size) > r.limit.Bytes) {
+			return true, nil
+		}
+		switch err := r.addRecord(e, into); {
+		case err == nil:
+			r.status = Found
+		case errors.Is(err, errFiltered):
+			if r.filtered += int(e.Size); r.filtered > maxFilteredBytes {
+				r.at++
+				return true, nil
+			}
+			if r.filtered-prefetchedAt > r.limit.Bytes {
+				r.prefetch(entries[EntrySize:])
+				prefetchedAt = r.filtered
+			}
+		case !errors.Is(err, commitlog.ErrNoRecord) && !errors.Is(err, segment.ErrRetired):
+			return true, err
+		case into.Len() == 0:
+			r.status = MessageWasRemoving
+		}
+	}
+	return false, nil
+}
+
+// addRecord adds the record of the entry at r.at, repairing the entry if necessary.
+func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
+	if e.Gap {
+		return commitlog.ErrNoRecord
+	}
+	s, q := r.store, r.queue
+	v, err := s.intactRecord(q, r.at, e, into)
+	if errors.Is(err, commitlog.ErrNoRecord) {
+		if repaired, ok := s.repairEntry(q, r.at); ok {
+			v, err = s.intactRecord(q, r.at, repaired, into)
+		}
+	}
+	if errors.Is(err, segment.ErrFault) && s.log.FaultIsPermanent(e.LogOffset) {
+		err = commitlog.ErrNoRecord
+	}
+	if errors.Is(err, commitlog.ErrNoRecord) && r.at >= q.StoredMin() { // otherwise retention deleted it just now
+		s.unreadable.Add(1)
+		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: "damaged after it was written"})
+	}
+	if err == nil && r.filter != nil {
+		err = match(r.filter, &v)
+	}
+	if err == nil {
+		into.Add(v.Bytes())
+	}
+	return err
+}
+
+func match(filter Filter, v *message.View) (err error) {
+	defer segment.CatchFault(&err)
+	if !filter.MatchProperties(v.Properties()) {
+		return errFiltered
+	}
+	if records, ok := filter.(RecordFilter); ok && !records.MatchRecord(*v) {
+		return errFiltered
+	}
+	return nil
+}
+
+// prefetch brings the old records of some entries into the page cache.
+func (r *reader) prefetch(entries []byte) {
+	log := r.store.log
+	cached := log.CachedFrom()
+	var from, to int64
+	for left := r.limit.Bytes; len(entries) > 0; entries = entries[EntrySize:] {
+		e := DecodeEntry(entries)
+		if e.Gap || e.LogOffset >= cached || r.filter != nil && !r.filter.MatchTags(e.TagsCode) {
+			continue
+		}
+		end := e.LogOffset + int64(e.Size)
+		if e.LogOffset < from || e.LogOffset > to+prefetchGap || end > from+prefetchBytes {
+			log.Prefetch(from, to)
+			from = e.LogOffset
+		}
+		to = end
+		if left -= int(e.Size); r.limit.Bytes > 0 && left < 0 {
+			break
+		}
+	}
+	log.Prefetch(from, to)
+}
+
+// intactRecord returns the verified record of the entry at a queue offset. It returns
+// commitlog.ErrNoRecord for a wrong or damaged record, and segment.ErrFault for an unreadable one.
+func (s *Store) intactRecord(q *Queue, at int64, e Entry, pins *commitlog.Records) (v message.View, err error) {
+	defer segment.CatchFault(&err)
+	v, err = s.log.Record(e.LogOffset, pins)
+	if err == nil && (!IsRecordOf(&v, q, at) || v.Size() != int(e.Size) || !v.Intact()) {
+		err = commitlog.ErrNoRecord
+	}
+	return v, err
+}
+
+// IsRecordOf reports whether v is the message at an offset of q.
+func IsRecordOf(v *message.View, q *Queue, at int64) (found bool) {
+	if v.QueueOffset() == at && v.QueueID() == q.id && string(v.Topic()) == q.topic.name {
+		return true
+	}
+	if q.id == 0 && message.IsLightQueue(q.topic.name) {
+		message.EachLightQueue(v.Properties(), func(name []byte, offset int64) {
+			found = found || offset == at && string(name) == q.topic.name
+		})
+	}
+	return found
+}
+
+func (s *Store) readFailed(q *Queue, at int64, err error) {
+	s.unreadable.Add(1)
+	s.logger.Error("cannot read a queue", "topic", q.Topic(), "queue", q.id, "offset", at, "err", err)
+}

@@ -1,0 +1,255 @@
+package consumequeue
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/spool/positions"
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/tombstones"
+)
+
+// Open loads the queues as they were at the checkpoint, recovers the log into them, and then fits the
+// queues, tombstones and cursors to the log's end. log must be open and not yet recovered.
+func Open(dir *storedir.Dir, log *commitlog.Log, st checkpoint.State, last storedir.LastRun, o Options) (*Store, commitlog.Recovered, error) {
+	s := &Store{
+		o: o, dir: dir, logger: dir.Logger, log: log, progress: wake.NewSignal(),
+		table:      table{topics: make(map[string]*topic)},
+		dispatcher: dispatcher{started: make(map[*Queue]bool)},
+		tombstones: tombstones.New(dir.FS, dir.Root),
+	}
+	s.cursors = CursorSet{store: s, moved: wake.NewSignal()}
+	recovered, err := s.recover(st, last)
+	if err != nil {
+		return nil, recovered, errors.Join(err, s.Close())
+	}
+	return s, recovered, nil
+}
+
+func (s *Store) recover(st checkpoint.State, last storedir.LastRun) (result commitlog.Recovered, err error) {
+	if err := s.loadTombstones(); err != nil {
+		return result, err
+	}
+	if err := s.openLayout(st.Slot, last); err != nil {
+		return result, err
+	}
+	r := &replay{store: s, saved: st.Slot}
+	if result, err = s.log.Recover(st, last, r); err != nil {
+		return result, err
+	}
+	if err := r.finish(result); err != nil {
+		return result, err
+	}
+	if err := s.cursors.load(st.Truncation != nil); err != nil {
+		return result, err
+	}
+	s.boundRetained()
+	s.minsBase.Store(s.log.Base())
+	return result, nil
+}
+
+// A replay is the commitlog.Replayer of a Store. Nothing else runs during recovery, so it takes no lock.
+type replay struct {
+	store *Store
+	saved *checkpoint.Slot
+	// oldEnds are the maximum offsets that queues with retained records had before a rebuild.
+	oldEnds map[*Queue]int64
+	// reserved are the offsets after the queues' uncommitted records.
+	reserved map[*Queue]int64
+}
+
+func (r *replay) Load(limit int64) (complete bool, err error) {
+	s := r.store
+	if err = s.files().load(r.saved, limit); errors.Is(err, errIncomplete) {
+		s.logger.Error("queues are rebuilt from the log", "err", err)
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (r *replay) Reset() error {
+	s := r.store
+	s.dispatcher.rebuilding, r.reserved = true, nil
+	if err := s.files().reset(s.log.Base()); err != nil {
+		return err
+	}
+	return r.replayRetained()
+}
+
+func (r *replay) Replay(v *message.View) error {
+	r.store.addRecord(v)
+	if v.PhysicalOffset()%passBytes < int64(v.Size()) {
+		return r.Publish()
+	}
+	return nil
+}
+
+func (r *replay) Reserve(v *message.View) {
+	if r.reserved == nil {
+		r.reserved = make(map[*Queue]int64)
+	}
+	r.store.eachPlace(v, func(q *Queue, at int64) {
+		if v.PhysicalOffset() >= q.topic.deletedAt.Load() && at <= checkpoint.MaxQueueOffset {
+			r.reserved[q] = at + 1
+		}
+	})
+}
+
+// Publish leaves the entries that a full disk rejects to the dispatcher.
+func (r *replay) Publish() error {
+	if err := r.store.publishLocked(); !segment.NoSpace(err) {
+		return err
+	}
+	return nil
+}
+
+// replayRetained starts a rebuild with the retained records. It omits those that all cursors have
+// passed, because the messages after them may be gone and would count as lost.
+func (r *replay) replayRetained() error {
+	s := r.store
+	files := s.log.Retained().Files()
+	if len(files) == 0 {
+		return nil
+	}
+	r.oldEnds = make(map[*Queue]int64)
+	floors := s.savedFloors()
+	for _, f := range files {
+		err := s.log.ScanRetained(f, f.From, func(v *message.View) bool {
+			q := topicNamed(s, v.Topic()).queue(v.QueueID())
+			if v.PhysicalOffset() < s.log.Base() && v.QueueOffset() >= floors[q] {
+				r.oldEnds[q] = max(r.oldEnds[q], q.Max())
+				s.addRecord(v)
+			}
+			return true
+		}, nil)
+		if err = errors.Join(err, r.Publish()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// savedFloors is CursorSet.Floors before the cursors are loaded.
+func (s *Store) savedFloors() map[*Queue]int64 {
+	saved, _ := positions.Read(s.dir.FS.ReadFile, s.dir.Root) // loading the cursors reports the error
+	floors := make(map[*Queue]int64)
+	for _, p := range saved {
+		if !commitlog.ValidTopic(p.Topic) || p.Queue < 0 {
+			continue
+		}
+		q := s.Queue(p.Topic, p.Queue)
+		if floor, ok := floors[q]; p.Since >= q.topic.deletedAt.Load() && (!ok || p.Offset < floor) {
+			floors[q] = p.Offset
+		}
+	}
+	return floors
+}
+
+// finish fits the queues and tombstones to the recovered log, and sets the append and dispatch positions.
+func (r *replay) finish(log commitlog.Recovered) error {
+	s, d := r.store, &r.store.dispatcher
+	if err := r.restoreEnds(); err != nil {
+		return err
+	}
+	d.rebuilding, d.started, d.storeTime = false, nil, log.StoreTime
+	if log.End < log.From {
+		if err := s.cutQueues(log.End); err != nil {
+			return err
+		}
+	}
+	if len(d.touched) > 0 { // the disk is full; dispatching again skips the entries that exist
+		s.dispatched.Store(min(log.From, log.End))
+	} else {
+		s.dispatched.Store(log.Committed)
+		s.totals.ahead = 0
+	}
+	for _, q := range s.All() {
+		q.target.Reset(max(q.next(), r.reserved[q]))
+	}
+	return s.boundTombstones(log.End)
+}
+
+// restoreEnds keeps a rebuilt queue from reusing offsets if its newest messages are gone but older ones are retained.
+func (r *replay) restoreEnds() error {
+	s := r.store
+	for q, end := range r.oldEnds {
+		if q.next() < end {
+			logOffset := s.log.Base()
+			if e, err := s.EntryAt(q, q.Max()-1); err == nil {
+				logOffset = e.LogOffset
+			}
+			s.skipTo(q, end, logOffset)
+		}
+	}
+	return r.Publish()
+}
+
+// cutQueues drops the entries of the records at or after a log offset.
+func (s *Store) cutQueues(end int64) error {
+	for _, q := range s.All() {
+		oldMax := q.Max()
+		at, err := s.searchLogOffset(q, q.StoredMin(), oldMax, end)
+		if err == nil && at < oldMax {
+			q.max.Store(at)
+			err = s.files().cut(q, oldMax)
+		}
+		if err != nil {
+			return fmt.Errorf("cut queue %d of %s: %w", q.id, q.Topic(), err)
+		}
+	}
+	s.recount()
+	return nil
+}
+
+// loadMin sets a queue's minimum to the first offset from `from` on whose record the store may still have.
+func (s *Store) loadMin(q *Queue, from int64) error {
+	at, err := s.FirstAtOrAfter(q, from, s.log.Begin())
+	q.min.Store(at)
+	return err
+}
+
+// placeholderLifetime is how long after Open retained records without a cursor are kept.
+const placeholderLifetime = 10 * time.Minute
+
+// boundRetained makes the queues with retained records start at their cursors, which were not known
+// when the queues were loaded. A queue without a cursor gets a placeholder: the cursors may have been
+// lost, and their readers need time to create new ones.
+func (s *Store) boundRetained() {
+	if len(s.log.Retained().Files()) == 0 {
+		return
+	}
+	floors, complete := s.cursors.Floors(), s.log.CompleteFrom()
+	for _, q := range s.All() {
+		if _, ok := floors[q]; ok {
+			continue
+		}
+		inLog, logErr := s.FirstAtOrAfter(q, q.StoredMin(), complete)
+		at, retainedErr := s.firstRetained(q, inLog)
+		if logErr != nil || retainedErr != nil { // in doubt, keep everything
+			at, inLog = q.StoredMin(), q.Max()
+		}
+		if at < inLog {
+			s.cursors.addPlaceholder(q, at, time.Now().Add(placeholderLifetime))
+		}
+	}
+	if err := s.RaiseMins(complete, nil); err != nil {
+		s.logger.Error("cannot raise the queues' minimum offsets", "err", err)
+	}
+}
+
+// firstRetained returns the first offset of q before end whose record is retained, or end.
+func (s *Store) firstRetained(q *Queue, end int64) (int64, error) {
+	defer segment.PanicOnFault()()
+	var pins commitlog.Records
+	return s.search(q, q.StoredMin(), end, func(_ int64, e Entry) bool {
+		defer pins.Release()
+		_, err := s.log.RetainedRecord(e.LogOffset, &pins)
+		return !errors.Is(err, commitlog.ErrNoRecord)
+	})
+}

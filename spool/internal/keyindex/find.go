@@ -1,0 +1,126 @@
+package keyindex
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// ErrNoIndex means that the store has no key index.
+var ErrNoIndex = errors.New("the store keeps no key index")
+
+// A KeyKind selects the keys that a query compares.
+type KeyKind int
+
+// The kinds of keys.
+const (
+	AnyKey    KeyKind = iota // the unique key and the message's keys
+	UniqueKey                // the unique key
+	Tag                      // the tag
+)
+
+// A KeyQuery selects the messages of a topic that have a key.
+type KeyQuery struct {
+	Topic, Key string
+	Kind       KeyKind
+	Begin, End int64 // store time in ms, both inclusive; End 0 means no end
+	Max        int   // number of messages, at least 1
+}
+
+// An IndexState is the index's position at a query.
+type IndexState struct {
+	Time   int64 // store time of the newest record, ms
+	Offset int64 // all records before this log offset are indexed
+}
+
+// Find adds the newest matching messages, oldest first, to into, which must be empty. Run must be running.
+func (x *Index) Find(ctx context.Context, q KeyQuery, into *commitlog.Records) (IndexState, error) {
+	if x.files == nil {
+		return IndexState{}, ErrNoIndex
+	}
+	if q.End == 0 {
+		q.End = math.MaxInt64
+	}
+	if err := x.await(ctx); err != nil {
+		return IndexState{}, err
+	}
+	text := index.AppendKey(nil, []byte(q.Topic), []byte(q.Key))
+	if q.Kind == Tag {
+		text = index.AppendTag(nil, []byte(q.Topic), []byte(q.Key))
+	}
+	defer segment.PanicOnFault()()
+	found := make(map[int64]bool)
+	query := index.Query{Hash: index.Hash(text), Begin: q.Begin, End: q.End, TimeFalls: x.log.ClockStepAt() > x.log.Base()}
+	err := x.files.Query(ctx, query, func(offset int64) bool {
+		if !found[offset] && x.addIfMatching(offset, &q, into) {
+			found[offset] = true
+		}
+		return into.Len() < max(q.Max, 1)
+	})
+	into.Reverse()
+	return IndexState{x.queues.LastStoreTime(), x.indexed.Load()}, err
+}
+
+// await waits up to a second for dispatch, and then until the dispatched records are indexed. It does
+// not wait for an index that is being rebuilt.
+func (x *Index) await(ctx context.Context) error {
+	dispatchCtx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := x.queues.AwaitDispatch(dispatchCtx); err != nil && ctx.Err() != nil {
+		return err
+	}
+	end := x.queues.Dispatched()
+	select {
+	case <-x.ready:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for at := x.indexed.Load(); at < end && end-at < maxCatchUp; at = x.indexed.Load() {
+		x.queues.Progress().Notify()
+		x.queried.Notify()
+		select {
+		case <-x.advanced:
+		case <-time.After(batchDelay): // another query took the notification
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	x.advanced.Notify()
+	return nil
+}
+
+// addIfMatching compares the record's real keys, because the files hold only hashes.
+func (x *Index) addIfMatching(offset int64, q *KeyQuery, into *commitlog.Records) (ok bool) {
+	var fault error
+	defer segment.CatchFault(&fault)
+	v, err := x.log.Record(offset, into)
+	if err != nil || string(v.Topic()) != q.Topic || offset < x.queues.DeletedAt(q.Topic) {
+		return false
+	}
+	if t := v.StoreTimestamp(); t < q.Begin || t > q.End {
+		return false
+	}
+	equals := func(property string) bool {
+		value, ok := message.Property(v.Properties(), property)
+		return ok && string(value) == q.Key
+	}
+	switch q.Kind {
+	case Tag:
+		ok = equals(message.PropertyTags)
+	case UniqueKey:
+		ok = equals(message.PropertyUniqueKey)
+	default:
+		keys, _ := message.Property(v.Properties(), message.PropertyKeys)
+		ok = equals(message.PropertyUniqueKey) || !commitlog.EachKey(keys, func(key []byte) bool { return string(key) != q.Key })
+	}
+	if ok {
+		into.Add(v.Bytes())
+	}
+	return ok
+}

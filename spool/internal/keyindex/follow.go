@@ -1,0 +1,141 @@
+package keyindex
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+const (
+	// batchDelay lets records accumulate, so that the index wakes seldom.
+	batchDelay = 20 * time.Millisecond
+	// idleDelay without a new record makes the index free its memory.
+	idleDelay    = 10 * time.Second
+	retryBackoff = 5 * time.Second
+	// stepBytes is how much of the log one step reads.
+	stepBytes = 4 << 20
+)
+
+// Run recovers the files and follows the dispatcher until ctx ends. It retries after errors.
+func (x *Index) Run(ctx context.Context) {
+	if x.files == nil {
+		return
+	}
+	failing := false
+	fail := func(err error) {
+		x.errors.Add(1)
+		if !failing {
+			x.logger.Error("cannot update the index; retrying", "offset", x.indexed.Load(), "err", err)
+		}
+		failing = true
+		wake.Sleep(ctx, retryBackoff)
+	}
+	for err := x.Recover(); err != nil; err = x.Recover() {
+		if fail(err); ctx.Err() != nil {
+			return
+		}
+	}
+	close(x.ready)
+	idle := time.NewTimer(idleDelay)
+	defer idle.Stop()
+	for ctx.Err() == nil {
+		more, err := x.Step()
+		x.advanced.Notify()
+		if err == nil && !more {
+			failing = false
+			err = x.awaitRecords(ctx, idle)
+		}
+		if err != nil {
+			fail(err)
+		}
+	}
+}
+
+// awaitRecords waits until records have accumulated or a query waits. If idle fires first, it frees memory.
+func (x *Index) awaitRecords(ctx context.Context, idle *time.Timer) error {
+	select {
+	case <-x.queues.Progress():
+		defer idle.Reset(idleDelay)
+	case <-idle.C:
+		x.files.RemoveBefore(x.log.Base())
+		return x.files.Rest()
+	case <-ctx.Done():
+		return nil
+	}
+	delay := time.NewTimer(batchDelay)
+	defer delay.Stop()
+	select {
+	case <-delay.C:
+	case <-x.queried:
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+// Step indexes some dispatched records. more is false if there were none.
+func (x *Index) Step() (more bool, err error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.recovered || x.closed {
+		return false, nil
+	}
+	x.rewindLocked()
+	if base := x.log.Base(); x.indexed.Load() < base {
+		x.indexed.Store(base)
+		x.files.RemoveBefore(base)
+	}
+	from, to := x.indexed.Load(), x.queues.Dispatched()
+	if from >= to {
+		return false, nil
+	}
+	next, err := x.addSummaries(from, to)
+	if next == from && err == nil {
+		next, err = x.addRecords(from, to)
+	}
+	x.indexed.Store(next)
+	return true, err
+}
+
+// addSummaries indexes records without reading the log, as far as it can, and returns where it stopped.
+func (x *Index) addSummaries(from, to int64) (next int64, err error) {
+	summaries := x.summaries.Read(x.log, from, to)
+	for i := range summaries {
+		r := &summaries[i]
+		hashes, ok := r.KeyHashes()
+		if !ok {
+			break
+		}
+		if len(hashes) > 0 {
+			if err := x.files.Add(r.Offset, r.StoreTime, hashes); err != nil {
+				return from, err
+			}
+		}
+		from = r.End()
+	}
+	return from, nil
+}
+
+// addRecords indexes records from the log and returns where it stopped. The dispatcher has reported any damage.
+func (x *Index) addRecords(from, to int64) (next int64, err error) {
+	var addErr error
+	next, err = x.log.Scan(from, to, commitlog.Visitor{Record: func(v *message.View) bool {
+		if v.PhysicalOffset() >= from+stepBytes {
+			return false
+		}
+		if v.SysFlag().Transaction() != message.TransactionRollback {
+			if commitlog.ScanKeys(&x.keys, v.Topic(), v.Properties()); len(x.keys.Hashes) > 0 {
+				addErr = x.files.Add(v.PhysicalOffset(), v.StoreTimestamp(), x.keys.Hashes)
+			}
+		}
+		return addErr == nil
+	}})
+	if errors.Is(err, segment.ErrRetired) && from < x.log.Base() { // the next step starts at the new base
+		err = nil
+	}
+	return next, errors.Join(err, addErr)
+}

@@ -1,0 +1,109 @@
+package retention
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// A clock gives the time for retention. Edge hosts boot in 1970 and jump to the present, and such a
+// step must not delete messages.
+//
+// It starts at the wall clock, but not before the newest message and not more than half of MaxAge after
+// it, so a host that was off for a month deletes nothing at first. Then it advances with the monotonic
+// clock. A wall clock that is behind overrides it; one that is ahead does not.
+type clock struct {
+	start  int64 // ms since 1970
+	opened time.Time
+}
+
+func newClock(wall time.Time, newest int64, maxAge time.Duration) clock {
+	start := wall.UnixMilli()
+	if newest > 0 {
+		start = min(max(start, newest), newest+maxAge.Milliseconds()/2)
+	}
+	return clock{start: start, opened: time.Now()}
+}
+
+// now returns the time in ms since 1970.
+func (c *clock) now(wall time.Time) int64 {
+	return min(c.start+time.Since(c.opened).Milliseconds(), wall.UnixMilli())
+}
+
+// retireExpired deletes the segments whose newest message is older than MaxAge.
+func (m *Manager) retireExpired() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	expired := m.expired()
+	m.hookBlocked = len(expired) > 0 && m.hooks.object(expired[len(expired)-1].End()) != nil
+	for range expired {
+		if m.retireOldest() != nil {
+			return
+		}
+	}
+}
+
+// expired returns the segments at the log's start that are too old. The caller holds mu.
+func (m *Manager) expired() []*segment.Segment {
+	now, maxAge := m.clock.now(m.dir.Now()), m.Policy().MaxAge.Milliseconds()
+	segs, n := m.segments.Segments(), 0
+	for i, next := range segs[1:] {
+		// The next segment's first message is newer than all of this one, unless the clock went back.
+		newest := commitlog.FirstStoreTime(next)
+		if newest > now-maxAge || m.youngBeforeClockStep(segs[i], now, maxAge) {
+			break
+		}
+		if newest != 0 { // recovery may have emptied the segment
+			n = i + 1
+		}
+	}
+	return segs[:n]
+}
+
+// youngBeforeClockStep reports whether seg precedes a backward step of the store time and has a
+// message younger than maxAge. A time more than maxAge in the future is ignored, or it would block
+// retention indefinitely. Times are in ms.
+func (m *Manager) youngBeforeClockStep(seg *segment.Segment, now, maxAge int64) bool {
+	if seg.End() > m.log.ClockStepAt() {
+		return false
+	}
+	last, cached := m.lastStoreTimes[seg.Base()]
+	if !cached {
+		var err error
+		if last, err = m.log.LastStoreTime(seg); err != nil {
+			return true // the next pass tries again
+		}
+		m.lastStoreTimes[seg.Base()] = last
+	}
+	return last > now-maxAge && last <= now+maxAge
+}
+
+// topicAgeInterval is the time between two checks of the topics' own age limits.
+const topicAgeInterval = 10 * time.Second
+
+// hideExpiredByTopic hides the messages that are older than their topic's own limit, unless a cursor
+// retains them. They stay in the log until their segment is deleted.
+func (m *Manager) hideExpiredByTopic() {
+	if m.o.TopicMaxAge == nil || time.Since(m.topicAgesAt) < topicAgeInterval {
+		return
+	}
+	m.topicAgesAt = time.Now()
+	var floors map[*consumequeue.Queue]int64
+	if m.o.KeepUnread {
+		floors = m.queues.Cursors().Floors()
+	}
+	now := m.clock.now(m.dir.Now())
+	for _, q := range m.queues.All() {
+		age, ok := m.o.TopicMaxAge(q.Topic())
+		if !ok || q.Min() >= q.Max() {
+			continue
+		}
+		to := m.queues.OffsetByTime(q, now-age.Milliseconds(), false)
+		if floor, ok := floors[q]; ok {
+			to = min(to, floor)
+		}
+		q.Hide(to)
+	}
+}

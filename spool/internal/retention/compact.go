@@ -1,0 +1,209 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+)
+
+// Only the oldest segment can leave the log, so one unread message would keep all later ones.
+// Compaction copies the records that cursors retain into files of package held. This file decides
+// when; copy.go does it.
+
+// A compactor is the state of these decisions, guarded by Manager.mu.
+type compactor struct {
+	tally    tally
+	failures int // consecutive
+	failedAt time.Time
+}
+
+// After MaxQuickFailures, a copy is tried only every FailureBackoff, because each try wears the flash.
+const (
+	MaxQuickFailures = 3
+	FailureBackoff   = 10 * time.Second
+)
+
+// maxRewriteShare is the largest retained share of a file that is still rewritten. Each freed byte then costs three.
+const maxRewriteShare = 0.75
+
+// Shortage returns about how many bytes of messages the cursors must pass to keep appends from being rejected.
+func (m *Manager) Shortage() int64 { return m.shortage.Load() }
+
+// A headroom is how many bytes can be appended before something must be deleted, and how many that
+// should be for compaction to finish before a producer waits.
+type headroom struct{ available, wanted int64 }
+
+func (h headroom) deficit() int64 { return max(h.wanted-h.available, 0) }
+
+// shortage returns the deficit once it exceeds half of the wanted bytes.
+func (h headroom) shortage() int64 {
+	if h.available >= h.wanted/2 {
+		return 0
+	}
+	return h.deficit()
+}
+
+func (m *Manager) limitHeadroom() headroom {
+	if m.o.MaxBytes == 0 {
+		return headroom{}
+	}
+	size := m.segments.Size()
+	files := (m.o.MaxBytes - m.retained.Bytes()) / size
+	return headroom{files*size - (m.log.End() - m.log.Base()), max(m.o.MaxBytes/8, size)}
+}
+
+func (m *Manager) diskHeadroom() (h headroom, overUsed bool) {
+	d, err := m.statDisk()
+	if err != nil {
+		return headroom{}, false
+	}
+	return headroom{d.free - d.reserve, max(m.Bytes()/8, min(m.segments.Size(), d.reserve))}, m.overUsed(d)
+}
+
+// compactionSteps bounds the files that one pass or one append copies.
+func (m *Manager) compactionSteps() int64 { return max(2, 128<<20/m.segments.Size()) }
+
+// compact runs the steps that are due, and asks for another pass if it has not finished.
+func (m *Manager) compact(ctx context.Context) {
+	for range m.compactionSteps() {
+		m.mu.Lock()
+		progress := ctx.Err() == nil && m.compactLocked(false)
+		m.mu.Unlock()
+		if !progress {
+			return
+		}
+	}
+	m.dir.SpaceCheck.Notify()
+}
+
+// compactLocked runs one step if one is due, updates Shortage and reports progress. urgent means that
+// the caller needs a segment now.
+func (m *Manager) compactLocked(urgent bool) (progress bool) {
+	if !m.o.KeepUnread {
+		return false
+	}
+	limit := m.limitHeadroom()
+	disk, overUsed := m.diskHeadroom()
+	deficit, shortage := max(limit.deficit(), disk.deficit()), max(limit.shortage(), disk.shortage())
+	if urgent = urgent || overUsed || shortage > 0; urgent {
+		deficit = max(deficit, 1)
+	}
+	oldestRetained := func() bool { return m.retainedBy(m.segments.Segments()[0]) != "" }
+	progress, err := m.compactStep(deficit, urgent)
+	stuck := !progress && shortage > 0 && oldestRetained()
+	if cursors := m.queues.Cursors(); stuck && cursors.Unsaved() > 0 {
+		_ = cursors.Save() // RunSave reports a failure
+		progress, err = m.compactStep(deficit, urgent)
+		stuck = !progress && oldestRetained()
+	}
+	if !stuck && (progress || len(m.segments.Segments()) > 1) {
+		shortage = 0
+	}
+	m.shortage.Store(shortage)
+	if progress && (disk.deficit() > 0 || overUsed) {
+		err = m.deleteSpare()
+	}
+	m.recordOutcome(progress, err)
+	return progress
+}
+
+func (m *Manager) recordOutcome(progress bool, err error) {
+	switch c := &m.compactor; {
+	case progress:
+		c.failures = 0
+	case err != nil && !errors.Is(err, commitlog.ErrFull): // ErrFull writes nothing, and the gate reports it
+		if c.failures == 0 {
+			m.logger.Error("cannot compact the messages that cursors retain; retrying", "err", err)
+		}
+		c.failures, c.failedAt = c.failures+1, time.Now()
+	}
+}
+
+// compactStep runs the cheapest step that reduces a deficit of headroom. It runs the most expensive
+// one only if urgent, when messages would otherwise be rejected or dropped.
+func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err error) {
+	c := &m.compactor
+	files, blocked := m.retained.Files(), m.blocked(deficit)
+	if len(files) == 0 && !blocked {
+		c.tally.reset()
+		return false, nil
+	}
+	if complete, err := c.tally.update(); err != nil || !complete {
+		return err == nil, err
+	}
+	emptiest, share := m.emptiest(files)
+	if share > 0 && c.failures >= MaxQuickFailures && time.Since(c.failedAt) < FailureBackoff {
+		return false, nil
+	}
+	mergeable := m.mergeable(files)
+	rewriteEmptiest := func() error { return m.rewrite(emptiest) }
+	for _, step := range []struct {
+		due bool
+		run func() error
+	}{
+		{m.log.CompleteFrom() > m.log.Base(), m.compactOldest}, // it was interrupted
+		{share == 0, rewriteEmptiest},
+		{len(mergeable) > 0, func() error { return m.rewrite(mergeable...) }},
+		{deficit > 0 && share <= maxRewriteShare/3, rewriteEmptiest},
+		{blocked && m.worthCompacting(), m.compactOldest},
+		{urgent && share <= maxRewriteShare, rewriteEmptiest},
+	} {
+		if step.due {
+			if err = step.run(); err == nil { // a full disk may still have space for a later step
+				return true, nil
+			}
+		}
+	}
+	return false, err
+}
+
+// blocked reports whether a cursor retains a segment that must be deleted for its space or its age.
+func (m *Manager) blocked(deficit int64) bool {
+	segs, size := m.segments.Segments(), m.segments.Size()
+	n := min((deficit+size-1)/size, int64(len(segs)-1))
+	if n == 0 && len(m.expired()) > 0 {
+		n = 1
+	}
+	return n > 0 && m.retainedBy(segs[n-1]) != ""
+}
+
+// emptiest returns the file of which cursors retain the smallest share.
+func (m *Manager) emptiest(files []held.File) (file held.File, share float64) {
+	share = math.Inf(1)
+	for _, f := range files {
+		if s := float64(max(m.compactor.tally.bytes[f.From], 0)) / float64(f.Bytes); s < share && f.To <= m.log.Base() {
+			file, share = f, s
+		}
+	}
+	return file, share
+}
+
+// mergeable returns two small adjacent files, or nil. The later one must be at least half as large as
+// the earlier, so that a record is copied only when its file grows by half.
+func (m *Manager) mergeable(files []held.File) []held.File {
+	for i := len(files) - 1; i > 0; i-- {
+		a, b := files[i-1], files[i]
+		if a.Bytes <= 2*b.Bytes && a.Bytes+b.Bytes <= m.segments.Size()/4 && b.To <= m.log.Base() {
+			return files[i-1 : i+1]
+		}
+	}
+	return nil
+}
+
+// worthCompacting reports whether copying from the log's start frees space: cursors have passed three
+// quarters of the first segments, or an eighth of all. A log full of unread messages is left alone.
+func (m *Manager) worthCompacting() bool {
+	segs := m.segments.Segments()
+	var retained, total int64
+	for _, seg := range segs[:len(segs)-1] {
+		retained, total = retained+m.compactor.tally.bytes[seg.Base()], total+m.segments.Size()
+		if retained <= total/4 {
+			return true
+		}
+	}
+	return retained <= total-total/8
+}

@@ -1,0 +1,145 @@
+package retention
+
+import (
+	"fmt"
+
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// Appends are rejected while less than the disk's reserve is free, so that cursors, queues and the
+// checkpoint can still be written.
+const (
+	reserveDivisor  = 100 // 1 % of the disk
+	minReserveBytes = 16 << 20
+)
+
+// CopyBallast is a second ballast file, only for a copy of retained records. Other writers soon take
+// the space of the first, and then no segment could ever be deleted.
+const CopyBallast = "ballast.held"
+
+// copyOverhead is the space for a directory and the format file.
+const copyOverhead = 4 * checkpoint.PageSize
+
+// A disk is the state of the file system at one moment.
+type disk struct{ free, total, reserve int64 }
+
+func (m *Manager) statDisk() (disk, error) {
+	free, total, err := m.dir.Space()
+	least := int64(minReserveBytes)
+	if m.o.KeepUnread { // plus a copy of one segment's retained records
+		least += m.segments.Size()
+	}
+	reserve := min(max(total/reserveDivisor, least), total/10)
+	return disk{free, total, max(reserve, min(m.o.MinFree, total/2))}, err
+}
+
+// overUsed reports whether more of the disk is used than MaxUsed allows.
+func (m *Manager) overUsed(d disk) bool {
+	percent := int64(m.Policy().MaxUsed)
+	return percent > 0 && d.total-d.free > d.total/100*percent
+}
+
+// MayFill implements commitlog.Space. Filling never uses the reserve.
+func (m *Manager) MayFill() bool {
+	d, err := m.statDisk()
+	return err == nil && d.free >= d.reserve+segment.MaxFillStep
+}
+
+// checkDisk rejects appends while the disk is nearly full. Then, and above MaxUsed, it deletes the oldest segment if it may.
+func (m *Manager) checkDisk() {
+	d, err := m.statDisk()
+	if err != nil {
+		m.logger.Error("cannot read the disk's free space", "err", err)
+		return
+	}
+	var spent error
+	if d.free < d.reserve/2 {
+		spent = fmt.Errorf("%w: %d bytes free on the disk of %s", commitlog.ErrFull, d.free, m.dir.Root)
+	}
+	m.gate.Set(rankReserveSpent, spent)
+	if d.free < d.reserve {
+		m.gate.Report(rankDisk, m.reserveError(d))
+		m.freeOldest()
+		return
+	}
+	m.gate.Report(rankDisk, m.diskSpaceForCopies(d))
+	if d.free >= d.reserve+2*storedir.BallastBytes {
+		m.dir.EnsureBallast()
+	}
+	if size := m.copyBallastBytes(); m.o.KeepUnread && len(m.segments.Segments()) > 1 && d.free >= 2*size {
+		m.dir.EnsureZeros(CopyBallast, size)
+	}
+	if m.overUsed(d) {
+		m.freeOldest()
+	}
+}
+
+func (m *Manager) copyBallastBytes() int64 { return m.segments.Size()/8 + copyOverhead }
+
+func (m *Manager) reserveError(d disk) error {
+	return fmt.Errorf("%w: %d bytes free on the disk of %s, %d are kept in reserve (%s)", commitlog.ErrFull, d.free, m.dir.Root, d.reserve, m.Usage())
+}
+
+// checkDiskReserve checks the disk before a new segment starts. Between two passes, appends could use
+// up the reserve, without which retained records cannot be copied.
+func (m *Manager) checkDiskReserve() error {
+	m.dir.SpaceCheck.Notify()
+	d, err := m.statDisk()
+	if err != nil || d.free >= d.reserve {
+		return nil // checkDisk reports an error
+	}
+	err = m.reserveError(d)
+	m.gate.Report(rankDisk, err)
+	return err
+}
+
+// diskSpaceForCopies rejects ordinary messages above the reserve if a hook needs that space to copy
+// its records out of the oldest segment.
+func (m *Manager) diskSpaceForCopies(d disk) error {
+	segs, available, wanted := m.segments.Segments(), d.free-d.reserve, min(3*m.segments.Size(), d.total/5)
+	if available >= wanted || len(segs) < 2 {
+		return nil
+	}
+	if err := m.hooks.object(segs[0].End()); err != nil && available < wanted/3*2 {
+		return fmt.Errorf("%w: %d bytes above the reserve are free on the disk of %s, and %w", commitlog.ErrFull, available, m.dir.Root, err)
+	}
+	return nil
+}
+
+// freeOldest drops the spare file and, if it may, the oldest segment. The pass deletes them afterwards.
+func (m *Manager) freeOldest() {
+	m.segments.DropSpare()
+	if m.RetireOldest() == nil {
+		m.segments.DropSpare()
+	}
+}
+
+// freeSpaceForCopy frees what it can for a file of retained records, and fails if that is not enough.
+// The copy may use the reserve, because it frees more than it takes.
+func (m *Manager) freeSpaceForCopy(size int64) error {
+	if size <= 0 {
+		return nil
+	}
+	missing := func() int64 {
+		free, _, err := m.dir.Space()
+		if err != nil {
+			return 0 // the write will tell
+		}
+		return size + copyOverhead - free
+	}
+	if missing() > 0 {
+		if err := m.deleteSpare(); err != nil {
+			return err
+		}
+	}
+	if n := missing(); n > 0 && n <= m.copyBallastBytes() && m.dir.FS.Remove(m.dir.Path(CopyBallast)) == nil {
+		return m.dir.FS.SyncDir(m.dir.Root) // some file systems free the blocks only then
+	}
+	if missing() > 0 {
+		return fmt.Errorf("%w: the disk has no room for a copy of %d bytes", commitlog.ErrFull, size)
+	}
+	return nil
+}

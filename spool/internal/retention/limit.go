@@ -1,0 +1,205 @@
+package retention
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+)
+
+// prepareAtPercent is how full the active segment is when the next one is prepared. A store that is
+// hardly used stays one file.
+const prepareAtPercent = 50
+
+// A limitError says why MaxBytes allows no further segment.
+type limitError struct{ error }
+
+func (e limitError) Unwrap() error { return e.error }
+
+func (m *Manager) fullError(why string) error {
+	return fmt.Errorf("%w: limit of %d bytes reached for %s (%d used) and %s", commitlog.ErrFull,
+		m.o.MaxBytes, m.dir.Path(commitlog.DirName), m.Bytes(), why)
+}
+
+// Usage implements commitlog.Space.
+func (m *Manager) Usage() string {
+	limit := "no limit"
+	if m.o.MaxBytes > 0 {
+		limit = fmt.Sprintf("limit %d", m.o.MaxBytes)
+	}
+	text := fmt.Sprintf("log of %d bytes, %s", m.Bytes(), limit)
+	if free, total, err := m.dir.Space(); err == nil {
+		text += fmt.Sprintf(", %d of %d bytes free on the disk", free, total)
+	}
+	return text
+}
+
+// Admit implements commitlog.Space. A batch with a reserve passes the size limit, and the disk's
+// reserve until half of that is used.
+func (m *Manager) Admit(r commitlog.Reserve) error {
+	m.checkSecondHalf()
+	err := m.gate.Err()
+	switch {
+	case err == nil || r == commitlog.NoReserve:
+		return err
+	case r == commitlog.OneSegment && m.overLimit(-1): // the rest is for HalfLimit
+		return err
+	}
+	return m.gate.Reason(rankReserveSpent)
+}
+
+// checkSecondHalf applies spaceForCopies once for each segment. It runs under the append lock.
+func (m *Manager) checkSecondHalf() {
+	active := m.segments.Last()
+	if m.fillable == active || !m.pastHalf() || m.gate.Err() != nil {
+		return
+	}
+	if err := m.spaceForCopies(); err != nil {
+		m.gate.Report(rankLimit, err)
+		m.dir.SpaceCheck.Notify()
+		return
+	}
+	m.fillable = active
+}
+
+// spaceForCopies keeps ordinary messages out of the second half of the last allowed segment while a
+// hook needs the oldest one. Copies are longer than their originals, so a completely full log could never shrink.
+func (m *Manager) spaceForCopies() error {
+	if !m.pastHalf() {
+		return nil
+	}
+	if err := m.askHooksEarly(); err != nil {
+		return m.fullError(err.Error())
+	}
+	return nil
+}
+
+// askHooksEarly asks for the oldest segment as soon as the next one will need its space, so that the
+// hooks can finish before a producer has to wait.
+func (m *Manager) askHooksEarly() error {
+	if segs := m.segments.Segments(); len(segs) > 1 && !m.segments.Ready() && m.overLimit(1) {
+		return m.hooks.object(segs[0].End())
+	}
+	return nil
+}
+
+func (m *Manager) pastHalf() bool {
+	return (m.log.End()-m.segments.Last().Base())*100 >= m.segments.Size()*prepareAtPercent
+}
+
+// overLimit reports whether the log with `more` further files would exceed MaxBytes.
+func (m *Manager) overLimit(more int) bool {
+	files := m.segments.Files()
+	if m.o.KeepUnread { // a read of a slow queue briefly pins many retired files, which must not reject appends
+		files = m.segments.Unpinned()
+	}
+	return m.o.MaxBytes > 0 && int64(files+more)*m.segments.Size()+m.retained.Bytes() > m.o.MaxBytes
+}
+
+// PrepareSegment implements commitlog.Space. It never closes the gate, because an append may have moved
+// on to a new segment meanwhile.
+func (m *Manager) PrepareSegment() error {
+	_ = m.askHooksEarly() // only starts their work
+	if !m.pastHalf() || m.segments.Ready() || m.Err() != nil || m.noNext.Load() {
+		return nil
+	}
+	err := m.EnsureNext(commitlog.NoReserve)
+	if errors.Is(err, commitlog.ErrFull) {
+		m.noNext.Store(true)
+		return nil
+	}
+	return err
+}
+
+// NextSegment implements commitlog.Space. At the limit it closes the gate, even if this batch continues into a reserve.
+func (m *Manager) NextSegment(r commitlog.Reserve) error {
+	if m.o.KeepUnread && r == commitlog.NoReserve {
+		if err := m.checkDiskReserve(); err != nil {
+			return err
+		}
+	}
+	err := m.EnsureNext(commitlog.NoReserve)
+	if !errors.As(err, new(limitError)) {
+		return err
+	}
+	m.full = m.segments.Last()
+	m.gate.Report(rankLimit, err)
+	if r == commitlog.NoReserve {
+		return err
+	}
+	return m.EnsureNext(r)
+}
+
+// reserveFiles returns the number of segments by which a reserve exceeds the limit.
+func (m *Manager) reserveFiles(r commitlog.Reserve) int {
+	switch r {
+	case commitlog.OneSegment:
+		return 1
+	case commitlog.HalfLimit:
+		return int(max(m.o.MaxBytes/m.segments.Size()/2, 2))
+	}
+	return 0
+}
+
+// EnsureNext makes the next segment ready. At the limit it deletes or compacts the oldest one. If that
+// must stay, it returns a limitError that says why.
+func (m *Manager) EnsureNext(r commitlog.Reserve) error {
+	if m.segments.Ready() {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if ready, err := m.recycle(); ready || err != nil {
+		return err
+	}
+	if err := m.segments.Reap(); err != nil {
+		return m.log.WriteError(err)
+	}
+	for steps := m.compactionSteps(); m.overLimit(1 - m.reserveFiles(r)); steps-- {
+		err := m.retireOldest()
+		if err != nil && steps > 0 && m.o.KeepUnread {
+			if err = nil; !m.compactLocked(true) {
+				err = m.retireOldest() // it may have saved the cursors
+			}
+		}
+		if err != nil {
+			return limitError{err}
+		}
+		if ready, err := m.recycle(); ready || err != nil {
+			return err
+		}
+	}
+	if _, err := m.segments.Prepare(false); err != nil {
+		return m.log.WriteError(err)
+	}
+	return nil
+}
+
+// recycle turns the spare file, if any, into the next segment. Above the limit it deletes the file
+// instead, which restores the reserve.
+func (m *Manager) recycle() (ready bool, err error) {
+	if m.overLimit(0) {
+		return false, m.deleteSpare()
+	}
+	return m.segments.Prepare(true)
+}
+
+func (m *Manager) deleteSpare() error {
+	m.segments.DropSpare()
+	return m.segments.Reap()
+}
+
+// checkLimit accepts appends again once the next segment is ready, or the active one has space and is within the limit.
+func (m *Manager) checkLimit() {
+	if m.gate.Reason(rankLimit) == nil {
+		return
+	}
+	err := m.EnsureNext(commitlog.NoReserve)
+	m.log.PauseAppends(func() { // no append may enter a reserve between the check and the opening
+		if m.segments.Ready() || !m.overLimit(0) && m.segments.Last() != m.full && m.spaceForCopies() == nil {
+			m.gate.Report(rankLimit, nil)
+		} else if errors.As(err, new(limitError)) {
+			m.gate.Report(rankLimit, err)
+		}
+	})
+}

@@ -1,0 +1,222 @@
+// Package retention decides when the commit log may grow and which of its segments are deleted. It
+// enforces the age limit, the size limit and the free space on the disk, and keeps what cursors and
+// retention hooks still need.
+package retention
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+const (
+	// Interval is the longest time between two passes.
+	Interval = time.Second
+	// RunNow repeats its pass every hookRetry, for at most hookTimeout, while a hook keeps expired segments.
+	hookRetry   = 10 * time.Millisecond
+	hookTimeout = 3 * time.Second
+)
+
+// Retention says when messages are deleted although there is space for more.
+type Retention struct {
+	MaxAge  time.Duration // see Options.MaxAge of package spool
+	MaxUsed int           // see Options.MaxUsed of package spool
+}
+
+// Options configure a Manager. spool.Options documents them and sets their defaults.
+type Options struct {
+	Retention
+	MaxBytes    int64
+	MinFree     int64
+	KeepUnread  bool
+	TopicMaxAge func(topic string) (age time.Duration, ok bool)
+}
+
+// Checkpoints makes the consume queues durable. A segment is deleted only after a checkpoint has passed
+// it, because the queues can no longer be rebuilt from it afterwards.
+type Checkpoints interface {
+	// Offset returns the dispatched offset of the last checkpoint.
+	Offset() int64
+	// CatchUp flushes the log, dispatches its committed records and saves a checkpoint.
+	CatchUp() error
+}
+
+// A Manager is the retention of one log, and its commitlog.Space. Its methods may be called concurrently.
+type Manager struct {
+	o           Options
+	dir         *storedir.Dir
+	logger      *slog.Logger
+	log         *commitlog.Log
+	segments    *segment.Sequence
+	retained    *held.Set
+	queues      *consumequeue.Store
+	checkpoints Checkpoints
+
+	policy atomic.Pointer[Retention]
+	clock  clock
+	hooks  hooks
+	gate   commitlog.Gate
+	runNow chan chan<- struct{}
+
+	// Guarded by the log's append lock.
+	fillable *segment.Segment // the last segment whose second half no hook needed
+	full     *segment.Segment // the last segment after which the limit allowed no other
+
+	// mu allows one change of the log's start at a time. It comes after the log's append lock, and
+	// before the locks of Checkpoints and the queues.
+	mu             sync.Mutex
+	lastStoreTimes map[int64]int64 // ms, by segment base
+	compactor      compactor
+
+	// Only Pass uses these.
+	topicAgesAt time.Time
+	hookBlocked bool // a hook keeps expired segments
+
+	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
+	shortage        atomic.Int64
+	retired, copied atomic.Int64
+}
+
+// Ranks of the gate.
+const (
+	rankReserveSpent = iota // half of the disk's reserve is used; rejects every batch
+	rankDisk
+	rankLimit
+)
+
+// New returns the Manager of a recovered log and makes it the log's Space.
+func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, checkpoints Checkpoints, o Options) *Manager {
+	m := &Manager{
+		o: o, dir: dir, logger: dir.Logger, log: log, segments: log.Segments(), retained: log.Retained(),
+		queues: queues, checkpoints: checkpoints,
+		clock:          newClock(dir.Now(), queues.LastStoreTime(), o.MaxAge),
+		hooks:          hooks{log: log},
+		compactor:      compactor{tally: tally{log: log, queues: queues}},
+		gate:           commitlog.Gate{Logger: dir.Logger},
+		runNow:         make(chan chan<- struct{}),
+		lastStoreTimes: make(map[int64]int64),
+	}
+	m.policy.Store(&o.Retention)
+	log.SetSpace(m)
+	return m
+}
+
+// Policy returns the current Retention.
+func (m *Manager) Policy() Retention { return *m.policy.Load() }
+
+// SetPolicy replaces the Retention and starts a pass.
+func (m *Manager) SetPolicy(r Retention) {
+	m.policy.Store(&r)
+	m.dir.SpaceCheck.Notify()
+}
+
+// Err returns why the log or retention rejects ordinary appends, or nil.
+func (m *Manager) Err() error {
+	if err := m.log.Err(); err != nil {
+		return err
+	}
+	return m.gate.Err()
+}
+
+// Pause calls f while no segment can be deleted.
+func (m *Manager) Pause(f func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f()
+}
+
+// RetireOldest takes the oldest segment out of the log, or returns ErrFull and why it must stay.
+func (m *Manager) RetireOldest() (err error) {
+	m.Pause(func() { err = m.retireOldest() })
+	return err
+}
+
+// Run runs a pass every Interval and on request, until ctx ends.
+func (m *Manager) Run(ctx context.Context) {
+	ticker := time.NewTicker(Interval)
+	defer ticker.Stop()
+	for {
+		m.Pass(ctx)
+		select {
+		case <-ticker.C:
+		case <-m.dir.SpaceCheck:
+		case done := <-m.runNow:
+			m.topicAgesAt = time.Time{}
+			start := time.Now()
+			for m.Pass(ctx); m.hookBlocked && time.Since(start) < hookTimeout && wake.Sleep(ctx, hookRetry); {
+				m.Pass(ctx)
+			}
+			close(done)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// RunNow makes Run delete everything that is due, and waits for that.
+func (m *Manager) RunNow(ctx context.Context) error {
+	done := make(chan struct{})
+	select {
+	case m.runNow <- done:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Pass deletes what is due, checks the disk, and accepts appends again if there is space. Calls must not overlap.
+func (m *Manager) Pass(ctx context.Context) {
+	m.log.ProbeDisk()
+	m.retireExpired()
+	m.compact(ctx)
+	m.checkDisk()
+	m.hideExpiredByTopic()
+	if err := m.segments.Reap(); err != nil {
+		m.logger.Error("cannot delete a retired log file", "err", err)
+	}
+	m.checkLimit()
+	m.updateMins()
+	m.noNext.Store(false)
+	m.log.NotifyPreparer()
+}
+
+// updateMins makes the queues follow the deleted segments.
+func (m *Manager) updateMins() {
+	var releasing func(*consumequeue.Queue, int64)
+	if m.o.KeepUnread { // the minimums decide what compaction copies
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		releasing = m.compactor.tally.release
+	}
+	if err := m.queues.UpdateMins(releasing); err != nil {
+		m.logger.Error("cannot raise the queues' minimum offsets", "err", err)
+	}
+}
+
+// Bytes returns the disk space that counts towards MaxBytes.
+func (m *Manager) Bytes() int64 {
+	return int64(m.segments.Files())*m.segments.Size() + m.retained.Bytes()
+}
+
+// Stats are the manager's counters since Open.
+type Stats struct {
+	Retired     int64 // segments
+	CopiedBytes int64 // written to files of retained records
+}
+
+// Stats returns the manager's counters.
+func (m *Manager) Stats() Stats { return Stats{m.retired.Load(), m.copied.Load()} }

@@ -1,0 +1,108 @@
+package retention
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// The functions in this file are called with Manager.mu held.
+
+// retireOldest takes the oldest segment out of the log, or returns ErrFull and why it must stay.
+func (m *Manager) retireOldest() error {
+	seg, err := m.checkpointedOldest()
+	if err != nil {
+		return err
+	}
+	if m.o.KeepUnread {
+		if why := m.retainedBy(seg); why != "" {
+			return m.fullError(why)
+		}
+	}
+	if err := m.releaseFromHooks(seg); err != nil {
+		return err
+	}
+	return m.retire(seg)
+}
+
+// checkpointedOldest returns the oldest segment once the queues durably have its entries.
+func (m *Manager) checkpointedOldest() (*segment.Segment, error) {
+	segs := m.segments.Segments()
+	if len(segs) < 2 {
+		why := "only the segment being written to is left"
+		if m.retained.Bytes() > 0 {
+			why = cmp.Or(m.cursorWithin(0, m.log.Base()), why)
+		}
+		return nil, m.fullError(why)
+	}
+	seg := segs[0]
+	if seg.End() <= m.checkpoints.Offset() {
+		return seg, nil
+	}
+	if err := m.checkpoints.CatchUp(); err != nil {
+		return nil, m.fullError("the oldest segment cannot be flushed and dispatched: " + err.Error())
+	}
+	if seg.End() > m.checkpoints.Offset() {
+		return nil, m.fullError("the oldest segment is not committed and dispatched yet")
+	}
+	return seg, nil
+}
+
+// releaseFromHooks returns nil once no hook needs a segment and the copies that they appended are
+// durable. It never waits for a replica, because the append lock may be held.
+func (m *Manager) releaseFromHooks(seg *segment.Segment) error {
+	copiesEnd, err := m.hooks.ask(seg.End())
+	if err != nil {
+		return m.fullError(err.Error())
+	}
+	if err := m.log.FlushTo(context.Background(), copiesEnd); err != nil {
+		return m.fullError("the copies of its messages cannot be flushed: " + err.Error())
+	}
+	if m.log.Durable() < copiesEnd {
+		return m.fullError("the copies of its messages are not committed yet")
+	}
+	return nil
+}
+
+// retire takes seg, the oldest segment, out of the log.
+func (m *Manager) retire(seg *segment.Segment) error {
+	if m.log.CompleteFrom() < seg.End() && len(m.retained.Files()) > 0 {
+		// First, or a new cursor could start among the retained records and run into the deleted ones.
+		if err := m.queues.RaiseMins(seg.End(), m.compactor.tally.release); err != nil {
+			m.logger.Error("cannot raise the queues' minimum offsets", "err", err)
+		}
+		delete(m.compactor.tally.bytes, seg.Base())
+	}
+	if err := m.segments.RetireFirst(); err != nil {
+		m.logger.Error("cannot delete a segment", "segment", segment.FileName(seg.Base()), "err", err)
+		return err
+	}
+	delete(m.lastStoreTimes, seg.Base())
+	m.retired.Add(1)
+	m.queues.Progress().Notify() // the key index drops its old files
+	m.dir.SpaceCheck.Notify()
+	m.logger.Info("segment deleted", "segment", segment.FileName(seg.Base()), "log begins at", seg.End())
+	return nil
+}
+
+// retainedBy describes a cursor that needs an uncopied message up to the end of seg, or returns "".
+func (m *Manager) retainedBy(seg *segment.Segment) string {
+	return m.cursorWithin(m.log.CompleteFrom(), seg.End())
+}
+
+// cursorWithin describes a cursor that needs a message with a log offset in [from, to), or returns "".
+func (m *Manager) cursorWithin(from, to int64) string {
+	for _, c := range m.queues.Cursors().Retaining() {
+		at, q := c.RetainsFrom(), c.Queue()
+		first, err := m.queues.FirstAtOrAfter(q, max(at, q.Min()), from)
+		if err == nil && first >= q.Max() {
+			continue
+		}
+		if e, entryErr := m.queues.EntryAt(q, first); err != nil || entryErr != nil || from <= e.LogOffset && e.LogOffset < to {
+			return fmt.Sprintf("cursor %q on %s queue %d is at offset %d of %d", c.Name(), q.Topic(), q.ID(), at, q.Max())
+		}
+	}
+	return ""
+}

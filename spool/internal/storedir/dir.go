@@ -1,0 +1,105 @@
+// Package storedir manages the root directory of a store: its lock, format version, run marker,
+// quarantine, loss log and ballast. All other parts of the spool reach the disk through a Dir.
+package storedir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// A Dir is a locked store directory. Its methods may be called concurrently.
+type Dir struct {
+	FS     segment.FS
+	Root   string
+	Now    func() time.Time // wall clock
+	Logger *slog.Logger
+	// SpaceCheck asks retention for a pass. Parts notify it when space is short or may have become free.
+	SpaceCheck wake.Signal
+	// HasBallast is set while the ballast is known to exist.
+	HasBallast atomic.Bool
+
+	counted     *countedFS
+	lock        segment.Lock
+	losses      lossLog
+	quarantined atomic.Int64
+}
+
+// Open creates root if necessary, locks it and checks its format version.
+func Open(fsys segment.FS, root string, now func() time.Time, logger *slog.Logger) (*Dir, error) {
+	counted := &countedFS{FS: fsys}
+	d := &Dir{FS: counted, Root: root, Now: now, Logger: logger, SpaceCheck: wake.NewSignal(), counted: counted}
+	if err := d.FS.MkdirAll(root); err != nil {
+		return nil, err
+	}
+	var err error
+	if d.lock, err = d.FS.Lock(d.Path("lock")); err != nil {
+		if pid, readErr := d.FS.ReadFile(d.Path(markerFile)); readErr == nil && errors.Is(err, segment.ErrLocked) {
+			return nil, fmt.Errorf("in use by process %s: %w", strings.TrimSpace(string(pid)), err)
+		}
+		return nil, err
+	}
+	if err := d.checkFormat(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// Close releases the lock.
+func (d *Dir) Close() error { return d.lock.Close() }
+
+// checkFormat rejects a store of a later version, and records the version of a store that has none.
+func (d *Dir) checkFormat() error {
+	found, err := segment.CheckFormat(d.FS, d.Root)
+	if errors.Is(err, segment.ErrStateLost) {
+		d.Logger.Error("cannot read the store's format version; assuming the current one", "err", err)
+		err = d.Quarantine(segment.FormatFile, segment.FormatFile+".bak")
+	}
+	if err != nil || found {
+		return err
+	}
+	var features []string
+	if entries, _ := d.List(held.Dir); len(entries) > 0 {
+		features = append(features, segment.FeatureHeld)
+	}
+	if err := segment.WriteFormat(d.FS, d.Root, features...); err != nil {
+		d.Logger.Warn("cannot save the store's format version", "err", err) // no file means version 1
+	}
+	return nil
+}
+
+// Path returns the path of name, which is relative to the root like every name that a Dir takes.
+func (d *Dir) Path(name string) string { return filepath.Join(d.Root, name) }
+
+// Exists reports whether there is a file or directory with that name.
+func (d *Dir) Exists(name string) (bool, error) {
+	_, err := d.FS.Stat(d.Path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// List returns the entries of a directory. A missing directory has none.
+func (d *Dir) List(name string) ([]fs.DirEntry, error) {
+	entries, err := d.FS.ReadDir(d.Path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return entries, err
+}
+
+// Space returns the free and total bytes of the disk.
+func (d *Dir) Space() (free, total int64, err error) { return d.FS.Space(d.Root) }
+
+// Written returns the bytes written to all files since Open.
+func (d *Dir) Written() int64 { return d.counted.written.Load() }

@@ -1,0 +1,43 @@
+// Package wake has the two ways in which the spool's background goroutines wait: for a signal, and for a time.
+package wake
+
+import (
+	"context"
+	"time"
+)
+
+// A Signal wakes one goroutine. Notifications that arrive while it is busy merge into one.
+type Signal chan struct{}
+
+// NewSignal returns a Signal with no pending notification.
+func NewSignal() Signal { return make(Signal, 1) }
+
+// Notify wakes the receiver. It never blocks.
+func (s Signal) Notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// Wait blocks until the next notification. It returns false if ctx ends first.
+func (s Signal) Wait(ctx context.Context) bool {
+	select {
+	case <-s:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Sleep blocks for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,61 @@
+package spool
+
+import (
+	"context"
+
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// Append assigns offsets and a store time to all messages of a batch and writes them. It returns the
+// error of the first message that was not stored; Batch.Result has each one's. The stored messages are
+// durable only after WaitDurable(b.End()).
+//
+// A failed message leaves no record and takes no queue offset, and the next Append may succeed.
+func (s *Spool) Append(b *Batch) error { return s.log.Append(&b.b) }
+
+// AppendPart is Append for the messages [from, to) of a batch, which must be whole groups. All messages
+// after a failed one fail too, so that a retry keeps their order.
+func (s *Spool) AppendPart(b *Batch, from, to int) error { return s.log.AppendPart(&b.b, from, to) }
+
+// Writable returns nil while messages are accepted, or else an error that wraps ErrFull, ErrDisk, ErrBroken or ErrClosed.
+func (s *Spool) Writable() error { return s.retention.Err() }
+
+// FlushMode returns the flush mode.
+func (s *Spool) FlushMode() FlushMode { return s.o.Flush }
+
+// WaitDurable returns nil once the records before the log offset end are committed. Under FlushSync
+// that takes a flush, which the caller may run for all waiters. In a replicated spool it also takes a
+// call of Commit. An error other than ctx's means that the records may not be on disk, and that the
+// spool accepts no more messages.
+func (s *Spool) WaitDurable(ctx context.Context, end int64) error {
+	return s.log.WaitCommitted(ctx, end)
+}
+
+// FlushTo is WaitDurable with a flush in both flush modes. It is for a caller that is about to record
+// durably that newer messages have replaced older ones.
+func (s *Spool) FlushTo(ctx context.Context, end int64) error { return s.log.WaitDurable(ctx, end) }
+
+// Flush is FlushTo for everything appended so far.
+func (s *Spool) Flush(ctx context.Context) error { return s.FlushTo(ctx, s.log.End()) }
+
+// Durable returns the log offset before which all records are committed and survive a power cut.
+func (s *Spool) Durable() int64 { return s.log.Durable() }
+
+// Dispatched returns the log offset before which every record is in its queue.
+func (s *Spool) Dispatched() int64 { return s.queues.Dispatched() }
+
+// AwaitDispatch returns nil once all records that are committed now are in their queues.
+func (s *Spool) AwaitDispatch(ctx context.Context) error { return s.queues.AwaitDispatch(ctx) }
+
+// Extent returns the log offsets [begin, end) of the segments, and Options.MaxBytes. Cursors may retain older records.
+func (s *Spool) Extent() (begin, end, limit int64) { return s.log.Base(), s.log.End(), s.o.MaxBytes }
+
+// SegmentBytes returns the size of one file of the log, which bounds a group of messages.
+func (s *Spool) SegmentBytes() int64 { return s.log.SegmentBytes() }
+
+// EachRecord calls f with the committed records from a log offset on, until f returns false. It
+// includes records that are in no queue, and skips damaged ones. A record is valid only during its
+// call. The offset must be a record boundary, or lie before the log's start, which then replaces it.
+func (s *Spool) EachRecord(from int64, f func(v *message.View) bool) error {
+	return s.log.EachRecord(from, f)
+}

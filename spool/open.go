@@ -1,0 +1,170 @@
+package spool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/keyindex"
+	"github.com/sluicemq/sluice/spool/internal/retention"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// Open creates the directory if necessary, locks it, recovers its content and returns a spool that is
+// ready for appends and reads. It starts no goroutine. If the directory is in use, the error wraps segment.ErrLocked.
+func Open(o Options) (*Spool, error) {
+	if err := o.setDefaults(); err != nil {
+		return nil, err
+	}
+	s := &Spool{o: o}
+	if err := s.open(); err != nil {
+		return nil, fmt.Errorf("open spool %s: %w", o.Dir, errors.Join(err, s.Close()))
+	}
+	return s, nil
+}
+
+// open opens and recovers the parts in the order of their dependencies.
+func (s *Spool) open() (err error) {
+	o := &s.o
+	file, st, err := s.openDir()
+	if err != nil {
+		return err
+	}
+	if s.log, err = commitlog.Open(s.dir, file, st, o.logOptions()); err != nil {
+		return err
+	}
+	s.parts, o.SegmentBytes = append(s.parts, s.log), s.log.SegmentBytes()
+	var recovered commitlog.Recovered
+	if s.queues, recovered, err = consumequeue.Open(s.dir, s.log, st, s.lastRun, o.queueOptions()); err != nil {
+		return err
+	}
+	s.parts = append(s.parts, s.queues)
+	if s.index, err = keyindex.Open(s.dir, s.log, s.queues, st, s.lastRun, o.Index); err != nil {
+		return err
+	}
+	s.parts = append(s.parts, s.index)
+	s.checkpoints = &checkpointer{dir: s.dir, file: file, log: s.log, queues: s.queues, index: s.index}
+	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, o.retentionOptions())
+	s.endAtOpen = recovered.End
+	s.dir.SaveLosses()
+	if st.Truncation != nil {
+		err = s.completeTruncation()
+	} else {
+		err = s.saveRecovery(recovered, st.Slot)
+	}
+	if err != nil {
+		return err
+	}
+	if err := file.ClearTruncation(); err != nil {
+		return err
+	}
+	return s.allowPlainRecords()
+}
+
+// openDir locks the directory, reads how the last run ended and marks the store as running.
+func (s *Spool) openDir() (file *checkpoint.File, st checkpoint.State, err error) {
+	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Now, s.o.Logger); err != nil {
+		return nil, st, err
+	}
+	s.parts = append(s.parts, s.dir)
+	if file, st, err = checkpoint.Open(s.dir.FS, s.dir.Path(checkpoint.FileName)); err != nil {
+		return nil, st, err
+	}
+	s.parts = append(s.parts, file)
+	if free, _, err := s.dir.Space(); err == nil && free < storedir.BallastBytes {
+		s.dir.DropBallast() // recovery may have to write queues
+	}
+	if s.lastRun, err = s.dir.LastRun(); err != nil {
+		return nil, st, err
+	}
+	if s.lastRun.Foreign {
+		st.Truncation = nil // RocketMQ's broker may have appended since
+	}
+	if s.Crashed() {
+		if err := file.SyncAfterCrash(); err != nil {
+			return nil, st, fmt.Errorf("sync checkpoint: %w", err)
+		}
+	}
+	if err := s.dir.LoadLosses(); err != nil {
+		return nil, st, err
+	}
+	return file, st, s.dir.MarkRunning(s.lastRun, s.o.Flush == FlushSync)
+}
+
+// saveRecovery saves a checkpoint if recovery changed something, and claims the store.
+func (s *Spool) saveRecovery(r commitlog.Recovered, saved *checkpoint.Slot) error {
+	if r.Unchanged {
+		s.checkpoints.offset.Store(r.End)
+		return s.dir.Claim(s.lastRun)
+	}
+	if s.log.Flushed() < r.End && !r.Rebuilt && saved != nil && r.From == saved.Dispatched {
+		return nil // it would wait for a long flush, and the old checkpoint is still valid
+	}
+	err := s.checkpoints.save()
+	if segment.NoSpace(err) && !s.lastRun.Foreign && r.End >= r.From {
+		s.o.Logger.Warn("cannot save checkpoint: disk full; the next start repeats the recovery", "err", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return s.dir.Claim(s.lastRun)
+}
+
+// allowPlainRecords saves in the checkpoint that records may lack their CRC, before one does.
+// Otherwise the next recovery would take them for damage.
+func (s *Spool) allowPlainRecords() error {
+	if !s.o.PlainRecords || s.checkpoints.file.Saved().CRCFrom == s.log.CRCFrom() {
+		return nil
+	}
+	err := s.checkpoints.save()
+	if !segment.NoSpace(err) {
+		return err
+	}
+	s.o.Logger.Warn("cannot save checkpoint: disk full; record CRCs stay enabled", "err", err)
+	s.log.KeepCRCs()
+	return nil
+}
+
+// OpenTruncated is Open, and removes all records at and after a log offset, committed or not. It copies
+// them into the quarantine first. Queues, cursors and the key index end at the new end; deleted topics
+// stay deleted. If offset is not a record boundary of the log, the error wraps ErrNoBoundary and
+// nothing is removed.
+//
+// After a power cut, the next Open finds either the whole log or the truncated one. Once it has found
+// the truncated one, the removed records never return.
+func OpenTruncated(o Options, offset int64) (*Spool, error) {
+	s, err := Open(o)
+	if err != nil || offset == s.log.End() {
+		return s, err
+	}
+	if err = s.log.Flush(context.Background()); err == nil {
+		err = s.checkpoints.save()
+	}
+	if err == nil {
+		err = s.log.BeginTruncation(offset)
+	}
+	if err = errors.Join(err, s.Close()); err != nil {
+		return nil, fmt.Errorf("cannot truncate spool %s at %d: %w", o.Dir, offset, err)
+	}
+	return Open(o)
+}
+
+// completeTruncation cuts the index, which otherwise recovers in the background, and saves the
+// checkpoint that ends the truncation.
+func (s *Spool) completeTruncation() error {
+	if err := s.index.Recover(); err != nil {
+		return err
+	}
+	if mark := s.index.Sync().Mark; mark.Indexed > s.log.End() {
+		return errors.New("cannot complete the truncation: the key index cannot be synced")
+	}
+	if err := s.checkpoints.save(); err != nil {
+		return err
+	}
+	return s.dir.Claim(s.lastRun)
+}

@@ -1,0 +1,47 @@
+package spool
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/sluicemq/sluice/spool/internal/retention"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// Retention is the part of Options that can change while the spool runs: MaxAge and MaxUsed.
+type Retention = retention.Retention
+
+// Retention returns the current values.
+func (s *Spool) Retention() Retention { return s.retention.Policy() }
+
+// SetRetention changes them from the next pass of retention on. Options.MaxAge still bounds how far
+// the clock at Open is trusted.
+func (s *Spool) SetRetention(r Retention) error {
+	if r.MaxAge <= 0 || r.MaxUsed < 0 || r.MaxUsed > 100 {
+		return fmt.Errorf("spool: keep messages for %v and use %d %% of the disk: want more than 0, and 0 to 100", r.MaxAge, r.MaxUsed)
+	}
+	s.retention.SetPolicy(r)
+	return nil
+}
+
+// Retain deletes everything that is due without waiting for the next pass. The spool must be running.
+func (s *Spool) Retain(ctx context.Context) error { return s.retention.RunNow(ctx) }
+
+// Shortage returns about how many bytes of the oldest messages the cursors must pass to keep appends
+// from being rejected. It is 0 while there is space or the spool can free some itself. Each pass of
+// retention updates it, and so does an append that the limit rejects.
+func (s *Spool) Shortage() int64 { return s.retention.Shortage() }
+
+// A Holder (retention hook) is asked before the records before a log offset are deleted. An error keeps
+// them and says why. The question is repeated within seconds, so the Holder can meanwhile append copies
+// of the records that it needs, with Batch.UseReserve or ReplaceOlder. Those are durable before the
+// originals are deleted. A Holder must not block or call the Spool, because an append may be waiting for it.
+type Holder func(before int64) error
+
+// HoldBy adds a Holder.
+func (s *Spool) HoldBy(h Holder) { s.retention.AddHook(retention.Hook(h)) }
+
+// SaveState saves a file without which a full disk cannot be emptied. It may use the space that is set aside for that.
+func (s *Spool) SaveState(f *segment.StateFile, data []byte) error {
+	return s.dir.WithBallast(func() error { return f.Save(data) })
+}
