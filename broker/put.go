@@ -29,6 +29,7 @@ func (p *producePath) put(ctx context.Context, topic string, from netip.AddrPort
 	size := footprintOf(messages)
 	s := p.borrow(size.records)
 	defer s.recycle()
+	s.grow(size)
 	if kind == reservedMessage {
 		s.batch.UseReserve()
 	}

@@ -45,6 +45,7 @@ func (p *producePath) appendReleased(messages []message.Message, reserve func(*s
 	size := footprintOf(messages)
 	s := p.borrow(size.records)
 	defer s.recycle()
+	s.grow(size)
 	reserve(&s.batch)
 	stored := make([]tally, 0, len(messages))
 	send, err := s.request("", func() error {

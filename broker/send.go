@@ -82,6 +82,7 @@ func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 	if s.staged == nil {
 		s.staged = s.borrow(max(s.recent, s.next.records))
 	}
+	s.staged.grow(s.next)
 	err := s.stageRequest(req)
 	if err == nil {
 		return

@@ -60,6 +60,7 @@ func (u *unloading) run() (err error) {
 func (u *unloading) store(entries []byte) error {
 	u.staged = u.borrow(len(entries))
 	defer u.staged.recycle()
+	u.staged.grow(footprint{1, len(entries) + recordFrame})
 	s, after, most := u.staged, u.header.After, maxLandPiece
 	for len(entries) > 0 {
 		s.reset()

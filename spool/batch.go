@@ -17,6 +17,9 @@ type Result = commitlog.Result
 // Reset empties the batch and keeps its memory.
 func (b *Batch) Reset() { b.b.Reset() }
 
+// Grow allocates space at once for further messages whose records have the given bytes in total.
+func (b *Batch) Grow(messages, bytes int) { b.b.Grow(messages, bytes) }
+
 // UseReserve lets the batch exceed MaxBytes by one segment, and use half of the space that is kept free
 // on the disk. It is for messages that must be stored before a full store can shrink. They were
 // accepted once before, so MaxMessageBytes does not apply to those added next. Reset cancels it.

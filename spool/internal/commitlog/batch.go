@@ -3,6 +3,7 @@ package commitlog
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -55,6 +56,12 @@ type Result struct {
 func (b *Batch) Reset() {
 	b.dropFrom(0, 0)
 	b.groups, b.open, b.end, b.reserve = 0, openGroup{}, 0, NoReserve
+}
+
+// Grow allocates space for further messages whose records have the given bytes in total, and for
+// the padding that Append adds.
+func (b *Batch) Grow(messages, bytes int) {
+	b.entries, b.buf = slices.Grow(b.entries, messages), slices.Grow(b.buf, bytes+len(padding))
 }
 
 // dropFrom removes the entries from index first on, whose records begin at byte start.
