@@ -10,9 +10,13 @@ import (
 // grown, reusing it allocates nothing. The zero value is ready.
 type Batch struct{ b commitlog.Batch }
 
-// A Result is the outcome of appending one message: its PhysicalOffset in the log, its QueueOffset and
-// its StoreTimestamp in ms, or the Err that says why it was not stored.
-type Result = commitlog.Result
+// A Result is the outcome of appending one message.
+type Result struct {
+	PhysicalOffset int64 // position in the commit log, in bytes
+	QueueOffset    int64 // position in the queue
+	StoreTimestamp int64 // ms since 1970
+	Err            error // why the message was not stored, or nil
+}
 
 // Reset empties the batch and keeps its memory.
 func (b *Batch) Reset() { b.b.Reset() }
@@ -42,7 +46,7 @@ func (b *Batch) Record(i int) (q *Queue, size int) {
 }
 
 // Result returns the outcome of appending message i.
-func (b *Batch) Result(i int) Result { return b.b.Result(i) }
+func (b *Batch) Result(i int) Result { return Result(b.b.Result(i)) }
 
 // End returns the log offset after the last stored message, for WaitDurable, or 0 if none was stored.
 func (b *Batch) End() int64 { return b.b.End() }

@@ -185,7 +185,7 @@ func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[in
 			off := base/consumequeue.EntrySize + i
 			if !consumequeue.Written(u) {
 				ended = true
-				if u != (Entry{}) {
+				if u != (consumequeue.Entry{}) {
 					t.Errorf("%v: unit %d is neither valid nor zero: %+v", k, off, u)
 				}
 				continue
@@ -250,7 +250,7 @@ func checkPackedUnits(t testing.TB, dir string, log map[queueKey]map[int64]logRe
 	return have
 }
 
-func checkUnit(t testing.TB, k queueKey, off int64, u Entry, recs map[int64]logRecord, last int64) {
+func checkUnit(t testing.TB, k queueKey, off int64, u consumequeue.Entry, recs map[int64]logRecord, last int64) {
 	t.Helper()
 	if u.Gap {
 		return

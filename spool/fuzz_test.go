@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -27,7 +28,7 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 	if _, err := s.Cursor("reader", s.Queue("TopicTest", 0), 7); err != nil {
 		f.Fatal(err)
 	}
-	s.dir.RecordLoss(Loss{From: 1, To: 2, Cause: "test"})
+	s.dir.RecordLoss(storedir.Loss{From: 1, To: 2, Cause: "test"})
 	shutDown(f, s, true)
 	files := map[string][]byte{}
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {

@@ -171,7 +171,7 @@ func (o *Options) queueOptions() consumequeue.Options {
 
 func (o *Options) retentionOptions() retention.Options {
 	return retention.Options{
-		Retention: Retention{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
-		MaxBytes:  o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, TopicMaxAge: o.TopicMaxAge,
+		Policy:   retention.Policy{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
+		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, TopicMaxAge: o.TopicMaxAge,
 	}
 }

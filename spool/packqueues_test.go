@@ -240,7 +240,7 @@ func TestPackedStoreBackFromRocketMQ(t *testing.T) {
 	if err := os.MkdirAll(theirs, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(theirs, segment.FileName(0)), string(consumequeue.AppendEntry(nil, Entry{LogOffset: end, Size: int32(len(record))})))
+	write(t, filepath.Join(theirs, segment.FileName(0)), string(consumequeue.AppendEntry(nil, consumequeue.Entry{LogOffset: end, Size: int32(len(record))})))
 	write(t, filepath.Join(o.Dir, "lock"), "lock")
 	for range 2 { // the second time it is ours again
 		s = mustOpen(t, o)

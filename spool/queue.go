@@ -6,7 +6,6 @@ import (
 	"iter"
 	"unsafe"
 
-	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
@@ -25,17 +24,19 @@ func convertAll[To, From handle](list []*From) []*To {
 	return unsafe.Slice((**To)(unsafe.Pointer(unsafe.SliceData(list))), len(list))
 }
 
-// A Tail is the end of a queue as appends see it: the Next offset, and the Bytes appended since the spool
-// was opened or the topic was deleted. It is ahead of Queue.Max while messages are being committed
-// and dispatched. It is not updated for light queues.
-type Tail = commitlog.Tail
+// A Tail is the end of a queue as appends see it. It is ahead of the queue's maximum offset while
+// messages are being committed and dispatched. It is not updated for light queues or by raw appends.
+type Tail struct {
+	Next  int64 // offset of the next message
+	Bytes int64 // of the records appended since the spool was opened or the topic was deleted
+}
 
 // A Watch waits for a queue to grow without a goroutine. The zero value with its field Grown set is
 // ready. It must not be copied while it waits, and may be reused afterwards.
 //
 // Grown is called once for each Queue.Watch that returned true, unless Unwatch comes first. It blocks
 // dispatch, so it must only start work, and must not call the queue.
-type Watch = consumequeue.Watch
+type Watch consumequeue.Watch
 
 // Topic returns the name of the queue's topic.
 func (q *Queue) Topic() string { return q.inner().Topic() }
@@ -50,17 +51,19 @@ func (q *Queue) Min() int64 { return q.inner().Min() }
 func (q *Queue) Max() int64 { return q.inner().Max() }
 
 // Tail returns the queue's end without waiting for a running append.
-func (q *Queue) Tail() Tail { return q.inner().Target().Tail() }
+func (q *Queue) Tail() Tail { return Tail(q.inner().Target().Tail()) }
 
 // Wait returns nil once Max is above offset or the topic has been deleted, or else ctx's error.
 func (q *Queue) Wait(ctx context.Context, offset int64) error { return q.inner().Wait(ctx, offset) }
 
 // Watch makes w wait until there is a message at offset, which is the Next of a Read, or the topic is
 // deleted. If that is already so, it returns false and w does not wait.
-func (q *Queue) Watch(offset int64, w *Watch) bool { return q.inner().Watch(offset, w) }
+func (q *Queue) Watch(offset int64, w *Watch) bool {
+	return q.inner().Watch(offset, (*consumequeue.Watch)(w))
+}
 
 // Unwatch ends the wait of w. It returns false if Grown has been or is about to be called.
-func (q *Queue) Unwatch(w *Watch) bool { return q.inner().Unwatch(w) }
+func (q *Queue) Unwatch(w *Watch) bool { return q.inner().Unwatch((*consumequeue.Watch)(w)) }
 
 // Call wakes all watches as if the queue had grown.
 func (q *Queue) Call() { q.inner().Wake() }

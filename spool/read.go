@@ -1,12 +1,14 @@
 package spool
 
 import (
-	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"math"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
-	"github.com/sluicemq/sluice/spool/internal/keyindex"
 )
 
 // Records are the result of a read: slices of mapped log files, which stay mapped until Release. One
@@ -33,42 +35,69 @@ func (r *Records) AppendTo(dst []byte) []byte { return r.r.AppendTo(dst) }
 // Release unmaps the files as necessary. The records must not be used afterwards.
 func (r *Records) Release() { r.r.Release() }
 
-type (
-	// A Limit bounds the Messages and Bytes of one Read. The first record is returned whatever its size.
-	// Zero or less means one message, and no bound on bytes.
-	Limit = consumequeue.Limit
-	// A Filter selects the messages that a Read returns, by MatchTags and then by MatchProperties. A nil Filter selects all.
-	Filter = consumequeue.Filter
-	// A RecordFilter is a Filter that also examines whole records, with MatchRecord.
-	RecordFilter = consumequeue.RecordFilter
-	// A ReadResult has the Status of a Read, the Next offset to read, and the queue's Min and Max. Err is
-	// a transient error, such as a lack of memory or file handles, that stopped the read at Next.
-	ReadResult = consumequeue.ReadResult
-	// A ReadStatus is the outcome of a Read. Its String is RocketMQ's name for it.
-	ReadStatus = consumequeue.ReadStatus
-	// An Entry is a queue's reference to one message: its record's LogOffset and Size, and its TagsCode.
-	// Gap is set for an offset without a message.
-	Entry = consumequeue.Entry
-)
+// A Limit bounds the result of one Read. The first record is returned whatever its size. Zero or less
+// means one message, and no bound on bytes.
+type Limit struct{ Messages, Bytes int }
+
+// A Filter selects the messages that a Read returns. A nil Filter selects all.
+type Filter interface {
+	// MatchTags decides by the tags code in the queue entry, before the record is read.
+	MatchTags(code int64) bool
+	// MatchProperties decides by the record's properties, which are valid only during the call.
+	MatchProperties(properties []byte) bool
+}
+
+// A RecordFilter is a Filter that also examines whole records.
+type RecordFilter interface {
+	Filter
+	// MatchRecord decides about a record that passed the other methods. v is valid only during the call.
+	MatchRecord(v message.View) bool
+}
+
+// A ReadResult says where the next Read starts and which offsets the queue has.
+type ReadResult struct {
+	Status   ReadStatus
+	Next     int64 // queue offset to read from next
+	Min, Max int64
+	// Err is a transient error, such as a lack of memory or file handles, that stopped the read at Next.
+	Err error
+}
+
+// A ReadStatus is the outcome of a Read, in RocketMQ's terms.
+type ReadStatus int
+
+// String returns RocketMQ's name of the status.
+func (s ReadStatus) String() string {
+	if s < 0 || int(s) >= len(readStatusNames) {
+		return fmt.Sprintf("ReadStatus(%d)", int(s))
+	}
+	return readStatusNames[s]
+}
+
+var readStatusNames = [...]string{
+	"FOUND", "NO_MATCHED_MESSAGE", "MESSAGE_WAS_REMOVING", "OFFSET_FOUND_NULL", "OFFSET_OVERFLOW_BADLY",
+	"OFFSET_OVERFLOW_ONE", "OFFSET_TOO_SMALL", "NO_MATCHED_LOGIC_QUEUE", "NO_MESSAGE_IN_QUEUE",
+}
 
 // The statuses of a Read, each followed by the value of ReadResult.Next.
 const (
-	Found               = consumequeue.Found               // records were found; after the last one examined
-	NoMatchedMessage    = consumequeue.NoMatchedMessage    // none of those examined matched; after the last one
-	MessageWasRemoving  = consumequeue.MessageWasRemoving  // those examined are no longer in the log; after the last one
-	OffsetFoundNull     = consumequeue.OffsetFoundNull     // the queue's file is missing; the first offset of the next file
-	OffsetOverflowBadly = consumequeue.OffsetOverflowBadly // the offset is beyond Max; Max
-	OffsetOverflowOne   = consumequeue.OffsetOverflowOne   // the offset is Max; the offset
-	OffsetTooSmall      = consumequeue.OffsetTooSmall      // the offset is below Min; Min
-	NoMatchedLogicQueue = consumequeue.NoMatchedLogicQueue // the queue is nil; 0
-	NoMessageInQueue    = consumequeue.NoMessageInQueue    // the queue never had a message; 0
+	Found               = ReadStatus(consumequeue.Found)               // records were found; after the last one examined
+	NoMatchedMessage    = ReadStatus(consumequeue.NoMatchedMessage)    // none of those examined matched; after the last one
+	MessageWasRemoving  = ReadStatus(consumequeue.MessageWasRemoving)  // those examined are no longer in the log; after the last one
+	OffsetFoundNull     = ReadStatus(consumequeue.OffsetFoundNull)     // the queue's file is missing; the first offset of the next file
+	OffsetOverflowBadly = ReadStatus(consumequeue.OffsetOverflowBadly) // the offset is beyond Max; Max
+	OffsetOverflowOne   = ReadStatus(consumequeue.OffsetOverflowOne)   // the offset is Max; the offset
+	OffsetTooSmall      = ReadStatus(consumequeue.OffsetTooSmall)      // the offset is below Min; Min
+	NoMatchedLogicQueue = ReadStatus(consumequeue.NoMatchedLogicQueue) // the queue is nil; 0
+	NoMessageInQueue    = ReadStatus(consumequeue.NoMessageInQueue)    // the queue never had a message; 0
 )
 
 // Read adds the messages of q from offset on that match filter to into, which must be empty. The caller
 // must call into.Release whatever the status. Read examines at most max(800, limit.Messages) messages,
 // fewer if filter rejects large ones by their properties. It takes no lock that appends hold.
 func (s *Spool) Read(q *Queue, offset int64, limit Limit, filter Filter, into *Records) ReadResult {
-	return s.queues.Read(q.inner(), offset, limit, filter, &into.r)
+	r := s.queues.Read(q.inner(), offset, consumequeue.Limit(limit), filter, &into.r)
+	return ReadResult{Status: ReadStatus(r.Status), Next: r.Next, Min: r.Min, Max: r.Max, Err: r.Err}
 }
 
 // ReadAt adds the committed record that begins at a log offset to into, which must be empty. The caller must call into.Release.
@@ -76,12 +105,28 @@ func (s *Spool) ReadAt(physicalOffset int64, into *Records) (err error) {
 	return s.log.ReadAt(physicalOffset, &into.r)
 }
 
+// An Entry is a queue's reference to one message.
+type Entry struct {
+	LogOffset int64 // of the record
+	Size      int32 // of the record
+	TagsCode  int64
+	Gap       bool // there is no message at this offset
+}
+
 // Entries returns at most count entries of q from an offset on, omitting those outside [Min, Max).
 func (s *Spool) Entries(q *Queue, from int64, count int) ([]Entry, error) {
 	if q == nil {
 		return nil, nil
 	}
-	return s.queues.Entries(q.inner(), from, count)
+	var entries []Entry
+	from = max(from, q.Min())
+	err := s.queues.EachEntry(q.inner(), from, from+min(q.Max()-from, int64(count)), func(e consumequeue.Entry) {
+		entries = append(entries, Entry(e))
+	})
+	if errors.Is(err, fs.ErrNotExist) { // retention deleted them just now
+		err = nil
+	}
+	return entries, err
 }
 
 // Measure returns the bytes of the records at [from, to) of q, including hidden ones, and the log offset
@@ -113,29 +158,4 @@ func (s *Spool) StoreTime(q *Queue, at int64) int64 {
 		return -1
 	}
 	return s.queues.FirstStoreTime(q.inner(), at, at+1)
-}
-
-type (
-	// A KeyKind selects the keys that a KeyQuery compares.
-	KeyKind = keyindex.KeyKind
-	// A KeyQuery selects at most Max messages of a Topic that have a Key of some Kind and were stored
-	// from Begin to End, in ms and inclusive. End 0 means no end.
-	KeyQuery = keyindex.KeyQuery
-	// An IndexState is the index's position at a query: the store Time of the newest record in ms, and
-	// the log Offset before which all records are indexed.
-	IndexState = keyindex.IndexState
-)
-
-// The kinds of keys.
-const (
-	AnyKey    = keyindex.AnyKey    // the unique key and the message's keys
-	UniqueKey = keyindex.UniqueKey // the unique key
-	Tag       = keyindex.Tag       // the tag
-)
-
-// Find adds the newest messages that match a query, oldest first, to into, which must be empty. The
-// caller must call into.Release. It finds the messages that were committed before the call, unless
-// dispatch is more than a second behind or the index is being rebuilt. It compares real keys, not hashes.
-func (s *Spool) Find(ctx context.Context, q KeyQuery, into *Records) (IndexState, error) {
-	return s.index.Find(ctx, q, &into.r)
 }

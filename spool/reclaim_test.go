@@ -244,7 +244,7 @@ func TestUnitOfAHeldRecordIsMended(t *testing.T) {
 	e.outage(12)
 	e.retain()
 	overwrite(t, globSorted(t, e.o.Dir, consumequeue.FilesDir, "events", "0", "*")[0], 3*consumequeue.EntrySize,
-		consumequeue.AppendEntry(nil, Entry{LogOffset: 77, Size: 200}))
+		consumequeue.AppendEntry(nil, consumequeue.Entry{LogOffset: 77, Size: 200}))
 	e.check(e.s, "with a damaged unit")
 }
 

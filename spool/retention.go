@@ -3,16 +3,20 @@ package spool
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// Retention is the part of Options that can change while the spool runs: MaxAge and MaxUsed.
-type Retention = retention.Retention
+// Retention is the part of Options that can change while the spool runs.
+type Retention struct {
+	MaxAge  time.Duration // see Options.MaxAge
+	MaxUsed int           // see Options.MaxUsed
+}
 
 // Retention returns the current values.
-func (s *Spool) Retention() Retention { return s.retention.Policy() }
+func (s *Spool) Retention() Retention { return Retention(s.retention.Policy()) }
 
 // SetRetention changes them from the next pass of retention on. Options.MaxAge still bounds how far
 // the clock at Open is trusted.
@@ -20,7 +24,7 @@ func (s *Spool) SetRetention(r Retention) error {
 	if r.MaxAge <= 0 || r.MaxUsed < 0 || r.MaxUsed > 100 {
 		return fmt.Errorf("spool: keep messages for %v and use %d %% of the disk: want more than 0, and 0 to 100", r.MaxAge, r.MaxUsed)
 	}
-	s.retention.SetPolicy(r)
+	s.retention.SetPolicy(retention.Policy(r))
 	return nil
 }
 

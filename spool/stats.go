@@ -3,7 +3,6 @@ package spool
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/spool/internal/storedir"
 )
 
 // Stats describe a spool at one moment. Offsets are in bytes of the log,
@@ -93,9 +92,21 @@ func (s *Spool) Stats() Stats {
 	return st
 }
 
-// A Loss is a range [From, To) of the log, or of the Queue of a Topic, that damage destroyed. It has the
-// Cause, the time of detection (At, in ms) and any quarantined copy (File). losses.json keeps the last 1000.
-type Loss = storedir.Loss
+// A Loss is a range of the log or of a queue that damage destroyed. losses.json keeps the last 1000.
+type Loss struct {
+	Topic string `json:"topic,omitempty"` // of a queue; empty for the log
+	Queue int32  `json:"queue,omitempty"`
+	From  int64  `json:"from"` // log offset in bytes, or queue offset
+	To    int64  `json:"to"`   // exclusive
+	Cause string `json:"cause"`
+	At    int64  `json:"at"`             // time of detection, ms since 1970
+	File  string `json:"file,omitempty"` // quarantined copy, relative to the store's directory
+}
 
 // Losses returns the detected losses since the store was created, oldest first.
-func (s *Spool) Losses() []Loss { return s.dir.Losses() }
+func (s *Spool) Losses() (losses []Loss) {
+	for _, loss := range s.dir.Losses() {
+		losses = append(losses, Loss(loss))
+	}
+	return losses
+}

@@ -55,16 +55,6 @@ func (s *Store) EachEntry(q *Queue, from, to int64, f func(e Entry)) error {
 	return nil
 }
 
-// Entries returns at most count readable entries of q from an offset on.
-func (s *Store) Entries(q *Queue, from int64, count int) (entries []Entry, err error) {
-	from = max(from, q.Min())
-	err = s.EachEntry(q, from, min(q.Max(), from+int64(max(count, 0))), func(e Entry) { entries = append(entries, e) })
-	if errors.Is(err, fs.ErrNotExist) { // deleted just now
-		err = nil
-	}
-	return entries, err
-}
-
 // Measure returns the bytes of the records at [from, to) of q, including hidden ones, and the log offset of the first.
 func (s *Store) Measure(q *Queue, from, to int64) (bytes, first int64, err error) {
 	if from >= to {

@@ -2,7 +2,6 @@ package consumequeue
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -11,29 +10,27 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// A Limit bounds the result of one Read. The first record is returned whatever its size. Zero or less
-// means one message, and no bound on bytes.
-type Limit struct{ Messages, Bytes int }
+// Package spool documents the types of a Read.
+type (
+	// A Limit bounds the result of a Read.
+	Limit struct{ Messages, Bytes int }
+	// A Filter selects messages. It may also have the method of recordFilter.
+	Filter interface {
+		MatchTags(code int64) bool
+		MatchProperties(properties []byte) bool
+	}
+	recordFilter interface{ MatchRecord(v message.View) bool }
+	// A ReadStatus is the outcome of a Read.
+	ReadStatus int
+	// A ReadResult says where the next Read starts and which offsets the queue has.
+	ReadResult struct {
+		Status         ReadStatus
+		Next, Min, Max int64
+		Err            error
+	}
+)
 
-// A Filter selects the messages that a Read returns. A nil Filter selects all.
-type Filter interface {
-	// MatchTags decides by the tags code in the queue entry, before the record is read.
-	MatchTags(code int64) bool
-	// MatchProperties decides by the record's properties, which are valid only during the call.
-	MatchProperties(properties []byte) bool
-}
-
-// A RecordFilter is a Filter that also examines whole records.
-type RecordFilter interface {
-	Filter
-	// MatchRecord decides about a record that passed the other methods. v is valid only during the call.
-	MatchRecord(v message.View) bool
-}
-
-// A ReadStatus is the outcome of a Read, in RocketMQ's terms.
-type ReadStatus int
-
-// The statuses of a Read. Package spool documents them.
+// The statuses of a Read.
 const (
 	Found ReadStatus = iota
 	NoMatchedMessage
@@ -45,28 +42,6 @@ const (
 	NoMatchedLogicQueue
 	NoMessageInQueue
 )
-
-var readStatusNames = [...]string{
-	"FOUND", "NO_MATCHED_MESSAGE", "MESSAGE_WAS_REMOVING", "OFFSET_FOUND_NULL", "OFFSET_OVERFLOW_BADLY",
-	"OFFSET_OVERFLOW_ONE", "OFFSET_TOO_SMALL", "NO_MATCHED_LOGIC_QUEUE", "NO_MESSAGE_IN_QUEUE",
-}
-
-// String returns RocketMQ's name of the status.
-func (s ReadStatus) String() string {
-	if s < 0 || int(s) >= len(readStatusNames) {
-		return fmt.Sprintf("ReadStatus(%d)", int(s))
-	}
-	return readStatusNames[s]
-}
-
-// A ReadResult says where the next Read starts and which offsets the queue has.
-type ReadResult struct {
-	Status   ReadStatus
-	Next     int64 // queue offset to read from next
-	Min, Max int64
-	// Err is a transient error, such as a lack of memory or file handles, that stopped the read at Next.
-	Err error
-}
 
 const (
 	entriesPerRead = 128
@@ -210,7 +185,7 @@ func match(filter Filter, v *message.View) (err error) {
 	if !filter.MatchProperties(v.Properties()) {
 		return errFiltered
 	}
-	if records, ok := filter.(RecordFilter); ok && !records.MatchRecord(*v) {
+	if records, ok := filter.(recordFilter); ok && !records.MatchRecord(*v) {
 		return errFiltered
 	}
 	return nil

@@ -15,40 +15,35 @@ import (
 // ErrNoIndex means that the store has no key index.
 var ErrNoIndex = errors.New("the store keeps no key index")
 
-// A KeyKind selects the keys that a query compares.
-type KeyKind int
+// A Kind selects the keys that a query compares.
+type Kind int
 
 // The kinds of keys.
 const (
-	AnyKey    KeyKind = iota // the unique key and the message's keys
-	UniqueKey                // the unique key
-	Tag                      // the tag
+	AnyKey    Kind = iota // the unique key and the message's keys
+	UniqueKey             // the unique key
+	Tag                   // the tag
 )
 
-// A KeyQuery selects the messages of a topic that have a key.
-type KeyQuery struct {
+// A Query selects the messages of a topic that have a key.
+type Query struct {
 	Topic, Key string
-	Kind       KeyKind
+	Kind       Kind
 	Begin, End int64 // store time in ms, both inclusive; End 0 means no end
 	Max        int   // number of messages, at least 1
 }
 
-// An IndexState is the index's position at a query.
-type IndexState struct {
-	Time   int64 // store time of the newest record, ms
-	Offset int64 // all records before this log offset are indexed
-}
-
-// Find adds the newest matching messages, oldest first, to into, which must be empty. Run must be running.
-func (x *Index) Find(ctx context.Context, q KeyQuery, into *commitlog.Records) (IndexState, error) {
+// Find adds the newest matching messages, oldest first, to into, which must be empty, and returns
+// the log offset before which all records are indexed. Run must be running.
+func (x *Index) Find(ctx context.Context, q Query, into *commitlog.Records) (indexed int64, err error) {
 	if x.files == nil {
-		return IndexState{}, ErrNoIndex
+		return 0, ErrNoIndex
 	}
 	if q.End == 0 {
 		q.End = math.MaxInt64
 	}
 	if err := x.await(ctx); err != nil {
-		return IndexState{}, err
+		return 0, err
 	}
 	text := index.AppendKey(nil, []byte(q.Topic), []byte(q.Key))
 	if q.Kind == Tag {
@@ -57,14 +52,14 @@ func (x *Index) Find(ctx context.Context, q KeyQuery, into *commitlog.Records) (
 	defer segment.PanicOnFault()()
 	found := make(map[int64]bool)
 	query := index.Query{Hash: index.Hash(text), Begin: q.Begin, End: q.End, TimeFalls: x.log.ClockStepAt() > x.log.Base()}
-	err := x.files.Query(ctx, query, func(offset int64) bool {
+	err = x.files.Query(ctx, query, func(offset int64) bool {
 		if !found[offset] && x.addIfMatching(offset, &q, into) {
 			found[offset] = true
 		}
 		return into.Len() < max(q.Max, 1)
 	})
 	into.Reverse()
-	return IndexState{x.queues.LastStoreTime(), x.indexed.Load()}, err
+	return x.indexed.Load(), err
 }
 
 // await waits up to a second for dispatch, and then until the dispatched records are indexed. It does
@@ -96,7 +91,7 @@ func (x *Index) await(ctx context.Context) error {
 }
 
 // addIfMatching compares the record's real keys, because the files hold only hashes.
-func (x *Index) addIfMatching(offset int64, q *KeyQuery, into *commitlog.Records) (ok bool) {
+func (x *Index) addIfMatching(offset int64, q *Query, into *commitlog.Records) (ok bool) {
 	var fault error
 	defer segment.CatchFault(&fault)
 	v, err := x.log.Record(offset, into)

@@ -26,15 +26,15 @@ const (
 	hookTimeout = 3 * time.Second
 )
 
-// Retention says when messages are deleted although there is space for more.
-type Retention struct {
-	MaxAge  time.Duration // see Options.MaxAge of package spool
-	MaxUsed int           // see Options.MaxUsed of package spool
+// A Policy is the part of the options that can change at run time.
+type Policy struct {
+	MaxAge  time.Duration
+	MaxUsed int // percent of the disk
 }
 
 // Options configure a Manager. spool.Options documents them and sets their defaults.
 type Options struct {
-	Retention
+	Policy
 	MaxBytes    int64
 	MinFree     int64
 	KeepUnread  bool
@@ -61,7 +61,7 @@ type Manager struct {
 	queues      *consumequeue.Store
 	checkpoints Checkpoints
 
-	policy atomic.Pointer[Retention]
+	policy atomic.Pointer[Policy]
 	clock  clock
 	hooks  hooks
 	gate   commitlog.Gate
@@ -105,16 +105,16 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
 	}
-	m.policy.Store(&o.Retention)
+	m.policy.Store(&o.Policy)
 	log.SetSpace(m)
 	return m
 }
 
-// Policy returns the current Retention.
-func (m *Manager) Policy() Retention { return *m.policy.Load() }
+// Policy returns the current Policy.
+func (m *Manager) Policy() Policy { return *m.policy.Load() }
 
-// SetPolicy replaces the Retention and starts a pass.
-func (m *Manager) SetPolicy(r Retention) {
+// SetPolicy replaces the Policy and starts a pass.
+func (m *Manager) SetPolicy(r Policy) {
 	m.policy.Store(&r)
 	m.dir.SpaceCheck.Notify()
 }
