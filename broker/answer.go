@@ -28,11 +28,10 @@ func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushEr
 		case send.Wanted == protocol.LevelUpstream:
 			late = append(late, s.lateReceipt(*o, burst.began.Add(send.Patience)))
 		default:
-			r := s.receipt(o)
-			if len(r.ids) > membudget.Allowance {
-				w.Reserve(len(r.ids) + membudget.Allowance)
+			if size := o.count * s.idSize(); size > membudget.Allowance {
+				w.Reserve(size + membudget.Allowance)
 			}
-			w.Buf = s.appendReceipt(w.Buf, r, protocol.Success, level)
+			w.Buf = s.appendReceipt(w.Buf, s.receipt(o), protocol.Success, level)
 		}
 		if err != nil {
 			s.counters.refused.Add(int64(o.count))
@@ -55,27 +54,46 @@ func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushEr
 // A receipt is the answer to a send that was stored.
 type receipt struct {
 	*owed
-	offset        int64  // in the queue, of the first message
-	ids           []byte // offset ids, one a message, joined by commas
+	offset        int64 // in the queue, of the first message
 	transactionID []byte
+	batch         *spool.Batch // has the results of the messages; nil once the burst has ended
+	ids           []byte       // replaces batch then; see appendIDs
 }
 
-// receipt is valid until the next one is made.
+// receipt is valid until the burst ends.
 func (s *sendStream) receipt(o *owed) receipt {
-	batch, burst := &s.staged.batch, &s.staged.burst
-	burst.ids = slices.Grow(burst.ids[:0], o.count*len(",7F00000100002A9F0000000000000000"))
-	for i := o.first; i < o.first+o.count; i++ {
-		if i > o.first {
-			burst.ids = append(burst.ids, ',')
-		}
-		burst.ids = message.AppendOffsetID(burst.ids, s.storeHost, batch.Result(i).PhysicalOffset)
+	batch := &s.staged.batch
+	return receipt{
+		owed: o, offset: batch.Result(o.first).QueueOffset, batch: batch,
+		transactionID: s.staged.burst.transactionIDs[o.transaction[0]:o.transaction[1]],
 	}
-	return receipt{o, batch.Result(o.first).QueueOffset, burst.ids, burst.transactionIDs[o.transaction[0]:o.transaction[1]]}
+}
+
+// idSize returns the bytes of one offset id and its comma.
+func (s *sender) idSize() int {
+	if s.storeHost.Addr().Is4() {
+		return 33
+	}
+	return 57
+}
+
+// appendIDs appends the offset ids of the messages of r, joined by commas.
+func (s *sender) appendIDs(dst []byte, r *receipt) []byte {
+	if r.batch == nil {
+		return append(dst, r.ids...)
+	}
+	for i := r.first; i < r.first+r.count; i++ {
+		if i > r.first {
+			dst = append(dst, ',')
+		}
+		dst = message.AppendOffsetID(dst, s.storeHost, r.batch.Result(i).PhysicalOffset)
+	}
+	return dst
 }
 
 func (s *sender) appendReceipt(dst []byte, r receipt, code protocol.ResponseCode, level protocol.Level) []byte {
 	f := protocol.BeginFrame(dst, r.coding, int32(code), protocol.FlagResponse, r.opaque, "")
-	f.Plain("msgId", r.ids)
+	f.PlainFunc("msgId", func(dst []byte) []byte { return s.appendIDs(dst, &r) })
 	f.Int("queueId", int64(r.queueID))
 	f.Int("queueOffset", r.offset)
 	if len(r.transactionID) > 0 {
@@ -101,7 +119,8 @@ type lateReceipt struct {
 
 func (s *sendStream) lateReceipt(o owed, deadline time.Time) lateReceipt {
 	r := s.receipt(&o)
-	r.ids, r.transactionID = slices.Clone(r.ids), slices.Clone(r.transactionID)
+	r.ids = s.appendIDs(make([]byte, 0, o.count*s.idSize()), &r)
+	r.batch, r.transactionID = nil, slices.Clone(r.transactionID)
 	q, _ := s.staged.batch.Record(o.first)
 	return lateReceipt{r, q, deadline}
 }

@@ -54,7 +54,6 @@ type sendBurst struct {
 	owed           []owed                      // one for each of staging.sends
 	began          time.Time                   // when the first of owed arrived
 	screened       []byte                      // properties of the current message that passed the Screen
-	ids            []byte                      // backs receipt.ids
 	transactionIDs []byte                      // unique keys of half messages, for the responses
 }
 

@@ -124,6 +124,17 @@ func (w *FrameWriter) Plain(key string, v []byte) {
 	w.Bytes(key, v)
 }
 
+// PlainFunc is Plain for a text that appendText appends in place, which saves the copy of a long one.
+func (w *FrameWriter) PlainFunc(key string, appendText func(dst []byte) []byte) {
+	if w.coding == JSON {
+		w.buf = append(appendText(append(w.openJSON(key), '"')), '"')
+		return
+	}
+	at := w.openBinary(key)
+	w.buf = appendText(w.buf)
+	w.closeBinary(at)
+}
+
 // Header writes all fields of a typed header.
 func (w *FrameWriter) Header(h Header) {
 	b := binder{w: w}

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,7 +74,8 @@ func sends(t *testing.T, s server, n int, topic string, body []byte, batch bool)
 
 var tinyBatches = load{"six 4 MB batches of one-byte messages", func(t *testing.T, s server) {
 	entry, _ := message.AppendBatchEntry(nil, &message.Message{Body: []byte("x")})
-	sends(t, s, 6, "tiny-readings-of-all-sensors", bytes.Repeat(entry, 4*mib/len(entry)), true)
+	topic := strings.Repeat("t", 70) // the longest for which such a batch is accepted
+	sends(t, s, 6, topic, bytes.Repeat(entry, 4*mib/len(entry)), true)
 }}
 
 var largeSends = load{"thirty 4 MiB messages", func(t *testing.T, s server) {
