@@ -29,11 +29,26 @@ func (l *Log) Record(offset int64, pins *Records) (v message.View, err error) {
 	if err != nil {
 		return v, err
 	}
+	loadCacheLines(seg.Data()[offset-seg.Base():])
 	if v, err = messageAt(seg, offset); err != nil {
 		l.unreadable.Add(1)
 		return v, fmt.Errorf("offset %d: %w", offset, err)
 	}
 	return v, nil
+}
+
+// loadCacheLines reads a byte from each cache line at the start of the record that data begins with.
+// These loads overlap, whereas parsing and verifying a cold record wait for one miss after another.
+// The result and the directive keep the compiler from removing them.
+//
+//go:noinline
+func loadCacheLines(data []byte) (sum byte) {
+	const lineBytes, maxBytes = 64, 2 << 10
+	size, _, _ := message.Head(data)
+	for i := min(int(size), len(data), maxBytes) - 1; i > 0; i -= lineBytes {
+		sum += data[i]
+	}
+	return sum
 }
 
 // messageAt is viewAt for an acquired segment, and does not return holes.
