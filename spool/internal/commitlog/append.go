@@ -22,13 +22,18 @@ type writer struct {
 	end       int64 // offset of the next record
 	storeTime int64 // of the newest record, ms
 	rawBuf    []byte
+	sharedBuf []byte // for writeMembers
 }
+
+// free returns the bytes that records may take in the current segment, which must end with a blank record.
+func (w *writer) free() int64 { return w.segment.End() - w.end - markerLen }
 
 // padding supplies the zeros after the last record of a write. It is never modified.
 var padding [pageSize + markerLen]byte
 
 // Append assigns offsets and a store time to all messages of b and writes them, with one write for
 // each segment that they reach. It returns the first error; b.Result has each message's outcome.
+// Small concurrent appends share a write, and fail together if it fails.
 // A failed message leaves no record and takes no queue offset.
 func (l *Log) Append(b *Batch) error {
 	b.end = 0
@@ -47,8 +52,9 @@ func (l *Log) appendRange(b *Batch, from, to int, ordered bool) error {
 		b.fail(from, to, ErrFollower)
 		return ErrFollower
 	}
-	size := len(b.buf)
-	b.buf = append(b.buf, padding[:]...) // see writeRun
+	if b.reserve == NoReserve && len(b.records(from, to)) <= maxMemberBytes {
+		return l.appendShared(b, from, to, ordered)
+	}
 	err := l.lockForAppend()
 	if err == nil {
 		err = l.appendLocked(b, from, to, ordered)
@@ -56,7 +62,6 @@ func (l *Log) appendRange(b *Batch, from, to int, ordered bool) error {
 	} else {
 		b.fail(from, to, err)
 	}
-	b.buf = b.buf[:size]
 	if b.end > 0 {
 		l.notifyAppended()
 	}
@@ -108,6 +113,8 @@ func (l *Log) appendLocked(b *Batch, from, to int, ordered bool) (first error) {
 		return err
 	}
 	l.advanceStoreTime(b.reserve)
+	size := len(b.buf)
+	b.buf = append(b.buf, padding[:]...) // see writeRun
 	for i := from; i < to; {
 		end, err := l.appendRun(b, i, to)
 		if err != nil {
@@ -121,6 +128,7 @@ func (l *Log) appendLocked(b *Batch, from, to int, ordered bool) (first error) {
 		}
 		i = end
 	}
+	b.buf = b.buf[:size]
 	return first
 }
 
@@ -156,7 +164,7 @@ func (l *Log) appendRun(b *Batch, i, to int) (end int, err error) {
 
 // runEnd returns the index after the whole groups in [i, to) that fit into the segment and leave space for a blank record.
 func (l *Log) runEnd(b *Batch, i, to int) int {
-	free := l.writer.segment.End() - l.writer.end - markerLen
+	free := l.writer.free()
 	start, end := b.entries[i].start, i
 	for end < to {
 		next := b.groupEnd(end)

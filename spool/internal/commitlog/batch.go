@@ -24,6 +24,7 @@ type Batch struct {
 	reserve Reserve
 	keys    KeyScanner
 	light   []lightOffset
+	member  member
 }
 
 // An openGroup is the start of the group between BeginGroup and EndGroup.

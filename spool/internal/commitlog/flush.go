@@ -3,6 +3,7 @@ package commitlog
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ type flusher struct {
 
 	mu      sync.Mutex
 	running bool
+	shared  bool          // other callers waited for the last flush
 	done    chan struct{} // closed when the running flush ends; created by its first waiter
 
 	// Only the running flush uses these fields.
@@ -72,8 +74,14 @@ func (l *Log) leadFlush(ctx context.Context, end int64) {
 		return
 	}
 	f.running = true
+	shared := f.shared
 	f.mu.Unlock()
 
+	if shared {
+		// The callers that the last flush woke respond first, and runnable appends join this one.
+		// Otherwise they would wait behind the system call, which keeps this goroutine's processor.
+		runtime.Gosched()
+	}
 	if l.o.FlushWindow > 0 && !l.o.AsyncFlush {
 		wake.Sleep(ctx, l.o.FlushWindow)
 	}
@@ -85,7 +93,7 @@ func (l *Log) leadFlush(ctx context.Context, end int64) {
 
 	f.mu.Lock()
 	done := f.done
-	f.running, f.done = false, nil
+	f.running, f.shared, f.done = false, done != nil, nil
 	f.mu.Unlock()
 	if done != nil {
 		close(done)

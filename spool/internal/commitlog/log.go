@@ -83,6 +83,7 @@ type Log struct {
 
 	appendMu sync.Mutex // taken before the locks of Space, and never under flusher.mu
 	writer   writer     // guarded by appendMu
+	group    writeGroup
 	flusher  flusher
 
 	end         watermark
