@@ -132,9 +132,9 @@ type ClientTLS struct {
 type Store struct {
 	// Store directory. Defaults to the role's name under `data`.
 	Dir string `koanf:"dir" format:"path" conf:"storePathRootDir"`
-	// Size of a commit log file: 64KiB to 1GiB, a multiple of 4096.
+	// Size of a commit log file: 64KiB to 1GiB, a multiple of 4096. An existing store keeps its file size, and fills less of each file if this is lower.
 	Segment Size `koanf:"segment" conf:"mappedFileSizeCommitLog|mapedFileSizeCommitLog,B"`
-	// Size limit of the commit log, at least 3 segments. 0 means no limit.
+	// Size limit of the commit log. Segments get at most a quarter of it, which must hold `max_message`. 0 means no limit.
 	MaxBytes Size `koanf:"max_bytes"`
 	// Age at which messages may be deleted. 0 disables deletion by age.
 	MaxAge Duration `koanf:"max_age" default:"72h" conf:"fileReservedTime,h"`

@@ -116,7 +116,7 @@ func (k *checker) broker() {
 	}
 	k.addresses("broker.namesrv", b.Namesrv)
 	k.flush("broker", b.Flush, b.FlushInterval)
-	k.store("broker.store", b.Store)
+	k.store("broker.store", b.Store, b.MaxMessage)
 	k.message("broker", b.MaxMessage, b.DefaultQueues, b.Store)
 	if _, err := message.ParseDelayLevels(b.DelayLevels); err != nil {
 		k.failf("broker.delay_levels", "%s", err)
@@ -130,7 +130,7 @@ func (k *checker) broker() {
 func (k *checker) sidecar() {
 	s := &k.c.Sidecar
 	k.flush("sidecar", s.Flush, s.FlushInterval)
-	k.store("sidecar.store", s.Store)
+	k.store("sidecar.store", s.Store, s.MaxMessage)
 	if _, err := message.ParseDelayLevels(s.DelayLevels); err != nil {
 		k.failf("sidecar.delay_levels", "%s", err)
 	}
@@ -169,14 +169,15 @@ func (k *checker) flush(key, mode string, interval Duration) {
 	}
 }
 
-func (k *checker) store(key string, s Store) {
+func (k *checker) store(key string, s Store, maxMessage Size) {
 	if s.Segment < MinSegment || s.Segment > MaxSegment {
 		k.failf(key+".segment", "want %s to %s, have %s", MinSegment, MaxSegment, s.Segment)
 	} else if s.Segment%SegmentUnit != 0 {
 		k.failf(key+".segment", "want a multiple of %d bytes, have %s", SegmentUnit, s.Segment)
 	}
-	if s.MaxBytes != 0 && s.MaxBytes < MinSegments*s.Segment {
-		k.clash(key+".max_bytes", key+".segment", "want 0 (no limit) or at least %d segments of %s, have %s", MinSegments, s.Segment, s.MaxBytes)
+	// The store limits segments to a quarter of max_bytes, and the largest message must fit into one.
+	if least := min(MinSegments*s.Segment, 4*(maxMessage+MinSegment)); s.MaxBytes != 0 && s.MaxBytes < least {
+		k.clash(key+".max_bytes", key+".segment", "want 0 (no limit) or at least %s, have %s; a smaller max_message allows less", least, s.MaxBytes)
 	}
 	if s.MaxUsed < 0 || s.MaxUsed > 100 {
 		k.failf(key+".max_used", "want 0 (no bound) to 100 percent, have %d", s.MaxUsed)

@@ -69,6 +69,13 @@ func (c *checkpointer) save() error {
 	return nil
 }
 
+// trimDerived frees the queue and index space of deleted messages. Both changes need a checkpoint.
+func (c *checkpointer) trimDerived() {
+	if trimmed := c.index.Trim(); c.queues.PackIfWasteful() || trimmed {
+		_ = c.save() // run tries again and reports a failure
+	}
+}
+
 // run saves checkpoints while the log grows, until ctx ends.
 func (c *checkpointer) run(ctx context.Context) {
 	ticker := time.NewTicker(checkpointInterval / 10)

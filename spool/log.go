@@ -50,6 +50,10 @@ func (s *Spool) AwaitDispatch(ctx context.Context) error { return s.queues.Await
 // Extent returns the log offsets [begin, end) of the segments, and Options.MaxBytes. Cursors may retain older records.
 func (s *Spool) Extent() (begin, end, limit int64) { return s.log.Base(), s.log.End(), s.o.MaxBytes }
 
+// RecordBytes estimates the bytes of records between two log offsets. Unlike their difference, it leaves
+// out deleted segments and the unused rest of segments that ended early.
+func (s *Spool) RecordBytes(from, to int64) int64 { return s.log.RecordBytes(from, to) }
+
 // SegmentBytes returns the size of one file of the log, which bounds a group of messages.
 func (s *Spool) SegmentBytes() int64 { return s.log.SegmentBytes() }
 

@@ -48,7 +48,9 @@ func (s *Spool) open() (err error) {
 	}
 	s.parts = append(s.parts, s.index)
 	s.checkpoints = &checkpointer{dir: s.dir, file: file, log: s.log, queues: s.queues, index: s.index}
-	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, o.retentionOptions())
+	limits := o.retentionOptions()
+	limits.TrimDerived = s.checkpoints.trimDerived
+	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, limits)
 	s.endAtOpen = recovered.End
 	s.dir.SaveLosses()
 	if st.Truncation != nil {

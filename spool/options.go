@@ -42,7 +42,8 @@ type Options struct {
 	// Dir is the store's root directory.
 	Dir string
 	// SegmentBytes is the size of a commit log file, a multiple of 4096 up to
-	// 1 GiB, the default. A store that exists keeps the size it was made with.
+	// 1 GiB, the default. A store that exists keeps the size it was made with. Segments end
+	// before their files do if this is lower, or if MaxBytes or the disk has no space for four.
 	SegmentBytes int64
 	// PackQueues keeps the consume queues of a new store together in two files, as
 	// package pack does, and not in RocketMQ's layout with a directory for each.
@@ -66,7 +67,8 @@ type Options struct {
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
 	// MinFree is the number of bytes that stay free on the disk: below, the oldest
 	// messages are deleted, and others are refused when that does not help. It is
-	// at least 1 % of the disk, 16 MiB or 10 % of a smaller one.
+	// at least 1 % of the disk, 16 MiB or 10 % of a smaller one. With KeepUnread that
+	// minimum is at most half of the space that other programs leave to the log.
 	MinFree int64
 	// MaxUsed is the part of the disk, in percent, beyond which the oldest messages
 	// are deleted, whoever uses it; 0 sets no bound.

@@ -57,8 +57,7 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 	}
 	t.passed.gone = max(t.passed.gone, next)
 	if done {
-		begin, end, _ := t.o.Spool.Extent()
-		t.lap.end(before, begin, end, t.waiting.Load())
+		t.lap.end(t.o.Spool, before, t.waiting.Load())
 		t.room.freed.raise(before)
 	}
 	return !done, nil

@@ -21,7 +21,7 @@ func (c *Coordinator) recover() error {
 		return err
 	}
 	_, end, _ := c.o.Spool.Extent()
-	if ok = ok && read <= end && end-read <= maxReplay; ok {
+	if ok = ok && read <= end && c.o.Spool.RecordBytes(read, end) <= maxReplay; ok {
 		if err = c.replay(read); errors.Is(err, spool.ErrNoBoundary) {
 			ok, err = false, nil
 		}
@@ -58,7 +58,7 @@ func (c *Coordinator) rebuild() error {
 		return c.replay(0)
 	case c.halves.Max() == 0:
 		return nil
-	case end-begin <= maxReplay:
+	case c.o.Spool.RecordBytes(begin, end) <= maxReplay:
 		return c.replay(0)
 	}
 	c.readTopics()

@@ -25,8 +25,10 @@ type writer struct {
 	sharedBuf []byte // for writeMembers
 }
 
-// free returns the bytes that records may take in the current segment, which must end with a blank record.
-func (w *writer) free() int64 { return w.segment.End() - w.end - markerLen }
+// free returns the bytes of records that still fit into the active segment's quota. It may be negative.
+func (l *Log) free() int64 {
+	return l.writer.segment.Base() + l.segments.Quota() - l.writer.end - markerLen
+}
 
 // padding supplies the zeros after the last record of a write. It is never modified.
 var padding [pageSize + markerLen]byte
@@ -138,7 +140,7 @@ func (l *Log) appendLocked(b *Batch, from, to int, ordered bool) (first error) {
 func (l *Log) advanceStoreTime(r Reserve) {
 	w, now := &l.writer, l.dir.Now().UnixMilli()
 	if now < w.storeTime-maxClockLag.Milliseconds() && w.end > w.segment.Base() {
-		if err := l.roll(r); err != nil {
+		if err := l.roll(r, 0); err != nil {
 			l.logger.Warn("the clock is behind, but no new segment can start; the store time stands still", "err", err)
 		}
 	}
@@ -154,17 +156,18 @@ func (l *Log) advanceStoreTime(r Reserve) {
 // after those that it stored or failed to store.
 func (l *Log) appendRun(b *Batch, i, to int) (end int, err error) {
 	if end = l.runEnd(b, i, to); end == i {
-		if err := l.roll(b.reserve); err != nil {
-			return b.groupEnd(i), err
+		first := b.groupEnd(i)
+		if err := l.roll(b.reserve, int64(b.entries[first-1].end-b.entries[i].start)); err != nil {
+			return first, err
 		}
-		end = l.runEnd(b, i, to)
+		end = max(l.runEnd(b, i, to), min(first, to)) // a group above the quota gets a segment of its own
 	}
 	return end, l.writeRun(b, i, end)
 }
 
-// runEnd returns the index after the whole groups in [i, to) that fit into the segment and leave space for a blank record.
+// runEnd returns the index after the whole groups in [i, to) that fit into the segment's quota and leave space for a blank record.
 func (l *Log) runEnd(b *Batch, i, to int) int {
-	free := l.writer.free()
+	free := l.free()
 	start, end := b.entries[i].start, i
 	for end < to {
 		next := b.groupEnd(end)
@@ -264,13 +267,18 @@ func (l *Log) setEnd(end int64) {
 	l.end.store(end)
 }
 
-// roll ends the segment with a blank record and moves to the next one.
-//
-//	| records | size 4 = bytes to the segment's end | magic 4 | old bytes |
-func (l *Log) roll(r Reserve) error {
-	if err := l.space.NextSegment(r); err != nil {
+// roll makes space for a next segment that starts with groupBytes, and moves there.
+func (l *Log) roll(r Reserve, groupBytes int64) error {
+	if err := l.space.NextSegment(r, groupBytes); err != nil {
 		return err
 	}
+	return l.endSegment()
+}
+
+// endSegment ends the segment with a blank record and moves to the next one.
+//
+//	| records | size 4 = bytes to the segment's end | magic 4 | old bytes |
+func (l *Log) endSegment() error {
 	w := &l.writer
 	if err := l.write(message.BlankRecord(nil, int32(w.segment.End()-w.end))); err != nil {
 		return err

@@ -136,7 +136,7 @@ func rewriteRange(seg *segment.Segment, from, to int64) error {
 	}
 	return withData(seg, func(data []byte) error {
 		buf := make([]byte, 256<<10)
-		for from < to {
+		for to = recordsEnd(seg, from, to); from < to; {
 			n := copy(buf, data[from-seg.Base():to-seg.Base()])
 			if _, err := seg.WriteAt(buf[:n], from); err != nil {
 				return err

@@ -63,16 +63,17 @@ func (l *Log) loadSegments(saved *checkpoint.Slot) error {
 // chooseSegmentSize returns the size of an existing log's segments, or else one that suits the options.
 func (l *Log) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, error) {
 	size := l.o.SegmentBytes
+	l.wantedSegmentBytes = size
+	// With fewer than four segments, retention would delete in large leaps.
+	if limit := l.o.MaxBytes; limit > 0 && limit/4 < size {
+		l.wantedSegmentBytes = max(limit/4&^(pageSize-1), checkpoint.MinSegmentBytes)
+		l.logger.Info("segments made smaller to fit the limit", "segment_bytes", l.wantedSegmentBytes, "max_bytes", limit)
+	}
 	if len(bases) == 0 {
 		if bits.UintSize == 32 { // several segments must fit into the address space
-			size = min(size, 64<<20)
+			return min(l.wantedSegmentBytes, 64<<20), nil
 		}
-		// With fewer than four segments, retention would delete in large leaps.
-		if limit := l.o.MaxBytes; limit > 0 && limit/4 < size {
-			size = max(limit/4&^(pageSize-1), checkpoint.MinSegmentBytes)
-			l.logger.Info("segments made smaller to fit the limit", "segment_bytes", size, "max_bytes", limit)
-		}
-		return size, nil
+		return l.wantedSegmentBytes, nil
 	}
 	found, err := l.segmentSizeOnDisk(bases)
 	if err != nil {
@@ -85,11 +86,10 @@ func (l *Log) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, e
 	if !checkpoint.ValidSegmentSize(found) {
 		found = size
 	}
-	if found != size {
+	if found > size {
+		l.logger.Info("the log keeps its file size; segments end early", "file_bytes", found, "configured", size)
+	} else if found < size {
 		l.logger.Warn("the log keeps the segment size it was made with", "segment_bytes", found, "configured", size)
-	}
-	if l.o.MaxBytes > 0 && l.o.MaxBytes < 2*found {
-		return 0, fmt.Errorf("spool: limit of %d bytes is below two segments of %d", l.o.MaxBytes, found)
 	}
 	return found, nil
 }

@@ -78,6 +78,8 @@ type Log struct {
 	retained   *held.Set
 	space      Space
 
+	wantedSegmentBytes int64
+
 	findings findings
 	crcFrom  int64 // records from this offset on have a record CRC; set by Recover
 

@@ -173,9 +173,13 @@ func (w *walk) start() (start int64, err error) {
 	l := w.log
 	seg := l.segments.Segments()[max(min((w.from-l.Base())/l.o.SegmentBytes, int64(w.lastUsed)), 0)]
 	start = seg.Base()
-	if from := w.from - verifyBytes; from > seg.Base() && w.from <= seg.End() {
+	to := w.from
+	if to == seg.End() { // it may have ended early
+		to = seg.Base() + seg.Allocated()
+	}
+	if from := to - verifyBytes; from > seg.Base() && to <= seg.End() {
 		err = withData(seg, func(data []byte) error {
-			if at, ok := record.Find(data[from-seg.Base():w.from-seg.Base()], from, w.crcs); ok {
+			if at, ok := record.Find(data[from-seg.Base():to-seg.Base()], from, w.crcs); ok {
 				start = at
 			}
 			return nil

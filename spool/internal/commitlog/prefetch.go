@@ -47,7 +47,7 @@ func (l *Log) Prefetch(from, to int64) {
 	if dense {
 		from, to = from-from%chunkBytes, to+chunkBytes-1-(to-1)%chunkBytes
 	}
-	from, to = max(from, seg.Base()), min(to, seg.End())
+	from, to = max(from, seg.Base()), min(to, seg.Base()+seg.Bytes())
 	for from < to && l.prefetched.has(from/chunkBytes, now) {
 		from += chunkBytes - from%chunkBytes
 	}

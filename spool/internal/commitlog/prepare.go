@@ -80,12 +80,12 @@ func (l *Log) PrepareNext() error {
 
 // FillStep fills some blocks of the active or the next segment, and reports whether there were any to fill.
 func (l *Log) FillStep() (bool, error) {
-	if l.o.AsyncFlush || !l.space.MayFill() {
+	if l.o.AsyncFlush || !l.space.MayFill(false) {
 		return false, nil
 	}
 	seg := l.segments.Last()
 	filled, err := seg.FillStep(fillWindow)
-	if next := l.segments.Next(); !filled && err == nil && next != nil {
+	if next := l.segments.Next(); !filled && err == nil && next != nil && l.space.MayFill(true) {
 		seg = next
 		filled, err = next.FillIdleStep(fillWindow)
 	}

@@ -176,7 +176,7 @@ func (l *Log) appendRawLocked(run *rawRun) error {
 		return err
 	}
 	if run.data == nil {
-		return l.roll(HalfLimit)
+		return l.roll(HalfLimit, 0)
 	}
 	end := w.end + int64(len(run.data))
 	w.rawBuf = append(append(w.rawBuf[:0], run.data...), padding[:markerLen+toPageEnd(end+markerLen)]...)

@@ -177,6 +177,9 @@ const tailWindow = 64 << 10
 // It searches from the end, so it reads little of the segment.
 func (l *Log) LastStoreTime(seg *segment.Segment) (ms int64, err error) {
 	err = withData(seg, func(data []byte) error {
+		if seg.Bytes() < int64(len(data)) {
+			data = data[:recordsEnd(seg, seg.Base(), seg.End())-seg.Base()]
+		}
 		for from, window := len(data), tailWindow; ms == 0 && from > 0; window *= 2 {
 			from = max(len(data)-window, 0)
 			record.EachClaim(data[from:], seg.Base()+int64(from), func(at int64, rest []byte) bool {

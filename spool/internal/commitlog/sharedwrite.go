@@ -135,7 +135,7 @@ func (l *Log) appendMembers(leader *Batch) {
 	for b := leader; b != nil; b = b.member.next {
 		size += int64(len(b.records(b.member.from, b.member.to)))
 	}
-	if size <= l.writer.free() {
+	if size <= l.free() {
 		l.writeMembers(leader)
 		return
 	}

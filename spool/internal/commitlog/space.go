@@ -16,12 +16,13 @@ const (
 type Space interface {
 	// Admit returns why a batch may not be appended, or nil. It is called under the append lock.
 	Admit(Reserve) error
-	// NextSegment makes the next segment ready for a batch that needs it. It is called under the append lock.
-	NextSegment(Reserve) error
+	// NextSegment makes the next segment ready for a batch that needs it, and will first write groupBytes there.
+	// It is called under the append lock.
+	NextSegment(r Reserve, groupBytes int64) error
 	// PrepareSegment makes the next segment ready ahead of time, if that is due and allowed.
 	PrepareSegment() error
-	// MayFill reports whether the disk has space for a step of filling a segment with zeros.
-	MayFill() bool
+	// MayFill reports whether the disk has space for a step of filling the active or the next segment with zeros.
+	MayFill(next bool) bool
 	// Usage describes the used and free space, for error messages.
 	Usage() string
 }

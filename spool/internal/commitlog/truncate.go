@@ -38,6 +38,9 @@ func (l *Log) BeginTruncation(offset int64) error {
 		}
 		file, err := l.dir.UnusedQuarantineName("truncated-" + segment.FileName(from))
 		if err == nil {
+			err = withData(seg, func([]byte) error { to = recordsEnd(seg, from, to); return nil })
+		}
+		if err == nil {
 			_, err = l.copyOut(seg, from, to, file)
 		}
 		if err != nil {

@@ -93,6 +93,9 @@ func (set *CursorSet) Unsaved() (n int64) {
 	return n
 }
 
+// DiskFull reports whether the last save failed for lack of space.
+func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
+
 // RunSave saves moved cursors until ctx ends, and spends at most a tenth of the time on it. urgent
 // reports that appends are being rejected, in which case small moves do not wait longer.
 func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {

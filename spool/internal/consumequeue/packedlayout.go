@@ -23,17 +23,43 @@ type packedLayout struct {
 	replaced *fileLayout // removed after the next checkpoint
 }
 
-// packIfLargeLocked changes to the packed layout once there are more than PackAbove queues. If that
-// fails, the store keeps its files until the next Open. The steps, and what a power cut after each leaves:
+// packIfLargeLocked changes to the packed layout once there are more than PackAbove queues.
+func (s *Store) packIfLargeLocked() {
+	if files, ok := s.files().(*fileLayout); ok && !files.packTried && s.totals.nonEmpty > PackAbove {
+		s.packLocked(files, "too many queues")
+	}
+}
+
+// PackIfWasteful changes to the packed layout once the entries of deleted messages take an eighth of the
+// disk. In RocketMQ's layout each queue keeps up to a file of them. It reports whether a checkpoint should follow.
+func (s *Store) PackIfWasteful() bool {
+	files, ok := s.files().(*fileLayout)
+	if !ok {
+		return false
+	}
+	var waste int64
+	for _, q := range s.All() {
+		waste += q.StoredMin() % files.perFile * EntrySize
+	}
+	if _, total, err := s.dir.Space(); err != nil || total == 0 || waste < max(total/8, 1<<20) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if files.packTried || len(s.dispatcher.touched) > 0 {
+		return false
+	}
+	s.packLocked(files, "entries of deleted messages fill the disk")
+	return true
+}
+
+// packLocked changes to the packed layout. If that fails, the store keeps its files until the next Open.
+// The steps, and what a power cut after each leaves:
 //
 //	entries copied     the files
 //	checkpoint saved   both; the checkpoint says that the packed entries count
 //	files removed      the packed entries
-func (s *Store) packIfLargeLocked() {
-	files, ok := s.files().(*fileLayout)
-	if !ok || files.packTried || s.totals.nonEmpty <= PackAbove {
-		return
-	}
+func (s *Store) packLocked(files *fileLayout, reason string) {
 	files.packTried = true
 	packed, err := s.packAll(files)
 	if err != nil {
@@ -42,7 +68,7 @@ func (s *Store) packIfLargeLocked() {
 		return
 	}
 	s.setLayout(&packedLayout{store: s, pack: packed, replaced: files})
-	s.logger.Info("too many queues for RocketMQ's layout; they are packed from now on", "queues", s.totals.nonEmpty)
+	s.logger.Info("the queues leave RocketMQ's layout and are packed from now on", "reason", reason, "queues", s.totals.nonEmpty)
 }
 
 func (s *Store) packAll(files *fileLayout) (*pack.Store, error) {

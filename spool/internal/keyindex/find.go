@@ -76,7 +76,7 @@ func (x *Index) await(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	for at := x.indexed.Load(); at < end && end-at < maxCatchUp; at = x.indexed.Load() {
+	for at := x.indexed.Load(); at < end && x.log.RecordBytes(at, end) < maxCatchUp; at = x.indexed.Load() {
 		x.queues.Progress().Notify()
 		x.queried.Notify()
 		select {

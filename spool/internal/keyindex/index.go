@@ -60,11 +60,14 @@ func Open(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, st 
 	if g == (index.Geometry{}) {
 		return x, nil
 	}
-	name := "keyindex"
-	if g == index.RocketMQ {
-		name = "index"
+	g, err := fitToDisk(dir, g)
+	if err != nil {
+		return nil, fmt.Errorf("open index: %w", err)
 	}
-	var err error
+	name := otherDir
+	if g == index.RocketMQ {
+		name = rocketMQDir
+	}
 	x.files, err = index.Open(index.Options{
 		FS: dir.FS, Dir: dir.Path(name), Geometry: g, Now: dir.Now, Logger: dir.Logger,
 		SetAside: func(path string) error { return dir.Quarantine(filepath.Join(name, filepath.Base(path))) },
@@ -172,7 +175,7 @@ func (x *Index) rewindLocked() bool {
 // Shutdown indexes the remaining records, unless they exceed maxCatchUp, and closes the files cleanly.
 func (x *Index) Shutdown() {
 	var err error
-	for more := true; more && err == nil && x.queues.Dispatched()-x.indexed.Load() < maxCatchUp; {
+	for more := true; more && err == nil && x.log.RecordBytes(x.indexed.Load(), x.queues.Dispatched()) < maxCatchUp; {
 		more, err = x.Step()
 	}
 	x.mu.Lock()
@@ -209,5 +212,5 @@ func (x *Index) Stats() Stats {
 	if x.files == nil {
 		return Stats{}
 	}
-	return Stats{max(0, x.queues.Dispatched()-x.indexed.Load()), x.files.Entries(), x.errors.Load()}
+	return Stats{x.log.RecordBytes(x.indexed.Load(), x.queues.Dispatched()), x.files.Entries(), x.errors.Load()}
 }

@@ -90,8 +90,8 @@ func Bodies(t testing.TB, records *commitlog.Records) (bodies []string) {
 
 type unlimited struct{}
 
-func (unlimited) Admit(commitlog.Reserve) error       { return nil }
-func (unlimited) NextSegment(commitlog.Reserve) error { return nil }
-func (unlimited) PrepareSegment() error               { return nil }
-func (unlimited) MayFill() bool                       { return false }
-func (unlimited) Usage() string                       { return "no limit" }
+func (unlimited) Admit(commitlog.Reserve) error              { return nil }
+func (unlimited) NextSegment(commitlog.Reserve, int64) error { return nil }
+func (unlimited) PrepareSegment() error                      { return nil }
+func (unlimited) MayFill(bool) bool                          { return false }
+func (unlimited) Usage() string                              { return "no limit" }

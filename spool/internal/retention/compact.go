@@ -51,9 +51,10 @@ func (m *Manager) limitHeadroom() headroom {
 	if m.o.MaxBytes == 0 {
 		return headroom{}
 	}
-	size := m.segments.Size()
-	files := (m.o.MaxBytes - m.retained.Bytes()) / size
-	return headroom{files*size - (m.log.End() - m.log.Base()), max(m.o.MaxBytes/8, size)}
+	quota, active := m.segments.Quota(), m.segments.Last().Base()
+	left := m.limit() - m.retained.Bytes() - m.log.RecordBytes(0, active)
+	left -= (left%quota + quota) % quota // only whole segments can be used
+	return headroom{left - m.log.RecordBytes(active, m.log.End()), max(m.o.MaxBytes/8, quota)}
 }
 
 func (m *Manager) diskHeadroom() (h headroom, overUsed bool) {
@@ -61,11 +62,11 @@ func (m *Manager) diskHeadroom() (h headroom, overUsed bool) {
 	if err != nil {
 		return headroom{}, false
 	}
-	return headroom{d.free - d.reserve, max(m.Bytes()/8, min(m.segments.Size(), d.reserve))}, m.overUsed(d)
+	return headroom{d.free - d.reserve, max(m.Bytes()/8, min(m.segments.Quota(), d.reserve))}, m.overUsed(d)
 }
 
 // compactionSteps bounds the files that one pass or one append copies.
-func (m *Manager) compactionSteps() int64 { return max(2, 128<<20/m.segments.Size()) }
+func (m *Manager) compactionSteps() int64 { return max(2, 128<<20/m.segments.Quota()) }
 
 // compact runs the steps that are due, and asks for another pass if it has not finished.
 func (m *Manager) compact(ctx context.Context) {
@@ -163,8 +164,10 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 
 // blocked reports whether a cursor retains a segment that must be deleted for its space or its age.
 func (m *Manager) blocked(deficit int64) bool {
-	segs, size := m.segments.Segments(), m.segments.Size()
-	n := min((deficit+size-1)/size, int64(len(segs)-1))
+	segs, n := m.segments.Segments(), 0
+	for ; deficit > 0 && n < len(segs)-1; n++ {
+		deficit -= segs[n].Bytes()
+	}
 	if n == 0 && len(m.expired()) > 0 {
 		n = 1
 	}
@@ -187,7 +190,7 @@ func (m *Manager) emptiest(files []held.File) (file held.File, share float64) {
 func (m *Manager) mergeable(files []held.File) []held.File {
 	for i := len(files) - 1; i > 0; i-- {
 		a, b := files[i-1], files[i]
-		if a.Bytes <= 2*b.Bytes && a.Bytes+b.Bytes <= m.segments.Size()/4 && b.To <= m.log.Base() {
+		if a.Bytes <= 2*b.Bytes && a.Bytes+b.Bytes <= m.segments.Quota()/4 && b.To <= m.log.Base() {
 			return files[i-1 : i+1]
 		}
 	}
@@ -200,7 +203,7 @@ func (m *Manager) worthCompacting() bool {
 	segs := m.segments.Segments()
 	var retained, total int64
 	for _, seg := range segs[:len(segs)-1] {
-		retained, total = retained+m.compactor.tally.bytes[seg.Base()], total+m.segments.Size()
+		retained, total = retained+m.compactor.tally.bytes[seg.Base()], total+seg.Bytes()
 		if retained <= total/4 {
 			return true
 		}

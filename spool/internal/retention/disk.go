@@ -2,6 +2,7 @@ package retention
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -28,12 +29,19 @@ type disk struct{ free, total, reserve int64 }
 
 func (m *Manager) statDisk() (disk, error) {
 	free, total, err := m.dir.Space()
-	least := int64(minReserveBytes)
-	if m.o.KeepUnread { // plus a copy of one segment's retained records
-		least += m.segments.Size()
+	return disk{free, total, m.reserveFor(free, total, m.segments.Quota())}, err
+}
+
+// reserveFor returns the reserve of a disk for segments of quota bytes.
+func (m *Manager) reserveFor(free, total, quota int64) int64 {
+	reserve := max(total/reserveDivisor, minReserveBytes)
+	if m.o.KeepUnread {
+		// It must hold a copy of one segment's retained records. But on a disk that other
+		// programs have filled, half of the space that they leave is for messages.
+		left := free + m.segments.Usage().Allocated + m.retained.Bytes()
+		reserve = min(max(reserve, minReserveBytes+quota), max(left/2, 2*storedir.BallastBytes))
 	}
-	reserve := min(max(total/reserveDivisor, least), total/10)
-	return disk{free, total, max(reserve, min(m.o.MinFree, total/2))}, err
+	return max(min(reserve, total/10), min(m.o.MinFree, total/2))
 }
 
 // overUsed reports whether more of the disk is used than MaxUsed allows.
@@ -43,13 +51,21 @@ func (m *Manager) overUsed(d disk) bool {
 }
 
 // MayFill implements commitlog.Space. Filling never uses the reserve.
-func (m *Manager) MayFill() bool {
+func (m *Manager) MayFill(next bool) bool {
 	d, err := m.statDisk()
+	if next { // only if the pass would not delete it again
+		return err == nil && !m.shortSegments() && d.free >= d.reserve+m.segments.Quota()+segment.MaxFillStep
+	}
 	return err == nil && d.free >= d.reserve+segment.MaxFillStep
 }
 
 // checkDisk rejects appends while the disk is nearly full. Then, and above MaxUsed, it deletes the oldest segment if it may.
 func (m *Manager) checkDisk() {
+	ahead := max(m.segments.Quota()-m.segments.Last().Allocated(), 0)
+	if !m.dir.HasBallast.Load() { // or messages that may be deleted would keep its space for good
+		ahead = max(ahead, 2*storedir.BallastBytes)
+	}
+	m.freeAhead(ahead)
 	d, err := m.statDisk()
 	if err != nil {
 		m.logger.Error("cannot read the disk's free space", "err", err)
@@ -62,9 +78,10 @@ func (m *Manager) checkDisk() {
 	m.gate.Set(rankReserveSpent, spent)
 	if d.free < d.reserve {
 		m.gate.Report(rankDisk, m.reserveError(d))
-		m.freeOldest()
+		m.freeReserve(d)
 		return
 	}
+	m.reserveFreeAt = time.Now()
 	m.gate.Report(rankDisk, m.diskSpaceForCopies(d))
 	if d.free >= d.reserve+2*storedir.BallastBytes {
 		m.dir.EnsureBallast()
@@ -73,11 +90,18 @@ func (m *Manager) checkDisk() {
 		m.dir.EnsureZeros(CopyBallast, size)
 	}
 	if m.overUsed(d) {
-		m.freeOldest()
+		m.freeOldest(d)
 	}
 }
 
-func (m *Manager) copyBallastBytes() int64 { return m.segments.Size()/8 + copyOverhead }
+// copyBallastBytes returns an eighth of a segment, or of the oldest one if that is from before the quota fell.
+func (m *Manager) copyBallastBytes() int64 {
+	size := m.segments.Quota()
+	if oldest := m.segments.Segments()[0].Bytes(); oldest > 2*size {
+		size = oldest
+	}
+	return size/8 + copyOverhead
+}
 
 func (m *Manager) reserveError(d disk) error {
 	return fmt.Errorf("%w: %d bytes free on the disk of %s, %d are kept in reserve (%s)", commitlog.ErrFull, d.free, m.dir.Root, d.reserve, m.Usage())
@@ -85,21 +109,22 @@ func (m *Manager) reserveError(d disk) error {
 
 // checkDiskReserve checks the disk before a new segment starts. Between two passes, appends could use
 // up the reserve, without which retained records cannot be copied.
-func (m *Manager) checkDiskReserve() error {
+func (m *Manager) checkDiskReserve(groupBytes int64) error {
 	m.dir.SpaceCheck.Notify()
 	d, err := m.statDisk()
-	if err != nil || d.free >= d.reserve {
+	if err != nil || d.free >= max(d.reserve, d.reserve/2+groupBytes) {
 		return nil // checkDisk reports an error
 	}
-	err = m.reserveError(d)
-	m.gate.Report(rankDisk, err)
+	if err = m.reserveError(d); d.free < d.reserve { // otherwise smaller messages still fit
+		m.gate.Report(rankDisk, err)
+	}
 	return err
 }
 
 // diskSpaceForCopies rejects ordinary messages above the reserve if a hook needs that space to copy
 // its records out of the oldest segment.
 func (m *Manager) diskSpaceForCopies(d disk) error {
-	segs, available, wanted := m.segments.Segments(), d.free-d.reserve, min(3*m.segments.Size(), d.total/5)
+	segs, available, wanted := m.segments.Segments(), d.free-d.reserve, min(3*m.segments.Quota(), d.total/5)
 	if available >= wanted || len(segs) < 2 {
 		return nil
 	}
@@ -109,10 +134,20 @@ func (m *Manager) diskSpaceForCopies(d disk) error {
 	return nil
 }
 
+// freeReserve deletes the files without messages that a full disk can do without, and calls freeOldest.
+func (m *Manager) freeReserve(d disk) {
+	m.Pause(m.deletePrepared)
+	m.dir.DeleteQuarantinedIndexes()
+	if len(m.segments.Segments()) == 1 && m.retained.Bytes() == 0 {
+		_ = m.dir.FS.Remove(m.dir.Path(CopyBallast)) // there is nothing to copy; it is usually gone already
+	}
+	m.freeOldest(d)
+}
+
 // freeOldest drops the spare file and, if it may, the oldest segment. The pass deletes them afterwards.
-func (m *Manager) freeOldest() {
+func (m *Manager) freeOldest(d disk) {
 	m.segments.DropSpare()
-	if m.RetireOldest() == nil {
+	if !m.keepsNewest(d) && m.RetireOldest() == nil {
 		m.segments.DropSpare()
 	}
 }
@@ -135,7 +170,8 @@ func (m *Manager) freeSpaceForCopy(size int64) error {
 			return err
 		}
 	}
-	if n := missing(); n > 0 && n <= m.copyBallastBytes() && m.dir.FS.Remove(m.dir.Path(CopyBallast)) == nil {
+	ballast, err := m.dir.FS.Stat(m.dir.Path(CopyBallast))
+	if n := missing(); err == nil && n > 0 && n <= ballast.Size() && m.dir.FS.Remove(m.dir.Path(CopyBallast)) == nil {
 		return m.dir.FS.SyncDir(m.dir.Root) // some file systems free the blocks only then
 	}
 	if missing() > 0 {

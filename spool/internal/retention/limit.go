@@ -3,6 +3,7 @@ package retention
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
@@ -84,16 +85,48 @@ func (m *Manager) askHooksEarly() error {
 }
 
 func (m *Manager) pastHalf() bool {
-	return (m.log.End()-m.segments.Last().Base())*100 >= m.segments.Size()*prepareAtPercent
+	return (m.log.End()-m.segments.Last().Base())*100 >= m.segments.Quota()*prepareAtPercent
 }
 
 // overLimit reports whether the log with `more` further files would exceed MaxBytes.
 func (m *Manager) overLimit(more int) bool {
-	files := m.segments.Files()
-	if m.o.KeepUnread { // a read of a slow queue briefly pins many retired files, which must not reject appends
-		files = m.segments.Unpinned()
+	return m.o.MaxBytes > 0 && m.countedBytes()+int64(more)*m.segments.Quota() > m.limit()
+}
+
+// limit returns MaxBytes, or two segments if that is more. It can be without sparse files.
+func (m *Manager) limit() int64 { return max(m.o.MaxBytes, 2*m.segments.Quota()) }
+
+// countedBytes returns Bytes without the files that must not cause a rejection or a deletion.
+func (m *Manager) countedBytes() int64 {
+	usage := m.segments.Usage()
+	bytes := usage.Bytes + m.retained.Bytes()
+	if m.o.KeepUnread { // a read of a slow queue briefly pins many retired files
+		return bytes - usage.Pinned
 	}
-	return m.o.MaxBytes > 0 && int64(files+more)*m.segments.Size()+m.retained.Bytes() > m.o.MaxBytes
+	if m.shortSegments() { // a pinned file may be many times the quota
+		bytes -= usage.Pinned
+	}
+	// After MaxBytes was lowered, one old segment alone may exceed it. The newest such segment counts
+	// as a normal one, or all of a broker's messages would be deleted at once.
+	if wanted := m.log.WantedSegmentBytes(); wanted < m.segments.Size() {
+		for _, seg := range slices.Backward(m.segments.Segments()) {
+			if seg.Bytes() > 2*wanted {
+				return bytes - seg.Bytes() + m.segments.Quota()
+			}
+		}
+	}
+	return bytes
+}
+
+// shrinkToLimit deletes segments while the log exceeds MaxBytes, as it may after that was lowered.
+func (m *Manager) shrinkToLimit() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for m.overLimit(0) {
+		if m.deletePrepared(); !m.overLimit(0) || m.retireOldest() != nil {
+			return
+		}
+	}
 }
 
 // PrepareSegment implements commitlog.Space. It never closes the gate, because an append may have moved
@@ -112,9 +145,11 @@ func (m *Manager) PrepareSegment() error {
 }
 
 // NextSegment implements commitlog.Space. At the limit it closes the gate, even if this batch continues into a reserve.
-func (m *Manager) NextSegment(r commitlog.Reserve) error {
-	if m.o.KeepUnread && r == commitlog.NoReserve {
-		if err := m.checkDiskReserve(); err != nil {
+func (m *Manager) NextSegment(r commitlog.Reserve, groupBytes int64) error {
+	m.updateQuota()
+	if (m.o.KeepUnread || m.shortSegments()) && r == commitlog.NoReserve {
+		m.freeAhead(max(m.segments.Quota(), groupBytes))
+		if err := m.checkDiskReserve(groupBytes); err != nil {
 			return err
 		}
 	}
@@ -136,7 +171,7 @@ func (m *Manager) reserveFiles(r commitlog.Reserve) int {
 	case commitlog.OneSegment:
 		return 1
 	case commitlog.HalfLimit:
-		return int(max(m.o.MaxBytes/m.segments.Size()/2, 2))
+		return int(max(m.o.MaxBytes/m.segments.Quota()/2, 2))
 	}
 	return 0
 }
@@ -176,10 +211,13 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 }
 
 // recycle turns the spare file, if any, into the next segment. Above the limit it deletes the file
-// instead, which restores the reserve.
+// instead, which restores the reserve. Short segments always get new files.
 func (m *Manager) recycle() (ready bool, err error) {
 	if m.overLimit(0) {
 		return false, m.deleteSpare()
+	}
+	if m.shortSegments() {
+		return m.segments.Ready(), m.deleteSpare() // the preparer may have been faster
 	}
 	return m.segments.Prepare(true)
 }

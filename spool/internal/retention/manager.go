@@ -39,6 +39,8 @@ type Options struct {
 	MinFree     int64
 	KeepUnread  bool
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
+	// TrimDerived, if not nil, frees the queue and index space of deleted messages. Each pass calls it.
+	TrimDerived func()
 }
 
 // Checkpoints makes the consume queues durable. A segment is deleted only after a checkpoint has passed
@@ -78,8 +80,9 @@ type Manager struct {
 	compactor      compactor
 
 	// Only Pass uses these.
-	topicAgesAt time.Time
-	hookBlocked bool // a hook keeps expired segments
+	topicAgesAt   time.Time
+	reserveFreeAt time.Time // when the disk's reserve was last seen free
+	hookBlocked   bool      // a hook keeps expired segments
 
 	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
 	shortage        atomic.Int64
@@ -102,10 +105,12 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		hooks:          hooks{log: log},
 		compactor:      compactor{tally: tally{log: log, queues: queues}},
 		gate:           commitlog.Gate{Logger: dir.Logger},
+		reserveFreeAt:  time.Now(),
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
 	}
 	m.policy.Store(&o.Policy)
+	m.updateQuota()
 	log.SetSpace(m)
 	return m
 }
@@ -181,7 +186,9 @@ func (m *Manager) RunNow(ctx context.Context) error {
 // Pass deletes what is due, checks the disk, and accepts appends again if there is space. Calls must not overlap.
 func (m *Manager) Pass(ctx context.Context) {
 	m.log.ProbeDisk()
+	m.enforceQuota()
 	m.retireExpired()
+	m.shrinkToLimit()
 	m.compact(ctx)
 	m.checkDisk()
 	m.hideExpiredByTopic()
@@ -190,6 +197,9 @@ func (m *Manager) Pass(ctx context.Context) {
 	}
 	m.checkLimit()
 	m.updateMins()
+	if m.o.TrimDerived != nil {
+		m.o.TrimDerived()
+	}
 	m.noNext.Store(false)
 	m.log.NotifyPreparer()
 }
@@ -209,7 +219,7 @@ func (m *Manager) updateMins() {
 
 // Bytes returns the disk space that counts towards MaxBytes.
 func (m *Manager) Bytes() int64 {
-	return int64(m.segments.Files())*m.segments.Size() + m.retained.Bytes()
+	return m.segments.Usage().Bytes + m.retained.Bytes()
 }
 
 // Stats are the manager's counters since Open.

@@ -42,9 +42,10 @@ func (d *Dir) WithBallast(write func() error) error {
 }
 
 // EnsureZeros creates a fully allocated file of zeros unless it exists, and reports whether it exists afterwards.
+// A file of up to twice the size stays, because the wanted size may depend on the space that the file leaves.
 func (d *Dir) EnsureZeros(name string, size int64) bool {
 	path := d.Path(name)
-	if info, err := d.FS.Stat(path); err == nil && info.Size() == size {
+	if info, err := d.FS.Stat(path); err == nil && size <= info.Size() && info.Size() <= 2*size {
 		return true
 	}
 	if err := d.FS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

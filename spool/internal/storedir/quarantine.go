@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -44,6 +45,20 @@ func (d *Dir) QuarantineAs(name, prefix string) error {
 	}
 	d.quarantined.Add(1)
 	return errors.Join(d.FS.SyncDir(filepath.Dir(d.Path(name))), d.FS.SyncDir(dir))
+}
+
+// derivedName matches the quarantined files of packed queues and of the key index.
+var derivedName = regexp.MustCompile(`^(units|catalog[.a-z]*|\d{17})-\d+(-\d+)?$`)
+
+// DeleteQuarantinedIndexes deletes the quarantined files that were derived from the log and have been
+// rebuilt since. They contain no messages. A failure is ignored.
+func (d *Dir) DeleteQuarantinedIndexes() {
+	files, _ := d.FS.ReadDir(d.Path(QuarantineDir))
+	for _, f := range files {
+		if name := filepath.Join(QuarantineDir, f.Name()); derivedName.MatchString(f.Name()) && d.FS.Remove(d.Path(name)) == nil {
+			d.Logger.Info("disk full; deleted a quarantined index file", "file", name)
+		}
+	}
 }
 
 // UnusedQuarantineName returns a name in the quarantine that consists of prefix and the time.

@@ -1,0 +1,110 @@
+package retention
+
+import (
+	"errors"
+	"math/bits"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// Space is freed one segment at a time, and never from the active one. So a segment must be small
+// beside the disk and the size limit. This file sets the quota at which segments end.
+
+const (
+	// minQuota is the smallest quota that a lack of disk space leads to.
+	minQuota = 256 << 10
+	// newestGrace is how long a broker's disk must stay full before its newest messages are deleted.
+	newestGrace = time.Minute
+)
+
+// shortSegments reports whether segments end before their files do.
+func (m *Manager) shortSegments() bool { return m.segments.Quota() < m.segments.Size() }
+
+// updateQuota sets the quota to the configured segment size. If fewer than four such segments fit
+// into the disk space available to the log, the quota is at most an eighth of that space.
+func (m *Manager) updateQuota() {
+	quota := min(m.log.WantedSegmentBytes(), m.segments.Size())
+	if free, total, err := m.dir.Space(); err == nil {
+		if space := m.segments.Usage().Allocated + free - m.reserveFor(free, total, 0); space < 4*quota {
+			// A power of two does not follow every small change of the free space.
+			quota = min(quota, 1<<(bits.Len64(uint64(max(space/8, minQuota)))-1))
+		}
+	}
+	m.segments.SetQuota(quota)
+}
+
+// overQuota reports whether a file takes clearly more space than a segment may.
+func (m *Manager) overQuota(seg *segment.Segment) bool {
+	quota := m.segments.Quota()
+	return seg != nil && seg.Allocated() > quota+quota/8
+}
+
+// enforceQuota drops prepared files that exceed the quota. It ends the active segment if that does,
+// so that it can be deleted like any other.
+func (m *Manager) enforceQuota() {
+	if m.updateQuota(); !m.shortSegments() {
+		return
+	}
+	m.segments.DropSpare()
+	var err error
+	if m.overQuota(m.segments.Next()) {
+		err = m.segments.DropNext()
+	}
+	if err == nil && m.overQuota(m.segments.Last()) {
+		err = m.log.EndSegmentIf(m.overQuota)
+	}
+	if err != nil && !segment.NoSpace(err) && !errors.Is(err, commitlog.ErrFull) {
+		m.logger.Warn("cannot end a segment that exceeds its quota; retrying", "err", err)
+	}
+}
+
+// deletePrepared deletes the spare file, and the next segment if it takes disk space. The caller holds mu.
+func (m *Manager) deletePrepared() {
+	var err error
+	if next := m.segments.Next(); next != nil && next.Allocated() > 0 {
+		err = m.segments.DropNext()
+	}
+	if err = errors.Join(err, m.deleteSpare()); err != nil {
+		m.logger.Error("cannot delete an unused log file", "err", err)
+	}
+}
+
+// freeAhead deletes the oldest segments until n bytes fit above the reserve, so that no append is rejected
+// while something may be deleted. A broker with full-size segments deletes only below the reserve.
+func (m *Manager) freeAhead(n int64) {
+	lacking := func() bool {
+		d, err := m.statDisk()
+		return err == nil && d.free+m.segments.Usage().Pinned < d.reserve+n // a read delays a deletion briefly
+	}
+	if !m.o.KeepUnread && !m.shortSegments() || !lacking() {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	cursors := m.queues.Cursors()
+	for m.deletePrepared(); lacking() && !m.onlyNewestLeft(); m.deletePrepared() {
+		err := m.retireOldest()
+		// Only saved cursors count. A save that fails for lack of space asks for the next pass at once.
+		if err != nil && cursors.Unsaved() > 0 && !cursors.DiskFull() && cursors.Save() == nil {
+			err = m.retireOldest()
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// onlyNewestLeft reports whether a broker's oldest segment may have all its messages, including those
+// stored a moment ago: it may just have been ended early.
+func (m *Manager) onlyNewestLeft() bool {
+	return !m.o.KeepUnread && m.shortSegments() && len(m.segments.Segments()) == 2
+}
+
+// keepsNewest reports whether a broker keeps its newest messages on a disk that is too full. It does
+// unless the disk has been below its reserve for newestGrace, and deleting them restores the reserve.
+func (m *Manager) keepsNewest(d disk) bool {
+	helps := d.free < d.reserve && d.free+m.segments.Segments()[0].Allocated() >= d.reserve
+	return m.onlyNewestLeft() && (!helps || time.Since(m.reserveFreeAt) < newestGrace)
+}
