@@ -165,6 +165,10 @@ func (s *Spool) completeTruncation() error {
 	if mark := s.index.Sync().Mark; mark.Indexed > s.log.End() {
 		return errors.New("cannot complete the truncation: the key index cannot be synced")
 	}
+	// Once the intent is void, a higher flushed offset would make the truncation look like damage.
+	if err := s.checkpoints.file.SyncFlushed(s.log.Flushed()); err != nil {
+		return err
+	}
 	if err := s.checkpoints.save(); err != nil {
 		return err
 	}

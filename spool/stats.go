@@ -2,7 +2,6 @@ package spool
 
 import (
 	"time"
-
 )
 
 // Stats describe a spool at one moment. Offsets are in bytes of the log,

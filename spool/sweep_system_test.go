@@ -46,3 +46,9 @@ func TestPowerCut(t *testing.T) {
 func TestManyQueues(t *testing.T) { synctest.Test(t, func(t *testing.T) { manyQueues(t, 3000) }) }
 
 func TestIndexSurvives(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexSurvives(t, 200) }) }
+
+func TestTruncationSurvivesFaults(t *testing.T) { truncationFaults(t, strideUnless("SPOOL_SWEEP", 5)) }
+
+func TestReplicationModelSeeds(t *testing.T) {
+	replicationModel(t, uint64(40/strideUnless("SPOOL_SWEEP", 13)))
+}

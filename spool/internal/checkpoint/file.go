@@ -84,8 +84,8 @@ func (c *File) MarkFlushed(offset int64) {
 	_, _ = c.file.WriteAt(encodeFields(c.scratch[:], offset), flushedAt)
 }
 
-// Probe writes and syncs the flushed offset, to find out whether the disk accepts writes.
-func (c *File) Probe(flushed int64) error {
+// SyncFlushed writes the flushed offset durably. It also serves to test whether the disk accepts writes.
+func (c *File) SyncFlushed(flushed int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.writeLocked(encodeFields(nil, flushed), flushedAt)

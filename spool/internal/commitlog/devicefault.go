@@ -59,7 +59,7 @@ func (l *Log) FaultIsPermanent(offset int64) bool {
 		b.since = now
 	}
 	if !b.permanent && now.Sub(b.since) >= FaultTimeout {
-		b.permanent = !IsDeviceError(l.checkpoint.Probe(l.Flushed()))
+		b.permanent = !IsDeviceError(l.checkpoint.SyncFlushed(l.Flushed()))
 	}
 	return b.permanent
 }

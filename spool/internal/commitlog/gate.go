@@ -102,7 +102,7 @@ func (l *Log) ProbeDisk() {
 	if l.gate.Reason(rankDiskFault) == nil {
 		return
 	}
-	if err := l.checkpoint.Probe(l.Flushed()); err == nil || segment.NoSpace(err) {
+	if err := l.checkpoint.SyncFlushed(l.Flushed()); err == nil || segment.NoSpace(err) {
 		l.gate.Report(rankDiskFault, nil)
 	}
 }

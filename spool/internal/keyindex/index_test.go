@@ -1,0 +1,60 @@
+package keyindex
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/logtest"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
+)
+
+// Find returns the newest matches, whether the index got their keys from summaries or from the log.
+func TestFind(t *testing.T) {
+	for _, fromLog := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			base := logtest.Open(t, testfs.New(), t.TempDir(), commitlog.Options{})
+			queues, _, err := consumequeue.Open(base.Dir, base.Log, base.State, base.LastRun, consumequeue.Options{Packed: true})
+			logtest.Must(t, err)
+			x, err := Open(base.Dir, base.Log, queues, base.State, base.LastRun, index.Geometry{Slots: 3, Entries: 50})
+			logtest.Must(t, err)
+			for i := range 200 {
+				m := message.Message{Body: []byte(strconv.Itoa(i))}
+				m.SetProperty(message.PropertyUniqueKey, fmt.Sprint("U", i))
+				m.SetProperty(message.PropertyKeys, fmt.Sprint("k", i%50, strings.Repeat(" more", i%3)))
+				m.SetProperty(message.PropertyTags, fmt.Sprint("t", i/100))
+				base.Append(t, queues.Queue("T", 0).Target(), &m)
+			}
+			if fromLog {
+				base.Log.ForgetSummaries()
+			}
+			logtest.Must(t, queues.DispatchAll())
+			ctx, cancel := context.WithCancel(t.Context())
+			go x.Run(ctx)
+			for q, want := range map[Query]string{
+				{Topic: "T", Key: "k7", Max: 3}:                  "57 107 157",
+				{Topic: "T", Key: "U7", Max: 3}:                  "7",
+				{Topic: "T", Key: "k7", Kind: UniqueKey, Max: 3}: "",
+				{Topic: "T", Key: "t0", Kind: Tag, Max: 2}:       "98 99",
+				{Topic: "other", Key: "k7", Max: 3}:              "",
+			} {
+				var records commitlog.Records
+				indexed, err := x.Find(ctx, q, &records)
+				if got := strings.Join(logtest.Bodies(t, &records), " "); got != want || err != nil || indexed != base.Log.End() {
+					t.Errorf("from the log %v, %+v: found %q up to %d, %v", fromLog, q, got, indexed, err)
+				}
+			}
+			cancel()
+			synctest.Wait()
+			logtest.Must(t, errors.Join(x.Close(), queues.Close()))
+		})
+	}
+}
