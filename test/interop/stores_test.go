@@ -22,6 +22,8 @@ type keeper struct {
 	start func(t *testing.T, dir string) *cluster
 	store string // of the directory given to start
 	batch string // how many messages are sent to it at once
+	// beforeHandOver, if set, may change the stopped store.
+	beforeHandOver func(t *testing.T, store string)
 }
 
 func apacheKeeper(release string) keeper {
@@ -29,14 +31,17 @@ func apacheKeeper(release string) keeper {
 	if release == "apache497" {
 		batch = "1" // it gives all messages of a batch of a 5.4.0 client one unique key
 	}
-	return keeper{release, func(t *testing.T, dir string) *cluster { return startApacheAt(t, release, dir) }, filepath.Join("broker", "store"), batch}
+	return keeper{release, func(t *testing.T, dir string) *cluster { return startApacheAt(t, release, dir) }, filepath.Join("broker", "store"), batch, nil}
 }
 
-var sluiceKeeper = keeper{"sluice", startSluiceAt, filepath.Join("broker", "broker"), "8"}
+var sluiceKeeper = keeper{"sluice", startSluiceAt, filepath.Join("broker", "broker"), "8", nil}
 
 // handOver moves a stopped keeper's store to where another one looks for it.
 func handOver(t *testing.T, from, to keeper, dir string) string {
 	t.Helper()
+	if from.beforeHandOver != nil {
+		from.beforeHandOver(t, filepath.Join(dir, from.store))
+	}
 	next := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(next, "broker"), 0o755); err != nil {
 		t.Fatal(err)
