@@ -17,6 +17,15 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
+// Every kind of consumer is a member. Its rebalance loop registers, fixes a new group's start (start.go), applies the
+// strategy and takes queues, with broker locks if it is orderly (queuelock.go). A pop consumer takes no queues.
+// Each queue's goroutine pulls into the cache, with pipelined pulls for a backlog (readahead.go). A dispatcher calls
+// the handlers, or a PullConsumer takes the batches itself. A queue that stops waits for its handlers, commits and
+// unlocks, in that order.
+//
+// Lock order: the rebalance, a queue's commit or lease request, the member, its cache. Only the first three are held
+// across a request, and none across a handler.
+
 // memberOptions are the complete settings of a member. Each kind of consumer derives them from its own options.
 type memberOptions struct {
 	group         string

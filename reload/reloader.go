@@ -1,6 +1,11 @@
 // Package reload puts a new configuration into force in a running process: whole or not at all,
 // on trial for a while, and taken back if it breaks what worked. A signal, a change of the file
 // and a command all take the same path.
+//
+//	configs.Diff ─▶ Check of every part ─▶ Apply ─▶ health checks after the window ─▶ keep, or Apply the last good one
+//
+// The reload tag of a key's field says whether it can change. The Reloader's lock comes before those of all parts,
+// and the systemd watchdog never takes it.
 package reload
 
 import (

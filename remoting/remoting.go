@@ -12,6 +12,9 @@
 //
 // Anything that waits belongs into a Handler or into Conn.Go. remoting knows
 // commands, never messages or files.
+//
+// A request counts towards the limit of its route while it is handled, not while a slow client receives the
+// response. A connection's outbox lock is a leaf.
 package remoting
 
 import (

@@ -7,6 +7,14 @@
 // and which are for good is the sender's knowledge: for good is a RejectedError,
 // everything else passes. Where the receiver helps, messages are stored once; what
 // may be there twice is reported as a Range. docs/DELIVERY.md has the whole story.
+//
+// A batch for a Sluice broker passes attempt.go (route), cursor.go (the broker's cursor and a fencing token) and
+// request.go (chained requests). audit.go checks the cursors of idle queues once for each broker process; such
+// queues keep only a packed state (idlestate.go). Properties that the local engine sets as Apache's broker does,
+// such as MSG_REGION, are removed, because the upstream sets its own.
+//
+// Lock order: a source's delivery state, which is held across network calls, then the reported ranges. A lane's
+// own upstream may lock the state of its failover sources, never the reverse.
 package upstream
 
 import (

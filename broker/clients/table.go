@@ -5,6 +5,9 @@
 // A registration belongs to a connection, not to a client id: when a client
 // reconnects, the end of its old connection takes away the old registration and
 // leaves the new one.
+//
+// A heartbeat that repeats the last one of its connection is recognised by a hash and not decoded (repeat.go).
+// Every change that affects a heartbeat's outcome must therefore increase consumerGroup.version.
 package clients
 
 import (

@@ -6,6 +6,9 @@
 // A Program gives the same answer as Apache's broker for every message, down to how a
 // text becomes a number (testdata/expressions.json has what its filter says). It reads
 // the properties as they lie in the log.
+//
+// That includes its surprises: a > 10 does not match a = 3000000000, which is not a 32-bit number, and NOT a = 1
+// means (NOT a) = 1.
 package filter
 
 import (

@@ -1,4 +1,7 @@
 // Package offsets is the table of how far each consumer group has read.
+//
+// An offset that an operator sets stays pending until a member of the group reads from it. Until then, members
+// that pull from elsewhere are redirected, their commits are ignored, and long polls are woken.
 package offsets
 
 import (

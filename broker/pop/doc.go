@@ -14,4 +14,9 @@
 //
 // Locks, outermost first: lane.taking, then inflight.mu, orders.mu, parking.mu and the
 // offsets' own, which never nest in one another.
+//
+// Offsets move when messages are popped, before they are processed. So consumerOffset.json is never written before
+// popInFlight.json has the messages that the offsets pass (offsets.Options.First). An offset that is not where the
+// last pop left it was reset by somebody else: the messages in flight from there on are forgotten, because they
+// will be read again.
 package pop

@@ -21,4 +21,8 @@
 //	the table's files           the same; before, recovery reads it from the log
 //
 // Message and op record are one append, so only a torn write gets between them.
+//
+// The table's files are written only after the log's flush, so that they never know a decision that a power cut
+// can undo. The log offset of a half message that is not in the table tells whether it is new or long ended. The
+// lock of a round of checks comes before the table's.
 package transaction

@@ -3,6 +3,12 @@
 //
 // Letters are files beside the spool, not records in it: they may stay for months,
 // and must be taken when the spool is full. See docs/DEAD-LETTERS.md.
+//
+// Response code 13 from an upstream is a fault of the message, so only that message becomes a dead letter. A
+// replay is sent on a track of its own rather than appended again, where other upstreams and local consumers would
+// see it.
+//
+// The disk lock comes before mu. Gaps are recorded under the disk lock; nothing is sent or published under either.
 package deadletters
 
 import (

@@ -6,4 +6,24 @@
 // time while the upstream fails. The batch then runs on a goroutine of its own, and the batches of a
 // queue are settled in order. Where a stream's order allows, a forwarder splits its queue into two
 // tracks, so that live data overtakes a backlog.
+//
+//	Queue.Watch ─▶ forwarder ─▶ scheduler ─▶ spool.Read, filter, transform ─▶ upstream ─▶ Cursor.Advance
+//
+// Each track has its own pipeline (transmission.go, settle.go). After a failure, its later batches are void and it
+// restarts from its cursor. Under latest-wins, a live batch waits until no main batch is in flight, so an old
+// value never arrives after a new one. A batch is copied out of the mapped log, so a slow upstream pins no segment
+// and a disk fault cannot interrupt a socket write. While producers are busy and processors are short, lanes rest
+// after each batch (pacer.go).
+//
+// A Sluice broker skips every offset below a source's cursor, even one that it never received. A message therefore
+// keeps its track, and a rewind that changes this starts a new epoch (replay.go). Every change out of sequence
+// (rename, transfer, replay, repair) pauses the forwarders, changes the durable state, and restarts them from
+// their cursors.
+//
+// When a sender finds that its upstream has lost messages, it records that durably, and repair.go rewinds the
+// cursor. Each save of the cursors first saves where the upstream stored the messages; otherwise a crash would
+// hide a loss between the two.
+//
+// Lock order: the operator's lock, the Set, a forwarder, the quota file, a scheduler, its quota. No sender runs
+// under any of them.
 package lanes

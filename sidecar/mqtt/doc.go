@@ -17,4 +17,7 @@
 //
 //	socket ─▶ reader ─▶ mochi
 //	            └─▶ inbox ─▶ burst ─▶ ingest ─▶ retained ─▶ outboxes of subscribers ─▶ PUBACK
+//
+// Lock order: the save of retained messages, their table, then sessions or an outbox. No socket is written under
+// any of them.
 package mqtt

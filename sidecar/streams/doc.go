@@ -8,4 +8,8 @@
 //
 // Lock order: Table.shedding, Table.work, Table.fence, account.moving, Table.mu. Nothing waits
 // for the disk under mu.
+//
+// Every append of a sidecar passes Table, its broker.Gate: it creates the cursors of a new queue, reserves space
+// in the stream, appends, and replaces the reservation by the queue's Tail. All drops go through Table.giveUp,
+// which saves the gap before it moves the cursors.
 package streams
