@@ -113,7 +113,7 @@ func TestExpiredSegmentsShareOneFlush(t *testing.T) {
 // roomy lets a hook append while retention holds its lock.
 type roomy struct{ *Manager }
 
-func (roomy) NextSegment(commitlog.Reserve) error { return nil }
+func (roomy) NextSegment(commitlog.Reserve, int64) error { return nil }
 
 // At the size limit, the hooks are asked half a segment early, so the periodic flush covers their copies.
 func TestDeletionAtTheLimitNeedsNoFlushOfItsOwn(t *testing.T) {
