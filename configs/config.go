@@ -138,7 +138,7 @@ type Store struct {
 	MaxBytes Size `koanf:"max_bytes"`
 	// Age at which messages may be deleted. 0 disables deletion by age.
 	MaxAge Duration `koanf:"max_age" default:"72h" conf:"fileReservedTime,h"`
-	// Disk space to keep free, never less than 1 %. Below it the oldest messages are deleted, then sends are rejected.
+	// Disk space to keep free, if more than the built-in reserve of about 1 %. Below it the oldest messages are deleted, then sends are rejected.
 	MinFree Size `koanf:"min_free"`
 	// Disk usage in percent above which the oldest messages are deleted. 0 means no limit.
 	MaxUsed int64 `koanf:"max_used" conf:"diskMaxUsedSpaceRatio"`

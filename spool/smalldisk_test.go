@@ -137,9 +137,12 @@ func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
 		s := newSizedStore(t, 20*mib, 20*mib).asBroker()
 		s.options.Flush = mode
 		s.restart()
-		for range 10 {
+		s.fill(250_000)
+		s.options.SegmentBytes = 8 * mib
+		s.restart()
+		for range 5 {
 			s.stream(20, 250_000)
-			s.wantMessages(max(s.sent-40, 0))
+			s.wantMessages(s.sent - 30)
 		}
 		if s.verify(); s.disk.overdrawn.Load() {
 			t.Error("the store ran out of disk space")
@@ -147,37 +150,31 @@ func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
 	})
 }
 
-func TestBrokerDeletesItsNewestMessagesOnlyIfThatHelps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSizedStore(t, 100*mib, largeDisk).asBroker()
-		s.options.Flush = spool.FlushAsync
-		s.restart()
-		s.stream(32, 250_000)
-		leave := func(free int64, duration time.Duration) {
-			s.disk.available.Store(diskUsage(s.options.Dir) + free)
-			time.Sleep(duration)
-			synctest.Wait()
-		}
-		wantRejected := func() {
-			t.Helper()
-			if s.wantMessages(0); !errors.Is(s.send(1, 100), spool.ErrFull) {
-				t.Fatal("a full disk accepts a message")
-			}
-		}
-		leave(0, 5*time.Minute) // 8 MB would not restore the reserve of 10 MiB
-		wantRejected()
-		leave(11*mib, 5*time.Second)
-		leave(9*mib, 50*time.Second)
-		wantRejected()
-		leave(9*mib, 15*time.Second)
-		s.stream(40, 250_000)
-	})
+func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
+	for name, before := range map[string]int64{"short segments": 20 * mib, "one long segment": largeDisk} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSizedStore(t, 20*mib, before).asBroker()
+				s.options.Flush, s.options.MaxAge = spool.FlushAsync, time.Minute
+				s.restart()
+				s.stream(40, 250_000)
+				s.disk.available.Store(diskUsage(s.options.Dir) + mib)
+				time.Sleep(50 * time.Second)
+				if s.wantMessages(0); !errors.Is(s.send(1, 100), spool.ErrFull) {
+					t.Fatal("a full disk accepts a message")
+				}
+				time.Sleep(15 * time.Second)
+				s.stream(20, 250_000)
+				s.verify()
+			})
+		})
+	}
 }
 
 func TestIndexAndQueuesOfDeletedMessagesYieldTheirSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSizedStore(t, 24*mib, 24*mib).asBroker()
-		s.options.Flush, s.options.Index = spool.FlushAsync, index.RocketMQ
+		s.options.Flush, s.options.Index, s.options.SegmentBytes = spool.FlushAsync, index.RocketMQ, 4*mib
 		s.restart()
 		for range 300 { // 18 MB of index entries and 6 MB of queue entries
 			s.must(s.send(1000, 8))

@@ -37,7 +37,7 @@ func TestUsageFollowsTheQuota(t *testing.T) {
 	want("after a short segment", size*3/4+quota, 2*size+quota)
 	must(nil, q.Close())
 	q = load(t, dir, 0)
-	defer q.Close()
+	defer func() { must(nil, q.Close()) }()
 	want("reopened", size*3/4+quota, 2*size+quota)
 
 	must(nil, q.RetireFirst())

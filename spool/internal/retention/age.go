@@ -52,6 +52,9 @@ func (m *Manager) expired() []*segment.Segment {
 	for i, next := range segs[1:] {
 		// The next segment's first message is newer than all of this one, unless the clock went back.
 		newest := commitlog.FirstStoreTime(next)
+		if end := m.log.End(); next.Base() == end && m.queues.Dispatched() == end { // this one was ended early
+			newest = m.queues.LastStoreTime()
+		}
 		if newest > now-maxAge || m.youngBeforeClockStep(segs[i], now, maxAge) {
 			break
 		}

@@ -2,7 +2,6 @@ package retention
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -75,13 +74,12 @@ func (m *Manager) checkDisk() {
 	if d.free < d.reserve/2 {
 		spent = fmt.Errorf("%w: %d bytes free on the disk of %s", commitlog.ErrFull, d.free, m.dir.Root)
 	}
-	m.gate.Set(rankReserveSpent, spent)
+	_ = m.gate.Set(rankReserveSpent, spent)
 	if d.free < d.reserve {
 		m.gate.Report(rankDisk, m.reserveError(d))
-		m.freeReserve(d)
+		m.freeReserve()
 		return
 	}
-	m.reserveFreeAt = time.Now()
 	m.gate.Report(rankDisk, m.diskSpaceForCopies(d))
 	if d.free >= d.reserve+2*storedir.BallastBytes {
 		m.dir.EnsureBallast()
@@ -90,7 +88,7 @@ func (m *Manager) checkDisk() {
 		m.dir.EnsureZeros(CopyBallast, size)
 	}
 	if m.overUsed(d) {
-		m.freeOldest(d)
+		m.freeOldest()
 	}
 }
 
@@ -135,19 +133,19 @@ func (m *Manager) diskSpaceForCopies(d disk) error {
 }
 
 // freeReserve deletes the files without messages that a full disk can do without, and calls freeOldest.
-func (m *Manager) freeReserve(d disk) {
+func (m *Manager) freeReserve() {
 	m.Pause(m.deletePrepared)
 	m.dir.DeleteQuarantinedIndexes()
 	if len(m.segments.Segments()) == 1 && m.retained.Bytes() == 0 {
 		_ = m.dir.FS.Remove(m.dir.Path(CopyBallast)) // there is nothing to copy; it is usually gone already
 	}
-	m.freeOldest(d)
+	m.freeOldest()
 }
 
 // freeOldest drops the spare file and, if it may, the oldest segment. The pass deletes them afterwards.
-func (m *Manager) freeOldest(d disk) {
+func (m *Manager) freeOldest() {
 	m.segments.DropSpare()
-	if !m.keepsNewest(d) && m.RetireOldest() == nil {
+	if !m.keepsAll() && m.RetireOldest() == nil {
 		m.segments.DropSpare()
 	}
 }

@@ -80,9 +80,8 @@ type Manager struct {
 	compactor      compactor
 
 	// Only Pass uses these.
-	topicAgesAt   time.Time
-	reserveFreeAt time.Time // when the disk's reserve was last seen free
-	hookBlocked   bool      // a hook keeps expired segments
+	topicAgesAt time.Time
+	hookBlocked bool // a hook keeps expired segments
 
 	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
 	shortage        atomic.Int64
@@ -105,7 +104,6 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		hooks:          hooks{log: log},
 		compactor:      compactor{tally: tally{log: log, queues: queues}},
 		gate:           commitlog.Gate{Logger: dir.Logger},
-		reserveFreeAt:  time.Now(),
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
 	}

@@ -3,7 +3,6 @@ package retention
 import (
 	"errors"
 	"math/bits"
-	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -12,12 +11,8 @@ import (
 // Space is freed one segment at a time, and never from the active one. So a segment must be small
 // beside the disk and the size limit. This file sets the quota at which segments end.
 
-const (
-	// minQuota is the smallest quota that a lack of disk space leads to.
-	minQuota = 256 << 10
-	// newestGrace is how long a broker's disk must stay full before its newest messages are deleted.
-	newestGrace = time.Minute
-)
+// minQuota is the smallest quota that a lack of disk space leads to.
+const minQuota = 256 << 10
 
 // shortSegments reports whether segments end before their files do.
 func (m *Manager) shortSegments() bool { return m.segments.Quota() < m.segments.Size() }
@@ -84,7 +79,7 @@ func (m *Manager) freeAhead(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	cursors := m.queues.Cursors()
-	for m.deletePrepared(); lacking() && !m.onlyNewestLeft(); m.deletePrepared() {
+	for m.deletePrepared(); lacking() && !m.keepsAll(); m.deletePrepared() {
 		err := m.retireOldest()
 		// Only saved cursors count. A save that fails for lack of space asks for the next pass at once.
 		if err != nil && cursors.Unsaved() > 0 && !cursors.DiskFull() && cursors.Save() == nil {
@@ -96,15 +91,16 @@ func (m *Manager) freeAhead(n int64) {
 	}
 }
 
-// onlyNewestLeft reports whether a broker's oldest segment may have all its messages, including those
-// stored a moment ago: it may just have been ended early.
-func (m *Manager) onlyNewestLeft() bool {
-	return !m.o.KeepUnread && m.shortSegments() && len(m.segments.Segments()) == 2
-}
-
-// keepsNewest reports whether a broker keeps its newest messages on a disk that is too full. It does
-// unless the disk has been below its reserve for newestGrace, and deleting them restores the reserve.
-func (m *Manager) keepsNewest(d disk) bool {
-	helps := d.free < d.reserve && d.free+m.segments.Segments()[0].Allocated() >= d.reserve
-	return m.onlyNewestLeft() && (!helps || time.Since(m.reserveFreeAt) < newestGrace)
+// keepsAll reports whether a broker rejects appends on a full disk rather than delete anything. It
+// does while its messages fit into one segment of the configured size: nothing tells whether they
+// have been consumed, and short segments must not cost messages that a whole one would keep.
+func (m *Manager) keepsAll() bool {
+	if m.o.KeepUnread || !m.shortSegments() {
+		return false
+	}
+	var stored int64
+	for _, seg := range m.segments.Segments() {
+		stored += seg.Allocated()
+	}
+	return stored <= min(m.log.WantedSegmentBytes(), m.segments.Size())
 }
