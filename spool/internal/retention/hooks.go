@@ -5,13 +5,15 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
 // A Hook is asked before the records before a log offset are deleted. An error keeps them. See spool.Holder.
 type Hook func(before int64) error
 
 type hooks struct {
-	log *commitlog.Log
+	log    *commitlog.Log
+	queues *consumequeue.Store
 
 	mu  sync.Mutex
 	all []Hook // replaced, never modified
@@ -36,6 +38,7 @@ func (m *Manager) AddHook(hook Hook) {
 // copiesEnd is fixed when the hooks first agree. Later copies replace other records, so the periodic
 // flush has usually passed copiesEnd by the time of the deletion, and one flush serves many segments.
 func (h *hooks) ask(before int64) (copiesEnd int64, first error) {
+	dispatched := h.queues.Dispatched()
 	h.mu.Lock()
 	all := h.all
 	h.mu.Unlock()
@@ -49,6 +52,8 @@ func (h *hooks) ask(before int64) (copiesEnd int64, first error) {
 	switch {
 	case first != nil && before <= h.released || len(all) != len(h.all):
 		h.released = 0
+		return h.log.ReservedEnd(), first
+	case before > dispatched: // the hooks cannot know all of these records yet
 		return h.log.ReservedEnd(), first
 	case first == nil && before > h.released:
 		h.released, h.copiesEnd = before, h.log.ReservedEnd()

@@ -150,3 +150,14 @@ func TestCopiesAfterAnObjectionAreFlushedBeforeTheDeletion(t *testing.T) {
 		t.Error("the segment was deleted before the copy was flushed")
 	}
 }
+
+// Hooks learn of their records from the queues, so their consent says nothing about records that are not dispatched yet.
+func TestCopyOfARecordDispatchedAfterTheConsentIsFlushedBeforeTheDeletion(t *testing.T) {
+	f := open(t, Options{Policy: Policy{MaxAge: time.Hour}})
+	f.AddHook(func(int64) error { return nil })
+	f.fill("timers", 2)
+	logtest.Must(t, errors.Join(f.hooks.object(logtest.SegmentBytes), f.CatchUp()))
+	if logtest.Must(t, errors.Join(f.put("delivered", commitlog.OneSegment), f.RetireOldest())); f.log.Flushed() != f.log.End() {
+		t.Error("the segment was deleted before the copy was flushed")
+	}
+}

@@ -101,7 +101,7 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		o: o, dir: dir, logger: dir.Logger, log: log, segments: log.Segments(), retained: log.Retained(),
 		queues: queues, checkpoints: checkpoints,
 		clock:          newClock(dir.Now(), queues.LastStoreTime(), o.MaxAge),
-		hooks:          hooks{log: log},
+		hooks:          hooks{log: log, queues: queues},
 		compactor:      compactor{tally: tally{log: log, queues: queues}},
 		gate:           commitlog.Gate{Logger: dir.Logger},
 		runNow:         make(chan chan<- struct{}),
