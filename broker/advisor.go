@@ -20,10 +20,17 @@ func (a *advisor) next(group *groups.Group, records *spool.Records) int64 {
 	if a == nil {
 		return 0
 	}
-	if at := firstOffset(records); at >= 0 && a.spool.Durable()-at > a.nearEnd {
+	if at := firstOffset(records); at >= 0 && !withinEnd(a.spool, at, a.nearEnd) {
 		return group.WhichBrokerWhenConsumeSlowly
 	}
 	return group.BrokerID
+}
+
+// withinEnd reports whether fewer than limit bytes of records follow a log offset. The difference of
+// two offsets is only an upper bound, because segments may end early.
+func withinEnd(sp *spool.Spool, offset, limit int64) bool {
+	end := sp.Durable()
+	return end-offset < limit || sp.RecordBytes(offset, end) < limit
 }
 
 // firstOffset is where the first record is in the log, -1 when there is none.

@@ -77,7 +77,7 @@ func (p *positions) atHand(queue *spool.Queue) bool {
 		return false
 	}
 	first := firstOffset(&records)
-	return first >= 0 && p.spool.Durable()-first < p.nearEnd
+	return first >= 0 && withinEnd(p.spool, first, p.nearEnd)
 }
 
 // commit answers 15.

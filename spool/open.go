@@ -51,7 +51,6 @@ func (s *Spool) open() (err error) {
 	limits := o.retentionOptions()
 	limits.TrimDerived = s.checkpoints.trimDerived
 	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, limits)
-	s.endAtOpen = recovered.End
 	s.dir.SaveLosses()
 	if st.Truncation != nil {
 		err = s.completeTruncation()

@@ -25,8 +25,7 @@ type Spool struct {
 	retention   *retention.Manager
 	checkpoints *checkpointer
 
-	lastRun   storedir.LastRun
-	endAtOpen int64
+	lastRun storedir.LastRun
 
 	// life is read-locked by calls that change files, so that none runs after the directory is unlocked.
 	life  sync.RWMutex

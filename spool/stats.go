@@ -72,6 +72,7 @@ func (s *Spool) Stats() Stats {
 		LostByCursors:    queues.LostByCursors,
 		Retired:          retention.Retired,
 		WrittenBytes:     s.dir.Written(),
+		AppendedBytes:    log.Appended,
 		CopiedBytes:      retention.CopiedBytes,
 		IndexBehind:      index.Behind,
 		IndexEntries:     index.Entries,
@@ -79,7 +80,6 @@ func (s *Spool) Stats() Stats {
 		Busy:             log.Busy,
 		Refusing:         s.Writable(),
 	}
-	st.AppendedBytes = st.MaxOffset - s.endAtOpen
 	st.DispatchBehind = max(0, s.log.Committed()-st.DispatchedOffset)
 	st.Losses, st.LostBytes = s.dir.LossTotals()
 	if free, total, err := s.dir.Space(); err == nil {

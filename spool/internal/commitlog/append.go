@@ -263,6 +263,7 @@ func (l *Log) erase(written int) {
 }
 
 func (l *Log) setEnd(end int64) {
+	l.appended.Add(end - max(l.writer.end, l.writer.segment.Base()))
 	l.writer.end = end
 	l.end.store(end)
 }

@@ -104,7 +104,7 @@ type Log struct {
 	faults     faultLog
 	prefetched prefetchedChunks
 
-	damagedBytes, unreadable atomic.Int64
+	appended, damagedBytes, unreadable atomic.Int64
 }
 
 // Open opens the log's files, and finishes erasing them if st has a truncation in progress.
@@ -202,6 +202,7 @@ func (l *Log) crcSpan() record.Span { return record.Span{From: l.crcFrom, To: ma
 
 // Stats are the log's counters since Open.
 type Stats struct {
+	Appended     int64         // bytes of records
 	DamagedBytes int64         // found by recovery
 	Unreadable   int64         // failed reads of records
 	Busy         time.Duration // age of the running write or flush, or 0
@@ -209,5 +210,5 @@ type Stats struct {
 
 // Stats returns the log's counters.
 func (l *Log) Stats() Stats {
-	return Stats{DamagedBytes: l.damagedBytes.Load(), Unreadable: l.unreadable.Load(), Busy: l.stall.busy()}
+	return Stats{Appended: l.appended.Load(), DamagedBytes: l.damagedBytes.Load(), Unreadable: l.unreadable.Load(), Busy: l.stall.busy()}
 }

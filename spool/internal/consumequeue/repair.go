@@ -92,9 +92,13 @@ func (s *Store) findRecord(q *Queue, at, from, to int64) (e Entry, found bool) {
 		}
 	}
 	from, left = max(from, s.log.Base()), repairBytes
-	for limit := min(to, from+repairBytes); !found && left > 0 && from < limit; {
+	skip := func(d commitlog.Damage) error {
+		left -= int(d.To - d.From)
+		return nil
+	}
+	for !found && left > 0 && from < to { // not bounded by offsets, because segments may end early
 		var err error
-		if from, err = s.log.Scan(from, to, commitlog.Visitor{Verify: true, Record: visit}); err != nil {
+		if from, err = s.log.Scan(from, to, commitlog.Visitor{Verify: true, Record: visit, Damage: skip}); err != nil {
 			break
 		}
 	}
