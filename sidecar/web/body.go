@@ -58,7 +58,19 @@ func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte
 	}
 	b.spare.Release()
 	err := b.fillWatched(http.NewResponseController(w), in, longest+1)
+	if err == nil && len(b.text) < longest/2 {
+		b.shrink()
+	}
 	return b.text, err
+}
+
+// shrink moves the text into a buffer of its own size, and gives back the rest of the lease.
+func (b *body) shrink() {
+	smaller := b.budget.Buffer(len(b.text))
+	n := copy(smaller.Bytes, b.text)
+	b.budget.Recycle(b.buffer)
+	b.buffer, b.text = smaller, smaller.Bytes[:n:n]
+	b.input.Shrink(len(smaller.Bytes))
 }
 
 // fillWatched is fill for a leased buffer that the rest of the body fits into.

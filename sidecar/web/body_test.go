@@ -95,3 +95,15 @@ func TestStalledUploadYieldsItsMemory(t *testing.T) {
 		}
 	})
 }
+
+// The request keeps its lease while it waits for a full stream or for an upstream.
+func TestBodyOfUnknownLengthKeepsOnlyWhatItNeeds(t *testing.T) {
+	budget, want := membudget.New(membudget.Default), strings.Repeat("0123456", 100_000)
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader(want))
+	r.ContentLength = -1
+	b := newBody(budget)
+	defer b.release()
+	if text, err := b.read(httptest.NewRecorder(), r, 16<<20); err != nil || string(text) != want || budget.Used() > 1<<20 {
+		t.Errorf("read %d of %d bytes, leased %d: %v", len(text), len(want), budget.Used(), err)
+	}
+}
