@@ -45,6 +45,8 @@ type Conn struct {
 	stopAsked     atomic.Bool
 	lastWrite     atomic.Int64  // endpoint time
 	writeDeadline time.Duration // endpoint time, of whoever writes
+	written       atomic.Int64  // bytes that the socket has accepted
+	sizedTurn     chan struct{} // holds a token while WriteSized has or waits for a lease; nil on a client
 
 	// The rest belongs to the reader.
 	in       frameBuffer
@@ -71,7 +73,7 @@ func newConn(ep *endpoint, nc net.Conn) *Conn {
 	c.staging = ep.budget.Lease(membudget.Staging)
 	c.w = Writer{c: c, spare: ep.budget.Lease(membudget.Spare), lease: ep.budget.Lease(membudget.Output)}
 	if c.out.limit = queueMax; ep.budget != nil {
-		c.out.limit = serverQueueMax
+		c.out.limit, c.sizedTurn = serverQueueMax, make(chan struct{}, 1)
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ep.ctx)
 	c.open, c.endOpen = context.WithCancel(context.Background())

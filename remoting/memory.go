@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -155,6 +156,9 @@ func (c *Conn) WriteSized(size int, appendFrames func(dst []byte) []byte) error 
 	if size <= membudget.Allowance || c.ep.budget == nil {
 		return c.Write(appendFrames)
 	}
+	// Only one can be written at a time. Memory for the others would make the peer keep itself waiting.
+	c.sizedTurn <- struct{}{}
+	defer func() { <-c.sizedTurn }()
 	if err := c.out.cause(); err != nil {
 		return err
 	}
@@ -178,9 +182,12 @@ func (c *Conn) replyLarge(frame *protocol.Command) (err error) {
 	return errors.Join(err, writeErr)
 }
 
-// writeInTurn writes p without copying it into the queue. It waits for the write in progress, and
+// delivered estimates the bytes that the peer has received.
+func (c *Conn) delivered() int64 { return c.written.Load() - rawsocket.Unsent(c.raw) }
+
+// writeInTurn writes p in chunks, without copying it into the queue. It waits for the write in progress, and
 // keeps the order by writing the queue first.
-func (c *Conn) writeInTurn(p []byte, watchdog *membudget.Watchdog) error {
+func (c *Conn) writeInTurn(p []byte, chunk int) error {
 	o := &c.out
 	o.mu.Lock()
 	if o.writing && o.err == nil {
@@ -201,15 +208,10 @@ func (c *Conn) writeInTurn(p []byte, watchdog *membudget.Watchdog) error {
 	if !c.writeTaken(queued) {
 		return o.cause()
 	}
-	chunk := writeChunk
-	if watchdog != nil {
-		chunk = watchedChunk
-	}
 	for part := range slices.Chunk(p, chunk) {
 		if !c.writeTaken(part) {
 			return o.cause()
 		}
-		watchdog.Progress(len(part))
 	}
 	c.finishWriting(queued)
 	return nil

@@ -2,6 +2,8 @@ package remoting
 
 import (
 	"bytes"
+	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -299,5 +301,49 @@ func TestStopEndsWaitsForMemory(t *testing.T) {
 		if got := staged.next(); got.Code == 0 || budget.Used() != 36*mib {
 			t.Errorf("code %d, and %+v", got.Code, budget.Usage())
 		}
+	})
+}
+
+// A pacedReader takes 10 KiB at a time.
+type pacedReader struct {
+	io.Reader
+	pause time.Duration
+}
+
+func (r pacedReader) Read(p []byte) (int, error) {
+	time.Sleep(r.pause)
+	return r.Reader.Read(p[:min(len(p), 10<<10)])
+}
+
+func wantResponsesAtPace(t *testing.T, p *peer, n int, pause time.Duration) {
+	t.Helper()
+	_ = p.SetDeadline(time.Time{})
+	p.r.Reset(pacedReader{p.Conn, pause})
+	for i := range n {
+		if _, err := p.read(); err != nil {
+			t.Fatalf("response %d of %d: %v", i+1, n, err)
+		}
+	}
+}
+
+// The responses of one connection exceed the output share, as when many of its pops end at once.
+func TestPeerIsNotEvictedByItsOwnResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := budgetServer(t, ServerOptions{})
+		p := sendFromMany(t, s, 1, slices.Repeat([][]byte{sized(codeEcho, 1, 0, 2*mib)}, 6)...)[0]
+		wantResponsesAtPace(t, p, 6, 100*time.Millisecond)
+	})
+}
+
+func TestResponseBehindAMovingOneIsNotStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := budgetServer(t, ServerOptions{})
+		p := sendFromMany(t, s, 1, sized(codeEcho, 1, 0, 4*mib))[0]
+		p.send(sized(codeOther, 2, 4*mib, 0))
+		synctest.Wait()
+		other := sendFromMany(t, s, 1, sized(codeOther, 1, 4*mib, 0))[0]
+		wantWaiting(t, s, membudget.Output)
+		wantResponsesAtPace(t, p, 2, 10*time.Millisecond)
+		wantResponsesAtPace(t, other, 1, 0)
 	})
 }

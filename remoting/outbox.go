@@ -302,6 +302,7 @@ func (c *Conn) writeOut(p []byte) (n int, err error) {
 		}
 		m, err := c.stream.Write(p[n:min(n+writeChunk, len(p))])
 		n += m
+		c.written.Add(int64(m))
 		if err != nil {
 			if isTimeout(err) {
 				err = fmt.Errorf("%w for %v", errWriteStuck, c.ep.writeTimeout)

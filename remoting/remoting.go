@@ -113,11 +113,10 @@ func (w *Writer) send() error {
 	case w.c.ep.budget == nil || len(w.Buf) <= membudget.Allowance && w.lease.Size() == 0:
 		return w.c.sendBytes(w.Buf)
 	case w.lease.Size() == 0:
-		return w.c.writeInTurn(w.Buf, nil)
+		return w.c.writeInTurn(w.Buf, writeChunk)
 	}
-	watchdog := w.lease.Watch(w.c.fail)
-	defer watchdog.Stop()
-	return w.c.writeInTurn(w.Buf, watchdog)
+	defer w.lease.WatchOutput(w.c.fail, w.c.delivered).Stop()
+	return w.c.writeInTurn(w.Buf, watchedChunk)
 }
 
 // Defaults of the options, after Apache's where it has them.

@@ -217,6 +217,25 @@ func TestWatchdog(t *testing.T) {
 	}
 }
 
+// At 100 kbit/s no write completes for many seconds, while the send buffer drains and is refilled.
+func TestWatchdogFollowsTheSendBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const bytesPerSecond, moving = 12_500, time.Minute
+		b, began, evicted := WithInput(4*mib), time.Now(), make(chan time.Duration)
+		l := hold(t, b, mib)
+		w := l.WatchOutput(func(error) { evicted <- time.Since(began) }, func() int64 {
+			return 100_000 - int64(min(time.Since(began), moving).Seconds()*bytesPerSecond)%64_000
+		})
+		waiter := enqueue(t.Context(), b, 4*mib)
+		if after := <-evicted; after != moving+StallTimeout {
+			t.Errorf("evicted after %v", after)
+		}
+		w.Stop()
+		l.Release()
+		(<-waiter).Release()
+	})
+}
+
 func TestRecycledBufferIsReusedButNotKeptAlive(t *testing.T) {
 	b := New(Default)
 	buf := b.Buffer(100_000)

@@ -32,16 +32,24 @@ type Watchdog struct {
 	mu                sync.Mutex
 	timer             *time.Timer // nil once stopped
 	stalled, blocking time.Duration
-	slow              bool // the lease is counted in share.slow
+	position          func() int64 // may be nil; see WatchOutput
+	polled            bool
+	last              int64 // result of position
+	slow              bool  // the lease is counted in share.slow
 }
 
 // Watch starts a Watchdog for one transfer. It calls evict with ErrEvicted at most once, on
 // another goroutine; evict must make the transfer fail and must not wait for it.
-func (l *Lease) Watch(evict func(error)) *Watchdog {
+func (l *Lease) Watch(evict func(error)) *Watchdog { return l.WatchOutput(evict, nil) }
+
+// WatchOutput is Watch for a response. It also polls position, on another goroutine, and counts every
+// change as that many bytes of progress. Completed writes alone would make a slow peer look stalled:
+// a write may wait behind others, and the kernel resumes it only once much of its buffer is free.
+func (l *Lease) WatchOutput(evict func(error), position func() int64) *Watchdog {
 	if l.share == nil || l.Size() == 0 {
 		return nil
 	}
-	w := &Watchdog{lease: *l, evict: evict}
+	w := &Watchdog{lease: *l, evict: evict, position: position}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.timer = time.AfterFunc(checkInterval, w.check)
@@ -118,6 +126,7 @@ func (w *Watchdog) check() {
 	if w.timer == nil {
 		return
 	}
+	w.poll()
 	if w.stalled += checkInterval; w.bytes.Load() >= minProgress {
 		w.bytes.Store(0)
 		w.stalled = 0
@@ -129,6 +138,17 @@ func (w *Watchdog) check() {
 	w.timer = nil
 	w.lease.share.evictions.Add(1)
 	w.evict(ErrEvicted)
+}
+
+func (w *Watchdog) poll() {
+	if w.position == nil {
+		return
+	}
+	now := w.position()
+	if w.polled {
+		w.bytes.Add(max(now-w.last, w.last-now))
+	}
+	w.last, w.polled = now, true
 }
 
 func (w *Watchdog) mayContinue() bool {

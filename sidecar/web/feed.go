@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -30,6 +31,7 @@ const (
 type feed struct {
 	*Door
 	w            http.ResponseWriter
+	conn         net.Conn
 	client       ingest.Client
 	topic, group string
 	autoCommit   bool
@@ -40,7 +42,7 @@ type feed struct {
 }
 
 func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
-	f := &feed{Door: d, w: w, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
+	f := &feed{Door: d, w: w, conn: visitorOf(r).conn, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
 	defer f.release()
 	from, err := f.readQuery(r)
 	if err != nil {
@@ -140,7 +142,8 @@ func (f *feed) reserve(ctx context.Context, size int) error {
 		return err
 	}
 	bePatient(f.w)
-	f.watchdog = f.memory.Watch(func(error) { _ = http.NewResponseController(f.w).SetWriteDeadline(time.Now()) })
+	f.watchdog = f.memory.WatchOutput(func(error) { _ = http.NewResponseController(f.w).SetWriteDeadline(time.Now()) },
+		func() int64 { return rawsocket.Unsent(f.conn) })
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 type visitor struct {
 	ingest.Client
 	near bool // on this host
+	conn net.Conn
 }
 
 type visitorKey struct{}
@@ -21,7 +22,7 @@ type visitorKey struct{}
 // withVisitor is for http.Server.ConnContext.
 func withVisitor(ctx context.Context, conn net.Conn) context.Context {
 	c := ingest.ClientOf(conn)
-	return context.WithValue(ctx, visitorKey{}, visitor{c, access.IsNear(c.Addr.Addr(), sockets.AddrPort(conn.LocalAddr()).Addr())})
+	return context.WithValue(ctx, visitorKey{}, visitor{c, access.IsNear(c.Addr.Addr(), sockets.AddrPort(conn.LocalAddr()).Addr()), conn})
 }
 
 func visitorOf(r *http.Request) visitor {
