@@ -18,13 +18,14 @@ const minQuota = 256 << 10
 func (m *Manager) shortSegments() bool { return m.segments.Quota() < m.segments.Size() }
 
 // updateQuota sets the quota to the configured segment size. If fewer than four such segments fit
-// into the disk space available to the log, the quota is at most an eighth of that space.
+// into the disk space available to the log, the quota is at most a sixteenth of that space: the disk is
+// checked before each segment, and a fast producer must not use up the reserve within one.
 func (m *Manager) updateQuota() {
 	quota := min(m.log.WantedSegmentBytes(), m.segments.Size())
 	if free, total, err := m.dir.Space(); err == nil {
 		if space := m.segments.Usage().Allocated + free - m.reserveFor(free, total, 0); space < 4*quota {
 			// A power of two does not follow every small change of the free space.
-			quota = min(quota, 1<<(bits.Len64(uint64(max(space/8, minQuota)))-1))
+			quota = min(quota, 1<<(bits.Len64(uint64(max(space/16, minQuota)))-1))
 		}
 	}
 	m.segments.SetQuota(quota)
