@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // shortSegmentStore returns a store whose files have 128 MiB and whose segments end after 16 KiB, with
@@ -35,5 +36,35 @@ func TestAppendedBytesLeaveOutTheRestOfShortSegments(t *testing.T) {
 	s, _ := shortSegmentStore(t)
 	if got, want := s.Stats().AppendedBytes, s.Queue("keyed", 0).Tail().Bytes; got != want {
 		t.Errorf("%d bytes appended, but the records have %d", got, want)
+	}
+}
+
+// fullFilesFS reports each new file as fully allocated.
+type fullFilesFS struct{ segment.FS }
+
+type fullFile struct{ segment.File }
+
+func (d fullFilesFS) Create(name string) (segment.File, error) {
+	f, err := d.FS.Create(name)
+	if err != nil {
+		return nil, err
+	}
+	return fullFile{f}, nil
+}
+
+func (f fullFile) Allocated() (int64, error) { return f.Size() }
+
+// After a restart, retention's first pass runs before the log has created a file.
+func TestRestartEndsNoSegmentWithoutSparseFiles(t *testing.T) {
+	o := testOptions(t, t.TempDir())
+	o.FS, o.SegmentBytes = fullFilesFS{o.FS}, 1<<20
+	s := mustOpen(t, o)
+	appendKeyed(t, s, 0, 300)
+	end := s.log.End()
+	shutDown(t, s, true)
+	o.SegmentBytes = 16 << 10
+	s = openRole(t, o, Standalone)
+	if s.retention.Pass(t.Context()); s.log.End() != end {
+		t.Errorf("the log's end moved from %d to %d", end, s.log.End())
 	}
 }

@@ -20,7 +20,8 @@ func (l *Log) EndSegmentIf(due func(active *segment.Segment) bool) (err error) {
 		if l.o.Role == Follower || l.gate.Err() != nil || !due(l.writer.segment) {
 			return
 		}
-		if _, err = l.segments.Prepare(false); err == nil {
+		// Only a new file shows that the file system has no sparse files, which cancels the quota.
+		if _, err = l.segments.Prepare(false); err == nil && due(l.writer.segment) {
 			err = l.endSegment()
 			l.notifyAppended()
 		}
