@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/wake"
@@ -20,6 +21,7 @@ const lazyFlushDelay = 2 * time.Millisecond
 // flushes everything written so far, for all waiters.
 type flusher struct {
 	appended wake.Signal
+	count    atomic.Int64 // of successful flushes
 
 	mu      sync.Mutex
 	running bool
@@ -123,6 +125,7 @@ func (l *Log) syncSegments() error {
 		f.oldest = next
 	}
 	f.rewrite = record.Span{}
+	f.count.Add(1)
 	l.flushed.Store(end)
 	l.checkpoint.MarkFlushed(end)
 	l.committedSignal.Notify()

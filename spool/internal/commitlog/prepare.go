@@ -11,15 +11,16 @@ import (
 
 // Segments are filled with zeros ahead of the appends, bypassing the page cache, so that a flush has
 // no metadata to journal. This writes every block twice. It pays only under synchronous flush and
-// while the log grows slowly; under load it would cost a third of the throughput.
+// while flushes are small; under a bulk load it would cost a third of the throughput.
 const (
 	fillWindow     = 16 << 20 // bytes filled ahead of the appends
-	maxFillRate    = 16 << 20 // bytes appended per second above which filling stops
+	maxFillRate    = 16 << 20 // bytes appended per second above which filling stops,
+	maxFilledFlush = 64 << 10 // unless the average flush has at most this many bytes
 	rateInterval   = 100 * time.Millisecond
 	prepareBackoff = time.Second
 )
 
-// An appendRate measures how fast the log grows. One goroutine uses it.
+// An appendRate measures how fast the log, or its count of flushes, grows. One goroutine uses it.
 type appendRate struct {
 	at   time.Time
 	end  int64
@@ -35,6 +36,11 @@ func (r *appendRate) measure(now time.Time, end int64) float64 {
 	return r.last
 }
 
+// fillingPays reports whether cheaper flushes outweigh the second write. Both arguments are per second.
+func fillingPays(bytes, flushes float64) bool {
+	return bytes <= max(maxFillRate, flushes*maxFilledFlush)
+}
+
 // NotifyPreparer makes RunPrepare check at once whether the next segment can be prepared.
 func (l *Log) NotifyPreparer() { l.prepareSignal.Notify() }
 
@@ -43,10 +49,12 @@ func (l *Log) RunPrepare(ctx context.Context) {
 	ticker := time.NewTicker(rateInterval)
 	defer ticker.Stop()
 	rate := appendRate{at: time.Now(), end: l.End()}
+	flushRate := appendRate{at: rate.at, end: l.flusher.count.Load()}
 	for failing := false; ctx.Err() == nil; {
-		slow := rate.measure(time.Now(), l.End()) <= maxFillRate
+		now := time.Now()
+		pays := fillingPays(rate.measure(now, l.End()), flushRate.measure(now, l.flusher.count.Load()))
 		filled, err := false, l.PrepareNext()
-		if err == nil && slow {
+		if err == nil && pays {
 			filled, err = l.FillStep()
 		}
 		if err != nil {

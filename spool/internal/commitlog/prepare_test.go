@@ -30,3 +30,14 @@ func TestAppendRate(t *testing.T) {
 		t.Error("an idle log is fast")
 	}
 }
+
+func TestFillingPaysForSlowLogsAndSmallFlushes(t *testing.T) {
+	for _, c := range []struct {
+		bytes, flushes float64
+		want           bool
+	}{{0, 0, true}, {10 << 20, 1, true}, {60 << 20, 2000, true}, {60 << 20, 200, false}, {500 << 20, 1000, false}} {
+		if got := fillingPays(c.bytes, c.flushes); got != c.want {
+			t.Errorf("%.0f bytes and %.0f flushes per second: %v", c.bytes, c.flushes, got)
+		}
+	}
+}
