@@ -58,7 +58,10 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 		})
 	}
 	// An idle process would keep the garbage of recovery and of its first saves for minutes.
-	defer time.AfterFunc(time.Second, debug.FreeOSMemory).Stop()
+	defer time.AfterFunc(time.Second, func() {
+		debug.FreeOSMemory()
+		unmapStartPages()
+	}).Stop()
 	systemd.send(daemon.SdNotifyReady)
 	ready(n)
 	return n.Run(ctx)

@@ -154,7 +154,7 @@ func rewriteRange(seg *segment.Segment, from, to int64) error {
 // so a later successful sync would prove nothing.
 func (l *Log) breakDown(err error) {
 	err = fmt.Errorf("%w: %w", ErrBroken, err)
-	if l.gate.Set(rankBroken, err) == nil {
+	if l.gate.swap(rankBroken, err) == nil {
 		l.fail(err)
 		l.logger.Error("flush failed, no more messages are taken", "durable", l.Flushed(), "err", err)
 	}

@@ -47,8 +47,10 @@ func (g *Gate) Reason(rank int) error {
 	return g.reasons[rank]
 }
 
-// Set sets a reason, or clears it if err is nil, and returns the previous one.
-func (g *Gate) Set(rank int, err error) (previous error) {
+// Set sets a reason, or clears it if err is nil.
+func (g *Gate) Set(rank int, err error) { _ = g.swap(rank, err) }
+
+func (g *Gate) swap(rank int, err error) (previous error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	previous, g.reasons[rank] = g.reasons[rank], err
@@ -65,7 +67,7 @@ func (g *Gate) Set(rank int, err error) (previous error) {
 
 // Report is Set, and logs when the reason appears or disappears.
 func (g *Gate) Report(rank int, err error) {
-	switch previous := g.Set(rank, err); {
+	switch previous := g.swap(rank, err); {
 	case previous == nil && err != nil:
 		g.Logger.Warn("no more messages are taken", "err", err)
 	case previous != nil && err == nil:

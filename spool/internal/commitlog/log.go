@@ -132,7 +132,7 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 
 // StopAppends rejects all further appends and waits for the running one.
 func (l *Log) StopAppends() {
-	_ = l.gate.Set(rankClosed, ErrClosed)
+	l.gate.Set(rankClosed, ErrClosed)
 	l.PauseAppends(func() {})
 }
 
@@ -145,7 +145,7 @@ func (l *Log) PauseAppends(f func()) {
 
 // Close fails all waiters and closes the files without flushing them.
 func (l *Log) Close() error {
-	_ = l.gate.Set(rankClosed, ErrClosed)
+	l.gate.Set(rankClosed, ErrClosed)
 	l.fail(ErrClosed)
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()

@@ -74,7 +74,7 @@ func (m *Manager) checkDisk() {
 	if d.free < d.reserve/2 {
 		spent = fmt.Errorf("%w: %d bytes free on the disk of %s", commitlog.ErrFull, d.free, m.dir.Root)
 	}
-	_ = m.gate.Set(rankReserveSpent, spent)
+	m.gate.Set(rankReserveSpent, spent)
 	if d.free < d.reserve {
 		m.gate.Report(rankDisk, m.reserveError(d))
 		m.freeReserve()
