@@ -6,6 +6,7 @@
 //
 // Two rules exclude deadlock. A goroutine waits for a share only while it holds nothing of that
 // share or of a later one. A request that is larger than its share gets the share to itself.
+// Lease.Grow is the exception to the first rule, and has its own way out.
 // A holder that depends on a peer must run a Watchdog, so that a stalled peer cannot keep memory
 // that others wait for.
 package membudget

@@ -68,19 +68,26 @@ func (l *Lease) Scarce() bool {
 // Acquire releases what the lease holds and then waits in turn for size bytes. It fails only if it
 // has to wait and ctx ends. The caller must hold nothing else of this share or of a later one.
 func (l *Lease) Acquire(ctx context.Context, size int) error {
-	if l.Release(); l.TryGrow(size) {
+	l.Release()
+	return l.Grow(ctx, size)
+}
+
+// Grow adds size bytes, for a request whose length is not known in advance. It keeps what the lease
+// holds while it waits, and goes before requests that hold less. If all holders wait, the largest
+// exceeds the limit. A lease that will grow again must start above the size of a small request.
+func (l *Lease) Grow(ctx context.Context, size int) error {
+	if l.TryGrow(size) {
 		return nil
 	}
 	s := l.share
 	p, held := &s.main, &l.main
-	if size <= smallRequest {
+	if l.Size()+size <= smallRequest {
 		p, held = &s.reserve, &l.reserve
 	}
 	s.mu.Lock()
 	s.waits++
-	w := &waiter{size: int64(size), ticket: s.waits, granted: make(chan struct{})}
-	p.queue = append(p.queue, w)
-	p.grant()
+	w := &waiter{size: int64(size), held: *held, ticket: s.waits, granted: make(chan struct{})}
+	p.enqueue(w)
 	s.mu.Unlock()
 	select {
 	case <-w.granted:
@@ -90,7 +97,7 @@ func (l *Lease) Acquire(ctx context.Context, size int) error {
 		s.mu.Unlock()
 		return context.Cause(ctx)
 	}
-	if *held = w.size; w.size > max(s.main.limit, Default/4) {
+	if *held += w.size; *held > max(s.main.limit, Default/4) {
 		// The collector runs beside the program, too late for an allocation of this size: the
 		// garbage of the previous holder would still be resident.
 		runtime.GC()

@@ -1,16 +1,21 @@
 package membudget
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // A pool is a first-in, first-out semaphore of bytes. The lock of its share guards it.
 type pool struct {
 	limit, used int64
+	parked      int64 // the part of used that waiters hold
 	queue       []*waiter
 }
 
 type waiter struct {
 	size    int64
 	ticket  int64 // rises with the time of arrival
+	held    int64 // bytes of the pool that the waiter keeps meanwhile; see Lease.Grow
 	granted chan struct{}
 }
 
@@ -23,14 +28,26 @@ func (p *pool) tryTake(size int64) bool {
 	return true
 }
 
-// grant serves waiters in order. One that exceeds the limit is served once the pool is empty.
+// enqueue adds w behind the waiters that hold as much or more. The largest holder thus stays first
+// each time it grows, and no second one exceeds the limit beside it.
+func (p *pool) enqueue(w *waiter) {
+	i := len(p.queue)
+	for i > 0 && p.queue[i-1].held < w.held {
+		i--
+	}
+	p.queue = slices.Insert(p.queue, i, w)
+	p.parked += w.held
+	p.grant()
+}
+
+// grant serves waiters in order. One that exceeds the limit is served once only waiters hold bytes.
 func (p *pool) grant() {
 	for len(p.queue) > 0 {
 		w := p.queue[0]
-		if p.used > 0 && p.used+w.size > p.limit {
+		if p.used > p.parked && p.used+w.size > p.limit {
 			return
 		}
-		p.used += w.size
+		p.used, p.parked = p.used+w.size, p.parked-w.held
 		p.queue[0], p.queue = nil, p.queue[1:]
 		close(w.granted)
 	}
@@ -40,14 +57,15 @@ func (p *pool) grant() {
 func (p *pool) cancel(w *waiter) {
 	if i := slices.Index(p.queue, w); i >= 0 {
 		p.queue = slices.Delete(p.queue, i, i+1)
+		p.parked -= w.held
 	} else {
 		p.used -= w.size
 	}
 	p.grant()
 }
 
-// newestFirst reorders the present waiters.
+// newestFirst reorders the present waiters. Those that hold bytes stay ahead.
 func (p *pool) newestFirst() {
-	slices.SortFunc(p.queue, func(a, b *waiter) int { return int(b.ticket - a.ticket) })
+	slices.SortFunc(p.queue, func(a, b *waiter) int { return cmp.Or(cmp.Compare(b.held, a.held), cmp.Compare(b.ticket, a.ticket)) })
 	p.grant()
 }

@@ -15,6 +15,9 @@ import (
 const (
 	firstBuffer = 2 << 10   // bytes for a body of unknown length
 	maxUnleased = 256 << 10 // bytes up to which that buffer may grow in spare memory
+	// firstLease is the next size, in bytes. It doubles from there, and leaves space for the read
+	// that finds the end of a body whose length is a power of two.
+	firstLease = 576 << 10
 )
 
 var (
@@ -51,44 +54,40 @@ func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte
 			return b.text, err
 		}
 	}
-	// Requests that held a part of their memory and waited for the rest could block each other, so
-	// a body of unknown length leases the limit.
-	if err := acquire(r.Context(), &b.input, membudget.BufferSize(longest+1)); err != nil {
-		return nil, err
+	if r.ContentLength < 0 {
+		size = firstLease
 	}
-	b.spare.Release()
-	err := b.fillWatched(http.NewResponseController(w), in, longest+1)
-	if err == nil && len(b.text) < longest/2 {
-		b.shrink()
+	control, left := http.NewResponseController(w), patience
+	for ; ; size *= 2 {
+		size = membudget.BufferSize(min(size, longest+1))
+		if err := grow(r.Context(), &b.input, size-b.input.Size()); err != nil {
+			return nil, err
+		}
+		b.spare.Release()
+		began := time.Now()
+		_ = control.SetReadDeadline(began.Add(left)) // waits for memory do not count
+		if ended, err := b.fillWatched(control, in, size); ended || err != nil {
+			return b.text, err
+		}
+		if size > longest {
+			return nil, errors.New("it is longer than its Content-Length")
+		}
+		left -= time.Since(began)
 	}
-	return b.text, err
 }
 
-// shrink moves the text into a buffer of its own size, and gives back the rest of the lease.
-func (b *body) shrink() {
-	smaller := b.budget.Buffer(len(b.text))
-	n := copy(smaller.Bytes, b.text)
-	b.budget.Recycle(b.buffer)
-	b.buffer, b.text = smaller, smaller.Bytes[:n:n]
-	b.input.Shrink(len(smaller.Bytes))
-}
-
-// fillWatched is fill for a leased buffer that the rest of the body fits into.
-func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) error {
-	_ = control.SetReadDeadline(time.Now().Add(patience)) // the wait for memory does not count
+// fillWatched is fill for a leased buffer.
+func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) (ended bool, err error) {
 	evicted := false
 	watchdog := b.input.Watch(func(error) {
 		evicted = true
 		_ = control.SetReadDeadline(time.Now())
 	})
-	ended, err := b.fill(watchdog.Reader(in), size)
-	switch watchdog.Stop(); {
-	case evicted:
-		return errTooSlow
-	case err == nil && !ended:
-		return errors.New("it is longer than its Content-Length")
+	ended, err = b.fill(watchdog.Reader(in), size)
+	if watchdog.Stop(); evicted {
+		return false, errTooSlow
 	}
-	return err
+	return ended, err
 }
 
 // fill moves the text into a buffer of size bytes, and reads until that is full or the body ends.
@@ -119,7 +118,7 @@ func (b *body) stage(ctx context.Context, batch bool) error {
 	if size <= membudget.Allowance {
 		return nil
 	}
-	return acquire(ctx, &b.staging, size)
+	return grow(ctx, &b.staging, size)
 }
 
 // release gives back all memory. It may be called again.
@@ -131,14 +130,14 @@ func (b *body) release() {
 	b.staging.Release()
 }
 
-// acquire waits for size bytes, for as long as a client is expected to wait for its response.
-func acquire(ctx context.Context, lease *membudget.Lease, size int) error {
+// grow waits for size more bytes, for as long as a client is expected to wait for its response.
+func grow(ctx context.Context, lease *membudget.Lease, size int) error {
 	if lease.TryGrow(size) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if lease.Acquire(ctx, size) != nil {
+	if lease.Grow(ctx, size) != nil {
 		return errNoMemory
 	}
 	return nil

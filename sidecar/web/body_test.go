@@ -103,7 +103,71 @@ func TestBodyOfUnknownLengthKeepsOnlyWhatItNeeds(t *testing.T) {
 	r.ContentLength = -1
 	b := newBody(budget)
 	defer b.release()
-	if text, err := b.read(httptest.NewRecorder(), r, 16<<20); err != nil || string(text) != want || budget.Used() > 1<<20 {
+	if text, err := b.read(httptest.NewRecorder(), r, 16<<20); err != nil || string(text) != want || budget.Used() > 2*int64(len(want)) {
 		t.Errorf("read %d of %d bytes, leased %d: %v", len(text), len(want), budget.Used(), err)
 	}
+}
+
+// upload reads a body of unknown length from the returned pipe, and then reports its length.
+func upload(t *testing.T, budget *membudget.Budget, lengths chan<- int) *io.PipeWriter {
+	in, out := io.Pipe()
+	go func() {
+		b := newBody(budget)
+		text, err := b.read(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", in), 16<<20)
+		if err != nil {
+			t.Error(err)
+		}
+		b.release()
+		_ = in.Close()
+		lengths <- len(text)
+	}()
+	return out
+}
+
+func TestSlowUploadOfUnknownLengthDelaysNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, lengths := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{}), make(chan int)
+		out := upload(t, d.o.Budget, lengths)
+		for range 10 {
+			_, _ = out.Write(make([]byte, 400_000))
+			began := time.Now()
+			if w := post(d, strings.Repeat("x", 4<<20)); w.Code != http.StatusOK || time.Since(began) != 0 {
+				t.Errorf("beside the upload: %d after %v", w.Code, time.Since(began))
+			}
+			time.Sleep(5 * time.Second)
+		}
+		_ = out.Close()
+		if n := <-lengths; n != 4_000_000 {
+			t.Errorf("the upload has %d bytes", n)
+		}
+	})
+}
+
+// Together the uploads use up the share when each has read only a part.
+func TestGrowingUploadsAllComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const uploads, pieces, bound = 12, 10, (14 + 18) << 20 // the share and one largest body
+		budget, lengths, piece := membudget.New(membudget.Default), make(chan int), make([]byte, 1<<20)
+		for range uploads {
+			out := upload(t, budget, lengths)
+			go func() {
+				for range pieces {
+					_, _ = out.Write(piece)
+					if used := budget.Usage()[membudget.Input].Used; used > bound {
+						t.Errorf("%d bytes are leased", used)
+					}
+					time.Sleep(time.Millisecond)
+				}
+				_ = out.Close()
+			}()
+		}
+		for range uploads {
+			if n := <-lengths; n != pieces*len(piece) {
+				t.Errorf("an upload has %d bytes", n)
+			}
+		}
+		if budget.Used() != 0 {
+			t.Errorf("%d bytes stay leased", budget.Used())
+		}
+	})
 }
