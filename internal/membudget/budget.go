@@ -84,6 +84,16 @@ func WithInput(input int64) *Budget {
 	return b
 }
 
+// FitMessages raises the input share, if necessary, so that it holds two requests with a message of
+// size bytes. Slow peers may keep only half of the share, so in a smaller one a slow link could never
+// complete such a message while others wait. Call it before the budget is used. It returns b.
+func (b *Budget) FitMessages(size int) *Budget {
+	const envelope = 128 << 10 // header and properties
+	input := &b.shares[Input].main
+	input.limit = max(input.limit, 2*int64(BufferSize(size+envelope)))
+	return b
+}
+
 // CheckRequest returns an error if one request must not take size bytes even when it is alone.
 func (b *Budget) CheckRequest(size int) error {
 	if b == nil {

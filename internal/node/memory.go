@@ -35,11 +35,11 @@ type budgets struct{ core, sidecar *membudget.Budget } // core: name server and 
 // sends that wait for the sidecar to forward must not hold the memory that the broker needs to
 // receive the forwarded messages.
 func newBudgets(c *configs.Config, limit int64) budgets {
-	size := budgetSize(limit)
+	size, message := budgetSize(limit), int(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage))
 	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
-		return budgets{membudget.New(size / 2), membudget.New(size / 2)}
+		return budgets{membudget.New(size / 2).FitMessages(message), membudget.New(size / 2).FitMessages(message)}
 	}
-	one := membudget.New(size)
+	one := membudget.New(size).FitMessages(message)
 	return budgets{one, one}
 }
 

@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -124,6 +126,31 @@ func TestBudgetFollowsTheLimitAndTheRoles(t *testing.T) {
 		b := newBudgets(&configs.Config{Roles: tt.roles}, tt.limit)
 		if size(b.core) != tt.want || size(b.sidecar) != tt.want || (b.core == b.sidecar) != tt.shared {
 			t.Errorf("%v under %d: budgets of %d and %d bytes, shared: %v", tt.roles, tt.limit, size(b.core), size(b.sidecar), b.core == b.sidecar)
+		}
+	}
+}
+
+func TestSlowLinkCompletesLargestMessageInEveryBudget(t *testing.T) {
+	const frame = 4<<20 + 1000
+	for _, roles := range [][]string{{configs.RoleBroker}, {configs.RoleBroker, configs.RoleSidecar}} {
+		for _, limit := range []int64{1 << 20, baseMemoryLimit} {
+			synctest.Test(t, func(t *testing.T) {
+				c := &configs.Config{Roles: roles}
+				c.Broker.MaxMessage = 4 << 20
+				budget := newBudgets(c, limit).core
+				slow, other := budget.Lease(membudget.Input), budget.Lease(membudget.Input)
+				slow.TryGrow(membudget.BufferSize(frame))
+				if !other.TryGrow(membudget.BufferSize(frame)) {
+					t.Errorf("%v under %d: a second message waits for the slow one", roles, limit)
+				}
+				go func() { _ = other.Acquire(t.Context(), 16<<20) }()
+				watchdog := slow.Watch(func(err error) { t.Errorf("%v under %d: %v", roles, limit, err) })
+				defer watchdog.Stop()
+				for range frame / 32_000 {
+					watchdog.Progress(32_000)
+					time.Sleep(time.Second)
+				}
+			})
 		}
 	}
 }
