@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/record"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -193,6 +194,9 @@ func (w *walker) damage(to int64, cause error) {
 // next searches for the first good record behind w.pos, which rest begins at,
 // there and in all later files.
 func (w *walker) next(rest []byte) (at int64, ok bool, err error) {
+	if len(rest) > 0 {
+		rest = w.s.segments[w.s.find(w.pos)].allocated(rest, w.pos)
+	}
 	if at, ok := record.Find(rest, w.pos, w.sealed); ok {
 		return at, true, nil
 	}
@@ -214,11 +218,24 @@ func (s *Store) firstGood(f *file, sealed record.Span) (at int64, ok bool, err e
 	}
 	defer s.release(f)
 	defer segment.PanicOnFault()()
+	data = f.allocated(data, f.base)
 	if _, ok := record.Good(data, f.base, sealed); ok {
 		return f.base, true, nil
 	}
 	at, ok = record.Find(data, f.base, sealed)
 	return at, ok, nil
+}
+
+// allocated returns data, which starts at a log offset in f, without the sparse end of the file.
+// On tmpfs, reading that end through the mapping would allocate it and could fill the file system.
+func (f *file) allocated(data []byte, offset int64) []byte {
+	opened, err := segment.OpenReadOnly(f.path)
+	if err != nil {
+		return data
+	}
+	defer opened.Close()
+	from := offset - f.base
+	return data[:storedir.StorageEnd(opened, from, from+int64(len(data)))-from]
 }
 
 // cause tells what is wrong with the bytes at w.pos.

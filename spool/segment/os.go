@@ -18,6 +18,9 @@ var ErrLocked = errors.New("locked by another process")
 // OS returns the operating system's file system.
 func OS() FS { return osFS{} }
 
+// OpenReadOnly opens a file of the operating system without write access.
+func OpenReadOnly(name string) (File, error) { return openFile(name, os.O_RDONLY, 0) }
+
 // Private returns fsys, but that the files it makes can be read by their owner alone, where
 // that is the operating system's.
 func Private(fsys FS) FS {
