@@ -48,7 +48,7 @@ func isCached(t *testing.T, name string, offset int64) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	page, err := unix.Mmap(int(f.Fd()), offset, 1, unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
 		t.Fatal(err)
