@@ -174,6 +174,6 @@ func (o *Options) queueOptions() consumequeue.Options {
 func (o *Options) retentionOptions() retention.Options {
 	return retention.Options{
 		Policy:   retention.Policy{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
-		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, TopicMaxAge: o.TopicMaxAge,
+		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, AsyncFlush: o.Flush == FlushAsync, TopicMaxAge: o.TopicMaxAge,
 	}
 }

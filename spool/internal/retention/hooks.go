@@ -2,6 +2,7 @@ package retention
 
 import (
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -15,12 +16,14 @@ type hooks struct {
 	log    *commitlog.Log
 	queues *consumequeue.Store
 
-	mu  sync.Mutex
-	all []Hook // replaced, never modified
-	// All hooks have released the records before the offset released. The copies that they appended
-	// for those records end at copiesEnd.
-	released, copiesEnd int64
+	mu       sync.Mutex
+	all      []Hook    // replaced, never modified
+	releases []release // by ascending offset
 }
+
+// A release records that all hooks have agreed to delete the records before an offset, and where the
+// copies that they had appended by then end.
+type release struct{ before, copiesEnd int64 }
 
 // AddHook adds a Hook.
 func (m *Manager) AddHook(hook Hook) {
@@ -29,7 +32,7 @@ func (m *Manager) AddHook(hook Hook) {
 	h := &m.hooks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.all, h.released = append(slices.Clip(h.all), hook), 0
+	h.all, h.releases = append(slices.Clip(h.all), hook), nil
 }
 
 // ask returns the first reason to keep the records before an offset. It asks all hooks, because each
@@ -49,20 +52,44 @@ func (h *hooks) ask(before int64) (copiesEnd int64, first error) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	base := h.log.Base()
+	h.releases = slices.DeleteFunc(h.releases, func(r release) bool { return r.before <= base })
+	i := sort.Search(len(h.releases), func(i int) bool { return h.releases[i].before >= before })
 	switch {
-	case first != nil && before <= h.released || len(all) != len(h.all):
-		h.released = 0
-		return h.log.ReservedEnd(), first
-	case before > dispatched: // the hooks cannot know all of these records yet
-		return h.log.ReservedEnd(), first
-	case first == nil && before > h.released:
-		h.released, h.copiesEnd = before, h.log.ReservedEnd()
+	case first != nil:
+		h.releases = h.releases[:i]
+	case before > dispatched || len(all) != len(h.all): // a hook cannot know all of these records yet, or was not asked
+	case i < len(h.releases):
+		return h.releases[i].copiesEnd, nil
+	default:
+		h.releases = append(h.releases, release{before, h.log.ReservedEnd()})
 	}
-	return h.copiesEnd, first
+	return h.log.ReservedEnd(), first
 }
 
 // object returns the first reason to keep the records before an offset, or nil.
 func (h *hooks) object(before int64) error {
 	_, err := h.ask(before)
 	return err
+}
+
+// maxHookLead is about the most that a log grows between two periodic flushes.
+const maxHookLead = 256 << 20
+
+// askHooksAhead asks for the segments that the size limit will delete within a quarter of the log, at most
+// maxHookLead. With small segments, askHooksEarly comes so late that each deletion would need a flush. It
+// stops at the first objection, so the hooks copy one segment at a time.
+func (m *Manager) askHooksAhead() {
+	quota, segs := m.segments.Quota(), m.segments.Segments()
+	lead := min(m.o.MaxBytes/4, maxHookLead)
+	if !m.o.AsyncFlush || lead < 2*quota {
+		return
+	}
+	excess := m.countedBytes() + lead - m.limit()
+	for _, seg := range segs[:len(segs)-1] {
+		if excess <= 0 || m.hooks.object(seg.End()) != nil {
+			return
+		}
+		excess -= seg.Bytes()
+	}
 }

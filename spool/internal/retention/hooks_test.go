@@ -134,6 +134,29 @@ func TestDeletionAtTheLimitNeedsNoFlushOfItsOwn(t *testing.T) {
 	}
 }
 
+// The periodic flush covers the copies also if several segments are deleted between two flushes.
+func TestSmallSegmentsShareThePeriodicFlush(t *testing.T) {
+	f := open(t, Options{Policy: Policy{MaxAge: time.Hour}, MaxBytes: 20 * logtest.SegmentBytes, AsyncFlush: true})
+	copiesEnd := make(map[int64]int64) // when the hook first agreed, by offset
+	f.AddHook(func(before int64) error {
+		copiesEnd[before] = cmp.Or(copiesEnd[before], f.log.ReservedEnd())
+		return nil
+	})
+	for i := range 240 {
+		flushed := f.log.Flushed()
+		logtest.Must(t, errors.Join(f.put("delivered", commitlog.OneSegment), f.queues.DispatchAll(), f.PrepareSegment()))
+		if f.log.Flushed() != flushed || flushed < copiesEnd[f.log.Base()] {
+			t.Fatalf("after message %d the log is flushed to %d, was %d, and must be to %d", i, f.log.Flushed(), flushed, copiesEnd[f.log.Base()])
+		}
+		if i%12 == 0 { // every third segment
+			logtest.Must(t, f.CatchUp())
+		}
+	}
+	if f.Stats().Retired < 38 || f.Bytes() < 19*logtest.SegmentBytes {
+		t.Errorf("%d segments were deleted, and %d bytes are left", f.Stats().Retired, f.Bytes())
+	}
+}
+
 func TestCopiesAfterAnObjectionAreFlushedBeforeTheDeletion(t *testing.T) {
 	f := open(t, Options{Policy: Policy{MaxAge: time.Hour}})
 	f.fill("T", 2)

@@ -132,7 +132,9 @@ func (m *Manager) shrinkToLimit() {
 // PrepareSegment implements commitlog.Space. It never closes the gate, because an append may have moved
 // on to a new segment meanwhile.
 func (m *Manager) PrepareSegment() error {
-	_ = m.askHooksEarly() // only starts their work
+	if m.askHooksEarly() == nil {
+		m.askHooksAhead()
+	}
 	if !m.pastHalf() || m.segments.Ready() || m.Err() != nil || m.noNext.Load() {
 		return nil
 	}

@@ -38,6 +38,7 @@ type Options struct {
 	MaxBytes    int64
 	MinFree     int64
 	KeepUnread  bool
+	AsyncFlush  bool
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
 	// TrimDerived, if not nil, frees the queue and index space of deleted messages. Each pass calls it.
 	TrimDerived func()
