@@ -46,7 +46,8 @@ func startServer(b *testing.B, dir, address string, argv ...string) process {
 	must(b, err)
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// In a group of its own, a suspended server gets no SIGHUP when the shell that started the benchmark exits.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	must(b, cmd.Start())
 	must(b, log.Close())
 	b.Cleanup(func() {
