@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A store is a Store under way. Its rules are those of spool/reclaim.go, in round figures.
+// A store is a Store under way. Its rules are those of spool/internal/retention, in round figures.
 type store struct {
 	Store
 	streams  []*stream

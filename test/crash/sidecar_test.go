@@ -51,7 +51,8 @@ func newEdgeIn(t *testing.T, dir, namesrv, flush, limit string) *harness.Edge {
 func killSidecar(t *testing.T, flush string, kills []victim, most int) {
 	s, l := newServer(t, flush), newLedger(t)
 	s.Start()
-	e := newEdge(t, s.Namesrv, flush, "1GiB")
+	// Every round reads the queues from offset 0, so retention must delete nothing. A kill adds about 6 MiB.
+	e := newEdge(t, s.Namesrv, flush, "16GiB")
 	t.Logf("ready on an empty store after %v", e.Start().Round(time.Millisecond))
 	for i, kill := range kills {
 		name := fmt.Sprintf("kill %d of %v", i+1, kill)

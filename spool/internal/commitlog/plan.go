@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"bytes"
 	"math"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -140,7 +141,7 @@ func (w *walk) guessCRCFrom() (int64, error) {
 	segs := w.log.segments.Segments()
 	for i := w.lastUsed; i >= 0; i-- {
 		plain := false
-		if _, err := withFirstRecord(segs[i], func(v *message.View) { plain = !v.HasCRC() && !record.IsHole(v) }); err != nil {
+		if _, err := withFirstRecord(segs[i], func(v *message.View) { plain = writtenWithoutCRC(v) }); err != nil {
 			return 0, err
 		}
 		if plain {
@@ -148,6 +149,13 @@ func (w *walk) guessCRCFrom() (int64, error) {
 		}
 	}
 	return 0, nil
+}
+
+// writtenWithoutCRC reports whether a message never had a record CRC. A torn one has zeros in its place.
+func writtenWithoutCRC(v *message.View) bool {
+	properties := v.Properties()
+	tail := properties[max(len(properties)-message.CRCSuffixLen, 0):]
+	return !v.HasCRC() && !record.IsHole(v) && bytes.IndexByte(tail, 0) < 0
 }
 
 // rocketMQStart applies RocketMQ's rule to a store that its broker wrote: recovery starts at the

@@ -1,6 +1,7 @@
 package commitlog_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -66,5 +67,23 @@ func TestReplicatedRecoveryReplaysOnlyWhatTheCheckpointCovers(t *testing.T) {
 	s = open(t, testfs.New(), root, commitlog.Options{Role: commitlog.Leader})
 	if len(s.replayed) != 0 || len(s.reserved) != 12 || s.Log.Committed() != offsets[18] {
 		t.Errorf("%d records replayed, %d reserved, committed %d", len(s.replayed), len(s.reserved), s.Log.Committed())
+	}
+}
+
+// A new store has no checkpoint that requires record CRCs. If a power cut tears the CRC off a segment's
+// first record, that must not make the segment look like one of RocketMQ's, which has none.
+func TestTornFirstRecordIsNotTakenForOneWithoutCRC(t *testing.T) {
+	for torn := 1; torn <= 50; torn++ {
+		root := t.TempDir()
+		s := open(t, testfs.New(), root, commitlog.Options{AsyncFlush: true})
+		var b commitlog.Batch
+		_, err := b.Add(s.queue("T", 0), &message.Message{Body: []byte("body"), Properties: []byte("KEYS\x01a key that a tear can shorten\x02")})
+		must(t, errors.Join(err, s.Log.Append(&b)))
+		_, err = s.Log.Segments().Last().WriteAt(make([]byte, torn), b.End()-int64(torn))
+		must(t, err)
+		s.Close()
+		if s = open(t, testfs.New(), root, commitlog.Options{AsyncFlush: true}); s.Log.End() != 0 || len(s.replayed) > 0 {
+			t.Errorf("with its last %d bytes torn off, the record was kept", torn)
+		}
 	}
 }
