@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
@@ -201,20 +200,6 @@ func TestBufferFollowsWhatArrived(t *testing.T) {
 	}
 	if len(b.buf) > readMax {
 		t.Errorf("buffer of %d long after the large frame", len(b.buf))
-	}
-}
-
-// waitFor returns once the condition holds; it looks again and again, for what announces nothing.
-func waitFor(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(patience); !condition(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("waited in vain for %s", what)
-		}
 	}
 }
 

@@ -68,7 +68,7 @@ func (c *Conn) lookup(code protocol.RequestCode) *route {
 	return rt
 }
 
-// enter counts one more request under way. Over a limit it counts nothing
+// enter counts one more request in flight. Over a limit it counts nothing
 // and returns why.
 func (c *Conn) enter(rt *route) *protocol.Error {
 	ep := c.ep

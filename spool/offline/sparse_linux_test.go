@@ -13,7 +13,7 @@ import (
 	"github.com/sluicemq/sluice/spool/offline"
 )
 
-// On tmpfs a page that is read through a mapping takes space for good.
+// On tmpfs a page that is read through a mapping stays allocated.
 func TestVerifyAfterCrashLeavesSparseEndUnread(t *testing.T) {
 	const size, used = 64 << 20, 64 << 10
 	o := options(t.TempDir())

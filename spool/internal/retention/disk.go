@@ -61,7 +61,7 @@ func (m *Manager) MayFill(next bool) bool {
 // checkDisk rejects appends while the disk is nearly full. Then, and above MaxUsed, it deletes the oldest segment if it may.
 func (m *Manager) checkDisk() {
 	ahead := max(m.segments.Quota()-m.segments.Last().Allocated(), 0)
-	if !m.dir.HasBallast.Load() { // or messages that may be deleted would keep its space for good
+	if !m.dir.HasBallast.Load() { // otherwise deletable messages would occupy its space permanently
 		ahead = max(ahead, 2*storedir.BallastBytes)
 	}
 	m.freeAhead(ahead)
