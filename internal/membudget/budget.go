@@ -141,3 +141,19 @@ func (b *Budget) Used() (sum int64) {
 	}
 	return sum
 }
+
+// TakePeak returns an upper bound of the bytes that were leased at any moment since the last call.
+// It adds up the peaks of the shares, which need not have coincided.
+func (b *Budget) TakePeak() (sum int64) {
+	if b == nil {
+		return 0
+	}
+	for i := range b.shares {
+		s := &b.shares[i]
+		s.mu.Lock()
+		sum += s.main.peak + s.reserve.peak
+		s.main.peak, s.reserve.peak = s.main.used, s.reserve.used
+		s.mu.Unlock()
+	}
+	return sum
+}

@@ -8,6 +8,7 @@ import (
 // A pool is a first-in, first-out semaphore of bytes. The lock of its share guards it.
 type pool struct {
 	limit, used int64
+	peak        int64 // the most of used since Budget.TakePeak
 	parked      int64 // the part of used that waiters hold
 	queue       []*waiter
 }
@@ -24,8 +25,13 @@ func (p *pool) tryTake(size int64) bool {
 	if len(p.queue) > 0 || p.used+size > p.limit {
 		return false
 	}
-	p.used += size
+	p.take(size)
 	return true
+}
+
+func (p *pool) take(size int64) {
+	p.used += size
+	p.peak = max(p.peak, p.used)
 }
 
 // enqueue adds w behind the waiters that hold as much or more. The largest holder thus stays first
@@ -47,7 +53,8 @@ func (p *pool) grant() {
 		if p.used > p.parked && p.used+w.size > p.limit {
 			return
 		}
-		p.used, p.parked = p.used+w.size, p.parked-w.held
+		p.take(w.size)
+		p.parked -= w.held
 		p.queue[0], p.queue = nil, p.queue[1:]
 		close(w.granted)
 	}

@@ -43,11 +43,15 @@ func newBudgets(c *configs.Config, limit int64) budgets {
 	return budgets{one, one}
 }
 
-func (b budgets) used() int64 {
-	if b.core == b.sidecar {
-		return b.core.Used()
+// lasting returns the part of a collection's live bytes that is not requests in flight. Those are
+// bounded and pass, so they get no headroom. Call it once for each collection: a request that ended
+// after the collector had marked it still counts as live, so it subtracts the peak since the last call.
+func (b budgets) lasting(live int64) int64 {
+	live -= b.core.TakePeak()
+	if b.sidecar != b.core {
+		live -= b.sidecar.TakePeak()
 	}
-	return b.core.Used() + b.sidecar.Used()
+	return max(live, 0)
 }
 
 // limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
@@ -63,10 +67,7 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budg
 	if slices.Equal(c.Roles, []string{"sidecar"}) {
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
-	stop := afterEachGC(func() {
-		// Requests in flight are bounded and pass, so they get no headroom.
-		debug.SetMemoryLimit(limit(floor, max(liveMemory()-budget.used(), 0)))
-	})
+	stop := afterEachGC(func() { debug.SetMemoryLimit(limit(floor, budget.lasting(liveMemory()))) })
 	return budget, func() {
 		stop()
 		debug.SetMemoryLimit(previous)

@@ -82,6 +82,25 @@ func TestOnlyLastingGrowthRaisesTheLimit(t *testing.T) {
 	}
 }
 
+func TestRequestThatEndsDuringACollectionGetsNoHeadroom(t *testing.T) {
+	const tables, request = 10 << 20, 56 << 20
+	for _, roles := range [][]string{{configs.RoleBroker}, {configs.RoleBroker, configs.RoleSidecar}} {
+		b := newBudgets(&configs.Config{Roles: roles}, baseMemoryLimit)
+		for _, budget := range []*membudget.Budget{b.core, b.sidecar} {
+			lease := budget.Lease(membudget.Staging)
+			if err := lease.Acquire(t.Context(), request); err != nil {
+				t.Fatal(err)
+			}
+			during := b.lasting(tables + request)
+			lease.Release()
+			ended, after := b.lasting(tables+request), b.lasting(tables)
+			if during != tables || ended != tables || after != tables {
+				t.Errorf("%v: %d lasting bytes during the request, %d as it ends and %d after it, want %d", roles, during, ended, after, tables)
+			}
+		}
+	}
+}
+
 func TestStacksAreInUse(t *testing.T) {
 	const stacks, size = 100, 128 << 10
 	// Keep the live heap, which only a collection updates, out of the difference.
