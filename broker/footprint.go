@@ -10,7 +10,7 @@ import (
 // Upper estimates of the bytes that staging a message takes in addition to its body and properties.
 const (
 	recordFrame  = 512 // header, topic, and the properties that the broker adds
-	bookkeeping  = 96  // its entry in the spool.Batch
+	bookkeeping  = 64  // its entry in the spool.Batch
 	keyProperty  = len(message.PropertyUniqueKey) + 2 + 32
 	batchFraming = 22 // of an entry in a batch body, which its record does not repeat
 )

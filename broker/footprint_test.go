@@ -60,7 +60,7 @@ func TestBatchThatCanNeverFitIsToldTheLimit(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		p := start(t, t.TempDir(), nil).join(t)
 		got := p.sendBatch(strings.Repeat("t", 127), 0, tinyBatch(t, 4<<20))
-		if p.want(got, protocol.MessageIllegal); !strings.Contains(got.Remark, "the limit for one request is 58720256") {
+		if p.want(got, protocol.MessageIllegal); !strings.Contains(got.Remark, "the limit for one request is 53477376") {
 			t.Errorf("the remark is %q", got.Remark)
 		}
 	})

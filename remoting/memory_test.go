@@ -174,8 +174,8 @@ func TestRequestThatCanNeverBeStagedIsRejected(t *testing.T) {
 		s, unstall := budgetServer(t, ServerOptions{})
 		unstall()
 		p := dialPeer(t, s)
-		p.send(sized(codeStream, 1, 57*mib, 0), sized(codeStream, 2, 56*mib, 0))
-		if got := p.next(); got.Code != int32(protocol.MessageIllegal) || !strings.Contains(got.Remark, "the limit for one request is 58720256") {
+		p.send(sized(codeStream, 1, 52*mib, 0), sized(codeStream, 2, 51*mib, 0))
+		if got := p.next(); got.Code != int32(protocol.MessageIllegal) || !strings.Contains(got.Remark, "the limit for one request is 53477376") {
 			t.Errorf("above the limit: code %d, %q", got.Code, got.Remark)
 		}
 		if got := p.next(); got.Code != 0 {

@@ -99,7 +99,7 @@ func (b *Budget) CheckRequest(size int) error {
 	if b == nil {
 		return nil
 	}
-	if limit := max(b.size, Default) / 6 * 7; int64(size) > limit {
+	if limit := max(b.size, Default) / 16 * 17; int64(size) > limit {
 		return fmt.Errorf("the request needs %d bytes of memory and the limit for one request is %d; "+
 			"send fewer messages in a batch, or raise the server's GOMEMLIMIT", size, limit)
 	}

@@ -115,10 +115,10 @@ func TestScarceSpareMemoryServesOnlySmallLeases(t *testing.T) {
 
 func TestRequestThatCanNeverFitIsToldTheLimit(t *testing.T) {
 	b := New(Default)
-	if err := b.CheckRequest(56 * mib); err != nil {
+	if err := b.CheckRequest(51 * mib); err != nil {
 		t.Error(err)
 	}
-	if err := b.CheckRequest(56*mib + 1); err == nil || !strings.Contains(err.Error(), "58720256") {
+	if err := b.CheckRequest(51*mib + 1); err == nil || !strings.Contains(err.Error(), "53477376") {
 		t.Errorf("above the limit: %v", err)
 	}
 }

@@ -214,6 +214,13 @@ func Seal(record []byte, queueOffset, physicalOffset, storeTimestamp int64) {
 	}
 }
 
+// SealedFields returns the three fields that Seal has written into record.
+func SealedFields(record []byte) (queueOffset, physicalOffset, storeTimestamp int64) {
+	be := binary.BigEndian
+	at := offBornHost + hostLen(SysFlag(be.Uint32(record[offSysFlag:])), BornHostV6)
+	return int64(be.Uint64(record[offQueueOffset:])), int64(be.Uint64(record[offPhysicalOffset:])), int64(be.Uint64(record[at:]))
+}
+
 // BlankRecord appends the 8 bytes that mark the rest of a commit log file as
 // unused: remaining counts from the first of them to the end of the file.
 func BlankRecord(dst []byte, remaining int32) []byte {

@@ -87,6 +87,11 @@ func TestRecordRoundTrip(t *testing.T) {
 				if err := Decode(rec, &got); err != nil {
 					t.Fatal(err)
 				}
+				sealed := bytes.Clone(rec)
+				Seal(sealed, 7, 8, 9)
+				if queue, physical, stored := SealedFields(sealed); queue != 7 || physical != 8 || stored != 9 {
+					t.Errorf("sealed with 7, 8 and 9, got %d, %d and %d", queue, physical, stored)
+				}
 				want := m
 				want.BodyCRC = crc32.ChecksumIEEE(m.Body) & 0x7FFFFFFF
 				want.StoreSize = int32(len(rec))

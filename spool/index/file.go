@@ -16,7 +16,7 @@ const (
 )
 
 type chunk struct {
-	slots [chunkSlots]int32
+	slots *[chunkSlots]int32 // allocated apart: with dirty, they would take a size class that is 19 % larger
 	dirty bool
 }
 
@@ -69,7 +69,7 @@ func chunkBounds(g Geometry, i int32) (at int64, n int) {
 }
 
 func (f *file) loadChunk(g Geometry, i int32) (*chunk, error) {
-	c := new(chunk)
+	c := &chunk{slots: new([chunkSlots]int32)}
 	if f.stale {
 		return c, nil
 	}

@@ -74,7 +74,7 @@ func sends(t *testing.T, s server, n int, topic string, body []byte, batch bool)
 
 var tinyBatches = load{"six 4 MB batches of one-byte messages", func(t *testing.T, s server) {
 	entry, _ := message.AppendBatchEntry(nil, &message.Message{Body: []byte("x")})
-	topic := strings.Repeat("t", 70) // the longest for which such a batch is accepted
+	topic := strings.Repeat("t", 70) // nearly the longest for which such a batch is accepted
 	sends(t, s, 6, topic, bytes.Repeat(entry, 4*mib/len(entry)), true)
 }}
 

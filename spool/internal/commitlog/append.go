@@ -204,8 +204,8 @@ func (l *Log) writeRun(b *Batch, i, end int) error {
 		b.unseal(i, end)
 		return err
 	}
-	l.recent.addRun(run) // before End moves, so that followers find the summaries
-	advanceTails(run)
+	l.recent.addRun(b, i, end) // before End moves, so that followers find the summaries
+	b.advanceTails(i, end)
 	b.end = w.end + int64(to-from)
 	if b.reserve != NoReserve {
 		l.reservedEnd.Store(b.end)
@@ -219,12 +219,13 @@ func (b *Batch) seal(from, to int, offset, storeTime int64) {
 	b.assignLight(from, to)
 	for i := from; i < to; i++ {
 		e := &b.entries[i]
-		e.result = Result{PhysicalOffset: offset, StoreTimestamp: storeTime}
+		e.sealed, e.err = true, nil
+		var queueOffset int64
 		if e.queued {
-			e.result.QueueOffset = e.target.next
+			queueOffset = e.target.next
 			e.target.next++
 		}
-		message.Seal(b.buf[e.start:e.end], e.result.QueueOffset, offset, storeTime)
+		message.Seal(b.buf[e.start:e.end], queueOffset, offset, storeTime)
 		offset += int64(e.end - e.start)
 	}
 }

@@ -33,16 +33,19 @@ type openGroup struct {
 	entry, bytes int
 }
 
+// An entry takes 64 bytes, which counts in a batch of 100,000 tiny messages. So it does not repeat
+// the offsets and the store time of its record.
 type entry struct {
 	target     *Target
 	start, end int // in Batch.buf
 	group      int32
 	queued     bool // false for half messages and rollbacks, which take no queue offset
+	sealed     bool // the record has its offsets; false again after a failure
 	summarized bool // false if followers must read the record from the log
 	keyCount   int8 // this and the next two fields are as in Summary
 	hashes     [summaryKeys]int32
-	tagsCode   int64
-	result     Result
+	tagsCode   int32
+	err        error
 }
 
 // A Result is the outcome of appending one message.
@@ -92,7 +95,14 @@ func (b *Batch) Record(i int) (t *Target, size int) {
 }
 
 // Result returns the outcome of appending message i.
-func (b *Batch) Result(i int) Result { return b.entries[i].result }
+func (b *Batch) Result(i int) (r Result) {
+	e := &b.entries[i]
+	if !e.sealed {
+		return Result{Err: e.err}
+	}
+	r.QueueOffset, r.PhysicalOffset, r.StoreTimestamp = message.SealedFields(b.buf[e.start:e.end])
+	return r
+}
 
 // End returns the log offset after the last stored message, or 0 if none was stored.
 func (b *Batch) End() int64 { return b.end }
@@ -187,7 +197,7 @@ func (b *Batch) summarize(e *entry, m *message.Message, indexKeys bool) {
 	} else {
 		b.keys.scanTags(m.Properties)
 	}
-	e.tagsCode = b.keys.TagsCode
+	e.tagsCode = int32(b.keys.TagsCode) // a 32-bit hash
 	switch {
 	case m.SysFlag.Transaction() == message.TransactionRollback: // never indexed
 	case len(b.keys.Hashes) > summaryKeys:
@@ -208,6 +218,6 @@ func (b *Batch) groupEnd(i int) int {
 
 func (b *Batch) fail(from, to int, err error) {
 	for i := from; i < to; i++ {
-		b.entries[i].result = Result{Err: err}
+		b.entries[i].sealed, b.entries[i].err = false, err
 	}
 }

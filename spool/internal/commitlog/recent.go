@@ -58,14 +58,15 @@ func (r *recentRecords) pushLocked() *Summary {
 	return r.at(r.end - 1)
 }
 
-func (r *recentRecords) addRun(run []entry) {
+func (r *recentRecords) addRun(b *Batch, from, to int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range run {
-		if e := &run[i]; e.summarized {
+	for i := from; i < to; i++ {
+		if e := &b.entries[i]; e.summarized {
+			at := b.Result(i)
 			*r.pushLocked() = Summary{
-				Target: e.target, Offset: e.result.PhysicalOffset, QueueOffset: e.result.QueueOffset, StoreTime: e.result.StoreTimestamp,
-				TagsCode: e.tagsCode, hashes: e.hashes, Size: int32(e.end - e.start), keyCount: e.keyCount, Queued: e.queued,
+				Target: e.target, Offset: at.PhysicalOffset, QueueOffset: at.QueueOffset, StoreTime: at.StoreTimestamp,
+				TagsCode: int64(e.tagsCode), hashes: e.hashes, Size: int32(e.end - e.start), keyCount: e.keyCount, Queued: e.queued,
 			}
 		}
 	}

@@ -163,9 +163,8 @@ func (l *Log) writeMembers(leader *Batch) {
 		return
 	}
 	for b, offset := leader, w.end; b != nil; b = b.member.next {
-		run := b.entries[b.member.from:b.member.to]
-		l.recent.addRun(run) // before End moves, so that followers find the summaries
-		advanceTails(run)
+		l.recent.addRun(b, b.member.from, b.member.to) // before End moves, so that followers find the summaries
+		b.advanceTails(b.member.from, b.member.to)
 		offset += int64(len(b.records(b.member.from, b.member.to)))
 		b.end, b.member.err = offset, nil
 	}

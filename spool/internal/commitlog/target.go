@@ -49,14 +49,15 @@ func (t *Target) Reset(next int64) {
 	t.next, t.tail = next, Tail{Next: next}
 }
 
-// advanceTails updates the tails after a write. Adjacent entries of one queue share one lock operation.
-func advanceTails(run []entry) {
-	for i := 0; i < len(run); {
-		t := run[i].target
+// advanceTails updates the tails after the entries [from, to) were written. Adjacent entries of one
+// queue share one lock operation.
+func (b *Batch) advanceTails(from, to int) {
+	for i := from; i < to; {
+		t := b.entries[i].target
 		t.mu.Lock()
-		for ; i < len(run) && run[i].target == t; i++ {
-			if e := &run[i]; e.queued {
-				t.tail = Tail{Next: e.result.QueueOffset + 1, Bytes: t.tail.Bytes + int64(e.end-e.start)}
+		for ; i < to && b.entries[i].target == t; i++ {
+			if e := &b.entries[i]; e.queued {
+				t.tail = Tail{Next: b.Result(i).QueueOffset + 1, Bytes: t.tail.Bytes + int64(e.end-e.start)}
 			}
 		}
 		t.mu.Unlock()
