@@ -90,7 +90,7 @@ func (s *staging) recycle() {
 // grow makes space for f at once. Growing step by step would leave several times as much garbage.
 func (s *staging) grow(f footprint) {
 	s.peak = max(s.peak, s.batch.Size()+f.records)
-	s.batch.Grow(f.messages, f.records)
+	membudget.Allocate(f.memory(), func() { s.batch.Grow(f.messages, f.records) })
 }
 
 // reset empties s and drops its references to the buffers of requests.

@@ -34,7 +34,8 @@ func (b *Budget) Buffer(size int) *Buffer {
 			return buf
 		}
 	}
-	buf := &Buffer{Bytes: make([]byte, size)}
+	buf := new(Buffer)
+	Allocate(size, func() { buf.Bytes = make([]byte, size) })
 	buf.self = weak.Make(buf)
 	return buf
 }

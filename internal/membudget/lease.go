@@ -1,9 +1,6 @@
 package membudget
 
-import (
-	"context"
-	"runtime"
-)
+import "context"
 
 // A Lease is the bytes that one holder has of one share. It belongs to one goroutine at a time.
 // The zero value is a lease of a budget without a limit.
@@ -97,11 +94,7 @@ func (l *Lease) Grow(ctx context.Context, size int) error {
 		s.mu.Unlock()
 		return context.Cause(ctx)
 	}
-	if *held += w.size; *held > max(s.main.limit, Default/4) {
-		// The collector runs beside the program, too late for an allocation of this size: the
-		// garbage of the previous holder would still be resident.
-		runtime.GC()
-	}
+	*held += w.size
 	return nil
 }
 

@@ -90,7 +90,7 @@ func (c *connection) readBody(n int, lease membudget.Lease) ([]byte, error) {
 	}
 	var body []byte
 	if n > slabSize/4 || !c.established {
-		body = make([]byte, n)
+		membudget.Allocate(n, func() { body = make([]byte, n) })
 	} else {
 		if n > len(c.slab) {
 			c.slab = make([]byte, slabSize)
