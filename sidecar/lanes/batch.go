@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -68,10 +69,23 @@ type reader func(*spool.Queue, int64, spool.Limit, spool.Filter, *spool.Records)
 // fill reads the first messages of a span. Where the spool says for certain that it does not have
 // the very first, it reads none and returns the offset up to which they are gone.
 func (b *batch) fill(read reader, q *spool.Queue, s span, limit spool.Limit) (goneTo int64, err error) {
+	return b.copyRecords(q, s, b.findRecords(read, q, s, limit))
+}
+
+// findRecords is the first step of fill, and takes no memory for the records. The caller must call
+// copyRecords, or release b.records.
+func (b *batch) findRecords(read reader, q *spool.Queue, s span, limit spool.Limit) spool.ReadResult {
 	b.read, b.out, b.room, b.bytes = b.read[:0], b.out[:0], b.room[:0], 0
 	limit.Messages = int(min(int64(limit.Messages), s.to-s.from))
-	result := read(q, s.from, limit, nil, &b.records)
-	b.copied = b.records.AppendTo(slices.Grow(b.copied[:0], b.records.Bytes()))
+	return read(q, s.from, limit, nil, &b.records)
+}
+
+// copyRecords is the second step of fill.
+func (b *batch) copyRecords(q *spool.Queue, s span, result spool.ReadResult) (goneTo int64, err error) {
+	if size := b.records.Bytes(); size > cap(b.copied) {
+		membudget.Allocate(size, func() { b.copied = slices.Grow(b.copied[:0], size) })
+	}
+	b.copied = b.records.AppendTo(b.copied[:0])
 	err = cmp.Or(result.Err, b.records.Err())
 	b.records.Release()
 

@@ -38,6 +38,7 @@ type site struct {
 	settings Settings
 	policies map[string]streams.Policy
 	reading  func(reader) reader
+	segment  int // bytes; a message may have a quarter
 	core     *far
 	letters  *deadletters.Store
 	stop     func()
@@ -53,7 +54,7 @@ type site struct {
 // simulate gives f a site that is not started yet, with one rule for all topics to "core".
 func simulate(t *testing.T, f func(t *testing.T, s *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, dir: t.TempDir(), fs: hasty{segment.OS()}, policies: map[string]streams.Policy{}, stop: func() {},
+		s := &site{t: t, dir: t.TempDir(), fs: hasty{segment.OS()}, segment: 256 << 10, policies: map[string]streams.Policy{}, stop: func() {},
 			settings: Settings{[]Rule{{Topics: []string{"*"}, Upstream: "core"}}, map[string]Upstream{}}}
 		s.core = s.add("core")
 		defer func() { s.stop() }()
@@ -85,7 +86,7 @@ func (s *site) must(err error) {
 }
 
 func (s *site) start() {
-	sp, err := spool.Open(spool.Options{Dir: s.dir, FS: s.fs, SegmentBytes: 256 << 10, MaxMessageBytes: 64 << 10,
+	sp, err := spool.Open(spool.Options{Dir: s.dir, FS: s.fs, SegmentBytes: int64(s.segment), MaxMessageBytes: s.segment / 4,
 		KeepUnread: true, PackQueues: true, MaxAge: time.Hour})
 	s.must(err)
 	log, policies := slog.New(slog.DiscardHandler), maps.Clone(s.policies)

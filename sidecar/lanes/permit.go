@@ -100,6 +100,21 @@ func (p *permit) chargeWireLocked(wire uint64) {
 	p.charged = 0
 }
 
+// enlarge reports whether the permit may take bytes of memory. A batch has at least one message, which
+// can be far larger than the size that the permit was issued for.
+func (p *permit) enlarge(bytes int) (ok bool) {
+	if bytes <= p.limit.Bytes {
+		return true
+	}
+	p.locked(func(*scheduler) {
+		// A probe would be issued again at once, and there is only one at a time.
+		if ok = p.probe != nil || p.queue.buffered.bytes-p.bytes < maxBufferedBytes; ok {
+			p.resizeLocked(int64(bytes))
+		}
+	})
+	return ok
+}
+
 // weigh records how many bytes were read, and how many of them will be sent.
 func (p *permit) weigh(read, outgoing int) {
 	p.locked(func(*scheduler) {

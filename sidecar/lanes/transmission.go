@@ -175,7 +175,12 @@ func (f *forwarder) fill(ctx context.Context, t *transmission, b *batch) error {
 	if t.empty() {
 		return nil
 	}
-	goneTo, err := b.fill(f.lane.set.read, f.queue, t.span, t.permit.limit)
+	found := b.findRecords(f.lane.set.read, f.queue, t.span, t.permit.limit)
+	if !t.permit.enlarge(b.records.Bytes()) {
+		b.records.Release()
+		return nil // the queue gets another permit when memory is free
+	}
+	goneTo, err := b.copyRecords(f.queue, t.span, found)
 	switch {
 	case !f.current():
 		return nil
