@@ -251,7 +251,9 @@ func TestPowerCutWhileSegmentsEndEarly(t *testing.T) {
 
 		var mu sync.Mutex
 		rng, images, acknowledged := rand.New(rand.NewPCG(1, 2)), map[string]int64{}, s.sent
-		s.disk.available.Store(diskUsage(s.options.Dir) + 3500<<10)
+		// The disk must stay short after the prepared segment is deleted, or the copy would not be needed.
+		prepared := diskUsage(filepath.Join(s.options.Dir, "commitlog", segment.FileName(2*mib)))
+		s.disk.available.Store(diskUsage(s.options.Dir) - prepared + 3500<<10)
 		s.must(disk.Remove(filepath.Join(s.options.Dir, "ballast"))) // 2 MiB in every image
 		s.disk.available.Add(-2 * mib)
 		root := t.TempDir()
