@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
-	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 )
 
 // shortSegmentStore returns a store whose files have 128 MiB and whose segments end after 16 KiB, with
@@ -39,25 +39,10 @@ func TestAppendedBytesLeaveOutTheRestOfShortSegments(t *testing.T) {
 	}
 }
 
-// fullFilesFS reports each new file as fully allocated.
-type fullFilesFS struct{ segment.FS }
-
-type fullFile struct{ segment.File }
-
-func (d fullFilesFS) Create(name string) (segment.File, error) {
-	f, err := d.FS.Create(name)
-	if err != nil {
-		return nil, err
-	}
-	return fullFile{f}, nil
-}
-
-func (f fullFile) Allocated() (int64, error) { return f.Size() }
-
 // After a restart, retention's first pass runs before the log has created a file.
 func TestRestartEndsNoSegmentWithoutSparseFiles(t *testing.T) {
 	o := testOptions(t, t.TempDir())
-	o.FS, o.SegmentBytes = fullFilesFS{o.FS}, 1<<20
+	o.FS, o.SegmentBytes = testfs.Dense(o.FS), 1<<20
 	s := mustOpen(t, o)
 	appendKeyed(t, s, 0, 300)
 	end := s.log.End()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -209,25 +210,10 @@ func TestFullDiskDeletesOnlyIndexesFromTheQuarantine(t *testing.T) {
 	})
 }
 
-// denseFS has no sparse files, as far as File.Allocated tells.
-type denseFS struct{ segment.FS }
-
-type denseFile struct{ segment.File }
-
-func (d denseFS) Create(name string) (segment.File, error) {
-	f, err := d.FS.Create(name)
-	if err != nil {
-		return nil, err
-	}
-	return denseFile{f}, nil
-}
-
-func (f denseFile) Allocated() (int64, error) { return f.Size() }
-
 func TestSegmentsAreFilledWithoutSparseFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSizedStore(t, 20*mib, 20*mib)
-		s.options.SegmentBytes, s.disk.FS = 8*mib, denseFS{s.disk.FS}
+		s.options.SegmentBytes, s.disk.FS = 8*mib, testfs.Dense(s.disk.FS)
 		s.restart()
 		if s.stream(30, 250_000); s.Stats().MaxOffset > 8*mib {
 			t.Errorf("a segment ended early: %+v", s.Stats())

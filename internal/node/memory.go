@@ -15,10 +15,15 @@ import (
 // mapped files, which do not count.
 const baseMemoryLimit = 84 << 20
 
+// maxMessage returns the largest message that any role accepts.
+func maxMessage(c *configs.Config) configs.Size {
+	return max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)
+}
+
 // memoryFloor returns the least memory limit of a process. It has space for 16 messages of the
 // maximum size.
 func memoryFloor(c *configs.Config) int64 {
-	return max(baseMemoryLimit, 16*int64(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)))
+	return max(baseMemoryLimit, 16*int64(maxMessage(c)))
 }
 
 // budgetSize returns the part of a memory limit that requests in flight may take. The rest is for
@@ -35,7 +40,7 @@ type budgets struct{ core, sidecar *membudget.Budget } // core: name server and 
 // sends that wait for the sidecar to forward must not hold the memory that the broker needs to
 // receive the forwarded messages.
 func newBudgets(c *configs.Config, limit int64) budgets {
-	size, message := budgetSize(limit), int(max(c.Broker.MaxMessage, c.Sidecar.MaxMessage))
+	size, message := budgetSize(limit), int(maxMessage(c))
 	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
 		return budgets{membudget.New(size / 2).FitMessages(message), membudget.New(size / 2).FitMessages(message)}
 	}

@@ -199,10 +199,7 @@ func (s *shape) check(m *Message) error {
 // record must be exactly one record made by AppendRecord.
 func Seal(record []byte, queueOffset, physicalOffset, storeTimestamp int64) {
 	be := binary.BigEndian
-	at := offBornHost + hostV4
-	if SysFlag(be.Uint32(record[offSysFlag:]))&BornHostV6 != 0 {
-		at = offBornHost + hostV6
-	}
+	at := storeTimestampAt(record)
 	be.PutUint64(record[offQueueOffset:], uint64(queueOffset))
 	be.PutUint64(record[offPhysicalOffset:], uint64(physicalOffset))
 	be.PutUint64(record[at:], uint64(storeTimestamp))
@@ -217,8 +214,13 @@ func Seal(record []byte, queueOffset, physicalOffset, storeTimestamp int64) {
 // SealedFields returns the three fields that Seal has written into record.
 func SealedFields(record []byte) (queueOffset, physicalOffset, storeTimestamp int64) {
 	be := binary.BigEndian
-	at := offBornHost + hostLen(SysFlag(be.Uint32(record[offSysFlag:])), BornHostV6)
+	at := storeTimestampAt(record)
 	return int64(be.Uint64(record[offQueueOffset:])), int64(be.Uint64(record[offPhysicalOffset:])), int64(be.Uint64(record[at:]))
+}
+
+// storeTimestampAt returns the position of the store timestamp, which follows the born host.
+func storeTimestampAt(record []byte) int {
+	return offBornHost + hostLen(SysFlag(binary.BigEndian.Uint32(record[offSysFlag:])), BornHostV6)
 }
 
 // BlankRecord appends the 8 bytes that mark the rest of a commit log file as

@@ -158,7 +158,7 @@ func (v *View) BornHost() netip.AddrPort {
 
 // StoreTimestamp is the store's time in ms since 1970.
 func (v *View) StoreTimestamp() int64 {
-	return v.u64(offBornHost + hostLen(v.SysFlag(), BornHostV6))
+	return v.u64(storeTimestampAt(v.rec))
 }
 
 // StoreHost is the store's address.

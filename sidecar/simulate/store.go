@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A store is a Store under way. Its rules are those of spool/internal/retention, in round figures.
+// A store is the state of a Store during a simulation. It approximates the rules of spool/internal/retention.
 type store struct {
 	Store
 	streams  []*stream

@@ -1,0 +1,20 @@
+package testfs
+
+import "github.com/sluicemq/sluice/spool/segment"
+
+// Dense returns fsys as a file system without sparse files: each new file reports all its bytes as allocated.
+func Dense(fsys segment.FS) segment.FS { return denseFS{fsys} }
+
+type denseFS struct{ segment.FS }
+
+type denseFile struct{ segment.File }
+
+func (d denseFS) Create(name string) (segment.File, error) {
+	f, err := d.FS.Create(name)
+	if err != nil {
+		return nil, err
+	}
+	return denseFile{f}, nil
+}
+
+func (f denseFile) Allocated() (int64, error) { return f.Size() }
