@@ -26,20 +26,20 @@ var rows = []struct {
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/node", "reload", "configs"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "console/..."}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings"}},
+	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/..."}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock", "internal/membudget", "internal/rawsocket"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/longlock", "internal/wake", "internal/membudget", "internal/rawsocket"}},
 }
 
-var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/internal/wake", "spool/segment"}
+var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
 
 // neighbours are the arrows inside a row.
 var neighbours = map[string][]string{
 	"cmd/sluice":         {"configs", "internal/node", "reload"},
 	"internal/node":      {"configs", "reload"},
 	"reload":             {"configs"},
-	"spool/replica":      {"spool", "spool/segment"},
+	"internal/replica":   {"internal/replica/..."},
 	"spool":              {"spool/index", "spool/internal/...", "spool/segment"},
 	"spool/held":         {"spool/segment"},
 	"spool/pack":         {"spool/segment"},
@@ -57,7 +57,7 @@ var neighbours = map[string][]string{
 	"protocol/rights":    {"protocol"},
 	"protocol/signature": {"protocol"},
 	// Each part of the spool knows only earlier ones, and none knows the facade.
-	"spool/internal/storedir":     {"spool/held", "spool/internal/wake", "spool/segment"},
+	"spool/internal/storedir":     {"spool/held", "spool/segment"},
 	"spool/internal/checkpoint":   {"spool/segment"},
 	"spool/internal/commitlog":    slices.Concat(spoolBase, []string{"spool/held", "spool/index", "spool/record"}),
 	"spool/internal/consumequeue": slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/pack", "spool/positions", "spool/record", "spool/tombstones"}),

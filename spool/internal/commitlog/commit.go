@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // ErrNoBoundary means that no record begins at an offset, or that the log ends before it.

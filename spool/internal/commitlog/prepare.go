@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unique"
 
-	"github.com/sluicemq/sluice/spool/internal/wake"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/positions"
 )
 

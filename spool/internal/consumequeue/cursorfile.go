@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 	"github.com/sluicemq/sluice/spool/positions"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
 

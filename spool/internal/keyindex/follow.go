@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

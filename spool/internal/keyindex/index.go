@@ -11,13 +11,13 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 )
 
 // maxCatchUp bounds the part of the log that a shutdown still indexes, and that a query waits for.

@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

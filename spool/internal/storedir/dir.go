@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/held"
-	"github.com/sluicemq/sluice/spool/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

@@ -1,4 +1,4 @@
-// Package wake has the two ways in which the spool's background goroutines wait: for a signal, and for a time.
+// Package wake has the two ways in which background goroutines wait: for a signal, and for a time.
 package wake
 
 import (
