@@ -1,0 +1,18 @@
+// Package replica replicates the store of a broker or a sidecar from one master to its slaves.
+//
+// A slave's store is one that a power cut could have left on the master, so a promotion is a start
+// after a crash. A Replica owns the store. It opens the spool as leader or follower, and runs the full
+// service or a read-only standby on it. A role change stops and rebuilds both.
+//
+// These invariants hold; docs/REPLICATION.md says what they mean for operators.
+//
+//  1. Every member of the in-sync set durably holds everything committed.
+//  2. Nothing uncommitted is acknowledged, read or forwarded.
+//  3. Equal epoch and log offset mean equal records.
+//  4. A slave creates no records, and its mirrored files are never ahead of its log.
+//  5. Only an operator discards committed data.
+//  6. Safety depends on no clock.
+//
+// Package wire has the protocol, package mirror copies the state files, and package classic speaks
+// Apache RocketMQ's protocol.
+package replica
