@@ -17,7 +17,8 @@ func (s *Spool) Append(b *Batch) error { return s.log.Append(&b.b) }
 // after a failed one fail too, so that a retry keeps their order.
 func (s *Spool) AppendPart(b *Batch, from, to int) error { return s.log.AppendPart(&b.b, from, to) }
 
-// Writable returns nil while messages are accepted, or else an error that wraps ErrFull, ErrDisk, ErrBroken or ErrClosed.
+// Writable returns nil while messages are accepted, or else an error that wraps ErrFull, ErrDisk, ErrBroken,
+// ErrSuspended or ErrClosed.
 func (s *Spool) Writable() error { return s.retention.Err() }
 
 // FlushMode returns the flush mode.

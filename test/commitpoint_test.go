@@ -15,7 +15,7 @@ import (
 
 // The checks go by the names that the code gives to spools and batches, so they need no type information.
 var (
-	commitCall  = regexp.MustCompile(`\.(AppendPart|WaitDurable|FlushTo)$|(^sp|[sS]pool)\.(Append|Flush)$`)
+	commitCall  = regexp.MustCompile(`\.(AppendPart|WaitDurable|WaitUnlessSuspended|FlushTo)$|(^sp|[sS]pool)\.(Append|Flush)$`)
 	stagingCall = regexp.MustCompile(`\.(AddGroup|AddPair|AddLight|BeginGroup)$|[bB]atch\.Add$`)
 )
 

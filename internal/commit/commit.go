@@ -50,6 +50,12 @@ func Wait(ctx context.Context, sp *spool.Spool, end int64, rule Rule) error {
 	return sp.WaitDurable(ctx, end)
 }
 
+// WaitForResponse is Wait for a caller that owes a client a response. Wait outlasts a suspension of
+// the spool; WaitForResponse then ends with an error that wraps spool.ErrUnconfirmed.
+func WaitForResponse(ctx context.Context, sp *spool.Spool, end int64, rule Rule) error {
+	return sp.WaitUnlessSuspended(ctx, end, rule == Flushed)
+}
+
 // Barrier waits until everything appended so far is flushed and committed. Call it before saving
 // state that refers to stored messages, so that a power cut cannot leave the state ahead of the log.
 func Barrier(ctx context.Context, sp *spool.Spool) error {

@@ -29,13 +29,10 @@ func (l *Log) CommittedSignal() wake.Signal { return l.committedSignal }
 
 // WaitCommitted returns nil once Committed has reached end. The caller may run the flush for all waiters.
 func (l *Log) WaitCommitted(ctx context.Context, end int64) error {
-	if !l.o.AsyncFlush {
-		return l.WaitDurable(ctx, end)
-	}
-	if err := l.Failure(); err != nil {
+	if err := l.waitStored(ctx, end, false); err != nil {
 		return err
 	}
-	return l.waitFor(ctx, &l.confirmed, end)
+	return l.waitFor(ctx, &l.confirmed, end, l.commitsStopped)
 }
 
 // WaitDurable returns nil once Durable has reached end. It flushes in both flush modes.
@@ -43,12 +40,76 @@ func (l *Log) WaitDurable(ctx context.Context, end int64) error {
 	if err := l.FlushTo(ctx, end); err != nil {
 		return err
 	}
-	return l.waitFor(ctx, &l.confirmed, end)
+	return l.waitFor(ctx, &l.confirmed, end, l.commitsStopped)
+}
+
+// WaitUnlessSuspended is WaitCommitted, or WaitDurable if flush is set. It also fails if the log is
+// suspended before end is confirmed.
+func (l *Log) WaitUnlessSuspended(ctx context.Context, end int64, flush bool) error {
+	if err := l.waitStored(ctx, end, flush); err != nil {
+		return err
+	}
+	return l.waitFor(ctx, &l.confirmed, end, l.commitsInterrupted)
+}
+
+// waitStored waits until the flush mode counts the records before end as stored on this host, or
+// until they are flushed if flush is set.
+func (l *Log) waitStored(ctx context.Context, end int64, flush bool) error {
+	if flush || !l.o.AsyncFlush {
+		return l.FlushTo(ctx, end)
+	}
+	return l.Failure()
+}
+
+// Suspend rejects appends with ErrSuspended and reason, or accepts them again if reason is nil.
+func (l *Log) Suspend(reason error) {
+	if reason != nil {
+		reason = fmt.Errorf("%w: %w", ErrSuspended, reason)
+	}
+	l.gate.Set(rankSuspended, reason)
+	l.confirmed.wake()
+}
+
+// Suspended returns the error that Suspend has set, or nil.
+func (l *Log) Suspended() error {
+	if l.gate.Err() == nil {
+		return nil
+	}
+	return l.gate.Reason(rankSuspended)
+}
+
+// StopCommits permanently rejects appends and fails all waits for an offset that is not confirmed.
+// Flushes continue to work.
+func (l *Log) StopCommits() {
+	l.gate.Set(rankClosed, ErrClosed)
+	l.confirmed.wake()
+}
+
+// commitsStopped returns why no further Commit can be expected, or nil.
+func (l *Log) commitsStopped() error {
+	if err := l.Failure(); err != nil || l.gate.Err() == nil {
+		return err
+	}
+	if err := l.gate.Reason(rankClosed); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+	}
+	return nil
+}
+
+// commitsInterrupted is commitsStopped, and also reports a suspension.
+func (l *Log) commitsInterrupted() error {
+	if err := l.commitsStopped(); err != nil {
+		return err
+	}
+	if err := l.Suspended(); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+	}
+	return nil
 }
 
 // WaitAppended returns nil once End is beyond offset.
 func (l *Log) WaitAppended(ctx context.Context, offset int64) error {
-	return l.waitFor(ctx, &l.end, offset+1)
+	return l.waitFor(ctx, &l.end, offset+1, l.Failure)
 }
 
 // Commit declares that the replicas have all records before offset. It ignores an offset that is
@@ -69,14 +130,15 @@ func (l *Log) Commit(offset int64) error {
 	return nil
 }
 
-// waitFor blocks until w has reached offset, the log fails or ctx ends.
-func (l *Log) waitFor(ctx context.Context, w *watermark, offset int64) error {
+// waitFor blocks until w has reached offset, failure returns an error or ctx ends. Whoever
+// changes the result of failure must wake w afterwards.
+func (l *Log) waitFor(ctx context.Context, w *watermark, offset int64, failure func() error) error {
 	for w.load() < offset {
 		changed := w.changed()
 		if w.load() >= offset {
 			break
 		}
-		if err := l.Failure(); err != nil {
+		if err := failure(); err != nil {
 			return err
 		}
 		select {

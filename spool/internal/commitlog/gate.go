@@ -20,6 +20,9 @@ var (
 	ErrTooLarge = errors.New("message too large")
 	ErrBadTopic = errors.New("bad topic name")
 	ErrFollower = errors.New("spool is a follower and accepts no messages")
+
+	ErrSuspended   = errors.New("too few replicas")
+	ErrUnconfirmed = errors.New("stored, but not confirmed by the replicas")
 )
 
 // A Gate holds up to four ranked reasons to reject appends. Rank 0 is the most severe.
@@ -80,6 +83,7 @@ const (
 	rankClosed = iota
 	rankBroken
 	rankDiskFault
+	rankSuspended
 )
 
 // Err returns why the log rejects appends, apart from a lack of space, or nil.
