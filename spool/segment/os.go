@@ -21,11 +21,14 @@ func OS() FS { return osFS{} }
 // OpenReadOnly opens a file of the operating system without write access.
 func OpenReadOnly(name string) (File, error) { return openFile(name, os.O_RDONLY, 0) }
 
-// Private returns fsys, but that the files it makes can be read by their owner alone, where
-// that is the operating system's.
+// Private returns a view of fsys that creates files readable by their owner only. That works for the
+// operating system's file system, and for a wrapper with a method Private() FS. Any other is returned as it is.
 func Private(fsys FS) FS {
-	if fsys == (osFS{}) {
+	switch fsys := fsys.(type) {
+	case osFS:
 		return privateFS{}
+	case interface{ Private() FS }:
+		return fsys.Private()
 	}
 	return fsys
 }
