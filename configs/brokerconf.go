@@ -42,10 +42,9 @@ var brokerConfAliases = sync.OnceValue(func() map[string]string {
 // fixedProperties have one supported value. Ignoring another would silently drop a guarantee.
 var fixedProperties = map[string]struct{ value, otherwise string }{
 	"timerWheelEnable":      {"true", "a message with a time always waits for it; leave the property out"},
-	"brokerRole":            {"ASYNC_MASTER", "copies on other brokers are not kept yet; set ASYNC_MASTER to run it alone"},
 	"brokerPermission":      {"6", "set the permission of each topic"},
 	"enableDLegerCommitLog": {"false", "DLedger stores are another format; copy the messages with a consumer and a producer"},
-	"enableControllerMode":  {"false", "copies on other brokers are not kept yet; set false to run it alone"},
+	"enableControllerMode":  {"false", "Sluice has no automatic failover; set false, and give each broker a brokerRole and a brokerId"},
 	"storeType":             {"default", "stores in RocksDB are another format; copy the messages with a consumer and a producer"},
 	"enableConsumeQueueExt": {"false", "consume queue extension files are not written; leave the property out"},
 	"aclEnable":             {"false", "this is the access control of RocketMQ before 5.3; set authenticationEnabled and authorizationEnabled, and create the users and rules of plain_acl.yml with mqadmin createUser and createAcl"},
@@ -58,7 +57,7 @@ var storeSubdirectories = map[string]string{
 
 // knownProperties returns all properties that cause no note.
 var knownProperties = sync.OnceValue(func() []string {
-	return slices.Concat(sortedKeys(brokerConfAliases()), sortedKeys(fixedProperties), sortedKeys(storeSubdirectories), []string{
+	return slices.Concat(sortedKeys(brokerConfAliases()), sortedKeys(fixedProperties), sortedKeys(storeSubdirectories), haProperties, []string{
 		"brokerIP1", "listenPort", "bindAddress", // read by setAddresses
 		"deleteWhen", "enableLmq", "appendCkForBatchDispatch", // need no setting
 	})
@@ -102,6 +101,7 @@ func (b *layers) brokerConf(data []byte, at Origin) error {
 		}
 	}
 	r.setAddresses()
+	b.ha = r.setReplication()
 	r.checkStorePaths()
 	if p, ok := r.given["flushIntervalCommitLog"]; ok && r.flat["broker.flush"] != FlushAsync {
 		r.note(p, "is ignored: without flushDiskType=ASYNC_FLUSH every message is flushed before it is acknowledged")

@@ -105,9 +105,9 @@ innerClientAuthenticationCredentials={"accessKey":"inner","secretKey":"second-se
 // What would change a promise in silence is refused, with the line.
 func TestBrokerConfRefusesWhatIsNotHad(t *testing.T) {
 	tests := map[string]string{
-		"brokerRole=SLAVE":          "copies on other brokers are not kept yet",
-		"aclEnable=true":            "mqadmin createUser",
-		"authenticationEnabled=yes": "want true or false",
+		"enableControllerMode=true":                           "no automatic failover",
+		"aclEnable=true":                                      "mqadmin createUser",
+		"authenticationEnabled=yes":                           "want true or false",
 		`initAuthenticationUser={"username":"u","password":}`: `want {"username":"…","password":"…"}`,
 		"enableDLegerCommitLog=true":                          "another format",
 		"storeType=defaultRocksDB":                            "another format",

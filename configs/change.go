@@ -48,7 +48,7 @@ func Diff(old, new *Config) Changes {
 		if existed && was.same(is) || !existed && !is.given {
 			continue
 		}
-		changes = append(changes, Change{key, was.shown, is.shown, !mayChange(key), new.nearestOrigin(is.key)})
+		changes = append(changes, Change{key, was.shown, is.shown, !mayChange(key) || togglesReplication(key, was.text, is.text), new.nearestOrigin(is.key)})
 	}
 	for _, key := range oldKeys {
 		if _, stays := after[key]; !stays && before[key].given {

@@ -15,6 +15,7 @@
 //	default   its default, written as for --set; on a section, defaults for keys in that section
 //	kind      the only upstream kind that has the key; default_KIND is the default for one kind
 //	oneof     the allowed values, separated by ","; synonyms follow a value after "|"
+//	unsupported  a value that is rejected and, after a comma, the reason
 //	range     "least,most" for a number, size or duration
 //	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;
 //	join      a string may be written as a list, whose items are joined with this separator
@@ -96,6 +97,9 @@ type Access struct {
 	Admin Login `koanf:"admin" conf:"initAuthenticationUser,username,password"`
 	// The user that signs the broker's requests to name servers. Defaults to `admin`.
 	Inner Login `koanf:"inner" conf:"innerClientAuthenticationCredentials,accessKey,secretKey"`
+	// File with the secret that authenticates and encrypts replication, the same on all nodes of a group: one line of
+	// at least 32 characters, and a second one during a rotation. Required beyond loopback.
+	PeerSecretFile string `koanf:"peer_secret_file" format:"path" reload:"restart"`
 }
 
 // A Login is a name with a password, which RocketMQ calls access key and secret key.
@@ -221,6 +225,8 @@ type Broker struct {
 
 	// Status checks for transactions that producers leave open.
 	Transactions Transactions `koanf:"transactions"`
+	// Copies of the store on other brokers. See REPLICATION.md.
+	Replication Replication `koanf:"replication" default:"{listen: '127.0.0.1:10912'}"`
 }
 
 // Transactions say when and how often producers are asked about messages that they have left
@@ -271,6 +277,8 @@ type Sidecar struct {
 	Streams []Stream `koanf:"streams" reload:"live"`
 	// What happens to the messages of streams that are no longer configured.
 	RemovedStreams RemovedStreams `koanf:"removed_streams" reload:"live"`
+	// Copies of the spool on other sidecars. See REPLICATION.md.
+	Replication Replication `koanf:"replication" default:"{listen: '127.0.0.1:9802'}"`
 }
 
 // Doors are where local producers come in. A door without an address is shut.

@@ -119,7 +119,11 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if b.ha != nil {
+		c.completeBrokerConf(b.ha)
+	}
 	c.warnOfLoopback(isBrokerConf(l.File))
+	c.warnOfReplication()
 	return c, c.Validate()
 }
 
@@ -133,6 +137,7 @@ type layers struct {
 	unknownVariables Problems
 	problems         Problems
 	notes            []string
+	ha               *haSettings // nil unless the file is a broker.conf
 }
 
 // reportExpansions runs after the last source, so that an overridden placeholder needs no variable.

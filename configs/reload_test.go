@@ -39,7 +39,8 @@ func TestCutFileOpensNoDoor(t *testing.T) {
 
 func TestReloadableKeysExist(t *testing.T) {
 	// The keys that the first release could reload, with everything below them.
-	for _, pattern := range strings.Fields(`log.level reload access sidecar.doors.\w+.limits sidecar.doors.\w+.users
+	for _, pattern := range strings.Fields(`log.level reload access.(authentication|authorization|unsigned_remote_operators|admin|inner)
+		sidecar.doors.\w+.limits sidecar.doors.\w+.users
 		sidecar.doors.\w+.unix.users sidecar.doors.\w+.unix.groups sidecar.doors.mqtt.routes sidecar.upstreams sidecar.lanes
 		sidecar.dead_letters sidecar.downlinks sidecar.streams sidecar.removed_streams`) {
 		found, keys := false, regexp.MustCompile("^"+pattern+`\b`)

@@ -58,6 +58,7 @@ func (c *Config) Validate() error {
 	k.namesrv()
 	k.broker()
 	k.sidecar()
+	k.replication()
 	k.listeners()
 	return k.problems.err()
 }
@@ -319,6 +320,7 @@ func (k *checker) listeners() {
 	claim(RoleSidecar, "sidecar.doors.http.listen", k.c.Sidecar.Doors.HTTP.Listen)
 	claim(RoleSidecar, "sidecar.doors.mqtt.listen", k.c.Sidecar.Doors.MQTT.Listen)
 	claim(RoleSidecar, "sidecar.doors.syslog.tcp", k.c.Sidecar.Doors.Syslog.TCP)
+	k.replicationPort(taken)
 }
 
 // natsURLs splits the url of a NATS upstream into its servers.

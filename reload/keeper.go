@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -20,6 +22,8 @@ type keeper struct {
 type kept struct {
 	Text       []byte `json:"text"`
 	RolledBack []byte `json:"rolledBack,omitempty"` // SHA-256 of the text that has failed its trial since
+	// Replication has the replication keys that were last in force, as for --set. They override Text.
+	Replication []string `json:"replication,omitempty"`
 }
 
 func openKeeper(path string) *keeper {
@@ -45,12 +49,17 @@ func (k *keeper) objection(text []byte) error {
 	return nil
 }
 
-func (k *keeper) save(good, rolledBack []byte) error {
-	next := kept{Text: good}
+func (k *keeper) save(good, rolledBack []byte, replication []string) error {
+	next := kept{Text: good, Replication: replication}
 	if sum := sha256.Sum256(rolledBack); rolledBack != nil && !bytes.Equal(good, rolledBack) {
 		next.RolledBack = sum[:]
 	}
-	if k.file == nil || bytes.Equal(next.Text, k.kept.Text) && bytes.Equal(next.RolledBack, k.kept.RolledBack) {
+	return k.write(next)
+}
+
+func (k *keeper) write(next kept) error {
+	if k.file == nil || bytes.Equal(next.Text, k.kept.Text) && bytes.Equal(next.RolledBack, k.kept.RolledBack) &&
+		slices.Equal(next.Replication, k.kept.Replication) {
 		return nil
 	}
 	object, err := json.Marshal(next)
@@ -66,7 +75,24 @@ func (k *keeper) save(good, rolledBack []byte) error {
 
 // keep does not fail: a reload may be what cures a full disk.
 func (r *Reloader) keep(good, rolledBack []byte) {
-	if err := r.keeper.save(good, rolledBack); err != nil {
+	if err := r.keeper.save(good, rolledBack, r.running.config.ReplicationOverrides()); err != nil {
 		r.log.Warn("the last good configuration is not kept for the next start", "err", err)
 	}
+}
+
+// keepReplication saves the running replication keys beside the last good text, without waiting for
+// the end of a trial. If a power cut comes first, the configuration file still has the new keys, and
+// Open rejects a fallback that contradicts them.
+func (r *Reloader) keepReplication() {
+	next := r.keeper.kept
+	next.Replication = r.running.config.ReplicationOverrides()
+	if err := r.keeper.write(next); err != nil {
+		r.log.Warn("cannot save the replication role with the last good configuration", "err", err)
+	}
+}
+
+// withOverrides returns a loader that applies the key=value settings last.
+func withOverrides(l configs.Loader, settings []string) configs.Loader {
+	l.Set = slices.Concat(l.Set, settings)
+	return l
 }

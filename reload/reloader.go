@@ -72,7 +72,8 @@ type Reloader struct {
 }
 
 // Open loads the configuration to start with. That is the last good one, if one is kept, when the
-// file cannot be loaded or is the one that was rolled back; Trouble then says so.
+// file cannot be loaded or is the one that was rolled back; Trouble then says so. Open fails instead
+// if the file asks for another replication role, master or min_in_sync than was last in force.
 func Open(o Options) (*Reloader, error) {
 	r := &Reloader{loader: o.Loader, begun: make(chan struct{}, 1), renamed: make(chan struct{}, 1), keeper: openKeeper(o.LastGood)}
 	text, err := o.Loader.Read()
@@ -85,7 +86,10 @@ func Open(o Options) (*Reloader, error) {
 		reason = r.keeper.objection(text)
 	}
 	if good := r.keeper.kept.Text; reason != nil && len(good) > 0 {
-		if c, err := o.Loader.Parse(good); err == nil {
+		if c, err := withOverrides(o.Loader, r.keeper.kept.Replication).Parse(good); err == nil {
+			if conflict := o.Loader.CheckFallback(text, c); conflict != nil {
+				return nil, errors.Join(reason, conflict)
+			}
 			r.running = version{good, c}
 			r.trouble.Store(&reason)
 			return r, nil
@@ -159,7 +163,7 @@ func (r *Reloader) refreshLocked() {
 	if !r.running.config.Stale() {
 		return
 	}
-	next, plan, err := r.planLocked(r.loader, r.running.text)
+	next, plan, err := r.planLocked(withOverrides(r.loader, r.running.config.ReplicationOverrides()), r.running.text)
 	if err == nil {
 		err = r.applyLocked(next, r.process.Apply)
 	}
@@ -222,6 +226,7 @@ func (r *Reloader) stepLocked(ctx context.Context, window *time.Duration) (Plan,
 		return plan, err
 	}
 	r.beginLocked(t)
+	r.keepReplication()
 	return plan, nil
 }
 

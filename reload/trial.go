@@ -70,6 +70,8 @@ func (r *Reloader) newTrialLocked(ctx context.Context, next version, window *tim
 	if r.trial != nil {
 		t.good = r.trial.good
 	}
+	// The replication role is not on trial: other nodes act on it at once.
+	t.good.config = t.good.config.WithReplicationOf(next.config)
 	if t.changes = configs.Diff(t.good.config, next.config); t.window > 0 && len(t.changes) > 0 {
 		maps.Copy(t.before, r.process.Vitals(ctx, t.changes))
 		if r.trial != nil {

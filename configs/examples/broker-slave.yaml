@@ -1,0 +1,18 @@
+# The slave of a broker pair; broker-master.yaml is the other node. It gets the master's address
+# from the name servers, and serves pulls and queries. See docs/REPLICATION.md.
+roles: [broker]
+data: /var/lib/sluice
+
+access: {peer_secret_file: /etc/sluice/peer.key}
+
+broker:
+  listen: 0.0.0.0:10911
+  advertise: 10.0.0.22:10911
+  name: broker-a
+  namesrv: [10.0.0.11:9876, 10.0.0.12:9876]
+  replication:
+    role: slave
+    id: 2
+    listen: 0.0.0.0:10912
+    # Applies after a promotion. Lower it to 1 to accept sends while the other node is down.
+    min_in_sync: 2

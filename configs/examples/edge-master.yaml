@@ -1,0 +1,26 @@
+# The master of a pair of edge hosts; edge-slave.yaml is the other node. Replication needs only the
+# LAN. Give producers both addresses, or a virtual IP. See docs/REPLICATION.md.
+roles: [sidecar]
+data: /var/lib/sluice
+
+# The same file on both hosts: openssl rand -hex 32 > peer.key
+access: {peer_secret_file: /etc/sluice/peer.key}
+
+sidecar:
+  # Keep the edge ID, the store, the upstreams and the lanes the same on both hosts.
+  edge_id: plant-7
+  doors:
+    rocketmq: {listen: 192.168.1.21:9800}
+    http: {listen: 192.168.1.21:9801}
+  upstreams:
+    core: {kind: rocketmq, namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
+  lanes:
+    - {topics: ["*"], upstream: core}
+  replication:
+    role: master
+    id: 1
+    listen: 192.168.1.21:9802
+    # The other node, which this one follows if it becomes a slave.
+    master: 192.168.1.22:9802
+    # Every acknowledged message is on both disks, and sends are rejected while the slave is down.
+    min_in_sync: 2

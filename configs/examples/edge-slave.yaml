@@ -1,0 +1,23 @@
+# The slave of a pair of edge hosts; edge-master.yaml is the other node. It accepts and forwards
+# nothing until it is promoted. See docs/REPLICATION.md.
+roles: [sidecar]
+data: /var/lib/sluice
+
+access: {peer_secret_file: /etc/sluice/peer.key}
+
+sidecar:
+  edge_id: plant-7
+  doors:
+    rocketmq: {listen: 192.168.1.22:9800}
+    http: {listen: 192.168.1.22:9801}
+  upstreams:
+    core: {kind: rocketmq, namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
+  lanes:
+    - {topics: ["*"], upstream: core}
+  replication:
+    role: slave
+    id: 2
+    listen: 192.168.1.22:9802
+    master: 192.168.1.21:9802
+    # Applies after a promotion. Lower it to 1 to accept sends while the other node is down.
+    min_in_sync: 2
