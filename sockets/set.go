@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"sync/atomic"
 )
 
@@ -19,12 +20,14 @@ const DefaultMode fs.FileMode = 0o660
 type Set struct {
 	inherited []*inherited
 	network   Network // see SetOn
+	claims    []*reservation
 }
 
 type inherited struct {
 	file *os.File
 	addr net.Addr
 	used atomic.Bool
+	own  bool // opened by ReservePacket
 }
 
 // Inherit takes the sockets that systemd has passed. Only the first call finds them.
@@ -63,6 +66,11 @@ func (s *Set) ListenMode(address string, mode fs.FileMode) (net.Listener, error)
 	if s != nil && s.network != nil {
 		return s.network.Listen(address)
 	}
+	for _, r := range s.reservations() {
+		if r.address == address {
+			return r.listen()
+		}
+	}
 	return net.Listen("tcp", address)
 }
 
@@ -89,6 +97,13 @@ func (s *Set) all() []*inherited {
 	return s.inherited
 }
 
+func (s *Set) reservations() []*reservation {
+	if s == nil {
+		return nil
+	}
+	return s.claims
+}
+
 func (s *Set) find(address, ipNetwork, unixNetwork string) *os.File {
 	path, unix := UnixPath(address)
 	for _, in := range s.all() {
@@ -102,7 +117,9 @@ func (s *Set) find(address, ipNetwork, unixNetwork string) *os.File {
 }
 
 // Inherited reports whether there are sockets that outlive the process.
-func (s *Set) Inherited() bool { return len(s.all()) > 0 }
+func (s *Set) Inherited() bool {
+	return slices.ContainsFunc(s.all(), func(in *inherited) bool { return !in.own })
+}
 
 // Unused lists the inherited sockets that nobody has asked for. Their clients wait in vain.
 func (s *Set) Unused() []string {
@@ -115,11 +132,14 @@ func (s *Set) Unused() []string {
 	return unused
 }
 
-// Close lets go of the inherited sockets. Listeners that were made of them go on.
+// Close lets go of the inherited and reserved sockets. Listeners that were made of them go on.
 func (s *Set) Close() error {
 	var errs []error
 	for _, in := range s.all() {
 		errs = append(errs, in.file.Close())
+	}
+	for _, r := range s.reservations() {
+		errs = append(errs, r.claim.Close())
 	}
 	return errors.Join(errs...)
 }
