@@ -99,7 +99,7 @@ func (c *Control) user(_ context.Context, conn *remoting.Conn, req *protocol.Com
 	if strings.TrimSpace(h.Username) == "" {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "The username is blank")
 	}
-	u := c.users.View().Get(h.Username)
+	u := c.users.Load().View().Get(h.Username)
 	if u == nil {
 		return success(), nil
 	}
@@ -114,7 +114,7 @@ func (c *Control) listUsers(_ context.Context, conn *remoting.Conn, req *protoco
 	}
 	super := c.maySeeKeys(conn, req)
 	users := []protocol.UserInfo{}
-	for name, u := range c.users.View().All() {
+	for name, u := range c.users.Load().View().All() {
 		if strings.Contains(name, h.Filter) {
 			users = append(users, c.shown(u, super))
 		}
@@ -205,7 +205,7 @@ func (c *Control) rules(_ context.Context, _ *remoting.Conn, req *protocol.Comma
 	if err != nil {
 		return nil, err
 	}
-	u := c.users.View().Get(name)
+	u := c.users.Load().View().Get(name)
 	switch {
 	case u == nil:
 		return nil, refuse("The subject is not exist.")
@@ -222,7 +222,7 @@ func (c *Control) listRules(_ context.Context, _ *remoting.Conn, req *protocol.C
 		return nil, err
 	}
 	all := []protocol.ACLInfo{}
-	for name, u := range c.users.View().All() {
+	for name, u := range c.users.Load().View().All() {
 		if !strings.Contains(subject(name), h.SubjectFilter) {
 			continue
 		}
@@ -237,7 +237,13 @@ func (c *Control) listRules(_ context.Context, _ *remoting.Conn, req *protocol.C
 // change puts what edit returns in the place of a user, nil for none, and answers when that is
 // durable. What was done, and who asked, goes to the log.
 func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name string, edit func(*view) (*user, error)) (*protocol.Command, error) {
-	err := c.users.Change(func(now *view) (changes, error) {
+	c.configuring.RLock()
+	defer c.configuring.RUnlock()
+	table := c.users.Load()
+	if table.readOnly() {
+		return nil, errReadOnly
+	}
+	err := table.Change(func(now *view) (changes, error) {
 		u, err := edit(now)
 		if err != nil {
 			return nil, refusal(err)

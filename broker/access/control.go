@@ -21,6 +21,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -69,12 +70,29 @@ type Options struct {
 type Control struct {
 	o       Options
 	cluster []byte
-	users   *statefile.Table[user, tableFile]
+	users   atomic.Pointer[userTable] // replaced under configuring
+	replica replicaFiles
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
 
-	configuring sync.Mutex
+	configuring sync.RWMutex // held shared by requests that change the table
 	now         atomic.Pointer[state]
+}
+
+// A userTable holds the users. On a standby it has no file and must not be changed.
+type userTable struct {
+	*statefile.Table[user, tableFile]
+	replicated changes // a standby's users as the master saved them; nil if the table is writable
+}
+
+func (t *userTable) readOnly() bool { return t.replicated != nil }
+
+// rows returns the saved users.
+func (t *userTable) rows() changes {
+	if t.readOnly() {
+		return t.replicated
+	}
+	return maps.Collect(t.View().All())
 }
 
 // A state is what decisions are made by. It never changes; caches hold as long as it is the
@@ -89,6 +107,16 @@ type state struct {
 // Open loads the table in dir, or begins a new one. It is an error when every request must
 // be signed and nobody could manage the users.
 func Open(dir string, o Options) (*Control, error) {
+	c := newControl(o)
+	table, _, err := c.openTable(c.o.FS, dir)
+	if err != nil {
+		return nil, err
+	}
+	c.users.Store(table)
+	return c, c.Configure(o.Settings)
+}
+
+func newControl(o Options) *Control {
 	if o.Cluster == "" {
 		o.Cluster = "DefaultCluster"
 	}
@@ -101,20 +129,33 @@ func Open(dir string, o Options) (*Control, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if err := o.FS.MkdirAll(dir); err != nil {
-		return nil, fmt.Errorf("users: %w", err)
+	return &Control{o: o, cluster: []byte(o.Cluster), pace: rate.NewLimiter(1, 20)}
+}
+
+// openTable loads the writable table in dir. found is false if none was ever saved there.
+func (c *Control) openTable(fsys segment.FS, dir string) (table *userTable, found bool, err error) {
+	if err := fsys.MkdirAll(dir); err != nil {
+		return nil, false, fmt.Errorf("users: %w", err)
 	}
 	path := filepath.Join(dir, FileName)
-	file := statefile.New(segment.Private(o.FS), path, o.Logger, (*tableFile).check)
-	loaded, _, err := file.LoadOrSetAside(o.Now()) // without users nobody gets in: that is the safe side
+	file := statefile.New(segment.Private(fsys), path, c.o.Logger, (*tableFile).check)
+	loaded, lost, err := file.LoadOrSetAside(c.o.Now()) // without users nobody gets in: that is the safe side
 	if err != nil {
-		return nil, fmt.Errorf("users: %w", err)
+		return nil, false, fmt.Errorf("users: %w", err)
 	}
+	found = loaded != nil || lost
 	if loaded == nil {
 		loaded = &tableFile{}
-	} else if info, err := o.FS.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
-		o.Logger.Warn("others can read the secret keys of all users; take the right away", "file", path, "mode", info.Mode().Perm())
+	} else if info, err := fsys.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
+		c.o.Logger.Warn("others can read the secret keys of all users; take the right away", "file", path, "mode", info.Mode().Perm())
 	}
+	return &userTable{Table: statefile.NewTable(loaded.DataVersion, c.usersOf(loaded, path), statefile.TableOptions[user, tableFile]{
+		File: file, Form: form, Saved: c.publish, Now: c.o.Now,
+	})}, found, nil
+}
+
+// usersOf returns the valid users of the table that was loaded from path.
+func (c *Control) usersOf(loaded *tableFile, path string) changes {
 	users := changes{}
 	for name, row := range loaded.UserTable {
 		if row == nil {
@@ -122,51 +163,67 @@ func Open(dir string, o Options) (*Control, error) {
 		}
 		u, err := row.user(name)
 		if err != nil {
-			o.Logger.Error("user in the table is left out", "file", path, "user", name, "err", err)
+			c.o.Logger.Error("user in the table is left out", "file", path, "user", name, "err", err)
 			continue
 		}
 		users[name] = u
 	}
-	c := &Control{o: o, cluster: []byte(o.Cluster), pace: rate.NewLimiter(1, 20)}
-	c.users = statefile.NewTable(loaded.DataVersion, users, statefile.TableOptions[user, tableFile]{
-		File: file, Form: form, Saved: c.publish, Now: o.Now,
-	})
-	return c, c.Configure(o.Settings)
+	return users
 }
 
 // Configure puts settings into force, or changes nothing and says why.
 func (c *Control) Configure(s Settings) error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
-	err := c.users.Change(func(now *view) (changes, error) {
-		change := changes{}
-		for _, login := range s.Supers {
-			u, err := superUser(now.Get(login.Name), login)
-			if err != nil {
-				return nil, err
-			}
-			if u != nil {
-				change[login.Name] = u
-				c.o.Logger.Info("user taken from the configuration", "user", login.Name)
-			}
-		}
-		if s.Authentication && len(change) == 0 && !hasSuper(now, nil) {
-			return nil, errors.New("requests must be signed, but there is no super user; name one in the configuration")
-		}
-		return change, nil
-	})
-	if err != nil {
+	table := c.users.Load()
+	if table.readOnly() {
+		return c.followLocked(table.replicated, s)
+	}
+	if err := c.addSupers(table, s); err != nil {
 		return err
 	}
-	c.replace(func(state) state { return state{Settings: s, nobody: &user{password: rand.Text()}} })
+	c.putInForce(s)
 	c.nameLeftOver(s.Supers)
 	return nil
+}
+
+func (c *Control) putInForce(s Settings) {
+	c.replace(func(state) state { return state{Settings: s, nobody: &user{password: rand.Text()}} })
+}
+
+// addSupers saves the super users of s in a writable table.
+func (c *Control) addSupers(table *userTable, s Settings) error {
+	return table.Change(func(now *view) (changes, error) {
+		change, err := configuredSupers(now, s)
+		for name := range change {
+			c.o.Logger.Info("user taken from the configuration", "user", name)
+		}
+		return change, err
+	})
+}
+
+// configuredSupers returns the users that s adds or changes.
+func configuredSupers(now *view, s Settings) (changes, error) {
+	change := changes{}
+	for _, login := range s.Supers {
+		u, err := superUser(now.Get(login.Name), login)
+		if err != nil {
+			return nil, err
+		}
+		if u != nil {
+			change[login.Name] = u
+		}
+	}
+	if s.Authentication && len(change) == 0 && !hasSuper(now, nil) {
+		return nil, errors.New("requests must be signed, but there is no super user; name one in the configuration")
+	}
+	return change, nil
 }
 
 // nameLeftOver warns of super users that an earlier configuration made. They may have rules and
 // passwords from tools since, so only an operator can say that they go.
 func (c *Control) nameLeftOver(configured []Login) {
-	for name, u := range c.users.View().All() {
+	for name, u := range c.users.Load().View().All() {
 		if u.configured == "" || !u.super || u.disabled || slices.ContainsFunc(configured, func(l Login) bool { return l.Name == name }) {
 			continue
 		}
@@ -225,7 +282,7 @@ func (c *Control) replace(edit func(now state) state) {
 			next = *old
 		}
 		next = edit(next)
-		next.users = c.users.View()
+		next.users = c.users.Load().View()
 		if c.now.CompareAndSwap(old, &next) {
 			return
 		}
@@ -233,4 +290,9 @@ func (c *Control) replace(edit func(now state) state) {
 }
 
 // Settle leaves the table in its file alone; for the end of a process.
-func (c *Control) Settle() error { return c.users.Settle() }
+func (c *Control) Settle() error {
+	if table := c.users.Load(); !table.readOnly() {
+		return table.Settle()
+	}
+	return nil
+}

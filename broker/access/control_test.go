@@ -487,7 +487,7 @@ func BenchmarkAdmit(b *testing.B) {
 				b.Fatal(err)
 			}
 			u := &user{name: "app", password: "s", rules: book(b, []string{"Allow Topic:orders* Pub", "Deny * All"})}
-			if err := c.users.Change(func(*view) (changes, error) { return changes{"app": u}, nil }); err != nil {
+			if err := c.users.Load().Change(func(*view) (changes, error) { return changes{"app": u}, nil }); err != nil {
 				b.Fatal(err)
 			}
 			req := protocol.NewRequest(protocol.SendMessage, send("orders"), bytes.Repeat([]byte("x"), 1024))
@@ -510,7 +510,7 @@ func TestAdmittingAllocatesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	u := &user{name: "app", password: "s", rules: book(t, []string{"Allow Topic:* Sub", "Allow Group:g Sub"})}
-	if err := c.users.Change(func(*view) (changes, error) { return changes{"app": u}, nil }); err != nil {
+	if err := c.users.Load().Change(func(*view) (changes, error) { return changes{"app": u}, nil }); err != nil {
 		t.Fatal(err)
 	}
 	req := protocol.NewRequest(protocol.PullMessage, pull("g", "orders"), nil)
