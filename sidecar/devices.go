@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -38,6 +39,7 @@ func (s *Sidecar) openDevices(o Options, sp *spool.Spool) (err error) {
 	if m := o.MQTT; m.Listen != "" {
 		in := s.ingest.Door("mqtt")
 		m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, dir, o.Budget, o.Logger
+		m.FS = cmp.Or(m.FS, o.FS)
 		m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
 			return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
 		}
@@ -54,7 +56,7 @@ func (s *Sidecar) openDevices(o Options, sp *spool.Spool) (err error) {
 		d.add(d.syslog, l.Ingest)
 	}
 	if t := o.Tail; len(t.Sources) > 0 {
-		t.Ingest, t.Flush, t.Dir, t.Logger = s.ingest.Door("tail"), barrier(sp), dir, o.Logger
+		t.Ingest, t.Flush, t.Dir, t.FS, t.Logger = s.ingest.Door("tail"), barrier(sp), dir, cmp.Or(t.FS, o.FS), o.Logger
 		door, err := tail.New(t)
 		if err != nil {
 			return fmt.Errorf("open the tail door: %w", err)

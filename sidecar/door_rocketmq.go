@@ -16,12 +16,13 @@ import (
 // with itself as the one broker there is. So a stock client needs only this
 // address, as its name server's.
 type rocketDoor struct {
-	topics   *topics.Table
-	ensure   func(ctx context.Context, topic string) (*topics.Topic, bool)
-	announce func(topic string) // called before a topic's route is sent
-	cluster  string
-	name     string
-	address  func() string
+	topics    *topics.Table
+	ensure    func(ctx context.Context, topic string) (*topics.Topic, bool)
+	announce  func(topic string) // called before a topic's route is sent
+	suspended func() error
+	cluster   string
+	name      string
+	address   func() string
 }
 
 // routes is the door's part of the request table.
@@ -49,6 +50,9 @@ func (d *rocketDoor) route(ctx context.Context, c *remoting.Conn, req *protocol.
 	}
 	topic, ok := d.topics.Get(h.Topic)
 	if !ok && message.ValidateTopic(h.Topic) == nil {
+		if err := d.suspended(); err != nil { // creating the topic would wait for the slaves
+			return nil, protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", err)
+		}
 		topic, ok = d.ensure(ctx, h.Topic)
 	}
 	if !ok {

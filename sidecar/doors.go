@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
@@ -90,12 +91,16 @@ func (s *Sidecar) openHTTP(o Options) {
 	if len(s.listeners.http) == 0 {
 		return
 	}
-	s.http = web.New(web.Options{
-		Path: s.ingest, Listeners: s.listeners.http, TLS: o.HTTP.TLS, Farewell: o.farewell(),
+	s.http = web.New(httpOptions(&o, s.ingest, s.monitor, s.listeners.http))
+}
+
+func httpOptions(o *Options, path *ingest.Path, m *status.Monitor, listeners []net.Listener) web.Options {
+	return web.Options{
+		Path: path, Listeners: listeners, TLS: o.HTTP.TLS, Farewell: o.farewell(),
 		MaxBody: o.HTTP.MaxBody, MaxMessage: o.MaxMessage, Budget: o.Budget, Logger: o.Logger,
-		Health: http.HandlerFunc(s.monitor.ServeHealth), Ready: http.HandlerFunc(s.monitor.ServeReady),
-		Status: http.HandlerFunc(s.monitor.ServeStatus), Metrics: s.monitor.Metrics(),
-	})
+		Health: http.HandlerFunc(m.ServeHealth), Ready: http.HandlerFunc(m.ServeReady),
+		Status: http.HandlerFunc(m.ServeStatus), Metrics: m.Metrics(),
+	}
 }
 
 func (s *Sidecar) runHTTP(ctx context.Context) error {

@@ -8,10 +8,14 @@ import (
 
 // openEdge reads who the sidecar is to its upstreams, and tells their senders.
 func (s *Sidecar) openEdge(o Options, sp *spool.Spool) (err error) {
-	if s.edge, err = edge.Open(edge.Options{Dir: o.Dir, FS: o.FS, Spool: sp, ID: o.EdgeID, Logger: o.Logger}); err == nil {
-		s.attach(o.Upstreams)
+	if s.edge, err = edge.Open(edge.Options{Dir: o.Dir, FS: o.FS, Spool: sp, ID: o.EdgeID, Logger: o.Logger}); err != nil {
+		return err
 	}
-	return err
+	if o.Replication != nil {
+		s.edge.Replicate(o.Replication.Barrier)
+	}
+	s.attach(o.Upstreams)
+	return nil
 }
 
 func (s *Sidecar) attach(upstreams map[string]Upstream) {

@@ -54,7 +54,8 @@ type Options struct {
 	Access        *access.Control   // who may do what at the RocketMQ door; nil: see broker.Options
 	Budget        *membudget.Budget // memory that the inputs share with the rest of the process; nil: a budget of their own
 	Logger        *slog.Logger
-	FS            segment.FS // of the files in Dir; nil: the operating system's
+	FS            segment.FS   // of the files in Dir; nil: the operating system's
+	Replication   *Replication // nil: the store is not replicated
 }
 
 // RocketMQDoor is the door for RocketMQ clients; without Listen and Unix it is shut.
@@ -139,7 +140,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.listeners.open(&o); err != nil {
 		return nil, err
 	}
-	door := &rocketDoor{cluster: o.Cluster, name: o.Name, announce: s.topics.announce}
+	door := &rocketDoor{cluster: o.Cluster, name: o.Name, announce: s.topics.announce, suspended: sp.Suspended}
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
@@ -173,7 +174,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
-	s.openStatus(sp, o.Budget)
+	s.openStatus(o, sp)
 	s.openHTTP(o)
 	return s, nil
 }

@@ -1,22 +1,25 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
 )
 
-func (s *Sidecar) openStatus(sp *spool.Spool, budget *membudget.Budget) {
-	s.monitor = status.New(status.Sources{
+func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
+	from := status.Sources{
 		Edge: s.edge.ID(), Spool: sp, Lanes: s.lanes, Totals: s.engine.Totals,
 		Streams:     s.streams.Status,
 		DeadLetters: s.letters.Status,
 		Delayed:     s.delayStatus,
 		Doors:       s.ingest.Status,
 		Unrouted:    s.topics.unrouted.list,
-		Memory:      budget.Usage,
+		Memory:      o.Budget.Usage,
 		Downlinks:   s.downlinks.Status,
-	})
+	}
+	if o.Replication != nil {
+		from.Replication = o.Replication.Status
+	}
+	s.monitor = status.New(from)
 }
 
 // Status reports on all parts.

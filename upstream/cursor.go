@@ -30,6 +30,9 @@ func (c *brokerConn) openCursor(ctx context.Context, st *deliveryState, topic st
 	if err == nil {
 		c.maxBody.Store(cursor.MaxBody)
 	}
+	if fence := st.ledger.o.Fence; err == nil && fence != nil {
+		err = fence.AfterClaim()
+	}
 	return cursor, err
 }
 

@@ -17,7 +17,18 @@ type LedgerOptions struct {
 	Notes    []Note
 	Ranges   []Range
 	Keeper   Keeper
+	Fence    Fence // nil unless the spool is replicated
 	Logger   *slog.Logger
+}
+
+// A Fence keeps the deposed master of a replicated spool from sending. Its methods are called concurrently
+// and may wait for the slaves. After an error the batch is not sent.
+type Fence interface {
+	// AfterClaim is called between opening a broker's cursor and using its fencing token. Without it, a
+	// deposed master could take the cursor from its successor.
+	AfterClaim() error
+	// BeforeSend is called before each request, once the Keeper has returned from saving its note.
+	BeforeSend() error
 }
 
 // A Ledger holds the delivery state of all sources of one upstream, and the ranges that did not arrive

@@ -76,7 +76,9 @@ func (p *plainSend) sendNext() error {
 		return err
 	}
 	ms := p.rest[:p.req.count]
-	st.announce(p.rest)
+	if err := st.announce(p.rest); err != nil {
+		return err
+	}
 	tail := st.ledger.tails.get(p.key)
 	resp, err := p.call(p.command())
 	if err == nil {

@@ -113,7 +113,10 @@ func (s *NATS) newPublication(ctx context.Context, b *Batch) (*publication, erro
 	p.resentTo, p.acked = max(state.Sent, position.published), state.Acked
 	p.chooseIDs(&position, ms[0].QueueOffset)
 	p.fillSlots(ms)
-	state.announce(ms)
+	if err := state.announce(ms); err != nil {
+		source.chain.failed.Store(true)
+		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
 	p.chain.unsettled++
 	return p, nil
 }

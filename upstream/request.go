@@ -42,7 +42,9 @@ func (a *attempt) launch() error {
 			break
 		}
 	}
-	st.announce(a.rest)
+	if err := st.announce(a.rest); err != nil {
+		return err
+	}
 	ms, compression := a.rest[:n], a.compression
 	if compression == Auto {
 		compression = Zstd

@@ -52,15 +52,18 @@ func destinationHash(n Note) uint64 {
 }
 
 // announce makes durable that ms may have been sent, and where. It is called before they are.
-func (s *deliveryState) announce(ms []message.Message) {
-	end := offsetAfter(ms)
-	if end <= s.savedSent && s.savedHash == destinationHash(s.Note) {
-		return
+// After an error they must not be sent.
+func (s *deliveryState) announce(ms []message.Message) error {
+	if end := offsetAfter(ms); end > s.savedSent || s.savedHash != destinationHash(s.Note) {
+		if s.Source.Spooled() {
+			end += max(offsetsAhead, batchesAhead*int64(len(ms)))
+		}
+		s.save(end)
 	}
-	if s.Source.Spooled() {
-		end += max(offsetsAhead, batchesAhead*int64(len(ms)))
+	if fence := s.ledger.o.Fence; fence != nil {
+		return fence.BeforeSend()
 	}
-	s.save(end)
+	return nil
 }
 
 // save makes the note durable, with Sent raised to at least sent.

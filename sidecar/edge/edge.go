@@ -39,6 +39,7 @@ type Edge struct {
 	mu      sync.Mutex
 	ledgers map[string]*upstream.Ledger
 	senders map[string]upstream.Sender
+	fence   upstream.Fence // nil unless the spool is replicated
 }
 
 // Open reads what the edge knows, before the spool takes new messages. Without a file that can be
@@ -138,7 +139,7 @@ func (e *Edge) Ledger(name string) *upstream.Ledger {
 
 func (e *Edge) ledgerLocked(name string) *upstream.Ledger {
 	if e.ledgers[name] == nil {
-		o := upstream.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Upstream: name, Keeper: keeper{e, name}, Logger: e.o.Logger.With("upstream", name)}
+		o := upstream.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Upstream: name, Keeper: keeper{e, name}, Fence: e.fence, Logger: e.o.Logger.With("upstream", name)}
 		o.Notes, o.Ranges = e.store.load(name)
 		e.ledgers[name] = upstream.NewLedger(o)
 	}

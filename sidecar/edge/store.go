@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/upstream"
@@ -25,7 +26,8 @@ type store struct {
 	file    *statefile.File[state]
 	state   *state // includes unsaved rows; changing it also needs mu, so either lock allows reading
 	unsaved table  // rows of failed saves
-	failing bool
+
+	failing atomic.Bool // the last save failed; set under saving
 
 	mu     sync.Mutex
 	queued *table // rows for the next save; replaced when that begins
@@ -63,10 +65,10 @@ func (s *store) saveLocked(rewrite bool) {
 	}
 	if err == nil {
 		s.unsaved = table{}
-	} else if !s.failing {
+	} else if !s.failing.Load() {
 		s.log.Error("the edge's ledger is not saved; forwarding goes on, but a crash now can leave doubles that are not reported", "err", err)
 	}
-	s.failing = err != nil
+	s.failing.Store(err != nil)
 }
 
 // load returns the notes and ranges of an upstream.

@@ -62,6 +62,9 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.mayReachLightQueues(c, t.messages); err != nil {
 		return nil, err
 	}
+	if err := d.o.suspended(); err != nil {
+		return nil, err
+	}
 	if err := d.pass(d.rules.Load(), &c, int64(len(messages)), t.bytes); err != nil {
 		return nil, err
 	}

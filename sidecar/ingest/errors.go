@@ -12,6 +12,7 @@ type refusal struct {
 	coded       *protocol.Error
 	wait        time.Duration
 	credentials bool
+	unavailable bool
 }
 
 func (r *refusal) Error() string { return r.coded.Error() }
@@ -36,6 +37,17 @@ func RetryAfter(err error) time.Duration {
 		return r.wait
 	}
 	return 0
+}
+
+// Unavailable returns the retryable error of a replica that accepts no messages, with the reason.
+func Unavailable(reason error) error {
+	return &refusal{coded: protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", reason), unavailable: true}
+}
+
+// IsUnavailable reports whether an error comes from Unavailable. Another replica may accept the messages.
+func IsUnavailable(err error) bool {
+	r, ok := errors.AsType[*refusal](err)
+	return ok && r.unavailable
 }
 
 // Unauthenticated reports whether an error is about a name or password that is missing or wrong.

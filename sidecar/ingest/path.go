@@ -56,6 +56,18 @@ type Options struct {
 	Settings Settings
 }
 
+// suspended returns the error for a request that would wait for missing replicas, or nil. Creating a
+// topic or a group waits for them, and so does moving a key.
+func (o *Options) suspended() error {
+	if o.Spool == nil {
+		return nil
+	}
+	if err := o.Spool.Suspended(); err != nil {
+		return Unavailable(err)
+	}
+	return nil
+}
+
 // Settings are those of the doors, by name. A door that has none is open and unlimited.
 type Settings map[string]DoorSettings
 

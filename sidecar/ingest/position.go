@@ -113,6 +113,11 @@ func (p *Path) join(topic, group string) error {
 		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
 	table := p.o.Engine.Groups()
+	if _, known := table.Get(group); !known {
+		if err := p.o.suspended(); err != nil {
+			return err
+		}
+	}
 	g, err := table.Ensure(group)
 	if err == nil && (!g.ConsumeEnable || table.ReadForbidden(group, topic) || strings.HasPrefix(group, message.SystemGroupPrefix)) {
 		return protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group, topic)

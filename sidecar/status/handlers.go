@@ -27,6 +27,10 @@ func (m *Monitor) ServeReady(w http.ResponseWriter, r *http.Request) {
 	if err == nil && r.URL.Query().Has("forwarding") {
 		err = m.forwarding()
 	}
+	answerReady(w, err)
+}
+
+func answerReady(w http.ResponseWriter, err error) {
 	if err != nil {
 		answer(w, false, map[string]string{"status": "not ready", "reason": err.Error()})
 		return

@@ -16,14 +16,22 @@ import (
 )
 
 // A collector is an unchecked one: its series come and go with what they describe.
-type collector func() *Report
+type collector func(series)
 
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	r, s := c(), series{out: out, known: map[string]*prometheus.Desc{}}
+	c(series{out: out, known: map[string]*prometheus.Desc{}})
+}
+
+// collect writes all series of a report but those of its lanes.
+func (r *Report) collect(s series) {
 	s.process(r)
 	s.spool(r.Spool)
+	s.replication(r.Replication)
+	if !r.forwards() {
+		return
+	}
 	s.deadLetters(r)
 	s.delayed(r.Delayed)
 	s.doors(r)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"github.com/sluicemq/sluice/internal/replica"
 )
 
 // fill gives every list and map below v an element, so that a report has all series.
@@ -35,6 +37,7 @@ func fill(v reflect.Value) {
 func TestMetricsFollowTheConventionsAndAreDocumented(t *testing.T) {
 	var r Report
 	fill(reflect.ValueOf(&r).Elem())
+	r.Replication = &replica.Status{Role: replica.Master, Slaves: []replica.SlaveStatus{{ID: 1}}}
 	families := scrape(t, &r)
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v, %v", problems, err)

@@ -9,12 +9,14 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -44,6 +46,7 @@ type Sources struct {
 	Downlinks   func() []downlink.Status
 	Unrouted    func() []UnroutedTopic
 	Memory      func() []membudget.Usage
+	Replication func() replica.Status
 }
 
 func ask[T any](source func() T) (answer T) {
@@ -55,16 +58,19 @@ func ask[T any](source func() T) (answer T) {
 
 // A Monitor makes reports. Its methods may be called concurrently, and before Run.
 type Monitor struct {
-	from   Sources
-	booted time.Time
-	pulse  pulse
-	lanes  laneSharer
-	inflow atomic.Pointer[map[string]float64] // messages per second, by topic
+	from    Sources
+	standby bool // from has neither a spool nor lanes
+	booted  time.Time
+	pulse   pulse
+	lanes   laneSharer
+	inflow  atomic.Pointer[map[string]float64] // messages per second, by topic
 }
 
 // New makes a Monitor and starts nothing.
-func New(from Sources) *Monitor {
-	m := &Monitor{from: from, booted: time.Now(), pulse: pulse{stats: from.Spool.Stats, turn: make(chan struct{}, 1)}}
+func New(from Sources) *Monitor { return newMonitor(from, from.Spool.Stats) }
+
+func newMonitor(from Sources, stats func() spool.Stats) *Monitor {
+	m := &Monitor{from: from, booted: time.Now(), pulse: pulse{stats: stats, turn: make(chan struct{}, 1)}}
 	m.inflow.Store(new(map[string]float64))
 	return m
 }
@@ -130,11 +136,12 @@ func (m *Monitor) Progressing() error {
 // Ready returns nil while the sidecar is progressing and its spool takes messages.
 func (m *Monitor) Ready() error {
 	st, stuck := m.examine()
-	return cmp.Or(stuck, refusal(st))
+	return cmp.Or(stuck, m.rejection(st, m.replication()))
 }
 
 func (m *Monitor) examine() (st spool.Stats, stuck error) {
-	if st, stuck = m.pulse.read(); stuck == nil {
+	// The lanes of a suspended spool wait for the slaves, which a restart does not bring back.
+	if st, stuck = m.pulse.read(); stuck == nil && !m.standby && !errors.Is(st.Refusing, spool.ErrSuspended) {
 		stuck = m.from.Lanes.Progressing()
 	}
 	return st, stuck
@@ -143,7 +150,13 @@ func (m *Monitor) examine() (st spool.Stats, stuck error) {
 // Report asks all parts.
 func (m *Monitor) Report() *Report { return m.report(m.addLanes) }
 
-func (m *Monitor) addLanes(r *Report) { r.addLanes(m.from.Lanes.Status(), *m.inflow.Load()) }
+func (m *Monitor) addLanes(r *Report) {
+	var status lanes.Status
+	if !m.standby {
+		status = m.from.Lanes.Status()
+	}
+	r.addLanes(status, *m.inflow.Load())
+}
 
 func (m *Monitor) report(addLanes func(*Report)) *Report {
 	delayed := ask(m.from.Delayed) // first, since due messages move on to the lanes
@@ -153,9 +166,9 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
 		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: sumUnrouted(ask(m.from.Unrouted)),
-		Memory: ask(m.from.Memory),
+		Memory: ask(m.from.Memory), Replication: m.replication(),
 		Spool: Spool{
-			Writable: st.Refusing == nil, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
+			Writable: st.Refusing == nil && !m.standby, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 			UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,
 			Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
 		},
@@ -163,6 +176,6 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
 	r.addDelayed(delayed)
-	r.judge(stuck, refusal(st))
+	r.judge(stuck, m.rejection(st, r.Replication))
 	return r
 }

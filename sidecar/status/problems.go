@@ -18,6 +18,7 @@ func (r *Report) judge(stuck, refusing error) {
 	} else if refusing != nil {
 		r.Status, r.Problems = Refusing, []string{refusing.Error()}
 	}
+	r.noteReplication()
 	r.noteStorage()
 	r.notePossibleLosses()
 	r.noteLinks()

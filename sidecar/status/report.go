@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -21,6 +22,7 @@ type Verdict string
 const (
 	OK       Verdict = "ok"
 	Degraded Verdict = "degraded" // the spool takes messages, and there are problems
+	Standby  Verdict = "standby"  // a slave that follows its master
 	Refusing Verdict = "refusing" // the spool takes no messages
 	Stuck    Verdict = "stuck"    // the process does not get on, and should be restarted
 )
@@ -55,6 +57,8 @@ type Report struct {
 	Downlinks   []downlink.Status      `json:"downlinks"`
 	Spool       Spool                  `json:"spool"`
 	Memory      []membudget.Usage      `json:"memory,omitempty"` // the shares of the process's memory budget
+
+	Replication *replica.Status `json:"replication,omitempty"` // nil without replication
 }
 
 // An Outlook sums up lanes, and says when they will have caught up.
@@ -113,17 +117,24 @@ type Spool struct {
 
 // Line is the report in one line, as for systemd's STATUS.
 func (r *Report) Line() string {
-	line := fmt.Sprintf("%s, backlog %d", r.Status, r.Backlog)
+	line := string(r.Status)
+	if r.forwards() {
+		line += fmt.Sprintf(", backlog %d", r.Backlog)
+	}
 	if r.Reason != "" {
 		line += ": " + r.Reason
 	}
 	return line
 }
 
+// forwards reports whether the report is that of a sidecar with lanes. A standby does not know the backlog,
+// and lacks the default stream that every other report has.
+func (r *Report) forwards() bool { return r.Replication == nil || len(r.Streams) > 0 }
+
 // Drained tells whether nothing is on its way to an upstream, delayed messages included.
 // What waits for an operator does not count.
 func (r *Report) Drained() bool {
 	replaying := func(u deadletters.UpstreamStatus) bool { return u.Replaying > 0 }
-	return r.Backlog == 0 && r.Unsorted == 0 && r.Gaps.Waiting == 0 && r.Delayed.Upstream+r.Delayed.Unsorted == 0 &&
+	return r.forwards() && r.Backlog == 0 && r.Unsorted == 0 && r.Gaps.Waiting == 0 && r.Delayed.Upstream+r.Delayed.Unsorted == 0 &&
 		!slices.ContainsFunc(r.DeadLetters.Upstreams, replaying)
 }

@@ -87,6 +87,14 @@ func writeReport(w io.Writer, r *Report) error {
 
 // Metrics returns the handler for Prometheus. Each scrape makes one Report, and gets the text format.
 func (m *Monitor) Metrics() http.Handler {
+	return metricsHandler(func() (collector, []Lane) {
+		r := m.sharedReport()
+		return r.collect, r.Lanes
+	})
+}
+
+// metricsHandler serves the metrics of the process, and what read returns for each scrape.
+func metricsHandler(read func() (collector, []Lane)) http.Handler {
 	process := prometheus.NewRegistry()
 	process.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	scrapes := make(chan struct{}, maxScrapes)
@@ -106,7 +114,8 @@ func (m *Monitor) Metrics() http.Handler {
 			defer func() { _ = compressor.Close() }()               // fails when the client has gone
 			out = compressor
 		}
-		_ = writeMetrics(out, m.sharedReport(), process) // fails when the client has gone
+		collect, lanes := read()
+		_ = writeMetrics(out, collect, lanes, process) // fails when the client has gone
 	})
 }
 
@@ -119,15 +128,15 @@ func acceptsGzip(r *http.Request) bool {
 	return false
 }
 
-// writeMetrics writes the metrics of a report, and those of more, in Prometheus's text format.
-func writeMetrics(w io.Writer, r *Report, more ...prometheus.Gatherer) error {
+// writeMetrics writes the metrics of collect, lanes and more in Prometheus's text format.
+func writeMetrics(w io.Writer, collect collector, lanes []Lane, more ...prometheus.Gatherer) error {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(func() *Report { return r }))
+	registry.MustRegister(collect)
 	families, _ := append(prometheus.Gatherers{registry}, more...).Gather() // an error leaves out only the series concerned
 	for _, family := range families {
 		if _, err := expfmt.MetricFamilyToText(w, family); err != nil {
 			return err
 		}
 	}
-	return writeLaneMetrics(w, r.Lanes)
+	return writeLaneMetrics(w, lanes)
 }

@@ -20,7 +20,7 @@ import (
 func scrape(t *testing.T, r *Report) []*dto.MetricFamily {
 	t.Helper()
 	var text bytes.Buffer
-	if err := writeMetrics(&text, r); err != nil {
+	if err := writeMetrics(&text, r.collect, r.Lanes); err != nil {
 		t.Fatal(err)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)

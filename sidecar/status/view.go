@@ -30,11 +30,18 @@ type View struct {
 // Render returns a report as lines of text.
 func (v *View) Render(r *Report) string {
 	v.out.Reset()
-	fmt.Fprintf(&v.out, "Status   %s (edge %s, up %s)\n", r.Status, r.Edge, Span(r.Uptime))
+	edge := ""
+	if r.Edge != "" { // a standby knows only a configured id
+		edge = "edge " + r.Edge + ", "
+	}
+	fmt.Fprintf(&v.out, "Status   %s (%sup %s)\n", r.Status, edge, Span(r.Uptime))
 	for _, problem := range r.Problems {
 		v.problem(problem)
 	}
-	v.backlog(r)
+	v.replication(r.Replication)
+	if r.forwards() {
+		v.backlog(r)
+	}
 	v.delayed(r.Delayed)
 	fmt.Fprintf(&v.out, "Spool    %s, %s free on its disk\n", share(r.Spool.Bytes, r.Spool.MaxBytes), Size(r.Spool.DiskFree))
 	if r.Gaps.Records > 0 {

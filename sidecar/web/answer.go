@@ -56,6 +56,9 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if _, ok := errors.AsType[tooLarge](err); ok {
 		status = http.StatusRequestEntityTooLarge
 	}
+	if ingest.IsUnavailable(err) {
+		status, wait = http.StatusServiceUnavailable, time.Second
+	}
 	if ingest.Unauthenticated(err) && visitorOf(r).User == "" {
 		status = http.StatusUnauthorized
 		w.Header().Set("WWW-Authenticate", `Basic realm="sluice"`)

@@ -50,6 +50,9 @@ type Options struct {
 	// Budget is the memory that requests share with the other inputs. Nil: a budget of the door's own.
 	Budget *membudget.Budget
 
+	// Unavailable, if not nil, makes the door a standby's: requests about topics get 503 with its error.
+	Unavailable func() error
+
 	Health, Ready, Status, Metrics http.Handler // nil: not served
 	Logger                         *slog.Logger
 }
@@ -100,6 +103,10 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 			err = invalid("%v", err)
 		case d.ownSite.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) != nil: // a GET may commit
 			err = protocol.Errorf(protocol.NoPermission, "pages of other sites may neither send nor read messages")
+		case d.o.Unavailable != nil:
+			if err = d.ingest.Authenticate(visitorOf(r).Client); err == nil {
+				err = ingest.Unavailable(d.o.Unavailable())
+			}
 		default:
 			err = f(w, r, visitorOf(r).Client, topic)
 		}

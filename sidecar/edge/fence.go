@@ -1,0 +1,33 @@
+package edge
+
+import "fmt"
+
+// Replicate makes senders pass barrier, which returns nil once the slaves have confirmed that this
+// sidecar is still their master. Call it before Attach and Ledger.
+func (e *Edge) Replicate(barrier func() error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.fence = fence{e.store, barrier}
+}
+
+// fence implements upstream.Fence.
+type fence struct {
+	store   *store
+	barrier func() error
+}
+
+func (f fence) AfterClaim() error {
+	if err := f.barrier(); err != nil {
+		return fmt.Errorf("cannot confirm that this sidecar is still the master; not forwarding: %w", err)
+	}
+	return nil
+}
+
+// BeforeSend tells the two causes of a failed save apart. With a full disk the barrier passes, and
+// forwarding continues because it frees space. On a deposed master the barrier fails too.
+func (f fence) BeforeSend() error {
+	if !f.store.failing.Load() {
+		return nil
+	}
+	return f.AfterClaim()
+}

@@ -1,0 +1,117 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/web"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// Replication connects a sidecar to the replica that owns its store.
+type Replication struct {
+	// Status describes the replica. It must not wait for a disk or a peer.
+	Status func() replica.Status
+	// Barrier returns nil once the in-sync slaves have confirmed that this sidecar is still their
+	// master. A Standby does not need it.
+	Barrier func() error
+}
+
+// A Standby serves status, metrics and probes while a replicated store has no Sidecar: on a slave, and
+// on a master that waits for its slaves. It changes no file, and outlives the spools that the replica
+// opens. It is safe for concurrent use.
+type Standby struct {
+	o       Options
+	ingest  *ingest.Path // only authenticates
+	monitor *status.Monitor
+
+	mu    sync.RWMutex
+	spool *spool.Spool // nil while the replica has closed it
+}
+
+// NewStandby returns a Standby for options with Replication. It binds nothing.
+func NewStandby(o Options) (*Standby, error) {
+	o.setDefaults()
+	path, err := ingest.New(ingest.Options{Access: o.Access, Settings: o.Ingest})
+	if err != nil {
+		return nil, err
+	}
+	s := &Standby{o: o, ingest: path}
+	s.monitor = status.NewStandby(o.EdgeID, s.stats, o.Replication.Status)
+	return s, nil
+}
+
+// SetSpool sets the spool that reports describe, or nil. The previous one is not used after it returns.
+func (s *Standby) SetSpool(sp *spool.Spool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.spool = sp
+}
+
+func (s *Standby) stats() spool.Stats {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.spool == nil {
+		return spool.Stats{DiskFree: -1}
+	}
+	return s.spool.Stats()
+}
+
+func (s *Standby) rejection() error { return status.NotServing(new(s.o.Replication.Status())) }
+
+// ServeHTTPInput binds the addresses of the HTTP input and serves until ctx ends. Requests about topics
+// get 503. It may be called again after it has returned.
+func (s *Standby) ServeHTTPInput(ctx context.Context) (err error) {
+	var l listeners
+	defer l.close()
+	if l.http, err = listen(s.o.Sockets, s.o.HTTP.Listen, s.o.HTTP.Unix); err != nil {
+		return fmt.Errorf("open the HTTP door: %w", err)
+	}
+	if len(l.http) == 0 {
+		<-ctx.Done()
+		return nil
+	}
+	o := httpOptions(&s.o, s.ingest, s.monitor, l.http)
+	o.Unavailable = s.rejection
+	return web.New(o).Run(ctx)
+}
+
+// DiscardInput turns away the clients of all other inputs until ctx ends. Most of their ports are closed
+// anyway; this is for the sockets that stay open, such as those inherited from systemd.
+func (s *Standby) DiscardInput(ctx context.Context) error {
+	o := &s.o
+	var streams []string
+	for _, address := range append([]string{o.RocketMQ.Listen, sockets.UnixPrefix + o.RocketMQ.Unix.Path, o.MQTT.Listen}, o.Syslog.Streams...) {
+		if address != "" && address != sockets.UnixPrefix {
+			streams = append(streams, address)
+		}
+	}
+	return o.Sockets.Discard(ctx, streams, o.Syslog.Datagrams)
+}
+
+// Mount adds status, metrics and probes to a control API, and rejects the other calls of a Sidecar.
+func (s *Standby) Mount(mux *http.ServeMux) {
+	mountMonitor(mux, s.monitor)
+	mux.Handle("/v1/", control.Handle(func(*http.Request) (any, error) {
+		return nil, control.Errorf(http.StatusServiceUnavailable, "only the serving master does this: %v", s.rejection())
+	}))
+}
+
+// Check returns why Apply cannot accept the settings of the inputs, or nil.
+func (s *Standby) Check(next ingest.Settings) error { return s.ingest.Check(next) }
+
+// Apply puts checked settings into force. They decide who may read status and metrics.
+func (s *Standby) Apply(next ingest.Settings) { s.ingest.Apply(next) }
+
+// Status reports on the replica and its spool.
+func (s *Standby) Status() *status.Report { return s.monitor.Report() }
+
+// Progressing returns an error if the disk hangs or has failed.
+func (s *Standby) Progressing() error { return s.monitor.Progressing() }

@@ -1,0 +1,135 @@
+package status
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// NewStandby returns the Monitor of a replicated sidecar that accepts no messages. It needs no Run.
+func NewStandby(edge string, stats func() spool.Stats, replication func() replica.Status) *Monitor {
+	m := newMonitor(Sources{Edge: edge, Replication: replication}, stats)
+	m.standby = true
+	return m
+}
+
+// NotServing returns why a replica's service is not available.
+func NotServing(s *replica.Status) error {
+	switch {
+	case s.Role == replica.Slave && s.Problem != "":
+		return fmt.Errorf("this replica is a slave and accepts no messages; it is %s: %s", s.State, s.Problem)
+	case s.Role == replica.Slave:
+		return errors.New("this replica is a slave and accepts no messages; send them to the master")
+	}
+	return fmt.Errorf("this master accepts no messages: %s", cmp.Or(s.Problem, "it is starting or changing its role"))
+}
+
+func (m *Monitor) replication() *replica.Status {
+	if m.from.Replication == nil {
+		return nil
+	}
+	return new(m.from.Replication())
+}
+
+// rejection returns why the sidecar accepts no messages, or nil.
+func (m *Monitor) rejection(st spool.Stats, replication *replica.Status) error {
+	if m.standby {
+		return NotServing(replication)
+	}
+	return refusal(st)
+}
+
+// noteReplication adds the problems of replication that do not keep the sidecar from accepting messages.
+func (r *Report) noteReplication() {
+	s := r.Replication
+	if s == nil {
+		return
+	}
+	if r.Status == Refusing && s.Role == replica.Slave && s.State == replica.Following && s.Problem == "" {
+		r.Status = Standby
+	}
+	if s.Ready() && s.Problem != "" {
+		r.notef("replication: %s", s.Problem)
+	}
+	for _, slave := range s.Slaves {
+		switch {
+		case !slave.Connected:
+			r.notef("slave %d at %s is not connected%s", slave.ID, slave.Address, because(slave.Problem))
+		case !slave.InSync && !s.Async:
+			r.notef("slave %d at %s is not in sync; it is %s behind", slave.ID, slave.Address, Size(slave.LagBytes))
+		}
+	}
+	for _, warning := range s.Warnings {
+		r.notef("replication: %s", warning)
+	}
+}
+
+// replication writes one line about a replica.
+func (v *View) replication(s *replica.Status) {
+	if s == nil {
+		return
+	}
+	fmt.Fprintf(&v.out, "Replica  %s, %s, term %d, ", s.Role, s.State, s.Term)
+	switch {
+	case s.Role == replica.Master:
+		fmt.Fprintf(&v.out, "%d in sync (at least %d)", s.InSyncReplicas, s.MinInSync)
+	case s.InSync:
+		v.out.WriteString("in sync")
+	default:
+		v.out.WriteString("not in sync")
+	}
+	fmt.Fprintf(&v.out, ", lag %s\n", Size(s.LagBytes))
+}
+
+var replicaStates = []replica.State{
+	replica.Waiting, replica.Serving, replica.Suspended,
+	replica.Searching, replica.Seeding, replica.CatchingUp, replica.Following, replica.Stopped,
+}
+
+func (s series) replication(r *replica.Status) {
+	if r == nil {
+		return
+	}
+	s.flag("replica_master", r.Role == replica.Master, "1 on a master, 0 on a slave.")
+	for _, state := range replicaStates {
+		s.with("state", string(state)).flag("replica_state", state == r.State, "1 for the state that the replica is in, 0 for the others.")
+	}
+	s.count("replica_term", r.Term, "Promotions in the replica's group.")
+	s.flag("replica_in_sync", r.InSync, "1 on a master, and on a slave that is in the in-sync set.")
+	s.count("replica_lag_bytes", r.LagBytes, "Bytes of the master's log that a slave lacks; on a master, the largest lag of its slaves.")
+	s.count("replica_uncommitted_bytes", max(r.End-r.Committed, 0), "Bytes of the log that the in-sync set has not confirmed.")
+	s.flag("replica_problem", r.Problem != "", "1 while something keeps the replica from serving or following.")
+	s.flag("replica_promotable", r.Promotable, "1 on a slave that had every committed message at its last contact with the master.")
+	if r.Role != replica.Master {
+		return
+	}
+	s.count("replica_in_sync_replicas", int64(r.InSyncReplicas), "Size of the in-sync set, the master included.")
+	s.count("replica_min_in_sync", int64(r.MinInSync), "Size of the in-sync set below which the master rejects messages.")
+	for _, slave := range r.Slaves {
+		name := strconv.FormatInt(slave.ID, 10)
+		if slave.Apache {
+			name = slave.Address
+		}
+		of := s.with("slave", name)
+		of.flag("replica_slave_connected", slave.Connected, "1 while the slave is connected.")
+		of.flag("replica_slave_in_sync", slave.InSync, "1 while the slave is in the in-sync set.")
+		of.count("replica_slave_lag_bytes", slave.LagBytes, "Bytes of the log that the slave has not acknowledged.")
+	}
+}
+
+// MountReplica serves GET /metrics and GET /readyz for a replica that is not a sidecar. ready returns
+// why it accepts no messages, or nil.
+func MountReplica(mux *http.ServeMux, replication func() replica.Status, ready func() error) {
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerReady(w, ready()) })
+	mux.Handle("GET /metrics", metricsHandler(func() (collector, []Lane) {
+		return func(s series) {
+			s.flag("ready", ready() == nil, "1 while the broker accepts messages.")
+			s.replication(new(replication()))
+		}, nil
+	}))
+}
