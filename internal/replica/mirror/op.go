@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 )
 
 type opKind byte
@@ -42,7 +44,8 @@ type op struct {
 const (
 	opHeaderSize = 15
 	dataSizeAt   = 11
-	maxNameSize  = 512
+	maxBaseSize  = 255 // of a name without its directory
+	maxNameSize  = 2 * maxBaseSize
 	maxFileSize  = 1 << 36
 )
 
@@ -93,7 +96,7 @@ func (o op) validate() error {
 }
 
 func validateName(rel string) error {
-	if len(rel) > maxNameSize || !isReplicated(rel) {
+	if !isReplicated(rel) || len(path.Base(rel)) > maxBaseSize || strings.ContainsRune(rel, 0) {
 		return fmt.Errorf("%.100q is not a replicated file", rel)
 	}
 	return nil
