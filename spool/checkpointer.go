@@ -31,8 +31,9 @@ type checkpointer struct {
 	queues *consumequeue.Store
 	index  *keyindex.Index
 
-	mu     sync.Mutex // one save at a time
-	offset atomic.Int64
+	mu      sync.Mutex // one save at a time
+	offset  atomic.Int64
+	rebuild bool // checkpoints ask the next Open to rebuild the queues; set only while the spool is not running
 }
 
 // Offset returns the dispatched offset of the last checkpoint.
@@ -59,7 +60,9 @@ func (c *checkpointer) save() error {
 		if err := c.log.FlushTo(context.Background(), flushTo); err != nil {
 			return err
 		}
-		dispatched = slot.Dispatched
+		if dispatched = slot.Dispatched; c.rebuild {
+			slot.MaxSum = checkpoint.Rebuild
+		}
 		return c.file.Save(slot, c.log.Flushed(), c.index.Sync())
 	})
 	if err != nil {

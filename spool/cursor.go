@@ -56,6 +56,9 @@ func (q *Queue) GiveUp(before int64) {
 // Cursor returns the cursor with that name in q, creating it at offset start if necessary. A new cursor
 // retains its messages at once, and becomes durable as a move does.
 func (s *Spool) Cursor(name string, q *Queue, start int64) (c *Cursor, err error) {
+	if s.o.Role == Follower {
+		return nil, ErrFollower
+	}
 	err = s.whileOpen(func() error {
 		c = (*Cursor)(s.queues.Cursors().Get(name, q.inner(), start))
 		return nil

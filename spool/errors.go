@@ -20,7 +20,7 @@ var (
 	ErrStalled = commitlog.ErrStalled
 	// ErrClosed means that the spool is stopping or has stopped.
 	ErrClosed = commitlog.ErrClosed
-	// ErrFollower means that the spool has the role Follower. Only Append returns it.
+	// ErrFollower means that the spool has the role Follower. Append, Cursor and DeleteTopic return it.
 	ErrFollower = commitlog.ErrFollower
 )
 

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/keyindex"
 	"github.com/sluicemq/sluice/spool/internal/retention"
+	"github.com/sluicemq/sluice/spool/internal/seed"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -28,9 +29,24 @@ func Open(o Options) (*Spool, error) {
 }
 
 // open opens and recovers the parts in the order of their dependencies.
-func (s *Spool) open() (err error) {
+func (s *Spool) open() error {
+	if err := s.lockDir(); err != nil {
+		return err
+	}
+	return s.openParts(nil)
+}
+
+func (s *Spool) lockDir() (err error) {
+	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Now, s.o.Logger); err == nil {
+		s.parts = append(s.parts, s.dir)
+	}
+	return err
+}
+
+// openParts continues open in a locked directory. seeded is nil unless the queues come from a seed.
+func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	o := &s.o
-	file, st, err := s.openDir()
+	file, st, err := s.startRun()
 	if err != nil {
 		return err
 	}
@@ -39,7 +55,7 @@ func (s *Spool) open() (err error) {
 	}
 	s.parts, o.SegmentBytes = append(s.parts, s.log), s.log.SegmentBytes()
 	var recovered commitlog.Recovered
-	if s.queues, recovered, err = consumequeue.Open(s.dir, s.log, st, s.lastRun, o.queueOptions()); err != nil {
+	if s.queues, recovered, err = consumequeue.Open(s.dir, s.log, st, s.lastRun, o.queueOptions(seeded)); err != nil {
 		return err
 	}
 	s.parts = append(s.parts, s.queues)
@@ -66,12 +82,8 @@ func (s *Spool) open() (err error) {
 	return s.allowPlainRecords()
 }
 
-// openDir locks the directory, reads how the last run ended and marks the store as running.
-func (s *Spool) openDir() (file *checkpoint.File, st checkpoint.State, err error) {
-	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Now, s.o.Logger); err != nil {
-		return nil, st, err
-	}
-	s.parts = append(s.parts, s.dir)
+// startRun reads how the last run ended and marks the store as running.
+func (s *Spool) startRun() (file *checkpoint.File, st checkpoint.State, err error) {
 	if file, st, err = checkpoint.Open(s.dir.FS, s.dir.Path(checkpoint.FileName)); err != nil {
 		return nil, st, err
 	}
@@ -140,8 +152,16 @@ func (s *Spool) allowPlainRecords() error {
 // the truncated one, the removed records never return.
 func OpenTruncated(o Options, offset int64) (*Spool, error) {
 	s, err := Open(o)
-	if err != nil || offset == s.log.End() {
-		return s, err
+	if err != nil {
+		return nil, err
+	}
+	return s.reopenTruncated(o, offset)
+}
+
+// reopenTruncated returns s if its log ends at offset. Otherwise it closes s and opens the truncated spool.
+func (s *Spool) reopenTruncated(o Options, offset int64) (_ *Spool, err error) {
+	if offset == s.log.End() {
+		return s, nil
 	}
 	if err = s.log.Flush(context.Background()); err == nil {
 		err = s.checkpoints.save()

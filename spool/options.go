@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/retention"
+	"github.com/sluicemq/sluice/spool/internal/seed"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -164,10 +165,10 @@ func (o *Options) logOptions() commitlog.Options {
 	}
 }
 
-func (o *Options) queueOptions() consumequeue.Options {
+func (o *Options) queueOptions(seeded *seed.Trailer) consumequeue.Options {
 	return consumequeue.Options{
 		Packed: o.PackQueues, FileEntries: o.QueueFileEntries, MaxOpenFiles: o.MaxOpenFiles,
-		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval,
+		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval, Seed: seeded,
 	}
 }
 

@@ -108,6 +108,9 @@ func (s *Spool) DeleteTopic(name string) error {
 // the topic. inUse is called while no append runs, and must not call the spool.
 func (s *Spool) DeleteUnusedTopic(name string, inUse func() bool) error {
 	err := s.whileOpen(func() error {
+		if s.o.Role == Follower {
+			return ErrFollower
+		}
 		if found, err := s.queues.DeleteTopic(name, inUse); err != nil || !found {
 			return err
 		}

@@ -2,8 +2,10 @@ package spool
 
 import (
 	"context"
+	"errors"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/seed"
 )
 
 // A Role says how a spool takes part in replication.
@@ -19,9 +21,13 @@ const (
 	Standalone = commitlog.Standalone
 	// Leader accepts messages with Append.
 	Leader = commitlog.Leader
-	// Follower accepts only a leader's records, with AppendRaw. Queue.Tail does not follow them.
+	// Follower accepts only a leader's records, with AppendRaw. Queue.Tail does not follow them. It has
+	// no cursors and never touches their files, and it deletes only what RetainAs and ApplyTombstones say.
 	Follower = commitlog.Follower
 )
+
+// End returns the log offset after the last appended record, committed or not.
+func (s *Spool) End() int64 { return s.log.End() }
 
 // Committed returns the log offset that bounds every reader: queues, cursors, the key index, ReadAt
 // and EachRecord. Only ReadRaw reads beyond it.
@@ -63,3 +69,24 @@ func (s *Spool) FlushLocal(ctx context.Context) (flushed int64, err error) {
 	err = s.log.Flush(ctx)
 	return s.log.Flushed(), err
 }
+
+// Retained returns a description of the records that the spool has, for a follower's RetainAs. The bytes
+// stay the same until retention changes something. They grow with the queues that begin before the log.
+func (s *Spool) Retained() []byte { return s.queues.Retained().Encode() }
+
+// RetainAs makes a Follower delete what, and only what, its leader no longer has, given the result of
+// the leader's Retained. The deletion runs in the background. Until the first call after Open, a Follower
+// deletes nothing, whatever its limits say.
+func (s *Spool) RetainAs(description []byte) error {
+	if s.o.Role != Follower {
+		return errors.New("cannot follow a leader's retention: the spool is not a follower")
+	}
+	leader, err := seed.DecodeRetained(description)
+	if err == nil {
+		s.retention.RetainAs(leader)
+	}
+	return err
+}
+
+// RetainFrom is RetainAs for a leader that has exactly the records from a log offset on. It has no effect in other roles.
+func (s *Spool) RetainFrom(logOffset int64) { s.retention.RetainAs(seed.Retained{Start: logOffset}) }

@@ -33,6 +33,7 @@ type Spool struct {
 }
 
 // Crashed reports that the store had no clean shutdown, so the log may have lost its end.
+// A Follower never has one.
 func (s *Spool) Crashed() bool { return s.lastRun.Shutdown != storedir.Clean }
 
 // Run flushes, dispatches, indexes, prepares segments, applies retention and saves cursors and
@@ -71,8 +72,8 @@ func (s *Spool) stop() (err error) {
 	if err := s.checkpoints.save(); err != nil {
 		return err
 	}
-	if s.checkpoints.Offset() < s.log.End() {
-		return nil // uncommitted records follow the checkpoint, exactly as after a crash
+	if s.checkpoints.Offset() < s.log.End() || s.o.Role == Follower {
+		return nil // as after a crash: uncommitted records follow the checkpoint, or the leader has more
 	}
 	return s.dir.MarkStopped()
 }

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"syscall"
 
@@ -28,6 +29,21 @@ const (
 	WholeFile   = "deleted.json"
 	JournalFile = "deleted.log"
 )
+
+// Files returns the names of all files that may hold tombstones.
+func Files() []string {
+	return []string{JournalFile, WholeFile + ".old", WholeFile + ".tmp", WholeFile + ".bak", WholeFile}
+}
+
+// Write durably saves the tombstones of a directory that has none.
+func Write(fsys segment.FS, dir string, at map[string]int64) error {
+	if len(at) == 0 {
+		return nil
+	}
+	f := New(fsys, dir)
+	maps.Copy(f.at, at)
+	return f.save(0)
+}
 
 // smallJournal is how long a journal grows in any case.
 var smallJournal int64 = 64 << 10
@@ -223,6 +239,14 @@ func (f *File) Bound(end, base int64) (topics []string, err error) {
 		return nil, nil
 	}
 	return topics, f.replace(base)
+}
+
+// Drop durably removes the tombstones of some topics. A power cut may leave those that the journal has.
+func (f *File) Drop(topics []string, base int64) error {
+	for _, topic := range topics {
+		delete(f.at, topic)
+	}
+	return f.replace(base)
 }
 
 func (f *File) replace(base int64) error {

@@ -50,6 +50,9 @@ func ValidSegmentSize(size int64) bool {
 	return size%PageSize == 0 && size >= MinSegmentBytes && size <= MaxSegmentBytes
 }
 
+// Rebuild, as a slot's MaxSum, makes recovery rebuild the consume queues from the log.
+const Rebuild = -1
+
 // A Slot is one saved checkpoint.
 type Slot struct {
 	Sequence     int64 // increases with every save

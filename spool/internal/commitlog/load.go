@@ -43,7 +43,7 @@ func (l *Log) loadSegments(saved *checkpoint.Slot) error {
 	}
 	var report segment.Loaded
 	l.segments, report, err = segment.Load(segment.Options{
-		FS: l.dir.FS, Dir: l.dir.Path(DirName), SpareDir: l.dir.Path("spare"), Size: l.o.SegmentBytes,
+		FS: l.dir.FS, Dir: l.dir.Path(DirName), SpareDir: l.dir.Path(SpareDir), Size: l.o.SegmentBytes,
 	})
 	if err != nil {
 		return err

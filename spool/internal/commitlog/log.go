@@ -34,6 +34,9 @@ import (
 // DirName is the directory of the segment files.
 const DirName = "commitlog"
 
+// SpareDir is the directory of retired segment files.
+const SpareDir = "spare"
+
 const (
 	pageSize = checkpoint.PageSize
 	// markerLen is the size of a blank record's header, and of the zeros that mark the log's end.
@@ -158,6 +161,9 @@ func (l *Log) Segments() *segment.Sequence { return l.segments }
 
 // Retained returns the files with records that cursors still need from deleted segments.
 func (l *Log) Retained() *held.Set { return l.retained }
+
+// Role returns the log's role.
+func (l *Log) Role() Role { return l.o.Role }
 
 // SegmentBytes returns the size of a segment.
 func (l *Log) SegmentBytes() int64 { return l.o.SegmentBytes }

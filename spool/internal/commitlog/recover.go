@@ -85,6 +85,9 @@ func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
 		w.crcs.From = w.pos
 	}
 	l.crcFrom = min(w.crcs.From, w.pos)
+	if l.o.Role == Follower && w.crcs.From != math.MaxInt64 { // the leader's plain records may still be ahead
+		l.crcFrom = w.crcs.From
+	}
 	if l.o.PlainRecords {
 		l.crcFrom = math.MaxInt64
 	}

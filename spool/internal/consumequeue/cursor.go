@@ -92,10 +92,12 @@ type CursorSet struct {
 	saveMu     sync.Mutex // taken before mu
 	file       *positions.File
 	beforeSave func() // may be nil
+	minSince   int64  // see loadSince
 
 	mu  sync.Mutex
 	all []*Cursor // only appended to or replaced, so a copy of the slice stays valid
 	// placeholders retain queues whose cursors may be lost, until these get a cursor or placeholdersEnd.
+	// In a follower they stand for the leader's floors, and do not expire.
 	placeholders    map[*Queue]*Cursor
 	placeholdersEnd time.Time
 }
@@ -159,7 +161,7 @@ func (set *CursorSet) All() []*Cursor {
 func (set *CursorSet) Retaining() []*Cursor {
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	if time.Now().After(set.placeholdersEnd) {
+	if !set.store.follower() && time.Now().After(set.placeholdersEnd) {
 		set.placeholders = nil
 	}
 	return slices.AppendSeq(slices.Clip(set.all), maps.Values(set.placeholders))
@@ -177,12 +179,12 @@ func (set *CursorSet) Floors() map[*Queue]int64 {
 	return floors
 }
 
-// addPlaceholder is for recovery.
-func (set *CursorSet) addPlaceholder(q *Queue, at int64, until time.Time) {
+// addPlaceholder is for recovery, or needs mu.
+func (set *CursorSet) addPlaceholder(q *Queue, name string, at int64, until time.Time) {
 	if set.placeholders == nil {
 		set.placeholders = make(map[*Queue]*Cursor)
 	}
-	set.placeholders[q], set.placeholdersEnd = newCursor("(lost)", q, 0, at, at), until
+	set.placeholders[q], set.placeholdersEnd = newCursor(name, q, 0, at, at), until
 }
 
 // skipDeleted moves the cursors that retention has overtaken. That happens only where cursors do not retain messages.

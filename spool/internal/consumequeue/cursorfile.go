@@ -49,10 +49,13 @@ func (set *CursorSet) SaveAtShutdown() error {
 }
 
 func (set *CursorSet) write(save func(*positions.File, positions.List) error) error {
+	if set.store.follower() {
+		return nil
+	}
 	set.saveMu.Lock()
 	defer set.saveMu.Unlock()
 	set.dirty.Store(false)
-	list := cursorList{cursors: set.All()}
+	list := cursorList{cursors: set.All(), minSince: set.minSince}
 	list.offsets = make([]int64, len(list.cursors))
 	for i, c := range list.cursors {
 		list.offsets[i] = c.Offset()
@@ -74,15 +77,16 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 
 // A cursorList is a positions.List of cursors with their offsets at one moment.
 type cursorList struct {
-	cursors []*Cursor
-	offsets []int64
+	cursors  []*Cursor
+	offsets  []int64
+	minSince int64
 }
 
 func (l cursorList) Len() int { return len(l.cursors) }
 
 func (l cursorList) At(i int) positions.Position {
 	c := l.cursors[i]
-	return positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: l.offsets[i], Since: c.since}
+	return positions.Position{Name: c.name, Topic: c.queue.Topic(), Queue: c.queue.id, Offset: l.offsets[i], Since: max(c.since, l.minSince)}
 }
 
 // Unsaved returns by how many messages the cursors have moved since they were saved.
@@ -128,6 +132,9 @@ func (set *CursorSet) load(mustSave bool) error {
 	saved, err := set.openFile()
 	if err != nil {
 		return err
+	}
+	if set.store.replicated() {
+		set.minSince = set.store.tombstoneHorizon()
 	}
 	rewound := false
 	for _, p := range saved {
@@ -178,9 +185,22 @@ func (set *CursorSet) restore(p positions.Position) (rewound bool) {
 		set.reportLost(p.Name, q, at, first)
 		at = first
 	}
-	set.add(newCursor(p.Name, q, since, at, at))
+	set.add(newCursor(p.Name, q, set.loadSince(p, since), at, at))
 	if at != p.Offset {
 		set.markDirty()
 	}
 	return rewound
+}
+
+// loadSince returns the Since of a saved cursor whose topic was last deleted at deletedAt.
+//
+// A follower may keep a tombstone longer than its leader, and must not take the leader's cursors for
+// those of the deleted topic. So a leader saves at least minSince, which is beyond every tombstone that
+// it has dropped and before every future one. Such a cursor keeps the 0 that it had on the leader.
+func (set *CursorSet) loadSince(p positions.Position, deletedAt int64) int64 {
+	if s := set.store; !s.replicated() || p.Since <= deletedAt || p.Since >= s.log.End() {
+		return deletedAt
+	}
+	set.minSince = max(set.minSince, p.Since)
+	return 0
 }

@@ -58,30 +58,45 @@ func (s *Store) emptyTopic(tp *topic) error {
 	if err := s.log.FlushTo(context.Background(), end); err != nil {
 		return err
 	}
-	if err := s.tombstones.Bury(tp.name, end, s.log.Begin()); err != nil {
-		return err
-	}
 	queues := s.queuesOf(tp)
-	if err := s.files().remove(tp, queues); err != nil {
+	if err := s.buryLocked(tp, end, queues); err != nil {
 		return err
 	}
-	tp.deletedAt.Store(end)
-	tp.deletions.Add(1)
-	s.dispatcher.touched = slices.DeleteFunc(s.dispatcher.touched, func(q *Queue) bool { return q.topic == tp })
 	for _, q := range queues {
+		q.target.Reset(0)
+	}
+	return nil
+}
+
+// buryLocked saves a tombstone and empties the old queues, which have no record at or after it.
+func (s *Store) buryLocked(tp *topic, at int64, old []*Queue) error {
+	if err := s.tombstones.Bury(tp.name, at, s.tombstoneHorizon()); err != nil {
+		return err
+	}
+	s.tombstoneVersion.Add(1)
+	if err := s.files().remove(tp, old); err != nil {
+		return err
+	}
+	tp.deletedAt.Store(at)
+	tp.deletions.Add(1)
+	for _, q := range old {
 		s.totals.maxSum -= q.Max()
 		s.totals.minSum -= q.StoredMin()
 		if q.Max() > 0 {
 			s.totals.nonEmpty--
 		}
 		q.pending = nil
-		q.target.Reset(0)
 		q.floor.Store(0)
 		q.setBounds(0, 0)
 		q.Wake()
 	}
+	s.dispatcher.touched = slices.DeleteFunc(s.dispatcher.touched, func(q *Queue) bool { return q.topic == tp && q.pending == nil })
 	return nil
 }
+
+// tombstoneHorizon returns the log offset up to which tombstones may be dropped. One at the log's very
+// beginning stays: the last checkpoint, or a follower, may have ended there before the deletion.
+func (s *Store) tombstoneHorizon() int64 { return max(s.log.Begin()-1, 0) }
 
 func (s *Store) loadTombstones() error {
 	warning, err := s.tombstones.Load()
@@ -103,7 +118,7 @@ func (s *Store) loadTombstones() error {
 
 // boundTombstones durably moves tombstones that are beyond the log's end back to it.
 func (s *Store) boundTombstones(end int64) error {
-	topics, err := s.tombstones.Bound(end, s.log.Begin())
+	topics, err := s.tombstones.Bound(end, s.tombstoneHorizon())
 	for _, name := range topics {
 		topicNamed(s, name).deletedAt.Store(end)
 	}
@@ -113,7 +128,7 @@ func (s *Store) boundTombstones(end int64) error {
 func (s *Store) forgetTombstones() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.tombstones.Forget(s.log.Begin()); err != nil {
+	if err := s.tombstones.Forget(s.tombstoneHorizon()); err != nil {
 		s.logger.Error("cannot save the list of deleted topics", "err", err)
 	}
 }
@@ -122,19 +137,22 @@ func (s *Store) forgetTombstones() {
 func (s *Store) CompactTombstones() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.tombstones.Settle(s.log.Begin()); !segment.NoSpace(err) {
+	if err := s.tombstones.Settle(s.tombstoneHorizon()); !segment.NoSpace(err) {
 		return err
 	}
 	return nil
 }
 
-// isStale reports whether a loaded queue that ends at an offset belongs to a deleted topic: a crash
-// came between the tombstone and the removal of the entries.
-func (s *Store) isStale(q *Queue, end int64) (bool, error) {
-	deletedAt := s.tombstones.At(q.Topic())
-	if deletedAt == 0 {
+// isStale reports whether a loaded queue belongs to a deleted topic: a crash came between the tombstone
+// and the removal of the entries. The queue has the entries [first, end) of records before the log offset limit.
+func (s *Store) isStale(q *Queue, first, end, limit int64) (bool, error) {
+	switch deletedAt := s.tombstones.At(q.Topic()); {
+	case deletedAt == 0 || end == 0:
 		return false, nil
+	case deletedAt >= limit || first == end:
+		return deletedAt >= limit, nil
+	default:
+		e, err := s.EntryAt(q, end-1)
+		return e.LogOffset < deletedAt, err
 	}
-	e, err := s.EntryAt(q, end-1)
-	return e.LogOffset < deletedAt, err
 }

@@ -20,6 +20,8 @@ const (
 	// maxGap is the largest plausible number of offsets that one record skips.
 	maxGap          = 16 << 20
 	dispatchBackoff = 100 * time.Millisecond
+	// gapsPerWrite bounds the memory for a long run of gaps.
+	gapsPerWrite = 4096
 )
 
 // A dispatcher is the state of dispatch, guarded by Store.mu. A pass collects the entries of some
@@ -125,13 +127,14 @@ func (s *Store) collectSummaries(from, to int64) (next int64) {
 
 // collectRecords collects the entries of one pass from the log, and returns where it stopped.
 func (s *Store) collectRecords(from, to int64) (next int64, err error) {
-	return s.log.Scan(from, to, commitlog.Visitor{
+	var addErr error
+	next, err = s.log.Scan(from, to, commitlog.Visitor{
 		Record: func(v *message.View) bool {
 			if v.PhysicalOffset() >= from+passBytes {
 				return false
 			}
-			s.addRecord(v)
-			return true
+			addErr = s.addRecord(v)
+			return addErr == nil
 		},
 		Damage: func(d commitlog.Damage) error {
 			cause := "damaged after it was written"
@@ -144,12 +147,21 @@ func (s *Store) collectRecords(from, to int64) (next int64, err error) {
 			return nil
 		},
 	})
+	return next, errors.Join(err, addErr)
 }
 
-// addRecord adds the pending entries of a record.
-func (s *Store) addRecord(v *message.View) {
+// addRecord adds the pending entries of a record. After an error, it must be called with that record again.
+func (s *Store) addRecord(v *message.View) (err error) {
 	s.dispatcher.storeTime = v.StoreTimestamp()
-	s.eachPlace(v, func(q *Queue, at int64) { s.addEntry(q, at, s.entryOf(v)) })
+	s.eachPlace(v, func(q *Queue, at int64) {
+		if err == nil && at < q.next() {
+			err = s.buryOnRestart(q, at, v.PhysicalOffset())
+		}
+		if err == nil {
+			s.addEntry(q, at, s.entryOf(v))
+		}
+	})
+	return err
 }
 
 func (s *Store) entryOf(v *message.View) Entry {
@@ -193,7 +205,8 @@ func (s *Store) skipTo(q *Queue, at, logOffset int64) bool {
 	switch {
 	case at < 0 || at > checkpoint.MaxQueueOffset:
 		return s.rejectOffset(q, at, logOffset)
-	case next == 0 || d.rebuilding && empty || onlyFirst && at < next:
+	// The next offset of an empty queue may be a guess, and a replicated store dispatches after its recovery.
+	case next == 0 || (d.rebuilding || s.replicated()) && empty || onlyFirst && at < next:
 		return s.startQueue(q, at)
 	case at < next:
 		return false
@@ -202,13 +215,30 @@ func (s *Store) skipTo(q *Queue, at, logOffset int64) bool {
 	case at-next > maxGap:
 		return s.rejectOffset(q, at, logOffset)
 	}
+	if d.rebuilding && s.follower() && s.endsInRetained(q) { // the leader's cursors have passed these messages
+		s.addGaps(q, at-next, min(logOffset, s.log.CompleteFrom()-1))
+		return true
+	}
 	s.gaps.Add(at - next)
 	s.logger.Error("messages missing from queue", "topic", q.Topic(), "queue", q.id, "from", next, "to", at)
 	s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: next, To: at, Cause: "no record in the log"})
-	for range at - next {
-		d.add(q, gapEntry(logOffset))
-	}
+	s.addGaps(q, at-next, logOffset)
 	return true
+}
+
+// endsInRetained reports whether the last entry of q is that of a retained record.
+func (s *Store) endsInRetained(q *Queue) bool {
+	last, err := s.lastLogOffset(q)
+	return err == nil && last < s.log.CompleteFrom()
+}
+
+// addGaps adds n gaps to q. It writes a long run in parts, and leaves a failure for the end of the pass to report.
+func (s *Store) addGaps(q *Queue, n, logOffset int64) {
+	for i, failed := int64(1), false; i <= n; i++ {
+		if s.dispatcher.add(q, gapEntry(logOffset)); i%gapsPerWrite == 0 && !failed {
+			failed = s.publishLocked() != nil
+		}
+	}
 }
 
 func (s *Store) rejectOffset(q *Queue, at, logOffset int64) bool {
@@ -236,9 +266,7 @@ func (s *Store) startQueue(q *Queue, at int64) bool {
 	}
 	q.pending = q.pending[:0]
 	q.setBounds(at, first)
-	for range at - first {
-		d.add(q, gapEntry(0))
-	}
+	s.addGaps(q, at-first, 0)
 	return true
 }
 

@@ -182,19 +182,17 @@ func (f *fileLayout) loadBounds(q *Queue, limit int64) error {
 	}
 	first := indexes[0] * f.perFile
 	last := (indexes[len(indexes)-1] + 1) * f.perFile
-	end := first // no entry counts if limit is the start of the log
-	if limit > f.store.log.Begin() {
+	end := first // no entry counts if limit is 0
+	if limit > 0 {
 		end, err = f.store.search(q, first, last, func(_ int64, e Entry) bool { return !Written(e) || e.LogOffset >= limit })
 		if err != nil {
 			return err
 		}
 	}
-	if end > first {
-		if stale, err := f.store.isStale(q, end); err != nil {
-			return err
-		} else if stale {
-			return f.removeFiles(q)
-		}
+	if stale, err := f.store.isStale(q, first, end, limit); err != nil {
+		return err
+	} else if stale {
+		return f.removeFiles(q)
 	}
 	q.setBounds(end, end)
 	if err := f.store.loadMin(q, first); err != nil {
@@ -353,14 +351,33 @@ func (f *fileLayout) remove(tp *topic, queues []*Queue) error {
 	for _, q := range queues {
 		f.drop(q, math.MaxInt64)
 	}
-	err := f.fs.RemoveAll(filepath.Join(f.dir, tp.name))
+	parent, dirs := f.dir, []string{filepath.Join(f.dir, tp.name)}
+	if slices.ContainsFunc(f.store.queuesOf(tp), spared(queues)) {
+		parent, dirs = dirs[0], nil
+		for _, q := range queues {
+			dirs = append(dirs, f.queueDir(q))
+		}
+	}
+	var err error
+	for _, dir := range dirs {
+		err = errors.Join(err, f.fs.RemoveAll(dir))
+	}
 	for _, q := range queues { // a reader may have reopened a file meanwhile
 		f.drop(q, math.MaxInt64)
 	}
 	if err != nil {
 		return err
 	}
-	return f.fs.SyncDir(f.dir)
+	return f.fs.SyncDir(parent)
+}
+
+// spared returns a function that reports whether a queue has stored entries and is not among the removed ones.
+func spared(removed []*Queue) func(*Queue) bool {
+	set := make(map[*Queue]bool, len(removed))
+	for _, q := range removed {
+		set[q] = true
+	}
+	return func(q *Queue) bool { return q.Max() > 0 && !set[q] }
 }
 
 func (f *fileLayout) snapshot(int64) (layoutSnapshot, error) {

@@ -38,6 +38,7 @@ type layout interface {
 	cut(q *Queue, oldMax int64) error
 	// release frees the entries below q.min.
 	release(q *Queue, oldMin int64) error
+	// remove drops all entries of some queues of a topic.
 	remove(tp *topic, queues []*Queue) error
 
 	// snapshot collects what must be durable before the checkpoint with that sequence.

@@ -100,11 +100,11 @@ func (s *Store) packAll(files *fileLayout) (*pack.Store, error) {
 	return store, nil
 }
 
-func (p *packedLayout) load(saved *checkpoint.Slot, _ int64) error {
+func (p *packedLayout) load(saved *checkpoint.Slot, limit int64) error {
 	if p.foreign { // it may have restarted queues whose messages were all gone
 		return fmt.Errorf("%w: RocketMQ's broker had the store meanwhile", errIncomplete)
 	}
-	err := p.loadBounds(saved)
+	err := p.loadBounds(saved, limit)
 	if errors.Is(err, pack.ErrDamaged) || commitlog.IsDeviceError(err) {
 		err = errors.Join(fmt.Errorf("%w: %w", errIncomplete, err), p.close())
 		p.pack = nil
@@ -116,7 +116,7 @@ func (p *packedLayout) load(saved *checkpoint.Slot, _ int64) error {
 	return err
 }
 
-func (p *packedLayout) loadBounds(saved *checkpoint.Slot) (err error) {
+func (p *packedLayout) loadBounds(saved *checkpoint.Slot, limit int64) (err error) {
 	s := p.store
 	var sequence int64
 	if saved != nil {
@@ -130,15 +130,12 @@ func (p *packedLayout) loadBounds(saved *checkpoint.Slot) (err error) {
 		q := s.Queue(packed.Topic, packed.ID)
 		q.packed = packed
 		q.setBounds(packed.Min(), packed.Max())
-		if packed.Min() == packed.Max() {
-			continue
-		}
-		switch stale, err := s.isStale(q, packed.Max()); {
+		switch stale, err := s.isStale(q, packed.Min(), packed.Max(), limit); {
 		case err != nil:
 			return err
 		case stale:
 			p.empty(q, 0)
-		case !minsValid:
+		case !minsValid && packed.Min() < packed.Max():
 			if err := s.loadMin(q, packed.Min()); err != nil {
 				return err
 			}

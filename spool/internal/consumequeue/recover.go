@@ -46,9 +46,12 @@ func (s *Store) recover(st checkpoint.State, last storedir.LastRun) (result comm
 	if err := r.finish(result); err != nil {
 		return result, err
 	}
-	if err := s.cursors.load(st.Truncation != nil); err != nil {
-		return result, err
+	if !s.follower() {
+		if err := s.cursors.load(st.Truncation != nil); err != nil {
+			return result, err
+		}
 	}
+	s.o.Seed = nil
 	s.boundRetained()
 	s.minsBase.Store(s.log.Base())
 	return result, nil
@@ -62,15 +65,20 @@ type replay struct {
 	oldEnds map[*Queue]int64
 	// reserved are the offsets after the queues' uncommitted records.
 	reserved map[*Queue]int64
+	// restarted is set if an uncommitted record implies a tombstone; see buryOnRestart.
+	restarted bool
 }
 
 func (r *replay) Load(limit int64) (complete bool, err error) {
 	s := r.store
+	if s.o.Seed != nil {
+		return false, nil
+	}
 	if err = s.files().load(r.saved, limit); errors.Is(err, errIncomplete) {
 		s.logger.Error("queues are rebuilt from the log", "err", err)
 		return false, nil
 	}
-	return err == nil, err
+	return err == nil && (r.saved == nil || r.saved.MaxSum != checkpoint.Rebuild), err
 }
 
 func (r *replay) Reset() error {
@@ -79,11 +87,16 @@ func (r *replay) Reset() error {
 	if err := s.files().reset(s.log.Base()); err != nil {
 		return err
 	}
+	if s.o.Seed != nil {
+		return s.installSeed(s.o.Seed.Queues)
+	}
 	return r.replayRetained()
 }
 
 func (r *replay) Replay(v *message.View) error {
-	r.store.addRecord(v)
+	if err := r.store.addRecord(v); err != nil {
+		return err
+	}
 	if v.PhysicalOffset()%passBytes < int64(v.Size()) {
 		return r.Publish()
 	}
@@ -96,6 +109,8 @@ func (r *replay) Reserve(v *message.View) {
 	}
 	r.store.eachPlace(v, func(q *Queue, at int64) {
 		if v.PhysicalOffset() >= q.topic.deletedAt.Load() && at <= checkpoint.MaxQueueOffset {
+			restarts, _ := r.store.restarts(q, at, v.PhysicalOffset()) // the dispatcher reports an error
+			r.restarted = r.restarted || at == 0 && (restarts || r.reserved[q] > 0)
 			r.reserved[q] = at + 1
 		}
 	})
@@ -120,15 +135,16 @@ func (r *replay) replayRetained() error {
 	r.oldEnds = make(map[*Queue]int64)
 	floors := s.savedFloors()
 	for _, f := range files {
+		var addErr error
 		err := s.log.ScanRetained(f, f.From, func(v *message.View) bool {
 			q := topicNamed(s, v.Topic()).queue(v.QueueID())
 			if v.PhysicalOffset() < s.log.Base() && v.QueueOffset() >= floors[q] {
 				r.oldEnds[q] = max(r.oldEnds[q], q.Max())
-				s.addRecord(v)
+				addErr = s.addRecord(v)
 			}
-			return true
+			return addErr == nil
 		}, nil)
-		if err = errors.Join(err, r.Publish()); err != nil {
+		if err = errors.Join(err, addErr, r.Publish()); err != nil {
 			return err
 		}
 	}
@@ -137,6 +153,9 @@ func (r *replay) replayRetained() error {
 
 // savedFloors is CursorSet.Floors before the cursors are loaded.
 func (s *Store) savedFloors() map[*Queue]int64 {
+	if s.follower() { // its cursor files may be from any time
+		return nil
+	}
 	saved, _ := positions.Read(s.dir.FS.ReadFile, s.dir.Root) // loading the cursors reports the error
 	floors := make(map[*Queue]int64)
 	for _, p := range saved {
@@ -169,10 +188,31 @@ func (r *replay) finish(log commitlog.Recovered) error {
 		s.dispatched.Store(log.Committed)
 		s.totals.ahead = 0
 	}
+	if err := r.commitRestarts(); err != nil {
+		return err
+	}
 	for _, q := range s.All() {
-		q.target.Reset(max(q.next(), r.reserved[q]))
+		next, reserved := q.next(), r.reserved[q]
+		if reserved > next || reserved > 0 && q.isEmpty() {
+			next = reserved
+		}
+		q.target.Reset(next)
 	}
 	return s.boundTombstones(log.End)
+}
+
+// commitRestarts dispatches a leader's whole log if that implies a tombstone, which decides the next
+// offsets of the topic's queues. Such a log comes from RocketMQ's broker, whose readers have seen it all.
+func (r *replay) commitRestarts() error {
+	s := r.store
+	if !r.restarted || s.follower() {
+		return nil
+	}
+	r.reserved = nil
+	if err := s.log.Commit(s.log.End()); err != nil {
+		return err
+	}
+	return s.DispatchAll()
 }
 
 // restoreEnds keeps a rebuilt queue from reusing offsets if its newest messages are gone but older ones are retained.
@@ -235,7 +275,7 @@ func (s *Store) boundRetained() {
 			at, inLog = q.StoredMin(), q.Max()
 		}
 		if at < inLog {
-			s.cursors.addPlaceholder(q, at, time.Now().Add(placeholderLifetime))
+			s.cursors.addPlaceholder(q, "(lost)", at, time.Now().Add(placeholderLifetime))
 		}
 	}
 	if err := s.RaiseMins(complete, nil); err != nil {

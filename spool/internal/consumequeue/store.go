@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/seed"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/tombstones"
 )
@@ -27,6 +28,7 @@ type Options struct {
 	MaxOpenFiles   int
 	DelayLevels    message.DelayLevels
 	CursorInterval time.Duration
+	Seed           *seed.Trailer // if not nil, the queues are empty and get these bounds
 }
 
 // A Store is the consume queues of one log. Its methods may be called concurrently.
@@ -50,6 +52,8 @@ type Store struct {
 	dispatched atomic.Int64 // records before this log offset are in their queues; set under mu
 	minsBase   atomic.Int64 // the log base that the queues' minimum offsets reflect
 	progress   wake.Signal
+
+	tombstoneVersion atomic.Uint64
 
 	badRecords, gaps, unreadable, dispatchErrors, repaired atomic.Int64
 }

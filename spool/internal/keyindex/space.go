@@ -11,6 +11,9 @@ const (
 	otherDir    = "keyindex"
 )
 
+// Dirs returns the names of the directories that may have index files.
+func Dirs() []string { return []string{rocketMQDir, otherDir} }
+
 // compact is the geometry for a disk that is too small for RocketMQ's. It equals a sidecar's.
 var compact = index.Geometry{Slots: 1 << 16, Entries: 1 << 18}
 

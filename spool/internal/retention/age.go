@@ -34,6 +34,9 @@ func (c *clock) now(wall time.Time) int64 {
 
 // retireExpired deletes the segments whose newest message is older than MaxAge.
 func (m *Manager) retireExpired() {
+	if m.follower() {
+		return
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	expired := m.expired()
@@ -89,7 +92,8 @@ const topicAgeInterval = 10 * time.Second
 // hideExpiredByTopic hides the messages that are older than their topic's own limit, unless a cursor
 // retains them. They stay in the log until their segment is deleted.
 func (m *Manager) hideExpiredByTopic() {
-	if m.o.TopicMaxAge == nil || time.Since(m.topicAgesAt) < topicAgeInterval {
+	// A follower does not know the cursors.
+	if m.o.TopicMaxAge == nil || m.follower() && m.o.KeepUnread || time.Since(m.topicAgesAt) < topicAgeInterval {
 		return
 	}
 	m.topicAgesAt = time.Now()

@@ -84,7 +84,7 @@ func (m *Manager) compact(ctx context.Context) {
 // compactLocked runs one step if one is due, updates Shortage and reports progress. urgent means that
 // the caller needs a segment now.
 func (m *Manager) compactLocked(urgent bool) (progress bool) {
-	if !m.o.KeepUnread {
+	if !m.keepsUnread() {
 		return false
 	}
 	limit := m.limitHeadroom()
@@ -92,6 +92,10 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	deficit, shortage := max(limit.deficit(), disk.deficit()), max(limit.shortage(), disk.shortage())
 	if urgent = urgent || overUsed || shortage > 0; urgent {
 		deficit = max(deficit, 1)
+	}
+	if m.follower() {
+		progress, err := m.followStep(deficit, urgent)
+		return m.finishStep(progress, err, disk.deficit() > 0 || overUsed)
 	}
 	oldestRetained := func() bool { return m.retainedBy(m.segments.Segments()[0]) != "" }
 	progress, err := m.compactStep(deficit, urgent)
@@ -105,11 +109,20 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 		shortage = 0
 	}
 	m.shortage.Store(shortage)
-	if progress && (disk.deficit() > 0 || overUsed) {
+	return m.finishStep(progress, err, disk.deficit() > 0 || overUsed)
+}
+
+// finishStep records the outcome of a step and returns progress. If the disk is short, it frees the retired file.
+func (m *Manager) finishStep(progress bool, err error, diskShort bool) bool {
+	if progress && diskShort {
 		err = m.deleteSpare()
 	}
 	m.recordOutcome(progress, err)
 	return progress
+}
+
+func (c *compactor) backingOff() bool {
+	return c.failures >= MaxQuickFailures && time.Since(c.failedAt) < FailureBackoff
 }
 
 func (m *Manager) recordOutcome(progress bool, err error) {
@@ -128,7 +141,7 @@ func (m *Manager) recordOutcome(progress bool, err error) {
 // one only if urgent, when messages would otherwise be rejected or dropped.
 func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err error) {
 	c := &m.compactor
-	files, blocked := m.retained.Files(), m.blocked(deficit)
+	files, blocked := m.retained.Files(), !m.follower() && m.blocked(deficit)
 	if len(files) == 0 && !blocked {
 		c.tally.reset()
 		return false, nil
@@ -137,7 +150,7 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 		return err == nil, err
 	}
 	emptiest, share := m.emptiest(files)
-	if share > 0 && c.failures >= MaxQuickFailures && time.Since(c.failedAt) < FailureBackoff {
+	if share > 0 && c.backingOff() {
 		return false, nil
 	}
 	mergeable := m.mergeable(files)

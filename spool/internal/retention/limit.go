@@ -138,7 +138,7 @@ func (m *Manager) PrepareSegment() error {
 	if !m.pastHalf() || m.segments.Ready() || m.Err() != nil || m.noNext.Load() {
 		return nil
 	}
-	err := m.EnsureNext(commitlog.NoReserve)
+	err := m.EnsureNext(m.ordinaryReserve())
 	if errors.Is(err, commitlog.ErrFull) {
 		m.noNext.Store(true)
 		return nil
@@ -155,13 +155,13 @@ func (m *Manager) NextSegment(r commitlog.Reserve, groupBytes int64) error {
 			return err
 		}
 	}
-	err := m.EnsureNext(commitlog.NoReserve)
+	err := m.EnsureNext(m.ordinaryReserve())
 	if !errors.As(err, new(limitError)) {
 		return err
 	}
 	m.full = m.segments.Last()
 	m.gate.Report(rankLimit, err)
-	if r == commitlog.NoReserve {
+	if r == m.ordinaryReserve() {
 		return err
 	}
 	return m.EnsureNext(r)
@@ -194,7 +194,7 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 	}
 	for steps := m.compactionSteps(); m.overLimit(1 - m.reserveFiles(r)); steps-- {
 		err := m.retireOldest()
-		if err != nil && steps > 0 && m.o.KeepUnread {
+		if err != nil && steps > 0 && m.keepsUnread() {
 			if err = nil; !m.compactLocked(true) {
 				err = m.retireOldest() // it may have saved the cursors
 			}
@@ -234,7 +234,7 @@ func (m *Manager) checkLimit() {
 	if m.gate.Reason(rankLimit) == nil {
 		return
 	}
-	err := m.EnsureNext(commitlog.NoReserve)
+	err := m.EnsureNext(m.ordinaryReserve())
 	m.log.PauseAppends(func() { // no append may enter a reserve between the check and the opening
 		if m.segments.Ready() || !m.overLimit(0) && m.segments.Last() != m.full && m.spaceForCopies() == nil {
 			m.gate.Report(rankLimit, nil)

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
+	"github.com/sluicemq/sluice/spool/internal/seed"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -79,6 +80,9 @@ type Manager struct {
 	mu             sync.Mutex
 	lastStoreTimes map[int64]int64 // ms, by segment base
 	compactor      compactor
+	leader         *seed.Retained // what a follower's leader retains; nil while that is unknown
+
+	described atomic.Pointer[seed.Retained] // becomes leader in the next pass
 
 	// Only Pass uses these.
 	topicAgesAt time.Time
@@ -206,7 +210,7 @@ func (m *Manager) Pass(ctx context.Context) {
 // updateMins makes the queues follow the deleted segments.
 func (m *Manager) updateMins() {
 	var releasing func(*consumequeue.Queue, int64)
-	if m.o.KeepUnread { // the minimums decide what compaction copies
+	if m.keepsUnread() { // the minimums decide what compaction copies
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		releasing = m.compactor.tally.release

@@ -16,7 +16,7 @@ func (m *Manager) retireOldest() error {
 	if err != nil {
 		return err
 	}
-	if m.o.KeepUnread {
+	if m.keepsUnread() {
 		if why := m.retainedBy(seg); why != "" {
 			return m.fullError(why)
 		}
@@ -38,6 +38,9 @@ func (m *Manager) checkpointedOldest() (*segment.Segment, error) {
 		return nil, m.fullError(why)
 	}
 	seg := segs[0]
+	if m.follower() && !m.leaderDeleted(seg.End()) {
+		return nil, m.fullError("the leader still has the oldest segment")
+	}
 	if seg.End() <= m.checkpoints.Offset() {
 		return seg, nil
 	}
@@ -96,7 +99,11 @@ func (m *Manager) retainedBy(seg *segment.Segment) string {
 func (m *Manager) cursorWithin(from, to int64) string {
 	for _, c := range m.queues.Cursors().Retaining() {
 		at, q := c.RetainsFrom(), c.Queue()
-		first, err := m.queues.FirstAtOrAfter(q, max(at, q.Min()), from)
+		oldest := q.Min()
+		if m.follower() { // what it hides, the leader may not
+			oldest = q.StoredMin()
+		}
+		first, err := m.queues.FirstAtOrAfter(q, max(at, oldest), from)
 		if err == nil && first >= q.Max() {
 			continue
 		}
