@@ -234,6 +234,10 @@ func storeError(err error) error {
 		return err
 	case errors.Is(err, message.ErrPropertiesTooLong), errors.Is(err, message.ErrTopicTooLong), errors.Is(err, spool.ErrTooLarge):
 		return protocol.Errorf(protocol.MessageIllegal, "%v", err)
+	case errors.Is(err, spool.ErrUnconfirmed):
+		return protocol.Errorf(protocol.SystemError, "%v; the outcome is unknown", err)
+	case errors.Is(err, spool.ErrSuspended):
+		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; it resumes when enough slaves are in sync", err)
 	case errors.Is(err, spool.ErrStalled):
 		return protocol.Errorf(protocol.SystemBusy, "[PC_SYNCHRONIZED]broker busy, start flow control for a while: %v; try again in a second", err)
 	case errors.Is(err, spool.ErrFull):

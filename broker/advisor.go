@@ -12,6 +12,7 @@ import (
 type advisor struct {
 	spool   *spool.Spool
 	nearEnd int64 // how many bytes behind the log's end still count as in memory
+	standby bool  // groups that keep up go back to the master
 }
 
 // next is the id of the broker for a group that was just given these records. Groups that
@@ -22,6 +23,9 @@ func (a *advisor) next(group *groups.Group, records *spool.Records) int64 {
 	}
 	if at := firstOffset(records); at >= 0 && !withinEnd(a.spool, at, a.nearEnd) {
 		return group.WhichBrokerWhenConsumeSlowly
+	}
+	if a.standby {
+		return 0
 	}
 	return group.BrokerID
 }

@@ -3,20 +3,15 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
-	"hash/maphash"
 	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/broker/assignment"
-	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -24,12 +19,10 @@ import (
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/pop"
-	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/settings"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -38,30 +31,16 @@ import (
 // Broker is the list of an engine's parts. No part knows it, and none knows
 // another but through what New gives it.
 type Broker struct {
-	topics  *topics.Table
-	groups  *groups.Table
-	offsets *offsets.Table
-	clients *clients.Table
-	stats   *stats.Table
-	access  *access.Control
+	core
 	filters *filter.Table
-	light   *lightQueues // nil: there are none
 	pops    *pop.Service
 	landed  *landing.Table
-	modes   *assignment.Table
-	server  *remoting.Server // nil without a door
 	// transactions ends and checks those that producers began.
 	transactions *transaction.Coordinator
 
-	registrar *registrar
-	produce   *producePath
-	delays    *delay.Scheduler
-	visible   *visibleFilter // nil: no record is hidden
-	rates     *rates
-	counters  *Counters
-	settings  *settings.Table
-	live      live
-	address   netip.AddrPort
+	produce  *producePath
+	delays   *delay.Scheduler
+	settings *settings.Table
 }
 
 // New opens the tables and the door of an engine on an open spool, which the
@@ -71,16 +50,13 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	b := &Broker{counters: &Counters{}}
-	b.rates = &rates{counters: b.counters, now: o.Now}
-	b.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: b.counters.storedSoFar, Pulled: b.counters.pulledSoFar, Logger: o.Logger})
-	if err := o.FS.MkdirAll(filepath.Join(o.Dir, "config")); err != nil {
-		return nil, fmt.Errorf("make the directory of the tables: %w", err)
+	b := &Broker{}
+	if err := b.init(&o, sp); err != nil {
+		return nil, err
 	}
 	if err := b.resume(&o, sp); err != nil {
 		return nil, err
 	}
-	b.registrar = newRegistrar(&o)
 	b.registrar.permission = b.live.permission.Load()
 	if err := b.openTables(&o, sp); err != nil {
 		return nil, err
@@ -98,7 +74,11 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 		b.Close()
 		return nil, err
 	}
-	if err := b.open(&o, parts.table(o.Routes)); err != nil {
+	table := parts.table(o.Routes)
+	if o.Replication != nil {
+		rejectWhileSuspended(table, sp)
+	}
+	if err := b.open(&o, table); err != nil {
 		b.Close()
 		return nil, err
 	}
@@ -109,34 +89,25 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 }
 
 func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
-	var isLight func(string) bool
-	offsetsFile, otherOffsets := "consumerOffset.json", "lmqConsumerOffset.json"
-	if o.LightQueues {
-		b.light = &lightQueues{spool: sp, max: maxLightQueues}
-		isLight = b.light.known
-		offsetsFile, otherOffsets = otherOffsets, offsetsFile
+	path := o.tablePath
+	if b.topics, err = topics.Open(o.FS, path(topicsFile), b.topicOptions(o)); err != nil {
+		return err
 	}
-	path := func(name string) string { return filepath.Join(o.Dir, "config", name) }
-	b.topics, err = topics.Open(o.FS, path("topics.json"), topics.Options{
-		AutoCreate: o.AutoCreateTopics, DefaultQueues: o.DefaultQueues, Cluster: o.Cluster, Broker: o.Name,
-		Parts: partTopics(o), Light: isLight,
-		Stored:   func() map[string]int32 { return storedTopics(sp) },
-		Stale:    func(loaded *topics.View) bool { return tableIsStale(sp, loaded, o.Logger) },
-		OnChange: b.registrar.topicsChanged, Logger: o.Logger, Now: o.Now,
+	b.groups, err = groups.Open(o.FS, path(groupsFile), groups.Options{
+		AutoCreate: o.autoCreateGroups, Light: o.LightQueues, Suspended: o.suspension(sp), Logger: o.Logger, Now: o.Now,
 	})
 	if err != nil {
 		return err
 	}
-	b.groups, err = groups.Open(o.FS, path("subscriptionGroup.json"), groups.Options{AutoCreate: o.autoCreateGroups, Light: o.LightQueues, Logger: o.Logger, Now: o.Now})
-	if err != nil {
-		return err
-	}
-	b.offsets, err = offsets.Open(o.FS, path(offsetsFile), offsets.Options{
-		Light: o.LightQueues, Other: path(otherOffsets), First: b.savePopped, Logger: o.Logger, Now: o.Now,
-		Exists: func(topic string) bool { _, ok := b.topics.Get(topic); return ok },
-	})
+	offsetsFile, otherOffsets := o.offsetsFiles()
+	options := b.offsetOptions(o)
+	options.Other, options.First = path(otherOffsets), b.savePopped
+	b.offsets, err = offsets.Open(o.FS, path(offsetsFile), options)
 	if err == nil && sp.Crashed() {
-		err = b.boundOffsets(sp, o.Logger)
+		err = b.boundOffsets(o.Logger)
+	}
+	if err == nil {
+		err = b.offsets.MergeFile(o.FS, path(slaveOffsetsFile), sp, b.queueEnd)
 	}
 	if err != nil {
 		return err
@@ -151,14 +122,15 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	if err != nil {
 		return err
 	}
-	b.clients = clients.New(clients.Options{Logger: o.Logger, NotifyEnabled: func(group string) bool {
-		g, ok := b.groups.Get(group)
-		return b.live.notify.Load() && (!ok || g.NotifyConsumerIDsChangedEnable)
-	}})
+	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	b.expressions = b.filters.Filters
+	return nil
 }
 
 // partTopics are the topics of what an engine has beyond storing and serving.
@@ -192,14 +164,10 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 // boundOffsets sets groups back that have read what the log lost, durably: they would pass
 // the messages that take its place, as would members that are still there and go on from
 // what they remember.
-func (b *Broker) boundOffsets(sp *spool.Spool, log *slog.Logger) error {
+func (b *Broker) boundOffsets(log *slog.Logger) error {
 	var errs []error
 	b.offsets.ForEach(func(topic, group string, queue int32, offset int64) bool {
-		end := int64(0)
-		if q := sp.LookupQueue([]byte(topic), queue); q != nil {
-			end = q.Max()
-		}
-		if offset > end {
+		if end := b.queueEnd(topic, queue); offset > end {
 			log.Warn("group set back to the queue's end", "group", group, "topic", topic, "queue", queue, "from", offset, "to", end)
 			set := b.offsets.Reset
 			if strings.HasPrefix(group, message.SystemGroupPrefix) {
@@ -229,51 +197,33 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		light: b.light, maySendTo: b.access.MaySendTo, gate: o.Gate,
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
-	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger, budget: o.Budget}
+	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger, budget: o.Budget,
+		replicated: o.Replication != nil}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
 		return nil, err
 	}
-	var advice *advisor
-	if o.SlaveReads {
-		advice = &advisor{spool: sp, nearEnd: memoryShare()}
-	}
 	queueLocks := &queueLocks{locks: &locks.Table{}, groups: b.groups, topics: b.topics}
 	returns := &returns{topics: b.topics, groups: b.groups, locks: queueLocks.locks, spool: sp, live: &b.live,
-		mayRead: b.access.MayRead, release: b.produce.release, stats: b.stats}
+		mayRead: b.access.MayRead, release: b.produce.releaseForResponse, stats: b.stats}
 	replier := &replier{admission: &b.produce.admission, clients: b.clients, host: func() netip.AddrPort { return b.address }, log: o.Logger}
 	if o.StoreReplies {
 		replier.store = b.Put
 	}
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, gate: o.Gate}
-	answering := &parts{
-		sender:  &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen},
-		returns: returns,
-		locks:   queueLocks,
-		replier: replier,
-		puller: &puller{topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, filters: b.filters, spool: sp, visible: b.Visible,
-			counters: b.counters, stats: b.stats, advisor: advice, log: o.Logger, live: &b.live, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
-		positions: &positions{topics: b.topics, groups: b.groups, offsets: b.offsets, spool: sp, gate: o.Gate, nearEnd: memoryShare()},
-		pops:      b.pops,
-		modes:     b.modes,
-		lookup:    &lookup{spool: sp, mayRead: b.access.MayRead},
-		topics:    &topicAdmin{topics: b.topics, remover: remover, address: b.Advertised, log: o.Logger, around: o.UpdateTopics},
-		groups:    &groupAdmin{groups: b.groups, offsets: b.offsets, stats: b.stats, remover: remover},
-		readers:   &readers{clients: b.clients, groups: b.groups, offsets: b.offsets, spool: sp, address: b.Advertised},
-		lag: &lag{broker: o.Name, topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, stats: b.stats,
-			spool: sp, mayRead: b.access.MayRead, address: b.Advertised, now: o.Now},
-		resetter: &resetter{broker: o.Name, topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, spool: sp,
-			live: &b.live, log: o.Logger},
-		access:  b.access,
-		members: &membership{clients: b.clients, groups: b.groups, topics: b.topics, filters: b.filters, seed: maphash.MakeSeed()},
-		relay:   &relay{broker: o.Name, clients: b.clients, topics: b.topics, groups: b.groups, spool: sp, mayRead: b.access.MayRead, log: o.Logger},
-		info: &informant{options: *o, spool: sp, counters: b.counters, rates: b.rates, booted: time.Now(),
-			settings: b.settings, clients: b.clients, delays: b.delays, transactions: b.transactions.Stats},
-		settings:     &operatorSettings{b.settings},
-		upkeep:       &upkeep{gate: o.Gate, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger},
-		transactions: b.transactions,
-	}
+	answering := b.readParts(o, remover, b.settings)
+	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen}
+	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
+	answering.pops, answering.transactions = b.pops, b.transactions
+	answering.resetter = &resetter{broker: o.Name, topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, spool: sp,
+		live: &b.live, log: o.Logger}
+	answering.settings = &operatorSettings{b.settings}
+	answering.upkeep = &upkeep{gate: o.Gate, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger}
+	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
 	if !o.ForwardDelayed {
 		answering.lander = &lander{producePath: b.produce, cursors: b.landed}
+		if o.Replication != nil {
+			answering.lander.barrier = o.Replication.Barrier
+		}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil
@@ -291,28 +241,6 @@ func (b *Broker) openTransactions(o *Options, sp *spool.Spool) (*transaction.Coo
 		},
 		Append: b.produce.releaseNoWait, MayEnd: b.access.MaySendTo, Limits: o.Transactions, FS: o.FS, Logger: o.Logger, Now: o.Now,
 	})
-}
-
-// open binds the door, where there is one.
-func (b *Broker) open(o *Options, table remoting.Table) (err error) {
-	b.address = netip.MustParseAddrPort("127.0.0.1:0")
-	if o.Listen == "" && len(o.Listeners) == 0 {
-		return nil
-	}
-	vip := vipChannel(o)
-	b.server, err = remoting.NewServer(remoting.ServerOptions{
-		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: b.access.Guard, SecondGuard: o.Guard,
-		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, Logger: o.Logger,
-		OnClose: func(c *remoting.Conn) { b.clients.ConnClosed(c) },
-	}, table)
-	if err != nil {
-		for _, l := range vip {
-			_ = l.Close()
-		}
-		return fmt.Errorf("open the broker's door: %w", err)
-	}
-	b.address, err = advertised(o, b.server.Addr())
-	return err
 }
 
 // Run serves until ctx ends. It serves first and registers then, so that no
@@ -341,15 +269,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		defer stopServing()
 		return b.registrar.run(ctx)
 	})
-	return errors.Join(group.Wait(), b.topics.Settle(), b.groups.Settle(), b.modes.Settle(), b.access.Settle())
-}
-
-func (b *Broker) serve(ctx context.Context) error {
-	if b.server == nil {
-		<-ctx.Done()
-		return nil
-	}
-	return b.server.Run(ctx)
+	return b.stopError(errors.Join(group.Wait(), b.topics.Settle(), b.groups.Settle(), b.modes.Settle(), b.access.Settle()))
 }
 
 // Close gives back the port and the files of a Broker that will not be run.
@@ -357,23 +277,14 @@ func (b *Broker) Close() {
 	if b.delays != nil {
 		_ = b.delays.Close()
 	}
-	if b.server != nil {
-		ended, cancel := context.WithCancel(context.Background())
-		cancel()
-		_ = b.server.Run(ended)
-	}
+	b.closeServer()
 }
 
 // Addr is the address that the door listens on; invalid without one.
-func (b *Broker) Addr() netip.AddrPort {
-	if b.server == nil {
-		return netip.AddrPort{}
-	}
-	return b.server.Addr()
-}
+func (b *Broker) Addr() netip.AddrPort { return b.listenAddr() }
 
 // Advertised is the address that clients are told.
-func (b *Broker) Advertised() string { return b.address.String() }
+func (b *Broker) Advertised() string { return b.advertised() }
 
 // Topics is the table of topics, for the role that embeds the engine.
 func (b *Broker) Topics() *topics.Table { return b.topics }

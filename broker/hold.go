@@ -100,7 +100,11 @@ func (r *waitingRoom) close() {
 // wait gives the pull away until there is something to read. It reports false when there
 // is, or its wait is over.
 func (h *heldPull) wait() bool {
-	if !h.queue.Watch(h.from, &h.watch) {
+	at := h.from
+	if h.room.standby {
+		at = min(at, h.queue.Max()) // a watch waits only at the queue's end
+	}
+	if !h.queue.Watch(at, &h.watch) {
 		return false
 	}
 	// It may have been over, or the group moved, just before the pull began to wait.
@@ -164,7 +168,7 @@ func (h *heldPull) read(ctx context.Context) {
 	}
 	records := &h.room.records
 	defer records.Release()
-	result := h.room.spool.Read(h.queue, h.from, h.limit, h.filter, records)
+	result := h.room.read(&h.pull, h.from, records)
 	if result.Err == nil && nothingYet(result.Status, h.from) {
 		h.from = max(result.Next, h.from)
 		if !h.over.Load() {

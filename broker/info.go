@@ -16,7 +16,6 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/settings"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -30,11 +29,18 @@ type informant struct {
 	counters *Counters
 	rates    *rates
 	delays   *delay.Scheduler // nil where nothing waits
-	// transactions tells what became of half messages.
+	// transactions tells what became of half messages; nil in a Standby.
 	transactions func() transaction.Stats
 	booted       time.Time // monotonic and wall
-	settings     *settings.Table
+	settings     settingValues
 	clients      *clients.Table
+	standby      bool
+}
+
+// settingValues are the settings that operators can change, by Apache's names.
+type settingValues interface {
+	Values() map[string]string
+	Version() protocol.DataVersion
 }
 
 func (i *informant) runtimeInfo(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
@@ -100,7 +106,13 @@ func (i *informant) runtimeTable() map[string]string {
 		info[pool+"ThreadPoolQueueHeadWaitTimeMills"] = "0"
 	}
 	i.addDelays(info)
-	tx := i.transactions()
+	if i.options.Replication != nil {
+		i.addReplicaInfo(info)
+	}
+	var tx transaction.Stats
+	if i.transactions != nil {
+		tx = i.transactions()
+	}
 	info["transactionsOpen"], info["transactionsGivenUp"], info["transactionsLost"] = strconv.Itoa(tx.Open), number(tx.GivenUp), number(tx.Lost)
 	info["EndTransactionQueueSize"], info["EndTransactionThreadPoolQueueCapacity"] = "0", "0"
 	return info
@@ -181,6 +193,9 @@ func (i *informant) config(context.Context, *remoting.Conn, *protocol.Command) (
 		"slaveReadEnable": "false", "filterServerNums": "0", "traceTopicEnable": strconv.FormatBool(o.TraceTopic), "storeReplyMessageEnable": strconv.FormatBool(o.StoreReplies),
 		"msgTraceTopicName": message.TopicTrace, "enablePropertyFilter": strconv.FormatBool(!o.TagsOnly),
 		"enableLmq": strconv.FormatBool(o.LightQueues), "enableMultiDispatch": strconv.FormatBool(o.LightQueues),
+	}
+	if o.Replication != nil {
+		i.addReplicaConfig(values)
 	}
 	maps.Copy(values, i.settings.Values())
 	version, err := protocol.Marshal(i.settings.Version())

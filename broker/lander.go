@@ -23,6 +23,7 @@ import (
 type lander struct {
 	*producePath
 	cursors *landing.Table
+	barrier func() error // Replication.Barrier, or nil
 }
 
 func (l *lander) routes() remoting.Table {
@@ -57,6 +58,10 @@ func (l *lander) open(ctx context.Context, _ *remoting.Conn, req *protocol.Comma
 		return nil, err
 	}
 	claim, err := l.cursors.Claim(ctx, id)
+	if err == nil && l.barrier != nil {
+		// Without new records the claim has waited for no slave, and a deposed master's cursor is out of date.
+		err = l.barrier()
+	}
 	if err != nil {
 		return nil, storeError(err)
 	}
@@ -117,7 +122,7 @@ func (s *landStream) Flush(*remoting.Writer) {}
 // outcome is the answer to a request, once the log is durable up to end. err is why no more landed.
 func (l *lander) outcome(began time.Time, landed int, end int64, err error) *protocol.Command {
 	if landed > 0 {
-		if flushErr := commit.Wait(context.Background(), l.spool, end, commit.AsConfigured); flushErr != nil {
+		if flushErr := commit.WaitForResponse(context.Background(), l.spool, end, commit.AsConfigured); flushErr != nil {
 			landed, err = 0, flushErr
 		}
 		l.counters.puts.add(time.Since(began), landed)
@@ -136,7 +141,7 @@ func (l *lander) outcome(began time.Time, landed int, end int64, err error) *pro
 // retryAfter is how long an edge should keep its bytes to itself after a refusal by the store.
 func retryAfter(err error) time.Duration {
 	switch {
-	case errors.Is(err, spool.ErrStalled):
+	case errors.Is(err, spool.ErrStalled), errors.Is(err, spool.ErrSuspended):
 		return time.Second
 	case errors.Is(err, spool.ErrFull), errors.Is(err, spool.ErrDisk), errors.Is(err, spool.ErrBroken):
 		return 5 * time.Second

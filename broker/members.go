@@ -22,7 +22,7 @@ type membership struct {
 	groups  *groups.Table
 	topics  *topics.Table
 	seed    maphash.Seed // of sums of heartbeats
-	filters *filter.Table
+	filters *filter.Filters
 }
 
 // heartbeat answers 34. Groups that are unknown and may not be created are
@@ -49,7 +49,7 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 			continue
 		}
 		if !beat.WithoutSub && !message.IsLightQueue(consumer.GroupName) {
-			if _, err := m.topics.Ensure(retryTopic(group.Name, group.RetryQueueNums, consumer.UnitMode)); err != nil {
+			if err := m.topics.EnsureSoon(retryTopic(group.Name, group.RetryQueueNums, consumer.UnitMode)); err != nil {
 				return nil, err
 			}
 		}

@@ -79,6 +79,9 @@ type Options struct {
 	// apply, which checks the settings and saves them.
 	UpdateTopics func(configs []protocol.TopicConfig, apply func() error) error
 
+	// Replication is set if the spool is replicated. Syncs of FS may then wait for slaves.
+	Replication *Replication
+
 	TLS *tls.Config // nil: plain only
 	// Access decides who may do what, and may be shared with other roles. Nil opens a table of
 	// users under Dir, with the default settings.

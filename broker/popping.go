@@ -22,10 +22,7 @@ func (b *Broker) openPops(o *Options, sp *spool.Spool) error {
 		Readable: b.live.readable, Filter: b.filters.For, AtHand: atHand.atHand, Popped: b.popped, Logger: o.Logger, Now: o.Now,
 		MaxWaiting: o.maxHeldPulls, Visible: b.Visible,
 	})
-	queues := &readQueues{registrar: b.registrar}
-	b.modes, modesErr = assignment.Open(o.FS, filepath.Join(dir, "messageRequestMode.json"), assignment.Options{
-		Topics: b.topics, Groups: b.groups, Members: b.clients.Members, Queues: queues.of, Logger: o.Logger, Now: o.Now,
-	})
+	b.modes, modesErr = assignment.Open(o.FS, o.tablePath(modesFile), b.modeOptions(o))
 	return errors.Join(err, modesErr)
 }
 

@@ -32,6 +32,8 @@ type producePath struct {
 	log      *slog.Logger
 	budget   *membudget.Budget
 	pools    [len(stagingClasses)]sync.Pool // of *staging
+
+	replicated bool
 }
 
 // A staging holds the encoded requests of one append, and all scratch memory that they need. It is
@@ -139,15 +141,27 @@ func (s *staging) append(ctx context.Context) {
 	}
 }
 
-// wait waits for the commit of the appended requests if any of them needs a flush, and returns the
-// level that all of them then have. The spool flushes the others in the background.
+// wait waits for the commit of the appended requests if any of them needs a flush or a broker's slaves,
+// and returns the level that all of them then have. The spool flushes the others in the background.
 func (s *staging) wait(ctx context.Context) (protocol.Level, error) {
+	needsSlaves := false
 	for i := range s.sends {
-		if send := &s.sends[i]; send.Err == nil && send.Wanted >= protocol.LevelFlushed {
-			return protocol.LevelFlushed, commit.Wait(ctx, s.spool, s.batch.End(), commit.Flushed)
+		send := &s.sends[i]
+		if send.Err == nil && send.Wanted >= protocol.LevelFlushed {
+			return protocol.LevelFlushed, commit.WaitForResponse(ctx, s.spool, s.batch.End(), commit.Flushed)
 		}
+		needsSlaves = needsSlaves || send.Err == nil && !send.NoWait
+	}
+	if needsSlaves && s.replicatedBroker() { // under FlushAsync, as Apache's SYNC_MASTER with ASYNC_FLUSH
+		return protocol.LevelWritten, commit.WaitForResponse(ctx, s.spool, s.batch.End(), commit.AsConfigured)
 	}
 	return protocol.LevelWritten, nil
+}
+
+// replicatedBroker reports whether the store is replicated and the engine is not a sidecar's. A sidecar's
+// levels say what a send waits for, and its code 12 means "flushed, but not yet upstream".
+func (p *producePath) replicatedBroker() bool {
+	return p.replicated && p.gate == nil && !p.delays.forward
 }
 
 // queue returns a queue of the spool. Consecutive messages mostly share a topic, so it caches one topic.

@@ -29,7 +29,7 @@ type puller struct {
 	groups   *groups.Table
 	clients  *clients.Table
 	offsets  *offsets.Table
-	filters  *filter.Table
+	filters  *filter.Filters
 	visible  func(spool.Filter) spool.Filter
 	spool    *spool.Spool
 	counters *Counters
@@ -40,6 +40,7 @@ type puller struct {
 	maxHold  time.Duration // longest long poll, whatever a client asks
 	maxHeld  int64         // most pulls that wait
 	held     atomic.Int64  // pulls that wait
+	standby  bool          // the log may be behind what consumers have read from the master
 }
 
 func (p *puller) streams() *remoting.StreamFactory {
@@ -93,7 +94,7 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 		return
 	}
 	began := time.Now()
-	result := s.spool.Read(p.queue, p.offset, p.limit, p.filter, &s.records)
+	result := s.read(&p, p.offset, &s.records)
 	s.counters.reads.add(time.Since(began), 1)
 	if p.hold > 0 && result.Err == nil && nothingYet(result.Status, p.offset) {
 		s.records.Release()
@@ -105,6 +106,16 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	w.Reserve(s.records.Bytes() + pullHeaderMax)
 	w.Buf = s.appendResult(w.Buf, &p, &s.records, result)
 	s.records.Release()
+}
+
+// read reads for a pull. A Standby treats an offset beyond the queue's end as the end, because
+// correcting it would rewind a consumer that has read further on the master.
+func (p *puller) read(q *pull, offset int64, records *spool.Records) spool.ReadResult {
+	result := p.spool.Read(q.queue, offset, q.limit, q.filter, records)
+	if p.standby && offset >= result.Max && pullCode(result.Status, offset) == protocol.PullOffsetMoved {
+		result.Status, result.Next = spool.OffsetOverflowOne, offset
+	}
+	return result
 }
 
 // check reads the request into a pull, with the checks and codes of Apache's

@@ -86,7 +86,7 @@ func (p *positions) commit(_ context.Context, _ *remoting.Conn, req *protocol.Co
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	if _, ok := p.groups.Get(h.ConsumerGroup); !ok {
+	if !p.groups.Admits(h.ConsumerGroup) {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "Group %s not exist!", h.ConsumerGroup)
 	}
 	if _, err := p.queue(h.Topic, h.QueueID); err != nil {

@@ -18,11 +18,11 @@ var unserved = map[protocol.RequestCode]string{
 	protocol.AddBroker:    noContainer,
 	protocol.RemoveBroker: noContainer,
 
-	protocol.ExchangeBrokerHAInfo:    noReplicas,
-	protocol.GetBrokerHAStatus:       noReplicas,
-	protocol.ResetMasterFlushOffset:  noReplicas,
-	protocol.GetBrokerEpochCache:     noReplicas,
-	protocol.NotifyBrokerRoleChanged: noReplicas,
+	protocol.ExchangeBrokerHAInfo:    notReplicated,
+	protocol.GetBrokerHAStatus:       notReplicated,
+	protocol.ResetMasterFlushOffset:  noController,
+	protocol.GetBrokerEpochCache:     noController,
+	protocol.NotifyBrokerRoleChanged: noController,
 
 	protocol.UpdateColdDataFlowCtrConfig: noColdData,
 	protocol.RemoveColdDataFlowCtrConfig: noColdData,
@@ -31,10 +31,11 @@ var unserved = map[protocol.RequestCode]string{
 }
 
 const (
-	noRocksDB   = "nothing is kept in RocksDB: queues and tables are files, as with storeType=default"
-	noContainer = "brokers are not run in containers: each is a process of its own"
-	noReplicas  = "brokers do not keep copies of each other's messages"
-	noColdData  = "reads of old messages are not throttled, and how the log is read ahead is left to the system"
+	noRocksDB     = "nothing is kept in RocksDB: queues and tables are files, as with storeType=default"
+	noContainer   = "brokers are not run in containers: each is a process of its own"
+	notReplicated = "served only with replication.role master or slave"
+	noController  = "there is no controller mode and no acting master: promote a slave with `sluice replica promote`"
+	noColdData    = "reads of old messages are not throttled, and how the log is read ahead is left to the system"
 )
 
 // Refusals lists the request codes that a broker knows and does not serve, with what it

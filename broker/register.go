@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -23,6 +24,8 @@ const (
 	// plainTopics is how many are told as JSON. More might not fit a frame: they
 	// go compressed, at the price of flags that name servers do not hand on.
 	plainTopics = 10_000
+	// masterPoll is how often a slave without a master asks the name servers for one.
+	masterPoll = time.Second
 )
 
 // registrar tells every name server what this broker serves: all of it at start and
@@ -36,12 +39,15 @@ type registrar struct {
 	topics   *topics.Table
 	client   *remoting.Client
 	log      *slog.Logger
+	term     int64        // Replication.StateVersion
+	slave    *Replication // nil for a master
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when topics change
 
 	encoding   sync.Mutex
 	permission int32  // what clients may do here at most
+	pinned     *offer // replaces the current one while permit saves the topics
 	complete   notice // the last one, for the next server and the next time
 	of         offer  // what it tells of
 }
@@ -57,19 +63,33 @@ type offer struct {
 func (r *registrar) offer() offer {
 	r.encoding.Lock()
 	defer r.encoding.Unlock()
+	if r.pinned != nil {
+		return *r.pinned
+	}
 	return offer{r.topics.View(), r.permission}
 }
 
 // permit bounds what clients may do here, by what name servers tell them. A name server
 // takes topics that it knows anew only with another version.
 func (r *registrar) permit(permission int32) error {
+	// The save may wait for a slave. Registrations go on meanwhile, but not with the new version and the old permission.
+	before := r.offer()
 	r.encoding.Lock()
-	defer r.encoding.Unlock()
-	if err := r.topics.Renew(); err != nil {
-		return err
+	r.pinned = &before
+	r.encoding.Unlock()
+	err := r.topics.Renew()
+	if err != nil {
+		permission = before.permission
 	}
-	r.permission = permission
-	return nil
+	r.setPermission(permission)
+	return err
+}
+
+func (r *registrar) setPermission(permission int32) {
+	r.encoding.Lock()
+	r.permission, r.pinned = permission, nil
+	r.encoding.Unlock()
+	r.topicsChanged()
 }
 
 // A notice is one registration as it is sent.
@@ -79,16 +99,50 @@ type notice struct {
 }
 
 func newRegistrar(o *Options) *registrar {
-	return &registrar{
+	r := &registrar{
 		servers: o.NameServers, interval: o.registerInterval, log: o.Logger, changed: make(chan struct{}),
 		client: remoting.NewClient(remoting.ClientOptions{Network: o.Network, Signer: o.Signer, Logger: o.Logger}),
 		header: protocol.RegisterBrokerRequest{BrokerName: o.Name, ClusterName: o.Cluster, BrokerID: o.ID},
 	}
+	if o.Replication != nil {
+		r.header.HAServerAddr, r.term = o.Replication.Address, o.Replication.StateVersion
+	}
+	return r
+}
+
+// asSlave makes the registrar report the master's addresses. Name servers take a slave's topics when
+// they know no master, but only if its registration has the field enableActingMaster.
+func (r *registrar) asSlave(replication *Replication) {
+	r.slave, r.header.EnableActingMaster = replication, protocol.Some(false)
+}
+
+// seeksMaster reports whether this is a slave that is not connected to a master.
+func (r *registrar) seeksMaster() bool {
+	if r.slave == nil || r.slave.OnMaster == nil || r.slave.Status == nil {
+		return false
+	}
+	status := r.slave.Status()
+	return !status.Master && status.MasterAddress == ""
+}
+
+// reportMaster passes on the master that a name server's response names.
+func (r *registrar) reportMaster(response *protocol.Command) {
+	var h protocol.RegisterBrokerResponse
+	if r.slave != nil && r.slave.OnMaster != nil && response.DecodeHeader(&h) == nil && h.HAServerAddr != "" {
+		r.slave.OnMaster(h.MasterAddr, h.HAServerAddr)
+	}
+}
+
+// version returns the data version to register for a view.
+func (r *registrar) version(view *topics.View) protocol.DataVersion {
+	version := view.Version()
+	version.StateVersion += r.term // a table that comes from Apache's controller mode has a state version already
+	return version
 }
 
 // announce sets the address that name servers are told.
 func (r *registrar) announce(address string) {
-	r.header.BrokerAddr, r.header.HAServerAddr = address, address
+	r.header.BrokerAddr, r.header.HAServerAddr = address, cmp.Or(r.header.HAServerAddr, address)
 }
 
 // run keeps the broker registered everywhere until ctx ends, and then takes the
@@ -133,6 +187,9 @@ func (r *registrar) keep(ctx context.Context, server string) error {
 		err := l.update(ctx)
 		known = known || !errors.Is(err, remoting.ErrNotSent)
 		pause := time.Until(l.completeAt)
+		if r.slave != nil {
+			pause = min(pause, masterPoll)
+		}
 		if err != nil && ctx.Err() == nil {
 			pause, changed = registerRetry, nil
 			if !failing {
@@ -180,6 +237,7 @@ func (l *listing) update(ctx context.Context) error {
 	}
 	if err == nil {
 		l.told = now
+		l.reportMaster(answer)
 	}
 	return err
 }
@@ -189,11 +247,11 @@ func (l *listing) update(ctx context.Context) error {
 func (l *listing) next(ctx context.Context, now offer) (notice, error) {
 	if l.told.topics != nil && l.told.permission == now.permission && time.Now().Before(l.completeAt) {
 		news := now.since(l.told.topics)
-		if len(news) == 0 {
+		if len(news) == 0 && !l.seeksMaster() {
 			return notice{}, nil
 		}
-		if l.remembered(ctx, l.told.topics.Version()) {
-			return l.encode(now.topics.Version(), news, false)
+		if l.remembered(ctx, l.version(l.told.topics)) {
+			return l.encode(l.version(now.topics), news, false)
 		}
 	}
 	l.completeAt = time.Now().Add(l.interval)
@@ -223,7 +281,7 @@ func (r *registrar) encodeAll(now offer) (notice, error) {
 	if r.of == now {
 		return r.complete, nil
 	}
-	n, err := r.encode(now.topics.Version(), now.since(new(topics.View)), true)
+	n, err := r.encode(r.version(now.topics), now.since(new(topics.View)), true)
 	if err == nil {
 		r.complete, r.of = n, now
 	}
@@ -248,7 +306,8 @@ func (r *registrar) encode(version protocol.DataVersion, configs map[string]prot
 	body.TopicConfigSerializeWrapper.DataVersion = version
 	body.TopicConfigSerializeWrapper.TopicConfigTable = configs
 	n := notice{header: r.header}
-	n.header.Complete, n.header.Compressed = complete, len(configs) > plainTopics
+	// A slave's copy may be empty or old, so it must not remove topics from the routes.
+	n.header.Complete, n.header.Compressed = complete && r.slave == nil, len(configs) > plainTopics
 	var err error
 	n.body, err = body.Encode(n.header.Compressed)
 	n.header.BodyCRC32 = protocol.BodyCRC32(n.body)

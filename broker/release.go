@@ -22,6 +22,15 @@ func (p *producePath) release(ctx context.Context, messages []message.Message) e
 	return p.commitReleased(ctx, messages, (*spool.Batch).UseReserve)
 }
 
+// releaseForResponse is release for a client's request. It does not outlast a suspension of the spool.
+func (p *producePath) releaseForResponse(ctx context.Context, messages []message.Message) error {
+	end, err := p.appendReleased(messages, (*spool.Batch).UseReserve)
+	if err != nil {
+		return err
+	}
+	return commit.WaitForResponse(ctx, p.spool, end, commit.AsConfigured)
+}
+
 // replace is release for copies of messages that keep a log file from being deleted. They have a
 // larger reserve, so they still fit when other released messages have used up theirs.
 func (p *producePath) replace(ctx context.Context, messages []message.Message) error {

@@ -156,6 +156,9 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, p.lander.routes())
 	}
 	refuse(table)
+	if p.info != nil && p.info.options.Replication != nil { // 906, 907
+		maps.Copy(table, p.info.replicaRoutes())
+	}
 	maps.Copy(table, more)
 	return table
 }

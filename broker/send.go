@@ -117,7 +117,7 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	}
 	topic, queueID, err := s.admit(h.Topic, h.DefaultTopic, h.QueueID, h.DefaultTopicQueueNums, h.UnitMode)
 	if err != nil {
-		return err
+		return suspensionError(err)
 	}
 	*m = message.Message{
 		Topic: topic.Name, QueueID: queueID, Flag: h.Flag, SysFlag: message.SysFlag(h.SysFlag), BornTimestamp: h.BornTimestamp,
@@ -128,7 +128,7 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 			return protocol.Errorf(protocol.MessageIllegal, "batch is not supported by retry topics")
 		}
 		if m.Properties, err = s.resent(m, h, req.Version); err != nil {
-			return err
+			return suspensionError(err)
 		}
 	}
 	o := owed{coding: req.Coding, opaque: req.Opaque, oneWay: req.IsOneWay(), queueID: m.QueueID}

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"math"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -50,31 +49,35 @@ func (l *live) writable() bool { return l.permission.Load()&protocol.PermWrite !
 
 // resume lets what operators have changed take the place of what is configured.
 func (b *Broker) resume(o *Options, sp *spool.Spool) (err error) {
-	b.settings, err = settings.Open(o.FS, filepath.Join(o.Dir, "config", "settings.json"), o.Logger, o.Now)
+	b.settings, err = settings.Open(o.FS, o.tablePath(settingsFile), o.Logger, o.Now)
 	if err != nil {
 		return err
 	}
-	t := b.settings
+	return sp.SetRetention(b.applySettings(b.settings, o))
+}
+
+// applySettings replaces the configured values in o and c.live by those in t, and returns the retention that t asks for.
+func (c *core) applySettings(t *settings.Table, o *Options) spool.Retention {
 	o.AutoCreateTopics = autoCreateTopics.At(t, o.AutoCreateTopics)
 	o.DefaultQueues = int(defaultQueues.At(t, int64(o.DefaultQueues)))
 	o.autoCreateGroups = autoCreateGroups.At(t, true)
-	b.live.maxMessages.Store(maxPullMessages.At(t, int64(o.MaxPullMessages)))
-	b.live.notify.Store(notifyConsumers.At(t, true))
-	b.live.resetHere.Store(resetHere.At(t, true))
-	b.live.permission.Store(int32(permission.At(t, int64(readWrite))))
+	c.live.maxMessages.Store(maxPullMessages.At(t, int64(o.MaxPullMessages)))
+	c.live.notify.Store(notifyConsumers.At(t, true))
+	c.live.resetHere.Store(resetHere.At(t, true))
+	c.live.permission.Store(int32(permission.At(t, int64(readWrite))))
 
 	asked := &o.Transactions
 	asked.Timeout = time.Duration(transactionTimeout.At(t, asked.Timeout.Milliseconds())) * time.Millisecond
 	asked.CheckInterval = time.Duration(transactionInterval.At(t, asked.CheckInterval.Milliseconds())) * time.Millisecond
 	asked.MaxChecks = int(transactionChecks.At(t, int64(asked.MaxChecks)))
 
-	kept := sp.Retention()
+	kept := c.spool.Retention()
 	configured := int64(kept.MaxAge / time.Hour) // there may be minutes beside
 	if hours := reservedHours.At(t, configured); hours != configured {
 		kept.MaxAge = time.Duration(hours) * time.Hour
 	}
 	kept.MaxUsed = int(maxDiskUsed.At(t, int64(kept.MaxUsed)))
-	return sp.SetRetention(kept)
+	return kept
 }
 
 // serveSettings says how each of them changes from now on.

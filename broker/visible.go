@@ -8,14 +8,16 @@ import (
 
 // Visible returns the filter for a local consumer that wants the messages of f (nil: all). With
 // Options.UpstreamDelays it also skips the records that are only for upstreams.
-func (b *Broker) Visible(f spool.Filter) spool.Filter {
+func (b *Broker) Visible(f spool.Filter) spool.Filter { return b.visibleOnly(f) }
+
+func (c *core) visibleOnly(f spool.Filter) spool.Filter {
 	switch {
-	case b.visible == nil:
+	case c.visible == nil:
 		return f
 	case f == nil:
-		return b.visible
+		return c.visible
 	}
-	return &visibleFilter{delays: b.delays, wanted: f}
+	return &visibleFilter{delays: c.visible.delays, wanted: f}
 }
 
 // visibleFilter is a spool.RecordFilter that skips hidden records.

@@ -103,7 +103,7 @@ func (t *RouteTable) Repeat(cluster, name, addr string, sum uint64, conn Conn, n
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b, l := t.brokers[name], t.live[member{cluster, addr}]
-	if sum == 0 || b == nil || b.sum != sum || l == nil || l.name != name {
+	if sum == 0 || b == nil || b.sum != sum || l == nil || l.name != name || l.id != masterID {
 		return false
 	}
 	l.conn, l.seen = conn, now

@@ -47,22 +47,29 @@ type Table struct {
 
 // Open loads the table at path, or begins a new one.
 func Open(fsys segment.FS, path string, o Options) (*Table, error) {
-	t := &Table{o: o, modes: map[string]map[string]protocol.MessageRequestMode{}}
-	t.file = statefile.New(fsys, path, o.Logger, func(m *protocol.MessageRequestModes) error {
-		if m.Modes == nil {
-			return errors.New("has no messageRequestModeMap")
-		}
-		return nil
-	})
+	t := &Table{o: o, file: statefile.New(fsys, path, o.Logger, checkModes)}
 	loaded, _, err := t.file.LoadOrSetAside(o.Now())
 	if err != nil {
 		return nil, fmt.Errorf("request modes: %w", err)
 	}
-	if loaded != nil {
-		t.modes = loaded.Modes
-		maps.DeleteFunc(t.modes, func(_ string, modes map[string]protocol.MessageRequestMode) bool { return len(modes) == 0 })
-	}
+	t.modes = modesOf(loaded)
 	return t, nil
+}
+
+func checkModes(m *protocol.MessageRequestModes) error {
+	if m.Modes == nil {
+		return errors.New("has no messageRequestModeMap")
+	}
+	return nil
+}
+
+// modesOf returns the modes of a loaded file, which may be nil.
+func modesOf(loaded *protocol.MessageRequestModes) map[string]map[string]protocol.MessageRequestMode {
+	if loaded == nil {
+		return map[string]map[string]protocol.MessageRequestMode{}
+	}
+	maps.DeleteFunc(loaded.Modes, func(_ string, modes map[string]protocol.MessageRequestMode) bool { return len(modes) == 0 })
+	return loaded.Modes
 }
 
 // Query answers 400: which queues are the client's. Without a list in the answer it keeps

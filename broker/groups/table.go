@@ -37,8 +37,11 @@ type Options struct {
 	AutoCreate bool // groups come to life by their first consumer
 	Light      bool // there are light queues, whose readers need not be in the table
 	MaxGroups  int  // most groups; 100000
-	Logger     *slog.Logger
-	Now        func() time.Time // wall clock for data versions; time.Now
+	// Suspended (may be nil) is set if saves wait for slaves. Ensure then waits only briefly for a save,
+	// and not at all while Suspended returns an error.
+	Suspended func() error
+	Logger    *slog.Logger
+	Now       func() time.Time // wall clock for data versions; time.Now
 }
 
 func (o *Options) setDefaults() {
@@ -128,13 +131,27 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	if loaded == nil {
 		loaded = &groupsFile{}
 	}
+	rows := rowsOf(loaded, path, o.Logger)
+	t := &Table{o: o, rows: statefile.NewTable(loaded.DataVersion, rows, statefile.TableOptions[entry, groupsFile]{
+		File: file, Form: form, Suspended: o.Suspended, Now: o.Now,
+	})}
+	t.forbids.Store(len(loaded.ForbiddenTable) > 0)
+	t.SetAutoCreate(o.AutoCreate)
+	if err := t.rows.Change(systemChanges); err != nil {
+		return nil, fmt.Errorf("groups: %w", err)
+	}
+	return t, nil
+}
+
+// rowsOf returns the valid entries of a loaded file.
+func rowsOf(loaded *groupsFile, path string, log *slog.Logger) changes {
 	rows := make(changes, len(loaded.SubscriptionGroupTable))
 	for name, c := range loaded.SubscriptionGroupTable {
 		if c == nil {
 			continue
 		}
 		if err := checkStored(name); err != nil {
-			o.Logger.Warn("group in the table is left out", "path", path, "group", name, "err", err)
+			log.Warn("group in the table is left out", "path", path, "group", name, "err", err)
 			continue
 		}
 		c.GroupName = name
@@ -149,15 +166,7 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 		}
 		rows[name].forbidden = topics
 	}
-	t := &Table{o: o, rows: statefile.NewTable(loaded.DataVersion, rows, statefile.TableOptions[entry, groupsFile]{
-		File: file, Form: form, Now: o.Now,
-	})}
-	t.forbids.Store(len(loaded.ForbiddenTable) > 0)
-	t.SetAutoCreate(o.AutoCreate)
-	if err := t.rows.Change(systemChanges); err != nil {
-		return nil, fmt.Errorf("groups: %w", err)
-	}
-	return t, nil
+	return rows
 }
 
 // Settle leaves all groups in subscriptionGroup.json, where another program finds
@@ -260,6 +269,12 @@ func (t *Table) EnsureBytes(name []byte) (*Group, error) {
 	return t.Ensure(string(name))
 }
 
+// Admits reports whether a group exists, or is one that Ensure returns without having stored it.
+func (t *Table) Admits(name string) bool {
+	_, ok := t.Get(name)
+	return ok || t.rows.Delayed() && t.AutoCreate() && message.ValidateGroup(name) == nil
+}
+
 func (t *Table) create(name string) (*Group, error) {
 	if !t.AutoCreate() && !message.IsSystemGroup(name) {
 		return nil, notExist(name)
@@ -268,7 +283,7 @@ func (t *Table) create(name string) (*Group, error) {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
 	var g *Group
-	err := t.rows.Change(func(now *view) (changes, error) {
+	err := t.rows.ChangeUnlessSuspended(statefile.ShortWait, func(now *view) (changes, error) {
 		if g = group(now.Get(name)); g != nil {
 			return nil, nil
 		}
@@ -280,6 +295,9 @@ func (t *Table) create(name string) (*Group, error) {
 		put(next, now, g)
 		return next, nil
 	})
+	if statefile.Postponed(err) { // consumers go on without the master or its slaves
+		return newGroup(protocol.NewSubscriptionGroupConfig(strings.Clone(name))), nil
+	}
 	if segment.NoSpace(err) && g != nil {
 		return g, nil // who reads helps to empty the disk; the next request tries to save it
 	}

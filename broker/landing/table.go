@@ -83,7 +83,7 @@ func (t *Table) Claim(ctx context.Context, id ID) (protocol.OpenLandingResponse,
 	return protocol.OpenLandingResponse{
 		Store: strconv.FormatUint(t.secret.seal(Mark{}, -1), 36), Cursor: id.String(),
 		Ticket: c.ticket, Next: c.next, Fingerprint: c.fingerprint, Boot: t.boot,
-	}, commit.Wait(ctx, t.o.Spool, c.used, commit.AsConfigured)
+	}, commit.WaitForResponse(ctx, t.o.Spool, c.used, commit.AsConfigured)
 }
 
 // Append stores a joined batch of marked messages and moves the cursor from after behind the last

@@ -57,7 +57,9 @@ type Table struct {
 	seed   maphash.Seed
 	shards [shards]shard
 
-	lost bool // the table was there, and nothing of it could be read
+	overlay *Copy // set in a slave's table, whose commits go through it
+
+	lost atomic.Bool // the table was there, and nothing of it could be read
 
 	commits atomic.Int64 // of all time, for the version
 	resets  atomic.Int64 // queues with an offset that waits for its group
@@ -147,9 +149,7 @@ func (f *offsetsFile) check() error {
 	return nil
 }
 
-// Open loads the table at path, or begins a new one. It fails rather than forget
-// how far groups have read.
-func Open(fsys segment.FS, path string, o Options) (*Table, error) {
+func newTable(o Options) *Table {
 	if o.SaveInterval <= 0 {
 		o.SaveInterval = 5 * time.Second
 	}
@@ -159,28 +159,42 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	t := &Table{o: o, seed: maphash.MakeSeed(), file: statefile.New(fsys, path, o.Logger, (*offsetsFile).check)}
+	t := &Table{o: o, seed: maphash.MakeSeed()}
 	t.saveSoon = make(chan struct{}, 1)
 	for i := range t.shards {
 		t.shards[i].offsets = map[key]*progress{}
 	}
+	return t
+}
+
+// Open loads the table at path, or begins a new one. It fails rather than forget
+// how far groups have read.
+func Open(fsys segment.FS, path string, o Options) (*Table, error) {
+	t := newTable(o)
+	o = t.o
+	t.file = statefile.New(fsys, path, o.Logger, (*offsetsFile).check)
 	loaded, lost, err := t.file.LoadOrSetAside(o.Now())
 	if err != nil {
 		return nil, fmt.Errorf("offsets: %w", err)
 	}
-	t.lost = lost
 	other, err := loadOther(fsys, &o)
 	if err != nil {
 		return nil, err
 	}
 	moved := other != nil && (loaded == nil || loaded.DataVersion.Compare(other.DataVersion) < 0)
 	if moved {
-		loaded, t.lost = other, false
+		loaded, lost = other, false
 		loaded.DataVersion = loaded.DataVersion.Next(o.Now().UnixMilli())
 	}
-	if loaded == nil {
-		return t, nil
+	t.lost.Store(lost)
+	if loaded != nil {
+		t.fill(loaded, path, moved)
 	}
+	return t, nil
+}
+
+// fill puts a loaded file into a new table. moved says that all of it must be saved again.
+func (t *Table) fill(loaded *offsetsFile, path string, moved bool) {
 	t.version.v = loaded.DataVersion
 	for name, queues := range loaded.all() {
 		if len(queues) == 0 {
@@ -188,7 +202,7 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 		}
 		topic, group, ok := strings.Cut(name, "@")
 		if !ok {
-			o.Logger.Warn("entry in the offset table is left out", "path", path, "entry", name)
+			t.o.Logger.Warn("entry in the offset table is left out", "path", path, "entry", name)
 			continue
 		}
 		k := key{strings.Clone(topic), strings.Clone(group)}
@@ -203,7 +217,6 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 			t.shard(topic).touch(p)
 		}
 	}
-	return t, nil
 }
 
 // loadOther reads the file that may have the newer table; nil when there is none.
@@ -258,6 +271,9 @@ func (t *Table) Version() protocol.DataVersion {
 // The caller has checked that the topic and the group exist: that bounds the table. When the
 // topic has been deleted since, a *protocol.Error says so.
 func (t *Table) Commit(topic, group string, queue int32, offset int64) error {
+	if t.overlay != nil {
+		return t.overlay.commit(queueKey{topic, group, queue}, offset)
+	}
 	return t.move(topic, group, queue, offset, false)
 }
 
@@ -474,4 +490,4 @@ func (t *Table) remove(from []shard, match func(key) bool) error {
 
 // Lost tells whether Open found that the committed offsets are lost. A group that
 // has none may then have read everything or nothing.
-func (t *Table) Lost() bool { return t.lost }
+func (t *Table) Lost() bool { return t.lost.Load() }

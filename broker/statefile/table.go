@@ -22,7 +22,8 @@ type Table[R, T any] struct {
 	staged *View[R]  // saved plus the changes not yet saved; never handed out
 	latest *batch[R] // of the newest change
 
-	saving sync.Mutex // held over a save; taken before mu
+	saving    sync.Mutex                // held over a save; taken before mu
+	saveBegan atomic.Pointer[time.Time] // nil while no save runs
 }
 
 // TableOptions are what a Table does not know about its rows.
@@ -34,6 +35,8 @@ type TableOptions[R, T any] struct {
 	// wait and must not change the Table.
 	Saved func()
 	Now   func() time.Time // wall clock for versions
+	// Suspended (may be nil) is set if saves wait for slaves. It returns an error while too few are in sync.
+	Suspended func() error
 }
 
 // batch is a set of changes that one save makes durable.
@@ -42,9 +45,21 @@ type batch[R any] struct {
 	taken bool // a save has begun; later changes go into the next batch (mu)
 	done  bool // (saving)
 	err   error
+
+	finished chan struct{} // closed when done is set
+	saver    sync.Once     // starts a goroutine that saves the batch
 }
 
-func emptyBatch[R any]() *batch[R] { return &batch[R]{taken: true, done: true} }
+func emptyBatch[R any]() *batch[R] {
+	b := &batch[R]{taken: true, finished: make(chan struct{})}
+	b.finish(nil)
+	return b
+}
+
+func (b *batch[R]) finish(err error) {
+	b.done, b.rows, b.err = true, nil, err
+	close(b.finished)
+}
 
 // NewTable returns a Table that has the rows that the file was loaded with.
 func NewTable[R, T any](version protocol.DataVersion, rows map[string]*R, o TableOptions[R, T]) *Table[R, T] {
@@ -69,16 +84,24 @@ func (t *Table[R, T]) Change(edit func(now *View[R]) (map[string]*R, error)) err
 	if err != nil {
 		return err
 	}
+	t.save(b)
+	return b.err
+}
+
+// save returns when b is done.
+func (t *Table[R, T]) save(b *batch[R]) {
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	if !b.done {
 		t.saveLocked(b)
 	}
-	return b.err
 }
 
 // stage applies edit and returns the batch that its caller must see through.
 func (t *Table[R, T]) stage(edit func(*View[R]) (map[string]*R, error)) (*batch[R], error) {
+	if t.o.File == nil {
+		return nil, ErrReadOnly
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rows, err := edit(t.staged)
@@ -89,7 +112,7 @@ func (t *Table[R, T]) stage(edit func(*View[R]) (map[string]*R, error)) (*batch[
 		return t.latest, nil
 	}
 	if t.latest.taken {
-		t.latest = &batch[R]{rows: make(map[string]*R, len(rows))}
+		t.latest = &batch[R]{rows: make(map[string]*R, len(rows)), finished: make(chan struct{})}
 	}
 	maps.Copy(t.latest.rows, rows)
 	t.staged = t.staged.with(rows, t.staged.version.Next(t.o.Now().UnixMilli()))
@@ -104,10 +127,13 @@ func (t *Table[R, T]) saveLocked(b *batch[R]) {
 	next := t.staged
 	t.mu.Unlock()
 
-	b.err = t.o.File.Save(t.o.Form(next.version, maps.All(b.rows)), func() *T { return t.form(next) })
-	b.done, b.rows = true, nil
-	if b.err != nil {
-		t.undoLocked(b)
+	began := time.Now()
+	t.saveBegan.Store(&began)
+	err := t.o.File.Save(t.o.Form(next.version, maps.All(b.rows)), func() *T { return t.form(next) })
+	t.saveBegan.Store(nil)
+	defer b.finish(err)
+	if err != nil {
+		t.undoLocked(b, err)
 		return
 	}
 	t.saved.Store(next)
@@ -120,12 +146,13 @@ func (t *Table[R, T]) form(v *View[R]) *T { return t.o.Form(v.version, v.All()) 
 
 // undoLocked takes back what is staged after the save of b failed, and with it
 // what was staged on top of b meanwhile.
-func (t *Table[R, T]) undoLocked(b *batch[R]) {
+func (t *Table[R, T]) undoLocked(b *batch[R], err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.staged = t.saved.Load()
 	if t.latest != b {
-		t.latest.taken, t.latest.done, t.latest.err = true, true, b.err
+		t.latest.taken = true
+		t.latest.finish(err)
 	}
 	t.latest = emptyBatch[R]()
 }
@@ -133,6 +160,10 @@ func (t *Table[R, T]) undoLocked(b *batch[R]) {
 // Settle leaves the table in its file alone, see File.Settle: for the end of a
 // process.
 func (t *Table[R, T]) Settle() error {
+	t.mu.Lock()
+	latest := t.latest
+	t.mu.Unlock()
+	t.save(latest) // its caller may have stopped waiting
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	return t.o.File.Settle(func() *T { return t.form(t.saved.Load()) })

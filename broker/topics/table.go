@@ -39,9 +39,12 @@ type Options struct {
 	Stored func() map[string]int32
 	// Stale (may be nil) reports whether the stored messages show that a table, although it loaded
 	// without an error, has lost changes.
-	Stale  func(loaded *View) bool
-	Logger *slog.Logger
-	Now    func() time.Time // wall clock for data versions; time.Now
+	Stale func(loaded *View) bool
+	// Suspended (may be nil) is set if saves wait for slaves. While it returns an error, AutoCreate
+	// and Ensure fail with that error instead of waiting.
+	Suspended func() error
+	Logger    *slog.Logger
+	Now       func() time.Time // wall clock for data versions; time.Now
 }
 
 func (o *Options) setDefaults() {
@@ -121,21 +124,9 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	if loaded == nil {
 		loaded = &topicsFile{}
 	}
-	rows := make(map[string]*Topic, len(loaded.TopicConfigTable))
-	for name, c := range loaded.TopicConfigTable {
-		if c == nil {
-			continue
-		}
-		damaged = damaged || c.TopicName != name // the file has no checksum, but it has each name twice
-		c.TopicName = name
-		if err := t.checkStored(c); err != nil {
-			o.Logger.Warn("topic in the table is left out", "path", path, "topic", name, "err", err)
-			damaged = true
-			continue
-		}
-		rows[name] = t.newTopic(*c)
-	}
-	options := statefile.TableOptions[Topic, topicsFile]{File: file, Form: form, Saved: t.saved, Now: o.Now}
+	rows, invalid := t.rowsOf(loaded, path)
+	damaged = damaged || invalid
+	options := statefile.TableOptions[Topic, topicsFile]{File: file, Form: form, Saved: t.saved, Suspended: o.Suspended, Now: o.Now}
 	t.rows = statefile.NewTable(loaded.DataVersion, rows, options)
 	if o.Stored != nil && (damaged || o.Stale != nil && o.Stale(t.View())) {
 		t.repair(options)
@@ -145,6 +136,25 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	}
 	t.o.OnChange = onChange
 	return t, nil
+}
+
+// rowsOf returns the valid topics of a loaded file, and whether it shows damage.
+func (t *Table) rowsOf(loaded *topicsFile, path string) (rows map[string]*Topic, damaged bool) {
+	rows = make(map[string]*Topic, len(loaded.TopicConfigTable))
+	for name, c := range loaded.TopicConfigTable {
+		if c == nil {
+			continue
+		}
+		damaged = damaged || c.TopicName != name // the file has no checksum, but it has each name twice
+		c.TopicName = name
+		if err := t.checkStored(c); err != nil {
+			t.o.Logger.Warn("topic in the table is left out", "path", path, "topic", name, "err", err)
+			damaged = true
+			continue
+		}
+		rows[name] = t.newTopic(*c)
+	}
+	return rows, damaged
 }
 
 func (t *Table) saved() {
@@ -242,7 +252,7 @@ func (t *Table) AutoCreate(name, template string, queues int, sysFlag int32) (*T
 	if Internal(name) {
 		return nil, protocol.Errorf(protocol.NoPermission, "topic[%s] is the broker's own", name)
 	}
-	return t.ensure(name, func(now *View) (protocol.TopicConfig, error) {
+	return t.ensure(name, 0, func(now *View) (protocol.TopicConfig, error) {
 		like := now.Get(template)
 		if like == nil || like.Perm&protocol.PermInherit == 0 {
 			return protocol.TopicConfig{}, fmt.Errorf("topic %s in the likeness of %q: %w", name, template, ErrNotCreated)
@@ -255,20 +265,31 @@ func (t *Table) AutoCreate(name, template string, queues int, sysFlag int32) (*T
 
 // Ensure returns the topic that c names, or makes it as c says: for topics that
 // the broker itself needs.
-func (t *Table) Ensure(c protocol.TopicConfig) (*Topic, error) {
+func (t *Table) Ensure(c protocol.TopicConfig) (*Topic, error) { return t.ensureConfig(c, 0) }
+
+// EnsureSoon is Ensure for a caller that can do without the topic. It is no error if the topic is not
+// created yet because slaves are slow or missing, or because this table is a slave's.
+func (t *Table) EnsureSoon(c protocol.TopicConfig) error {
+	if _, err := t.ensureConfig(c, statefile.ShortWait); !statefile.Postponed(err) {
+		return err
+	}
+	return nil
+}
+
+func (t *Table) ensureConfig(c protocol.TopicConfig, timeout time.Duration) (*Topic, error) {
 	if topic, ok := t.Get(c.TopicName); ok {
 		return topic, nil
 	}
 	if err := t.checkStored(&c); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "topic[%s]: %v", c.TopicName, err)
 	}
-	return t.ensure(c.TopicName, func(*View) (protocol.TopicConfig, error) { return c, nil })
+	return t.ensure(c.TopicName, timeout, func(*View) (protocol.TopicConfig, error) { return c, nil })
 }
 
 // ensure makes one topic unless another caller has just made it.
-func (t *Table) ensure(name string, config func(*View) (protocol.TopicConfig, error)) (*Topic, error) {
+func (t *Table) ensure(name string, timeout time.Duration, config func(*View) (protocol.TopicConfig, error)) (*Topic, error) {
 	var topic *Topic
-	err := t.rows.Change(func(now *View) (changes, error) {
+	err := t.rows.ChangeUnlessSuspended(timeout, func(now *View) (changes, error) {
 		if topic = now.Get(name); topic != nil {
 			return nil, nil
 		}

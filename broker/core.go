@@ -1,0 +1,182 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/assignment"
+	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/filter"
+	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// Files of the tables, in the directory config.
+const (
+	topicsFile       = "topics.json"
+	groupsFile       = "subscriptionGroup.json"
+	modesFile        = "messageRequestMode.json"
+	settingsFile     = "settings.json"
+	slaveOffsetsFile = "slaveOffsets.json"
+)
+
+func (o *Options) tablePath(file string) string { return filepath.Join(o.Dir, "config", file) }
+
+// offsetsFiles returns the file of the consumer offsets, and the one for the other value of LightQueues.
+func (o *Options) offsetsFiles() (file, other string) {
+	if o.LightQueues {
+		return "lmqConsumerOffset.json", "consumerOffset.json"
+	}
+	return "consumerOffset.json", "lmqConsumerOffset.json"
+}
+
+// core is what a Broker and a Standby have in common: everything that consumers and queries need.
+type core struct {
+	spool       *spool.Spool
+	topics      *topics.Table
+	groups      *groups.Table
+	offsets     *offsets.Table
+	clients     *clients.Table
+	modes       *assignment.Table
+	stats       *stats.Table
+	access      *access.Control
+	expressions *filter.Filters
+	light       *lightQueues     // nil: there are none
+	visible     *visibleFilter   // nil: no record is hidden
+	server      *remoting.Server // nil without a listener
+
+	registrar *registrar
+	rates     *rates
+	counters  *Counters
+	live      live
+	address   netip.AddrPort
+}
+
+// init creates the parts that have no files, and the directory for the others.
+func (c *core) init(o *Options, sp *spool.Spool) error {
+	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
+	c.rates = &rates{counters: c.counters, now: o.Now}
+	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})
+	if o.LightQueues {
+		c.light = &lightQueues{spool: sp, max: maxLightQueues}
+	}
+	if err := o.FS.MkdirAll(o.tablePath("")); err != nil {
+		return fmt.Errorf("make the directory of the tables: %w", err)
+	}
+	return nil
+}
+
+func (c *core) topicOptions(o *Options) topics.Options {
+	options := topics.Options{
+		AutoCreate: o.AutoCreateTopics, DefaultQueues: o.DefaultQueues, Cluster: o.Cluster, Broker: o.Name, Parts: partTopics(o),
+		Stored:   func() map[string]int32 { return storedTopics(c.spool) },
+		Stale:    func(loaded *topics.View) bool { return tableIsStale(c.spool, loaded, o.Logger) },
+		OnChange: c.registrar.topicsChanged, Suspended: o.suspension(c.spool), Logger: o.Logger, Now: o.Now,
+	}
+	if c.light != nil {
+		options.Light = c.light.known
+	}
+	return options
+}
+
+func (c *core) offsetOptions(o *Options) offsets.Options {
+	return offsets.Options{
+		Light: o.LightQueues, Logger: o.Logger, Now: o.Now,
+		Exists: func(topic string) bool { _, ok := c.topics.Get(topic); return ok },
+	}
+}
+
+func (c *core) modeOptions(o *Options) assignment.Options {
+	queues := &readQueues{registrar: c.registrar}
+	return assignment.Options{Topics: c.topics, Groups: c.groups, Members: c.clients.Members, Queues: queues.of, Logger: o.Logger, Now: o.Now}
+}
+
+func (c *core) newClients(o *Options) *clients.Table {
+	return clients.New(clients.Options{Logger: o.Logger, NotifyEnabled: func(group string) bool {
+		g, ok := c.groups.Get(group)
+		return c.live.notify.Load() && (!ok || g.NotifyConsumerIDsChangedEnable)
+	}})
+}
+
+// readParts makes the parts that serve consumers and queries. remover is nil for a Standby.
+func (c *core) readParts(o *Options, remover *remover, settings settingValues) *parts {
+	sp := c.spool
+	var advice *advisor
+	if o.SlaveReads {
+		advice = &advisor{spool: sp, nearEnd: memoryShare()}
+	}
+	return &parts{
+		puller: &puller{topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
+			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
+			maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
+		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, spool: sp, gate: o.Gate, nearEnd: memoryShare()},
+		modes:     c.modes,
+		lookup:    &lookup{spool: sp, mayRead: c.access.MayRead},
+		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics},
+		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
+		readers:   &readers{clients: c.clients, groups: c.groups, offsets: c.offsets, spool: sp, address: c.advertised},
+		lag: &lag{broker: o.Name, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, stats: c.stats,
+			spool: sp, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
+		access:  c.access,
+		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, seed: maphash.MakeSeed()},
+		relay:   &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, mayRead: c.access.MayRead, log: o.Logger},
+		info:    &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
+	}
+}
+
+// open binds the door, where there is one.
+func (c *core) open(o *Options, table remoting.Table) (err error) {
+	c.address = netip.MustParseAddrPort("127.0.0.1:0")
+	if o.Listen == "" && len(o.Listeners) == 0 {
+		return nil
+	}
+	vip := vipChannel(o)
+	c.server, err = remoting.NewServer(remoting.ServerOptions{
+		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: c.access.Guard, SecondGuard: o.Guard,
+		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, Logger: o.Logger,
+		OnClose: func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },
+	}, table)
+	if err != nil {
+		for _, l := range vip {
+			_ = l.Close()
+		}
+		return fmt.Errorf("open the broker's door: %w", err)
+	}
+	c.address, err = advertised(o, c.server.Addr())
+	return err
+}
+
+func (c *core) serve(ctx context.Context) error {
+	if c.server == nil {
+		<-ctx.Done()
+		return nil
+	}
+	return c.server.Run(ctx)
+}
+
+// closeServer releases the port of a server that will not be run.
+func (c *core) closeServer() {
+	if c.server != nil {
+		ended, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = c.server.Run(ended)
+	}
+}
+
+func (c *core) listenAddr() netip.AddrPort {
+	if c.server == nil {
+		return netip.AddrPort{}
+	}
+	return c.server.Addr()
+}
+
+func (c *core) advertised() string { return c.address.String() }

@@ -1,0 +1,129 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// Replication connects a Broker or a Standby to the replication of its store. The functions may be
+// nil, and are called concurrently.
+type Replication struct {
+	// Address is the advertised address of the replication port. Slaves get it from the name servers.
+	Address string
+	// StateVersion is the number of promotions. Name servers prefer the master with the higher one.
+	StateVersion int64
+	// Barrier returns nil once the in-sync slaves have confirmed that this broker was their master after
+	// the call began. A Standby does not call it.
+	Barrier func() error
+	// Status describes the replica. It must not wait for a peer.
+	Status func() ReplicaStatus
+	// OnMaster receives the master's addresses whenever a Standby learns them from a name server or from
+	// request 906. It must not block.
+	OnMaster func(brokerAddr, haAddr string)
+}
+
+// ReplicaStatus is what a broker reports about replication to RocketMQ's tools.
+type ReplicaStatus struct {
+	Master bool   // the role in force; also true for a master that waits for its slaves
+	State  string // such as "serving" or "following"
+	Async  bool   // the master does not wait for slaves
+	// InSync is true for a master, and for a slave in the in-sync set.
+	InSync bool
+	// InSyncReplicas and MinInSync count the master too.
+	InSyncReplicas, MinInSync int
+	// LagBytes is how far a slave's log is behind its master's. For a master it is the largest lag of its slaves.
+	LagBytes int64
+	// MasterAddress is the replication address of a slave's master while it is connected.
+	MasterAddress string
+	Slaves        []SlaveStatus
+}
+
+// SlaveStatus is a master's view of one slave.
+type SlaveStatus struct {
+	Address           string
+	Connected, InSync bool
+	// Acknowledged is the log offset that the slave has confirmed, and LagBytes its distance from the log's end.
+	Acknowledged, LagBytes int64
+}
+
+// suspension returns a function that reports why the master has too few replicas, or nil if the store is
+// not replicated.
+func (o *Options) suspension(sp *spool.Spool) func() error {
+	if o.Replication == nil {
+		return nil
+	}
+	return sp.Suspended
+}
+
+// MergeCommits raises consumer offsets to those that a slave accepted; data is the result of its
+// Standby.Commits. It does not block, and may be called before or during Run.
+func (b *Broker) MergeCommits(data []byte) error {
+	if len(data) == 0 {
+		return nil
+	}
+	if len(data) > offsets.MaxCommitsBytes {
+		return fmt.Errorf("cannot merge a slave's offsets: they have %d bytes, and the limit is %d", len(data), offsets.MaxCommitsBytes)
+	}
+	return b.offsets.Merge(data, b.spool, b.queueEnd)
+}
+
+// queueEnd returns the offset after the last readable message of a queue.
+func (c *core) queueEnd(topic string, id int32) int64 {
+	if q := c.spool.LookupQueue([]byte(topic), id); q != nil {
+		return q.Max()
+	}
+	return 0
+}
+
+// suspensionError gives the error of a table that cannot change during a suspension the code 14.
+func suspensionError(err error) error {
+	if errors.Is(err, spool.ErrSuspended) {
+		return storeError(err)
+	}
+	return err
+}
+
+// tableWriters are the requests that cannot succeed without saving a replicated file.
+var tableWriters = [...]protocol.RequestCode{
+	protocol.UpdateAndCreateTopic, protocol.UpdateAndCreateTopicList, protocol.DeleteTopicInBroker, protocol.CleanUnusedTopic,
+	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
+	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
+	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.OpenLanding,
+	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
+	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
+}
+
+// rejectWhileSuspended makes the tableWriters fail at once while the spool is suspended. A request that
+// began earlier waits until its change is confirmed or the broker stops.
+func rejectWhileSuspended(table remoting.Table, sp *spool.Spool) {
+	for _, code := range tableWriters {
+		route := table[code]
+		handler := route.Handler
+		if handler == nil {
+			continue
+		}
+		route.Handler = func(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			if err := sp.Suspended(); err != nil {
+				return nil, storeError(err)
+			}
+			return handler(ctx, c, req)
+		}
+		table[code] = route
+	}
+}
+
+// stopError returns the error for Run. A master that steps down cannot confirm its last saves. That is no
+// failure, because the next start recovers as after a crash.
+func (b *Broker) stopError(err error) error {
+	if err == nil || !b.produce.replicated || !errors.Is(b.spool.Writable(), spool.ErrClosed) {
+		return err
+	}
+	b.produce.log.Info("the last changes were not confirmed by the slaves; the next master recovers without them", "err", err)
+	return nil
+}
