@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -27,7 +26,7 @@ type statusCommand struct {
 
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show what a running sidecar holds, what it forwards, and what is in its way", Args: cobra.NoArgs,
+		Use: "status", Short: "Show a running sidecar's backlog and problems, and the state of replication", Args: cobra.NoArgs,
 		Example: `  sluice status
   sluice status --watch           # a live view, with the progress of draining
   sluice status --until-drained   # the same, until the backlog is gone
@@ -37,7 +36,7 @@ func newStatus() *cobra.Command {
 	cmd.Flags().BoolVar(&s.json, "json", false, "print the report of /v1/status; when watching, one to a line")
 	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "show it again and again, until interrupted")
 	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no lane has a backlog and no delayed message waits to be forwarded")
-	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok")
+	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok or standby")
 	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
 	cmd.Flags().DurationVar(&s.interval, "interval", time.Second, "the pause between two reports")
 	cmd.MarkFlagsMutuallyExclusive("watch", "check")
@@ -53,19 +52,22 @@ func newStatus() *cobra.Command {
 
 func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 	for first := true; ctx.Err() == nil; first = false {
-		r, err := s.fetch(ctx)
+		r, err := fetchStatus(ctx, s.ctl)
 		if err != nil && first { // later it may be a restart, which is worth watching
 			return err
 		}
 		if ctx.Err() != nil {
 			break
 		}
+		if err == nil && s.drain && r.Report == nil {
+			return usagef("--until-drained needs a sidecar, and this process is a broker")
+		}
 		if err := s.show(w, r, err); err != nil {
 			return err
 		}
 		if err == nil && (!s.watch || s.drain && r.Drained()) {
-			if s.check && r.Status != status.OK {
-				return fmt.Errorf("%s: %s", r.Status, r.Reason)
+			if s.check {
+				return r.check()
 			}
 			return nil
 		}
@@ -80,14 +82,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-func (s *statusCommand) fetch(ctx context.Context) (*status.Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	r := new(status.Report)
-	return r, s.ctl.call(ctx, http.MethodGet, "/v1/status", nil, r)
-}
-
-func (s *statusCommand) show(w io.Writer, r *status.Report, failure error) error {
+func (s *statusCommand) show(w io.Writer, r *processStatus, failure error) error {
 	var text string
 	switch {
 	case s.json && failure != nil:
@@ -99,7 +94,7 @@ func (s *statusCommand) show(w io.Writer, r *status.Report, failure error) error
 	case failure != nil:
 		text = failure.Error() + "\n"
 	default:
-		text = s.view.Render(r)
+		text = r.render(&s.view)
 	}
 	if s.watch {
 		text = asScreen(w, text)

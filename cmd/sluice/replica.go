@@ -1,0 +1,112 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/replica"
+)
+
+func newReplica() *cobra.Command {
+	cmd := group("replica", "Show the replication of a running broker or sidecar, promote or resynchronize a slave",
+		"  sluice replica status\n  sluice replica promote")
+	cmd.AddCommand(newReplicaStatus(), newReplicaPromote(), newReplicaResync())
+	return cmd
+}
+
+func newReplicaStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show this node's role, its lag and the in-sync set",
+		Example: "  sluice replica status\n  sluice replica status --json | jq .lag_bytes",
+		Args:    cobra.NoArgs,
+	}
+	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := callReplica(cmd, ctl, http.MethodGet, replica.StatusRoute)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return printIndented(cmd.OutOrStdout(), s)
+		}
+		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
+		return err
+	}
+	return cmd
+}
+
+func newReplicaPromote() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Make this slave the master of its group",
+		Long: `Make this slave the master of its group. A master that is reachable hands over and becomes a slave, and no
+message is lost. Otherwise the slave must have been in sync at its last contact with the master; make sure
+that the old master is stopped. The new role survives restarts, until the configured role changes.`,
+		Example: "  sluice replica promote\n  sluice replica promote --force   # accept the loss of what only the old master has",
+		Args:    cobra.NoArgs,
+	}
+	ctl := addControlFlags(cmd)
+	force := cmd.Flags().Bool("force", false, "promote even if this slave may lack acknowledged messages")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		route := replica.PromoteRoute
+		if *force {
+			route += "?force=true"
+		}
+		s, err := callReplica(cmd, ctl, http.MethodPost, route)
+		if err != nil {
+			return err
+		}
+		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
+		return err
+	}
+	return cmd
+}
+
+func newReplicaResync() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "resync --yes",
+		Short: "Discard this slave's store and copy the master's",
+		Long: `Discard this slave's messages and state, and copy the master's. This cannot be undone: messages that only this
+node has are lost. To save them first, stop the process and run 'sluice spool export'. Without a reachable
+master nothing is discarded. The command returns once the copy has begun; 'sluice replica status' shows its progress.`,
+		Example: "  sluice replica resync --yes",
+		Args:    cobra.NoArgs,
+	}
+	ctl, yes := addControlFlags(cmd), cmd.Flags().Bool("yes", false, "really discard the store")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !*yes {
+			return usagef("this permanently discards the slave's store, including messages that the master lacks; check 'sluice replica status', then add --yes")
+		}
+		s, err := callReplica(cmd, ctl, http.MethodPost, replica.ResyncRoute)
+		if err != nil {
+			return err
+		}
+		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
+		return err
+	}
+	return cmd
+}
+
+// callReplica calls one of the replica's control routes. The error is safe to print.
+func callReplica(cmd *cobra.Command, ctl *controlFlags, method, route string) (*replica.Status, error) {
+	s := new(replica.Status)
+	err := ctl.call(cmd.Context(), method, route, nil, s)
+	if isNotServed(err) {
+		return nil, errors.New("the process replicates no store; set broker.replication.role or sidecar.replication.role and restart it")
+	}
+	if e, ok := errors.AsType[*control.Error](err); ok {
+		e.Text = printable(e.Text) // it may quote a peer
+	}
+	return s, err
+}
+
+// isNotServed reports whether a control call failed because the process does not have the route.
+func isNotServed(err error) bool {
+	e, ok := errors.AsType[*control.Error](err)
+	return ok && e.Status == http.StatusNotFound
+}

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// serveControl serves routes on a control socket, and returns a function that runs a command line against it.
+func serveControl(t *testing.T, routes map[string]func(*http.Request) (any, error)) func(line string) result {
+	t.Helper()
+	dir, mux := t.TempDir(), http.NewServeMux()
+	for pattern, handler := range routes {
+		mux.Handle(pattern, control.Handle(handler))
+	}
+	socket, err := control.Listen(filepath.Join(dir, "control.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error)
+	go func() { ended <- socket.Run(ctx, mux) }()
+	t.Cleanup(func() { cancel(); <-ended })
+	return func(line string) result { return call(t, nil, append(strings.Fields(line), "--data", dir)...) }
+}
+
+func respondWith[T any](body T) func(*http.Request) (any, error) {
+	return func(*http.Request) (any, error) { return body, nil }
+}
+
+// want checks the exit code, and that the output has each text, regardless of spacing.
+func (r result) want(t *testing.T, code int, texts ...string) {
+	t.Helper()
+	output := strings.Join(strings.Fields(r.out+r.err), " ")
+	for _, text := range texts {
+		if r.code != code || !strings.Contains(output, text) {
+			t.Errorf("exit %d, %q; want %d, %q", r.code, output, code, text)
+		}
+	}
+}
+
+const fromPeer = "bad\x1b[2J\nProblem forged\u202e"
+
+var degradedMaster = replica.Status{
+	Group: "broker-a", ID: 2, Address: "b:1", Role: replica.Master, Configured: replica.Slave, State: replica.Serving, Term: 3,
+	MinInSync: 1, InSyncReplicas: 1, LagBytes: 2048, Warnings: []string{fromPeer},
+	Slaves: []replica.SlaveStatus{
+		{ID: -1, Apache: true, Address: "c:1", Connected: true, InSync: true},
+		{ID: 1, Address: "a:1\x1b", LagBytes: 2048, Problem: fromPeer},
+	},
+}
+
+func TestReplicaCommands(t *testing.T) {
+	resyncs := make(chan struct{}, 2)
+	sluice := serveControl(t, map[string]func(*http.Request) (any, error){
+		"GET " + replica.StatusRoute: respondWith(degradedMaster),
+		"POST " + replica.PromoteRoute: func(r *http.Request) (any, error) {
+			if r.URL.Query().Get("force") != "true" {
+				return nil, control.Errorf(http.StatusConflict, "the master says: %s", fromPeer)
+			}
+			return degradedMaster, nil
+		},
+		"POST " + replica.ResyncRoute: func(*http.Request) (any, error) {
+			resyncs <- struct{}{}
+			return replica.Status{Role: replica.Slave, Configured: replica.Slave, State: replica.Seeding}, nil
+		},
+	})
+	sluice("replica status").want(t, exitOK, "master (configured as slave), serving, term 3", "1 (at least 1), lag 2", "apache c:1 yes yes", "1 a:1 no no")
+	var decoded replica.Status
+	if err := json.Unmarshal([]byte(sluice("replica status --json").out), &decoded); err != nil || !reflect.DeepEqual(decoded, degradedMaster) {
+		t.Errorf("%+v, %v", decoded, err)
+	}
+	sluice("replica promote").want(t, exitFailure, "the master says: bad")
+	sluice("replica promote --force").want(t, exitOK, "serving")
+	sluice("replica resync").want(t, exitUsage, "add --yes")
+	sluice("replica resync --yes").want(t, exitOK, "slave, seeding", "Master not connected", "In sync no", "--force")
+	if len(resyncs) != 1 {
+		t.Errorf("%d resyncs, want only the confirmed one", len(resyncs))
+	}
+	for _, line := range []string{"replica status", "replica promote", "status", "status --check"} {
+		if r := sluice(line); strings.ContainsAny(r.out+r.err, "\x1b\u202e") || strings.Contains(r.out+r.err, "\nProblem forged") {
+			t.Errorf("%s prints a peer's control characters: %+q", line, r.out+r.err)
+		}
+	}
+}
+
+func TestCommandsWithoutReplication(t *testing.T) {
+	sluice := serveControl(t, nil)
+	sluice("replica status").want(t, exitFailure, "replicates no store")
+	sluice("status").want(t, exitFailure, "does not serve /v1/status")
+}
+
+func TestStatusOfAReplicatedBroker(t *testing.T) {
+	following := replica.Status{Role: replica.Slave, Configured: replica.Slave, State: replica.Following, Master: "a:1", InSync: true}
+	for _, tt := range []struct {
+		replica      replica.Status
+		check        int
+		verdict, has string
+	}{
+		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, exitOK, "ok", "2 (at least 2), lag 0"},
+		{degradedMaster, exitFailure, "degraded", "1 a:1 no no"},
+		{replica.Status{Role: replica.Master, State: replica.Waiting, Problem: "no slave"}, exitFailure, "refusing", "Problem no slave"},
+		{following, exitOK, "standby", "Master a:1 In sync yes, lag 0"},
+		{replica.Status{Role: replica.Slave, State: replica.Searching}, exitFailure, "refusing", "slave"},
+	} {
+		routes := map[string]func(*http.Request) (any, error){"GET " + replica.StatusRoute: respondWith(tt.replica)}
+		sluice := serveControl(t, routes)
+		sluice("status --check").want(t, tt.check, "Status "+tt.verdict+" (broker)", tt.has)
+		sluice("status --json").want(t, exitOK, `"status": "`+tt.verdict+`"`, `"broker_replication": {`)
+		sluice("status --until-drained").want(t, exitUsage, "needs a sidecar")
+
+		routes["GET /v1/status"] = respondWith(status.Report{Status: status.OK, Backlog: 7})
+		sluice = serveControl(t, routes)
+		sluice("status --check").want(t, tt.check, "Backlog 7", "Broker "+tt.verdict, tt.has)
+		sluice("status --json").want(t, exitOK, `"status": "`+tt.verdict+`"`, `"backlog": 7`, `"broker_replication": {`)
+	}
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// renderReplica returns a replica's status as lines of text.
+func renderReplica(s *replica.Status) string {
+	var out strings.Builder
+	line := func(label, format string, args ...any) {
+		fmt.Fprintf(&out, "%-8s %s\n", label, printable(fmt.Sprintf(format, args...)))
+	}
+	role := string(s.Role)
+	if s.Configured != s.Role {
+		role += " (configured as " + string(s.Configured) + ")"
+	}
+	line("Replica", "%s, %s, term %d", role, s.State, s.Term)
+	line("Group", "%s, id %d, at %s", s.Group, s.ID, s.Address)
+	line("Log", "%d to %d, committed to %d, epoch %d", s.Start, s.End, s.Committed, s.Epoch)
+	switch {
+	case s.Role == replica.Slave:
+		line("Master", "%s", cmp.Or(s.Master, "not connected"))
+		line("In sync", "%s, lag %s", yesNo(s.InSync), status.Size(s.LagBytes))
+		line("Promote", "%s", promotion(s))
+	case s.Async:
+		line("In sync", "only the master (ack: async), lag %s", status.Size(s.LagBytes))
+	default:
+		line("In sync", "%d (at least %d), lag %s", s.InSyncReplicas, s.MinInSync, status.Size(s.LagBytes))
+	}
+	if s.Problem != "" {
+		line("Problem", "%s", s.Problem)
+	}
+	for _, warning := range s.Warnings {
+		line("Warning", "%s", warning)
+	}
+	if len(s.Slaves) > 0 {
+		rows := [][]any{{"SLAVE", "ADDRESS", "CONNECTED", "IN SYNC", "LAG", "PROBLEM"}}
+		for _, slave := range s.Slaves {
+			name := strconv.FormatInt(slave.ID, 10)
+			if slave.Apache {
+				name = "apache"
+			}
+			rows = append(rows, []any{name, printable(slave.Address), yesNo(slave.Connected), yesNo(slave.InSync),
+				status.Size(slave.LagBytes), cmp.Or(printable(slave.Problem), "-")})
+		}
+		out.WriteString("\n")
+		_ = table(&out, rows) // a strings.Builder does not fail
+	}
+	return out.String()
+}
+
+func promotion(s *replica.Status) string {
+	if s.Promotable {
+		return "possible: it had every committed message at its last contact with the master"
+	}
+	return "only by a hand-over from the master, or with --force: it may lack acknowledged messages"
+}
+
+func yesNo(value bool) string {
+	if value {
+		return "yes"
+	}
+	return "no"
+}
+
+// printable replaces line breaks, control characters and invalid bytes, so that text from another
+// host cannot drive the terminal or forge lines.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, text)
+}
