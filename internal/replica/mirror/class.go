@@ -28,13 +28,13 @@ var fileClasses = map[string]Class{
 	"deleted.log":  Log,
 
 	"checkpoint": Derived,
-	"timerwheel": Derived, // Apache's
 
 	"cursors.json":                   Replicated,
 	"cursors.at":                     Replicated,
 	"edge.json":                      Replicated,
 	"residence.json":                 Replicated,
 	"streams.json":                   Replicated,
+	"timerwheel":                     Replicated, // its existence says that timercheck is Apache's
 	"transaction/redo":               Replicated,
 	"transaction/table":              Replicated,
 	accessFile:                       Replicated,
