@@ -87,7 +87,7 @@ func (s *Status) Ready() bool { return s.State == Serving }
 
 // The routes of the control API. Each responds with the Status.
 const (
-	StatusRoute  = "/replica"         // GET
-	PromoteRoute = "/replica/promote" // POST; the query force=true skips the safety checks
-	ResyncRoute  = "/replica/resync"  // POST
+	StatusRoute  = "/v1/replica"         // GET
+	PromoteRoute = "/v1/replica/promote" // POST; the query force=true skips the safety checks
+	ResyncRoute  = "/v1/replica/resync"  // POST
 )

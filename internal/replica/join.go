@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/spool"
+)
+
+const resyncAdvice = "promote this replica if its data is the right one, or else discard it with 'sluice replica resync'"
+
+// resumeOffset returns the log offset from which a slave continues with a master, or wire.WantSeed.
+// It returns an error if that would discard anything before the slave's committed offset that the master lacks.
+func resumeOffset(ours, theirs *wire.Hello, committed int64) (int64, error) {
+	offset, related := wire.SharedEnd(ours, theirs)
+	switch {
+	case ours.End == 0 && !related:
+		return wire.WantSeed, nil
+	case ours.Incomplete && (!related || offset < ours.End):
+		return wire.WantSeed, nil // a partial copy has nothing of its own
+	case !related:
+		return 0, needsOperator("this store has messages, and no history in common with the master's; %s", resyncAdvice)
+	case offset < committed:
+		return 0, needsOperator("this store has committed messages up to offset %d, and the master has them only up to %d; %s",
+			committed, offset, resyncAdvice)
+	case offset < theirs.Start || offset < ours.Start:
+		return wire.WantSeed, nil
+	}
+	return offset, nil
+}
+
+// join makes the store a prefix of the master's, and asks for the rest.
+//
+// A power cut before the epochs are saved leaves the old ones, with a log that is whole or truncated.
+// They still describe it, so the next join comes to the same offset. Nothing is appended before the save.
+func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
+	r, saved, sp := s.r, s.r.meta.get(), s.r.store.Load().spool
+	if err := checkSettings(ours, theirs); err != nil {
+		return err
+	}
+	f, err := conn.Expect(wire.Tombstones, maxControlFrame)
+	if err != nil {
+		return err
+	}
+	tombstones, err := wire.DecodeJSON[[]spool.Tombstone](f)
+	if err != nil {
+		return err
+	}
+	committed := sp.Committed()
+	if saved.Led && len(saved.InSync) == 0 {
+		committed = ours.End // it was a master that waited for nobody
+	}
+	offset, err := resumeOffset(ours, theirs, committed)
+	if saved.Seeding || s.resync.Load() != nil {
+		offset, err = wire.WantSeed, nil
+	}
+	if err != nil {
+		return err
+	}
+
+	connected := func(l *link) { *l = link{conn: conn, address: theirs.Address, term: theirs.Term, end: theirs.End} }
+	if offset != wire.WantSeed && (offset < ours.End || len(sp.ExtraTombstones(tombstones, theirs.Start)) > 0) {
+		r.log.Warn("removing what the master never committed; a copy of the records stays in quarantine/", "from", offset, "to", ours.End)
+		err = s.reopen(func(o spool.Options) (*spool.Spool, error) {
+			return spool.OpenRewound(o, offset, tombstones, theirs.Start)
+		})
+	}
+	if offset == wire.WantSeed || errors.Is(err, spool.ErrNeedsSeed) {
+		s.update(Seeding, connected)
+		offset, err = wire.WantSeed, s.seed(conn, theirs)
+	}
+	if err == nil {
+		_, err = r.store.Load().spool.FlushLocal(context.Background())
+	}
+	if err == nil {
+		err = r.meta.update(func(m *meta) {
+			m.Promotable = m.Promotable && !m.Led && m.Term == theirs.Term
+			m.Term, m.Epochs, m.Led, m.InSync, m.Seeding = theirs.Term, theirs.Epochs, false, nil, false
+		})
+	}
+	if err != nil {
+		return err
+	}
+	s.update(CatchingUp, connected)
+	if r.meta.get().LatestTerm > theirs.Term {
+		return errors.New("it has been replaced")
+	}
+	if offset == wire.WantSeed {
+		return nil
+	}
+	return conn.Send(wire.Frame{Type: wire.Join, A: offset})
+}
+
+// seed replaces the log by the start of the master's.
+func (s *slave) seed(conn *wire.Conn, theirs *wire.Hello) error {
+	if err := conn.Send(wire.Frame{Type: wire.Join, A: wire.WantSeed}); err != nil {
+		return err
+	}
+	first, err := conn.Expect(wire.Seed, maxControlFrame)
+	if err != nil {
+		return err
+	}
+	s.r.log.Info("copying the master's store from its beginning", "master", theirs.Address, "from", theirs.Start, "to", theirs.End)
+	seed := &seedReader{conn: conn, rest: first.Payload, ended: len(first.Payload) == 0}
+	return s.discard(func(o spool.Options) (*spool.Spool, error) { return spool.OpenSeeded(o, seed) })
+}
+
+// discard marks the store as incomplete, and then lets open replace its log. After a power cut the
+// mark makes the next join begin again.
+func (s *slave) discard(open func(spool.Options) (*spool.Spool, error)) error {
+	err := s.r.meta.update(func(m *meta) {
+		m.Seeding, m.Incomplete, m.Promotable, m.Epochs, m.Led, m.InSync = true, true, false, nil, false, nil
+	})
+	if err != nil {
+		return err
+	}
+	if req := s.resync.Swap(nil); req != nil {
+		req.done <- nil
+	}
+	return s.reopen(open)
+}
+
+// reopen closes the store and opens it with open. After an error it stays closed until the next attempt.
+func (s *slave) reopen(open func(spool.Options) (*spool.Spool, error)) error {
+	s.r.closeStore()
+	store, err := s.r.openStore(Slave, open)
+	if err != nil {
+		return fmt.Errorf("cannot reopen the store: %w", err)
+	}
+	s.r.runStore(store)
+	return nil
+}
+
+// A seedReader reads the payloads of Seed frames.
+type seedReader struct {
+	conn  *wire.Conn
+	rest  []byte
+	ended bool
+}
+
+func (r *seedReader) Read(p []byte) (int, error) {
+	for len(r.rest) == 0 {
+		if r.ended {
+			return 0, io.EOF
+		}
+		f, err := r.conn.Expect(wire.Seed, maxControlFrame)
+		if err != nil {
+			return 0, err
+		}
+		r.rest, r.ended = f.Payload, len(f.Payload) == 0
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}

@@ -1,0 +1,345 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/spool"
+)
+
+const (
+	// A stopping master waits this long for its service's last commits, and then for its slaves. Together
+	// they leave time for the store within a process's 10 s.
+	serviceStopTimeout = 4 * time.Second
+	drainTimeout       = 3 * time.Second
+
+	// probeInterval is the pause between two searches for a newer master, and probeTimeout bounds one
+	// that commits wait for.
+	probeInterval = time.Second
+	probeTimeout  = time.Second
+	// forgetAfter is how long a master remembers an absent slave that is not in the in-sync set.
+	forgetAfter = time.Hour
+)
+
+// A master is one epoch of a replica that leads.
+type master struct {
+	r        *Replica
+	store    *store
+	set      *syncSet
+	sessions sessions
+
+	// ctx ends with the epoch. endService ends the service alone.
+	ctx        context.Context
+	serviceCtx context.Context
+	endService context.CancelFunc
+	serving    atomic.Bool
+	// takeOver is notified when a slave asks for the master's role.
+	takeOver wake.Signal
+	// rival is the address of another master of the same term.
+	rival atomic.Pointer[string]
+
+	commitsMu sync.Mutex
+	service   Service
+	commits   map[int64][]byte // by slave, until the service exists
+}
+
+// lead runs one epoch: until ctx ends, or the replica steps down.
+func (r *Replica) lead(ctx context.Context) error {
+	s, err := r.runningStore(Master)
+	if err != nil {
+		return err
+	}
+	// The epoch is durable before any of its records. The log before it must be too, or a power cut
+	// could leave it shorter than a slave has been told.
+	end, err := s.spool.FlushLocal(context.Background())
+	if err == nil {
+		err = r.meta.update(func(m *meta) { m.openEpoch(end) })
+	}
+	if err != nil {
+		return fmt.Errorf("cannot open an epoch: %w", err)
+	}
+
+	m := &master{r: r, store: s, takeOver: wake.NewSignal(), commits: map[int64][]byte{}}
+	var endEpoch context.CancelFunc
+	m.ctx, endEpoch = context.WithCancel(context.Background())
+	m.serviceCtx, m.endService = context.WithCancel(ctx)
+	r.mu.Lock()
+	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, r.meta.get().InSync)
+	s.source.Gate(s.spool.End, m.set.waitSequence)
+	r.master.Store(m)
+	r.mu.Unlock()
+	if r.meta.get().Role != Master {
+		m.depose()
+	}
+
+	var background sync.WaitGroup
+	for _, run := range []func(){m.watchLog, m.reviewSet, m.saveSet, m.watchPeers} {
+		background.Go(run)
+	}
+	served := make(chan error, 1)
+	go func() { served <- m.runService() }()
+
+	demotion := m.await()
+	err = m.stopService(served)
+	drained := m.drain()
+	m.set.halt()
+	demotion.finish(r, drained)
+	r.master.Store(nil)
+	endEpoch()
+	m.sessions.close()
+	background.Wait()
+	if ctx.Err() == nil {
+		r.closeStore()
+	}
+	return err
+}
+
+func (m *master) end() position {
+	return position{m.store.spool.End(), m.store.source.Sequence()}
+}
+
+// A demotion is the reason why a master stopped on request.
+type demotion struct {
+	takeOver bool
+	request  *request
+}
+
+// await executes requests until the epoch has to end.
+func (m *master) await() demotion {
+	for {
+		select {
+		case <-m.serviceCtx.Done():
+			return demotion{}
+		case <-m.takeOver:
+			return demotion{takeOver: true}
+		case req := <-m.r.requests:
+			switch req.kind {
+			case demote:
+				return demotion{request: &req}
+			case resync:
+				req.done <- errors.New("this replica is the master; only a slave can discard its copy")
+			default:
+				req.done <- m.r.meta.update(req.record)
+			}
+		}
+	}
+}
+
+// finish saves the new role. A slave that waits to take over sees it once its connection has closed.
+func (d demotion) finish(r *Replica, drained bool) {
+	switch {
+	case d.request != nil:
+		r.log.Info("becoming a slave, as configured")
+		d.request.done <- r.meta.update(func(m *meta) { m.Role = Slave; d.request.record(m) })
+	case d.takeOver && drained:
+		r.log.Info("handing the master's role to a slave")
+		if err := r.meta.update(func(m *meta) { m.Role = Slave }); err != nil {
+			r.log.Error("cannot hand over; continuing as master", "err", err)
+		}
+	case d.takeOver:
+		r.log.Warn("cannot hand over: the slave did not catch up in time; continuing as master")
+	}
+}
+
+// depose ends the epoch at once. The service is cancelled first, so that nothing in it continues after a failed wait.
+func (m *master) depose() {
+	m.endService()
+	m.set.halt()
+}
+
+// runService replaces the standby by the service as soon as everything in the store is committed.
+func (m *master) runService() error {
+	defer m.endService()
+	r, sp, ctx := m.r, m.store.spool, m.serviceCtx
+	r.probe(ctx, r.addresses(), r.silenceTimeout())
+	if ctx.Err() != nil {
+		return nil
+	}
+	m.set.open()
+	if _, suspension := m.set.health(); suspension != "" || len(r.meta.get().InSync) > 0 {
+		r.log.Info("master is waiting for its slaves")
+		r.markStarted()
+	}
+	service, err := m.buildService()
+	switch {
+	case err != nil && (ctx.Err() != nil || errors.Is(err, spool.ErrSuspended)):
+		return nil // the next epoch tries again
+	case err != nil:
+		return err
+	}
+	m.commitsMu.Lock()
+	m.service = service
+	for _, commits := range m.commits {
+		m.merge(commits)
+	}
+	m.commitsMu.Unlock()
+
+	saved := r.meta.get()
+	r.log.Info("serving as master", "term", saved.Term, "epoch", saved.lastEpoch(), "log_end", sp.End())
+	m.serving.Store(true)
+	defer m.serving.Store(false)
+	r.markStarted()
+	err = service.Run(ctx)
+	switch {
+	case ctx.Err() == nil && err == nil:
+		return errors.New("the service stopped unexpectedly")
+	case ctx.Err() == nil:
+		return err
+	case err != nil && !errors.Is(err, context.Canceled):
+		r.log.Warn("the service did not stop cleanly; the next master recovers as after a crash", "err", err)
+	}
+	return nil
+}
+
+func (m *master) buildService() (Service, error) {
+	s := m.store
+	if err := s.source.Barrier(); err != nil {
+		return nil, err
+	}
+	if err := s.spool.Flush(m.serviceCtx); err != nil {
+		return nil, err
+	}
+	if err := s.spool.AwaitDispatch(m.serviceCtx); err != nil {
+		return nil, err
+	}
+	if err := s.standbyTask.stop(); err != nil {
+		return nil, err
+	}
+	return m.r.o.NewService(Store{Spool: s.spool, FS: s.source, Term: m.r.meta.get().Term, Address: m.r.address, Barrier: s.source.Barrier})
+}
+
+// mergeCommits gives the service the consumer offsets that a slave accepted, now or when it starts.
+func (m *master) mergeCommits(slave int64, commits []byte) {
+	m.commitsMu.Lock()
+	defer m.commitsMu.Unlock()
+	if m.service == nil {
+		m.commits[slave] = slices.Clone(commits)
+	} else if m.serviceCtx.Err() == nil {
+		m.merge(commits)
+	}
+}
+
+func (m *master) merge(commits []byte) {
+	if err := m.service.MergeCommits(commits); err != nil {
+		m.r.log.Warn("cannot take over a slave's consumer offsets; its consumers may get messages again", "err", err)
+	}
+}
+
+// stopService ends the service. Its last saves are replicated if possible, and fail otherwise.
+func (m *master) stopService(served <-chan error) error {
+	m.endService()
+	if _, suspension := m.set.health(); suspension != "" || !m.serving.Load() {
+		m.set.halt()
+	}
+	defer time.AfterFunc(serviceStopTimeout, m.set.halt).Stop()
+	return <-served
+}
+
+// drain waits until the slaves that are up to date have the whole store. It reports whether those that
+// asked to take over have it.
+func (m *master) drain() bool {
+	if m.r.meta.get().Role != Master {
+		return false
+	}
+	if err := m.store.spool.SaveCursors(); err != nil {
+		m.r.log.Warn("cannot save the cursors; forwarding may repeat messages", "err", err)
+	}
+	m.sessions.notify()
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	for end := m.end(); ; {
+		all, successor := true, false
+		for _, s := range m.sessions.connected() {
+			acked := m.set.view(s.member).acked
+			all = all && (acked.sequence == 0 || acked.covers(end))
+			successor = successor || (s.wantsRole.Load() && acked.covers(end))
+		}
+		if all || !wake.Sleep(ctx, time.Millisecond) {
+			return successor
+		}
+	}
+}
+
+// watchLog passes each append on to the senders and the set.
+func (m *master) watchLog() {
+	for end := m.store.spool.End(); ; {
+		m.sessions.notify()
+		m.set.appended()
+		if m.store.spool.WaitAppended(m.ctx, end) != nil {
+			return
+		}
+		end = m.store.spool.End()
+	}
+}
+
+func (m *master) reviewSet() {
+	was := ""
+	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
+		m.set.reviewAll()
+		switch _, suspension := m.set.health(); {
+		case suspension == was || !m.serving.Load():
+		case suspension != "":
+			was = suspension
+			m.r.log.Error("messages are rejected: " + suspension)
+		default:
+			was = ""
+			m.r.log.Info("messages are accepted again")
+		}
+	}
+}
+
+// saveSet keeps the list of in-sync slaves in replica.json up to date.
+func (m *master) saveSet() {
+	// A slave may have left because it was promoted while this process was paused.
+	findSuccessor := func() { m.r.probe(m.ctx, m.absentPeers(), probeTimeout) }
+	write := func(ids []int64) error { return m.r.meta.update(func(saved *meta) { saved.InSync = ids }) }
+	for m.set.changed.Wait(m.ctx) {
+		m.sessions.notify() // their slaves' flags may have changed
+		if err := m.set.save(findSuccessor, write); err != nil {
+			m.r.log.Error("cannot save the in-sync set", "err", err)
+			wake.Sleep(m.ctx, probeInterval)
+		}
+	}
+}
+
+// absentPeers returns the addresses of the replicas that are not in the in-sync set.
+func (m *master) absentPeers() []string {
+	addresses := m.r.addresses()
+	for _, s := range m.sessions.connected() {
+		if m.set.view(s.member).flags&wire.InSync != 0 {
+			addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == s.peer.Address })
+		}
+	}
+	return addresses
+}
+
+// watchPeers announces this master to absent replicas, and so also learns of a newer one.
+func (m *master) watchPeers() {
+	start := time.Now()
+	for wake.Sleep(m.ctx, probeInterval) {
+		var rival *string
+		for _, h := range m.r.probe(m.ctx, m.absentPeers(), m.r.silenceTimeout()) {
+			if h.Master && h.Term == m.r.meta.get().Term {
+				rival = &h.Address
+			}
+		}
+		if m.rival.Swap(rival) == nil && rival != nil {
+			m.r.log.Error("the group has two masters; configure one as a slave", "other", *rival)
+		}
+		_ = m.r.meta.update(func(saved *meta) { // the next round tries again
+			retired := func(p wire.Peer) bool {
+				return !slices.Contains(saved.InSync, p.ID) && m.sessions.absence(p.ID, start) > forgetAfter
+			}
+			if slices.ContainsFunc(saved.Peers, retired) {
+				saved.Peers = slices.DeleteFunc(slices.Clone(saved.Peers), retired)
+			}
+		})
+	}
+}

@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+)
+
+// hello describes this replica.
+func (r *Replica) hello() wire.Hello {
+	m, sp := r.meta.get(), r.store.Load().spool
+	match := map[string]string{"store.segment": strconv.FormatInt(sp.SegmentBytes(), 10)}
+	maps.Copy(match, r.o.Match)
+	start, end, _ := sp.Extent()
+	return wire.Hello{
+		Group: r.o.Group, Peer: wire.Peer{ID: r.o.ID, Address: r.address}, Store: m.Store, Match: match,
+		Master: m.Role == Master, Term: m.Term, LatestTerm: m.LatestTerm, Epochs: m.Epochs,
+		Start: start, End: max(start, end), Incomplete: m.Incomplete, Led: m.Led, InSync: m.InSync,
+	}
+}
+
+// errSelf means that an address leads to this replica.
+var errSelf = errors.New("that is this replica's own address")
+
+// checkIdentity returns an error unless theirs is another replica of the group.
+func checkIdentity(ours, theirs *wire.Hello) error {
+	switch {
+	case ours.Store == theirs.Store && ours.Peer == theirs.Peer:
+		return errSelf
+	case ours.Group != theirs.Group:
+		return needsOperator("replication.group differs: %q at %s and %q at %s", ours.Group, ours.Address, theirs.Group, theirs.Address)
+	case ours.ID == theirs.ID:
+		return needsOperator("the replicas at %s and %s both have replication.id %d", ours.Address, theirs.Address, ours.ID)
+	}
+	return nil
+}
+
+// checkSettings returns an error that names a setting on which a slave and its master differ.
+func checkSettings(slave, master *wire.Hello) error {
+	for _, key := range slices.Sorted(maps.Keys(slave.Match)) {
+		if theirs, ok := master.Match[key]; ok && theirs != slave.Match[key] {
+			return needsOperator("%s differs: the slave has %q and the master %q", key, slave.Match[key], theirs)
+		}
+	}
+	return nil
+}
+
+// An operatorError is a reason why a slave cannot follow that no retry removes.
+type operatorError struct{ error }
+
+func needsOperator(format string, args ...any) error {
+	return operatorError{fmt.Errorf(format, args...)}
+}
+
+// addresses returns the addresses at which other replicas may be, the likeliest master first.
+func (r *Replica) addresses() (all []string) {
+	r.mu.Lock()
+	candidates := []string{r.settings.Master, r.hint.replication}
+	r.mu.Unlock()
+	if r.o.FollowApache {
+		candidates = nil // they are Apache's
+	}
+	for _, peer := range slices.Backward(r.meta.get().Peers) {
+		candidates = append(candidates, peer.Address)
+	}
+	for _, address := range candidates {
+		if address != "" && address != r.address && !slices.Contains(all, address) {
+			all = append(all, address)
+		}
+	}
+	return all
+}
+
+// dial connects to a replica and exchanges hellos. The connection outlives ctx.
+func (r *Replica) dial(ctx context.Context, address string, ours wire.Hello) (conn *wire.Conn, theirs wire.Hello, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.silenceTimeout())
+	defer cancel()
+	raw, err := r.o.Network.Dial(ctx, address)
+	if err != nil {
+		return nil, theirs, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	if conn, err = r.security.Client(raw); err == nil {
+		if err = conn.SendHello(ours); err == nil {
+			theirs, err = conn.ReceiveHello()
+		}
+	}
+	if !stop() {
+		err = errors.New("no response in time; if the master is Apache's, set replication.protocol to rocketmq")
+	}
+	if err == nil {
+		err = checkIdentity(&ours, &theirs)
+	}
+	if err != nil {
+		_ = raw.Close()
+		return nil, theirs, fmt.Errorf("%s: %w", address, err)
+	}
+	r.observe(&theirs)
+	return conn, theirs, nil
+}
+
+// probe exchanges hellos with some replicas at once, and returns those of the ones that responded in time.
+func (r *Replica) probe(ctx context.Context, addresses []string, timeout time.Duration) (hellos []wire.Hello) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var mu sync.Mutex
+	var probes sync.WaitGroup
+	for _, address := range addresses {
+		probes.Go(func() {
+			if conn, theirs, err := r.dial(ctx, address, r.hello()); err == nil {
+				conn.Close()
+				mu.Lock()
+				defer mu.Unlock()
+				hellos = append(hellos, theirs)
+			}
+		})
+	}
+	probes.Wait()
+	slices.SortFunc(hellos, func(a, b wire.Hello) int { return cmp.Compare(a.ID, b.ID) })
+	return hellos
+}
+
+// observe acts on what a peer of the group has said. A master that has been replaced steps down, and a
+// slave leaves such a master.
+func (r *Replica) observe(theirs *wire.Hello) {
+	ours := r.hello()
+	const replaced = "another replica has been promoted"
+	reason := ""
+	_, related := wire.SharedEnd(&ours, theirs)
+	switch {
+	case !ours.Master:
+	case theirs.LatestTerm > ours.Term:
+		reason = replaced
+	case ours.End == 0 && !related && len(theirs.Epochs) > 0 && !theirs.Incomplete && theirs.Term == ours.Term && len(ours.InSync) == 0:
+		reason = "this store is empty, and a peer has the group's data; promote that one"
+	}
+	m := r.master.Load()
+	if reason != "" && m != nil {
+		m.depose()
+	}
+	err := r.meta.update(func(saved *meta) {
+		saved.LatestTerm = max(saved.LatestTerm, theirs.LatestTerm)
+		if saved.Role == Master && (saved.LatestTerm > saved.Term || (reason != "" && saved.Term == ours.Term)) {
+			r.log.Warn("stepping down as master: "+cmp.Or(reason, replaced), "peer", theirs.Address, "term", ours.Term, "peer_term", theirs.LatestTerm)
+			saved.Role = Slave
+			saved.addPeer(theirs.Peer)
+		}
+		if theirs.Master && saved.Role == Slave {
+			saved.addPeer(theirs.Peer)
+		}
+	})
+	if err != nil {
+		r.log.Error("cannot save the group's term", "err", err)
+	}
+	// A master that began meanwhile has either read the new role, or is found here.
+	if later := r.master.Load(); later != nil && later != m && r.meta.get().Role != Master {
+		later.depose()
+	}
+	if s := r.slave.Load(); s != nil {
+		s.leaveOlderMaster(theirs.LatestTerm)
+	}
+}

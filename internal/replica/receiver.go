@@ -1,0 +1,211 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/mirror"
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/spool"
+)
+
+const (
+	// pendingStateFrames bounds the frames that wait for the state goroutine.
+	pendingStateFrames = 16
+	commitsInterval    = time.Second
+)
+
+// A receiver applies a master's stream. Records are appended by the goroutine that reads. Flushes and
+// state files have a goroutine each, so that neither delays the other.
+type receiver struct {
+	slave  *slave
+	store  *store
+	conn   *wire.Conn
+	master wire.Peer
+
+	state    chan wire.Frame
+	ackDue   wake.Signal
+	sequence atomic.Uint64 // of the last applied change; 0 until the snapshot is installed
+}
+
+// receive follows the master until the connection ends.
+func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) error {
+	c := &receiver{
+		slave: s, store: s.r.store.Load(), conn: conn, master: master,
+		state: make(chan wire.Frame, pendingStateFrames), ackDue: wake.NewSignal(),
+	}
+	// The master's service starts once this slave is in sync, and must have these offsets by then.
+	if err := c.sendCommits(); err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	var parts sync.WaitGroup
+	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits} {
+		parts.Go(func() { end(run(ctx)) })
+	}
+	<-ctx.Done()
+	conn.Reject(context.Cause(ctx))
+	conn.Close()
+	parts.Wait()
+	return context.Cause(ctx)
+}
+
+func (c *receiver) read(ctx context.Context) error {
+	limit := max(c.store.spool.SegmentBytes(), maxControlFrame)
+	for {
+		f, err := c.conn.Receive(limit)
+		if err == nil {
+			err = c.handle(ctx, f)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
+	sp := c.store.spool
+	switch f.Type {
+	case wire.Log:
+		if _, err := sp.AppendRaw(f.A, f.Payload); err != nil {
+			return fmt.Errorf("cannot store its records: %w", err)
+		}
+		c.ackDue.Notify()
+		return sp.Commit(min(f.B, sp.End()))
+	case wire.State, wire.Retained:
+		if f.A > sp.End() {
+			return fmt.Errorf("%w: state for offset %d, but the log ends at %d", wire.ErrBadFrame, f.A, sp.End())
+		}
+		f.Payload = bytes.Clone(f.Payload)
+		select {
+		case c.state <- f:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	case wire.Tombstones:
+		tombstones, err := wire.DecodeJSON[[]spool.Tombstone](f)
+		if err != nil {
+			return err
+		}
+		return sp.ApplyTombstones(tombstones)
+	case wire.Heartbeat:
+		return c.heartbeat(f)
+	case wire.Peers:
+		return c.savePeers(f)
+	}
+	return f.Unexpected()
+}
+
+func (c *receiver) heartbeat(f wire.Frame) error {
+	if len(f.Payload) != 1 {
+		return f.Unexpected()
+	}
+	sp, flags, saved := c.store.spool, wire.Flags(f.Payload[0]), c.slave.r.meta
+	err := saved.update(func(m *meta) {
+		// A listed slave that is catching up after a reconnect lacks only uncommitted records.
+		m.Promotable = flags&wire.Listed != 0 && (m.Promotable || flags&wire.InSync != 0)
+		m.Dispensable = flags&wire.Required == 0
+	})
+	if err != nil {
+		return err
+	}
+	state := Following
+	if c.sequence.Load() == 0 {
+		state = CatchingUp
+	}
+	c.slave.update(state, func(l *link) { l.end, l.inSync = f.B, flags&wire.InSync != 0 })
+	c.ackDue.Notify()
+	return sp.Commit(min(f.A, sp.End()))
+}
+
+// savePeers adopts the master's list, so that the slaves find each other after a promotion.
+func (c *receiver) savePeers(f wire.Frame) error {
+	peers, err := wire.DecodeJSON[[]wire.Peer](f)
+	if err != nil {
+		return err
+	}
+	r := c.slave.r
+	return r.meta.update(func(m *meta) {
+		m.Peers = slices.DeleteFunc(peers, func(p wire.Peer) bool { return p.ID == r.o.ID })
+		m.addPeer(c.master)
+	})
+}
+
+// applyState applies state frames in order, each once the log before it is flushed.
+func (c *receiver) applyState(ctx context.Context) (err error) {
+	r, sp := c.slave.r, c.store.spool
+	target := mirror.NewTarget(r.o.Store.FS, r.o.Store.Dir, c.store.standby.StateChanged)
+	defer func() { err = errors.Join(err, target.Close()) }()
+	for flushed := int64(0); ; {
+		var f wire.Frame
+		select {
+		case f = <-c.state:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if f.Type == wire.Retained {
+			if err := sp.RetainAs(f.Payload); err != nil {
+				return err
+			}
+			continue
+		}
+		if flushed < f.A {
+			if flushed, err = sp.FlushLocal(ctx); err != nil {
+				return err
+			}
+		}
+		if err := target.Apply(f.Payload); err != nil {
+			return fmt.Errorf("cannot store its state files: %w", err)
+		}
+		if uint64(f.B) <= c.sequence.Load() {
+			continue
+		}
+		if c.sequence.Load() == 0 {
+			if err := r.meta.update(func(m *meta) { m.Incomplete = false }); err != nil {
+				return err
+			}
+			c.slave.update(Following, func(*link) {})
+		}
+		c.sequence.Store(uint64(f.B))
+		c.ackDue.Notify()
+	}
+}
+
+// acknowledge flushes the log and reports the position, whenever something has arrived.
+func (c *receiver) acknowledge(ctx context.Context) error {
+	for c.ackDue.Wait(ctx) {
+		flushed, err := c.store.spool.FlushLocal(ctx)
+		if err == nil {
+			err = c.conn.Send(wire.Frame{Type: wire.Ack, A: flushed, B: int64(c.sequence.Load())})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *receiver) forwardCommits(ctx context.Context) error {
+	for wake.Sleep(ctx, commitsInterval) {
+		if err := c.sendCommits(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *receiver) sendCommits() error {
+	commits := c.store.standby.Commits()
+	if len(commits) == 0 {
+		return nil
+	}
+	return c.conn.Send(wire.Frame{Type: wire.Commits, Payload: commits})
+}

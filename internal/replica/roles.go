@@ -1,0 +1,213 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// handOverTimeout is how long a slave waits for its master to stop serving.
+const handOverTimeout = serviceStopTimeout + drainTimeout + 5*time.Second
+
+type requestKind int
+
+const (
+	promote requestKind = iota
+	demote
+	resync
+)
+
+// A request is an operator's command to the goroutine of Run.
+type request struct {
+	kind  requestKind
+	force bool
+	// configured is the configured role that causes the request, if one does.
+	configured Role
+	done       chan error
+}
+
+// record saves the configured role together with its effect.
+func (q *request) record(m *meta) {
+	if q.configured != "" {
+		m.Configured = q.configured
+	}
+}
+
+// execute returns the result of a request. Once Run has taken it, it is completed whatever happens to ctx.
+func (r *Replica) execute(ctx context.Context, req request) error {
+	req.done = make(chan error, 1)
+	select {
+	case r.requests <- req:
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-r.stopped:
+		return errors.New("the replica has stopped")
+	}
+	select {
+	case err := <-req.done:
+		return err
+	case <-r.stopped:
+		return errors.New("the replica has stopped")
+	}
+}
+
+// Promote makes this replica the master. A live master hands its role over, which loses nothing.
+// Otherwise the replica must have everything committed, as far as it can find out; force skips that check.
+func (r *Replica) Promote(ctx context.Context, force bool) error {
+	return r.execute(ctx, request{kind: promote, force: force})
+}
+
+// Resync discards a slave's store and copies the master's. It returns once the copy has begun. Without
+// a master it fails and discards nothing.
+func (r *Replica) Resync(ctx context.Context) error { return r.execute(ctx, request{kind: resync}) }
+
+// Check reports whether Configure is likely to accept the settings. It changes nothing.
+func (r *Replica) Check(ctx context.Context, next Settings) error {
+	s := r.slave.Load()
+	if s == nil || next.Role != Master || r.currentSettings().Role == Master {
+		return nil
+	}
+	if state, l, _ := s.view(); state == Following && l.conn != nil {
+		return nil // the master will hand over
+	}
+	return r.checkPromotion(r.probe(ctx, r.addresses(), r.silenceTimeout()), false)
+}
+
+// Configure applies new settings. If the role changes, it returns once the new one is saved. After an
+// error the old settings are in force.
+func (r *Replica) Configure(ctx context.Context, next Settings) (err error) {
+	old := r.currentSettings()
+	r.setSettings(next)
+	switch {
+	case next.Role == old.Role:
+	case next.Role == Master:
+		err = r.execute(ctx, request{kind: promote, configured: Master})
+	default:
+		err = r.execute(ctx, request{kind: demote, configured: Slave})
+	}
+	if err != nil {
+		r.setSettings(old)
+	}
+	return err
+}
+
+func (r *Replica) setSettings(s Settings) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.settings = s
+	if m := r.master.Load(); m != nil {
+		m.set.setMinInSync(s.MinInSync)
+	}
+	r.retry.Notify()
+}
+
+// promoteAtStart promotes a slave whose configured role changed to master while it was stopped. The
+// slave first gets time to reach a live master, which then hands over.
+func (r *Replica) promoteAtStart(ctx context.Context) {
+	for logged := false; ; logged = true {
+		if r.currentSettings().Role != Master || r.meta.get().Configured == Master {
+			return
+		}
+		err := r.execute(ctx, request{kind: promote, configured: Master})
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if !logged {
+			r.log.Error("cannot become the master as configured; staying a slave and retrying", "err", err)
+		}
+		wake.Sleep(ctx, r.silenceTimeout())
+	}
+}
+
+// requestHandOver asks a connected master to step down, and waits until its connection has ended.
+func (s *slave) requestHandOver(ctx context.Context, ended <-chan struct{}, force bool) error {
+	state, l, _ := s.view()
+	switch {
+	case l.conn == nil:
+		return nil
+	case state != Following && !force:
+		return fmt.Errorf("this slave is still catching up with the master at %s; promote it once it is following", l.address)
+	case state != Following:
+		return s.r.checkPromotion(nil, true)
+	}
+	go func() { _ = l.conn.Send(wire.Frame{Type: wire.TakeOver}) }() // a failure ends the connection
+	timer := time.NewTimer(handOverTimeout)
+	defer timer.Stop()
+	select {
+	case <-ended:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// promote saves the master's role in a new term. The slave has stopped following.
+func (r *Replica) promote(ctx context.Context, req *request) error {
+	peers := r.probe(ctx, r.addresses(), r.silenceTimeout())
+	if err := errors.Join(ctx.Err(), r.checkPromotion(peers, req.force)); err != nil {
+		return err
+	}
+	err := r.meta.update(func(m *meta) {
+		req.record(m)
+		m.LatestTerm++
+		m.Role, m.Term, m.Promotable, m.InSync = Master, m.LatestTerm, false, nil
+		// The new master waits for the replicas that are up, so that it does not begin without a copy.
+		for _, peer := range peers {
+			m.addPeer(peer.Peer)
+			if !req.force && !r.o.Async && !peer.Incomplete && !slices.Contains(m.InSync, peer.ID) {
+				m.InSync = append(m.InSync, peer.ID)
+			}
+		}
+	})
+	if err == nil {
+		r.log.Warn("promoted to master", "term", r.meta.get().Term, "forced", req.force)
+	}
+	return err
+}
+
+// checkPromotion returns an error if promoting this slave could lose committed messages or leave two
+// masters, given the peers that responded.
+func (r *Replica) checkPromotion(peers []wire.Hello, force bool) error {
+	ours, saved := r.hello(), r.meta.get()
+	switch {
+	case saved.Incomplete:
+		return errors.New("this slave has only a part of its master's store and cannot be promoted")
+	case force:
+		return nil
+	}
+	if risk := promotionRisk(&ours, saved.Promotable, peers); risk != "" {
+		return fmt.Errorf("%s; 'sluice replica promote --force' promotes this replica anyway", risk)
+	}
+	return nil
+}
+
+// promotionRisk says why a slave may lack committed messages, or returns "".
+func promotionRisk(ours *wire.Hello, promotable bool, peers []wire.Hello) string {
+	if i := slices.IndexFunc(peers, func(h wire.Hello) bool { return h.Master }); i >= 0 {
+		return fmt.Sprintf("the master at %s is running and has not handed over", peers[i].Address)
+	}
+	if ours.LatestTerm > ours.Term {
+		return "another replica was promoted later and may have newer messages"
+	}
+	risk := ""
+	if !promotable && !ours.Led {
+		risk = "this slave was not in sync at its last contact with the master, and may lack acknowledged messages"
+	}
+	for _, peer := range peers {
+		shared, related := wire.SharedEnd(ours, &peer)
+		switch {
+		case peer.Term != ours.Term || peer.Incomplete:
+		case !related && ours.End > 0:
+		case related && peer.Led && (shared >= peer.End || (promotable && slices.Contains(peer.InSync, ours.ID))):
+			return "" // the last master knows what it committed
+		case shared < peer.End:
+			risk = fmt.Sprintf("the replica at %s has more of the log, up to offset %d instead of %d; promote that one", peer.Address, peer.End, shared)
+		}
+	}
+	return risk
+}

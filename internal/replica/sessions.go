@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// A session is a master's connection to one slave.
+type session struct {
+	peer   wire.Peer
+	store  string
+	member *member
+	// more is notified when there may be something to send.
+	more      wake.Signal
+	wantsRole atomic.Bool
+	end       context.CancelCauseFunc
+}
+
+// A departure says how the last session of a slave ended.
+type departure struct {
+	at     time.Time
+	acked  int64
+	reason string
+}
+
+// sessions are the connections of a master.
+type sessions struct {
+	running sync.WaitGroup
+
+	mu         sync.Mutex
+	closed     bool
+	list       []*session // replaced, never changed in place
+	departures map[int64]departure
+}
+
+// runSession registers a slave and calls serve, whose context ends when the session must. It returns why the session ended.
+func (m *master) runSession(peer wire.Peer, store string, serve func(context.Context, *session) error) error {
+	ctx, end := context.WithCancelCause(m.ctx)
+	defer end(nil)
+	s := &session{peer: peer, store: store, more: wake.NewSignal(), end: end}
+	s.member = m.set.add(peer.ID, end)
+	defer m.set.remove(s.member)
+	if err := m.sessions.add(s); err != nil {
+		return err
+	}
+	defer m.sessions.running.Done()
+	end(serve(ctx, s))
+	err := context.Cause(ctx)
+	if m.sessions.remove(s, departure{time.Now(), m.set.view(s.member).acked.log, err.Error()}) && m.ctx.Err() == nil {
+		m.r.log.Warn("slave disconnected", "slave", peer.ID, "address", peer.Address, "err", err)
+	}
+	return err
+}
+
+func (t *sessions) add(s *session) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.closed:
+		return errHalted
+	case len(t.list) >= wire.MaxPeers:
+		return fmt.Errorf("the master already has %d slaves", wire.MaxPeers)
+	}
+	// One slave must never count twice, so its earlier session has to end first.
+	for _, other := range t.list {
+		switch {
+		case other.peer.ID != s.peer.ID || s.peer.ID == apacheID:
+		case other.store == s.store && other.peer == s.peer:
+			other.end(errors.New("the slave connected again"))
+			return errors.New("the slave's previous connection is still closing")
+		default:
+			return fmt.Errorf("the slave at %s already has replication.id %d", other.peer.Address, s.peer.ID)
+		}
+	}
+	t.list = append(slices.Clip(t.list), s)
+	t.running.Add(1)
+	return nil
+}
+
+// remove ends a session. It reports whether the reason or the slave's position is new, and so worth a log line.
+func (t *sessions) remove(s *session, d departure) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.list = slices.DeleteFunc(slices.Clone(t.list), func(other *session) bool { return other == s })
+	if t.departures == nil || len(t.departures) > 4*wire.MaxPeers {
+		t.departures = map[int64]departure{}
+	}
+	last := t.departures[s.peer.ID]
+	t.departures[s.peer.ID] = d
+	return last.reason != d.reason || last.acked != d.acked
+}
+
+func (t *sessions) connected() []*session {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.list
+}
+
+func (t *sessions) lastDeparture(id int64) departure {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.departures[id]
+}
+
+// absence returns how long a slave has had no session, counted from since if it never had one.
+func (t *sessions) absence(id int64, since time.Time) time.Duration {
+	if slices.ContainsFunc(t.connected(), func(s *session) bool { return s.peer.ID == id }) {
+		return 0
+	}
+	if d := t.lastDeparture(id); !d.at.IsZero() {
+		since = d.at
+	}
+	return time.Since(since)
+}
+
+func (t *sessions) notify() {
+	for _, s := range t.connected() {
+		s.more.Notify()
+	}
+}
+
+// close rejects new sessions and waits for the running ones, whose contexts have ended.
+func (t *sessions) close() {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	t.running.Wait()
+}

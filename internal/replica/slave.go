@@ -1,0 +1,205 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
+)
+
+// The pause between two searches for the master doubles between these bounds.
+const (
+	minRetryPause = 20 * time.Millisecond
+	maxRetryPause = time.Second
+)
+
+// A slave is the time in which a replica follows.
+type slave struct {
+	r *Replica
+	// resync is an operator's pending request to discard the store. The next join takes it.
+	resync atomic.Pointer[request]
+
+	mu      sync.Mutex
+	state   State
+	problem string
+	link    link
+}
+
+// A link is a slave's view of its current master.
+type link struct {
+	conn    *wire.Conn // nil without a master, and for Apache's
+	address string
+	term    int64
+	end     int64 // of the master's log
+	inSync  bool
+}
+
+// follow follows masters until ctx ends or the replica is promoted.
+func (r *Replica) follow(ctx context.Context) error {
+	s := &slave{r: r, state: Searching}
+	r.slave.Store(s)
+	defer r.slave.Store(nil)
+	for pause := minRetryPause; ctx.Err() == nil && r.meta.get().Role == Slave; pause = min(2*pause, maxRetryPause) {
+		if _, err := r.runningStore(Slave); err != nil {
+			return err
+		}
+		r.markStarted()
+		began := time.Now()
+		if err := s.supervise(ctx, pause); err != nil {
+			return err
+		}
+		if time.Since(began) > maxRetryPause+r.silenceTimeout() {
+			pause = minRetryPause
+		}
+	}
+	return nil
+}
+
+// supervise runs one connection and the pause after it, and executes the operator's requests meanwhile.
+func (s *slave) supervise(ctx context.Context, pause time.Duration) error {
+	r := s.r
+	attemptCtx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	stop := func() { cancel(); <-ended }
+	defer stop()
+	go func() {
+		defer close(ended)
+		s.disconnected(attemptCtx, s.attempt(attemptCtx))
+	}()
+
+	var timeout <-chan time.Time
+	var retry <-chan struct{}
+	for running := (<-chan struct{})(ended); ; {
+		select {
+		case <-running:
+			running, timeout, retry = nil, time.After(pause), r.retry
+		case <-timeout:
+			return nil
+		case <-retry:
+			return nil
+		case <-ctx.Done():
+			return nil
+		case req := <-r.requests:
+			switch req.kind {
+			case promote:
+				if err := s.requestHandOver(ctx, ended, req.force); err != nil {
+					req.done <- err
+					continue
+				}
+				stop()
+				req.done <- r.promote(ctx, &req)
+				return nil
+			case resync:
+				stop()
+				s.resync.Store(&req)
+				return nil
+			default:
+				req.done <- r.meta.update(req.record)
+			}
+		}
+	}
+}
+
+// attempt finds the master and follows it until the connection ends.
+func (s *slave) attempt(ctx context.Context) error {
+	if s.r.followsApache() {
+		return s.followApache(ctx)
+	}
+	conn, ours, theirs, err := s.findMaster(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)()
+	conn.SetTimeout(s.r.silenceTimeout())
+	parts.Go(func() { conn.KeepAlive(ctx, s.r.heartbeatInterval()) })
+
+	if err = s.join(conn, &ours, &theirs); err == nil {
+		err = s.receive(ctx, conn, theirs.Peer)
+	}
+	if ctx.Err() == nil {
+		conn.Reject(err)
+	}
+	end(err)
+	return fmt.Errorf("master %s: %w", theirs.Address, err)
+}
+
+// findMaster returns a connection to the first replica that is the master of the latest term.
+func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs wire.Hello, err error) {
+	var failure error
+	for _, address := range s.r.addresses() {
+		ours = s.r.hello()
+		ours.Follow = true
+		conn, theirs, err = s.r.dial(ctx, address, ours)
+		if err == nil && theirs.Master && theirs.Term >= s.r.meta.get().LatestTerm {
+			return conn, ours, theirs, nil
+		}
+		if err == nil {
+			conn.Close()
+			err = fmt.Errorf("%s is not the master", address)
+		}
+		if failure == nil {
+			failure = fmt.Errorf("cannot find the master: %w", err)
+		}
+	}
+	if failure == nil {
+		failure = errors.New("no master is known: set replication.master, or start one that registers at the name server")
+	}
+	return nil, ours, theirs, failure
+}
+
+// disconnected records why an attempt ended.
+func (s *slave) disconnected(ctx context.Context, err error) {
+	if req := s.resync.Swap(nil); req != nil {
+		req.done <- fmt.Errorf("nothing was discarded: %w", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.link, s.state = link{end: s.link.end}, Searching
+	if ctx.Err() != nil {
+		return
+	}
+	_, stopped := errors.AsType[operatorError](err)
+	switch {
+	case err.Error() == s.problem:
+	case stopped:
+		s.r.log.Error("replication has stopped", "err", err)
+	default:
+		s.r.log.Warn("not following a master; retrying", "err", err)
+	}
+	if s.problem = err.Error(); stopped {
+		s.state = Stopped
+	}
+}
+
+// update changes what the slave reports about itself.
+func (s *slave) update(state State, change func(*link)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(&s.link)
+	if state == Following && s.state != Following {
+		s.r.log.Info("following the master", "master", s.link.address)
+		s.problem = ""
+	}
+	s.state = state
+}
+
+func (s *slave) view() (State, link, string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state, s.link, s.problem
+}
+
+// leaveOlderMaster ends the connection to a master whose term is below the given one.
+func (s *slave) leaveOlderMaster(term int64) {
+	if _, l, _ := s.view(); l.conn != nil && l.term < term {
+		l.conn.Close()
+	}
+}

@@ -1,0 +1,111 @@
+package wire
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"math/big"
+	"net"
+	"slices"
+
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// magic begins a preamble. Apache's HA port takes any 8 bytes for an acknowledged offset, and would
+// stop waiting for its slaves after a large one. As an offset, a preamble is negative.
+const magic = "\xd3SLUICE"
+
+// Security says how connections are protected. The zero value permits plain text on loopback only.
+type Security struct{ config *tls.Config }
+
+// NewSecurity returns mutual TLS 1.3 with keys derived from shared secrets. It presents the key of the
+// first secret and accepts that of any. No certificate expires, because edge hosts may have a wrong date.
+func NewSecurity(secrets [][]byte) (Security, error) {
+	if len(secrets) == 0 {
+		return Security{}, nil
+	}
+	var keys []ed25519.PrivateKey
+	for _, secret := range secrets {
+		seed, err := hkdf.Key(sha256.New, secret, nil, "sluice peer key 1", ed25519.SeedSize)
+		if err != nil {
+			return Security{}, err
+		}
+		keys = append(keys, ed25519.NewKeyFromSeed(seed))
+	}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, keys[0].Public(), keys[0])
+	if err != nil {
+		return Security{}, err
+	}
+	return Security{&tls.Config{
+		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+		Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: keys[0]}},
+		// The key is pinned instead of verifying a chain. The handshake proves that the peer has its private half.
+		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
+		VerifyConnection: func(state tls.ConnectionState) error {
+			presented, _ := state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
+			if !slices.ContainsFunc(keys, func(key ed25519.PrivateKey) bool { return presented.Equal(key.Public()) }) {
+				return errors.New("the peer has another secret")
+			}
+			return nil
+		},
+	}}, nil
+}
+
+func (s Security) preamble() []byte {
+	if s.config == nil {
+		return []byte(magic + "\x00")
+	}
+	return []byte(magic + "\x01")
+}
+
+// Client runs the dialer's side of the handshake. The caller bounds it by closing raw.
+func (s Security) Client(raw net.Conn) (*Conn, error) {
+	theirs := make([]byte, len(magic)+1)
+	if _, err := raw.Write(s.preamble()); err != nil {
+		return nil, err
+	}
+	if _, err := io.ReadFull(raw, theirs); err != nil {
+		return nil, fmt.Errorf("no response from a Sluice replication port: %w", err)
+	}
+	return s.secure(raw, theirs, tls.Client)
+}
+
+// Server runs the listener's side of the handshake. The caller bounds it by closing raw.
+func (s Security) Server(raw net.Conn) (*Conn, error) {
+	theirs := make([]byte, len(magic)+1)
+	if _, err := io.ReadFull(raw, theirs); err != nil {
+		return nil, err
+	}
+	if bytes.HasPrefix(theirs, []byte(magic)) {
+		if _, err := raw.Write(s.preamble()); err != nil {
+			return nil, err
+		}
+	}
+	return s.secure(raw, theirs, tls.Server)
+}
+
+func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (*Conn, error) {
+	switch {
+	case !bytes.HasPrefix(theirs, []byte(magic)):
+		return nil, errors.New("the peer does not speak Sluice's replication protocol")
+	case !bytes.Equal(theirs, s.preamble()):
+		return nil, errors.New("only one of the two replicas has access.peer_secret_file")
+	case s.config == nil && !sockets.AddrPort(raw.RemoteAddr()).Addr().Unmap().IsLoopback():
+		return nil, errors.New("replication off loopback needs access.peer_secret_file")
+	case s.config == nil:
+		return newConn(raw, raw), nil
+	}
+	secured := wrap(raw, s.config)
+	if err := secured.Handshake(); err != nil {
+		return nil, fmt.Errorf("cannot authenticate the peer; check access.peer_secret_file: %w", err)
+	}
+	return newConn(raw, secured), nil
+}
