@@ -148,7 +148,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
 		Screen: ingest.Screen, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
-		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels,
+		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
 	}, sp)
 	if err != nil {
 		return nil, fmt.Errorf("open the RocketMQ door: %w", err)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -22,6 +23,14 @@ type Replication struct {
 	// Barrier returns nil once the in-sync slaves have confirmed that this sidecar is still their
 	// master. A Standby does not need it.
 	Barrier func() error
+}
+
+// ofEngine returns the engine's options, or nil if r is nil.
+func (r *Replication) ofEngine() *broker.Replication {
+	if r == nil {
+		return nil
+	}
+	return &broker.Replication{Barrier: r.Barrier}
 }
 
 // A Standby serves status, metrics and probes while a replicated store has no Sidecar: on a slave, and
@@ -66,21 +75,23 @@ func (s *Standby) stats() spool.Stats {
 
 func (s *Standby) rejection() error { return status.NotServing(new(s.o.Replication.Status())) }
 
-// ServeHTTPInput binds the addresses of the HTTP input and serves until ctx ends. Requests about topics
-// get 503. It may be called again after it has returned.
-func (s *Standby) ServeHTTPInput(ctx context.Context) (err error) {
+// ListenHTTP binds the addresses of the HTTP input. The caller must call serve, which responds to requests
+// about topics with 503 until its context ends, and then releases the addresses.
+func (s *Standby) ListenHTTP() (serve func(context.Context) error, err error) {
 	var l listeners
-	defer l.close()
 	if l.http, err = listen(s.o.Sockets, s.o.HTTP.Listen, s.o.HTTP.Unix); err != nil {
-		return fmt.Errorf("open the HTTP door: %w", err)
+		l.close()
+		return nil, fmt.Errorf("open the HTTP door: %w", err)
 	}
-	if len(l.http) == 0 {
-		<-ctx.Done()
-		return nil
-	}
-	o := httpOptions(&s.o, s.ingest, s.monitor, l.http)
-	o.Unavailable = s.rejection
-	return web.New(o).Run(ctx)
+	return func(ctx context.Context) error {
+		if len(l.http) == 0 || ctx.Err() != nil { // accept nothing: clients of an inherited socket stay queued
+			l.close()
+			return nil
+		}
+		o := httpOptions(&s.o, s.ingest, s.monitor, l.http)
+		o.Unavailable = s.rejection
+		return web.New(o).Run(ctx)
+	}, nil
 }
 
 // DiscardInput turns away the clients of all other inputs until ctx ends. Most of their ports are closed

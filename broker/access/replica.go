@@ -3,7 +3,6 @@ package access
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/statefile"
@@ -32,7 +31,7 @@ func (c *Control) Follow() error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
 	users, err := c.read(c.replica.dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	if users == nil && err == nil {
 		users, err = c.readFormer()
 	}
 	if err != nil {
@@ -98,28 +97,23 @@ func (c *Control) readOnlyTable(users changes) *userTable {
 	return &userTable{statefile.NewTable(protocol.DataVersion{}, users, statefile.TableOptions[user, tableFile]{}), users}
 }
 
-// read returns the users in dir without changing a file. The error wraps fs.ErrNotExist if there is no table.
+// read returns the users in dir without changing a file, or nil if there is no table.
 func (c *Control) read(dir string) (changes, error) {
 	path := filepath.Join(dir, FileName)
-	loaded, err := statefile.New(noHandles{c.o.FS}, path, c.o.Logger, (*tableFile).check).Load()
-	if err != nil {
-		return nil, fmt.Errorf("users: %w", err)
+	loaded, err := statefile.ReadCopy(c.o.FS, path, (*tableFile).check)
+	if loaded == nil || err != nil {
+		return nil, err
 	}
 	return c.usersOf(loaded, path), nil
 }
 
-func (c *Control) readFormer() (changes, error) {
-	if c.replica.formerDir == "" {
-		return changes{}, nil
+// readFormer returns the users from before replication, which may be none.
+func (c *Control) readFormer() (users changes, err error) {
+	if c.replica.formerDir != "" {
+		users, err = c.read(c.replica.formerDir)
 	}
-	users, err := c.read(c.replica.formerDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return changes{}, nil
+	if users == nil {
+		users = changes{}
 	}
 	return users, err
 }
-
-// noHandles keeps a load from opening the table's journal for appending.
-type noHandles struct{ segment.FS }
-
-func (noHandles) Open(string) (segment.File, error) { return nil, nil }

@@ -25,15 +25,24 @@ type credentials struct {
 }
 
 func (n *Node) openAuth(c *configs.Config) error {
-	dir, err := n.userTableDir(c)
-	if err != nil {
-		return err
+	replicated, _, isReplicated := c.Replicated()
+	role, dir := userTableDir(c)
+	if !isReplicated && role != configs.RoleNamesrv { // the store's lock excludes other processes
+		if _, err := n.store(c, role); err != nil {
+			return roleError(c, role, err)
+		}
 	}
 	initial, err := readCredentials(&c.Access)
 	if err != nil {
 		return err
 	}
-	users, err := access.Open(dir, access.Options{Settings: initial.server, Cluster: c.Broker.Cluster, Logger: n.log})
+	o := access.Options{Settings: initial.server, Cluster: c.Broker.Cluster, Logger: n.log}
+	var users *access.Control
+	if isReplicated {
+		users, err = n.replicatedUsers(c, replicated, o)
+	} else {
+		users, err = access.Open(dir, o)
+	}
 	if err != nil {
 		return fmt.Errorf("access: %w", err)
 	}
@@ -41,20 +50,17 @@ func (n *Node) openAuth(c *configs.Config) error {
 	return n.auth.update(&c.Access)
 }
 
-// userTableDir returns the directory of the user table: the broker's, else the name server's, else the
-// sidecar's. If it is inside a store, that store is opened first, as its lock excludes other processes.
-func (n *Node) userTableDir(c *configs.Config) (string, error) {
-	role, store, open := configs.RoleSidecar, c.Sidecar.Store, n.sidecarStore
+// userTableDir returns the role that has the user table of an unreplicated node, and its directory: the
+// broker's, else the name server's, else the sidecar's.
+func userTableDir(c *configs.Config) (role, dir string) {
+	role = configs.RoleSidecar
 	switch {
 	case c.Has(configs.RoleBroker):
-		role, store, open = configs.RoleBroker, c.Broker.Store, n.brokerStore
+		role = configs.RoleBroker
 	case c.Has(configs.RoleNamesrv):
-		return filepath.Join(c.Data, "namesrv"), nil
+		return configs.RoleNamesrv, filepath.Join(c.Data, "namesrv")
 	}
-	if _, err := open(c); err != nil {
-		return "", roleError(c, role, err)
-	}
-	return filepath.Join(storeDir(c, role, store), "config"), nil
+	return role, filepath.Join(StoreDir(c, role), "config")
 }
 
 // update applies an access section. On error nothing has changed.

@@ -13,26 +13,44 @@ import (
 )
 
 func (n *Node) openBroker(c *configs.Config) error {
+	if replicates(c, configs.RoleBroker) {
+		return n.openReplicatedBroker(c)
+	}
+	o, err := n.brokerOptions(c)
+	if err != nil {
+		return err
+	}
+	if o.ID > 0 {
+		n.log.Warn("clients send to the broker with id 0 only, and its messages are not replicated to this broker",
+			"role", configs.RoleBroker, "broker", o.Name, "id", o.ID)
+	}
+	store, err := n.store(c, configs.RoleBroker)
+	if err != nil {
+		return err
+	}
+	engine, err := broker.New(o, store)
+	if err != nil {
+		return err
+	}
+	n.closers = append(n.closers, func() error { engine.Close(); return nil })
+	n.supervisor.add(configs.RoleBroker, engine.Run)
+	n.addListener(Broker, engine.Addr().String())
+	return nil
+}
+
+func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 	b := &c.Broker
 	tlsConfig, err := n.certs.serverConfig(b.TLS)
 	if err != nil {
-		return err
-	}
-	if b.ID > 0 {
-		n.log.Warn("clients send to the broker with id 0 only, and its messages are not replicated to this broker",
-			"role", configs.RoleBroker, "broker", b.Name, "id", b.ID)
-	}
-	store, err := n.brokerStore(c)
-	if err != nil {
-		return err
+		return broker.Options{}, err
 	}
 	levels, err := message.ParseDelayLevels(b.DelayLevels)
 	if err != nil {
-		return err
+		return broker.Options{}, err
 	}
-	engine, err := broker.New(broker.Options{
+	return broker.Options{
 		Listen: b.Listen, VIPChannel: vipChannelEnabled(c), Advertise: b.Advertise, Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
-		Dir: storeDir(c, configs.RoleBroker, b.Store), FS: n.options.FS, Access: n.auth.control, Signer: n.auth.signer,
+		Dir: StoreDir(c, configs.RoleBroker), FS: n.options.FS, Access: n.auth.control, Signer: n.auth.signer,
 		AutoCreateTopics: b.AutoCreateTopic, DefaultQueues: int(b.DefaultQueues), TagsOnly: !b.PropertyFilter,
 		DelayLevels: levels, MaxDelay: time.Duration(b.MaxDelay), NoRecall: !b.Recall,
 		LightQueues: b.LightQueues, SlaveReads: b.SlaveReads, TraceTopic: b.TraceTopic, StoreReplies: b.StoreReplies,
@@ -42,14 +60,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 		},
 		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig,
 		Network: n.options.Network, Budget: n.budget.core, Logger: n.log.With("role", configs.RoleBroker),
-	}, store)
-	if err != nil {
-		return err
-	}
-	n.closers = append(n.closers, func() error { engine.Close(); return nil })
-	n.supervisor.add(configs.RoleBroker, engine.Run)
-	n.addListener(Broker, engine.Addr().String())
-	return nil
+	}, nil
 }
 
 // vipChannelEnabled reports whether the broker also listens two ports below its own. A sidecar input

@@ -32,24 +32,24 @@ func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) (err error)
 }
 
 // addInputListeners records the addresses that the sidecar has bound.
-func (n *Node) addInputListeners(d *configs.Doors) {
+func (n *Node) addInputListeners(s *sidecar.Sidecar, d *configs.Doors) {
 	if path := d.RocketMQ.Unix.Path; path != "" {
 		n.addListener(SidecarRocketMQUnix, sockets.UnixPrefix+path)
 	}
 	if path := d.HTTP.Unix.Path; path != "" {
 		n.addListener(SidecarHTTPUnix, sockets.UnixPrefix+path)
 	}
-	if addr := n.sidecar.MQTTAddr(); addr != nil {
+	if addr := s.MQTTAddr(); addr != nil {
 		n.addListener(SidecarMQTT, sockets.Address(addr))
 	}
-	for _, addr := range n.sidecar.SyslogAddrs() {
+	for _, addr := range s.SyslogAddrs() {
 		n.addListener(ListenerName(syslogPrefix+addr.Network()), sockets.Address(addr))
 	}
 	if d.RocketMQ.Listen != "" {
-		n.addListener(SidecarRocketMQ, n.sidecar.RocketMQAddr().String())
+		n.addListener(SidecarRocketMQ, s.RocketMQAddr().String())
 	}
 	if d.HTTP.Listen != "" {
-		n.addListener(SidecarHTTP, n.sidecar.HTTPAddr())
+		n.addListener(SidecarHTTP, s.HTTPAddr())
 	}
 }
 

@@ -26,6 +26,7 @@ const (
 	SidecarSyslogTCP    ListenerName = syslogPrefix + "tcp"
 	SidecarSyslogUDP    ListenerName = syslogPrefix + "udp"
 	SidecarSyslogUnix   ListenerName = syslogPrefix + "unixgram"
+	Replication         ListenerName = "replication"
 	Pprof               ListenerName = "profiles"
 
 	syslogPrefix = "sidecar syslog "
@@ -60,6 +61,8 @@ func roleError(c *configs.Config, role string, err error) error {
 		for _, l := range []struct{ key, addr string }{
 			{"namesrv.listen", c.Namesrv.Listen},
 			{"broker.listen", c.Broker.Listen},
+			{"broker.replication.listen", c.Broker.Replication.Listen},
+			{"sidecar.replication.listen", c.Sidecar.Replication.Listen},
 			{"sidecar.doors.rocketmq.listen", c.Sidecar.Doors.RocketMQ.Listen},
 			{"sidecar.doors.http.listen", c.Sidecar.Doors.HTTP.Listen},
 			{"sidecar.doors.mqtt.listen", c.Sidecar.Doors.MQTT.Listen},

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
@@ -56,13 +57,14 @@ type Node struct {
 	log      *slog.Logger
 	logLevel slog.LevelVar
 
-	budget    budgets
-	auth      *auth
-	certs     *certificateCache
-	stores    map[string]*spool.Spool // by role
-	sidecar   *sidecar.Sidecar        // nil without that role
-	routes    http.ServeMux           // of the control API
-	listeners []Listener
+	budget      budgets
+	auth        *auth
+	certs       *certificateCache
+	stores      map[string]*spool.Spool         // the unreplicated ones, by role
+	sidecar     atomic.Pointer[sidecar.Sidecar] // nil without that role, and while a replica runs its standby
+	replication *replication                    // nil unless a store is replicated
+	routes      http.ServeMux                   // of the control API
+	listeners   []Listener
 
 	supervisor supervisor
 	closers    []func() error // undo a failed open, in reverse order
@@ -110,7 +112,11 @@ func (n *Node) open(inputs *sockets.Set) error {
 		}
 		return err
 	}
-	n.reloader.Attach(reloadTarget{n}, n.log)
+	var target reload.Process = reloadTarget{n}
+	if n.replication != nil {
+		target = replicatedReload{n.replication, reloadTarget{n}}
+	}
+	n.reloader.Attach(target, n.log)
 	n.reloader.Mount(&n.routes)
 	if n.options.Network != nil {
 		n.supervisor.add("reload", n.reloader.RunWithoutWatch)
@@ -166,5 +172,6 @@ func (n *Node) Run(ctx context.Context) error {
 // Config returns the configuration in force. The caller must not change it.
 func (n *Node) Config() *configs.Config { return n.reloader.Config() }
 
-// Sidecar returns the sidecar, or nil if the node does not have that role.
-func (n *Node) Sidecar() *sidecar.Sidecar { return n.sidecar }
+// Sidecar returns the sidecar, or nil if the node does not have that role. With replication it is nil unless
+// the node is a master that has started to serve, and each role change replaces it.
+func (n *Node) Sidecar() *sidecar.Sidecar { return n.sidecar.Load() }

@@ -21,14 +21,15 @@ type reloadTarget struct{ *Node }
 
 // Check reports whether next can be applied, and its effects on stored data.
 func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err error) {
-	if _, err := readCredentials(&next.Access); err != nil || t.sidecar == nil {
+	s := t.Sidecar()
+	if _, err := readCredentials(&next.Access); err != nil || s == nil {
 		return nil, err
 	}
-	settings, err := t.nextSidecarSettings(next, configs.Diff(old, next))
+	settings, err := t.nextSidecarSettings(s, next, configs.Diff(old, next))
 	if err != nil {
 		return nil, err
 	}
-	return t.sidecar.Check(settings)
+	return s.Check(settings)
 }
 
 // Apply puts next into force. It is atomic because, of the steps that can fail, only the last one
@@ -43,11 +44,11 @@ func (t reloadTarget) RollBack(failed, good *configs.Config) error {
 }
 
 func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sidecar.Sidecar, sidecar.Settings)) (err error) {
-	changes := configs.Diff(old, next)
-	sidecarChanged := t.sidecar != nil && changes.Touch("sidecar")
+	s, changes := t.Sidecar(), configs.Diff(old, next)
+	sidecarChanged := s != nil && changes.Touch("sidecar")
 	var settings sidecar.Settings
 	if sidecarChanged {
-		if settings, err = t.nextSidecarSettings(next, changes); err != nil {
+		if settings, err = t.nextSidecarSettings(s, next, changes); err != nil {
 			return err
 		}
 	}
@@ -55,7 +56,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		return err
 	}
 	if sidecarChanged {
-		applySidecar(t.sidecar, settings)
+		applySidecar(s, settings)
 	}
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.reload()
@@ -65,22 +66,23 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 // Vitals runs the health checks. It skips upstreams that changes do not affect, so that an unrelated
 // outage causes no rollback.
 func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reload.Vitals {
-	if t.sidecar == nil || !changes.Touch("sidecar") {
+	s := t.Sidecar()
+	if s == nil || !changes.Touch("sidecar") {
 		return nil
 	}
-	return t.sidecar.Vitals(ctx, func(upstream string) bool {
+	return s.Vitals(ctx, func(upstream string) bool {
 		return changes.Touch("sidecar.lanes", "sidecar.downlinks", "sidecar.upstreams."+upstream)
 	})
 }
 
 // nextSidecarSettings reuses the senders that changes do not affect. A new sender must reconnect and
 // resend the batch in flight, which an upstream without deduplication then stores twice.
-func (t reloadTarget) nextSidecarSettings(next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
+func (t reloadTarget) nextSidecarSettings(s *sidecar.Sidecar, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
 	settings, err := t.sidecarSettings(next)
 	if err != nil {
 		return sidecar.Settings{}, err
 	}
-	for name, current := range t.sidecar.Settings().Upstreams {
+	for name, current := range s.Settings().Upstreams {
 		if u, ok := settings.Upstreams[name]; ok && !changes.Reconnects(name) {
 			u.Sender = current.Sender
 			settings.Upstreams[name] = u

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -12,6 +13,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -62,9 +64,29 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 		debug.FreeOSMemory()
 		unmapStartPages()
 	}).Stop()
-	systemd.send(daemon.SdNotifyReady)
-	ready(n)
+	announce := func() {
+		systemd.send(daemon.SdNotifyReady)
+		ready(n)
+	}
+	if n.replication == nil {
+		announce()
+	} else { // Run starts a master's service
+		n.supervisor.add("readiness", n.onceStarted(announce))
+	}
 	return n.Run(ctx)
+}
+
+// onceStarted returns a task that calls f when the node has taken up its first role.
+func (n *Node) onceStarted(f func()) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case <-n.Started():
+			f()
+		case <-ctx.Done():
+		}
+		<-ctx.Done()
+		return nil
+	}
 }
 
 func (n *Node) openWithInheritedSockets() error {
@@ -75,7 +97,9 @@ func (n *Node) openWithInheritedSockets() error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = inherited.Close() }() // the inputs hold duplicates of the descriptors
+	if !replicates(n.Config(), configs.RoleSidecar) { // which needs them again at each role change
+		defer func() { _ = inherited.Close() }() // the inputs hold duplicates of the descriptors
+	}
 	if err := n.open(inherited); err != nil {
 		return err
 	}
@@ -88,17 +112,38 @@ func (n *Node) openWithInheritedSockets() error {
 
 // checkProgress returns an error if the node is stuck in a way that a restart may fix.
 func (n *Node) checkProgress() error {
-	if n.sidecar == nil {
-		return nil
+	if s := n.reporter(); s != nil {
+		return s.Progressing()
 	}
-	return n.sidecar.Progressing()
+	return nil
+}
+
+// A reporter is a sidecar or its standby.
+type reporter interface {
+	Status() *status.Report
+	Progressing() error
+}
+
+// reporter returns nil without the sidecar role.
+func (n *Node) reporter() reporter {
+	if s := n.Sidecar(); s != nil {
+		return s
+	}
+	if n.replication != nil && n.replication.standby != nil {
+		return n.replication.standby
+	}
+	return nil
 }
 
 // statusLine returns the summary that `systemctl status` shows.
 func (n *Node) statusLine(roles []string) string {
 	line := "serving as " + strings.Join(roles, ", ")
-	if n.sidecar != nil {
-		line = n.sidecar.Status().Line()
+	if s := n.reporter(); s != nil {
+		line = s.Status().Line()
+	}
+	if r := n.Replica(); r != nil {
+		s := r.Status()
+		line = fmt.Sprintf("%s, %s; %s", s.Role, s.State, line)
 	}
 	if err := n.reloader.Trouble(); err != nil {
 		line += "; the configuration file is not in force: " + err.Error()

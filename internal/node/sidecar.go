@@ -14,35 +14,45 @@ import (
 )
 
 func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
-	s := &c.Sidecar
-	settings, err := n.sidecarSettings(c)
+	if replicates(c, configs.RoleSidecar) {
+		return n.openReplicatedSidecar(c, inputs)
+	}
+	o, err := n.sidecarOptions(c, inputs)
 	if err != nil {
 		return err
 	}
+	store, err := n.store(c, configs.RoleSidecar)
+	if err != nil {
+		return err
+	}
+	s, err := sidecar.New(o, store)
+	if err != nil {
+		return err
+	}
+	n.sidecar.Store(s)
+	s.Mount(&n.routes)
+	n.supervisor.add(configs.RoleSidecar, s.Run)
+	n.addInputListeners(s, &c.Sidecar.Doors)
+	return nil
+}
+
+func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.Options, error) {
+	s := &c.Sidecar
+	settings, err := n.sidecarSettings(c)
+	if err != nil {
+		return sidecar.Options{}, err
+	}
 	o := sidecar.Options{
-		Dir: storeDir(c, configs.RoleSidecar, s.Store), FS: n.options.FS, EdgeID: s.EdgeID,
+		Dir: StoreDir(c, configs.RoleSidecar), FS: n.options.FS, EdgeID: s.EdgeID,
 		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage),
 		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
 		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 	}
-	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err != nil {
-		return err
+	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err == nil {
+		err = n.setInputOptions(&o, &s.Doors)
 	}
-	if err := n.setInputOptions(&o, &s.Doors); err != nil {
-		return err
-	}
-	store, err := n.sidecarStore(c)
-	if err != nil {
-		return err
-	}
-	if n.sidecar, err = sidecar.New(o, store); err != nil {
-		return err
-	}
-	n.sidecar.Mount(&n.routes)
-	n.supervisor.add(configs.RoleSidecar, n.sidecar.Run)
-	n.addInputListeners(&s.Doors)
-	return nil
+	return o, err
 }
 
 // sidecarSettings returns the options that a reload can change. Its senders have not connected yet.

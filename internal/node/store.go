@@ -1,55 +1,62 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"path"
 	"path/filepath"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // SidecarIndex is the geometry of a sidecar's key index: files of 5.5 MB, to suit small disks.
 var SidecarIndex = index.Geometry{Slots: 1 << 16, Entries: 1 << 18}
 
-// brokerStore returns the broker's store, opening it on the first call.
-func (n *Node) brokerStore(c *configs.Config) (*spool.Spool, error) {
+func brokerStoreOptions(c *configs.Config) (o spool.Options, err error) {
 	b := &c.Broker
-	options := storeOptions(storeDir(c, configs.RoleBroker, b.Store), b.Flush, b.FlushInterval, b.FlushWindow, b.Store, b.MaxMessage)
+	o = storeOptions(StoreDir(c, configs.RoleBroker), b.Flush, b.FlushInterval, b.FlushWindow, b.Store, b.MaxMessage)
 	if b.Store.Index {
-		options.Index = index.RocketMQ
+		o.Index = index.RocketMQ
 	}
-	var err error
-	if options.DelayLevels, err = message.ParseDelayLevels(b.DelayLevels); err != nil {
-		return nil, err
-	}
-	return n.openStore(configs.RoleBroker, options)
+	o.DelayLevels, err = message.ParseDelayLevels(b.DelayLevels)
+	return o, err
 }
 
-// sidecarStore returns the sidecar's store, opening it on the first call.
-func (n *Node) sidecarStore(c *configs.Config) (*spool.Spool, error) {
+func sidecarStoreOptions(c *configs.Config) (o spool.Options, err error) {
 	s := &c.Sidecar
-	options := storeOptions(storeDir(c, configs.RoleSidecar, s.Store), s.Flush, s.FlushInterval, s.FlushWindow, s.Store, s.MaxMessage)
-	options.KeepUnread, options.PackQueues = true, true
+	o = storeOptions(StoreDir(c, configs.RoleSidecar), s.Flush, s.FlushInterval, s.FlushWindow, s.Store, s.MaxMessage)
+	o.KeepUnread, o.PackQueues = true, true
 	if s.Store.Index {
-		options.Index = SidecarIndex
+		o.Index = SidecarIndex
 	}
-	var err error
-	if options.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err != nil {
-		return nil, err
-	}
-	return n.openStore(configs.RoleSidecar, options)
+	o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels)
+	return o, err
 }
 
-// openStore locks and recovers the store of a role, unless it is open already.
-func (n *Node) openStore(role string, o spool.Options) (*spool.Spool, error) {
+// store returns the unreplicated store of the broker or the sidecar. The first call locks and recovers it.
+func (n *Node) store(c *configs.Config, role string) (*spool.Spool, error) {
 	if store := n.stores[role]; store != nil {
 		return store, nil
 	}
+	options := sidecarStoreOptions
+	if role == configs.RoleBroker {
+		options = brokerStoreOptions
+	}
+	o, err := options(c)
+	if err != nil {
+		return nil, err
+	}
 	o.Logger, o.FS = n.log.With("store", role), n.options.FS
+	fsys := cmp.Or(o.FS, segment.OS())
+	if err := replica.Recover(fsys, o.Dir); err != nil { // the store may have been a replica
+		return nil, err
+	}
 	store, err := spool.Open(o)
 	if err != nil {
 		return nil, err
@@ -57,14 +64,16 @@ func (n *Node) openStore(role string, o spool.Options) (*spool.Spool, error) {
 	n.stores[role] = store
 	n.closers = append(n.closers, store.Close)
 	n.supervisor.addDependency(role+" store", store.Run)
-	return store, nil
+	return store, replica.Detach(fsys, o.Dir, store.End())
 }
 
-func storeDir(c *configs.Config, role string, s configs.Store) string {
-	if s.Dir != "" {
-		return s.Dir
+// StoreDir returns the directory of the broker's or the sidecar's store.
+func StoreDir(c *configs.Config, role string) string {
+	dir := c.Sidecar.Store.Dir
+	if role == configs.RoleBroker {
+		dir = c.Broker.Store.Dir
 	}
-	return filepath.Join(c.Data, role)
+	return cmp.Or(dir, filepath.Join(c.Data, role))
 }
 
 func storeOptions(dir, flush string, interval, window configs.Duration, s configs.Store, maxMessage configs.Size) spool.Options {

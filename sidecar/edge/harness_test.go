@@ -157,6 +157,7 @@ type site struct {
 	dir     string
 	options upstream.RocketMQOptions
 	route   atomic.Pointer[core]
+	barrier func() error // nil: not replicated
 
 	disk   *faultfs.FS
 	spool  *spool.Spool
@@ -193,6 +194,9 @@ func (s *site) start() {
 	must(s.t, err)
 	s.edge, err = Open(Options{Dir: s.dir, FS: s.disk, Spool: s.spool, ID: "site-7"})
 	must(s.t, err)
+	if s.barrier != nil {
+		s.edge.Replicate(s.barrier)
+	}
 	s.sender, err = upstream.NewRocketMQ(s.options)
 	must(s.t, err)
 	s.edge.Attach("core", s.sender)

@@ -15,7 +15,8 @@ import (
 type Node struct {
 	*node.Node
 	Log *Log
-	// Stop shuts the node down and fails the test unless that was clean. It also runs when the test ends.
+	// Stop shuts the node down and fails the test unless that was clean and all files of its stores are
+	// classified for replication. It also runs when the test ends.
 	Stop func()
 }
 
@@ -52,6 +53,7 @@ func StartWith(t testing.TB, o node.Options) *Node {
 		if err := <-done; err != nil {
 			t.Errorf("the node failed: %v", err)
 		}
+		checkClasses(t, n.Config())
 	})
 	t.Cleanup(func() {
 		stop()
@@ -59,5 +61,11 @@ func StartWith(t testing.TB, o node.Options) *Node {
 			t.Logf("log of %v:\n%s", n.Config().Roles, log)
 		}
 	})
+	select {
+	case <-n.Started():
+	case err := <-done:
+		done <- nil
+		t.Fatalf("the node failed at its start: %v", err)
+	}
 	return &Node{n, log, stop}
 }

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+
+	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// replicatedBroker is the replicatedRole of a broker.
+type replicatedBroker struct {
+	*replication
+	sockets *sockets.Set
+	listen  string                      // broker.listen, with the reserved port
+	serving atomic.Pointer[spool.Spool] // nil while no service runs
+}
+
+func (n *Node) openReplicatedBroker(c *configs.Config) error {
+	store, err := brokerStoreOptions(c)
+	if err != nil {
+		return err
+	}
+	b := &replicatedBroker{replication: n.newReplication(c), sockets: sockets.SetOn(n.options.Network)}
+	n.closers = append(n.closers, b.close)
+	listen, bound, err := b.sockets.Reserve(c.Broker.Listen)
+	if err != nil {
+		return err
+	}
+	b.listen = listen
+	n.addListener(Broker, sockets.AddrPort(bound).String())
+	if err := b.open(c, store, b); err != nil {
+		return err
+	}
+	routes := &n.routes
+	if c.Has(configs.RoleSidecar) { // it has /metrics and /readyz
+		routes = new(http.ServeMux)
+		n.routes.Handle(replica.StatusRoute+"/", http.StripPrefix(replica.StatusRoute, routes))
+	}
+	status.MountReplica(routes, b.status, b.ready)
+	return nil
+}
+
+func (b *replicatedBroker) close() error { return b.sockets.Close() }
+
+// ready returns why the broker accepts no messages, or nil.
+func (b *replicatedBroker) ready() error {
+	s := b.status()
+	if sp := b.serving.Load(); sp != nil && s.Ready() {
+		return sp.Writable()
+	}
+	return status.NotServing(&s)
+}
+
+func (b *replicatedBroker) options(c *configs.Config, store replica.Store) (broker.Options, error) {
+	o, err := b.node.brokerOptions(c)
+	if _, port, _ := net.SplitHostPort(o.Listen); port == "0" {
+		o.VIPChannel = false // the port below a selected one belongs to others
+	}
+	o.Listen, o.Network, o.FS = b.listen, b.sockets, store.FS
+	o.Replication = &broker.Replication{
+		Address: store.Address, StateVersion: store.Term, Barrier: store.Barrier,
+		Status:   b.brokerStatus,
+		OnMaster: func(brokerAddr, haAddr string) { b.replica.SetMaster(brokerAddr, haAddr) },
+	}
+	return o, err
+}
+
+func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (replica.Service, error) {
+	o, err := b.options(c, store)
+	if err != nil {
+		return nil, err
+	}
+	o.ID = 0
+	engine, err := broker.New(o, store.Spool)
+	if err != nil {
+		return nil, err
+	}
+	b.serving.Store(store.Spool)
+	return brokerService{engine, b}, nil
+}
+
+func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {
+	o, err := b.options(c, store)
+	if err != nil {
+		return nil, err
+	}
+	o.ID = c.Broker.StandbyID()
+	return broker.NewStandby(o, store.Spool)
+}
+
+// A brokerService ends the node's readiness when its broker stops.
+type brokerService struct {
+	*broker.Broker
+	role *replicatedBroker
+}
+
+func (s brokerService) Run(ctx context.Context) error {
+	defer s.role.serving.Store(nil)
+	return s.Broker.Run(ctx)
+}
+
+// brokerStatus returns the replica's status for RocketMQ's tools.
+func (b *replicatedBroker) brokerStatus() broker.ReplicaStatus {
+	s := b.status()
+	reported := broker.ReplicaStatus{
+		Master: s.Role == replica.Master, State: string(s.State), Async: s.Async, InSync: s.InSync,
+		InSyncReplicas: s.InSyncReplicas, MinInSync: s.MinInSync, LagBytes: s.LagBytes, MasterAddress: s.Master,
+	}
+	for _, slave := range s.Slaves {
+		reported.Slaves = append(reported.Slaves, broker.SlaveStatus{
+			Address: slave.Address, Connected: slave.Connected, InSync: slave.InSync, Acknowledged: slave.Acknowledged, LagBytes: slave.LagBytes,
+		})
+	}
+	return reported
+}

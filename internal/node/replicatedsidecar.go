@@ -1,0 +1,209 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// replicatedSidecar is the replicatedRole of a sidecar. The replica calls its methods one at a time.
+//
+// Its one standby serves the HTTP input whenever no sidecar does, also while the replica has closed the
+// spool: a liveness probe that failed during a long seeding would restart the slave.
+type replicatedSidecar struct {
+	*replication
+	sockets  *sockets.Set
+	reserved map[ListenerName]string // the addresses to listen on
+	routes   routeSwitch
+
+	running  chan struct{} // closed once the node has taken up its first role
+	stopHTTP func()        // stops the standby's HTTP input; nil while that is not bound
+}
+
+// openReplicatedSidecar takes over inputs.
+func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
+	s := &replicatedSidecar{
+		replication: n.newReplication(c), sockets: inputs, reserved: map[ListenerName]string{}, running: make(chan struct{}),
+	}
+	n.closers = append(n.closers, s.close)
+	store, err := sidecarStoreOptions(c)
+	if err != nil {
+		return err
+	}
+	if err := s.reserve(c.Sidecar.Doors); err != nil {
+		return err
+	}
+	o, err := s.options(c, nil)
+	if err != nil {
+		return err
+	}
+	if s.standby, err = sidecar.NewStandby(o); err != nil {
+		return err
+	}
+	s.standby.Mount(&s.routes.fallback)
+	n.routes.Handle("/", &s.routes)
+	n.supervisor.add("standby", n.onceStarted(func() { close(s.running) }))
+	return s.open(c, store, s)
+}
+
+// An inputAddress is a configuration key that makes an input listen.
+type inputAddress struct {
+	name      ListenerName
+	value     *string
+	prefix    string // sockets.UnixPrefix for a path
+	datagrams bool
+}
+
+func inputAddresses(d *configs.Doors) []inputAddress {
+	return []inputAddress{
+		{name: SidecarRocketMQUnix, value: &d.RocketMQ.Unix.Path, prefix: sockets.UnixPrefix},
+		{name: SidecarHTTPUnix, value: &d.HTTP.Unix.Path, prefix: sockets.UnixPrefix},
+		{name: SidecarMQTT, value: &d.MQTT.Listen},
+		{name: SidecarSyslogUDP, value: &d.Syslog.UDP, datagrams: true},
+		{name: SidecarSyslogUnix, value: &d.Syslog.Unix, prefix: sockets.UnixPrefix, datagrams: true},
+		{name: SidecarSyslogTCP, value: &d.Syslog.TCP},
+		{name: SidecarRocketMQ, value: &d.RocketMQ.Listen},
+		{name: SidecarHTTP, value: &d.HTTP.Listen},
+	}
+}
+
+// reserve fixes the addresses of all inputs, so that a taken port fails the start and not a promotion.
+func (s *replicatedSidecar) reserve(d configs.Doors) error {
+	for _, input := range inputAddresses(&d) {
+		if *input.value == "" {
+			continue
+		}
+		reserve := s.sockets.Reserve
+		if input.datagrams {
+			reserve = s.sockets.ReservePacket
+		}
+		fixed, bound, err := reserve(input.prefix + *input.value)
+		if err != nil {
+			return err
+		}
+		s.reserved[input.name] = fixed[len(input.prefix):]
+		s.node.addListener(input.name, sockets.Address(bound))
+	}
+	return nil
+}
+
+func (s *replicatedSidecar) options(c *configs.Config, barrier func() error) (sidecar.Options, error) {
+	fixed := *c
+	for _, input := range inputAddresses(&fixed.Sidecar.Doors) {
+		*input.value = s.reserved[input.name]
+	}
+	o, err := s.node.sidecarOptions(&fixed, s.sockets)
+	o.Replication = &sidecar.Replication{Status: s.status, Barrier: barrier}
+	return o, err
+}
+
+func (s *replicatedSidecar) close() error {
+	s.closeHTTP()
+	return s.sockets.Close()
+}
+
+// openHTTP binds the standby's HTTP input unless it is bound. It is served only once the node has taken up
+// its role: the clients that systemd queued for a master are left to the sidecar.
+func (s *replicatedSidecar) openHTTP() error {
+	if s.stopHTTP != nil {
+		return nil
+	}
+	serve, err := s.standby.ListenHTTP()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		select {
+		case <-s.running:
+		case <-ctx.Done():
+		}
+		if err := serve(ctx); err != nil {
+			s.node.log.Error("cannot serve status and probes on the HTTP input", "err", err)
+		}
+	})
+	s.stopHTTP = func() { cancel(); serving.Wait() }
+	return nil
+}
+
+func (s *replicatedSidecar) closeHTTP() {
+	if s.stopHTTP != nil {
+		s.stopHTTP()
+		s.stopHTTP = nil
+	}
+}
+
+func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (replica.Service, error) {
+	o, err := s.options(c, store.Barrier)
+	if err != nil {
+		return nil, err
+	}
+	o.FS = store.FS
+	s.closeHTTP()
+	built, err := sidecar.New(o, store.Spool)
+	if err != nil {
+		return nil, err
+	}
+	mux := new(http.ServeMux)
+	built.Mount(mux)
+	s.node.sidecar.Store(built)
+	unmount := s.routes.use(mux)
+	return sidecarService{built, sync.OnceFunc(func() {
+		s.node.sidecar.Store(nil)
+		unmount()
+	})}, nil
+}
+
+// A sidecarService is the sidecar of a master.
+type sidecarService struct {
+	sidecar  *sidecar.Sidecar
+	withdraw func() // hides the sidecar from the node, and waits for its control calls
+}
+
+func (s sidecarService) Run(ctx context.Context) error {
+	defer s.withdraw()
+	defer context.AfterFunc(ctx, s.withdraw)()
+	return s.sidecar.Run(ctx)
+}
+
+// MergeCommits is never called with data, because a sidecar's standby accepts no offsets.
+func (sidecarService) MergeCommits(commits []byte) error {
+	if len(commits) > 0 {
+		return errors.New("a sidecar accepts no consumer offsets from its slaves")
+	}
+	return nil
+}
+
+func (s *replicatedSidecar) newStandby(_ *configs.Config, store replica.Store) (replica.Standby, error) {
+	if err := s.openHTTP(); err != nil {
+		return nil, err
+	}
+	s.standby.SetSpool(store.Spool)
+	return sidecarStandby{s}, nil
+}
+
+// A sidecarStandby ties the standby to one spool. It loads no state files.
+type sidecarStandby struct{ role *replicatedSidecar }
+
+func (sidecarStandby) StateChanged(string) {}
+func (sidecarStandby) Commits() []byte     { return nil }
+
+func (s sidecarStandby) Run(ctx context.Context) error {
+	defer s.role.standby.SetSpool(nil)
+	select {
+	case <-s.role.running:
+		if s.role.status().Role == replica.Slave { // the clients of a waiting master stay queued
+			return s.role.standby.DiscardInput(ctx)
+		}
+	case <-ctx.Done():
+	}
+	<-ctx.Done()
+	return nil
+}
