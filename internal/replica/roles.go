@@ -75,6 +75,9 @@ func (r *Replica) Check(ctx context.Context, next Settings) error {
 	if state, l, _ := s.view(); state == Following && l.conn != nil {
 		return nil // the master will hand over
 	}
+	if err := r.checkApacheStopped(ctx, false); err != nil {
+		return err
+	}
 	return r.checkPromotion(r.probe(ctx, r.addresses(), r.silenceTimeout()), false)
 }
 
@@ -129,7 +132,7 @@ func (s *slave) requestHandOver(ctx context.Context, ended <-chan struct{}, forc
 	state, l, _ := s.view()
 	switch {
 	case l.conn == nil:
-		return nil
+		return s.r.checkApacheStopped(ctx, force)
 	case state != Following && !force:
 		return fmt.Errorf("this slave is still catching up with the master at %s; promote it once it is following", l.address)
 	case state != Following:

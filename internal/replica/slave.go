@@ -110,6 +110,9 @@ func (s *slave) attempt(ctx context.Context) error {
 		return s.followApache(ctx)
 	}
 	conn, ours, theirs, err := s.findMaster(ctx)
+	if err != nil && s.r.o.FollowApache && s.resync.Load() != nil {
+		return s.followApache(ctx) // the operator returns to an Apache master
+	}
 	if err != nil {
 		return err
 	}

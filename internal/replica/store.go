@@ -59,6 +59,7 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 		return nil, err
 	}
 	o.Role = spool.Follower
+	o.PlainRecords = o.PlainRecords || role == Slave && r.followsApache() // Apache writes no record CRCs
 	if role == Master {
 		s.source = mirror.NewSource(o.FS, o.Dir)
 		o.Role, o.FS = spool.Leader, s.source.NoWait()

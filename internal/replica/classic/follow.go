@@ -53,14 +53,17 @@ type FollowOptions struct {
 	// FS and Dir are the store. The master's tables are written to Dir/config.
 	FS  segment.FS
 	Dir string
-	// Settings are compared with the master's: "delay_levels", "light_queues" and "name", where present.
-	// The segment size is the spool's.
+	// Settings are compared with the master's: "broker.delay_levels", "broker.light_queues" and, if present, "broker.name".
 	Settings map[string]string
 	// Spool is a running Follower that accepts records without a record CRC.
 	Spool *spool.Spool
 	// Restart discards the log, and returns a running spool whose log is empty and begins at start. It
 	// is called for an empty slave, and for one that is behind the master's retention.
 	Restart func(start int64) (*spool.Spool, error)
+	// Discard makes Follow call Restart in any case, once the master has responded and its settings match.
+	Discard bool
+	// SegmentBytes is the segment size of a spool from Restart.
+	SegmentBytes int64
 
 	// Changed is called after a table was replaced, with its slash-separated path in the store.
 	Changed func(rel string)
@@ -83,7 +86,11 @@ func Follow(ctx context.Context, o FollowOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := m.checkSettings(o.Settings, o.Spool.SegmentBytes()); err != nil {
+	segmentBytes := o.Spool.SegmentBytes()
+	if start, end, _ := o.Spool.Extent(); o.Discard || start == end { // an empty store need not keep its size
+		o.Discard, segmentBytes = o.Discard || segmentBytes != o.SegmentBytes, o.SegmentBytes
+	}
+	if err := m.checkSettings(o.Settings, segmentBytes); err != nil {
 		return err
 	}
 	f := &follower{o: o, master: m, spool: o.Spool, appended: wake.NewSignal(), advanced: wake.NewSignal()}
@@ -103,16 +110,16 @@ func Follow(ctx context.Context, o FollowOptions) error {
 
 // A follower is the state of one connection to a master.
 type follower struct {
-	o         FollowOptions
-	master    *master
-	spool     *spool.Spool
-	conn      net.Conn
-	deletions *deletions
+	o      FollowOptions
+	master *master
+	spool  *spool.Spool
+	conn   net.Conn
 
-	masterEnd int64        // when the connection was made
-	flushed   atomic.Int64 // the verified log is flushed and committed up to here
-	appended  wake.Signal  // the log has grown
-	advanced  wake.Signal  // flushed has grown
+	masterStart, masterEnd int64 // of its log when the connection was made
+
+	flushed  atomic.Int64 // the verified log is flushed and committed up to here
+	appended wake.Signal  // the log has grown
+	advanced wake.Signal  // flushed has grown
 }
 
 // prepare makes the log fit the master's range. It returns the offset from which to fetch the log, and
@@ -122,9 +129,12 @@ func (f *follower) prepare(ctx context.Context) (from int64, last []byte, err er
 	if err != nil {
 		return 0, nil, err
 	}
-	f.masterEnd = masterEnd
+	f.masterStart, f.masterEnd = masterStart, masterEnd
 	start, end, _ := f.spool.Extent()
 	switch {
+	case f.o.Discard:
+		f.spool, err = f.o.Restart(masterStart)
+		return masterStart, nil, err
 	case start < end && end > masterEnd:
 		return 0, nil, fmt.Errorf("%w: it ends at %d, the master's at %d", ErrDiverged, end, masterEnd)
 	case end < masterStart || start == end && start != masterStart:
@@ -159,13 +169,18 @@ func (f *follower) run(ctx context.Context, from int64, last []byte) error {
 		skipped = nil
 	}
 	// Only now are the records up to the end known to be the master's.
-	if err := f.commitAndDispatch(ctx); err != nil {
+	if _, err := f.commit(ctx); err != nil {
 		return err
 	}
-	f.deletions = newDeletions(f.spool, f.master, f.o.Logger)
+	// Apache may restart a single queue whose messages have expired. While the spool has them, that
+	// looks like the deletion of the whole topic.
+	f.spool.RetainFrom(f.masterStart)
+	if err := errors.Join(f.spool.AwaitDispatch(ctx), f.spool.Retain(ctx)); err != nil {
+		return fmt.Errorf("cannot delete what the master has deleted: %w", err)
+	}
 	f.o.Logger.Info("following Apache's master", "address", f.conn.RemoteAddr().String(), "offset", f.spool.End(), "master_end", f.masterEnd)
 	return runConnected(ctx, f.conn,
-		func(ctx context.Context) error { return f.receive(ctx, log, skipped) },
+		func(context.Context) error { return f.receive(log, skipped) },
 		f.acknowledge,
 		newPoller(f).run)
 }
@@ -187,14 +202,17 @@ func compareRecord(log io.Reader, offset int64, want []byte) error {
 }
 
 // receive appends the master's log in whole records. pending is the start of the first one.
-func (f *follower) receive(ctx context.Context, log *logReader, pending []byte) error {
+func (f *follower) receive(log *logReader, pending []byte) error {
 	maxMessage, _ := strconv.ParseInt(f.master.config["maxMessageSize"], 10, 32)
 	maxRecord := int(max(minRecordLimit, min(maxMessage+1<<20, f.spool.SegmentBytes())))
 	for {
 		end, segmentBytes := f.spool.End(), f.spool.SegmentBytes()
 		n, blank, invalid := wholeRecords(pending, segmentBytes-end%segmentBytes, maxRecord)
-		if err := f.appendRecords(ctx, end, pending[:n]); err != nil {
-			return err
+		if n > 0 {
+			if _, err := f.spool.AppendRaw(end, pending[:n]); err != nil {
+				return fmt.Errorf("cannot copy the master's log: %w", err)
+			}
+			f.appended.Notify()
 		}
 		if invalid != nil {
 			return fmt.Errorf("cannot copy the master's log at %d: %w", end+int64(n), invalid)
@@ -221,48 +239,12 @@ func (f *follower) receive(ctx context.Context, log *logReader, pending []byte) 
 	}
 }
 
-// appendRecords appends whole records. Before a record that restarts a queue, it deletes that topic.
-func (f *follower) appendRecords(ctx context.Context, offset int64, data []byte) error {
-	if len(data) == 0 {
-		return nil
-	}
-	f.deletions.mu.Lock()
-	defer f.deletions.mu.Unlock()
-	defer f.appended.Notify()
-	done := offset
-	for at, rec := range records(data, offset) {
-		q := f.deletions.restarted(at, rec)
-		if q == nil {
-			continue
-		}
-		if _, err := f.spool.AppendRaw(done, data[done-offset:at-offset]); err != nil {
-			return err
-		}
-		if err := f.commitAndDispatch(ctx); err != nil {
-			return err
-		}
-		if err := f.deletions.deleteEarlier(ctx, q); err != nil {
-			return err
-		}
-		done = at
-	}
-	_, err := f.spool.AppendRaw(done, data[done-offset:])
-	return err
-}
-
 // commit flushes the log and makes it readable. The master has every record that it sent.
 func (f *follower) commit(ctx context.Context) (flushed int64, err error) {
 	if flushed, err = f.spool.FlushLocal(ctx); err != nil {
 		return 0, fmt.Errorf("cannot flush the log: %w", err)
 	}
 	return flushed, f.spool.Commit(flushed)
-}
-
-func (f *follower) commitAndDispatch(ctx context.Context) error {
-	if _, err := f.commit(ctx); err != nil {
-		return err
-	}
-	return f.spool.AwaitDispatch(ctx)
 }
 
 // acknowledge reports the flushed offset after each append, and as a heartbeat.

@@ -54,7 +54,7 @@ func newSlaveOn(t *testing.T, m *scriptedMaster, fsys segment.FS, dir string) *s
 	}
 	s.o = FollowOptions{
 		Network: m.network, Logger: discard, HAAddress: haAddress, BrokerAddress: brokerAddress, FS: fsys, Dir: dir,
-		Settings: map[string]string{"delay_levels": "1s 1m30s 24h0m0s", "light_queues": "false", "name": "broker-a"},
+		Settings: map[string]string{delayLevelsKey: "1s 90s 24h", lightQueuesKey: "false", nameKey: "broker-a"}, SegmentBytes: testSegment,
 		Restart: func(start int64) (*spool.Spool, error) {
 			s.locked(func() { s.restarts = append(s.restarts, start) })
 			if err := s.stopSpool(); err != nil {
@@ -180,7 +180,7 @@ func TestFollowDerivesTheOtherAddress(t *testing.T) {
 func TestDifferentSettingsStopTheSlave(t *testing.T) {
 	for _, tt := range []struct{ key, theirs, ours string }{
 		{"mappedFileSizeCommitLog", "1073741824", "65536"},
-		{"messageDelayLevel", "1s 91s 1d", "1s 1m30s 24h0m0s"},
+		{"messageDelayLevel", "1s 91s 1d", "1s 90s 24h"},
 		{"enableMultiDispatch", "true", "false"},
 		{"brokerName", "broker-b", "broker-a"},
 		{"enableControllerMode", "true", "false"},
@@ -191,6 +191,7 @@ func TestDifferentSettingsStopTheSlave(t *testing.T) {
 			s := newSlave(t, m)
 			must(t, s.follow())
 			m.edit(func() { m.config[tt.key] = tt.theirs })
+			s.o.Discard = true
 			err := s.follow()
 			if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), tt.theirs) || !strings.Contains(err.Error(), tt.ours) {
 				t.Errorf("%s: %v", tt.key, err)
@@ -222,6 +223,32 @@ func TestAnotherLogStopsTheSlave(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDiscardReplacesAnotherLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := startMaster(t)
+		m.edit(func() { m.log.fill(t, "orders", 30) })
+		s := newSlave(t, m)
+		must(t, s.follow())
+		m.edit(func() { m.log = apacheLog{}; m.log.fill(t, "orders", 2) })
+		s.o.Discard = true
+		must(t, s.follow())
+		s.wantLog(m, 0)
+	})
+}
+
+func TestEmptySlaveAdoptsACorrectedSegmentSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, dir := startMaster(t), t.TempDir()
+		m.edit(func() { m.log.fill(t, "orders", 100) })
+		wrong, err := spool.Open(spool.Options{Dir: dir, SegmentBytes: 2 * testSegment, Role: spool.Follower})
+		must(t, err)
+		must(t, wrong.Close())
+		s := newSlaveOn(t, m, segment.OS(), dir)
+		must(t, s.follow())
+		s.wantLog(m, 0)
+	})
 }
 
 func TestDamageInTheMastersLogIsNotAcknowledged(t *testing.T) {
@@ -465,13 +492,13 @@ func TestRestartOfAnExpiredQueueKeepsTheOthers(t *testing.T) {
 			m.log.fill(t, "orders", 100)
 		})
 		s := newSlave(t, m)
-		must(t, s.follow(func() {
-			m.edit(func() {
-				m.start = testSegment
-				delete(m.log.next, queueKey{"orders", 1})
-				m.log.add(t, "orders", 1, "again")
-			})
-		}))
+		must(t, s.follow())
+		m.edit(func() {
+			m.start = testSegment
+			delete(m.log.next, queueKey{"orders", 1})
+			m.log.add(t, "orders", 1, "again")
+		})
+		must(t, s.follow())
 		if got := bodies(t, s.o.Spool, "orders", 1); !slices.Equal(got, []string{"again"}) {
 			t.Errorf("the restarted queue has %v", got)
 		}

@@ -34,6 +34,11 @@ func background(t *testing.T, f func(context.Context) error) (stop func() error)
 	return stop
 }
 
+type queueKey struct {
+	topic string
+	id    int32
+}
+
 // An apacheLog is a commit log as Apache's broker writes it: no record CRCs, and old bytes as padding.
 type apacheLog struct {
 	data []byte

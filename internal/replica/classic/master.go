@@ -7,11 +7,17 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+)
+
+// The keys of FollowOptions.Settings.
+const (
+	nameKey        = "broker.name"
+	delayLevelsKey = "broker.delay_levels"
+	lightQueuesKey = "broker.light_queues"
 )
 
 // A master is the client port of an Apache master.
@@ -101,16 +107,16 @@ func (m *master) checkSettings(ours map[string]string, segmentBytes int64) error
 		errs = append(errs, fmt.Errorf("%s is %q here, but the master's %s is %q", key, value, theirKey, m.config[theirKey]))
 	}
 	if size := strconv.FormatInt(segmentBytes, 10); size != m.config["mappedFileSizeCommitLog"] {
-		differs("store.segment", size, "mappedFileSizeCommitLog")
+		differs("broker.store.segment", size, "mappedFileSizeCommitLog")
 	}
-	if levels, ok := ours["delay_levels"]; ok && !sameDelayLevels(levels, m.config["messageDelayLevel"]) {
-		differs("delay_levels", levels, "messageDelayLevel")
+	if !sameDelayLevels(ours[delayLevelsKey], m.config["messageDelayLevel"]) {
+		differs(delayLevelsKey, ours[delayLevelsKey], "messageDelayLevel")
 	}
-	if light, ok := ours["light_queues"]; ok && (light == "true") != m.enabled("enableMultiDispatch") {
-		differs("light_queues", light, "enableMultiDispatch")
+	if (ours[lightQueuesKey] == "true") != m.enabled("enableMultiDispatch") {
+		differs(lightQueuesKey, ours[lightQueuesKey], "enableMultiDispatch")
 	}
-	if name, ok := ours["name"]; ok && name != m.config["brokerName"] {
-		differs("name", name, "brokerName")
+	if name, ok := ours[nameKey]; ok && name != m.config["brokerName"] {
+		differs(nameKey, name, "brokerName")
 	}
 	for _, key := range []string{"enableControllerMode", "enableDLegerCommitLog", "duplicationEnable"} {
 		if m.enabled(key) {
@@ -123,10 +129,10 @@ func (m *master) checkSettings(ours map[string]string, segmentBytes int64) error
 	return nil
 }
 
-// sameDelayLevels reports whether two lists name the same delays. An empty list is Apache's default.
+// sameDelayLevels reports whether two lists name the same delays.
 func sameDelayLevels(a, b string) bool {
-	x, errX := parseDelayLevels(a)
-	y, errY := parseDelayLevels(b)
+	x, errX := message.ParseDelayLevels(a)
+	y, errY := message.ParseDelayLevels(b)
 	if errX != nil || errY != nil || x.Max() != y.Max() {
 		return a == b
 	}
@@ -136,18 +142,6 @@ func sameDelayLevels(a, b string) bool {
 		}
 	}
 	return true
-}
-
-// parseDelayLevels reads Apache's notation ("90s 1d") or Go's ("[1m30s 24h0m0s]").
-func parseDelayLevels(text string) (levels message.DelayLevels, err error) {
-	for field := range strings.FieldsSeq(strings.Trim(text, "[]")) {
-		d, err := time.ParseDuration(field)
-		if err != nil {
-			return message.ParseDelayLevels(text)
-		}
-		levels = append(levels, d)
-	}
-	return levels, nil
 }
 
 // logRange returns the offsets at which the master's log starts and ends.

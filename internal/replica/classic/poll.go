@@ -71,7 +71,7 @@ func (p *poller) poll(ctx context.Context) (start, end int64, err error) {
 	if p.pending != nil {
 		return p.master.logRange(ctx)
 	}
-	stored, storedEnd := p.deletions.storedTopics()
+	stored, storedEnd := storedTopics(p.spool)
 	topics, err := p.master.topics(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -80,7 +80,7 @@ func (p *poller) poll(ctx context.Context) (start, end int64, err error) {
 	if s.deleted, err = p.master.deletedTopics(ctx, stored, storedEnd, topics.TopicConfigTable); err != nil {
 		return 0, 0, err
 	}
-	if s.tables, err = p.master.tables(ctx, topics, p.o.Settings["light_queues"] == "true"); err != nil {
+	if s.tables, err = p.master.tables(ctx, topics, p.o.Settings[lightQueuesKey] == "true"); err != nil {
 		return 0, 0, err
 	}
 	users, err := p.master.users(ctx)
@@ -100,8 +100,8 @@ func (p *poller) poll(ctx context.Context) (start, end int64, err error) {
 func (p *poller) installUntil(ctx context.Context, next <-chan time.Time) error {
 	for {
 		if s := p.pending; s != nil && p.flushed.Load() >= s.logEnd {
-			if err := p.deletions.apply(s.deleted); err != nil {
-				return err
+			if err := p.spool.ApplyTombstones(s.deleted); err != nil {
+				return fmt.Errorf("cannot delete the topics that the master has deleted: %w", err)
 			}
 			if err := p.installer.install(s.tables); err != nil {
 				return err
