@@ -107,7 +107,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 		err = b.boundOffsets(o.Logger)
 	}
 	if err == nil {
-		err = b.offsets.MergeFile(o.FS, path(slaveOffsetsFile), sp, b.queueEnd)
+		err = b.offsets.MergeFile(o.FS, path(slaveOffsetsFile), b.offsetStore())
 	}
 	if err != nil {
 		return err

@@ -10,9 +10,8 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// queueLocks answers orderly consumers: 41 and 42. A broker without replicas is the
-// majority of them, so its word alone is enough, whether or not a client asks for this
-// broker only.
+// queueLocks answers orderly consumers: 41 and 42. Slaves grant no locks, so the master
+// decides alone, whether or not a client asks for this broker only.
 type queueLocks struct {
 	locks  *locks.Table
 	groups *groups.Table

@@ -70,7 +70,11 @@ func (b *Broker) MergeCommits(data []byte) error {
 	if len(data) > offsets.MaxCommitsBytes {
 		return fmt.Errorf("cannot merge a slave's offsets: they have %d bytes, and the limit is %d", len(data), offsets.MaxCommitsBytes)
 	}
-	return b.offsets.Merge(data, b.spool, b.queueEnd)
+	return b.offsets.Merge(data, b.offsetStore())
+}
+
+func (c *core) offsetStore() offsets.Store {
+	return offsets.Store{Log: c.spool, Term: c.registrar.term, QueueEnd: c.queueEnd}
 }
 
 // queueEnd returns the offset after the last readable message of a queue.
@@ -89,12 +93,12 @@ func suspensionError(err error) error {
 	return err
 }
 
-// tableWriters are the requests that cannot succeed without saving a replicated file.
+// tableWriters are the requests that cannot succeed without the slaves, and would wait for them under a lock.
 var tableWriters = [...]protocol.RequestCode{
 	protocol.UpdateAndCreateTopic, protocol.UpdateAndCreateTopicList, protocol.DeleteTopicInBroker, protocol.CleanUnusedTopic,
 	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
-	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.OpenLanding,
+	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.RecallMessage, protocol.OpenLanding,
 	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 }

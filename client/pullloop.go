@@ -30,6 +30,7 @@ type pullLoop struct {
 	ahead       readAhead
 	history     pullHistory
 	disconnects int64 // the client's count at the last checkForLoss
+	unchecked   bool  // that check met a slave that was behind, so it must be repeated
 }
 
 func (l *pullLoop) run() {
@@ -61,12 +62,13 @@ func (l *pullLoop) pullRequest(at position, count int, hold time.Duration) PullR
 
 // pull makes one request and returns how long to wait before the next.
 func (l *pullLoop) pull(at position) time.Duration {
-	if disconnects := l.m.c.disconnects.Load(); disconnects != l.disconnects || l.failures > 0 {
+	if disconnects := l.m.c.disconnects.Load(); disconnects != l.disconnects || l.failures > 0 || l.unchecked {
 		l.ahead = readAhead{}
 		moved, err := l.checkForLoss(at)
 		if moved || at.ctx.Err() != nil {
 			return 0
-		} else if err != nil {
+		}
+		if l.unchecked = errors.Is(err, errSlaveBehind); err != nil && !l.unchecked {
 			return l.failed(at, err)
 		}
 		l.disconnects = disconnects

@@ -1,6 +1,9 @@
 package client
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // A broker that loses the tail of a queue, or its whole disk, gives the lost offsets to new messages.
 // A consumer that kept its offset would skip them. It finds them by their store time instead.
@@ -29,12 +32,14 @@ func (h *pullHistory) record(r PullResult) {
 
 // checkForLoss runs after a failure or a closed connection. It moves the queue back if the broker no longer
 // has the last pulled message, which matters even if the queue has grown past its old end again.
+// It returns errSlaveBehind if that cannot be decided yet.
 func (l *pullLoop) checkForLoss(at position) (moved bool, err error) {
 	h := l.historyAt(at)
 	if h.lastOffset < 0 {
 		return false, nil
 	}
 	last := position{at.ctx, h.lastOffset, at.epoch}
+	wasSlave := l.readsSlave()
 	r, err := l.request(last, 1, 0)
 	switch {
 	case err != nil:
@@ -46,12 +51,27 @@ func (l *pullLoop) checkForLoss(at position) (moved bool, err error) {
 		return false, nil
 	case len(r.Messages) > 0 && r.Messages[0].QueueOffset == last.offset && r.Messages[0].StoreTimestamp == h.lastStored:
 		return false, nil
+	case last.offset >= r.Max && r.Status != PullOffsetIllegal && (wasSlave || l.readsSlave()):
+		return false, errSlaveBehind
 	}
 	next, err := l.firstAfterLoss(at, min(last.offset, r.Max))
 	if err == nil {
 		l.continueAt(at, next)
 	}
 	return err == nil, err
+}
+
+// errSlaveBehind means that a slave has not reached the last pulled message. Its master may still have it.
+var errSlaveBehind = errors.New("the slave is behind the consumer")
+
+// readsSlave reports whether the current route sends the queue's pulls to a slave.
+func (l *pullLoop) readsSlave() bool {
+	route := l.m.c.routes.get(l.m.c.ns.wrap(l.q.queue.Topic))
+	if route == nil {
+		return false
+	}
+	_, id, _ := route.Broker(l.q.queue.BrokerName, l.broker)
+	return id != masterID
 }
 
 // afterOverflow returns where to continue when the offset is beyond the queue's end.

@@ -31,6 +31,11 @@ type Table struct {
 	stale      bool // the file says more than counts
 	configured map[string]string
 	live       map[string]Setting
+
+	// reading is held with mu to change live and version, which are read under either. Readers do not
+	// take mu, because a save may wait for a slave.
+	reading sync.Mutex
+	version protocol.DataVersion
 }
 
 // state is the text of the file.
@@ -62,7 +67,7 @@ func Open(fsys segment.FS, path string, log *slog.Logger, now func() time.Time) 
 		if s.Settings == nil {
 			return errors.New("has no settings")
 		}
-		t.state = s
+		t.state, t.version = s, s.DataVersion
 		return nil
 	})
 	if errors.Is(err, segment.ErrStateLost) {
@@ -109,9 +114,11 @@ func (t *Table) forget(name string, why error) {
 func (t *Table) Serve(list ...Setting) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.reading.Lock()
 	for _, s := range list {
 		t.live[s.name] = s
 	}
+	t.reading.Unlock()
 	if !t.stale {
 		return
 	}
@@ -129,6 +136,7 @@ func (t *Table) Serve(list ...Setting) {
 func (t *Table) Update(changes map[string]string, by netip.AddrPort) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	defer t.publishVersionLocked()
 	names := slices.Sorted(maps.Keys(changes))
 	if err := t.checkLocked(names, changes); err != nil || len(names) == 0 {
 		return err
@@ -150,6 +158,12 @@ func (t *Table) Update(changes map[string]string, by netip.AddrPort) error {
 	}
 	t.log.Info("settings changed", "settings", changes, "by", by)
 	return nil
+}
+
+func (t *Table) publishVersionLocked() {
+	t.reading.Lock()
+	defer t.reading.Unlock()
+	t.version = t.state.DataVersion
 }
 
 func (t *Table) checkLocked(names []string, changes map[string]string) error {
@@ -208,8 +222,8 @@ func (t *Table) saveLocked(next state) error {
 
 // Values returns every setting that can change, as it is now.
 func (t *Table) Values() map[string]string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.reading.Lock()
+	defer t.reading.Unlock()
 	values := make(map[string]string, len(t.live))
 	for name, s := range t.live {
 		values[name] = s.value()
@@ -219,7 +233,7 @@ func (t *Table) Values() map[string]string {
 
 // Version moves with every change.
 func (t *Table) Version() protocol.DataVersion {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.state.DataVersion
+	t.reading.Lock()
+	defer t.reading.Unlock()
+	return t.version
 }

@@ -16,7 +16,7 @@ type counts struct {
 	file    *statefile.File[countsFile]
 	now     func() int64
 	version protocol.DataVersion
-	mu      sync.Mutex // a leaf, held with timer.mu to change topics, which is read under either
+	mu      sync.Mutex // a leaf, held with timer.mu to change topics and version, which are read under either
 	topics  map[string]*topicCount
 	changed map[string]bool // since the last save
 }
@@ -92,6 +92,8 @@ func (c *counts) changes() *countsFile {
 	if len(c.changed) == 0 {
 		return nil
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.version = c.version.Next(c.now())
 	f := &countsFile{DataVersion: c.version, TimingCount: make(map[string]*topicCount, len(c.changed))}
 	for topic := range c.changed {
@@ -106,6 +108,8 @@ func (c *counts) changes() *countsFile {
 
 // form is a copy in the form of the file.
 func (c *counts) form() *countsFile {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	f := &countsFile{DataVersion: c.version, TimingCount: make(map[string]*topicCount, len(c.topics))}
 	for topic, n := range c.topics {
 		f.TimingCount[topic] = new(*n)

@@ -38,15 +38,13 @@ func (t *timer) late() time.Duration {
 
 // TimerCheckPoint is the timer's progress in the form of Apache's broker.
 func (s *Scheduler) TimerCheckPoint() []byte {
-	s.timer.saving.Lock()
-	defer s.timer.saving.Unlock()
-	return s.timer.foreign.append(nil)
+	return s.timer.foreign.Load().append(nil)
 }
 
 // TimerMetrics is how many messages of each topic the timer has, in the form of the file
 // timermetrics.
 func (s *Scheduler) TimerMetrics() ([]byte, error) {
-	return protocol.Marshal(s.timer.allCounts())
+	return protocol.Marshal(s.timer.counts.form())
 }
 
 // A meter counts, and tells how fast.

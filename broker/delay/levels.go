@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/commit"
@@ -19,8 +20,8 @@ type levels struct {
 
 	mu      sync.Mutex
 	file    *statefile.File[levelsFile]
-	version protocol.DataVersion
-	saved   map[int32]int64 // by level
+	version atomic.Pointer[protocol.DataVersion] // read without mu, because a save may wait for slaves
+	saved   map[int32]int64                      // by level
 }
 
 // levelsFile is the text of delayOffset.json: for each level the queue offset of the first
@@ -45,8 +46,10 @@ func openLevels(o *Options, path string) (*levels, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.version.Store(&protocol.DataVersion{})
 	if loaded != nil {
-		t.version, t.saved = loaded.DataVersion, loaded.OffsetTable
+		t.version.Store(new(loaded.DataVersion))
+		t.saved = loaded.OffsetTable
 	}
 	for n := range message.MaxDelayLevels {
 		if n >= o.Levels.Max() && o.Spool.LookupQueue([]byte(message.TopicSchedule), int32(n)) == nil {
@@ -94,20 +97,19 @@ func (t *levels) save() error {
 	if err := commit.Barrier(context.Background(), t.o.Spool); err != nil {
 		return fmt.Errorf("delay levels: %w", err)
 	}
-	state := &levelsFile{DataVersion: t.version.Next(t.o.Now().UnixMilli()), OffsetTable: now}
+	state := &levelsFile{DataVersion: t.version.Load().Next(t.o.Now().UnixMilli()), OffsetTable: now}
 	if err := t.file.Save(state, func() *levelsFile { return state }); err != nil {
 		return fmt.Errorf("delay levels: %w", err)
 	}
-	t.version, t.saved = state.DataVersion, now
+	t.version.Store(&state.DataVersion)
+	t.saved = now
 	return nil
 }
 
 // LevelOffsets answers how far the levels are, in the form of delayOffset.json.
 func (s *Scheduler) LevelOffsets() ([]byte, error) {
 	t := s.levels
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return protocol.Marshal(&levelsFile{DataVersion: t.version, OffsetTable: t.offsets()})
+	return protocol.Marshal(&levelsFile{DataVersion: *t.version.Load(), OffsetTable: t.offsets()})
 }
 
 // A LevelProgress is how far a level is in its queue.

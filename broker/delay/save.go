@@ -40,11 +40,11 @@ func (t *timer) save(whole bool) error {
 		return errors.Join(err, t.beginAnew())
 	}
 	now := t.o.Now().UnixMilli()
-	next := foreign{readTime: now / 1000 * 1000, offset: lowest, version: t.foreign.version.Next(now)}
+	next := foreign{readTime: now / 1000 * 1000, offset: lowest, version: t.foreign.Load().version.Next(now)}
 	if err := t.check.save(&p, next); err != nil {
 		return err
 	}
-	t.foreign = next
+	t.foreign.Store(&next)
 	t.mu.Lock()
 	t.saved = p
 	t.mu.Unlock()
@@ -103,13 +103,7 @@ func (t *timer) saveCounts() error {
 	if changes == nil {
 		return nil
 	}
-	return t.counts.file.Save(changes, t.allCounts)
-}
-
-func (t *timer) allCounts() *countsFile {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.counts.form()
+	return t.counts.file.Save(changes, t.counts.form)
 }
 
 // removeWheel removes Apache's index of what waits, once ours has all of it.

@@ -50,7 +50,7 @@ type timer struct {
 
 	saving  sync.Mutex // held over a save; taken before mu
 	check   *checkpoint
-	foreign foreign
+	foreign atomic.Pointer[foreign] // read without a lock, because a save may wait for slaves
 	synced  time.Time
 	wheel   bool // Apache's is still there
 
@@ -70,7 +70,8 @@ func openTimer(o *Options) (*timer, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.check, t.foreign, t.synced = check, other, time.Now()
+	t.check, t.synced = check, time.Now()
+	t.foreign.Store(&other)
 	_, err = o.FS.Stat(filepath.Join(o.Dir, wheelFile))
 	t.wheel = err == nil
 	if err == nil || errors.Is(err, fs.ErrNotExist) {

@@ -22,7 +22,7 @@ const maxSlaveCommits = 100_000
 type Copy struct {
 	table *Table
 	fs    segment.FS
-	log   Log
+	store Store
 
 	mu      sync.Mutex // taken before the table's shards
 	commits map[queueKey]slaveCommit
@@ -33,11 +33,15 @@ type Copy struct {
 }
 
 // NewCopy returns a Copy that has the commits in the file at path. Reload adds the master's offsets.
-func NewCopy(fsys segment.FS, path string, log Log, o Options) (*Copy, error) {
-	c := &Copy{table: newTable(o), fs: fsys, log: log, commits: map[queueKey]slaveCommit{}, file: segment.NewStateFile(fsys, path)}
+func NewCopy(fsys segment.FS, path string, store Store, o Options) (*Copy, error) {
+	c := &Copy{table: newTable(o), fs: fsys, store: store, commits: map[queueKey]slaveCommit{}, file: segment.NewStateFile(fsys, path)}
 	c.table.overlay = c
 	saved, _, err := loadSlaveCommits(c.file, c.table.o.Logger)
 	for _, commit := range saved {
+		if commit.LogOffset > store.End() { // the log was truncated, so the offset may count messages that are gone
+			c.dirty = true
+			continue
+		}
 		c.commits[commit.queueKey] = commit
 	}
 	return c, err
@@ -64,7 +68,7 @@ func (c *Copy) Reload(path string) error {
 	next.fill(loaded, path, false)
 	for k, commit := range c.commits {
 		master := next.current(k)
-		superseded := commit.superseded(master, next.ResetWaits(k.Topic, k.Group, k.Queue), c.log.DeletedBefore(k.Topic))
+		superseded := commit.superseded(master, next.ResetWaits(k.Topic, k.Group, k.Queue), c.store.DeletedBefore(k.Topic))
 		if superseded || next.Commit(k.Topic, k.Group, k.Queue, commit.Offset) != nil {
 			delete(c.commits, k)
 			c.dirty = true
@@ -115,7 +119,8 @@ func (c *Copy) commit(k queueKey, offset int64) error {
 	if err := c.table.move(k.Topic, k.Group, k.Queue, offset, false); err != nil {
 		return err
 	}
-	commit.Offset, commit.LogOffset = offset, c.log.Committed()
+	commit.Offset, commit.LogOffset = offset, c.store.Committed()
+	commit.QueueEnd, commit.Term = c.store.QueueEnd(k.Topic, k.Queue), c.store.Term
 	c.commits[commit.queueKey], c.dirty = commit, true
 	if offset == commit.Base {
 		delete(c.commits, k)

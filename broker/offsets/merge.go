@@ -15,12 +15,23 @@ import (
 // MaxCommitsBytes bounds the result of Copy.Commits.
 const MaxCommitsBytes = 128 << 10
 
-// A Log is the store to which offsets refer. *spool.Spool implements it.
+// A Log is the commit log to which offsets refer. *spool.Spool implements it.
 type Log interface {
+	// End returns the log offset after the last record.
+	End() int64
 	// Committed returns the log offset before which records are readable.
 	Committed() int64
 	// DeletedBefore returns the log offset at which a topic was last deleted, or 0.
 	DeletedBefore(topic string) int64
+}
+
+// A Store is the replica to which a table belongs.
+type Store struct {
+	Log
+	// Term is the number of promotions. A slave's may be out of date.
+	Term int64
+	// QueueEnd returns the offset after the last readable message of a queue.
+	QueueEnd func(topic string, queue int32) int64
 }
 
 type queueKey struct {
@@ -36,8 +47,10 @@ type slaveCommit struct {
 	Offset int64 `json:"offset"`
 	// Base is the master's offset as the slave last saw it, or -1 if there was none.
 	Base int64 `json:"base"`
-	// LogOffset is the slave's committed log offset at the time of the commit.
+	// LogOffset (committed), QueueEnd and Term are the slave's at the time of the commit.
 	LogOffset int64 `json:"logOffset"`
+	QueueEnd  int64 `json:"queueEnd"`
+	Term      int64 `json:"term"`
 }
 
 // superseded reports whether the commit must not replace the master's offset, which is -1 if there is
@@ -81,7 +94,7 @@ func decodeSlaveCommits(data []byte) (commits []slaveCommit, err error) {
 		if err := message.ValidateGroup(c.Group); err != nil {
 			return nil, err
 		}
-		if c.Queue < 0 || c.Offset < 0 {
+		if c.Queue < 0 || c.Offset < 0 || c.QueueEnd < 0 {
 			return nil, fmt.Errorf("offset %d of queue %d of %.128q is negative", c.Offset, c.Queue, c.Topic)
 		}
 	}
@@ -102,15 +115,20 @@ func loadSlaveCommits(file *segment.StateFile, log *slog.Logger) (commits []slav
 }
 
 // Merge raises offsets to those in the result of a slave's Copy.Commits. It skips those that an operator's
-// reset or a topic's deletion supersedes, and those beyond the end of their queue, which end returns. It
+// reset or a topic's deletion supersedes, and those beyond the end of their queue. It
 // does not wait for a save.
-func (t *Table) Merge(data []byte, log Log, end func(topic string, queue int32) int64) error {
+func (t *Table) Merge(data []byte, store Store) error {
 	commits, err := decodeSlaveCommits(data)
 	if err != nil {
 		return fmt.Errorf("cannot merge a slave's offsets: %w", err)
 	}
 	for i := range commits {
-		if c := &commits[i]; c.Offset <= end(c.Topic, c.Queue) && t.merge(c, log) {
+		c := &commits[i]
+		if c.Term != store.Term {
+			// What the consumer read beyond the slave's log may be lost, and its offsets given to new messages.
+			c.Offset = min(c.Offset, c.QueueEnd)
+		}
+		if c.Offset <= store.QueueEnd(c.Topic, c.Queue) && t.merge(c, store) {
 			t.SaveSoon()
 		}
 	}
@@ -144,15 +162,15 @@ func (t *Table) merge(c *slaveCommit, log Log) bool {
 //
 // A power cut before the save leaves the old table and the file. One after it may leave the file or its
 // backup, whose commits the table has reached, so merging them again changes nothing.
-func (t *Table) MergeFile(fsys segment.FS, path string, log Log, end func(topic string, queue int32) int64) error {
+func (t *Table) MergeFile(fsys segment.FS, path string, store Store) error {
 	commits, found, err := loadSlaveCommits(segment.NewStateFile(fsys, path), t.o.Logger)
 	if !found {
 		return err
 	}
 	for i := range commits {
 		c := &commits[i]
-		c.Offset = min(c.Offset, end(c.Topic, c.Queue))
-		t.merge(c, log)
+		c.Offset = min(c.Offset, store.QueueEnd(c.Topic, c.Queue))
+		t.merge(c, store)
 	}
 	if err := t.Save(); err != nil {
 		return err

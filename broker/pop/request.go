@@ -128,6 +128,10 @@ func (s *stream) popMessages(req *protocol.Command, w *remoting.Writer) {
 		return // nobody would get the messages
 	}
 	err := s.read(req)
+	if suspended := s.Spool.Suspended(); err == nil && suspended != nil {
+		// The messages in flight cannot be saved. Their changes would pile up in memory.
+		err = protocol.Errorf(protocol.ServiceNotAvailable, "cannot pop messages: %v", suspended)
+	}
 	if err == nil {
 		err = s.inflight.room(s.want.group)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/retry"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -33,10 +34,21 @@ const (
 func (s *Service) revive(ctx context.Context) error {
 	b := &revival{Service: s}
 	return each(ctx, s.inflight.sooner, s.inflight.pause, func() {
-		for due := s.inflight.due(reviveMessages); len(due) > 0 && ctx.Err() == nil; due = s.inflight.due(reviveMessages) {
+		for s.awaitResume(ctx) {
+			due := s.inflight.due(reviveMessages)
+			if len(due) == 0 {
+				return
+			}
 			b.giveBack(ctx, due)
 		}
 	})
+}
+
+// awaitResume waits while the spool is suspended. It returns false if ctx has ended.
+func (s *Service) awaitResume(ctx context.Context) bool {
+	for s.Spool.Suspended() != nil && wake.Sleep(ctx, reviveRetry) {
+	}
+	return ctx.Err() == nil
 }
 
 // A revival gives back messages of some check points together.
@@ -73,6 +85,12 @@ func (b *revival) flush(ctx context.Context) {
 	b.reset()
 	if err == nil {
 		b.inflight.done(checks)
+		return
+	}
+	if errors.Is(err, spool.ErrSuspended) || errors.Is(err, spool.ErrClosed) { // no check point is at fault
+		for _, c := range checks {
+			b.inflight.postpone(c, reviveRetry)
+		}
 		return
 	}
 	if len(checks) == 1 {

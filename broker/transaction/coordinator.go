@@ -187,6 +187,9 @@ func (c *Coordinator) round(ctx context.Context) {
 	defer c.mu.Unlock()
 	c.table.settleDurable(c.o.Spool.Durable())
 	c.follow()
+	if c.o.Spool.Suspended() != nil {
+		return // no decision could be stored, so each question would only count towards MaxChecks
+	}
 	c.save(ctx, c.check(ctx))
 }
 

@@ -1,7 +1,9 @@
 package transaction
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 
 	"github.com/sluicemq/sluice/internal/commit"
@@ -163,18 +165,21 @@ func (s *endStream) conclude(ends []end) error {
 	}
 	end, err := s.store.put(s.Coordinator, ends)
 	if err == nil && !oneWay {
-		err = commit.Wait(context.Background(), s.o.Spool, max(end, others), commit.AsConfigured)
+		err = commit.WaitForResponse(context.Background(), s.o.Spool, max(end, others), commit.AsConfigured)
 	}
-	if err != nil {
+	// Unconfirmed records stay in the log, so their transactions must not be ended a second time.
+	unconfirmed := errors.Is(err, spool.ErrUnconfirmed)
+	if err != nil && !unconfirmed {
 		return err
 	}
-	if oneWay {
+	if oneWay || unconfirmed {
 		s.table.leave(by, end)
 	} else {
 		s.table.settle(by)
 	}
 	for i := range ends {
 		s.count(&ends[i])
+		ends[i].err = cmp.Or(ends[i].err, err)
 	}
 	return nil
 }
