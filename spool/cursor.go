@@ -92,7 +92,7 @@ func (s *Spool) RewindCursors(to map[*Cursor]int64) error {
 		offsets[c.inner()] = offset
 	}
 	return s.whileOpen(func() error {
-		s.retention.Pause(func() { s.queues.Cursors().Rewind(offsets) })
+		s.queues.Cursors().Rewind(offsets, s.retention.Pause)
 		return s.queues.Cursors().Save()
 	})
 }

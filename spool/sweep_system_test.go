@@ -49,6 +49,14 @@ func TestIndexSurvives(t *testing.T) { synctest.Test(t, func(t *testing.T) { ind
 
 func TestTruncationSurvivesFaults(t *testing.T) { truncationFaults(t, strideUnless("SPOOL_SWEEP", 5)) }
 
+func TestPromotedFollowerEqualsLeaderSeeds(t *testing.T) {
+	followerModel(t, 1, uint64(1+26/strideUnless("SPOOL_SWEEP", 26)))
+}
+
+func TestSeedingSurvivesFaults(t *testing.T) { seedingFaults(t, strideUnless("SPOOL_SWEEP", 3)) }
+
+func TestRewindingSurvivesFaults(t *testing.T) { rewindingFaults(t, strideUnless("SPOOL_SWEEP", 3)) }
+
 func TestReplicationModelSeeds(t *testing.T) {
 	replicationModel(t, uint64(40/strideUnless("SPOOL_SWEEP", 13)))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // A Tombstone records the last deletion of a topic: its records before the log offset are in no queue.
@@ -45,16 +46,25 @@ func (s *Spool) ApplyTombstones(tombstones []Tombstone) error {
 	return s.whileOpen(func() error {
 		changed := false
 		for _, t := range tombstones {
-			applied, err := s.queues.ApplyTombstone(t.Topic, t.Offset)
+			err := s.dir.WithBallast(func() error {
+				applied, err := s.queues.ApplyTombstone(t.Topic, t.Offset)
+				changed = changed || applied
+				return err
+			})
+			if segment.NoSpace(err) {
+				err = fmt.Errorf("%w: %w", ErrFull, err)
+			}
 			if err != nil {
 				return fmt.Errorf("cannot delete topic %s: %w", t.Topic, err)
 			}
-			changed = changed || applied
 		}
 		if !changed {
 			return nil
 		}
-		return s.checkpoints.save()
+		if err := s.checkpoints.save(); !segment.NoSpace(err) { // it only spares the next start a rebuild
+			return err
+		}
+		return nil
 	})
 }
 

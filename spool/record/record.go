@@ -59,14 +59,21 @@ func Good(data []byte, pos int64, sealed Span) (v message.View, ok bool) {
 	var err error
 	defer segment.CatchFault(&err)
 	v, err = message.ViewOf(data)
-	if err != nil || v.PhysicalOffset() != pos {
-		return v, false
-	}
-	if !v.HasCRC() && sealed.Has(pos) && !IsHole(&v) &&
-		len(v.Properties()) < message.MaxPropertiesLen-message.CRCSuffixLen {
-		return v, false
-	}
-	return v, v.Verify() == nil
+	return v, err == nil && belongs(&v, pos, sealed) && v.Verify() == nil
+}
+
+// Intact is Good with one checksum instead of two: the record CRC if there is one, since it covers
+// the body's. It sets *v, and data must not be mapped memory.
+func Intact(data []byte, pos int64, sealed Span, v *message.View) bool {
+	var err error
+	*v, err = message.ViewOf(data)
+	return err == nil && belongs(v, pos, sealed) && v.Intact()
+}
+
+// belongs reports whether a record states the log offset pos, and has a record CRC if it needs one there.
+func belongs(v *message.View, pos int64, sealed Span) bool {
+	return v.PhysicalOffset() == pos && (v.HasCRC() || !sealed.Has(pos) || IsHole(v) ||
+		len(v.Properties()) >= message.MaxPropertiesLen-message.CRCSuffixLen)
 }
 
 // Unsealed returns the record at log offset pos that data begins with, if it is whole and

@@ -101,6 +101,25 @@ func (q *Sequence) DropNext() error {
 	return err
 }
 
+// FreeRest reports whether a segment whose content ends at a log offset is a short one, and then gives
+// the disk space after that offset back, if the file system can. Only the writer calls it.
+func (s *Segment) FreeRest(end int64) (short bool) {
+	used := (end - s.base + pageSize - 1) &^ (pageSize - 1)
+	if s.seq.charge(used) == s.seq.size {
+		return false
+	}
+	s.fileMu.RLock()
+	defer s.fileMu.RUnlock()
+	s.fill.reserve(used, s.seq.size, s.seq.size) // ends the filling
+	f, ok := s.file.(interface {
+		PunchHole(offset, size int64) error
+	})
+	if ok && s.Allocated() > used && f.PunchHole(used, s.seq.size-used) == nil {
+		s.allocated.Store(used)
+	}
+	return true
+}
+
 // noteWritten raises the estimate of the disk space to a position in the file.
 func (s *Segment) noteWritten(end int64) {
 	end = min((end+pageSize-1)&^(pageSize-1), s.seq.size)

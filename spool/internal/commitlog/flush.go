@@ -22,6 +22,8 @@ const lazyFlushDelay = 2 * time.Millisecond
 type flusher struct {
 	appended wake.Signal
 	count    atomic.Int64 // of successful flushes
+	urgent   atomic.Int32 // running calls of FlushNow
+	hurry    wake.Signal  // ends the flush window
 
 	mu      sync.Mutex
 	running bool
@@ -68,6 +70,32 @@ func (l *Log) FlushTo(ctx context.Context, end int64) error {
 	return nil
 }
 
+// FlushNow is FlushTo without the flush window, for callers that hold a lock: others would wait for the timer too.
+func (l *Log) FlushNow(end int64) error {
+	if l.Flushed() >= end {
+		return nil
+	}
+	l.flusher.urgent.Add(1)
+	defer l.flusher.urgent.Add(-1)
+	l.flusher.hurry.Notify()
+	return l.FlushTo(context.Background(), end)
+}
+
+// awaitWindow lets further messages join a flush, until the window or ctx ends or FlushNow is called.
+func (l *Log) awaitWindow(ctx context.Context) {
+	timer := time.NewTimer(l.o.FlushWindow)
+	defer timer.Stop()
+	for l.flusher.urgent.Load() == 0 {
+		select {
+		case <-l.flusher.hurry:
+		case <-timer.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // leadFlush runs one flush, unless end is flushed by now. It is called with flusher.mu held and releases it.
 func (l *Log) leadFlush(ctx context.Context, end int64) {
 	f := &l.flusher
@@ -85,7 +113,7 @@ func (l *Log) leadFlush(ctx context.Context, end int64) {
 		runtime.Gosched()
 	}
 	if l.o.FlushWindow > 0 && !l.o.AsyncFlush {
-		wake.Sleep(ctx, l.o.FlushWindow)
+		l.awaitWindow(ctx)
 	}
 	l.stall.flushing.Store(l.stall.now())
 	if err := l.syncSegments(); err != nil {

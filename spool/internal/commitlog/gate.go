@@ -93,6 +93,12 @@ func (l *Log) Err() error { return l.gate.Err() }
 // ErrDisk, appends are rejected until ProbeDisk succeeds.
 func (l *Log) WriteError(err error) error {
 	l.dir.SpaceCheck.Notify()
+	return l.BackgroundWriteError(err)
+}
+
+// BackgroundWriteError is WriteError without a request for a pass of retention. It is for writes that
+// such a pass causes, which would otherwise repeat without a pause.
+func (l *Log) BackgroundWriteError(err error) error {
 	if segment.NoSpace(err) {
 		return fmt.Errorf("%w: no space left for %s (%s)", ErrFull, l.dir.Path(DirName), l.space.Usage())
 	}

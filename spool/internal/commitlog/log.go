@@ -97,6 +97,8 @@ type Log struct {
 	clockStepAt atomic.Int64 // offset at which the store time last went backwards
 	reservedEnd atomic.Int64 // end of the last record that used a Reserve
 
+	leaderEndsEarly atomic.Bool // a follower's last full segment was short, so filling the next would be wasted
+
 	gate    Gate
 	failure atomic.Pointer[error] // set once: the log is broken or closed
 	stall   stallWatch
@@ -115,7 +117,7 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 	l := &Log{
 		o: o, dir: dir, logger: dir.Logger, checkpoint: file,
 		gate:            Gate{Logger: dir.Logger},
-		flusher:         flusher{appended: wake.NewSignal()},
+		flusher:         flusher{appended: wake.NewSignal(), hurry: wake.NewSignal()},
 		stall:           stallWatch{start: time.Now()},
 		committedSignal: wake.NewSignal(), prepareSignal: wake.NewSignal(),
 	}

@@ -88,7 +88,7 @@ func (l *Log) PrepareNext() error {
 
 // FillStep fills some blocks of the active or the next segment, and reports whether there were any to fill.
 func (l *Log) FillStep() (bool, error) {
-	if l.o.AsyncFlush || !l.space.MayFill(false) {
+	if l.o.AsyncFlush || l.leaderEndsEarly.Load() || !l.space.MayFill(false) {
 		return false, nil
 	}
 	seg := l.segments.Last()

@@ -31,6 +31,12 @@ func (l *Log) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next
 	case offset > end || seg == nil:
 		return dst, offset, fmt.Errorf("cannot read the log at %d, it ends at %d: %w", offset, end, ErrNoBoundary)
 	}
+	if offset < l.CachedFrom() {
+		l.Prefetch(offset, offset+min(int64(maxBytes), maxRawWrite))
+	}
+	if data, next = l.copyIntact(dst, seg, offset, min(end, seg.End()), maxBytes); next > offset {
+		return data, next, nil
+	}
 	r := rawReader{log: l, segment: seg, data: dst, start: offset, next: offset, maxBytes: int64(maxBytes)}
 	scanned, err := l.Scan(offset, end, Visitor{Record: r.record, Damage: r.damage})
 	if err == nil && r.err == nil && r.next < scanned && scanned == seg.End() {
@@ -42,6 +48,43 @@ func (l *Log) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next
 	return r.data, r.next, nil
 }
 
+// copyIntact is ReadRaw for the intact records at the start of [from, to), with one copy and one
+// checksum for each. It leaves damage and device faults to a rawReader.
+func (l *Log) copyIntact(dst []byte, seg *segment.Segment, from, to int64, maxBytes int) (data []byte, next int64) {
+	blank := false // a blank record follows the copied bytes
+	err := withData(seg, func(mapped []byte) error {
+		rest, n := mapped[from-seg.Base():to-seg.Base()], 0
+		for n < len(rest) {
+			size, magic, _ := message.Head(rest[n:])
+			if blank = magic == message.MagicBlank && int64(size) == seg.End()-from-int64(n); blank {
+				break
+			}
+			if size <= 0 || int(size) > len(rest)-n || n > 0 && int(size) > maxBytes-n {
+				break
+			}
+			n += int(size)
+		}
+		if n > maxBytes && !record.At(rest, from, seg.End()) { // a damaged size must not cause a huge copy
+			n = 0
+		}
+		data = append(dst, rest[:n]...)
+		return nil
+	})
+	if err != nil {
+		return dst, from
+	}
+	var v message.View
+	at, crcs := len(dst), l.crcSpan()
+	for next = from; at < len(data) && record.Intact(data[at:], next, crcs, &v); {
+		at, next = at+v.Size(), next+int64(v.Size())
+	}
+	if blank && at == len(data) && next > from {
+		return message.BlankRecord(data, int32(seg.End()-next)), seg.End()
+	}
+	return data[:at], next
+}
+
+// A rawReader reads record by record, and tells damage from device faults and wrong offsets.
 type rawReader struct {
 	log         *Log
 	segment     *segment.Segment
@@ -114,7 +157,8 @@ func (l *Log) AppendRaw(offset int64, data []byte) (end int64, err error) {
 	if l.o.Role != Follower {
 		return l.End(), errors.New("cannot append raw data: the spool is not a follower")
 	}
-	runs, err := l.splitRaw(offset, data)
+	var few [2]rawRun
+	runs, err := l.splitRaw(few[:0], offset, data)
 	for i := 0; i < len(runs) && err == nil; i++ {
 		if err = l.lockForAppend(); err == nil {
 			err = l.appendRawLocked(&runs[i])
@@ -132,8 +176,9 @@ type rawRun struct {
 	firstTime, lastTime int64  // store times of its first and last message; 0 if it has only holes
 }
 
-// splitRaw verifies raw data and divides it into runs.
-func (l *Log) splitRaw(offset int64, data []byte) (runs []rawRun, err error) {
+// splitRaw verifies raw data and appends its runs to runs.
+func (l *Log) splitRaw(runs []rawRun, offset int64, data []byte) ([]rawRun, error) {
+	var v message.View
 	seg := l.segments.Last()
 	if end := l.End(); offset != end || end < seg.Base() {
 		return nil, fmt.Errorf("%w: it starts at %d, the log ends at %d", ErrBadRaw, offset, end)
@@ -142,8 +187,7 @@ func (l *Log) splitRaw(offset int64, data []byte) (runs []rawRun, err error) {
 		if len(data) == markerLen && isBlank(data, free) {
 			return append(runs, rawRun{offset: offset}), nil
 		}
-		v, ok := record.Good(data, offset, l.crcSpan())
-		if !ok {
+		if !record.Intact(data, offset, l.crcSpan(), &v) {
 			return nil, fmt.Errorf("%w: no intact record for offset %d (segments have %d bytes, record CRCs required: %t)",
 				ErrBadRaw, offset, l.o.SegmentBytes, l.crcSpan().Has(offset))
 		}
@@ -176,11 +220,13 @@ func (l *Log) appendRawLocked(run *rawRun) error {
 		return err
 	}
 	if run.data == nil {
+		// After a short segment of the leader, filled or reused blocks would count towards the follower's
+		// limits. They are after the log's end, so a power cut may leave them or not.
+		l.leaderEndsEarly.Store(w.segment.FreeRest(w.end + markerLen))
 		return l.roll(HalfLimit, 0)
 	}
 	end := w.end + int64(len(run.data))
-	w.rawBuf = append(append(w.rawBuf[:0], run.data...), padding[:markerLen+toPageEnd(end+markerLen)]...)
-	if err := l.write(w.rawBuf); err != nil {
+	if err := l.writeRaw(run.data); err != nil {
 		return err
 	}
 	if run.firstTime != 0 {
@@ -191,4 +237,30 @@ func (l *Log) appendRawLocked(run *rawRun) error {
 	}
 	l.setEnd(end)
 	return nil
+}
+
+// maxCopiedRaw is the size of raw data above which a second write is cheaper than a copy.
+const maxCopiedRaw = 32 << 10
+
+// writeRaw is write for records that still need the end marker and the padding of writeRun. It copies only
+// the last page of large data. A power cut leaves any sectors of the two writes, as it does of one.
+func (l *Log) writeRaw(data []byte) error {
+	w := &l.writer
+	end := w.end + int64(len(data))
+	var direct, written int
+	var err error
+	if len(data) > maxCopiedRaw {
+		direct = len(data) - int(end%pageSize)
+		written, err = w.segment.WriteAt(data[:direct], w.end)
+	}
+	if err == nil {
+		w.rawBuf = append(append(w.rawBuf[:0], data[direct:]...), padding[:markerLen+toPageEnd(end+markerLen)]...)
+		written, err = w.segment.WriteAt(w.rawBuf, w.end+int64(direct))
+		written = direct + max(written, 0)
+	}
+	if err == nil {
+		return nil
+	}
+	l.erase(written)
+	return l.WriteError(err)
 }

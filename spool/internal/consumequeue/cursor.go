@@ -87,7 +87,9 @@ type CursorSet struct {
 	dirty    atomic.Bool
 	diskFull atomic.Bool // the last save failed for lack of space
 	moved    wake.Signal
-	lost     atomic.Int64 // messages deleted before a cursor read them
+	hurry    wake.Signal               // ends a pause of RunSave
+	savedAt  atomic.Pointer[time.Time] // when the last attempt to save ended
+	lost     atomic.Int64              // messages deleted before a cursor read them
 
 	saveMu     sync.Mutex // taken before mu
 	file       *positions.File
@@ -213,11 +215,24 @@ func (set *CursorSet) Remove(name string, queues []*Queue) error {
 	return set.Save()
 }
 
-// Rewind moves each cursor back to the given offset, or to its queue's minimum if that is later. The
-// caller must keep segments from being deleted during the call, and should call Save afterwards.
-func (set *CursorSet) Rewind(to map[*Cursor]int64) {
+// Rewind moves each cursor back to the given offset, or to its queue's minimum if that is later.
+// pauseRetention must call its argument while no segment can be deleted. The caller should call Save afterwards.
+func (set *CursorSet) Rewind(to map[*Cursor]int64, pauseRetention func(func())) {
+	// Retention saves cursors under its lock. A leader's does not, and must not wait for a save either.
+	outer, inner := pauseRetention, set.pauseSaves
+	if set.store.replicated() {
+		outer, inner = inner, outer
+	}
+	outer(func() { inner(func() { rewind(to) }) })
+}
+
+func (set *CursorSet) pauseSaves(f func()) {
 	set.saveMu.Lock()
 	defer set.saveMu.Unlock()
+	f()
+}
+
+func rewind(to map[*Cursor]int64) {
 	for c, offset := range to {
 		offset = min(max(offset, c.queue.Min()), c.Offset())
 		c.offset.Store(offset)

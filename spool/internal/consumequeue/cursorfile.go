@@ -64,6 +64,8 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 		set.beforeSave()
 	}
 	err := set.store.dir.WithBallast(func() error { return save(set.file, list) })
+	now := time.Now()
+	set.savedAt.Store(&now)
 	set.diskFull.Store(segment.NoSpace(err))
 	if err != nil {
 		set.markDirty()
@@ -97,31 +99,54 @@ func (set *CursorSet) Unsaved() (n int64) {
 	return n
 }
 
+// JustSaved reports whether a save, successful or not, has ended within the last CursorInterval.
+func (set *CursorSet) JustSaved() bool {
+	at := set.savedAt.Load()
+	return at != nil && time.Since(*at) < set.store.o.CursorInterval
+}
+
+// SaveSoon makes RunSave save moved cursors without waiting for its interval, unless the last save failed.
+func (set *CursorSet) SaveSoon() { set.hurry.Notify() }
+
+// pause waits for d, or until hurry, which may be nil, is notified.
+func pause(ctx context.Context, d time.Duration, hurry wake.Signal) (hurried bool) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-hurry:
+		return true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}
+
 // DiskFull reports whether the last save failed for lack of space.
 func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
 
 // RunSave saves moved cursors until ctx ends, and spends at most a tenth of the time on it. urgent
 // reports that appends are being rejected, in which case small moves do not wait longer.
 func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
-	for failing := false; set.moved.Wait(ctx); {
-		for range SlowSaveFactor {
-			if !wake.Sleep(ctx, set.store.o.CursorInterval) {
+	hurry := set.hurry // nil after a failure
+	for hurried := false; set.moved.Wait(ctx); {
+		for i := 0; i < SlowSaveFactor && !hurried; i++ {
+			hurried = pause(ctx, set.store.o.CursorInterval, hurry) || set.Unsaved() >= fewMoves || urgent()
+			if ctx.Err() != nil {
 				return
-			}
-			if set.Unsaved() >= fewMoves || urgent() {
-				break
 			}
 		}
 		start := time.Now()
 		if set.dirty.Load() {
 			err := set.Save()
-			if err != nil && !failing {
+			if err != nil && hurry != nil {
 				set.store.logger.Error("cannot save cursors; retrying", "err", err)
 			}
-			failing = err != nil
+			if hurry = set.hurry; err != nil {
+				hurry = nil
+			}
 			set.store.dir.SpaceCheck.Notify()
 		}
-		wake.Sleep(ctx, 9*time.Since(start))
+		hurried = pause(ctx, 9*time.Since(start), hurry)
 	}
 }
 

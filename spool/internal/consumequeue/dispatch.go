@@ -215,7 +215,9 @@ func (s *Store) skipTo(q *Queue, at, logOffset int64) bool {
 	case at-next > maxGap:
 		return s.rejectOffset(q, at, logOffset)
 	}
-	if d.rebuilding && s.follower() && s.endsInRetained(q) { // the leader's cursors have passed these messages
+	// Retention has released these messages: a follower does not know the cursors, and a light queue's
+	// records may have been retained for other queues.
+	if d.rebuilding && (s.follower() || message.IsLightQueue(q.Topic())) && s.endsInRetained(q) {
 		s.addGaps(q, at-next, min(logOffset, s.log.CompleteFrom()-1))
 		return true
 	}

@@ -172,13 +172,13 @@ func (f *fileLayout) loadBounds(q *Queue, limit int64) error {
 	if err != nil || len(indexes) == 0 {
 		return err
 	}
-	for i, x := range indexes {
-		if x != indexes[0]+int64(i) {
-			return fmt.Errorf("%w: a file is missing before %d", errIncomplete, x)
-		}
+	for _, x := range indexes {
 		if err := f.fullSize(fileKey{q, x}); err != nil {
 			return err
 		}
+	}
+	if indexes, err = f.consecutive(q, indexes, limit); err != nil {
+		return err
 	}
 	first := indexes[0] * f.perFile
 	last := (indexes[len(indexes)-1] + 1) * f.perFile
@@ -202,6 +202,39 @@ func (f *fileLayout) loadBounds(q *Queue, limit int64) error {
 		return err
 	}
 	return f.removeBelow(q, indexes[0])
+}
+
+// consecutive returns the indexes of a queue's files if none is missing between them. A power cut can
+// bring back some of the files that retention removed, and lose some that no checkpoint covers. If it can
+// tell those from the files that give the queue's next offset, it removes them and returns the rest.
+func (f *fileLayout) consecutive(q *Queue, indexes []int64, limit int64) ([]int64, error) {
+	rebuilding, unneededBefore := f.store.dispatcher.rebuilding, f.store.log.Begin()
+	if rebuilding {
+		unneededBefore = limit
+	}
+	for to := len(indexes); to > 0; {
+		from := to - 1
+		for from > 0 && indexes[from-1] == indexes[from]-1 {
+			from--
+		}
+		if to-from == len(indexes) {
+			return indexes, nil
+		}
+		e, err := f.store.EntryAt(q, indexes[from]*f.perFile)
+		if err != nil {
+			return nil, err
+		}
+		if Written(e) && e.LogOffset < unneededBefore {
+			for _, x := range slices.Concat(indexes[:from], indexes[to:]) {
+				err = errors.Join(err, f.fileCache.remove(fileKey{q, x}))
+			}
+			return indexes[from:to], err
+		}
+		if to = from; !rebuilding {
+			break
+		}
+	}
+	return nil, fmt.Errorf("%w: a file is missing before %d", errIncomplete, indexes[len(indexes)-1])
 }
 
 // fullSize extends a file that a power cut left shorter than the others.

@@ -24,7 +24,7 @@ func Open(dir *storedir.Dir, log *commitlog.Log, st checkpoint.State, last store
 		dispatcher: dispatcher{started: make(map[*Queue]bool)},
 		tombstones: tombstones.New(dir.FS, dir.Root),
 	}
-	s.cursors = CursorSet{store: s, moved: wake.NewSignal()}
+	s.cursors = CursorSet{store: s, moved: wake.NewSignal(), hurry: wake.NewSignal()}
 	recovered, err := s.recover(st, last)
 	if err != nil {
 		return nil, recovered, errors.Join(err, s.Close())
@@ -110,8 +110,8 @@ func (r *replay) Reserve(v *message.View) {
 	r.store.eachPlace(v, func(q *Queue, at int64) {
 		if v.PhysicalOffset() >= q.topic.deletedAt.Load() && at <= checkpoint.MaxQueueOffset {
 			restarts, _ := r.store.restarts(q, at, v.PhysicalOffset()) // the dispatcher reports an error
-			r.restarted = r.restarted || at == 0 && (restarts || r.reserved[q] > 0)
-			r.reserved[q] = at + 1
+			r.restarted = r.restarted || restarts || at == 0 && r.reserved[q] > 0
+			r.reserved[q] = max(r.reserved[q], at+1)
 		}
 	})
 }
@@ -135,16 +135,16 @@ func (r *replay) replayRetained() error {
 	r.oldEnds = make(map[*Queue]int64)
 	floors := s.savedFloors()
 	for _, f := range files {
-		var addErr error
 		err := s.log.ScanRetained(f, f.From, func(v *message.View) bool {
-			q := topicNamed(s, v.Topic()).queue(v.QueueID())
-			if v.PhysicalOffset() < s.log.Base() && v.QueueOffset() >= floors[q] {
-				r.oldEnds[q] = max(r.oldEnds[q], q.Max())
-				addErr = s.addRecord(v)
-			}
-			return addErr == nil
+			s.eachPlace(v, func(q *Queue, at int64) {
+				if v.PhysicalOffset() < s.log.Base() && at >= floors[q] {
+					r.oldEnds[q] = max(r.oldEnds[q], q.Max())
+					s.addEntry(q, at, s.entryOf(v))
+				}
+			})
+			return true
 		}, nil)
-		if err = errors.Join(err, addErr, r.Publish()); err != nil {
+		if err = errors.Join(err, r.Publish()); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // RocketMQ's broker sends its followers no tombstones. A topic that it has deleted and created again
-// shows only in the log, as a queue whose offsets go back. A replicated store derives the tombstone
+// shows only in the log, as a queue whose offsets start again at 0. A replicated store derives the tombstone
 // from that record and saves it like any other.
 
 // isEmpty reports whether q has no entries, stored or pending. The caller holds Store.mu.
@@ -28,8 +28,9 @@ func (s *Store) lastLogOffset(q *Queue) (int64, error) {
 // restarts reports whether the record at a log offset, with queue offset at, belongs to a new topic
 // with the name of q's. A record that is dispatched again does not: its entry exists.
 func (s *Store) restarts(q *Queue, at, logOffset int64) (bool, error) {
-	// A leader may have inherited such a record. Any other offset that goes back in its log is damage.
-	if !s.replicated() || at < 0 || at >= q.next() || at > 0 && !s.follower() || q.isEmpty() {
+	// A new topic always begins at 0. RocketMQ's broker repeats other offsets after its own faults, and
+	// ignores such records. A leader checks too, because it may have been a follower.
+	if at != 0 || !s.replicated() || q.isEmpty() {
 		return false, nil
 	}
 	last, err := s.lastLogOffset(q)

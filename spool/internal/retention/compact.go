@@ -100,8 +100,10 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	oldestRetained := func() bool { return m.retainedBy(m.segments.Segments()[0]) != "" }
 	progress, err := m.compactStep(deficit, urgent)
 	stuck := !progress && shortage > 0 && oldestRetained()
-	if cursors := m.queues.Cursors(); stuck && cursors.Unsaved() > 0 {
-		_ = cursors.Save() // RunSave reports a failure
+	if stuck && m.queues.Cursors().Unsaved() > 0 {
+		if errors.Is(m.saveCursors(), errSavePending) { // the shortage is not known before the save
+			return m.finishStep(false, err, false)
+		}
 		progress, err = m.compactStep(deficit, urgent)
 		stuck = !progress && oldestRetained()
 	}
@@ -110,6 +112,23 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	}
 	m.shortage.Store(shortage)
 	return m.finishStep(progress, err, disk.deficit() > 0 || overUsed)
+}
+
+var errSavePending = errors.New("the cursors are being saved")
+
+// saveCursors makes moved cursors durable, so that they release their messages. The caller holds mu
+// and perhaps the append lock, and a leader's save may wait for replicas. So a leader asks RunSave,
+// which starts a pass when it is done, and returns errSavePending until then.
+func (m *Manager) saveCursors() error {
+	cursors := m.queues.Cursors()
+	if m.log.Role() != commitlog.Leader {
+		return cursors.Save()
+	}
+	if cursors.JustSaved() {
+		return nil
+	}
+	cursors.SaveSoon()
+	return errSavePending
 }
 
 // finishStep records the outcome of a step and returns progress. If the disk is short, it frees the retired file.

@@ -157,6 +157,9 @@ func (m *Manager) NextSegment(r commitlog.Reserve, groupBytes int64) error {
 	}
 	err := m.EnsureNext(m.ordinaryReserve())
 	if !errors.As(err, new(limitError)) {
+		if err != nil {
+			m.dir.SpaceCheck.Notify()
+		}
 		return err
 	}
 	m.full = m.segments.Last()
@@ -190,7 +193,7 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 		return err
 	}
 	if err := m.segments.Reap(); err != nil {
-		return m.log.WriteError(err)
+		return m.log.BackgroundWriteError(err)
 	}
 	for steps := m.compactionSteps(); m.overLimit(1 - m.reserveFiles(r)); steps-- {
 		err := m.retireOldest()
@@ -207,7 +210,7 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 		}
 	}
 	if _, err := m.segments.Prepare(false); err != nil {
-		return m.log.WriteError(err)
+		return m.log.BackgroundWriteError(err)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func (m *Manager) freeAhead(n int64) {
 	for m.deletePrepared(); lacking() && !m.keepsAll(); m.deletePrepared() {
 		err := m.retireOldest()
 		// Only saved cursors count. A save that fails for lack of space asks for the next pass at once.
-		if err != nil && cursors.Unsaved() > 0 && !cursors.DiskFull() && cursors.Save() == nil {
+		if err != nil && cursors.Unsaved() > 0 && !cursors.DiskFull() && m.saveCursors() == nil {
 			err = m.retireOldest()
 		}
 		if err != nil {

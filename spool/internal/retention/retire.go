@@ -2,7 +2,6 @@ package retention
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -60,7 +59,7 @@ func (m *Manager) releaseFromHooks(seg *segment.Segment) error {
 	if err != nil {
 		return m.fullError(err.Error())
 	}
-	if err := m.log.FlushTo(context.Background(), copiesEnd); err != nil {
+	if err := m.log.FlushNow(copiesEnd); err != nil {
 		return m.fullError("the copies of its messages cannot be flushed: " + err.Error())
 	}
 	if m.log.Durable() < copiesEnd {
