@@ -33,7 +33,14 @@ type group struct {
 
 	mu       sync.Mutex
 	isolated map[*host]bool
+	severed  map[route]bool
 	healed   chan struct{}
+}
+
+// A route is the connections that a host makes to an address.
+type route struct {
+	from *host
+	to   string
 }
 
 type logBuffer struct {
@@ -59,7 +66,7 @@ func withGroup(t *testing.T, n, minInSync int, test func(g *group, hosts []*host
 	synctest.Test(t, func(t *testing.T) {
 		g := &group{
 			t: t, network: memnet.New(), rng: rand.New(rand.NewPCG(1, 2)), log: new(logBuffer),
-			isolated: map[*host]bool{}, healed: make(chan struct{}),
+			isolated: map[*host]bool{}, severed: map[route]bool{}, healed: make(chan struct{}),
 		}
 		for id := range n {
 			h := &host{g: g, dir: t.TempDir()}
@@ -98,18 +105,28 @@ func (g *group) isolate(h *host) {
 	g.isolated[h] = true
 }
 
+// sever stalls the traffic between two hosts until heal.
+func (g *group) sever(a, b *host) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.severed[route{a, b.o.Listen}], g.severed[route{b, a.o.Listen}] = true, true
+}
+
 func (g *group) heal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	clear(g.isolated)
+	clear(g.severed)
 	close(g.healed)
 	g.healed = make(chan struct{})
 }
 
-// await waits for a condition, for at most a minute of virtual time.
+// await waits for a condition, for at most a minute of virtual time. It looks only while all hosts are idle,
+// because a step that is half done may satisfy the condition.
 func (g *group) await(what string, holds func() bool) {
 	g.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
+	settled := func() bool { synctest.Wait(); return holds() }
+	for deadline := time.Now().Add(time.Minute); !settled(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			for _, h := range g.hosts {
 				if h.Replica != nil {
@@ -137,6 +154,7 @@ type host struct {
 	g        *group
 	o        Options
 	dir      string
+	atStop   func() // if not nil, the last act of its service
 	fs       *faultfs.FS
 	network  *hostNetwork
 	cancel   context.CancelFunc
@@ -327,6 +345,9 @@ func (s testService) Run(ctx context.Context) error {
 	}
 	set(&s.store)
 	<-ctx.Done()
+	if s.atStop != nil {
+		s.atStop()
+	}
 	set(nil)
 	return nil
 }
@@ -360,7 +381,7 @@ func (n *hostNetwork) Dial(ctx context.Context, address string) (net.Conn, error
 	if err != nil {
 		return nil, err
 	}
-	return n.wrap(conn), nil
+	return n.wrap(conn, address), nil
 }
 
 func (n *hostNetwork) Listen(address string) (net.Listener, error) {
@@ -378,17 +399,17 @@ func (l hostListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.network.wrap(conn), nil
+	return l.network.wrap(conn, ""), nil
 }
 
-// wrap relays a connection, so that both directions, and closing, can be stalled.
-func (n *hostNetwork) wrap(outer net.Conn) net.Conn {
+// wrap relays a connection, so that both directions, and closing, can be stalled. dialed is empty for an accepted one.
+func (n *hostNetwork) wrap(outer net.Conn, dialed string) net.Conn {
 	local, inner := net.Pipe()
 	relay := func(to, from net.Conn) {
 		defer func() { _ = to.Close() }()
 		for buffer := make([]byte, 32<<10); ; {
 			size, err := from.Read(buffer)
-			if !n.awaitLink() || err != nil {
+			if !n.awaitLink(dialed) || err != nil {
 				return
 			}
 			if _, err := to.Write(buffer[:size]); err != nil {
@@ -401,11 +422,11 @@ func (n *hostNetwork) wrap(outer net.Conn) net.Conn {
 	return addressedConn{local, outer.RemoteAddr()}
 }
 
-// awaitLink blocks while the host is isolated, and returns false once it is dead.
-func (n *hostNetwork) awaitLink() bool {
+// awaitLink blocks while the connection is stalled, and returns false once the host is dead.
+func (n *hostNetwork) awaitLink(dialed string) bool {
 	for g := n.host.g; ; {
 		g.mu.Lock()
-		isolated, healed := g.isolated[n.host], g.healed
+		isolated, healed := g.isolated[n.host] || g.severed[route{n.host, dialed}], g.healed
 		g.mu.Unlock()
 		select {
 		case <-n.dead:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/spool"
@@ -38,6 +39,11 @@ func resumeOffset(ours, theirs *wire.Hello, committed int64) (int64, error) {
 // They still describe it, so the next join comes to the same offset. Nothing is appended before the save.
 func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 	r, saved, sp := s.r, s.r.meta.get(), s.r.store.Load().spool
+	// A slave that cannot store the stream, or must not, never gets as far as a heartbeat.
+	if _, related := wire.SharedEnd(ours, theirs); related && !slices.Contains(theirs.InSync, ours.ID) {
+		r.delisted.Store(true)
+		_ = r.meta.update(func(m *meta) { m.Promotable = false }) // the next join or heartbeat tries again
+	}
 	if err := checkSettings(ours, theirs); err != nil {
 		return err
 	}
@@ -117,6 +123,7 @@ func (s *slave) discard(open func(spool.Options) (*spool.Spool, error)) error {
 	if err != nil {
 		return err
 	}
+	s.r.delisted.Store(false)
 	if req := s.resync.Swap(nil); req != nil {
 		req.done <- nil
 	}

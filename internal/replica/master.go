@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	// A stopping master waits this long for its service's last commits, and then for its slaves. Together
-	// they leave time for the store within a process's 10 s.
+	// A stopping master waits for its service's last commits, and then for its slaves: until drainTimeout after
+	// the stop began, but at least minDrainTimeout. That leaves time for the store within a process's 10 s.
 	serviceStopTimeout = 4 * time.Second
-	drainTimeout       = 3 * time.Second
+	drainTimeout       = 4 * time.Second
+	minDrainTimeout    = time.Second
 
 	// probeInterval is the pause between two searches for a newer master, and probeTimeout bounds one
 	// that commits wait for.
@@ -87,8 +88,9 @@ func (r *Replica) lead(ctx context.Context) error {
 	go func() { served <- m.runService() }()
 
 	demotion := m.await()
+	drainEnd := time.Now().Add(drainTimeout)
 	err = m.stopService(served)
-	drained := m.drain()
+	drained := m.drain(max(time.Until(drainEnd), minDrainTimeout))
 	m.set.halt()
 	demotion.finish(r, drained)
 	r.master.Store(nil)
@@ -244,7 +246,7 @@ func (m *master) stopService(served <-chan error) error {
 
 // drain waits until the slaves that are up to date have the whole store. It reports whether those that
 // asked to take over have it.
-func (m *master) drain() bool {
+func (m *master) drain(timeout time.Duration) bool {
 	if m.r.meta.get().Role != Master {
 		return false
 	}
@@ -252,7 +254,7 @@ func (m *master) drain() bool {
 		m.r.log.Warn("cannot save the cursors; forwarding may repeat messages", "err", err)
 	}
 	m.sessions.notify()
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for end := m.end(); ; {
 		all, successor := true, false
@@ -300,10 +302,13 @@ func (m *master) saveSet() {
 	// A slave may have left because it was promoted while this process was paused.
 	findSuccessor := func() { m.r.probe(m.ctx, m.absentPeers(), probeTimeout) }
 	write := func(ids []int64) error { return m.r.meta.update(func(saved *meta) { saved.InSync = ids }) }
-	for m.set.changed.Wait(m.ctx) {
+	for failing := false; m.set.changed.Wait(m.ctx); {
 		m.sessions.notify() // their slaves' flags may have changed
-		if err := m.set.save(findSuccessor, write); err != nil {
-			m.r.log.Error("cannot save the in-sync set", "err", err)
+		err := m.set.save(findSuccessor, write)
+		if err != nil && !failing {
+			m.r.log.Error("cannot save the in-sync set; retrying", "err", err)
+		}
+		if failing = err != nil; failing {
 			wake.Sleep(m.ctx, probeInterval)
 		}
 	}

@@ -20,9 +20,13 @@ func (r *Replica) hello() wire.Hello {
 	match := map[string]string{"store.segment": strconv.FormatInt(sp.SegmentBytes(), 10)}
 	maps.Copy(match, r.o.Match)
 	start, end, _ := sp.Extent()
+	var l link
+	if s := r.slave.Load(); s != nil {
+		_, l, _ = s.view()
+	}
 	return wire.Hello{
 		Group: r.o.Group, Peer: wire.Peer{ID: r.o.ID, Address: r.address}, Store: m.Store, Match: match,
-		Master: m.Role == Master, Term: m.Term, LatestTerm: m.LatestTerm, Epochs: m.Epochs,
+		Master: m.Role == Master, Connected: l.conn != nil, Term: m.Term, LatestTerm: m.LatestTerm, Epochs: m.Epochs,
 		Start: start, End: max(start, end), Incomplete: m.Incomplete, Led: m.Led, InSync: m.InSync,
 	}
 }

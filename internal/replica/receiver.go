@@ -46,6 +46,7 @@ func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) 
 		return err
 	}
 	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
 	var parts sync.WaitGroup
 	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits} {
 		parts.Go(func() { end(run(ctx)) })
@@ -108,13 +109,11 @@ func (c *receiver) heartbeat(f wire.Frame) error {
 	if len(f.Payload) != 1 {
 		return f.Unexpected()
 	}
-	sp, flags, saved := c.store.spool, wire.Flags(f.Payload[0]), c.slave.r.meta
-	err := saved.update(func(m *meta) {
-		// A listed slave that is catching up after a reconnect lacks only uncommitted records.
-		m.Promotable = flags&wire.Listed != 0 && (m.Promotable || flags&wire.InSync != 0)
-		m.Dispensable = flags&wire.Required == 0
-	})
-	if err != nil {
+	r, sp, flags := c.slave.r, c.store.spool, wire.Flags(f.Payload[0])
+	// A listed slave that is catching up after a reconnect lacks only uncommitted records.
+	promotable := flags&wire.Listed != 0 && (r.promotable() || flags&wire.InSync != 0)
+	r.delisted.Store(!promotable)
+	if err := r.meta.update(func(m *meta) { m.Promotable, m.Dispensable = promotable, flags&wire.Required == 0 }); err != nil {
 		return err
 	}
 	state := Following

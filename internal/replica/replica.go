@@ -32,6 +32,8 @@ type Replica struct {
 	store  atomic.Pointer[store]  // the last one opened
 	master atomic.Pointer[master] // set while the replica leads
 	slave  atomic.Pointer[slave]  // set while it follows
+	// delisted overrides meta.Promotable, which a slave whose disk has failed cannot change.
+	delisted atomic.Bool
 
 	// requests are executed by the goroutine of Run, so that role changes never overlap.
 	requests chan request

@@ -25,7 +25,7 @@ func (r *Replica) Status() Status {
 		}
 	} else {
 		ours := r.hello()
-		st.State, st.Promotable = Searching, !saved.Incomplete && promotionRisk(&ours, saved.Promotable, nil) == ""
+		st.State, st.Promotable = Searching, !saved.Incomplete && r.promotionRisk(&ours, nil, nil) == ""
 		if s := r.slave.Load(); s != nil {
 			var l link
 			st.State, l, st.Problem = s.view()

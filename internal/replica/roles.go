@@ -78,7 +78,7 @@ func (r *Replica) Check(ctx context.Context, next Settings) error {
 	if err := r.checkApacheStopped(ctx, false); err != nil {
 		return err
 	}
-	return r.checkPromotion(r.probe(ctx, r.addresses(), r.silenceTimeout()), false)
+	return r.checkPromotion(r.survey(ctx, false), false)
 }
 
 // Configure applies new settings. If the role changes, it returns once the new one is saved. After an
@@ -151,7 +151,7 @@ func (s *slave) requestHandOver(ctx context.Context, ended <-chan struct{}, forc
 
 // promote saves the master's role in a new term. The slave has stopped following.
 func (r *Replica) promote(ctx context.Context, req *request) error {
-	peers := r.probe(ctx, r.addresses(), r.silenceTimeout())
+	peers := r.survey(ctx, req.force)
 	if err := errors.Join(ctx.Err(), r.checkPromotion(peers, req.force)); err != nil {
 		return err
 	}
@@ -171,46 +171,4 @@ func (r *Replica) promote(ctx context.Context, req *request) error {
 		r.log.Warn("promoted to master", "term", r.meta.get().Term, "forced", req.force)
 	}
 	return err
-}
-
-// checkPromotion returns an error if promoting this slave could lose committed messages or leave two
-// masters, given the peers that responded.
-func (r *Replica) checkPromotion(peers []wire.Hello, force bool) error {
-	ours, saved := r.hello(), r.meta.get()
-	switch {
-	case saved.Incomplete:
-		return errors.New("this slave has only a part of its master's store and cannot be promoted")
-	case force:
-		return nil
-	}
-	if risk := promotionRisk(&ours, saved.Promotable, peers); risk != "" {
-		return fmt.Errorf("%s; 'sluice replica promote --force' promotes this replica anyway", risk)
-	}
-	return nil
-}
-
-// promotionRisk says why a slave may lack committed messages, or returns "".
-func promotionRisk(ours *wire.Hello, promotable bool, peers []wire.Hello) string {
-	if i := slices.IndexFunc(peers, func(h wire.Hello) bool { return h.Master }); i >= 0 {
-		return fmt.Sprintf("the master at %s is running and has not handed over", peers[i].Address)
-	}
-	if ours.LatestTerm > ours.Term {
-		return "another replica was promoted later and may have newer messages"
-	}
-	risk := ""
-	if !promotable && !ours.Led {
-		risk = "this slave was not in sync at its last contact with the master, and may lack acknowledged messages"
-	}
-	for _, peer := range peers {
-		shared, related := wire.SharedEnd(ours, &peer)
-		switch {
-		case peer.Term != ours.Term || peer.Incomplete:
-		case !related && ours.End > 0:
-		case related && peer.Led && (shared >= peer.End || (promotable && slices.Contains(peer.InSync, ours.ID))):
-			return "" // the last master knows what it committed
-		case shared < peer.End:
-			risk = fmt.Sprintf("the replica at %s has more of the log, up to offset %d instead of %d; promote that one", peer.Address, peer.End, shared)
-		}
-	}
-	return risk
 }

@@ -78,7 +78,8 @@ type syncSet struct {
 	// saved is the list in replica.json, and saving the one that is being written. Both bind.
 	saved, saving []int64
 	saveErr       error
-	// graceEnd is the time until which a starting master waits for the listed slaves.
+	// A starting master waits until graceEnd for the listed slaves. awaited are those that have not joined yet.
+	awaited  []int64
 	graceEnd time.Time
 	// opened is false until the peers have been asked for a newer master.
 	opened, halted bool
@@ -95,7 +96,7 @@ func newSyncSet(target commitTarget, end func() position, o *Options, minInSync 
 		minInSync: minInSync, saved: saved, inherited: end().log,
 	}
 	if !o.Async {
-		s.graceEnd = time.Now().Add(o.MaxLag)
+		s.awaited, s.graceEnd = slices.Clone(saved), time.Now().Add(o.MaxLag)
 	}
 	s.change(func() {})
 	return s
@@ -272,6 +273,7 @@ func (s *syncSet) review(m *member, now time.Time) bool {
 	}
 	if m.state == joining && m.acked.covers(s.committed) && m.acked.log >= s.inherited {
 		m.state = inSync
+		s.awaited = slices.DeleteFunc(s.awaited, func(id int64) bool { return id == m.id })
 		s.log.Info("slave joined the in-sync set", "slave", m.id)
 	}
 	return m.state != before
@@ -279,9 +281,9 @@ func (s *syncSet) review(m *member, now time.Time) bool {
 
 // wanted returns the list that replica.json should have.
 func (s *syncSet) wanted() (ids []int64) {
-	keepAbsent := s.count() < s.minInSync || time.Now().Before(s.graceEnd)
+	tooFew, starting := s.count() < s.minInSync, time.Now().Before(s.graceEnd)
 	for _, id := range s.saved {
-		if keepAbsent || s.waitsFor(id) {
+		if tooFew || s.waitsFor(id) || starting && slices.Contains(s.awaited, id) {
 			ids = append(ids, id)
 		}
 	}

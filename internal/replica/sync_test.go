@@ -233,3 +233,31 @@ func TestMasterHasTheSlavesCommitsBeforeItServes(t *testing.T) {
 		}
 	})
 }
+
+func TestStartingMasterWaitsOnlyOnceForASlave(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		h[0].o.MaxLag = time.Minute
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		h[0].stop()
+		h[0].start()
+		g.awaitInSync(h[0], h[1])
+		h[1].stop()
+		must(g.t, h[0].send("t", "alone"))
+	})
+}
+
+func TestSilentSlaveDelaysAStopOnlyBriefly(t *testing.T) {
+	withGroup(t, 2, 2, func(g *group, h []*host) {
+		var saveErr error
+		h[0].o.MaxLag, h[0].atStop = time.Minute, func() { saveErr = h[0].saveTable("last") }
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		g.isolate(h[1])
+		began := time.Now()
+		h[0].stop()
+		if took := time.Since(began); took > 6*time.Second || !errors.Is(saveErr, errHalted) {
+			g.t.Errorf("the stop took %s, and the last save returned %v", took, saveErr)
+		}
+	})
+}

@@ -42,6 +42,8 @@ type Hello struct {
 	// Master is true if the sender is a master, and Follow if it asks for the stream.
 	Master bool `json:"master,omitempty"`
 	Follow bool `json:"follow,omitempty"`
+	// Connected is true while the sender is a slave that gets a master's stream.
+	Connected bool `json:"connected,omitempty"`
 
 	// Term is that of the sender's log, and LatestTerm the highest that it has heard of.
 	Term       int64   `json:"term"`
