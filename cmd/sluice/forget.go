@@ -19,6 +19,9 @@ begins with the oldest message that is still there.`,
 		Example: "  sluice spool forget sluice-data/sidecar old-core",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := detachReplica(args[0], cmd.ErrOrStderr()); err != nil {
+				return err
+			}
 			store, err := spool.Open(spool.Options{Dir: args[0], KeepUnread: true})
 			if err != nil {
 				return err

@@ -42,6 +42,9 @@ when it is started again, and stores no message twice: how far it is, is noted i
 		if err != nil {
 			return err
 		}
+		if err := detachReplica(args[1], cmd.ErrOrStderr()); err != nil {
+			return err
+		}
 		if store.SegmentBytes == 0 {
 			store.SegmentBytes = int64(size)
 		}

@@ -138,6 +138,9 @@ func change(c overlay.Change) string {
 
 // repair recovers the store and stops it properly.
 func repair(cmd *cobra.Command, dir string) error {
+	if err := detachReplica(dir, cmd.OutOrStdout()); err != nil {
+		return err
+	}
 	o, err := keepAll(dir, cmd.OutOrStdout())
 	if err != nil {
 		return err
