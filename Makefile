@@ -24,7 +24,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-wan bench-sdk fuzz crash scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-replication bench-wan bench-sdk fuzz crash scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -97,6 +97,15 @@ bench:
 # Needs an idle machine and 15 GB for temporary files. For a quick look: SPEED='-apache=false -loads 64x1,pull -messages 100000'.
 bench-speed:
 	$(GO) test -tags interop -run '^$$' -bench Speed -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+
+# A synchronous pair beside a single broker, replicated JetStream and, with a JDK and Maven, Apache's pair; then the catch-up of a
+# slave beside a file copy; $(ROUNDS) rounds. Needs an idle machine. Apache's HA port listens on every interface, so the servers run in a
+# network namespace, after the downloads. SPEED='-previous FILE' adds another sluice binary without replication.
+bench-replication:
+	$(GO) build -o /dev/null github.com/nats-io/nats-server/v2
+	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
+	$(GO) test -tags interop -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh" \
+		-run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
 bench-wan:

@@ -30,10 +30,10 @@ func buildPrograms(b *testing.B) programs {
 }
 
 // start runs a program with a configuration file until the benchmark ends, and waits until it listens.
-func (p programs) start(b *testing.B, address, config, name string, args ...string) {
+func (p programs) start(b *testing.B, address, config, name string, args ...string) process {
 	dir := b.TempDir()
 	must(b, os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600))
-	startServer(b, dir, address, slices.Concat([]string{filepath.Join(string(p), name)}, args, []string{"-c", "config"})...)
+	return startServer(b, dir, address, slices.Concat([]string{filepath.Join(string(p), name)}, args, []string{"-c", "config"})...)
 }
 
 // A process is the id of a running process.

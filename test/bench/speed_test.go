@@ -16,9 +16,9 @@ import (
 )
 
 var (
-	speedLoads    = flag.String("loads", "", "loads of BenchmarkSpeed, separated by commas; empty: all")
-	speedApache   = flag.Bool("apache", true, "measure Apache's broker in BenchmarkSpeed, if Java and Maven are installed")
-	speedPrevious = flag.String("previous", "", "path of another sluice binary that BenchmarkSpeed measures too")
+	speedLoads    = flag.String("loads", "", "loads of BenchmarkSpeed and BenchmarkReplication, separated by commas; empty: all")
+	speedApache   = flag.Bool("apache", true, "measure Apache's broker too, if Java and Maven are installed")
+	speedPrevious = flag.String("previous", "", "path of another sluice binary to measure too")
 )
 
 // Units of a result of BenchmarkSpeed.
@@ -34,8 +34,9 @@ type series struct{ load, server string }
 
 // A speedRun collects the results of BenchmarkSpeed.
 type speedRun struct {
-	loads   []load
-	results map[series][]result
+	loads     []load
+	results   map[series][]result
+	baselines func(server string) []string // names the servers whose rates a server's is divided by
 }
 
 // BenchmarkSpeed measures sends, pulls and MQTT on loopback beside their baselines, and prints a table.
@@ -44,7 +45,7 @@ func BenchmarkSpeed(b *testing.B) {
 	if *rounds < 1 || *runMessages < 10_000 {
 		b.Fatal("-rounds must be at least 1, and -messages at least 10000")
 	}
-	s := speedRun{loads: selectLoads(b, *speedLoads), results: make(map[series][]result)}
+	s := speedRun{loads: selectLoads(b, *speedLoads), results: make(map[series][]result), baselines: speedBaselines}
 	servers := speedServers(b)
 	for round := range *rounds {
 		for _, server := range servers {
@@ -53,6 +54,14 @@ func BenchmarkSpeed(b *testing.B) {
 		slices.Reverse(servers)
 	}
 	s.print(b)
+}
+
+func speedBaselines(server string) []string {
+	name, flush, _ := strings.Cut(server, "-")
+	if name == "disk" {
+		return nil
+	}
+	return []string{"null", "mochi", "apache-" + flush, "disk-" + flush}
 }
 
 // measure runs each load that the server supports: a warm-up, then the measured run.
@@ -98,11 +107,7 @@ func (s *speedRun) row(key series) string {
 	rates := valuesOf(results, rate)
 	row := fmt.Sprintf("%s\t%s\t%.1f\t%.0f-%.0f\t%.2f\t%.0f\t%.0f\t", key.load, key.server, median(rates)/1e3,
 		slices.Min(rates)/1e3, slices.Max(rates)/1e3, median(valuesOf(results, cpuCost)), median(valuesOf(results, p50)), median(valuesOf(results, p99)))
-	name, flush, _ := strings.Cut(key.server, "-")
-	if name == "disk" {
-		return row
-	}
-	for _, baseline := range []string{"null", "mochi", "apache-" + flush, "disk-" + flush} {
+	for _, baseline := range s.baselines(key.server) {
 		ratios := valuesOf(s.results[series{key.load, baseline}], rate)
 		if len(ratios) != len(rates) || baseline == key.server {
 			continue

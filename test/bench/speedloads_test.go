@@ -71,6 +71,8 @@ func (l load) run(server serverKind) func(b *testing.B, s runningServer, message
 	switch {
 	case l.kind == sends && (server == nullServer || server == asyncBroker || server == syncBroker):
 		return l.send
+	case l.kind == sends && server == jetStream:
+		return l.publishToStream
 	case l.kind == pulls && server == asyncBroker:
 		return l.pull
 	case l.kind == publishes && server == mqttServer:

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // serverKind selects the loads that a server is measured under.
@@ -20,6 +21,7 @@ const (
 	asyncBroker
 	syncBroker
 	mqttServer
+	jetStream
 	asyncDisk // no server: bare writes
 	syncDisk  // no server: bare writes, each with an fdatasync
 )
@@ -35,8 +37,18 @@ type speedServer struct {
 // A runningServer serves until the benchmark that started it ends.
 type runningServer struct {
 	process
-	address string
-	round   int // earlier rounds that this process has served
+	replicas []process // the other nodes of its group
+	address  string
+	round    int // earlier rounds that this process has served
+}
+
+// cpuTime returns the CPU time of all nodes.
+func (s runningServer) cpuTime(b *testing.B) time.Duration {
+	total := s.process.cpuTime(b)
+	for _, p := range s.replicas {
+		total += p.cpuTime(b)
+	}
+	return total
 }
 
 func speedServers(b *testing.B) []speedServer {
@@ -67,16 +79,23 @@ func listenerStarter(argv ...string) func(*testing.B) runningServer {
 	}
 }
 
-// sluiceServers returns two brokers and a sidecar. Each round starts them on an empty directory.
-func sluiceServers(name, binary string) []speedServer {
-	starter := func(config string) func(*testing.B) runningServer {
-		return func(b *testing.B) runningServer {
-			dir, address := b.TempDir(), freeAddress(b)
-			must(b, os.WriteFile(filepath.Join(dir, "config"), fmt.Appendf(nil, "data: data\n"+config, address), 0o600))
-			return runningServer{process: startServer(b, dir, address, binary, "run", "-c", "config"), address: address}
-		}
+// sluiceStarter returns a function that runs a binary on an empty directory. config is a format with the address
+// to listen on as its argument.
+func sluiceStarter(binary, config string) func(*testing.B) runningServer {
+	return func(b *testing.B) runningServer {
+		dir, address := b.TempDir(), freeAddress(b)
+		must(b, os.WriteFile(filepath.Join(dir, "config"), fmt.Appendf(nil, "data: data\n"+config, address), 0o600))
+		return runningServer{process: startServer(b, dir, address, binary, "run", "-c", "config"), address: address}
 	}
-	const broker = "roles: [broker]\nbroker: {listen: %q, namesrv: [], vip_channel: false, flush: "
+}
+
+func singleBroker(name, binary, flush string, kind serverKind) speedServer {
+	const config = "roles: [broker]\nbroker: {listen: %q, namesrv: [], vip_channel: false, flush: "
+	return speedServer{name + "-" + flush, kind, 1, sluiceStarter(binary, config+flush+"}")}
+}
+
+// sluiceServers returns two brokers and a sidecar.
+func sluiceServers(name, binary string) []speedServer {
 	// No lane forwards the topic, so the upstream is never dialed.
 	const sidecar = `roles: [sidecar]
 sidecar:
@@ -86,32 +105,43 @@ sidecar:
   lanes: [{topics: [other], upstream: core}]
 `
 	return []speedServer{
-		{name + "-async", asyncBroker, 1, starter(broker + "async}")},
-		{name + "-sync", syncBroker, 1, starter(broker + "sync}")},
-		{name + ".mqtt-sync", mqttServer, 1, starter(sidecar)},
+		singleBroker(name, binary, "async", asyncBroker),
+		singleBroker(name, binary, "sync", syncBroker),
+		{name + ".mqtt-sync", mqttServer, 1, sluiceStarter(binary, sidecar)},
 	}
 }
 
-// apacheServers returns Apache's 5.4.0 broker in both flush modes, or nothing without Java and Maven.
-func apacheServers(b *testing.B) []speedServer {
+// apacheScript builds Apache's 5.4.0 servers and returns the script that runs them, or "" without Java and Maven.
+func apacheScript(b *testing.B) string {
 	for _, tool := range []string{"java", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			b.Logf("not measuring Apache's broker: %v", err)
-			return nil
+			return ""
 		}
 	}
 	script, err := filepath.Abs("../interop/java/run")
 	must(b, err)
 	run(b, script, "build")
-	return []speedServer{
-		{"apache-async", asyncBroker, 0.5, apacheStarter(b, script, "ASYNC_FLUSH", asyncBroker)},
-		{"apache-sync", syncBroker, 0.5, apacheStarter(b, script, "SYNC_FLUSH", syncBroker)},
-	}
+	return script
 }
 
-// apacheStarter starts and warms up a broker. The process lives through all rounds, to keep its compiled
-// code, and is suspended while other servers are measured. The returned function resumes it.
-func apacheStarter(b *testing.B, script, flush string, kind serverKind) func(*testing.B) runningServer {
+// apacheServers returns Apache's broker in both flush modes, or nothing without Java and Maven.
+func apacheServers(b *testing.B) (servers []speedServer) {
+	script := apacheScript(b)
+	if script == "" {
+		return nil
+	}
+	add := func(name, flush string, kind serverKind) {
+		s := startApache(b, script, "", "flushDiskType="+flush)
+		servers = append(servers, speedServer{name, kind, 0.5, keepWarm(b, s, kind, selectLoads(b, *speedLoads), 0.5)})
+	}
+	add("apache-async", "ASYNC_FLUSH", asyncBroker)
+	add("apache-sync", "SYNC_FLUSH", syncBroker)
+	return servers
+}
+
+// startApache starts a broker with further properties. namesrv may be empty.
+func startApache(b *testing.B, script, namesrv string, properties ...string) runningServer {
 	dir, address := b.TempDir(), freeAddress(b)
 	portOf := func(address string) string {
 		_, port, err := net.SplitHostPort(address)
@@ -119,11 +149,17 @@ func apacheStarter(b *testing.B, script, flush string, kind serverKind) func(*te
 		return port
 	}
 	// By default the broker rejects a send that has waited for 200 ms, which a full window can cause.
-	s := runningServer{address: address, process: startServer(b, dir, address, "env", "HEAP=2g", "PATH="+os.Getenv("PATH"),
-		script, "broker", dir, portOf(address), "", "flushDiskType="+flush, "haListenPort="+portOf(freeAddress(b)),
-		"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=60000", "syncFlushTimeout=60000", "diskMaxUsedSpaceRatio=95")}
-	for _, l := range selectLoads(b, *speedLoads) {
-		if run, messages := l.run(kind), int(l.share*float64(*runMessages)/2); run != nil {
+	argv := append([]string{"env", "HEAP=2g", "PATH=" + os.Getenv("PATH"), script, "broker", dir, portOf(address), namesrv,
+		"haListenPort=" + portOf(freeAddress(b)), "brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=60000",
+		"syncFlushTimeout=60000", "diskMaxUsedSpaceRatio=95"}, properties...)
+	return runningServer{address: address, process: startServer(b, dir, address, argv...)}
+}
+
+// keepWarm warms up a Java server with a share of each load. The server lives through all rounds, to keep its
+// compiled code, and is suspended while other servers are measured. The returned function resumes it.
+func keepWarm(b *testing.B, s runningServer, kind serverKind, loads []load, share float64) func(*testing.B) runningServer {
+	for _, l := range loads {
+		if run, messages := l.run(kind), int(l.share*share*float64(*runMessages)); run != nil {
 			l.warmUp(b, s, kind, messages)
 			run(b, s, messages)
 		}
@@ -137,4 +173,9 @@ func apacheStarter(b *testing.B, script, flush string, kind serverKind) func(*te
 	}
 }
 
-func (p process) signal(b *testing.B, signal syscall.Signal) { must(b, syscall.Kill(int(p), signal)) }
+// signal signals all nodes.
+func (s runningServer) signal(b *testing.B, signal syscall.Signal) {
+	for _, p := range append([]process{s.process}, s.replicas...) {
+		must(b, syscall.Kill(int(p), signal))
+	}
+}

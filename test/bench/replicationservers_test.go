@@ -1,0 +1,122 @@
+//go:build interop
+
+package bench
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/node"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// replicationServers returns the contenders of BenchmarkReplication. The slower ones get a smaller share of each load.
+func replicationServers(b *testing.B, p programs, loads []load) []speedServer {
+	secret := filepath.Join(b.TempDir(), "peer.key")
+	must(b, os.WriteFile(secret, []byte(rand.Text()+rand.Text()+"\n"), 0o600))
+	servers := []speedServer{singleBroker("sluice", filepath.Join(string(p), "sluice"), "sync", syncBroker)}
+	if *speedPrevious != "" {
+		previous, err := filepath.Abs(*speedPrevious)
+		must(b, err)
+		servers = append(servers, singleBroker("previous", previous, "sync", syncBroker))
+	}
+	servers = append(servers,
+		speedServer{"sluice-pair", syncBroker, 1, pairStarter(p, "")},
+		speedServer{"sluice-pair-tls", syncBroker, 1, pairStarter(p, secret)},
+		speedServer{jetStreamName(), jetStream, 0.25, p.startJetStream})
+	if !*speedApache {
+		return servers
+	}
+	if script := apacheScript(b); script != "" {
+		servers = append(servers, speedServer{"apache-pair", syncBroker, 0.15, keepWarm(b, startApachePair(b, p, script), syncBroker, loads, 0.4)})
+	}
+	return servers
+}
+
+// A runningReplica is one node of a group of Sluice brokers.
+type runningReplica struct {
+	runningServer
+	data, peerAddress string
+}
+
+// startReplica starts a broker with flush: sync and the given replication keys. secret is the path of a file, or empty.
+func startReplica(b *testing.B, p programs, secret, keys string) runningReplica {
+	r := runningReplica{runningServer: runningServer{address: freeAddress(b)}, data: b.TempDir(), peerAddress: freeAddress(b)}
+	r.process = p.start(b, r.address, fmt.Sprintf(`
+roles: [broker]
+data: %q
+access: {peer_secret_file: %q}
+broker: {listen: %q, namesrv: [], vip_channel: false, flush: sync, replication: {listen: %q, max_lag: 1m, %s}}
+`, r.data, secret, r.address, r.peerAddress, keys), "sluice", "run")
+	return r
+}
+
+// status returns the zero Status until the control socket is open.
+func (r runningReplica) status(b *testing.B) (s replica.Status) {
+	_ = control.Client{Sockets: node.ControlSockets(r.data)}.Call(b.Context(), http.MethodGet, replica.StatusRoute, nil, &s)
+	return s
+}
+
+func (r runningReplica) awaitServing(b *testing.B, inSync int) {
+	await(b, fmt.Sprintf("the master to serve with %d replicas in sync", inSync), func() bool {
+		s := r.status(b)
+		return s.Ready() && s.InSyncReplicas == inSync && s.LagBytes == 0
+	})
+}
+
+// awaitIdle returns once the master has stopped using the CPU, so that its queues and index are complete.
+func (r runningReplica) awaitIdle(b *testing.B) {
+	await(b, "the master to become idle", func() bool {
+		before := r.cpuTime(b)
+		time.Sleep(200 * time.Millisecond)
+		return r.cpuTime(b)-before <= 10*time.Millisecond
+	})
+}
+
+// pairStarter returns a function that starts a master and a slave on empty directories. With min_in_sync: 2,
+// the run fails if the master would acknowledge a message alone.
+func pairStarter(p programs, secret string) func(*testing.B) runningServer {
+	return func(b *testing.B) runningServer {
+		master := startReplica(b, p, secret, "role: master, id: 1, min_in_sync: 2")
+		slave := startReplica(b, p, secret, fmt.Sprintf("role: slave, id: 2, master: %q", master.peerAddress))
+		master.awaitServing(b, 2)
+		master.replicas = []process{slave.process}
+		return master.runningServer
+	}
+}
+
+// startApachePair starts a SYNC_MASTER and its slave, which finds the master through a Sluice name server.
+func startApachePair(b *testing.B, p programs, script string) runningServer {
+	interfaces, err := net.Interfaces()
+	must(b, err)
+	for _, i := range interfaces {
+		if i.Flags&net.FlagUp != 0 && i.Flags&net.FlagLoopback == 0 {
+			b.Fatalf("Apache's HA port would listen on %s; use make bench-replication, or -apache=false", i.Name)
+		}
+	}
+	namesrv := freeAddress(b)
+	p.startSluice(b, namesrv, fmt.Sprintf("roles: [namesrv]\nnamesrv: {listen: %q, broker_timeout: 1h}", namesrv))
+	// The default inSyncReplicas of 1 waits for no slave. The long housekeeping interval keeps the
+	// connection while the pair is suspended.
+	start := func(role ...string) runningServer {
+		return startApache(b, script, namesrv, append(role, "flushDiskType="+*apacheFlush, "totalReplicas=2", "inSyncReplicas=2",
+			"slaveTimeout=60000", "haHousekeepingInterval=3600000")...)
+	}
+	master := start("brokerRole=SYNC_MASTER")
+	await(b, "Apache's master to register", func() bool {
+		resp, err := harness.Ask(b.Context(), namesrv, protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: message.TopicAutoCreate})
+		return err == nil && resp.Err() == nil
+	})
+	master.replicas = []process{start("brokerRole=SLAVE", "brokerId=1").process}
+	return master
+}
