@@ -20,11 +20,11 @@ func detachReplica(dir string, log io.Writer) error {
 	if !wasReplicated(dir) {
 		return nil
 	}
-	if err := replica.Recover(segment.OS(), dir); err != nil {
-		return err
-	}
 	o, err := keepAll(dir, log)
 	if err != nil {
+		return err
+	}
+	if err := replica.Recover(segment.OS(), dir); err != nil {
 		return err
 	}
 	store, err := spool.Open(o)
