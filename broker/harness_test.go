@@ -28,7 +28,10 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait of a test for something that must happen.
-const patience = time.Minute
+const patience = 20 * time.Second
+
+// waitLimit bounds the waits of the harness. It is patience during simulate, and longer in real time.
+var waitLimit = 90 * time.Second
 
 // ample is a time that a test waits out, and that must not be over during its next few requests.
 const ample = 2 * time.Second
@@ -42,8 +45,9 @@ var network = sockets.OrSystem(nil)
 func simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	defer func(system sockets.Network) { network = system }(network)
+	defer func(limit time.Duration) { waitLimit = limit }(waitLimit)
 	synctest.Test(t, func(t *testing.T) {
-		network = memnet.New()
+		network, waitLimit = memnet.New(), patience
 		test(t)
 	})
 }
@@ -196,7 +200,7 @@ func (p *peer) call(code protocol.RequestCode, h protocol.Header, body []byte) *
 
 func (p *peer) ask(req *protocol.Command) *protocol.Command {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	answer, err := p.client.Call(ctx, p.addr, req)
 	if err != nil {
@@ -210,7 +214,7 @@ func (p *peer) ask(req *protocol.Command) *protocol.Command {
 func (p *peer) later(code protocol.RequestCode, h protocol.Header, body []byte) <-chan *protocol.Command {
 	p.t.Helper()
 	answers := make(chan *protocol.Command, 1)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	p.t.Cleanup(cancel)
 	p.client.CallAsync(ctx, p.addr, protocol.NewRequest(code, h, body), func(answer *protocol.Command, err error) {
 		if err == nil {
@@ -236,8 +240,8 @@ func receive[T any](t testing.TB, from <-chan T, what string) (got T) {
 	t.Helper()
 	select {
 	case got = <-from:
-	case <-time.After(patience):
-		t.Fatalf("no %s within %v", what, patience)
+	case <-time.After(waitLimit):
+		t.Fatalf("no %s within %v", what, waitLimit)
 	}
 	return got
 }
@@ -245,9 +249,9 @@ func receive[T any](t testing.TB, from <-chan T, what string) (got T) {
 // eventually asks until it is so.
 func eventually(t testing.TB, what string, so func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !so(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(waitLimit); !so(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", patience, what)
+			t.Fatalf("not within %v: %s", waitLimit, what)
 		}
 	}
 }
@@ -390,7 +394,7 @@ func (p *peer) offset(code protocol.RequestCode, topic string, queue int32) int6
 // awaitMax waits until a queue has that many messages to read.
 func (e *engine) awaitMax(topic string, queue int32, offset int64) {
 	e.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	if err := e.spool.Queue(topic, queue).Wait(ctx, offset-1); err != nil {
 		e.t.Fatalf("queue %s/%d does not reach %d: %v", topic, queue, offset, err)
