@@ -33,7 +33,7 @@ type group struct {
 
 	mu       sync.Mutex
 	isolated map[*host]bool
-	severed  map[route]bool
+	blocked  map[route]bool
 	healed   chan struct{}
 }
 
@@ -66,7 +66,7 @@ func withGroup(t *testing.T, n, minInSync int, test func(g *group, hosts []*host
 	synctest.Test(t, func(t *testing.T) {
 		g := &group{
 			t: t, network: memnet.New(), rng: rand.New(rand.NewPCG(1, 2)), log: new(logBuffer),
-			isolated: map[*host]bool{}, severed: map[route]bool{}, healed: make(chan struct{}),
+			isolated: map[*host]bool{}, blocked: map[route]bool{}, healed: make(chan struct{}),
 		}
 		for id := range n {
 			h := &host{g: g, dir: t.TempDir()}
@@ -105,18 +105,18 @@ func (g *group) isolate(h *host) {
 	g.isolated[h] = true
 }
 
-// sever stalls the traffic between two hosts until heal.
-func (g *group) sever(a, b *host) {
+// block stalls the connections that one host makes to another until heal.
+func (g *group) block(from, to *host) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.severed[route{a, b.o.Listen}], g.severed[route{b, a.o.Listen}] = true, true
+	g.blocked[route{from, to.o.Listen}] = true
 }
 
 func (g *group) heal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	clear(g.isolated)
-	clear(g.severed)
+	clear(g.blocked)
 	close(g.healed)
 	g.healed = make(chan struct{})
 }
@@ -426,7 +426,7 @@ func (n *hostNetwork) wrap(outer net.Conn, dialed string) net.Conn {
 func (n *hostNetwork) awaitLink(dialed string) bool {
 	for g := n.host.g; ; {
 		g.mu.Lock()
-		isolated, healed := g.isolated[n.host] || g.severed[route{n.host, dialed}], g.healed
+		isolated, healed := g.isolated[n.host] || g.blocked[route{n.host, dialed}], g.healed
 		g.mu.Unlock()
 		select {
 		case <-n.dead:

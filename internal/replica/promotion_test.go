@@ -67,7 +67,7 @@ func TestSlaveIsNotPromotedWhileAnotherFollowsTheMaster(t *testing.T) {
 	withGroup(t, 3, 2, func(g *group, h []*host) {
 		g.startAll()
 		g.awaitInSync(h[0], h[1], h[2])
-		g.sever(h[0], h[1])
+		g.block(h[1], h[0])
 		wantError(g.t, h[1].Promote(g.t.Context(), false), h[2].o.Listen, "still follows")
 		must(g.t, h[0].send("t", "x"))
 	})

@@ -75,11 +75,13 @@ func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
 	sp := c.store.spool
 	switch f.Type {
 	case wire.Log:
-		if _, err := sp.AppendRaw(f.A, f.Payload); err != nil {
+		_, err := sp.AppendRaw(f.A, f.Payload)
+		c.ackDue.Notify()
+		commitErr := sp.Commit(min(f.B, sp.End())) // a full store can delete only what is committed
+		if err != nil {
 			return fmt.Errorf("cannot store its records: %w", err)
 		}
-		c.ackDue.Notify()
-		return sp.Commit(min(f.B, sp.End()))
+		return commitErr
 	case wire.State, wire.Retained:
 		if f.A > sp.End() {
 			return fmt.Errorf("%w: state for offset %d, but the log ends at %d", wire.ErrBadFrame, f.A, sp.End())

@@ -33,6 +33,7 @@ func TestPlannedSwitchLosesNothing(t *testing.T) {
 				withGroup(t, 2, 1, func(g *group, h []*host) {
 					h[0].o.Async, h[1].o.Async = async, async
 					g.startAll()
+					h[0].awaitState(Serving)
 					h[1].awaitState(Following)
 					sent := h[0].sendMany("a", 80)
 					must(g.t, h[0].saveTable("last"))

@@ -127,6 +127,7 @@ func TestAsyncMasterWaitsForNobody(t *testing.T) {
 	withGroup(t, 2, 1, func(g *group, h []*host) {
 		h[0].o.Async, h[1].o.Async = true, true
 		g.startAll()
+		h[0].awaitState(Serving)
 		h[1].awaitState(Following)
 		g.isolate(h[1])
 		began := time.Now()
@@ -259,5 +260,25 @@ func TestSilentSlaveDelaysAStopOnlyBriefly(t *testing.T) {
 		if took := time.Since(began); took > 6*time.Second || !errors.Is(saveErr, errHalted) {
 			g.t.Errorf("the stop took %s, and the last save returned %v", took, saveErr)
 		}
+	})
+}
+
+func TestFullSlaveLearnsWhatIsCommitted(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		h[0].sendMany("a", 5)
+		stored := h[1].Status().End
+		h[1].cutPower()
+		h[0].sendMany("b", 5)
+		g.isolate(h[1])
+		h[1].start()
+		h[1].fs.SetFree(0)
+		time.Sleep(10 * time.Second)
+		g.heal()
+		g.await("the full slave has committed what it has", func() bool {
+			st := h[1].Status()
+			return st.Committed == stored && strings.Contains(st.Problem, "full")
+		})
 	})
 }
