@@ -114,6 +114,9 @@ func newRegistrar(o *Options) *registrar {
 // they know no master, but only if its registration has the field enableActingMaster.
 func (r *registrar) asSlave(replication *Replication) {
 	r.slave, r.header.EnableActingMaster = replication, protocol.Some(false)
+	if replication.RegisterAsMaster {
+		r.header.BrokerID = 0
+	}
 }
 
 // seeksMaster reports whether this is a slave that is not connected to a master.

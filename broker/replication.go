@@ -26,6 +26,9 @@ type Replication struct {
 	// OnMaster receives the master's addresses whenever a Standby learns them from a name server or from
 	// request 906. It must not block.
 	OnMaster func(brokerAddr, haAddr string)
+	// RegisterAsMaster makes a Standby register as broker 0, the only one whose Address name servers pass
+	// on. It is for a master that waits for slaves that do not know it yet.
+	RegisterAsMaster bool
 }
 
 // ReplicaStatus is what a broker reports about replication to RocketMQ's tools.

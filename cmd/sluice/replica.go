@@ -4,11 +4,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 func newReplica() *cobra.Command {
@@ -46,7 +48,8 @@ func newReplicaPromote() *cobra.Command {
 		Short: "Make this slave the master of its group",
 		Long: `Make this slave the master of its group. A master that is reachable hands over and becomes a slave, and no
 message is lost. Otherwise the slave must have been in sync at its last contact with the master; make sure
-that the old master is stopped. The new role survives restarts, until the configured role changes.`,
+that the old master is stopped. The new role survives restarts, until the configured role changes.
+The command waits up to 5 s for the new master to accept messages, and prints its status.`,
 		Example: "  sluice replica promote\n  sluice replica promote --force   # accept the loss of what only the old master has",
 		Args:    cobra.NoArgs,
 	}
@@ -58,6 +61,9 @@ that the old master is stopped. The new role survives restarts, until the config
 			route += "?force=true"
 		}
 		s, err := callReplica(cmd, ctl, http.MethodPost, route)
+		if err == nil {
+			s = awaitService(cmd, ctl, s)
+		}
 		if err != nil {
 			return err
 		}
@@ -65,6 +71,21 @@ that the old master is stopped. The new role survives restarts, until the config
 		return err
 	}
 	return cmd
+}
+
+// awaitService gives a new master a few seconds to begin serving, and returns its latest status. A master
+// that needs more slaves keeps waiting, and its status then says so.
+func awaitService(cmd *cobra.Command, ctl *controlFlags, s *replica.Status) *replica.Status {
+	const polls, pause = 50, 100 * time.Millisecond
+	for i := 0; i < polls && s.State == replica.Waiting; i++ {
+		wake.Sleep(cmd.Context(), pause)
+		next, err := callReplica(cmd, ctl, http.MethodGet, replica.StatusRoute)
+		if err != nil {
+			break // the promotion itself has succeeded
+		}
+		s = next
+	}
+	return s
 }
 
 func newReplicaResync() *cobra.Command {

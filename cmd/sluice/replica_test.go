@@ -66,7 +66,7 @@ func TestReplicaCommands(t *testing.T) {
 			if r.URL.Query().Get("force") != "true" {
 				return nil, control.Errorf(http.StatusConflict, "the master says: %s", fromPeer)
 			}
-			return degradedMaster, nil
+			return replica.Status{Role: replica.Master, State: replica.Waiting}, nil // the command waits for the service
 		},
 		"POST " + replica.ResyncRoute: func(*http.Request) (any, error) {
 			resyncs <- struct{}{}

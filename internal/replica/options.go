@@ -79,6 +79,9 @@ type Store struct {
 	Term int64
 	// Address is the advertised address of the replication port.
 	Address string
+	// SeeksSlaves is true for the standby of a master that needs slaves and knows none. They cannot connect
+	// unless they are told its address.
+	SeeksSlaves bool
 	// Barrier returns nil once the in-sync slaves have confirmed that this replica was their master
 	// after the call began. It is nil for a standby.
 	Barrier func() error

@@ -45,6 +45,7 @@ func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) 
 	if err := c.sendCommits(); err != nil {
 		return err
 	}
+	attempt := ctx
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var parts sync.WaitGroup
@@ -52,7 +53,11 @@ func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) 
 		parts.Go(func() { end(run(ctx)) })
 	}
 	<-ctx.Done()
-	conn.Reject(context.Cause(ctx))
+	if attempt.Err() != nil {
+		conn.Reject(errors.New("it is stopping, or executing a promote or resync command"))
+	} else {
+		conn.Reject(context.Cause(ctx))
+	}
 	conn.Close()
 	parts.Wait()
 	return context.Cause(ctx)

@@ -55,7 +55,7 @@ type commitTarget interface {
 }
 
 // errHalted fails the waits of a replica that has stopped being the master.
-var errHalted = errors.New("this replica is no longer the master")
+var errHalted = errors.New("this master has stopped or stepped down")
 
 // A syncSet decides what is committed: everything that all of its members have acknowledged, provided
 // that there are enough of them.

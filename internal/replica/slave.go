@@ -27,6 +27,9 @@ type slave struct {
 	state   State
 	problem string
 	link    link
+	// joinedLast is true if the last attempt failed after it had joined a master. Its problem may recur, and
+	// is reported until the slave follows again. Any other problem is solved once the slave joins.
+	joinedLast bool
 }
 
 // A link is a slave's view of its current master.
@@ -165,6 +168,7 @@ func (s *slave) disconnected(ctx context.Context, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.joinedLast = s.link.address != ""
 	s.link, s.state = link{end: s.link.end}, Searching
 	if ctx.Err() != nil {
 		return
@@ -187,6 +191,9 @@ func (s *slave) update(state State, change func(*link)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.link)
+	if !s.joinedLast {
+		s.problem = ""
+	}
 	if state == Following && s.state != Following {
 		s.r.log.Info("following the master", "master", s.link.address)
 		s.problem = ""

@@ -68,7 +68,12 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 	if s.spool, err = open(o); err != nil {
 		return nil, err
 	}
-	if s.standby, err = r.o.NewStandby(Store{Spool: s.spool, FS: r.o.Store.FS, Term: r.meta.get().Term, Address: r.address}); err != nil {
+	saved := r.meta.get()
+	s.standby, err = r.o.NewStandby(Store{
+		Spool: s.spool, FS: r.o.Store.FS, Term: saved.Term, Address: r.address,
+		SeeksSlaves: role == Master && len(saved.Peers) == 0 && r.currentSettings().MinInSync > 1,
+	})
+	if err != nil {
 		return nil, errors.Join(err, s.spool.Close())
 	}
 	r.store.Store(s)

@@ -14,6 +14,7 @@ import (
 	"math/big"
 	"net"
 	"slices"
+	"syscall"
 
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -104,7 +105,10 @@ func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.C
 		return newConn(raw, raw), nil
 	}
 	secured := wrap(raw, s.config)
-	if err := secured.Handshake(); err != nil {
+	switch err := secured.Handshake(); {
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return nil, fmt.Errorf("the peer closed the connection during the TLS handshake: %w", err)
+	case err != nil:
 		return nil, fmt.Errorf("cannot authenticate the peer; check access.peer_secret_file: %w", err)
 	}
 	return newConn(raw, secured), nil
