@@ -1,0 +1,35 @@
+package status
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/spool"
+)
+
+func TestStandbyReportsItsReplicaAndNoBacklog(t *testing.T) {
+	for _, tt := range []struct {
+		replica replica.Status
+		verdict Verdict
+		shown   string
+	}{
+		{replica.Status{Role: replica.Slave, State: replica.Following, Term: 3, InSync: true}, Standby, "Replica  slave, following, term 3, in sync, lag 0 B"},
+		{replica.Status{Role: replica.Slave, State: replica.CatchingUp, LagBytes: 2048}, Refusing, "not in sync, lag 2 KiB"},
+		{replica.Status{Role: replica.Slave, State: replica.Stopped, Problem: "diverged"}, Refusing, "diverged"},
+		{replica.Status{Role: replica.Master, State: replica.Waiting, InSyncReplicas: 1, MinInSync: 2,
+			Slaves: []replica.SlaveStatus{{ID: 2, Address: "b:1"}}}, Refusing, "slave 2 at b:1 is not connected"},
+		// The replica may be ahead of the node, which has yet to switch to the sidecar.
+		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, Refusing, "2 in sync (at least 2)"},
+	} {
+		m := NewStandby("", func() spool.Stats { return spool.Stats{} }, func() replica.Status { return tt.replica })
+		r := m.Report()
+		screen := new(View).Render(r)
+		if r.Status != tt.verdict || !strings.Contains(screen, tt.shown) || strings.Contains(screen, "Backlog") {
+			t.Errorf("want %s and %q, got\n%s", tt.verdict, tt.shown, screen)
+		}
+		if m.Ready() == nil || m.Progressing() != nil || r.Drained() {
+			t.Errorf("%s: ready: %v; progressing: %v; drained: %v", tt.replica.State, m.Ready(), m.Progressing(), r.Drained())
+		}
+	}
+}
