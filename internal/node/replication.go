@@ -99,6 +99,7 @@ func matchedSettings(c *configs.Config, role string) map[string]string {
 	match := map[string]string{"roles": role}
 	store, levels := c.Broker.Store, c.Broker.DelayLevels
 	if role == configs.RoleBroker {
+		match["broker.name"] = c.Broker.Name
 		match["broker.light_queues"] = strconv.FormatBool(c.Broker.LightQueues)
 	} else {
 		store, levels = c.Sidecar.Store, c.Sidecar.DelayLevels
