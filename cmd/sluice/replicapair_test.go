@@ -97,7 +97,7 @@ func TestOfflineImportIntoAPair(t *testing.T) {
 	slave.sluice("status --check").want(t, exitFailure, "sluice replica resync")
 	slave.sluice("replica resync --yes").want(t, exitOK, "slave")
 	slave.await("status", "In sync yes")
-	master.await("status", "Status ok")
+	master.await("status", "master, serving")
 	slave.sluice("replica promote").want(t, exitOK, "master (configured as slave)")
 	master.await("status", "Status standby")
 
