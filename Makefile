@@ -11,6 +11,8 @@ FUZZ    ?= 20s
 ROUNDS  ?= 5
 # Kills of each loop of crash tests, and cuts of each disk.
 KILLS   ?= 1000
+# Rounds of the failover tests for each role.
+FAILOVERS ?= 200
 # Messages in the store of the tests of scale.
 SCALE_GB ?= 50
 # Of binaries and packages: the tag of this commit, or else one that rises with every commit.
@@ -24,7 +26,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-replication bench-wan bench-sdk fuzz crash scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-replication bench-wan bench-sdk fuzz crash failover scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -127,6 +129,10 @@ fuzz:
 # The binary killed, and the power of its disk cut, $(KILLS) times in each role and flush mode. The cuts need /dev/fuse.
 crash:
 	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Loop|Cuts' -kills $(KILLS)
+
+# Master/slave pairs of each role under load: $(FAILOVERS) rounds of kills, power cuts, lost disks and promotions. The cuts need /dev/fuse.
+failover:
+	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Failovers' -failovers $(FAILOVERS)
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:

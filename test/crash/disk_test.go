@@ -58,12 +58,24 @@ func (d *disk) backing() string { return filepath.Join(d.home, strconv.Itoa(d.ge
 // have been killed.
 func (d *disk) restore() {
 	d.t.Helper()
+	d.remount(func() error { return d.fs.Materialise(d.rng, d.backing()) })
+}
+
+// replace swaps the disk for an empty one. Its user must have been killed.
+func (d *disk) replace() {
+	d.t.Helper()
+	d.remount(func() error { return os.MkdirAll(filepath.Join(d.backing(), "data"), 0o755) })
+}
+
+// remount mounts the next generation of the disk, whose backing directory fill creates.
+func (d *disk) remount(fill func() error) {
+	d.t.Helper()
 	d.fs.Cut()
 	before := d.backing()
 	d.generation++
 	err := d.fs.Unmount()
 	if err == nil {
-		err = errors.Join(d.fs.Materialise(d.rng, d.backing()), os.RemoveAll(before))
+		err = errors.Join(fill(), os.RemoveAll(before))
 	}
 	if err == nil {
 		d.fs, err = lossyfs.Mount(d.backing(), d.mountpoint)

@@ -12,4 +12,7 @@
 // A kill leaves the page cache. Other tests put the store on a disk that loses
 // what was not synced, package lossyfs, and cut its power, or make its calls
 // fail; others fill a small disk. Their loops are named Cuts.
+//
+// The failover tests do the same to master/slave pairs, delete disks and promote
+// slaves. Their long run takes -failovers.
 package crash

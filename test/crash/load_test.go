@@ -234,6 +234,9 @@ func (w *load) posts(ctx context.Context, rng *rand.Rand, door string, batches b
 		if resp.StatusCode != http.StatusOK && w.powerless() {
 			return
 		}
+		if resp.StatusCode != http.StatusOK && w.mayFail {
+			continue
+		}
 		if resp.StatusCode == http.StatusInsufficientStorage && w.refused() {
 			continue
 		}

@@ -58,6 +58,10 @@ func Mount(backing, mountpoint string) (*FS, error) {
 	}
 	// Names and lengths change only through the kernel, which can keep them.
 	keep := time.Hour
+	// The FUSE library opens /dev/fuse and a file on the mount without O_CLOEXEC. A child process
+	// started meanwhile would inherit them, and keep the mount busy for as long as it runs.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	f.server, err = fs.Mount(mountpoint, &node{fs: f}, &fs.Options{
 		EntryTimeout: &keep, AttrTimeout: &keep,
 		MountOptions: fuse.MountOptions{
