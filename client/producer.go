@@ -263,8 +263,15 @@ func (p *Producer) SendBatch(ctx context.Context, route *Route, mq protocol.Mess
 func (p *Producer) RouteFailed(ctx context.Context, topic string, err error) {
 	var answer *protocol.Error
 	gone := errors.As(err, &answer) && answer.Code == protocol.TopicNotExist
-	if _, err := p.c.RefreshRoute(ctx, topic); errors.Is(err, ErrTopicNotFound) && gone {
+	if _, err := p.c.RefreshRoute(ctx, topic); !errors.Is(err, ErrTopicNotFound) {
+		return
+	}
+	if gone {
 		p.c.routes.remove(p.c.ns.wrap(topic))
+	}
+	if p.o.DefaultTopic != noTemplate && p.c.routes.get(p.c.ns.wrap(topic)) == nil {
+		// A new topic uses the default topic's route, which may be from before a change of masters.
+		_, _ = p.c.RefreshRoute(ctx, p.o.DefaultTopic) // after an error the old route stays
 	}
 }
 

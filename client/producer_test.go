@@ -224,6 +224,23 @@ func testSendCreatesTopicWithTheTemplatesQueues(t *testing.T) {
 	}
 }
 
+func TestRouteFailedRefreshesTheDefaultTopicForANewTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := clienttest.NewOn(t, memnet.New(), 1, 1)
+		cluster.Broker("broker-a").SetPerm(client.DefaultTopic, protocol.PermRead) // as if only slaves were registered
+		c, _ := start(t, cluster, client.Options{})
+		p := producer(t, c, client.ProducerOptions{})
+		if r, err := p.Route(t.Context(), "new"); err != nil || len(r.Write) != 0 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		cluster.Broker("broker-a").SetPerm(client.DefaultTopic, protocol.PermRead|protocol.PermWrite)
+		p.RouteFailed(t.Context(), "new", errors.New("no writable queue"))
+		if r, err := p.Route(t.Context(), "new"); err != nil || len(r.Write) == 0 {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
+}
+
 func TestSendToUnknownTopicWithoutTemplateFails(t *testing.T) {
 	synctest.Test(t, testSendToUnknownTopicWithoutTemplateFails)
 }
