@@ -33,9 +33,13 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 		fsys = segment.OS()
 	}
 	k.log, k.counts.fallback, k.counts.topics = o.Logger, o.DefaultQueues, s.engine.Topics()
+	var suspended func() error
+	if o.Replication != nil {
+		suspended = sp.Suspended
+	}
 	k.counts.keys, err = keyorder.Open(keyorder.Options{
 		FS: fsys, Path: filepath.Join(o.Dir, "config", "keyOrder.json"), Spool: sp, Topics: k.counts.topics,
-		DefaultQueues: o.DefaultQueues, Logger: o.Logger,
+		DefaultQueues: o.DefaultQueues, Logger: o.Logger, Suspended: suspended,
 	})
 	k.growth = queueGrowth{
 		counts: &k.counts, spool: sp, log: o.Logger,

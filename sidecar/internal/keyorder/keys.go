@@ -56,13 +56,14 @@ func (r *row) modulus(slot uint8) int32 {
 
 // Assign sets ids[i] to the queue of keys[i] in an existing topic. A key keeps its queue while that
 // queue exists. Assign waits for the disk only at a slot's first use and after a change of the
-// queue count, and otherwise does not allocate.
+// queue count, and otherwise does not allocate. It does not wait for a missing slave.
 func (t *Table) Assign(topic string, keys [][]byte, ids []int32) {
 	if t.lookUp(topic, keys, ids) {
 		return
 	}
 	exact := t.rows.View().Len() <= maxExactTopics
-	if err := t.change(func(topic string, r *row) bool { return t.claim(topic, r, keys, exact) }, topic); err != nil {
+	claim := t.editRows(func(topic string, r *row) bool { return t.claim(topic, r, keys, exact) }, topic)
+	if err := t.rows.ChangeUnlessSuspended(0, claim); err != nil {
 		// The send decides whether the disk is usable. A later change of the count may move these
 		// keys, and its barrier then keeps their order.
 		t.o.Logger.Debug("cannot save the queues of new ordering keys; using the current queue count", "topic", topic, "err", err)

@@ -20,7 +20,7 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// Options configure a Table. All fields are required.
+// Options configure a Table. All fields but Suspended are required.
 type Options struct {
 	FS     segment.FS
 	Path   string
@@ -29,6 +29,8 @@ type Options struct {
 	// DefaultQueues is the queue count of a topic that is created while its upstream is unknown.
 	DefaultQueues int
 	Logger        *slog.Logger
+	// Suspended returns an error while syncs of FS wait for a missing slave. It is nil without replication.
+	Suspended func() error
 }
 
 // A Table holds the durable state of topics that have had keyed messages or a change of their
@@ -85,7 +87,7 @@ func Open(o Options) (*Table, error) {
 	}
 	maps.DeleteFunc(loaded.Topics, func(topic string, r *row) bool { return r == nil || t.writeQueues(topic) == 0 })
 	t.rows = statefile.NewTable(protocol.DataVersion{}, loaded.Topics, statefile.TableOptions[row, file]{
-		File: stateFile, Now: time.Now,
+		File: stateFile, Now: time.Now, Suspended: o.Suspended,
 		Form: func(_ protocol.DataVersion, rows iter.Seq2[string, *row]) *file { return &file{maps.Collect(rows)} },
 	})
 	return t, nil
@@ -122,7 +124,12 @@ func (t *Table) writeQueues(topic string) int32 {
 // change applies edit to a copy of each topic's row, and returns when the rows for which it
 // reported a change are durable.
 func (t *Table) change(edit func(topic string, r *row) bool, names ...string) error {
-	return t.rows.Change(func(now *statefile.View[row]) (map[string]*row, error) {
+	return t.rows.Change(t.editRows(edit, names...))
+}
+
+// editRows returns the change of the table that applies edit to a copy of each topic's row.
+func (t *Table) editRows(edit func(topic string, r *row) bool, names ...string) func(*statefile.View[row]) (map[string]*row, error) {
+	return func(now *statefile.View[row]) (map[string]*row, error) {
 		changed := map[string]*row{}
 		for _, topic := range names {
 			var r row
@@ -135,7 +142,7 @@ func (t *Table) change(edit func(topic string, r *row) bool, names ...string) er
 			}
 		}
 		return changed, nil
-	})
+	}
 }
 
 // Forget durably removes the state of a deleted topic.
