@@ -28,7 +28,12 @@ func serveControl(t *testing.T, routes map[string]func(*http.Request) (any, erro
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)
 	go func() { ended <- socket.Run(ctx, mux) }()
-	t.Cleanup(func() { cancel(); <-ended })
+	t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 	return func(line string) result { return call(t, nil, append(strings.Fields(line), "--data", dir)...) }
 }
 
