@@ -216,7 +216,7 @@ func (h *host) cutPower() {
 	}
 	h.fs.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: errNoPower} })
 	h.cancel()
-	<-h.done
+	_ = <-h.done // it may have failed for lack of power
 	_ = os.RemoveAll(h.dir)
 	h.Replica, h.dir = nil, image
 }

@@ -151,3 +151,30 @@ func TestImpossibleOffsetsDoNotCount(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedDepartureIsLoggedOnce(t *testing.T) {
+	var all sessions
+	s, now := new(session), time.Now()
+	for i, c := range []struct {
+		after    time.Duration
+		acked    int64
+		reason   string
+		reported bool
+		wantLog  bool
+		want     string
+	}{
+		{time.Second, 5, "reset 1", false, true, "reset 1"},
+		{time.Second, 5, "reset 2", false, false, "reset 2"},
+		{time.Second, 5, "full", true, true, "full"},
+		{time.Second, 5, "reset 3", false, false, "full"},
+		{time.Second, 5, "full", true, false, "full"},
+		{time.Second, 9, "reset 4", false, true, "reset 4"},
+		{time.Minute, 9, "reset 5", false, true, "reset 5"},
+	} {
+		now = now.Add(c.after)
+		logged := all.remove(s, departure{now, c.acked, c.reason, c.reported})
+		if got := all.lastDeparture(0).reason; logged != c.wantLog || got != c.want {
+			t.Errorf("departure %d: logged %t with reason %q, want %t and %q", i, logged, got, c.wantLog, c.want)
+		}
+	}
+}

@@ -86,9 +86,9 @@ func (r *Replica) Check(ctx context.Context, next Settings) error {
 func (r *Replica) Configure(ctx context.Context, next Settings) (err error) {
 	old := r.currentSettings()
 	r.setSettings(next)
-	switch {
-	case next.Role == old.Role:
-	case next.Role == Master:
+	switch next.Role {
+	case old.Role:
+	case Master:
 		err = r.execute(ctx, request{kind: promote, configured: Master})
 	default:
 		err = r.execute(ctx, request{kind: demote, configured: Slave})

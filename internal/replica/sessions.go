@@ -24,11 +24,16 @@ type session struct {
 	end       context.CancelCauseFunc
 }
 
+// repeatWithin is the time within which a session that ends without progress repeats the previous failure.
+const repeatWithin = 10 * time.Second
+
 // A departure says how the last session of a slave ended.
 type departure struct {
 	at     time.Time
 	acked  int64
 	reason string
+	// reported says that the reason is the slave's own.
+	reported bool
 }
 
 // sessions are the connections of a master.
@@ -54,7 +59,8 @@ func (m *master) runSession(peer wire.Peer, store string, serve func(context.Con
 	defer m.sessions.running.Done()
 	end(serve(ctx, s))
 	err := context.Cause(ctx)
-	if m.sessions.remove(s, departure{time.Now(), m.set.view(s.member).acked.log, err.Error()}) && m.ctx.Err() == nil {
+	_, reported := errors.AsType[wire.Rejection](err)
+	if m.sessions.remove(s, departure{time.Now(), m.set.view(s.member).acked.log, err.Error(), reported}) && m.ctx.Err() == nil {
 		m.r.log.Warn("slave disconnected", "slave", peer.ID, "address", peer.Address, "err", err)
 	}
 	return err
@@ -85,7 +91,8 @@ func (t *sessions) add(s *session) error {
 	return nil
 }
 
-// remove ends a session. It reports whether the reason or the slave's position is new, and so worth a log line.
+// remove ends a session. It reports whether the departure is new, and so worth a log line. A slave that
+// keeps failing often resets the connection before its reason arrives, so other reasons do not replace its own.
 func (t *sessions) remove(s *session, d departure) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,8 +101,12 @@ func (t *sessions) remove(s *session, d departure) bool {
 		t.departures = map[int64]departure{}
 	}
 	last := t.departures[s.peer.ID]
+	repeated := last.acked == d.acked && d.at.Sub(last.at) < repeatWithin
+	if repeated && last.reported && !d.reported {
+		d.reason, d.reported = last.reason, true
+	}
 	t.departures[s.peer.ID] = d
-	return last.reason != d.reason || last.acked != d.acked
+	return !repeated || d.reported && !last.reported
 }
 
 func (t *sessions) connected() []*session {

@@ -149,7 +149,7 @@ func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs w
 		}
 		if err == nil {
 			conn.Close()
-			err = fmt.Errorf("%s is not the master", address)
+			err = fmt.Errorf("%s is not the master; if the group has none, run 'sluice replica promote' on a slave", address)
 		}
 		if failure == nil {
 			failure = fmt.Errorf("cannot find the master: %w", err)
