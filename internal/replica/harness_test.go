@@ -216,7 +216,9 @@ func (h *host) cutPower() {
 	}
 	h.fs.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: errNoPower} })
 	h.cancel()
-	_ = <-h.done // it may have failed for lack of power
+	if err := <-h.done; err != nil {
+		h.o.Logger.Info("stopped without power", "err", err)
+	}
 	_ = os.RemoveAll(h.dir)
 	h.Replica, h.dir = nil, image
 }
