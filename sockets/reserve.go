@@ -100,7 +100,7 @@ func (s *Set) Discard(ctx context.Context, streams, datagrams []string) error {
 }
 
 func dropDatagrams(ctx context.Context, conn net.PacketConn) {
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Now()) })()
 	for buf := make([]byte, 1); ctx.Err() == nil; {
 		_, _, _ = conn.ReadFrom(buf) // an error concerns one datagram, or is the deadline

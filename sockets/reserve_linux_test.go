@@ -60,7 +60,7 @@ func TestReservedUDPPortQueuesDatagrams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer sender.Close()
+	defer func() { _ = sender.Close() }()
 	if _, err := sender.Write([]byte("early")); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestReservedUDPPortQueuesDatagrams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	buf := make([]byte, 16)
 	if n, _, err := conn.ReadFrom(buf); err != nil || string(buf[:n]) != "early" {
 		t.Errorf("read %q: %v", buf[:n], err)
@@ -97,7 +97,7 @@ func TestDiscardClosesConnectionsToAnInheritedSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- set.Discard(ctx, []string{address}, nil) }()

@@ -123,7 +123,7 @@ func (m *member) request(method, path, body string) (status int, text string, er
 	if err != nil {
 		return 0, "", err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	if _, err := fmt.Fprintf(conn, "%s %s HTTP/1.0\r\nX-Sluice-Ordering-Key: key\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body); err != nil {
 		return 0, "", err
 	}

@@ -35,7 +35,7 @@ func exchangeMQTT(t *testing.T, m *member, kind byte, packet, want string) {
 	t.Helper()
 	conn, err := m.options.Network.Dial(t.Context(), m.Addr(node.SidecarMQTT))
 	must(t, err)
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	must(t, conn.SetDeadline(time.Now().Add(longWait)))
 	const connectPacket = "\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01c"
 	_, err = io.WriteString(conn, connectPacket+string([]byte{kind, byte(len(packet))})+packet)
