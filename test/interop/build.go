@@ -48,7 +48,15 @@ func built(dir, name, pkg string) func() (string, error) {
 	})
 }
 
+// namespaceVariable is set for a test process that another one has started in a network namespace.
+const namespaceVariable = "INTEROP_NAMESPACE"
+
+var inNamespace = os.Getenv(namespaceVariable) != ""
+
 func command(dir string, argv ...string) error {
+	if inNamespace {
+		return nil // the parent has built the programs, and other tests may be running them
+	}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, os.Stderr, os.Stderr
 	if err := cmd.Run(); err != nil {

@@ -56,6 +56,11 @@ func eventually(limit time.Duration, ready func(ctx context.Context) error) erro
 
 // call asks one question over a connection of its own.
 func call(ctx context.Context, addr string, code protocol.RequestCode, h protocol.Header) (*protocol.Command, error) {
+	return exchangeWith(ctx, addr, protocol.NewRequest(code, h, nil))
+}
+
+// exchangeWith is call for any request.
+func exchangeWith(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
 	client := remoting.NewClient(remoting.ClientOptions{})
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	ended := make(chan struct{})
@@ -64,7 +69,7 @@ func call(ctx context.Context, addr string, code protocol.RequestCode, h protoco
 		_ = client.Run(ctx)
 	}()
 	defer func() { cancel(); <-ended }()
-	return client.Call(ctx, addr, protocol.NewRequest(code, h, nil))
+	return client.Call(ctx, addr, req)
 }
 
 // routed tells whether a name server knows a topic.
@@ -148,12 +153,7 @@ func startSluiceCluster(t *testing.T) *cluster {
 // startSluiceAt starts them in dir; the store is dir/broker/broker.
 func startSluiceAt(t *testing.T, dir string) *cluster {
 	t.Helper()
-	namesrv, broker := harness.FreeAddr(t), harness.FreeAddr(t)
-	start(t, "sluice-namesrv", dir, nil, program(t, sluice), "run", "-c", writeConfig(t, dir, "namesrv.yaml", fmt.Sprintf(`
-roles: [namesrv]
-data: %s
-namesrv: {listen: %s}
-`, filepath.Join(dir, "namesrv"), namesrv)))
+	namesrv, broker := startNamesrv(t, dir), harness.FreeAddr(t)
 	config := writeConfig(t, dir, "broker.yaml", fmt.Sprintf(`
 roles: [broker]
 data: %s
@@ -169,6 +169,18 @@ broker: {listen: %s, namesrv: [%s], flush: sync, store: {segment: 64MiB}, transa
 	}
 	c.restart(t)
 	return c
+}
+
+// startNamesrv starts our name server in dir, and returns its address.
+func startNamesrv(t *testing.T, dir string) string {
+	t.Helper()
+	namesrv := harness.FreeAddr(t)
+	start(t, "sluice-namesrv", dir, nil, program(t, sluice), "run", "-c", writeConfig(t, dir, "namesrv.yaml", fmt.Sprintf(`
+roles: [namesrv]
+data: %s
+namesrv: {listen: %s}
+`, filepath.Join(dir, "namesrv"), namesrv)))
+	return namesrv
 }
 
 func writeConfig(t *testing.T, dir, name, text string) string {

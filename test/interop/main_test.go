@@ -22,5 +22,8 @@ func prepare() error {
 			return err
 		}
 	}
+	if inNamespace {
+		return nil // the logs are the parent's
+	}
 	return os.RemoveAll(logDir)
 }

@@ -96,7 +96,7 @@ func (s Security) Server(raw net.Conn) (*Conn, error) {
 func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (*Conn, error) {
 	switch {
 	case !bytes.HasPrefix(theirs, []byte(magic)):
-		return nil, errors.New("the peer does not speak Sluice's replication protocol")
+		return nil, errors.New("the peer does not speak Sluice's replication protocol; to follow an Apache master, set replication.protocol to rocketmq")
 	case !bytes.Equal(theirs, s.preamble()):
 		return nil, errors.New("only one of the two replicas has access.peer_secret_file")
 	case s.config == nil && !sockets.AddrPort(raw.RemoteAddr()).Addr().Unmap().IsLoopback():
