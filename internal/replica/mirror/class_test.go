@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func TestClassify(t *testing.T) {
@@ -79,13 +77,5 @@ func TestEveryStateFileInTheSourceIsClassified(t *testing.T) {
 	}
 	if found < 20 {
 		t.Errorf("found only %d names of state files", found)
-	}
-}
-
-func TestHasState(t *testing.T) {
-	for name, want := range map[string]bool{"lock": false, "dead-letters/reserve": false, "config/topics.json.bak": true} {
-		if got, err := HasState(segment.OS(), newDir(t, files{name: "x"})); got != want || err != nil {
-			t.Errorf("with %s: %v, %v; want %v", name, got, err, want)
-		}
 	}
 }

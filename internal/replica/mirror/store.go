@@ -35,12 +35,6 @@ func (s store) replicatedFiles() ([]string, error) {
 	return names, nil
 }
 
-// HasState reports whether the store in dir contains any Replicated file.
-func HasState(fsys segment.FS, dir string) (bool, error) {
-	names, err := store{fsys, dir}.replicatedFiles()
-	return len(names) > 0, err
-}
-
 // makeDir durably creates a directory directly below the store, unless it exists.
 func (s store) makeDir(rel string) error {
 	if _, err := s.fs.Stat(s.path(rel)); !errors.Is(err, fs.ErrNotExist) {
