@@ -84,7 +84,8 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 	if err == nil {
 		err = r.meta.update(func(m *meta) {
 			m.Promotable = m.Promotable && !m.Led && m.Term == theirs.Term
-			m.Term, m.Epochs, m.Led, m.InSync, m.Seeding = theirs.Term, theirs.Epochs, false, nil, false
+			m.Term, m.Epochs, m.Seeding = theirs.Term, theirs.Epochs, false
+			m.Led, m.InSync, m.Drained = false, nil, nil
 		})
 	}
 	if err != nil {
@@ -118,7 +119,8 @@ func (s *slave) seed(conn *wire.Conn, theirs *wire.Hello) error {
 // mark makes the next join begin again.
 func (s *slave) discard(open func(spool.Options) (*spool.Spool, error)) error {
 	err := s.r.meta.update(func(m *meta) {
-		m.Seeding, m.Incomplete, m.Promotable, m.Epochs, m.Led, m.InSync = true, true, false, nil, false, nil
+		m.Seeding, m.Incomplete, m.Promotable, m.Epochs = true, true, false, nil
+		m.Led, m.InSync, m.Drained = false, nil, nil
 	})
 	if err != nil {
 		return err

@@ -244,9 +244,9 @@ func (m *master) stopService(served <-chan error) error {
 	return <-served
 }
 
-// drain waits until the slaves that are up to date have the whole store. It reports whether those that
-// asked to take over have it.
-func (m *master) drain(timeout time.Duration) bool {
+// drain waits until the slaves that are up to date have the whole store, and records those that do.
+// It reports whether one of them has asked to take over.
+func (m *master) drain(timeout time.Duration) (successor bool) {
 	if m.r.meta.get().Role != Master {
 		return false
 	}
@@ -256,17 +256,25 @@ func (m *master) drain(timeout time.Duration) bool {
 	m.sessions.notify()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	for end := m.end(); ; {
-		all, successor := true, false
-		for _, s := range m.sessions.connected() {
-			acked := m.set.view(s.member).acked
-			all = all && (acked.sequence == 0 || acked.covers(end))
-			successor = successor || (s.wantsRole.Load() && acked.covers(end))
-		}
-		if all || !wake.Sleep(ctx, time.Millisecond) {
-			return successor
+	end := m.end()
+	lagging := func(s *session) bool {
+		acked := m.set.view(s.member).acked
+		return acked.sequence > 0 && !acked.covers(end)
+	}
+	for slices.ContainsFunc(m.sessions.connected(), lagging) && wake.Sleep(ctx, time.Millisecond) {
+		continue
+	}
+	var drained []int64
+	for _, s := range m.sessions.connected() {
+		if s.peer.ID != apacheID && m.set.view(s.member).acked.covers(end) {
+			drained, successor = append(drained, s.peer.ID), successor || s.wantsRole.Load()
 		}
 	}
+	if err := m.r.meta.update(func(saved *meta) { saved.Drained = drained }); err != nil {
+		m.r.log.Warn("cannot record which slaves are up to date; a promotion may need --force", "err", err)
+		return false
+	}
+	return successor
 }
 
 // watchLog passes each append on to the senders and the set.

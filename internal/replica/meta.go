@@ -40,6 +40,8 @@ type meta struct {
 	// Led says that this replica wrote the last epoch. It committed nothing that the slaves in InSync lack.
 	Led    bool    `json:"led,omitempty"`
 	InSync []int64 `json:"in_sync,omitempty"`
+	// Drained are the slaves that had the whole store when that epoch ended, in the in-sync set or not.
+	Drained []int64 `json:"drained,omitempty"`
 
 	// Seeding says that the log is being replaced. Incomplete is set with it, and stays until the log has
 	// caught up and the state files are installed.
@@ -59,7 +61,7 @@ func (m *meta) openEpoch(end int64) {
 		epoch.Start = end
 	}
 	m.Epochs = append(kept[max(0, len(kept)+1-wire.MaxEpochs):], epoch)
-	m.Led = true
+	m.Led, m.Drained, m.Promotable = true, nil, false
 }
 
 func (m *meta) lastEpoch() int64 {

@@ -27,7 +27,7 @@ func (r *Replica) hello() wire.Hello {
 	return wire.Hello{
 		Group: r.o.Group, Peer: wire.Peer{ID: r.o.ID, Address: r.address}, Store: m.Store, Match: match,
 		Master: m.Role == Master, Connected: l.conn != nil, Term: m.Term, LatestTerm: m.LatestTerm, Epochs: m.Epochs,
-		Start: start, End: max(start, end), Incomplete: m.Incomplete, Led: m.Led, InSync: m.InSync,
+		Start: start, End: max(start, end), Incomplete: m.Incomplete, Led: m.Led, InSync: slices.Concat(m.InSync, m.Drained),
 	}
 }
 

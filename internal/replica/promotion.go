@@ -77,10 +77,12 @@ func (r *Replica) promotionRisk(ours *wire.Hello, asked []wire.Peer, peers []wir
 		switch {
 		case peer.Term != ours.Term || peer.Incomplete:
 		case !related && ours.End > 0:
-		case related && peer.Led && (shared >= peer.End || (promotable && slices.Contains(peer.InSync, ours.ID))):
+		case related && peer.Led && slices.Contains(peer.InSync, ours.ID) && (promotable || shared >= peer.End):
 			return "" // the last master knows what it committed
 		case shared < peer.End:
 			risk = fmt.Sprintf("the replica at %s has more of the log, up to offset %d instead of %d; promote that one", peer.Address, peer.End, shared)
+		case related && peer.Led && !ours.Led:
+			risk = fmt.Sprintf("the last master, at %s, continued without this slave and may have newer topics, users or offsets; promote that one", peer.Address)
 		case peer.Connected && risk == "":
 			risk = fmt.Sprintf("the replica at %s still follows a master that this slave cannot reach", peer.Address)
 		}

@@ -29,6 +29,7 @@ func (r *Replica) Status() Status {
 		if s := r.slave.Load(); s != nil {
 			var l link
 			st.State, l, st.Problem = s.view()
+			st.Promotable = st.Promotable && st.State != Stopped
 			st.Master, st.InSync, st.LagBytes = l.address, l.inSync && st.Promotable, max(0, l.end-st.End)
 		}
 	}
@@ -72,8 +73,8 @@ func (m *master) describe(st *Status, peers []wire.Peer) {
 	case st.Async || st.State != Serving:
 	case st.InSyncReplicas == 1:
 		st.Warnings = append(st.Warnings, "no slave is in sync: new messages exist on this host only")
-	case st.MinInSync == 1:
-		st.Warnings = append(st.Warnings, "min_in_sync is 1: if the slaves fail, this master continues without a copy")
+	case st.MinInSync < m.r.o.MinInSync && st.InSyncReplicas > st.MinInSync:
+		st.Warnings = append(st.Warnings, fmt.Sprintf("min_in_sync is still lowered from %d to %d, although slaves are in sync again", m.r.o.MinInSync, st.MinInSync))
 	}
 	if rival := m.rival.Load(); rival != nil {
 		st.Warnings = append(st.Warnings, "the replica at "+*rival+" is a master of the same term; configure one of the two as a slave")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -213,5 +214,51 @@ func TestDamagedMetadataStopsTheStart(t *testing.T) {
 		must(g.t, os.WriteFile(filepath.Join(h[0].dir, metaFileName), []byte("{"), 0o600))
 		_, err := h[0].open()
 		wantError(g.t, err, metaFileName)
+	})
+}
+
+func TestSlaveWithOlderStateFilesIsNotPromoted(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		h[0].sendMany("a", 3)
+		g.isolate(h[1])
+		must(g.t, h[0].saveTable("saved alone"))
+		must(g.t, h[0].configure(func(s *Settings) { s.Role = Slave }))
+		g.heal()
+		wantError(g.t, h[1].Promote(g.t.Context(), false), "continued without this slave")
+		must(g.t, h[0].Promote(g.t.Context(), false))
+		g.awaitInSync(h[0], h[1])
+		if got := h[1].table(); got != "saved alone" {
+			g.t.Errorf("table %q", got)
+		}
+	})
+}
+
+func TestSlaveReplacesItsEarlierConnection(t *testing.T) {
+	withGroup(t, 2, 2, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		hello := h[1].hello()
+		hello.Follow = true
+		conn, _, err := h[1].dial(g.t.Context(), h[0].Addr(), hello)
+		must(g.t, err)
+		defer conn.Close()
+		_, err = conn.Expect(wire.Tombstones, maxControlFrame)
+		must(g.t, err)
+		g.awaitInSync(h[0], h[1])
+	})
+}
+
+func TestLoweredMinInSyncIsAWarning(t *testing.T) {
+	withGroup(t, 2, 2, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		for _, c := range []struct{ minInSync, warnings int }{{1, 1}, {2, 0}} {
+			must(g.t, h[0].configure(func(s *Settings) { s.MinInSync = c.minInSync }))
+			if got := h[0].Status().Warnings; len(got) != c.warnings {
+				g.t.Errorf("min_in_sync %d: %q", c.minInSync, got)
+			}
+		}
 	})
 }

@@ -81,11 +81,11 @@ func (m *master) serveSlave(conn *wire.Conn, ours, theirs *wire.Hello) {
 
 // admit returns the log offset from which the slave continues, or wire.WantSeed.
 func (s *sender) admit(ours, theirs *wire.Hello) (int64, error) {
-	// The slave is recorded before it can get anything, so that a restart of this master asks it for its term.
-	if err := s.m.r.meta.update(func(m *meta) { m.addPeer(theirs.Peer) }); err != nil {
+	if err := checkSettings(theirs, ours); err != nil {
 		return 0, err
 	}
-	if err := checkSettings(theirs, ours); err != nil {
+	// The slave is recorded before it can get anything, so that a restart of this master asks it for its term.
+	if err := s.m.r.meta.update(func(m *meta) { m.addPeer(theirs.Peer) }); err != nil {
 		return 0, err
 	}
 	if err := wire.SendJSON(s.conn, wire.Tombstones, s.spool.Tombstones()); err != nil {

@@ -22,6 +22,7 @@ type session struct {
 	more      wake.Signal
 	wantsRole atomic.Bool
 	end       context.CancelCauseFunc
+	gone      chan struct{} // closed once the slave has left the set
 }
 
 // repeatWithin is the time within which a session that ends without progress repeats the previous failure.
@@ -50,15 +51,22 @@ type sessions struct {
 func (m *master) runSession(peer wire.Peer, store string, serve func(context.Context, *session) error) error {
 	ctx, end := context.WithCancelCause(m.ctx)
 	defer end(nil)
-	s := &session{peer: peer, store: store, more: wake.NewSignal(), end: end}
+	s := &session{peer: peer, store: store, more: wake.NewSignal(), end: end, gone: make(chan struct{})}
+	defer close(s.gone)
 	s.member = m.set.add(peer.ID, end)
 	defer m.set.remove(s.member)
-	if err := m.sessions.add(s); err != nil {
+	// One slave must never count twice, so its earlier session has to end first.
+	earlier, err := m.sessions.add(s)
+	for ; earlier != nil; earlier, err = m.sessions.add(s) {
+		earlier.end(errors.New("the slave connected again"))
+		<-earlier.gone
+	}
+	if err != nil {
 		return err
 	}
 	defer m.sessions.running.Done()
 	end(serve(ctx, s))
-	err := context.Cause(ctx)
+	err = context.Cause(ctx)
 	_, reported := errors.AsType[wire.Rejection](err)
 	if m.sessions.remove(s, departure{time.Now(), m.set.view(s.member).acked.log, err.Error(), reported}) && m.ctx.Err() == nil {
 		m.r.log.Warn("slave disconnected", "slave", peer.ID, "address", peer.Address, "err", err)
@@ -66,29 +74,28 @@ func (m *master) runSession(peer wire.Peer, store string, serve func(context.Con
 	return err
 }
 
-func (t *sessions) add(s *session) error {
+// add registers a session, unless it returns an error or an earlier session of the same slave.
+func (t *sessions) add(s *session) (earlier *session, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.closed:
-		return errHalted
+		return nil, errHalted
 	case len(t.list) >= wire.MaxPeers:
-		return fmt.Errorf("the master already has %d slaves", wire.MaxPeers)
+		return nil, fmt.Errorf("the master already has %d slaves", wire.MaxPeers)
 	}
-	// One slave must never count twice, so its earlier session has to end first.
 	for _, other := range t.list {
 		switch {
 		case other.peer.ID != s.peer.ID || s.peer.ID == apacheID:
 		case other.store == s.store && other.peer == s.peer:
-			other.end(errors.New("the slave connected again"))
-			return errors.New("the slave's previous connection is still closing")
+			return other, nil
 		default:
-			return fmt.Errorf("the slave at %s already has replication.id %d", other.peer.Address, s.peer.ID)
+			return nil, fmt.Errorf("the slave at %s already has replication.id %d", other.peer.Address, s.peer.ID)
 		}
 	}
 	t.list = append(slices.Clip(t.list), s)
 	t.running.Add(1)
-	return nil
+	return nil, nil
 }
 
 // remove ends a session. It reports whether the departure is new, and so worth a log line. A slave that
