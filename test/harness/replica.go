@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/node"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -108,7 +107,8 @@ func (r *Replica) Start() {
 // Await polls the replication status until it meets a condition, which what describes.
 func (r *Replica) Await(what string, met func(replica.Status) bool) {
 	r.t.Helper()
-	client := control.Client{Sockets: node.ControlSockets(r.data)}
+	// node.ControlSockets would be an import cycle for the broker's tests.
+	client := control.Client{Sockets: []string{filepath.Join(r.data, "control.sock"), filepath.Join(r.data, "control-broker.sock")}}
 	var status replica.Status
 	r.Child.Ready(func(ctx context.Context) error {
 		var next replica.Status
