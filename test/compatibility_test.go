@@ -31,7 +31,7 @@ var unsupported = map[string][]protocol.RequestCode{
 		protocol.RegisterFilterServer, protocol.RegisterMessageFilterClass,
 	},
 	"there is no acting master": {905},
-	"there is no controller":  {1001, 1002, 1003, 1004, 1005, 1006, 1009, 1010, 1011, 1012, 1013},
+	"there is no controller":    {1001, 1002, 1003, 1004, 1005, 1006, 1009, 1010, 1011, 1012, 1013},
 }
 
 // TestEveryRequestCodeIsServedOrExplained holds docs/COMPATIBILITY.md against
