@@ -101,7 +101,6 @@ func matchedSettings(c *configs.Config, role string) map[string]string {
 	if role == configs.RoleBroker {
 		match["broker.name"] = c.Broker.Name
 		match["broker.light_queues"] = strconv.FormatBool(c.Broker.LightQueues)
-		match["broker.name"] = c.Broker.Name
 	} else {
 		store, levels = c.Sidecar.Store, c.Sidecar.DelayLevels
 		match["sidecar.edge_id"] = c.Sidecar.EdgeID
