@@ -100,6 +100,10 @@ func TestSidecarStateSurvivesARoleChange(t *testing.T) {
 			c := connect(t, client.Options{Network: network})
 			awaitBodies(t, c, "demo", "1", "2", "3", "4", "5")
 			awaitBodies(t, c, "samples", "s2", "s3")
+			eventually(t, func() error { // reconcile finds the gap record only once the name server knows its new topic
+				_, err := c.QueryRoute(t.Context(), "SLUICE_GAPS")
+				return err
+			})
 			awaitDrained(t, p.master.Node)
 			var compared sidecar.Reconciliation
 			p.master.controlJSON("POST", "/v1/reconcile", &compared)
