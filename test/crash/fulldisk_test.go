@@ -73,7 +73,8 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 
 	occupy(t, filler, 1<<30)
 	load = untilFull(t, s, l)
-	occupy(t, filler+"2", 1<<30) // also what the store gave up
+	readAll(t, "filled by another program", s.Broker, l.ends()) // the queues may need the ballast's space
+	occupy(t, filler+"2", 1<<30)                                // also what the store gave up
 	commitOffset(t, s, 9)
 	awaitSaved(t, at, 9)
 	pullAs(t, s, "newcomer")

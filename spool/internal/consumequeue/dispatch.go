@@ -11,7 +11,6 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
-	"github.com/sluicemq/sluice/spool/segment"
 )
 
 const (
@@ -40,7 +39,12 @@ type dispatcher struct {
 // RunDispatch follows the log until ctx ends. It counts and skips unreadable records, and retries failed writes.
 func (s *Store) RunDispatch(ctx context.Context) {
 	for failing := false; ctx.Err() == nil; {
-		more, err := s.Dispatch()
+		var more bool
+		// The ballast's space is used at once, before another program takes it.
+		err := s.dir.WithBallast(func() (err error) {
+			more, err = s.Dispatch()
+			return err
+		})
 		switch {
 		case err != nil:
 			s.dispatchErrors.Add(1)
@@ -48,9 +52,6 @@ func (s *Store) RunDispatch(ctx context.Context) {
 				s.logger.Error("cannot dispatch; retrying", "offset", s.Dispatched(), "err", err)
 			}
 			failing = true
-			if segment.NoSpace(err) {
-				s.dir.DropBallast()
-			}
 			wake.Sleep(ctx, dispatchBackoff)
 		case !more:
 			failing = false
