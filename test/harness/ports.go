@@ -1,9 +1,11 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -40,12 +42,20 @@ func FreeAddr(t *testing.T) string {
 	return fmt.Sprintf("127.0.0.1:%d", FreePort(t))
 }
 
-// unused tells that nobody listens in a block. It does not listen to find out: a child that is
-// being started meanwhile would hold the port for a moment.
+// unused reports whether a server could bind every port of a block. A port can be taken without a
+// listener, for example by a closing connection. The probe does not listen: a child that is being
+// started meanwhile would hold the port for a moment.
 func unused(first int) bool {
 	for port := first; port < first+blockPorts; port++ {
-		if conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
-			_ = conn.Close()
+		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+		if err != nil {
+			return false
+		}
+		if errors.Join(
+			syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1),
+			syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}),
+			syscall.Close(fd),
+		) != nil {
 			return false
 		}
 	}
