@@ -13,7 +13,7 @@ const (
 const maxGrowth = 6
 
 // queueDelay is how much longer than two round trips a batch may take.
-const queueDelay = 150 * time.Millisecond
+const queueDelay = 120 * time.Millisecond
 
 // A window is the number of bytes that may be in flight to an upstream. It is large enough to fill the
 // link and small enough that live data does not wait long behind it.
