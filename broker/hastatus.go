@@ -56,7 +56,7 @@ func isHostPort(address string) bool {
 // haStatus serves 907. Transfer rates and times are not measured, and stay 0.
 func (i *informant) haStatus(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 	status := i.replicaStatus()
-	_, end, _ := i.spool.Extent()
+	end := i.spool.End()
 	info := protocol.HARuntimeInfo{Master: status.Master, Connections: []protocol.HAConnectionRuntimeInfo{}}
 	if !status.Master {
 		info.Client = protocol.HAClientRuntimeInfo{MasterAddr: status.MasterAddress, MaxOffset: end, MasterFlushOffset: i.spool.Committed()}

@@ -46,7 +46,7 @@ func openMigration(o *Options) (*migration, error) {
 		return nil, err
 	}
 	if g.saved.Store(state); state == nil {
-		_, end, _ := o.Spool.Extent()
+		end := o.Spool.End()
 		g.initial = migrationState{Time: o.Now().UnixMilli(), End: end}
 		_ = g.save(g.initial) // a start must work on a full disk; run retries and logs
 	}

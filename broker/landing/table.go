@@ -106,7 +106,7 @@ func (t *Table) Append(batch *spool.Batch, ticket, after int64, last Mark) error
 }
 
 func (t *Table) logEnd() int64 {
-	_, end, _ := t.o.Spool.Extent()
+	end := t.o.Spool.End()
 	return end
 }
 

@@ -85,7 +85,7 @@ func (c *Coordinator) hold(before int64) error {
 func (c *Coordinator) edge(now uint32) int64 {
 	k := &c.checks
 	if k.since == 0 || now-k.since >= uint32(keptInPlace.Seconds()) {
-		_, end, _ := c.o.Spool.Extent()
+		end := c.o.Spool.End()
 		k.aged, k.place, k.since = k.place, end, now
 	}
 	return max(k.aged, c.wanted.Load())

@@ -65,7 +65,7 @@ func (c *Coordinator) saveAll() error {
 	if err := c.addMissing(context.Background()); err != nil {
 		return err
 	}
-	_, end, _ := c.o.Spool.Extent()
+	end := c.o.Spool.End()
 	if err := commit.Wait(context.Background(), c.o.Spool, end, commit.AsConfigured); err != nil {
 		return err
 	}

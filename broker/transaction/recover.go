@@ -20,7 +20,7 @@ func (c *Coordinator) recover() error {
 	if err != nil {
 		return err
 	}
-	_, end, _ := c.o.Spool.Extent()
+	end := c.o.Spool.End()
 	if ok = ok && read <= end && c.o.Spool.RecordBytes(read, end) <= maxReplay; ok {
 		if err = c.replay(read); errors.Is(err, spool.ErrNoBoundary) {
 			ok, err = false, nil

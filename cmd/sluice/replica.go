@@ -61,13 +61,10 @@ The command waits up to 5 s for the new master to accept messages, and prints it
 			route += "?force=true"
 		}
 		s, err := callReplica(cmd, ctl, http.MethodPost, route)
-		if err == nil {
-			s = awaitService(cmd, ctl, s)
-		}
 		if err != nil {
 			return err
 		}
-		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
+		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(awaitService(cmd, ctl, s)))
 		return err
 	}
 	return cmd

@@ -59,6 +59,6 @@ func WaitForResponse(ctx context.Context, sp *spool.Spool, end int64, rule Rule)
 // Barrier waits until everything appended so far is flushed and committed. Call it before saving
 // state that refers to stored messages, so that a power cut cannot leave the state ahead of the log.
 func Barrier(ctx context.Context, sp *spool.Spool) error {
-	_, end, _ := sp.Extent()
+	end := sp.End()
 	return Wait(ctx, sp, end, Flushed)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -160,7 +161,7 @@ func (r *replication) newStandby(role replicatedRole, store replica.Store) (repl
 	if err != nil {
 		return nil, err
 	}
-	return userFollower{standby, r, make(chan struct{}, 1)}, nil
+	return userFollower{standby, r, wake.NewSignal()}, nil
 }
 
 func (r *replication) followUsers() {
@@ -173,15 +174,12 @@ func (r *replication) followUsers() {
 type userFollower struct {
 	replica.Standby
 	replication *replication
-	changed     chan struct{}
+	changed     wake.Signal
 }
 
 func (f userFollower) StateChanged(name string) {
 	if strings.HasPrefix(name, "config/"+access.FileName) {
-		select {
-		case f.changed <- struct{}{}:
-		default:
-		}
+		f.changed.Notify()
 	}
 	f.Standby.StateChanged(name)
 }

@@ -56,7 +56,7 @@ func (r *Replica) checkApacheStopped(ctx context.Context, force bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.silenceTimeout())
 	defer cancel()
-	if conn, err := sockets.OrSystem(r.o.Network).Dial(ctx, address); err == nil {
+	if conn, err := r.o.Network.Dial(ctx, address); err == nil {
 		_ = conn.Close() // nothing was sent
 		return fmt.Errorf("the Apache master at %s is running and cannot hand over; stop it first", address)
 	}
@@ -67,7 +67,7 @@ func (r *Replica) checkApacheStopped(ctx context.Context, force bool) error {
 func (s *slave) followApache(ctx context.Context) error {
 	r, hint := s.r, s.r.apacheMaster()
 	if hint == (masterHint{}) {
-		return errors.New("no master is known: set replication.master, or start one that registers at the name server")
+		return errNoMaster
 	}
 	if r.store.Load().spool.End() == 0 {
 		if err := r.meta.update(func(m *meta) { m.Incomplete = m.Incomplete || !m.Promotable }); err != nil {

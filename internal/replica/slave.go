@@ -17,6 +17,8 @@ const (
 	maxRetryPause = time.Second
 )
 
+var errNoMaster = errors.New("no master is known: set replication.master, or start one that registers at the name server")
+
 // A slave is the time in which a replica follows.
 type slave struct {
 	r *Replica
@@ -156,7 +158,7 @@ func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs w
 		}
 	}
 	if failure == nil {
-		failure = errors.New("no master is known: set replication.master, or start one that registers at the name server")
+		failure = errNoMaster
 	}
 	return nil, ours, theirs, failure
 }
