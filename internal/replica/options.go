@@ -19,6 +19,8 @@ type Role string
 const (
 	Master Role = "master"
 	Slave  Role = "slave"
+	// Auto can only be configured. The controllers then decide which of the other two is in force.
+	Auto Role = "auto"
 )
 
 // Settings are the options that can change while a replica runs.
@@ -51,6 +53,11 @@ type Options struct {
 	// Match has the settings that must be equal on all replicas, by configuration key. The replica adds
 	// the segment size.
 	Match map[string]string
+
+	// Controllers are the peer addresses of all controllers. The role Auto needs them.
+	Controllers []string
+	// Cluster and Client are a broker's cluster name and advertised address, for the controllers' admin tools.
+	Cluster, Client string
 
 	// FollowApache makes a slave speak Apache RocketMQ's protocol to its master, with requests signed by Signer.
 	FollowApache bool

@@ -32,7 +32,7 @@ type Status struct {
 	Group   string `json:"group"`
 	ID      int64  `json:"id"`
 	Address string `json:"address"`
-	// Role is the role in force. It differs from Configured after a promotion or demotion.
+	// Role is the role in force. It differs from Configured after a promotion or demotion, and with Auto.
 	Role       Role  `json:"role"`
 	Configured Role  `json:"configured_role"`
 	State      State `json:"state"`
@@ -61,10 +61,21 @@ type Status struct {
 	// Promotable reports that a slave had everything committed at its last contact with the master.
 	Promotable bool `json:"promotable"`
 
+	// Controllers is set with the configured role Auto.
+	Controllers *ControllerStatus `json:"controllers,omitempty"`
+
 	// Problem says what keeps the replica from serving or following, and what to do about it.
 	Problem string `json:"problem,omitempty"`
 	// Warnings name risks that do not stop the replica.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// ControllerStatus is a replica's view of its controllers.
+type ControllerStatus struct {
+	Configured int `json:"configured"`
+	Connected  int `json:"connected"`
+	// Leader is the address of the Raft leader. While it is empty, there are no elections.
+	Leader string `json:"leader,omitempty"`
 }
 
 // SlaveStatus is a master's view of one slave.

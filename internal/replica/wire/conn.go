@@ -18,8 +18,7 @@ import (
 
 // A Conn carries frames. One goroutine may receive while any number send.
 type Conn struct {
-	raw     net.Conn
-	stream  io.ReadWriter // raw, or TLS on it
+	stream  net.Conn
 	reader  *silenceReader
 	decoder decoder
 
@@ -27,22 +26,21 @@ type Conn struct {
 	buffer  []byte
 }
 
-func newConn(raw net.Conn, stream io.ReadWriter) *Conn {
-	c := &Conn{raw: raw, stream: stream, reader: &silenceReader{raw: raw, stream: stream}}
+func newConn(stream net.Conn) *Conn {
+	c := &Conn{stream: stream, reader: &silenceReader{stream: stream}}
 	c.decoder.r = bufio.NewReaderSize(c.reader, 16<<10)
 	return c
 }
 
 // A silenceReader fails when no byte arrives for the timeout, however long a frame takes.
 type silenceReader struct {
-	raw     net.Conn
-	stream  io.Reader
+	stream  net.Conn
 	timeout time.Duration
 }
 
 func (r *silenceReader) Read(p []byte) (int, error) {
 	if r.timeout > 0 {
-		if err := r.raw.SetReadDeadline(time.Now().Add(r.timeout)); err != nil {
+		if err := r.stream.SetReadDeadline(time.Now().Add(r.timeout)); err != nil {
 			return 0, err
 		}
 	}
@@ -57,7 +55,7 @@ func (r *silenceReader) Read(p []byte) (int, error) {
 }
 
 // Close ends the connection and all blocked calls.
-func (c *Conn) Close() { _ = c.raw.Close() }
+func (c *Conn) Close() { _ = c.stream.Close() }
 
 // SetTimeout makes Receive fail after that much silence. Only the receiving goroutine may call it.
 func (c *Conn) SetTimeout(d time.Duration) { c.reader.timeout = d }
@@ -146,6 +144,6 @@ func DecodeJSON[T any](f Frame) (v T, err error) {
 
 // Reject tells the peer why the connection ends, if it is still listening.
 func (c *Conn) Reject(reason error) {
-	_ = c.raw.SetWriteDeadline(time.Now().Add(time.Second))
+	_ = c.stream.SetWriteDeadline(time.Now().Add(time.Second))
 	_ = c.Send(Frame{Type: Reject, Payload: []byte(reason.Error())})
 }

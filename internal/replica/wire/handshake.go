@@ -68,7 +68,20 @@ func (s Security) preamble() []byte {
 }
 
 // Client runs the dialer's side of the handshake. The caller bounds it by closing raw.
-func (s Security) Client(raw net.Conn) (*Conn, error) {
+func (s Security) Client(raw net.Conn) (*Conn, error) { return framed(s.ClientStream(raw)) }
+
+// Server runs the listener's side of the handshake. The caller bounds it by closing raw.
+func (s Security) Server(raw net.Conn) (*Conn, error) { return framed(s.ServerStream(raw)) }
+
+func framed(stream net.Conn, err error) (*Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	return newConn(stream), nil
+}
+
+// ClientStream is Client for a protocol without frames.
+func (s Security) ClientStream(raw net.Conn) (net.Conn, error) {
 	theirs := make([]byte, len(magic)+1)
 	if _, err := raw.Write(s.preamble()); err != nil {
 		return nil, err
@@ -79,8 +92,8 @@ func (s Security) Client(raw net.Conn) (*Conn, error) {
 	return s.secure(raw, theirs, tls.Client)
 }
 
-// Server runs the listener's side of the handshake. The caller bounds it by closing raw.
-func (s Security) Server(raw net.Conn) (*Conn, error) {
+// ServerStream is Server for a protocol without frames.
+func (s Security) ServerStream(raw net.Conn) (net.Conn, error) {
 	theirs := make([]byte, len(magic)+1)
 	if _, err := io.ReadFull(raw, theirs); err != nil {
 		return nil, err
@@ -93,7 +106,7 @@ func (s Security) Server(raw net.Conn) (*Conn, error) {
 	return s.secure(raw, theirs, tls.Server)
 }
 
-func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (*Conn, error) {
+func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, error) {
 	switch {
 	case !bytes.HasPrefix(theirs, []byte(magic)):
 		return nil, errors.New("the peer does not speak Sluice's replication protocol; to follow an Apache master, set replication.protocol to rocketmq")
@@ -102,7 +115,7 @@ func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.C
 	case s.config == nil && !sockets.AddrPort(raw.RemoteAddr()).Addr().Unmap().IsLoopback():
 		return nil, errors.New("replication off loopback needs access.peer_secret_file")
 	case s.config == nil:
-		return newConn(raw, raw), nil
+		return raw, nil
 	}
 	secured := wrap(raw, s.config)
 	switch err := secured.Handshake(); {
@@ -111,5 +124,10 @@ func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.C
 	case err != nil:
 		return nil, fmt.Errorf("cannot authenticate the peer; check access.peer_secret_file: %w", err)
 	}
-	return newConn(raw, secured), nil
+	return securedConn{secured}, nil
 }
+
+// A securedConn closes without TLS's closing message, which could block.
+type securedConn struct{ *tls.Conn }
+
+func (c securedConn) Close() error { return c.NetConn().Close() }
