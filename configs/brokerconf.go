@@ -44,7 +44,7 @@ var fixedProperties = map[string]struct{ value, otherwise string }{
 	"timerWheelEnable":      {"true", "a message with a time always waits for it; leave the property out"},
 	"brokerPermission":      {"6", "set the permission of each topic"},
 	"enableDLegerCommitLog": {"false", "DLedger stores are another format; copy the messages with a consumer and a producer"},
-	"enableControllerMode":  {"false", "Sluice has no automatic failover; set false, and give each broker a brokerRole and a brokerId"},
+	"enableControllerMode":  {"false", "Sluice's brokers use Sluice's own controllers, not Apache's; leave the property out, and set broker.replication.role=auto, broker.replication.id and broker.replication.controllers with --set or in a YAML file"},
 	"storeType":             {"default", "stores in RocksDB are another format; copy the messages with a consumer and a producer"},
 	"enableConsumeQueueExt": {"false", "consume queue extension files are not written; leave the property out"},
 	"aclEnable":             {"false", "this is the access control of RocketMQ before 5.3; set authenticationEnabled and authorizationEnabled, and create the users and rules of plain_acl.yml with mqadmin createUser and createAcl"},

@@ -105,7 +105,7 @@ innerClientAuthenticationCredentials={"accessKey":"inner","secretKey":"second-se
 // What would change a promise in silence is refused, with the line.
 func TestBrokerConfRefusesWhatIsNotHad(t *testing.T) {
 	tests := map[string]string{
-		"enableControllerMode=true":                           "no automatic failover",
+		"enableControllerMode=true":                           "set broker.replication.role=auto",
 		"aclEnable=true":                                      "mqadmin createUser",
 		"authenticationEnabled=yes":                           "want true or false",
 		`initAuthenticationUser={"username":"u","password":}`: `want {"username":"…","password":"…"}`,

@@ -15,7 +15,6 @@
 //	default   its default, written as for --set; on a section, defaults for keys in that section
 //	kind      the only upstream kind that has the key; default_KIND is the default for one kind
 //	oneof     the allowed values, separated by ","; synonyms follow a value after "|"
-//	unsupported  a value that is rejected and, after a comma, the reason
 //	range     "least,most" for a number, size or duration
 //	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;
 //	join      a string may be written as a list, whose items are joined with this separator
@@ -33,7 +32,7 @@ package configs
 // new one.
 type Config struct {
 	// Roles that this process runs.
-	Roles []string `koanf:"roles" default:"namesrv,broker,sidecar" oneof:"namesrv,broker,sidecar"`
+	Roles []string `koanf:"roles" default:"namesrv,broker,sidecar" oneof:"namesrv,broker,sidecar,controller"`
 	// Data directory. Each role has a subdirectory.
 	Data string `koanf:"data" default:"./sluice-data" format:"path"`
 	// Logs go to stderr.
@@ -48,6 +47,8 @@ type Config struct {
 	Broker Broker `koanf:"broker"`
 	// The sidecar role, which stores local messages and forwards them.
 	Sidecar Sidecar `koanf:"sidecar"`
+	// The controller role, which elects the masters of groups with `replication.role: auto`. See REPLICATION.md.
+	Controller Controller `koanf:"controller"`
 
 	origins map[string]Origin  // by full key, for example "broker.store.segment"
 	files   map[string]keyFile // by full key
@@ -59,9 +60,10 @@ func (c *Config) Notes() []string { return c.notes }
 
 // The roles a process can take, any number of them at once.
 const (
-	RoleNamesrv = "namesrv"
-	RoleBroker  = "broker"
-	RoleSidecar = "sidecar"
+	RoleNamesrv    = "namesrv"
+	RoleBroker     = "broker"
+	RoleSidecar    = "sidecar"
+	RoleController = "controller"
 )
 
 // The values of the keys named flush.
@@ -97,7 +99,7 @@ type Access struct {
 	Admin Login `koanf:"admin" conf:"initAuthenticationUser,username,password"`
 	// The user that signs the broker's requests to name servers. Defaults to `admin`.
 	Inner Login `koanf:"inner" conf:"innerClientAuthenticationCredentials,accessKey,secretKey"`
-	// File with the secret that authenticates and encrypts replication, the same on all nodes of a group: one line of
+	// File with the secret that authenticates and encrypts replication, the same on all replicas and controllers: one line of
 	// at least 32 characters, and a second one during a rotation. Required beyond loopback.
 	PeerSecretFile string `koanf:"peer_secret_file" format:"path" reload:"restart"`
 }

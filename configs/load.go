@@ -124,6 +124,7 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	}
 	c.warnOfLoopback(isBrokerConf(l.File))
 	c.warnOfReplication()
+	c.warnOfController()
 	return c, c.Validate()
 }
 

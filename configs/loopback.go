@@ -13,7 +13,7 @@ import (
 func (c *Config) warnOfLoopback(brokerConf bool) {
 	b := &c.Broker
 	advertised := cmp.Or(b.Advertise, b.Listen)
-	remote := slices.IndexFunc(b.Namesrv, func(address string) bool { return !isLoopback(address) })
+	remote := slices.IndexFunc(b.Namesrv, isRemote)
 	if !c.Has(RoleBroker) || remote < 0 || !isLoopback(advertised) {
 		return
 	}
@@ -24,6 +24,8 @@ func (c *Config) warnOfLoopback(brokerConf bool) {
 	c.notes = append(c.notes, fmt.Sprintf("%s: the broker advertises the loopback address %s to the name server %s, "+
 		"so clients on other hosts cannot reach it; set %s to this host's address", c.Origin("broker.namesrv"), advertised, b.Namesrv[remote], keys))
 }
+
+func isRemote(address string) bool { return !isLoopback(address) }
 
 func isLoopback(address string) bool {
 	host, _, _ := net.SplitHostPort(address)

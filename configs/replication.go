@@ -11,6 +11,7 @@ const (
 	ReplicationNone   = "none"
 	ReplicationMaster = "master"
 	ReplicationSlave  = "slave"
+	ReplicationAuto   = "auto" // the controllers elect the master
 )
 
 // The values of the keys named replication.ack.
@@ -30,11 +31,11 @@ const fallbackStandbyID = 1000
 
 // Replication configures the copying of a store from a master to its slaves.
 type Replication struct {
-	// This node's role in its group. A reload can only switch between `master` and `slave`.
-	Role string `koanf:"role" default:"none" oneof:"none,master,slave" unsupported:"auto,Sluice has no automatic failover; use master and slave, and switch with 'sluice replica promote'" reload:"live" explicit:"say master or slave"`
+	// This node's role in its group. With `auto`, the controllers elect the master. A reload can only switch between `master` and `slave`.
+	Role string `koanf:"role" default:"none" oneof:"none,master,slave,auto" reload:"live" explicit:"say master, slave or auto"`
 	// Name that all nodes of the group share. Defaults to `broker.name`, or to `sidecar` for a sidecar.
 	Group string `koanf:"group"`
-	// This node's number, unique in the group. A broker's defaults to `broker.id`, and must be above 0 on a slave.
+	// This node's number, unique in the group. A broker's defaults to `broker.id`, and must be above 0 on a slave and with `auto`.
 	ID int64 `koanf:"id"`
 	// Listen address for the other nodes of the group.
 	Listen string `koanf:"listen"`
@@ -54,10 +55,13 @@ type Replication struct {
 	// Brokers only: addresses or CIDR ranges from which Apache RocketMQ slaves may connect, without authentication or
 	// encryption.
 	ClassicAllow []string `koanf:"classic_allow"`
+	// Peer addresses of all controllers, for `role: auto`. Defaults to those in `controller.peers`, or to this process's own
+	// controller.
+	Controllers []string `koanf:"controllers"`
 }
 
 func (r *Replication) enabled() bool {
-	return r.Role == ReplicationMaster || r.Role == ReplicationSlave
+	return r.Role == ReplicationMaster || r.Role == ReplicationSlave || r.Role == ReplicationAuto
 }
 
 // ClassicPrefixes returns ClassicAllow as ranges. It omits invalid entries, which Validate reports.
@@ -91,8 +95,16 @@ func (c *Config) replication(role string) *Replication {
 	return &c.Sidecar.Replication
 }
 
+// flushMode returns the flush key of one of storeRoles.
+func (c *Config) flushMode(role string) string {
+	if role == RoleBroker {
+		return c.Broker.Flush
+	}
+	return c.Sidecar.Flush
+}
+
 // Replicated returns the role whose store this process replicates, RoleBroker or RoleSidecar, and
-// its settings with the defaults of Group and ID filled in. Advertise is empty only if the bound
+// its settings with the defaults of Group, ID and Controllers filled in. Advertise is empty only if the bound
 // listen address can be given to other nodes; its port 0 means the bound port. ok is false if the process replicates nothing.
 func (c *Config) Replicated() (role string, r Replication, ok bool) {
 	for _, role := range storeRoles {
@@ -111,6 +123,9 @@ func (c *Config) resolvedReplication(role string) Replication {
 		r.ID = cmp.Or(r.ID, c.Broker.ID)
 	}
 	r.Group = cmp.Or(r.Group, group)
+	if r.Role == ReplicationAuto && len(r.Controllers) == 0 {
+		r.Controllers = c.defaultControllers()
+	}
 	if host, port, _ := net.SplitHostPort(r.Listen); r.Advertise == "" && unspecified(host) {
 		clientHost, _, _ := net.SplitHostPort(clientAddress)
 		if clientHost != "" && !unspecified(clientHost) {

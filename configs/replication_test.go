@@ -25,7 +25,6 @@ func TestValidateReplication(t *testing.T) {
 	validate(t, []validation{
 		{"master", brokerWith("role: master"), ""},
 		{"unused section", brokerWith("listen: nowhere, ack: async, min_in_sync: 2"), ""},
-		{"auto", brokerWith("role: AUTO"), `"AUTO" is not supported: Sluice has no automatic failover`},
 		{"two stores", brokerWith("role: master", "sidecar.replication.role=master"), "at most one store"},
 		{"two sections, one role", brokerWith("role: master", "sidecar.replication.role=master", "roles=sidecar"), ""},
 		{"slave with id 0", brokerWith("role: slave"), "a slave needs an ID above 0"},
@@ -115,7 +114,7 @@ func TestReplicationReloadRules(t *testing.T) {
 		{brokerWith("role: master, " + others), slave, ""},
 		{slave, brokerWith("role: none, " + others), "from slave to none while running; restart"},
 		{nil, brokerWith("role: master"), "from none to master while running; restart"},
-		{slave, brokerWith(others), "say master or slave"},
+		{slave, brokerWith(others), "say master, slave or auto"},
 		{slave, brokerWith("role: slave, id: 1, master: 'localhost:1'"), "say 1"},
 		{slave, brokerWith("role: slave, id: 1, min_in_sync: 2"), "to clear it"},
 		{slave, brokerWith("role: slave, max_lag: 9s, " + others), "max_lag: cannot change"},

@@ -37,6 +37,9 @@ func (k *checker) replication() {
 	} else {
 		k.sidecarReplication(at, r)
 	}
+	if r.Role == ReplicationAuto {
+		k.autoReplication(role, r)
+	}
 }
 
 // peerAddresses checks the form of the section's addresses and reports whether they are valid.
@@ -62,16 +65,23 @@ func (k *checker) peerAddresses(at string, r Replication) bool {
 // Apache slaves and a node that follows an Apache master need none. That holds for either role, so
 // that a reload can promote such a node.
 func (k *checker) peerSecret(at string, r Replication) {
-	if k.c.Access.PeerSecretFile != "" || r.Protocol == ProtocolRocketMQ {
+	if r.Protocol == ProtocolRocketMQ {
 		return
 	}
 	for _, a := range []struct{ key, address string }{{"master", r.Master}, {"listen", r.Listen}, {"advertise", r.Advertise}} {
 		if a.address == "" || isLoopback(a.address) || a.key != "master" && len(r.ClassicAllow) > 0 {
 			continue
 		}
-		k.clash("access.peer_secret_file", at+"."+a.key, "must be given: %s.%s is %s, and replication beyond loopback is authenticated and encrypted; "+
-			"create the file with 'openssl rand -hex 32' and copy it to every node of the group", at, a.key, a.address)
-		return
+		k.requirePeerSecret(at+"."+a.key, a.address)
+	}
+}
+
+// requirePeerSecret reports a missing secret, once, because key has an address beyond loopback.
+func (k *checker) requirePeerSecret(key, address string) {
+	const secret = "access.peer_secret_file"
+	if k.c.Access.PeerSecretFile == "" && !k.problems.concern(secret) {
+		k.clash(secret, key, "must be given: %s is %s, and replication beyond loopback is authenticated and encrypted; "+
+			"create the file with 'openssl rand -hex 32' and copy it to every replica and controller", key, address)
 	}
 }
 
@@ -102,25 +112,44 @@ func (k *checker) sidecarReplication(at string, r Replication) {
 	}
 }
 
-// replicationPort rejects a replication address that overlaps another listener's. taken maps
+// replicationPorts rejects a replica's or controller's address that overlaps another listener's. taken maps
 // addresses to their keys.
-func (k *checker) replicationPort(taken map[string]string) {
-	role, r, ok := k.c.Replicated()
-	if !ok {
-		return
-	}
+func (k *checker) replicationPorts(taken map[string]string) {
 	if host, port, err := net.SplitHostPort(k.c.Broker.Listen); err == nil && k.c.Has(RoleBroker) && k.c.Broker.VIPChannel {
 		if number, _ := strconv.Atoi(port); number > 2 {
 			taken[net.JoinHostPort(host, strconv.Itoa(number-2))] = "broker.vip_channel"
 		}
 	}
-	host, port, _ := net.SplitHostPort(r.Listen)
+	if role, r, ok := k.c.Replicated(); ok {
+		k.claimPort(taken, role+".replication.listen", r.Listen)
+	}
+	if k.c.Has(RoleController) {
+		k.claimPort(taken, "controller.listen", k.c.Controller.Listen)
+		k.claimPort(taken, "controller.peer_listen", k.c.Controller.PeerListen)
+	}
+}
+
+func (k *checker) claimPort(taken map[string]string, key, listen string) {
+	host, port, err := net.SplitHostPort(listen)
+	if err != nil || port == "0" {
+		return
+	}
 	for _, address := range sortedKeys(taken) {
 		otherHost, otherPort, _ := net.SplitHostPort(address)
 		if port == otherPort && (host == otherHost || unspecified(host) || unspecified(otherHost)) {
-			k.clash(role+".replication.listen", taken[address], "%s uses the port of %s (%s)", r.Listen, taken[address], address)
+			k.clash(key, taken[address], "%s uses the port of %s (%s)", listen, taken[address], address)
 		}
 	}
+	taken[listen] = key
+}
+
+// note adds a warning about key. If key has its default, the warning points to where cause was set.
+func (c *Config) note(key, cause, text string) {
+	origin := c.Origin(key)
+	if !c.given(key) {
+		origin = c.Origin(cause)
+	}
+	c.notes = append(c.notes, Problem{key, origin, text}.String())
 }
 
 // warnOfReplication adds notes on settings that are legal but weaken or prevent replication.
@@ -135,28 +164,23 @@ func (c *Config) warnOfReplication() {
 		return
 	}
 	at := role + ".replication."
-	note := func(name, text string) {
-		origin := c.Origin(at + name)
-		if !c.given(at + name) {
-			origin = c.Origin(at + "role")
-		}
-		c.notes = append(c.notes, Problem{at + name, origin, text}.String())
-	}
-	flush := c.Sidecar.Flush
-	if role == RoleBroker {
-		flush = c.Broker.Flush
+	note := func(name, text string) { c.note(at+name, at+"role", text) }
+	if r.Role == ReplicationAuto {
+		c.warnOfAuto(role, r)
+	} else if len(r.Controllers) > 0 {
+		note("controllers", "has no effect without role: auto")
 	}
 	switch {
 	case r.Role != ReplicationMaster:
 	case r.Ack == AckAsync:
 		note("ack", "is async, so a promotion after a failure of this master can lose acknowledged messages")
-	case flush == FlushAsync:
+	case c.flushMode(role) == FlushAsync:
 		note("ack", "is sync, but "+role+".flush is async, so a power cut can lose acknowledged messages")
 	}
 	if r.Role == ReplicationMaster && r.Ack == AckSync && r.MinInSync == 1 {
 		note("min_in_sync", "is 1, so without an in-sync slave this master acknowledges messages that have no second copy; 2 rejects them instead")
 	}
-	if role == RoleSidecar && r.Role == ReplicationSlave && !c.given(at+"id") {
+	if role == RoleSidecar && r.Role != ReplicationMaster && !c.given(at+"id") {
 		note("id", "is 0 by default, as on every other node; give each node of the group its own")
 	}
 	if time.Duration(r.MaxLag) < time.Second {
@@ -166,7 +190,7 @@ func (c *Config) warnOfReplication() {
 		note("classic_allow", "lets every host read all messages and acknowledge them as a slave; list only the Apache slaves")
 	}
 	advertised, noSecret := cmp.Or(r.Advertise, r.Listen), c.Access.PeerSecretFile == ""
-	remoteNamesrv := role == RoleBroker && slices.ContainsFunc(c.Broker.Namesrv, func(address string) bool { return !isLoopback(address) })
+	remoteNamesrv := role == RoleBroker && slices.ContainsFunc(c.Broker.Namesrv, isRemote)
 	switch {
 	case noSecret && !isLoopback(advertised):
 		note("listen", "rejects Sluice nodes on other hosts, because access.peer_secret_file is not set")

@@ -56,7 +56,8 @@ func (ps Problems) concern(key string) bool {
 	return slices.ContainsFunc(ps, func(p Problem) bool { return p.Key == key })
 }
 
-// togglesReplication reports whether a change turns replication on or off, which needs a restart.
+// togglesReplication reports whether a change turns replication or elections on or off, which needs a restart.
 func togglesReplication(key, old, new string) bool {
-	return strings.HasSuffix(key, ".replication.role") && (old == ReplicationNone || new == ReplicationNone)
+	manual := func(role string) bool { return role == ReplicationMaster || role == ReplicationSlave }
+	return strings.HasSuffix(key, ".replication.role") && (!manual(old) || !manual(new))
 }

@@ -43,9 +43,6 @@ func (n *node) parse(raw string) (any, error) {
 	if choice, ok := n.choice(word); ok {
 		return choice, nil
 	}
-	if value, reason, ok := strings.Cut(n.tag.Get("unsupported"), ","); ok && strings.EqualFold(word, value) {
-		return nil, fmt.Errorf("%q is not supported: %s", raw, reason)
-	}
 	return nil, fmt.Errorf("%q is none of %s", raw, strings.Join(n.choices(), ", "))
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func TestTagsAreValid(t *testing.T) {
-	known := regexp.MustCompile(`\b((koanf|kind|default(_\w+)?|oneof|unsupported|join|explicit|conf):"[^"]+"|range:"[^,"]+,[^,"]+"|` +
+	known := regexp.MustCompile(`\b((koanf|kind|default(_\w+)?|oneof|join|explicit|conf):"[^"]+"|range:"[^,"]+,[^,"]+"|` +
 		`(secret|file):"true"|format:"(path|template|text)"|reload:"(live|reconnect|restart)") ?`)
 	for _, d := range allDeclarations() {
 		if rest := known.ReplaceAllString(string(d.tag), ""); rest != "" {

@@ -58,13 +58,14 @@ func (c *Config) Validate() error {
 	k.namesrv()
 	k.broker()
 	k.sidecar()
+	k.controller()
 	k.replication()
 	k.listeners()
 	return k.problems.err()
 }
 
 func (k *checker) roles() {
-	known := []string{RoleNamesrv, RoleBroker, RoleSidecar}
+	known := []string{RoleNamesrv, RoleBroker, RoleSidecar, RoleController}
 	if len(k.c.Roles) == 0 {
 		k.failf("roles", "want at least one of %s", strings.Join(known, ", "))
 	}
@@ -320,7 +321,7 @@ func (k *checker) listeners() {
 	claim(RoleSidecar, "sidecar.doors.http.listen", k.c.Sidecar.Doors.HTTP.Listen)
 	claim(RoleSidecar, "sidecar.doors.mqtt.listen", k.c.Sidecar.Doors.MQTT.Listen)
 	claim(RoleSidecar, "sidecar.doors.syslog.tcp", k.c.Sidecar.Doors.Syslog.TCP)
-	k.replicationPort(taken)
+	k.replicationPorts(taken)
 }
 
 // natsURLs splits the url of a NATS upstream into its servers.
