@@ -14,6 +14,7 @@ func (i *informant) replicaRoutes() remoting.Table {
 	return remoting.Table{
 		protocol.ExchangeBrokerHAInfo: {Handler: i.exchangeHAInfo, Limit: adminLimit},
 		protocol.GetBrokerHAStatus:    {Handler: i.haStatus, Limit: adminLimit},
+		protocol.GetBrokerEpochCache:  {Handler: i.epochs, Limit: adminLimit},
 	}
 }
 

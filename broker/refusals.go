@@ -20,8 +20,8 @@ var unserved = map[protocol.RequestCode]string{
 
 	protocol.ExchangeBrokerHAInfo:    notReplicated,
 	protocol.GetBrokerHAStatus:       notReplicated,
+	protocol.GetBrokerEpochCache:     notReplicated,
 	protocol.ResetMasterFlushOffset:  noController,
-	protocol.GetBrokerEpochCache:     noController,
 	protocol.NotifyBrokerRoleChanged: noController,
 
 	protocol.UpdateColdDataFlowCtrConfig: noColdData,
@@ -33,8 +33,8 @@ var unserved = map[protocol.RequestCode]string{
 const (
 	noRocksDB     = "nothing is kept in RocksDB: queues and tables are files, as with storeType=default"
 	noContainer   = "brokers are not run in containers: each is a process of its own"
-	notReplicated = "served only with replication.role master or slave"
-	noController  = "there is no controller mode and no acting master: promote a slave with `sluice replica promote`"
+	notReplicated = "served only with replication.role master, slave or auto"
+	noController  = "Apache's controllers and acting masters are not supported: use replication.role auto, or `sluice replica promote`"
 	noColdData    = "reads of old messages are not throttled, and how the log is read ahead is left to the system"
 )
 

@@ -45,6 +45,8 @@ type ReplicaStatus struct {
 	// MasterAddress is the replication address of a slave's master while it is connected.
 	MasterAddress string
 	Slaves        []SlaveStatus
+	// Epochs are those of the log, oldest first.
+	Epochs []Epoch
 }
 
 // SlaveStatus is a master's view of one slave.

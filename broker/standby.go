@@ -158,7 +158,7 @@ var standbyCodes = []protocol.RequestCode{
 	protocol.GetTopicStatsInfo, protocol.GetConsumeStats, protocol.GetBrokerConsumeStats, protocol.QueryConsumeTimeSpan,
 	protocol.QueryCorrectionOffset, protocol.ViewBrokerStatsData, protocol.QueryTopicConsumeByWho,
 	protocol.QueryTopicsByConsumer, protocol.QuerySubscriptionByConsumer, protocol.QueryConsumeQueue,
-	protocol.GetBrokerRuntimeInfo, protocol.GetBrokerConfig, protocol.ExchangeBrokerHAInfo, protocol.GetBrokerHAStatus,
+	protocol.GetBrokerRuntimeInfo, protocol.GetBrokerConfig, protocol.ExchangeBrokerHAInfo, protocol.GetBrokerHAStatus, protocol.GetBrokerEpochCache,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthGetACL, protocol.AuthListACL,
 }
 

@@ -100,6 +100,12 @@ var catalogue = map[RequestCode]shape{
 	WipeWritePermOfBroker:         {header[WritePermOfBrokerRequest], header[WipeWritePermOfBrokerResponse], nil, nil},
 	AddWritePermOfBroker:          {header[WritePermOfBrokerRequest], header[AddWritePermOfBrokerResponse], nil, nil},
 
+	ControllerElectMaster:      {header[ElectMasterRequest], header[MasterInfo], nil, body[BrokerMemberGroup]},
+	ControllerGetReplicaInfo:   {header[GetReplicaInfoRequest], header[MasterInfo], nil, body[SyncStateSet]},
+	ControllerGetMetadataInfo:  {nil, header[ControllerMetadata], nil, nil},
+	ControllerGetSyncStateData: {nil, nil, body[[]string], body[BrokerReplicasInfo]},
+	GetBrokerEpochCache:        {nil, nil, nil, body[EpochEntryCache]},
+
 	UpdateAndCreateTopic:                 {header[CreateTopicRequest], nil, nil, nil},
 	UpdateAndCreateTopicList:             {nil, nil, body[TopicConfigList], nil},
 	DeleteTopicInBroker:                  {header[TopicRequest], nil, nil, nil},

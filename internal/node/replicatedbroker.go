@@ -118,5 +118,8 @@ func (b *replicatedBroker) brokerStatus() broker.ReplicaStatus {
 			Address: slave.Address, Connected: slave.Connected, InSync: slave.InSync, Acknowledged: slave.Acknowledged, LagBytes: slave.LagBytes,
 		})
 	}
+	for _, e := range b.replica.Epochs() {
+		reported.Epochs = append(reported.Epochs, broker.Epoch{Number: e.Number, Start: e.Start})
+	}
 	return reported
 }
