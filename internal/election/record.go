@@ -90,7 +90,9 @@ type Report struct {
 	Served bool `json:"served,omitempty"`
 	// Unfit says why it cannot be elected, if so.
 	Unfit string `json:"unfit,omitempty"`
-	// Damaged is true if its log has holes. It is then elected last.
+	// Failing is true while its disk fails, and Damaged if its log has holes. Such replicas are elected
+	// last, and a failing master is replaced.
+	Failing bool `json:"failing,omitempty"`
 	Damaged bool `json:"damaged,omitempty"`
 
 	// These fields decide the first election. Led is true if the replica wrote the last epoch of its log, and
@@ -107,7 +109,9 @@ type Report struct {
 
 // A Claim asks for an election. It lapses with the next one.
 type Claim struct {
-	// Term is that of the record at the time of the request.
+	// Number tells a replica's claims apart. It is above 0.
+	Number int64 `json:"number"`
+	// Term is the latest one at the time of the request.
 	Term int64 `json:"term"`
 	// Force also accepts a replica outside the in-sync set, if the group has no master.
 	Force bool `json:"force,omitempty"`
@@ -124,8 +128,10 @@ type View struct {
 	// Only the Raft leader sets these fields.
 	// HandOver asks the master of the record's term to drain and step down.
 	HandOver bool `json:"hand_over,omitempty"`
-	// Problem says why the group has no master, and Refusal why the replica's Claim is not granted.
+	// Problem says why the group has no master.
 	Problem string `json:"problem,omitempty"`
+	// Refusal says why the Claim with the number Refused is not granted.
+	Refused int64  `json:"refused,omitempty"`
 	Refusal string `json:"refusal,omitempty"`
 
 	// Error ends the connection.
