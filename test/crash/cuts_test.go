@@ -60,7 +60,7 @@ func eachStore(t *testing.T, cuts int, run func(t *testing.T, cuts int, sum *tal
 // cutUnderLoad cuts the power of a disk some calls after some acknowledgements.
 func cutUnderLoad(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq, door string, most int) {
 	t.Helper()
-	load := (&load{t: t, ledger: l, gone: d.fs.Dead()}).start(rocketmq, door)
+	load := (&load{t: t, ledger: l, gone: d.FS.Dead()}).start(rocketmq, door)
 	load.await(l.more(1 + l.rng.IntN(most)))
 	cutNow(d, c, load)
 }
@@ -73,22 +73,22 @@ func cutAfterFlush(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq 
 	load.await(l.more(1 + l.rng.IntN(cutAcks)))
 	load.end()
 	durable = l.ends()
-	d.awaitSynced()
+	d.AwaitSynced()
 	cutUnderLoad(t, d, l, c, rocketmq, "", asyncAcks)
 	return durable
 }
 
 func cutNow(d *disk, c *harness.Child, load *load) {
-	load.await(d.fs.Arm(load.ledger.rng.IntN(cutCalls)))
+	load.await(d.FS.Arm(load.ledger.rng.IntN(cutCalls)))
 	c.Kill()
 	load.end()
-	d.restore()
+	d.Restore()
 }
 
 // cutWhileStarting cuts the power at some moment of a recovery.
 func cutWhileStarting(t *testing.T, d *disk, rng *rand.Rand, name, config, addr string) {
 	t.Helper()
-	dead := d.fs.Arm(1 + rng.IntN(cutCalls))
+	dead := d.FS.Arm(1 + rng.IntN(cutCalls))
 	c := harness.Launch(t, name, config)
 	// Recovery may need fewer calls than that; then the cut comes as soon as the server is ready.
 	if err := harness.Eventually(func(ctx context.Context) error {
@@ -101,9 +101,9 @@ func cutWhileStarting(t *testing.T, d *disk, rng *rand.Rand, name, config, addr 
 	}); err != nil {
 		t.Fatalf("%s does not start: %v", name, err)
 	}
-	d.fs.Cut()
+	d.FS.Cut()
 	c.Kill()
-	d.restore()
+	d.Restore()
 }
 
 func cutBroker(t *testing.T, flush string, cuts int) {

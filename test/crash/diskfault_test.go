@@ -38,7 +38,7 @@ func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *ledger) {
 func restartAfterCut(t *testing.T, d *disk, s *harness.Server, l *ledger) {
 	t.Helper()
 	s.Child.Kill()
-	d.restore()
+	d.Restore()
 	s.Start()
 	l.check(t, "after the cut", readAll(t, "after the cut", s.Broker, l.ends()))
 	load := startLoad(t, l, s.Broker, "", nil)
@@ -53,7 +53,7 @@ func TestFailedSyncEndsAcknowledgements(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
 	var failed atomic.Bool
 	var appended sync.Map // files with messages: one that is only being prepared has nothing to lose
-	d.fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+	d.FS.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Write && inLog(op) && op.Off%512 != 0 { // zeros come in whole blocks
 			appended.Store(op.Name, true)
 		}
@@ -80,27 +80,27 @@ func TestFailedSyncEndsAcknowledgements(t *testing.T) {
 func TestNoRoomRefusesUntilThereIsSome(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
 	for range 3 {
-		d.fs.SetBudget(int64(l.rng.IntN(1 << 20)))
+		d.FS.SetBudget(int64(l.rng.IntN(1 << 20)))
 		full := make(chan struct{})
 		load := startLoad(t, l, s.Broker, "", full)
 		load.await(full)
 		load.end()
 		l.check(t, "without room", readAll(t, "without room", s.Broker, l.ends()))
 		load = startLoad(t, l, s.Broker, "", make(chan struct{}))
-		d.fs.Unlimit()
+		d.FS.Unlimit()
 		load.await(l.more(200))
 		load.end()
 	}
-	d.fs.SetBudget(0)
+	d.FS.SetBudget(0)
 	full := make(chan struct{})
 	load := startLoad(t, l, s.Broker, "", full)
 	load.await(full)
 	s.Child.Kill()
 	load.end()
-	d.fs.SetBudget(1 << 20) // recovery may have queues to write
+	d.FS.SetBudget(1 << 20) // recovery may have queues to write
 	s.Start()
 	l.check(t, "killed without room", readAll(t, "killed without room", s.Broker, l.ends()))
-	d.fs.Unlimit()
+	d.FS.Unlimit()
 	restartAfterCut(t, d, s, l)
 }
 
@@ -110,7 +110,7 @@ func TestTornWritesAreRefused(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
 	rng := splitRand(l.rng) // the disk calls its hook under a lock
 	var writes, torn atomic.Int32
-	d.fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+	d.FS.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Write && inLog(op) && op.Len > 16 && writes.Add(1)%20 == 1 {
 			torn.Add(1)
 			return &faultfs.Fault{Err: syscall.EIO, Written: rng.IntN(op.Len)}
@@ -120,7 +120,7 @@ func TestTornWritesAreRefused(t *testing.T) {
 	load := (&load{t: t, ledger: l, mayFail: true}).start(s.Broker, "")
 	load.await(l.more(2000))
 	load.end()
-	d.fs.SetHook(nil)
+	d.FS.SetHook(nil)
 	if torn.Load() == 0 {
 		t.Error("no write was torn")
 	}

@@ -63,7 +63,7 @@ type site struct {
 
 func runFailovers(t *testing.T, sidecar, powerCuts bool, rounds []failoverRound) {
 	if powerCuts {
-		needRoot(t)
+		harness.NeedRoot(t)
 	}
 	namesrv := harness.StartNamesrv(t)
 	s := &site{t: t, ledger: newLedger(t), front: startPair(t, harness.NewBrokerPair, namesrv, powerCuts)}

@@ -34,7 +34,7 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	if testing.Short() {
 		t.Skip("starts and kills processes")
 	}
-	needRoot(t)
+	harness.NeedRoot(t)
 	t.Parallel()
 	at := t.TempDir()
 	if err := mount(at); err != nil {

@@ -24,7 +24,7 @@ type host struct {
 // crash ends the process at once. On a lossy disk, that is a power cut.
 func (h *host) crash() {
 	if h.disk != nil {
-		h.disk.fs.Cut()
+		h.disk.FS.Cut()
 	}
 	h.Child.Kill()
 }
@@ -33,7 +33,7 @@ func (h *host) crash() {
 func (h *host) awaitCrashPoint(w *load) {
 	h.t.Helper()
 	if h.disk != nil {
-		w.await(h.disk.fs.Arm(w.ledger.rng.IntN(cutCalls)))
+		w.await(h.disk.FS.Arm(w.ledger.rng.IntN(cutCalls)))
 	}
 }
 
@@ -41,7 +41,7 @@ func (h *host) awaitCrashPoint(w *load) {
 func (h *host) restart() {
 	h.t.Helper()
 	if h.disk != nil {
-		h.disk.restore()
+		h.disk.Restore()
 	}
 	h.Start()
 }
@@ -50,7 +50,7 @@ func (h *host) restart() {
 func (h *host) loseDisk() {
 	h.t.Helper()
 	if h.disk != nil {
-		h.disk.replace()
+		h.disk.Replace()
 	} else if err := os.RemoveAll(h.dir); err != nil {
 		h.t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func (h *host) checkFilesAreClassified() {
 	h.t.Helper()
 	dir := h.dir
 	if h.disk != nil { // a file that this process opens on the mount could block a concurrent fork
-		dir = filepath.Join(h.disk.backing(), filepath.Base(h.dir))
+		dir = filepath.Join(h.disk.Backing(), filepath.Base(h.dir))
 	}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(rel string, e fs.DirEntry, err error) error {
 		if _, known := mirror.Classify(rel); err == nil && !e.IsDir() && !known {
@@ -107,7 +107,7 @@ func (p *pair) hosts() []*host { return []*host{p.master, p.slave} }
 func (p *pair) crashBoth() {
 	for _, h := range p.hosts() {
 		if h.disk != nil {
-			h.disk.fs.Cut()
+			h.disk.FS.Cut()
 		}
 	}
 	p.master.crash()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/netns"
 )
 
 var outage = flag.Duration("outage", 8*time.Second, "how long each fault lasts")
@@ -29,20 +30,20 @@ var faults = []struct {
 	run   func(s *site)
 }{
 	{name: "cut", run: func(s *site) {
-		s.edge.run("ip link set " + device + " down")
+		s.edge.Run("ip link set " + netns.Device + " down")
 		s.sitOut()
-		s.edge.run("ip link set " + device + " up")
+		s.edge.Run("ip link set " + netns.Device + " up")
 	}},
-	{name: "black hole", run: func(s *site) { s.over(quality{loss: 1}, s.sitOut) }},
-	{name: "600 ms round trip", run: func(s *site) { s.over(quality{delay: 300 * time.Millisecond}, s.carryOn) }},
+	{name: "black hole", run: func(s *site) { s.over(netns.Quality{Loss: 1}, s.sitOut) }},
+	{name: "600 ms round trip", run: func(s *site) { s.over(netns.Quality{Delay: 300 * time.Millisecond}, s.carryOn) }},
 	{name: "1 % loss", run: func(s *site) {
-		s.over(quality{loss: .01, delay: 10 * time.Millisecond}, func() {
+		s.over(netns.Quality{Loss: .01, Delay: 10 * time.Millisecond}, func() {
 			s.carryOn()
-			s.await("lost packets", func() bool { return s.link.lost.Load() >= 5 })
+			s.await("lost packets", func() bool { return s.network.Lost() >= 5 })
 		})
 	}},
 	{name: "reset storm", run: func(s *site) {
-		s.often(400*time.Millisecond, func() { s.core.run("ss --kill --tcp dst " + edgeIP) })
+		s.often(400*time.Millisecond, func() { s.core.Run("ss --kill --tcp dst " + edgeIP) })
 	}},
 	{name: "accepts, never answers", run: func(s *site) { // its kernel does the accepting
 		must(s.t, syscall.Kill(s.server.PID(), syscall.SIGSTOP))
@@ -50,7 +51,7 @@ var faults = []struct {
 		must(s.t, syscall.Kill(s.server.PID(), syscall.SIGCONT))
 	}},
 	{name: "back with an empty disk", run: func(s *site) {
-		s.over(quality{loss: 1}, func() {
+		s.over(netns.Quality{Loss: 1}, func() {
 			s.sitOut()
 			s.await("the last of the old disk", func() bool { return true })
 			s.server.Kill()
@@ -67,8 +68,9 @@ var faults = []struct {
 }
 
 // over runs f while the link is of some quality.
-func (s *site) over(q quality, f func()) {
-	defer s.link.quality.Store(s.link.quality.Swap(&q))
+func (s *site) over(q netns.Quality, f func()) {
+	s.network.SetBetween([]*netns.Host{s.edge}, []*netns.Host{s.core}, q)
+	defer s.network.Heal()
 	f()
 }
 
@@ -88,7 +90,7 @@ func (s *site) carryOn() {
 // often strikes at random moments, over a link so slow that something is always under way.
 func (s *site) often(longestPause time.Duration, strike func()) {
 	rng := rand.New(rand.NewPCG(*seed, 1))
-	s.over(quality{delay: 15 * time.Millisecond}, func() {
+	s.over(netns.Quality{Delay: 15 * time.Millisecond}, func() {
 		for began := time.Now(); time.Since(began) < *outage; strike() {
 			<-time.After(time.Duration(rng.Int64N(int64(longestPause))))
 		}

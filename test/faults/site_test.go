@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -19,20 +18,23 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/netns"
 )
 
 const (
 	topic = "readings"
 	keys  = 8 // message n has the ordering key n % keys
 	door  = "http://127.0.0.1:9801"
+
+	edgeIP, coreIP = "192.0.2.1", "192.0.2.2" // the first two hosts of a network
 )
 
 // A site is a sidecar, its upstream, the link between them, and a producer that never rests.
 type site struct {
 	t               *testing.T
 	kind            kind
-	edge, core      *host
-	link            *link
+	edge, core      *netns.Host
+	network         *netns.Network
 	sidecar, server *harness.Child
 	config, disk    string // of the sidecar, of the server
 	http            *http.Client
@@ -48,14 +50,9 @@ type site struct {
 }
 
 func newSite(t *testing.T, k kind) *site {
-	s := &site{t: t, kind: k, edge: newHost(t, edgeIP), core: newHost(t, coreIP), arrived: map[int64]string{}}
-	s.link = connect(t, s.edge, s.core)
-	s.http = &http.Client{Timeout: harness.Patience, Transport: &http.Transport{
-		DialContext: func(_ context.Context, network, address string) (net.Conn, error) {
-			return s.edge.Dial(network, address)
-		},
-	}}
-	t.Cleanup(s.http.CloseIdleConnections)
+	s := &site{t: t, kind: k, network: netns.New(t, netns.EthernetMTU, *seed), arrived: map[int64]string{}}
+	s.edge, s.core = s.network.AddHost(), s.network.AddHost()
+	s.http = s.edge.HTTPClient()
 	s.config = harness.WriteConfig(t, "sidecar", `
 roles: [sidecar]
 data: %s
@@ -75,14 +72,14 @@ sidecar:
 	return s
 }
 
-func (s *site) newDisk() { s.disk, s.read = s.t.TempDir(), s.kind.reader(s.core) }
+func (s *site) newDisk() { s.disk, s.read = s.t.TempDir(), s.kind.reader(s.t, s.core) }
 
 func (s *site) startServer() {
-	s.server = s.core.launch(func() *harness.Child { return s.kind.start(s.t, s.disk) })
+	s.server = s.core.Launch(func() *harness.Child { return s.kind.start(s.t, s.disk) })
 }
 
 func (s *site) startSidecar() {
-	s.sidecar = s.edge.launch(func() *harness.Child { return harness.Launch(s.t, "sidecar", s.config) })
+	s.sidecar = s.edge.Launch(func() *harness.Child { return harness.Launch(s.t, "sidecar", s.config) })
 	s.sidecar.Ready(func(context.Context) error { _, err := answered(s.http.Get(door + "/v1/status")); return err })
 }
 
@@ -168,4 +165,11 @@ func (s *site) awaitState(states ...string) {
 		}
 		return fmt.Errorf("the lane is not %v: %s", states, text)
 	}))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

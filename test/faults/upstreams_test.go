@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/netns"
 )
 
 // A kind of upstream server.
@@ -24,7 +25,7 @@ type kind struct {
 	start  func(t *testing.T, dir string) *harness.Child
 	// reader returns a function that shows the bodies that have been stored since its last call,
 	// each queue's in order.
-	reader func(core *host) func(ctx context.Context, see func(body []byte)) error
+	reader func(t *testing.T, core *netns.Host) func(ctx context.Context, see func(body []byte)) error
 }
 
 func ourBroker() kind {
@@ -38,10 +39,10 @@ broker: {listen: "%[2]s:10911", namesrv: ["%[2]s:9876"], default_queues: 4, stor
 	}, readBroker}
 }
 
-func readBroker(core *host) func(context.Context, func([]byte)) error {
+func readBroker(t *testing.T, core *netns.Host) func(context.Context, func([]byte)) error {
 	var next [4]int64
-	return func(_ context.Context, see func([]byte)) error {
-		conn, err := core.Dial("tcp", coreIP+":10911")
+	return func(ctx context.Context, see func([]byte)) error {
+		conn, err := core.Dial(ctx, coreIP+":10911")
 		if err != nil {
 			return err
 		}
@@ -58,9 +59,9 @@ func readBroker(core *host) func(context.Context, func([]byte)) error {
 				queue++
 				continue
 			}
-			must(core.t, message.EachRecord(answer.Body, func(record []byte) bool {
+			must(t, message.EachRecord(answer.Body, func(record []byte) bool {
 				var m message.Message
-				must(core.t, message.Decode(record, &m))
+				must(t, message.Decode(record, &m))
 				next[queue] = m.QueueOffset + 1
 				see(m.Body)
 				return true
@@ -83,10 +84,10 @@ func jetStream(t *testing.T) kind {
 	}, readStream}
 }
 
-func readStream(core *host) func(context.Context, func([]byte)) error {
+func readStream(t *testing.T, core *netns.Host) func(context.Context, func([]byte)) error {
 	next := uint64(1)
 	return func(ctx context.Context, see func([]byte)) error {
-		conn, err := nats.Connect(natsURL, nats.SetCustomDialer(core), nats.NoReconnect())
+		conn, err := nats.Connect(natsURL, nats.SetCustomDialer(netns.NATSDialer{Host: core}), nats.NoReconnect())
 		if err != nil {
 			return err
 		}
@@ -107,7 +108,7 @@ func readStream(core *host) func(context.Context, func([]byte)) error {
 		}
 		for m := range batch.Messages() {
 			meta, err := m.Metadata()
-			must(core.t, err)
+			must(t, err)
 			next = meta.Sequence.Stream + 1
 			see(m.Data())
 		}

@@ -5,10 +5,12 @@ import (
 	endian "encoding/binary"
 	"io"
 	"net"
+	"net/http"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // Ask sends one request on a connection of its own, and returns the answer
@@ -46,7 +48,12 @@ func Exchange(conn net.Conn, req *protocol.Command) (*protocol.Command, error) {
 
 // Connected runs f with a client that lives as long.
 func Connected(ctx context.Context, f func(client *remoting.Client) error) error {
-	client := remoting.NewClient(remoting.ClientOptions{})
+	return ConnectedOn(ctx, nil, f)
+}
+
+// ConnectedOn is Connected on a network. nil is the operating system's.
+func ConnectedOn(ctx context.Context, network sockets.Network, f func(client *remoting.Client) error) error {
+	client := remoting.NewClient(remoting.ClientOptions{Network: network})
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -55,6 +62,15 @@ func Connected(ctx context.Context, f func(client *remoting.Client) error) error
 	}()
 	defer func() { stop(); <-ended }()
 	return f(client)
+}
+
+// HTTPClient returns a client with connections of its own on a network. nil is the operating system's.
+func HTTPClient(network sockets.Network) *http.Client {
+	return &http.Client{Timeout: Patience, Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return sockets.OrSystem(network).Dial(ctx, address)
+		},
+	}}
 }
 
 // BrokerAnswers tells whether a broker answers requests.

@@ -1,0 +1,12 @@
+//go:build failover
+
+package failover
+
+import (
+	"os"
+	"testing"
+
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
