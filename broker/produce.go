@@ -34,6 +34,7 @@ type producePath struct {
 	pools    [len(stagingClasses)]sync.Pool // of *staging
 
 	replicated bool
+	elected    bool // Replication.Elected
 }
 
 // A staging holds the encoded requests of one append, and all scratch memory that they need. It is

@@ -2,11 +2,14 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/netip"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // A PutResult says where a message of a Put stands.
@@ -83,6 +86,9 @@ func (s *staging) commitPut(ctx context.Context, send *Send, began time.Time, re
 		return send.Err
 	}
 	level, err := s.wait(ctx)
+	if s.elected && errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", spool.ErrUnconfirmed, err)
+	}
 	if err != nil {
 		return err
 	}

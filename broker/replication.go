@@ -29,6 +29,10 @@ type Replication struct {
 	// RegisterAsMaster makes a Standby register as broker 0, the only one whose Address name servers pass
 	// on. It is for a master that waits for slaves that do not know it yet.
 	RegisterAsMaster bool
+	// Elected says that controllers elect the master. A send that is stored but not committed then fails with
+	// SYSTEM_ERROR: clients treat FLUSH_SLAVE_TIMEOUT and FLUSH_DISK_TIMEOUT as stored, and an election may
+	// discard the message.
+	Elected bool
 }
 
 // ReplicaStatus is what a broker reports about replication to RocketMQ's tools.

@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,6 +50,38 @@ func TestSendsOfASuspendedMaster(t *testing.T) {
 			wantBodies(t, "after the suspension", m.pullAll("t", 0, 0), []string{"confirmed", "resumed", "unconfirmed"})
 		})
 	}
+}
+
+func TestElectedMasterReportsNoUncommittedSendAsStored(t *testing.T) {
+	m, _ := startPair(t, func(o *Options, _ *spool.Options) { o.Replication.Elected = true })
+	m.mustSend("t", 0, "", "committed")
+	batch, half := sendHeader("t", 0, ""), sendHeader("t", 0, halfProperties+"key\x02")
+	batch.Batch, half.SysFlag = true, int32(message.TransactionPrepared)
+	for name, h := range map[string]*protocol.SendMessageRequestV2{
+		"single": sendHeader("t", 0, ""), "batch": batch, "half": half,
+		"level": sendHeader("t", 0, message.PropertyDelay+"\x0118\x02"),
+		"timer": sendHeader("t", 0, message.PropertyTimerDelaySeconds+"\x013600\x02"),
+	} {
+		if response := m.unconfirmed(protocol.SendMessageV2, h, batchOf(t, "a", "b")); response.ResponseCode() != protocol.SystemError {
+			t.Errorf("%s: %d %q", name, response.Code, response.Remark)
+		}
+		m.resume()
+		noError(t, m.spool.Flush(t.Context()))
+	}
+
+	m.setLink(linkStalled)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	_, err := m.broker.Put(ctx, "t", netip.AddrPort{}, []message.Message{{Body: []byte("timed out")}})
+	if err == nil || protocol.AsError(err).Code != protocol.SystemError {
+		t.Errorf("Put after its timeout: %v", err)
+	}
+
+	before := m.spool.End()
+	deposed := m.later(protocol.SendMessageV2, sendHeader("t", 0, ""), []byte("deposed"))
+	eventually(t, "the send is appended", func() bool { return m.spool.End() > before })
+	m.spool.StopCommits()
+	m.want(m.await(deposed), protocol.SystemError)
 }
 
 func TestConsumersAndStatusDoNotWaitForATableThatWaitsForTheSlave(t *testing.T) {
