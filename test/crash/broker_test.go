@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 const shortKills = 4
@@ -42,18 +43,18 @@ func killBroker(t *testing.T, flush string, kills, most int) {
 	t.Logf("ready on an empty store after %v", took.Round(time.Millisecond))
 	total := 0
 	for kill := range kills {
-		load := startLoad(t, l, s.Broker, "", nil)
-		load.await(l.more(1 + l.rng.IntN(most)))
+		load := history.StartLoad(l, s.Broker, "", nil)
+		load.Await(l.More(1 + l.Rand.IntN(most)))
 		s.Child.Kill()
-		load.end()
+		load.End()
 		if kill%5 == 1 {
-			killWhileStarting(t, s, time.Duration(l.rng.IntN(40))*time.Millisecond)
+			killWhileStarting(t, s, time.Duration(l.Rand.IntN(40))*time.Millisecond)
 		}
 		took := s.Start()
 		name := fmt.Sprintf("kill %d", kill+1)
 		t.Logf("%s: ready after %v", name, took.Round(time.Millisecond))
-		s.Routed(topic)
-		now := l.check(t, name, readAll(t, name, s.Broker, l.ends()))
+		s.Routed(history.Topic)
+		now := l.Check(t, name, history.ReadAll(t, name, s.Broker, l.Ends()))
 		if now < total {
 			t.Errorf("%s: %d messages are stored, there were %d before", name, now, total)
 		}
@@ -64,7 +65,7 @@ func killBroker(t *testing.T, flush string, kills, most int) {
 	s.Child.Stop()
 	took = s.Start()
 	t.Logf("ready after a clean stop after %v", took.Round(time.Millisecond))
-	if now := l.check(t, "clean stop", readAll(t, "clean stop", s.Broker, l.ends())); now != total {
+	if now := l.Check(t, "clean stop", history.ReadAll(t, "clean stop", s.Broker, l.Ends())); now != total {
 		t.Errorf("a clean stop changed the number of messages from %d to %d", total, now)
 	}
 	s.Child.Stop()

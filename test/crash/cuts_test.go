@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 const (
@@ -58,30 +59,30 @@ func eachStore(t *testing.T, cuts int, run func(t *testing.T, cuts int, sum *tal
 }
 
 // cutUnderLoad cuts the power of a disk some calls after some acknowledgements.
-func cutUnderLoad(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq, door string, most int) {
+func cutUnderLoad(t *testing.T, d *disk, l *history.Ledger, c *harness.Child, rocketmq, door string, most int) {
 	t.Helper()
-	load := (&load{t: t, ledger: l, gone: d.FS.Dead()}).start(rocketmq, door)
-	load.await(l.more(1 + l.rng.IntN(most)))
+	load := (&history.Load{Ledger: l, Gone: d.FS.Dead()}).Start(rocketmq, door)
+	load.Await(l.More(1 + l.Rand.IntN(most)))
 	cutNow(d, c, load)
 }
 
 // cutAfterFlush does so some time after a flush, and returns the ends of the
 // queues that this had made durable.
-func cutAfterFlush(t *testing.T, d *disk, l *ledger, c *harness.Child, rocketmq string) (durable map[int32]int64) {
+func cutAfterFlush(t *testing.T, d *disk, l *history.Ledger, c *harness.Child, rocketmq string) (durable map[int32]int64) {
 	t.Helper()
-	load := startLoad(t, l, rocketmq, "", nil)
-	load.await(l.more(1 + l.rng.IntN(cutAcks)))
-	load.end()
-	durable = l.ends()
+	load := history.StartLoad(l, rocketmq, "", nil)
+	load.Await(l.More(1 + l.Rand.IntN(cutAcks)))
+	load.End()
+	durable = l.Ends()
 	d.AwaitSynced()
 	cutUnderLoad(t, d, l, c, rocketmq, "", asyncAcks)
 	return durable
 }
 
-func cutNow(d *disk, c *harness.Child, load *load) {
-	load.await(d.FS.Arm(load.ledger.rng.IntN(cutCalls)))
+func cutNow(d *disk, c *harness.Child, load *history.Load) {
+	load.Await(d.FS.Arm(load.Ledger.Rand.IntN(cutCalls)))
 	c.Kill()
-	load.end()
+	load.End()
 	d.Restore()
 }
 
@@ -114,31 +115,31 @@ func cutBroker(t *testing.T, flush string, cuts int) {
 		s.Start()
 		for cut := range cuts {
 			name := fmt.Sprintf("cut %d", cut+1)
-			before := l.size()
+			before := l.Size()
 			var durable map[int32]int64
 			if flush == "async" && cut%3 == 2 {
 				durable = cutAfterFlush(t, d, l, s.Child, s.Broker)
 			} else {
 				cutUnderLoad(t, d, l, s.Child, s.Broker, "", most)
 			}
-			sum.acked += l.size() - before
+			sum.acked += l.Size() - before
 			if cut%5 == 1 {
-				cutWhileStarting(t, d, l.rng, "broker", s.Config, s.Broker)
+				cutWhileStarting(t, d, l.Rand, "broker", s.Config, s.Broker)
 			}
 			sum.started(s.Start())
 			if flush == "sync" {
-				durable = l.ends()
+				durable = l.Ends()
 			}
-			stored := readAll(t, name, s.Broker, durable)
+			stored := history.ReadAll(t, name, s.Broker, durable)
 			for queue, end := range durable {
 				if have := int64(len(stored[queue])); have < end {
 					t.Errorf("%s: queue %d ends at %d, it was flushed up to %d", name, queue, have, end)
 				}
 			}
 			if flush == "async" {
-				sum.lost += l.forget(stored)
+				sum.lost += l.Forget(stored)
 			}
-			if l.check(t, name, stored); t.Failed() {
+			if l.Check(t, name, stored); t.Failed() {
 				return
 			}
 		}
@@ -153,23 +154,23 @@ func cutSidecar(t *testing.T, cuts int) {
 		d := newDisk(t)
 		e := newEdgeIn(t, d.dir, s.Namesrv, "sync", "1GiB")
 		e.Start()
-		var local contents
+		var local history.Contents
 		for cut := range cuts {
 			name := fmt.Sprintf("cut %d", cut+1)
-			before := l.size()
+			before := l.Size()
 			cutUnderLoad(t, d, l, e.Child, e.RocketMQ, e.HTTP, cutAcks)
-			sum.acked += l.size() - before
+			sum.acked += l.Size() - before
 			if cut%5 == 1 {
-				cutWhileStarting(t, d, l.rng, "sidecar", e.Config, e.RocketMQ)
+				cutWhileStarting(t, d, l.Rand, "sidecar", e.Config, e.RocketMQ)
 			}
 			sum.started(e.Start())
-			local = readAll(t, name, e.RocketMQ, l.ends())
-			if l.check(t, name, local); t.Failed() {
+			local = history.ReadAll(t, name, e.RocketMQ, l.Ends())
+			if l.Check(t, name, local); t.Failed() {
 				return
 			}
 		}
 		e.Drained()
-		checkForwarded(t, "upstream", local.places(), true, readAll(t, "upstream", s.Broker, nil))
+		history.CheckForwarded(t, "upstream", local.Places(), true, history.ReadAll(t, "upstream", s.Broker, nil))
 		e.Child.Stop()
 		s.Child.Stop()
 	})

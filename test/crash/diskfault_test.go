@@ -11,13 +11,14 @@ import (
 
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 // inLog tells whether a call is about a file of the log.
 func inLog(op faultfs.Op) bool { return filepath.Base(filepath.Dir(op.Name)) == "commitlog" }
 
 // brokerOnDisk is a broker that has acknowledged messages, on a disk of its own.
-func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *ledger) {
+func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *history.Ledger) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts and kills processes")
@@ -26,24 +27,24 @@ func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *ledger) {
 	d, l := newDisk(t), newLedger(t)
 	s := newServerIn(t, d.dir, "sync", "1MiB")
 	s.Start()
-	load := startLoad(t, l, s.Broker, "", nil)
-	load.await(l.more(200))
-	load.end()
-	readAll(t, "at first", s.Broker, l.ends()) // a group that is new could not be saved later
+	load := history.StartLoad(l, s.Broker, "", nil)
+	load.Await(l.More(200))
+	load.End()
+	history.ReadAll(t, "at first", s.Broker, l.Ends()) // a group that is new could not be saved later
 	return d, s, l
 }
 
 // restartAfterCut demands what was acknowledged after a cut, and that messages
 // are taken again.
-func restartAfterCut(t *testing.T, d *disk, s *harness.Server, l *ledger) {
+func restartAfterCut(t *testing.T, d *disk, s *harness.Server, l *history.Ledger) {
 	t.Helper()
 	s.Child.Kill()
 	d.Restore()
 	s.Start()
-	l.check(t, "after the cut", readAll(t, "after the cut", s.Broker, l.ends()))
-	load := startLoad(t, l, s.Broker, "", nil)
-	load.await(l.more(100))
-	load.end()
+	l.Check(t, "after the cut", history.ReadAll(t, "after the cut", s.Broker, l.Ends()))
+	load := history.StartLoad(l, s.Broker, "", nil)
+	load.Await(l.More(100))
+	load.End()
 	s.Child.Stop()
 }
 
@@ -63,15 +64,15 @@ func TestFailedSyncEndsAcknowledgements(t *testing.T) {
 		return nil
 	})
 	for n := 0; n < 2; n++ {
-		before, refused := l.size(), make(chan struct{})
-		load := startLoad(t, l, s.Broker, "", refused)
-		load.await(refused)
-		load.end()
-		if n > 0 && l.size() != before {
-			t.Errorf("%d messages were acknowledged after a sync had failed", l.size()-before)
+		before, refused := l.Size(), make(chan struct{})
+		load := history.StartLoad(l, s.Broker, "", refused)
+		load.Await(refused)
+		load.End()
+		if n > 0 && l.Size() != before {
+			t.Errorf("%d messages were acknowledged after a sync had failed", l.Size()-before)
 		}
 	}
-	l.check(t, "after the failed sync", readAll(t, "after the failed sync", s.Broker, l.ends()))
+	l.Check(t, "after the failed sync", history.ReadAll(t, "after the failed sync", s.Broker, l.Ends()))
 	restartAfterCut(t, d, s, l)
 }
 
@@ -80,26 +81,26 @@ func TestFailedSyncEndsAcknowledgements(t *testing.T) {
 func TestNoRoomRefusesUntilThereIsSome(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
 	for range 3 {
-		d.FS.SetBudget(int64(l.rng.IntN(1 << 20)))
+		d.FS.SetBudget(int64(l.Rand.IntN(1 << 20)))
 		full := make(chan struct{})
-		load := startLoad(t, l, s.Broker, "", full)
-		load.await(full)
-		load.end()
-		l.check(t, "without room", readAll(t, "without room", s.Broker, l.ends()))
-		load = startLoad(t, l, s.Broker, "", make(chan struct{}))
+		load := history.StartLoad(l, s.Broker, "", full)
+		load.Await(full)
+		load.End()
+		l.Check(t, "without room", history.ReadAll(t, "without room", s.Broker, l.Ends()))
+		load = history.StartLoad(l, s.Broker, "", make(chan struct{}))
 		d.FS.Unlimit()
-		load.await(l.more(200))
-		load.end()
+		load.Await(l.More(200))
+		load.End()
 	}
 	d.FS.SetBudget(0)
 	full := make(chan struct{})
-	load := startLoad(t, l, s.Broker, "", full)
-	load.await(full)
+	load := history.StartLoad(l, s.Broker, "", full)
+	load.Await(full)
 	s.Child.Kill()
-	load.end()
+	load.End()
 	d.FS.SetBudget(1 << 20) // recovery may have queues to write
 	s.Start()
-	l.check(t, "killed without room", readAll(t, "killed without room", s.Broker, l.ends()))
+	l.Check(t, "killed without room", history.ReadAll(t, "killed without room", s.Broker, l.Ends()))
 	d.FS.Unlimit()
 	restartAfterCut(t, d, s, l)
 }
@@ -108,7 +109,7 @@ func TestNoRoomRefusesUntilThereIsSome(t *testing.T) {
 // later ones are as good as any.
 func TestTornWritesAreRefused(t *testing.T) {
 	d, s, l := brokerOnDisk(t)
-	rng := splitRand(l.rng) // the disk calls its hook under a lock
+	rng := history.SplitRand(l.Rand) // the disk calls its hook under a lock
 	var writes, torn atomic.Int32
 	d.FS.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Write && inLog(op) && op.Len > 16 && writes.Add(1)%20 == 1 {
@@ -117,13 +118,13 @@ func TestTornWritesAreRefused(t *testing.T) {
 		}
 		return nil
 	})
-	load := (&load{t: t, ledger: l, mayFail: true}).start(s.Broker, "")
-	load.await(l.more(2000))
-	load.end()
+	load := (&history.Load{Ledger: l, MayFail: true}).Start(s.Broker, "")
+	load.Await(l.More(2000))
+	load.End()
 	d.FS.SetHook(nil)
 	if torn.Load() == 0 {
 		t.Error("no write was torn")
 	}
-	l.check(t, "after torn writes", readAll(t, "after torn writes", s.Broker, l.ends()))
+	l.Check(t, "after torn writes", history.ReadAll(t, "after torn writes", s.Broker, l.Ends()))
 	restartAfterCut(t, d, s, l)
 }

@@ -4,11 +4,13 @@ package crash
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 const failoverAcks = 300 // most acknowledgements in one phase of a round
@@ -57,7 +59,7 @@ func runShortFailovers(t *testing.T, sidecar bool, kills, powerCuts []failoverRo
 // A site is a pair that receives the load. If that is a sidecar pair, it forwards to a broker pair, the core.
 type site struct {
 	t           *testing.T
-	ledger      *ledger
+	ledger      *history.Ledger
 	front, core *pair // core is nil if front is a broker pair
 }
 
@@ -86,23 +88,23 @@ func runFailovers(t *testing.T, sidecar, powerCuts bool, rounds []failoverRound)
 
 // startLoad starts producers and waits for some acknowledgements. They never retry, so every duplicate is
 // the server's. A rejected send promises nothing, and is therefore always acceptable.
-func (s *site) startLoad() *load {
+func (s *site) startLoad() *history.Load {
 	s.t.Helper()
-	w := (&load{t: s.t, ledger: s.ledger, mayFail: true}).start(s.front.master.RocketMQ, s.front.master.HTTP)
-	s.t.Cleanup(w.end)
+	w := (&history.Load{Ledger: s.ledger, MayFail: true}).Start(s.front.master.RocketMQ, s.front.master.HTTP)
+	s.t.Cleanup(w.End)
 	s.awaitAcks(w)
 	return w
 }
 
-func (s *site) awaitAcks(w *load) {
+func (s *site) awaitAcks(w *history.Load) {
 	s.t.Helper()
-	w.await(s.ledger.more(1 + s.ledger.rng.IntN(failoverAcks)))
+	w.Await(s.ledger.More(1 + s.ledger.Rand.IntN(failoverAcks)))
 }
 
 // serve sends some messages, and waits until a sidecar has forwarded its backlog.
 func (s *site) serve() {
 	s.t.Helper()
-	s.startLoad().end()
+	s.startLoad().End()
 	if s.core != nil {
 		s.front.master.Edge().Drained()
 	}
@@ -114,15 +116,15 @@ func (s *site) run(name string, r failoverRound) {
 	case r.atCore:
 		r.fault.strike(s.core, w)
 		s.awaitAcks(w) // the edge builds a backlog
-		w.end()
+		w.End()
 		r.fault.repair(s.core, s.serve)
 	case r.coreDown:
 		s.core.crashBoth()
 		s.awaitAcks(w)
 		s.awaitAcks(w)
 		r.fault.strike(s.front, w)
-		w.end()
-		r.fault.repair(s.front, func() { s.startLoad().end() })
+		w.End()
+		r.fault.repair(s.front, func() { s.startLoad().End() })
 		s.front.awaitInSync()
 		if s.front.master.Edge().Backlog() == 0 {
 			s.t.Fatalf("%s: the backlog is gone, although the core is down", name)
@@ -130,7 +132,7 @@ func (s *site) run(name string, r failoverRound) {
 		s.core.restartBoth()
 	default:
 		r.fault.strike(s.front, w)
-		w.end()
+		w.End()
 		r.fault.repair(s.front, s.serve)
 	}
 	s.awaitInSync()
@@ -147,43 +149,40 @@ func (s *site) awaitInSync() {
 	}
 }
 
-func (s *site) startConsumers(p *pair) (consumers []*consumer) {
+func (s *site) startConsumers(p *pair) (consumers []*history.Consumer) {
 	if p == nil {
 		return nil
 	}
 	for _, h := range p.hosts() {
-		consumers = append(consumers, startConsumer(s.t, h, p.verified))
+		consumers = append(consumers, history.StartConsumer(s.t, nil, h.Name, h.RocketMQ, 5*time.Millisecond, p.verified))
 	}
 	return consumers
 }
 
-func (s *site) verify(name string, frontConsumers, coreConsumers []*consumer) {
+func (s *site) verify(name string, frontConsumers, coreConsumers []*history.Consumer) {
 	if s.core != nil {
 		s.front.master.Edge().Drained() // also the messages whose sends were rejected after they were stored
 	}
-	s.readBack(name, s.front, frontConsumers, s.ledger.ends())
-	s.ledger.check(s.t, name, s.front.verified)
+	s.readBack(name, s.front, frontConsumers, s.ledger.Ends())
+	s.ledger.Check(s.t, name, s.front.verified)
 	if s.core == nil {
 		return
 	}
-	forwarded := s.front.verified.places()
+	forwarded := s.front.verified.Places()
 	s.awaitStored(s.core, len(forwarded))
 	s.readBack(name+": core", s.core, coreConsumers, map[int32]int64{})
-	checkForwarded(s.t, name+": core", forwarded, true, s.core.verified)
+	history.CheckForwarded(s.t, name+": core", forwarded, true, s.core.verified)
 	s.front.master.Command("reconcile")
 }
 
 // readBack stops the consumers, reads all messages of the pair's master, at least up to ends, and compares them.
-func (s *site) readBack(name string, p *pair, consumers []*consumer, ends map[int32]int64) {
+func (s *site) readBack(name string, p *pair, consumers []*history.Consumer, ends map[int32]int64) {
 	for _, c := range consumers {
-		c.stop()
-		for queue, records := range c.seen {
-			ends[queue] = max(ends[queue], int64(len(records)))
-		}
+		c.Stop(ends)
 	}
-	p.verified = readAll(s.t, name, p.master.RocketMQ, ends)
+	p.verified = history.ReadAll(s.t, name, p.master.RocketMQ, ends)
 	for _, c := range consumers {
-		s.t.Logf("%s: the consumer of %s has seen %d messages", name, c.host.Name, c.check(s.t, name, p.verified))
+		s.t.Logf("%s: a consumer has seen %d messages", name, c.Check(s.t, name, p.verified))
 	}
 }
 
@@ -191,8 +190,8 @@ func (s *site) readBack(name string, p *pair, consumers []*consumer, ends map[in
 // acknowledgement. If some stay missing, the comparison that follows reports them.
 func (s *site) awaitStored(p *pair, n int) {
 	_ = harness.Eventually(func(context.Context) error {
-		if len(readAll(s.t, "core", p.master.RocketMQ, nil).places()) < n {
-			return errShort
+		if len(history.ReadAll(s.t, "core", p.master.RocketMQ, nil).Places()) < n {
+			return errors.New("messages are missing")
 		}
 		return nil
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 func TestTmpfsThatIsFull(t *testing.T) {
@@ -50,15 +51,15 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	// One segment, larger than the disk: nothing can be deleted to make room.
 	s, l := newServerIn(t, filepath.Join(at, "data"), "sync", "64MiB"), newLedger(t)
 	s.Start()
-	load := startLoad(t, l, s.Broker, "", nil)
-	load.await(l.more(10))
-	load.end()
-	l.check(t, "room", readAll(t, "room", s.Broker, l.ends()))
+	load := history.StartLoad(l, s.Broker, "", nil)
+	load.Await(l.More(10))
+	load.End()
+	l.Check(t, "room", history.ReadAll(t, "room", s.Broker, l.Ends()))
 	commitOffset(t, s, 3)
 	awaitSaved(t, at, 3)
 
-	untilFull(t, s, l).end()
-	l.check(t, "full", readAll(t, "full", s.Broker, l.ends()))
+	untilFull(t, s, l).End()
+	l.Check(t, "full", history.ReadAll(t, "full", s.Broker, l.Ends()))
 	commitOffset(t, s, 7)
 	wantOffset(t, s, 7)
 
@@ -66,26 +67,26 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
-	load.await(l.more(50)) // the same process, the same connections
-	load.end()
+	load.Await(l.More(50)) // the same process, the same connections
+	load.End()
 	awaitSaved(t, at, 7) // what was committed without room
 	awaitBallast(t, at)
 
 	occupy(t, filler, 1<<30)
 	load = untilFull(t, s, l)
-	readAll(t, "filled by another program", s.Broker, l.ends()) // the queues may need the ballast's space
-	occupy(t, filler+"2", 1<<30)                                // also what the store gave up
+	history.ReadAll(t, "filled by another program", s.Broker, l.Ends()) // the queues may need the ballast's space
+	occupy(t, filler+"2", 1<<30)                                        // also what the store gave up
 	commitOffset(t, s, 9)
 	awaitSaved(t, at, 9)
 	pullAs(t, s, "newcomer")
 	s.Child.Kill()
-	load.end()
+	load.End()
 	t.Logf("ready on a full disk after a kill: %v", s.Start())
-	l.check(t, "killed on a full disk", readAll(t, "killed on a full disk", s.Broker, l.ends()))
+	l.Check(t, "killed on a full disk", history.ReadAll(t, "killed on a full disk", s.Broker, l.Ends()))
 	wantOffset(t, s, 9)
 	s.Child.Stop()
 	t.Logf("ready on a full disk after a stop: %v", s.Start())
-	l.check(t, "stopped on a full disk", readAll(t, "stopped on a full disk", s.Broker, l.ends()))
+	l.Check(t, "stopped on a full disk", history.ReadAll(t, "stopped on a full disk", s.Broker, l.Ends()))
 	commitOffset(t, s, 11)
 	awaitSaved(t, at, 11)
 
@@ -93,17 +94,17 @@ func fullDisk(t *testing.T, mount func(at string) error) {
 	if err := errors.Join(os.Remove(filler), os.Remove(filler+"2")); err != nil {
 		t.Fatal(err)
 	}
-	load.await(l.more(50))
-	load.end()
+	load.Await(l.More(50))
+	load.End()
 	s.Child.Stop()
 }
 
 // untilFull loads a server until it refuses a message.
-func untilFull(t *testing.T, s *harness.Server, l *ledger) *load {
+func untilFull(t *testing.T, s *harness.Server, l *history.Ledger) *history.Load {
 	t.Helper()
 	full := make(chan struct{})
-	load := startLoad(t, l, s.Broker, "", full)
-	load.await(full)
+	load := history.StartLoad(l, s.Broker, "", full)
+	load.Await(full)
 	return load
 }
 
@@ -133,7 +134,7 @@ func pullAs(t *testing.T, s *harness.Server, group string) {
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	answer, err := harness.Ask(ctx, s.Broker, protocol.PullMessage, &protocol.PullMessageRequest{
-		ConsumerGroup: []byte(group), Topic: []byte(topic), MaxMsgNums: 1, SysFlag: protocol.PullSubscription,
+		ConsumerGroup: []byte(group), Topic: []byte(history.Topic), MaxMsgNums: 1, SysFlag: protocol.PullSubscription,
 		Subscription: []byte("*"), ExpressionType: []byte("TAG"),
 	})
 	if err == nil {
@@ -150,7 +151,7 @@ func commitOffset(t *testing.T, s *harness.Server, offset int64) {
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	answer, err := harness.Ask(ctx, s.Broker, protocol.UpdateConsumerOffset,
-		&protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "crash", Topic: topic, QueueID: 0, CommitOffset: offset})
+		&protocol.UpdateConsumerOffsetRequest{ConsumerGroup: history.Group, Topic: history.Topic, QueueID: 0, CommitOffset: offset})
 	if err == nil {
 		err = answer.Err()
 	}
@@ -162,7 +163,7 @@ func commitOffset(t *testing.T, s *harness.Server, offset int64) {
 // awaitSaved waits until a committed offset is on disk.
 func awaitSaved(t *testing.T, at string, offset int64) {
 	t.Helper()
-	want := fmt.Sprintf("%s@crash", topic)
+	want := fmt.Sprintf("%s@%s", history.Topic, history.Group)
 	err := harness.Eventually(func(context.Context) error {
 		text, err := os.ReadFile(filepath.Join(at, "data", "broker", "config", "consumerOffset.json"))
 		if err != nil {
@@ -203,7 +204,7 @@ func wantOffset(t *testing.T, s *harness.Server, want int64) {
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	answer, err := harness.Ask(ctx, s.Broker, protocol.QueryConsumerOffset,
-		&protocol.QueryConsumerOffsetRequest{ConsumerGroup: "crash", Topic: topic, QueueID: 0})
+		&protocol.QueryConsumerOffsetRequest{ConsumerGroup: history.Group, Topic: history.Topic, QueueID: 0})
 	var h protocol.OffsetResponse
 	if err == nil {
 		err = errors.Join(answer.Err(), answer.DecodeHeader(&h))

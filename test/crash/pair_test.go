@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/replica/mirror"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 // A host is a replica and its disk.
@@ -30,10 +31,10 @@ func (h *host) crash() {
 }
 
 // awaitCrashPoint lets a lossy disk lose its power at a random call that the load causes.
-func (h *host) awaitCrashPoint(w *load) {
+func (h *host) awaitCrashPoint(w *history.Load) {
 	h.t.Helper()
 	if h.disk != nil {
-		w.await(h.disk.FS.Arm(w.ledger.rng.IntN(cutCalls)))
+		w.Await(h.disk.FS.Arm(w.Ledger.Rand.IntN(cutCalls)))
 	}
 }
 
@@ -77,7 +78,7 @@ func (h *host) checkFilesAreClassified() {
 // A pair is a master and a slave. Between two rounds both have min_in_sync 2 and are configured in their roles.
 type pair struct {
 	master, slave *host
-	verified      contents // the messages at the end of the last round
+	verified      history.Contents // the messages at the end of the last round
 }
 
 type pairConstructor func(t *testing.T, dirs [2]string, namesrv string) [2]*harness.Replica

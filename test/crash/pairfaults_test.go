@@ -2,12 +2,15 @@
 
 package crash
 
-import "github.com/sluicemq/sluice/internal/replica"
+import (
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/test/harness/history"
+)
 
 // A pairFault is something that happens to a pair under load, and the operator's response.
 type pairFault struct {
 	name   string
-	strike func(p *pair, w *load)
+	strike func(p *pair, w *history.Load)
 	// repair leads back to a master and a slave. serve sends messages through the current master.
 	repair func(p *pair, serve func())
 }
@@ -28,7 +31,7 @@ var (
 	}
 	slaveResyncs = pairFault{
 		name:   "slave is resynchronized",
-		strike: func(p *pair, _ *load) { p.slave.Command("replica", "resync", "--yes") },
+		strike: func(p *pair, _ *history.Load) { p.slave.Command("replica", "resync", "--yes") },
 		repair: func(*pair, func()) {},
 	}
 	masterCrashes = pairFault{
@@ -66,7 +69,7 @@ var (
 	// The master must acknowledge nothing between the two crashes.
 	masterFollowsSlave = pairFault{
 		name: "slave crashes, then the master loses its disk",
-		strike: func(p *pair, w *load) {
+		strike: func(p *pair, w *history.Load) {
 			crashSlave(p, w)
 			p.master.Await("a suspended master", func(s replica.Status) bool { return s.State == replica.Suspended })
 			p.master.crash()
@@ -75,7 +78,7 @@ var (
 	}
 	plannedSwitch = pairFault{
 		name: "planned switch",
-		strike: func(p *pair, _ *load) {
+		strike: func(p *pair, _ *history.Load) {
 			p.slave.Command("replica", "promote")
 			p.master, p.slave = p.slave, p.master
 		},
@@ -83,17 +86,17 @@ var (
 	}
 )
 
-func crashSlave(p *pair, w *load) {
+func crashSlave(p *pair, w *history.Load) {
 	p.slave.awaitCrashPoint(w)
 	p.slave.crash()
 }
 
-func crashMaster(p *pair, w *load) {
+func crashMaster(p *pair, w *history.Load) {
 	p.master.awaitCrashPoint(w)
 	p.master.crash()
 }
 
-func crashTogether(p *pair, w *load) {
+func crashTogether(p *pair, w *history.Load) {
 	p.slave.awaitCrashPoint(w)
 	p.crashBoth()
 }

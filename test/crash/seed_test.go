@@ -6,6 +6,9 @@ import (
 	"flag"
 	"hash/crc32"
 	"math/rand/v2"
+	"testing"
+
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 var seedFlag = flag.Uint64("seed", 1, "seed of the messages, kill points and power cuts")
@@ -15,5 +18,4 @@ func newRand(name string) *rand.Rand {
 	return rand.New(rand.NewPCG(*seedFlag, uint64(crc32.ChecksumIEEE([]byte(name)))))
 }
 
-// splitRand derives a generator for another goroutine.
-func splitRand(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }
+func newLedger(t *testing.T) *history.Ledger { return history.NewLedger(t, newRand(t.Name())) }

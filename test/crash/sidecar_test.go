@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 func TestSidecarKeepsItsPromisesWhenKilled(t *testing.T) {
@@ -56,77 +57,36 @@ func killSidecar(t *testing.T, flush string, kills []victim, most int) {
 	t.Logf("ready on an empty store after %v", e.Start().Round(time.Millisecond))
 	for i, kill := range kills {
 		name := fmt.Sprintf("kill %d of %v", i+1, kill)
-		load := startLoad(t, l, e.RocketMQ, e.HTTP, nil)
-		load.await(l.more(1 + l.rng.IntN(most)))
+		load := history.StartLoad(l, e.RocketMQ, e.HTTP, nil)
+		load.Await(l.More(1 + l.Rand.IntN(most)))
 		if kill != theSidecar {
 			s.Child.Kill()
 		}
 		if kill == theUpstream {
 			// Local producers must not feel it.
-			load.await(l.more(200))
+			load.Await(l.More(200))
 			s.Start()
-			load.await(l.more(200))
+			load.Await(l.More(200))
 		} else {
 			e.Child.Kill()
 		}
-		load.end()
+		load.End()
 		if kill == both {
 			s.Start()
 		}
 		if kill != theUpstream {
 			t.Logf("%s: ready after %v", name, e.Start().Round(time.Millisecond))
 		}
-		local := readAll(t, name+": sidecar", e.RocketMQ, l.ends())
-		l.check(t, name+": sidecar", local)
+		local := history.ReadAll(t, name+": sidecar", e.RocketMQ, l.Ends())
+		l.Check(t, name+": sidecar", local)
 		e.Drained()
-		checkForwarded(t, name+": upstream", local.places(), true, readAll(t, name+": upstream", s.Broker, nil))
+		history.CheckForwarded(t, name+": upstream", local.Places(), true, history.ReadAll(t, name+": upstream", s.Broker, nil))
 		if t.Failed() {
 			return
 		}
 	}
 	e.Child.Stop()
 	s.Child.Stop()
-}
-
-// checkForwarded demands that the upstream has every message of the places in the
-// sidecar's queues, once, and each queue in order.
-// whole says that there are no others.
-func checkForwarded(t *testing.T, who string, places map[string]place, whole bool, upstream contents) {
-	t.Helper()
-	type progress struct {
-		upQueue int32
-		next    int64 // least local offset that may come
-	}
-	local := map[int32]progress{}
-	seen, forwarded := map[string]bool{}, 0
-	for upQueue, records := range upstream {
-		for i, r := range records {
-			at, known := places[r.key]
-			switch {
-			case r.offset != int64(i) || whole && !known:
-				t.Fatalf("%s: queue %d has %s at offset %d, where %d is due; known to the sidecar: %v", who, upQueue, r.key, r.offset, i, known)
-			case seen[r.key]:
-				t.Fatalf("%s: queue %d has %s a second time at offset %d", who, upQueue, r.key, r.offset)
-			}
-			seen[r.key] = true
-			if !known {
-				continue
-			}
-			forwarded++
-			p, begun := local[at.queue]
-			if begun && p.upQueue != upQueue {
-				t.Errorf("%s: local queue %d is spread over the queues %d and %d", who, at.queue, p.upQueue, upQueue)
-			}
-			if at.offset < p.next || whole && at.offset > p.next {
-				t.Fatalf("%s: local queue %d: offset %d came where %d is due", who, at.queue, at.offset, p.next)
-			}
-			local[at.queue] = progress{upQueue, at.offset + 1}
-		}
-	}
-	if forwarded != len(places) {
-		t.Errorf("%s: %d messages are lost", who, len(places)-forwarded)
-	}
-	t.Logf("%s: %d messages of %d", who, forwarded, len(places))
 }
 
 // TestFullSidecarDeletesOnlyWhatIsForwarded kills a sidecar whose spool is so
@@ -148,20 +108,20 @@ func killFullSidecar(t *testing.T, kills []victim, most int) {
 	for i, kill := range kills {
 		name := fmt.Sprintf("kill %d of %v", i+1, kill)
 		full := make(chan struct{})
-		load := startLoad(t, l, e.RocketMQ, e.HTTP, full)
-		load.await(l.more(1 + l.rng.IntN(most)))
+		load := history.StartLoad(l, e.RocketMQ, e.HTTP, full)
+		load.Await(l.More(1 + l.Rand.IntN(most)))
 		if kill != theSidecar {
 			s.Child.Kill()
-			load.await(full)
+			load.Await(full)
 		}
 		if kill == theUpstream {
 			s.Start()
-			load.await(l.more(200)) // taken again once there is room
+			load.Await(l.More(200)) // taken again once there is room
 		}
 		if kill != theUpstream {
 			e.Child.Kill()
 		}
-		load.end()
+		load.End()
 		if kill == both {
 			s.Start()
 		}
@@ -169,7 +129,7 @@ func killFullSidecar(t *testing.T, kills []victim, most int) {
 			t.Logf("%s: ready after %v", name, e.Start().Round(time.Millisecond))
 		}
 		e.Drained()
-		checkForwarded(t, name, l.places(), false, readAll(t, name, s.Broker, nil))
+		history.CheckForwarded(t, name, l.Places(), false, history.ReadAll(t, name, s.Broker, nil))
 		if t.Failed() {
 			return
 		}

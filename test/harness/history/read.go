@@ -1,6 +1,4 @@
-//go:build system
-
-package crash
+package history
 
 import (
 	"context"
@@ -11,21 +9,31 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-// readAll reads every queue of the topic from its beginning to its end, and
+// ReadAll reads every queue of the topic from its beginning to its end, and
 // fails the test when a message is not whole. A message becomes readable shortly
 // after its acknowledgement, so it waits a while for the ends that are due; what
 // is lost for good is the ledger's to tell.
-func readAll(t *testing.T, who, addr string, ends map[int32]int64) contents {
+func ReadAll(t *testing.T, who, addr string, ends map[int32]int64) Contents {
 	t.Helper()
-	all := contents{}
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+	all, err := Read(t.Context(), nil, addr, ends)
+	if err != nil {
+		t.Fatalf("%s: read back: %v", who, err)
+	}
+	return all
+}
+
+// Read is ReadAll on a network, and returns its error.
+func Read(ctx context.Context, network sockets.Network, addr string, ends map[int32]int64) (Contents, error) {
+	all := Contents{}
+	ctx, cancel := context.WithTimeout(ctx, harness.Patience)
 	defer cancel()
-	err := harness.Connected(ctx, func(client *remoting.Client) error {
-		for queue := range int32(queues) {
-			var records []record
+	err := harness.ConnectedOn(ctx, network, func(client *remoting.Client) error {
+		for queue := range int32(Queues) {
+			var records []Record
 			var err error
 			_ = harness.Eventually(func(context.Context) error {
 				records, err = readQueue(ctx, client, addr, queue, records)
@@ -41,18 +49,15 @@ func readAll(t *testing.T, who, addr string, ends map[int32]int64) contents {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatalf("%s: read back: %v", who, err)
-	}
-	return all
+	return all, err
 }
 
 var errShort = errors.New("short queue")
 
 // readQueue reads on behind records that were read before.
-func readQueue(ctx context.Context, client *remoting.Client, addr string, queue int32, records []record) ([]record, error) {
+func readQueue(ctx context.Context, client *remoting.Client, addr string, queue int32, records []Record) ([]Record, error) {
 	header := &protocol.PullMessageRequest{
-		ConsumerGroup: []byte("crash"), Topic: []byte(topic), QueueID: queue, MaxMsgNums: 32, QueueOffset: int64(len(records)),
+		ConsumerGroup: []byte(Group), Topic: []byte(Topic), QueueID: queue, MaxMsgNums: 32, QueueOffset: int64(len(records)),
 		SysFlag: protocol.PullSubscription, Subscription: []byte("*"), ExpressionType: []byte("TAG"),
 	}
 	for {
@@ -87,7 +92,7 @@ func readQueue(ctx context.Context, client *remoting.Client, addr string, queue 
 	}
 }
 
-func appendRecords(records []record, body []byte) ([]record, error) {
+func appendRecords(records []Record, body []byte) ([]Record, error) {
 	var failed error
 	err := message.EachRecord(body, func(data []byte) bool {
 		var m message.Message
@@ -96,7 +101,7 @@ func appendRecords(records []record, body []byte) ([]record, error) {
 		}
 		key, _ := m.Property(message.PropertyUniqueKey)
 		failed = checkBody(key, m.Body)
-		records = append(records, record{key, m.QueueOffset})
+		records = append(records, Record{key, m.QueueOffset})
 		return failed == nil
 	})
 	if failed != nil {

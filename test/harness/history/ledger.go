@@ -1,6 +1,5 @@
-//go:build system
-
-package crash
+// Package history sends messages, records what servers acknowledge and deliver, and checks that against what they store.
+package history
 
 import (
 	"bytes"
@@ -14,49 +13,77 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// A place is where a message is stored.
-type place struct {
+// A Place is where a message is stored.
+type Place struct {
 	queue  int32
 	offset int64
 }
 
-// A ledger holds what a server has acknowledged: its promises.
-type ledger struct {
-	rng *rand.Rand // for the test's own goroutine
+// A Ledger holds what a server has acknowledged: its promises.
+type Ledger struct {
+	t    *testing.T
+	Rand *rand.Rand // for the test's own goroutine
 
 	mu      sync.Mutex
-	acked   map[place]string // unique keys
+	acked   map[Place]string  // unique keys
+	newest  map[string]string // by server, the last key that it has acknowledged
 	sent    int
 	goal    int
 	reached chan struct{} // closed when as many are acknowledged as are waited for
 }
 
-func newLedger(t *testing.T) *ledger {
-	return &ledger{rng: newRand(t.Name()), acked: map[place]string{}, reached: make(chan struct{})}
+// NewLedger returns an empty ledger. Its loads derive their messages from rng.
+func NewLedger(t *testing.T, rng *rand.Rand) *Ledger {
+	return &Ledger{t: t, Rand: rng, newest: map[string]string{}, acked: map[Place]string{}, reached: make(chan struct{})}
 }
 
 // nextKeys makes keys that were never used before.
-func (l *ledger) nextKeys(n int) []string {
+func (l *Ledger) nextKeys(n int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	keys := make([]string, n)
 	for i := range keys {
-		keys[i] = fmt.Sprintf("KEY%010d", l.sent)
+		keys[i] = nthKey(l.sent)
 		l.sent++
 	}
 	return keys
 }
 
-// ack notes that messages are stored from a place on, and returns an error when
+// nthKey returns a key. Keys sort in the order in which they were made.
+func nthKey(n int) string { return fmt.Sprintf("KEY%010d", n) }
+
+// A Mark is a moment between two sends.
+type Mark string
+
+// Mark returns the present moment.
+func (l *Ledger) Mark() Mark {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Mark(nthKey(l.sent))
+}
+
+// Acknowledgers returns the RocketMQ addresses of the servers that have acknowledged a message that was sent after a mark.
+func (l *Ledger) Acknowledgers(since Mark) (servers []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for server, key := range l.newest {
+		if key >= string(since) {
+			servers = append(servers, server)
+		}
+	}
+	return servers
+}
+
+// ack notes that a server has messages stored from a place on, and returns an error when
 // the place was given away before.
-func (l *ledger) ack(at place, keys ...string) error {
+func (l *Ledger) ack(server string, at Place, keys ...string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, key := range keys {
 		if before, ok := l.acked[at]; ok {
 			return fmt.Errorf("queue %d offset %d was given to %s and to %s", at.queue, at.offset, before, key)
 		}
-		l.acked[at] = key
+		l.acked[at], l.newest[server] = key, max(l.newest[server], key)
 		at.offset++
 	}
 	if l.goal > 0 && len(l.acked) >= l.goal {
@@ -66,16 +93,16 @@ func (l *ledger) ack(at place, keys ...string) error {
 	return nil
 }
 
-// more returns a channel that is closed after n further acknowledgements.
-func (l *ledger) more(n int) <-chan struct{} {
+// More returns a channel that is closed after n further acknowledgements.
+func (l *Ledger) More(n int) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.goal, l.reached = len(l.acked)+n, make(chan struct{})
 	return l.reached
 }
 
-// ends are the queues' ends as far as they are promised.
-func (l *ledger) ends() map[int32]int64 {
+// Ends are the queues' ends as far as they are promised.
+func (l *Ledger) Ends() map[int32]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ends := map[int32]int64{}
@@ -85,23 +112,23 @@ func (l *ledger) ends() map[int32]int64 {
 	return ends
 }
 
-// A record is a message that was read back.
-type record struct {
+// A Record is a message that was read back.
+type Record struct {
 	key    string
 	offset int64
 }
 
-// contents are the queues of a topic as they were read back.
-type contents map[int32][]record
+// Contents are the queues of a topic as they were read back.
+type Contents map[int32][]Record
 
-// check demands that a server kept its promises: queues without a gap, and each
+// Check demands that a server kept its promises: queues without a gap, and each
 // acknowledged message at its place. It returns how many messages there are.
-func (l *ledger) check(t *testing.T, who string, stored contents) int {
+func (l *Ledger) Check(t *testing.T, who string, stored Contents) int {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total, doubles := 0, 0
-	seen := map[string]place{}
+	seen := map[string]Place{}
 	for queue, records := range stored {
 		total += len(records)
 		for i, r := range records {
@@ -113,7 +140,7 @@ func (l *ledger) check(t *testing.T, who string, stored contents) int {
 				t.Errorf("%s: %s, sent once, is stored at queue %d offset %d and queue %d offset %d",
 					who, r.key, first.queue, first.offset, queue, r.offset)
 			}
-			seen[r.key] = place{queue, r.offset}
+			seen[r.key] = Place{queue, r.offset}
 		}
 	}
 	lost := 0
@@ -136,16 +163,16 @@ func (l *ledger) check(t *testing.T, who string, stored contents) int {
 	return total
 }
 
-// size is how many messages are acknowledged.
-func (l *ledger) size() int {
+// Size is how many messages are acknowledged.
+func (l *Ledger) Size() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.acked)
 }
 
-// forget gives up promises behind the ends of the queues: all that a power cut
+// Forget gives up promises behind the ends of the queues: all that a power cut
 // under flush async may break. It returns how many.
-func (l *ledger) forget(stored contents) (lost int) {
+func (l *Ledger) Forget(stored Contents) (lost int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for at := range l.acked {
@@ -157,23 +184,23 @@ func (l *ledger) forget(stored contents) (lost int) {
 	return lost
 }
 
-// places tell where each acknowledged message is.
-func (l *ledger) places() map[string]place {
+// Places tell where each acknowledged message is.
+func (l *Ledger) Places() map[string]Place {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	places := map[string]place{}
+	places := map[string]Place{}
 	for at, key := range l.acked {
 		places[key] = at
 	}
 	return places
 }
 
-// places tell where each message is.
-func (c contents) places() map[string]place {
-	places := map[string]place{}
+// Places tell where each message is.
+func (c Contents) Places() map[string]Place {
+	places := map[string]Place{}
 	for queue, records := range c {
 		for _, r := range records {
-			places[r.key] = place{queue, r.offset}
+			places[r.key] = Place{queue, r.offset}
 		}
 	}
 	return places

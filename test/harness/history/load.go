@@ -1,6 +1,4 @@
-//go:build system
-
-package crash
+package history
 
 import (
 	"bytes"
@@ -18,70 +16,87 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
+// The topic of all loads, its number of queues, and the group that reads them.
 const (
-	topic       = "crash"
-	queues      = 4
+	Topic  = "history"
+	Queues = 4
+	Group  = "history"
+)
+
+const (
 	inFlight    = 64 // of one connection
 	connections = 3
 )
 
-// A load is several connections that send as fast as they are answered, each
+// A Load is several connections that send as fast as they are answered, each
 // until its first failure.
-type load struct {
+type Load struct {
+	Ledger  *Ledger
+	Network sockets.Network // nil: the operating system's
+
 	t      *testing.T
-	ledger *ledger
+	server string // RocketMQ address
 	stop   context.CancelFunc
 	group  sync.WaitGroup
 	failed chan struct{} // closed when a send was answered wrongly
 	fail   func()
 
-	// full is closed by the first send that is refused because the spool is at
+	// Full is closed by the first send that is refused because the spool is at
 	// its limit. nil: none may be.
-	full chan struct{}
+	Full chan struct{}
 	once sync.Once
 
-	// gone is closed when the server's disk loses its power: sends may then be
+	// Gone is closed when the server's disk loses its power: sends may then be
 	// refused with any code. nil: it stays.
-	gone <-chan struct{}
-	// mayFail allows any send to be refused with any code.
-	mayFail bool
+	Gone <-chan struct{}
+	// MayFail allows any send to be refused with any code.
+	MayFail bool
 }
 
-// startLoad sends to a RocketMQ address and, where there is one, to an HTTP
-// address. full may be nil, see load.
-func startLoad(t *testing.T, l *ledger, rocketmq, door string, full chan struct{}) *load {
-	return (&load{t: t, ledger: l, full: full}).start(rocketmq, door)
+// StartLoad sends to a RocketMQ address and, where there is one, to an HTTP
+// address. full may be nil, see Load.
+func StartLoad(l *Ledger, rocketmq, door string, full chan struct{}) *Load {
+	return (&Load{Ledger: l, Full: full}).Start(rocketmq, door)
 }
 
-func (w *load) start(rocketmq, door string) *load {
-	ctx, cancel := context.WithTimeout(w.t.Context(), harness.Patience)
-	w.stop, w.failed = cancel, make(chan struct{})
+// SplitRand derives a generator for another goroutine.
+func SplitRand(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }
+
+func (w *Load) prepare(server string, stop context.CancelFunc) {
+	w.t, w.server, w.stop, w.failed = w.Ledger.t, server, stop, make(chan struct{})
 	w.fail = sync.OnceFunc(func() { close(w.failed) })
+}
+
+// Start is StartLoad for a load with options.
+func (w *Load) Start(rocketmq, door string) *Load {
+	ctx, cancel := context.WithTimeout(w.Ledger.t.Context(), harness.Patience)
+	w.prepare(rocketmq, cancel)
 	for range connections {
-		rng := splitRand(w.ledger.rng)
+		rng := SplitRand(w.Ledger.Rand)
 		w.group.Go(func() { w.pipeline(ctx, rng, rocketmq) })
 	}
 	if door != "" {
 		for i := range connections {
-			rng := splitRand(w.ledger.rng)
+			rng := SplitRand(w.Ledger.Rand)
 			w.group.Go(func() { w.posts(ctx, rng, door, i%2 == 1) })
 		}
 	}
 	return w
 }
 
-// end waits until every connection has its answers, or has failed.
-func (w *load) end() {
+// End waits until every connection has its answers, or has failed.
+func (w *Load) End() {
 	w.stop()
 	w.group.Wait()
 }
 
-// await waits for acknowledgements; the load must be able to bring them.
-func (w *load) await(reached <-chan struct{}) {
+// Await waits for acknowledgements; the load must be able to bring them.
+func (w *Load) Await(reached <-chan struct{}) {
 	w.t.Helper()
 	late := time.NewTimer(harness.Patience)
 	defer late.Stop()
@@ -95,18 +110,18 @@ func (w *load) await(reached <-chan struct{}) {
 }
 
 // wrong fails the test for an answer that no send should get.
-func (w *load) wrong(err error) {
+func (w *Load) wrong(err error) {
 	w.t.Error(err)
 	w.fail()
 	w.stop()
 }
 
 // refused notes that the spool is full, and tells whether it may be.
-func (w *load) refused() bool {
-	if w.full != nil {
-		w.once.Do(func() { close(w.full) })
+func (w *Load) refused() bool {
+	if w.Full != nil {
+		w.once.Do(func() { close(w.Full) })
 	}
-	return w.full != nil
+	return w.Full != nil
 }
 
 // stalled reports whether a send was rejected because a write or flush exceeded the stall limit.
@@ -114,9 +129,9 @@ func (w *load) refused() bool {
 func stalled(reason string) bool { return strings.Contains(reason, spool.ErrStalled.Error()) }
 
 // powerless tells whether the server's disk has lost its power.
-func (w *load) powerless() bool {
+func (w *Load) powerless() bool {
 	select {
-	case <-w.gone:
+	case <-w.Gone:
 		return true
 	default:
 		return false
@@ -124,8 +139,8 @@ func (w *load) powerless() bool {
 }
 
 // pipeline keeps many sends under way on one connection.
-func (w *load) pipeline(ctx context.Context, rng *rand.Rand, addr string) {
-	client := remoting.NewClient(remoting.ClientOptions{})
+func (w *Load) pipeline(ctx context.Context, rng *rand.Rand, addr string) {
+	client := remoting.NewClient(remoting.ClientOptions{Network: w.Network})
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -160,17 +175,17 @@ func (w *load) pipeline(ctx context.Context, rng *rand.Rand, addr string) {
 }
 
 // sendRequest makes a send of one message, at times of several as a batch.
-func (w *load) sendRequest(rng *rand.Rand) (keys []string, cmd *protocol.Command) {
+func (w *Load) sendRequest(rng *rand.Rand) (keys []string, cmd *protocol.Command) {
 	header := &protocol.SendMessageRequestV2{
-		ProducerGroup: []byte("crash"), Topic: []byte(topic), DefaultTopic: []byte(message.TopicAutoCreate),
-		DefaultTopicQueueNums: queues, QueueID: rng.Int32N(queues), BornTimestamp: time.Now().UnixMilli(),
+		ProducerGroup: []byte(Group), Topic: []byte(Topic), DefaultTopic: []byte(message.TopicAutoCreate),
+		DefaultTopicQueueNums: Queues, QueueID: rng.Int32N(Queues), BornTimestamp: time.Now().UnixMilli(),
 	}
 	if rng.IntN(10) > 0 {
-		keys = w.ledger.nextKeys(1)
+		keys = w.Ledger.nextKeys(1)
 		header.Properties = properties(keys[0])
 		return keys, protocol.NewRequest(protocol.SendMessageV2, header, newBody(rng, keys[0], randomSize(rng)))
 	}
-	keys = w.ledger.nextKeys(2 + rng.IntN(4))
+	keys = w.Ledger.nextKeys(2 + rng.IntN(4))
 	header.Batch = true
 	var body []byte
 	for _, key := range keys {
@@ -183,7 +198,7 @@ func (w *load) sendRequest(rng *rand.Rand) (keys []string, cmd *protocol.Command
 }
 
 // answered enters an answer in the ledger.
-func (w *load) answered(keys []string, answer *protocol.Command) (ok bool) {
+func (w *Load) answered(keys []string, answer *protocol.Command) (ok bool) {
 	var h protocol.SendMessageResponse
 	if answer.ResponseCode() == protocol.ServiceNotAvailable && w.refused() {
 		return true
@@ -192,14 +207,14 @@ func (w *load) answered(keys []string, answer *protocol.Command) (ok bool) {
 		return true
 	}
 	err := answer.Err()
-	if err != nil && (w.mayFail || w.powerless()) {
-		return w.mayFail
+	if err != nil && (w.MayFail || w.powerless()) {
+		return w.MayFail
 	}
 	if err == nil {
 		err = answer.DecodeHeader(&h)
 	}
 	if err == nil {
-		err = w.ledger.ack(place{h.QueueID, h.QueueOffset}, keys...)
+		err = w.Ledger.ack(w.server, Place{h.QueueID, h.QueueOffset}, keys...)
 	}
 	if err != nil {
 		w.wrong(err)
@@ -208,51 +223,53 @@ func (w *load) answered(keys []string, answer *protocol.Command) (ok bool) {
 }
 
 // posts sends over HTTP, one request after the other.
-func (w *load) posts(ctx context.Context, rng *rand.Rand, door string, batches bool) {
-	transport := &http.Transport{}
-	defer transport.CloseIdleConnections()
-	client := &http.Client{Transport: transport, Timeout: harness.Patience}
-	for ctx.Err() == nil {
-		keys := w.ledger.nextKeys(1)
-		kind, body := "application/octet-stream", newBody(rng, keys[0], randomSize(rng))
-		url := fmt.Sprintf("http://%s/v1/topics/%s/messages", door, topic)
-		if !batches {
-			url += fmt.Sprintf("?id=%s&ordering_key=%d", keys[0], rng.IntN(20))
-		} else {
-			keys = w.ledger.nextKeys(1 + rng.IntN(20))
-			kind, body = "application/x-ndjson", lines(rng, keys)
-		}
-		resp, err := client.Post(url, kind, bytes.NewReader(body))
-		if err != nil {
-			return
-		}
-		text, err := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		if err != nil {
-			return
-		}
-		if resp.StatusCode != http.StatusOK && w.powerless() {
-			return
-		}
-		if resp.StatusCode != http.StatusOK && w.mayFail {
-			continue
-		}
-		if resp.StatusCode == http.StatusInsufficientStorage && w.refused() {
-			continue
-		}
-		if resp.StatusCode == http.StatusTooManyRequests && stalled(string(text)) {
-			continue
-		}
-		if resp.StatusCode != http.StatusOK {
-			err = fmt.Errorf("a post is answered %s %s", resp.Status, text)
-		} else {
-			err = w.posted(keys, text, batches)
-		}
-		if err != nil {
-			w.wrong(err)
-			return
-		}
+func (w *Load) posts(ctx context.Context, rng *rand.Rand, door string, batches bool) {
+	client := harness.HTTPClient(w.Network)
+	defer client.CloseIdleConnections()
+	for ctx.Err() == nil && w.post(context.WithoutCancel(ctx), client, rng, door, batches) {
 	}
+}
+
+// post sends one request, and reports whether the connection is good for another.
+func (w *Load) post(ctx context.Context, client *http.Client, rng *rand.Rand, door string, batch bool) bool {
+	keys := w.Ledger.nextKeys(1)
+	kind, body := "application/octet-stream", newBody(rng, keys[0], randomSize(rng))
+	url := fmt.Sprintf("http://%s/v1/topics/%s/messages", door, Topic)
+	if !batch {
+		url += fmt.Sprintf("?id=%s&ordering_key=%d", keys[0], rng.IntN(20))
+	} else {
+		keys = w.Ledger.nextKeys(1 + rng.IntN(20))
+		kind, body = "application/x-ndjson", lines(rng, keys)
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		w.wrong(err)
+		return false
+	}
+	req.Header.Set("Content-Type", kind)
+	resp, err := client.Do(req)
+	if err != nil {
+		return false
+	}
+	text, err := io.ReadAll(resp.Body)
+	_ = resp.Body.Close()
+	switch {
+	case err != nil:
+		return false
+	case resp.StatusCode == http.StatusOK:
+		err = w.posted(keys, text, batch)
+	case w.powerless():
+		return false
+	case w.MayFail,
+		resp.StatusCode == http.StatusInsufficientStorage && w.refused(),
+		resp.StatusCode == http.StatusTooManyRequests && stalled(string(text)):
+	default:
+		err = fmt.Errorf("a post is answered %s %s", resp.Status, text)
+	}
+	if err != nil {
+		w.wrong(err)
+	}
+	return err == nil
 }
 
 func lines(rng *rand.Rand, keys []string) []byte {
@@ -271,7 +288,7 @@ type stored struct {
 }
 
 // posted enters the answer to a post in the ledger.
-func (w *load) posted(keys []string, text []byte, batch bool) error {
+func (w *Load) posted(keys []string, text []byte, batch bool) error {
 	var answer struct {
 		stored
 		Messages []stored `json:"messages"`
@@ -290,7 +307,7 @@ func (w *load) posted(keys []string, text []byte, batch bool) error {
 		if s.ID != keys[i] {
 			return fmt.Errorf("%s is acknowledged as %q", keys[i], s.ID)
 		}
-		if err := w.ledger.ack(place{s.Queue, s.Offset}, s.ID); err != nil {
+		if err := w.Ledger.ack(w.server, Place{s.Queue, s.Offset}, s.ID); err != nil {
 			return err
 		}
 	}
