@@ -38,6 +38,9 @@ type Broker struct {
 	// transactions ends and checks those that producers began.
 	transactions *transaction.Coordinator
 
+	locks           *locks.Table
+	replicatedLocks *locks.Replicated // nil without replication
+
 	produce  *producePath
 	delays   *delay.Scheduler
 	settings *settings.Table
@@ -50,7 +53,7 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	b := &Broker{}
+	b := &Broker{locks: new(locks.Table)}
 	if err := b.init(&o, sp); err != nil {
 		return nil, err
 	}
@@ -202,8 +205,12 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
 		return nil, err
 	}
-	queueLocks := &queueLocks{locks: &locks.Table{}, groups: b.groups, topics: b.topics}
-	returns := &returns{topics: b.topics, groups: b.groups, locks: queueLocks.locks, spool: sp, live: &b.live,
+	lockTable, err := b.openLocks(o, sp)
+	if err != nil {
+		return nil, err
+	}
+	queueLocks := &queueLocks{locks: lockTable, groups: b.groups, topics: b.topics}
+	returns := &returns{topics: b.topics, groups: b.groups, locks: b.locks, spool: sp, live: &b.live,
 		mayRead: b.access.MayRead, release: b.produce.releaseForResponse, stats: b.stats}
 	replier := &replier{admission: &b.produce.admission, clients: b.clients, host: func() netip.AddrPort { return b.address }, log: o.Logger}
 	if o.StoreReplies {
@@ -260,6 +267,9 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { return b.stats.Run(keeping) })
 	group.Go(func() error { return b.transactions.Run(serving) })
 	group.Go(func() error { return b.delays.Run(keeping) })
+	if b.replicatedLocks != nil {
+		group.Go(func() error { return b.replicatedLocks.Run(keeping) })
+	}
 	group.Go(func() error {
 		defer stopKeeping()
 		defer b.transactions.Settle()

@@ -25,6 +25,7 @@ const (
 	topicsFile       = "topics.json"
 	groupsFile       = "subscriptionGroup.json"
 	modesFile        = "messageRequestMode.json"
+	locksFile        = "queueLocks.json"
 	settingsFile     = "settings.json"
 	slaveOffsetsFile = "slaveOffsets.json"
 )

@@ -8,32 +8,56 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // queueLocks answers orderly consumers: 41 and 42. Slaves grant no locks, so the master
 // decides alone, whether or not a client asks for this broker only.
 type queueLocks struct {
-	locks  *locks.Table
+	locks  lockTable
 	groups *groups.Table
 	topics *topics.Table
 }
 
+// A lockTable is a *locks.Table or a *locks.Replicated.
+type lockTable interface {
+	LockAll(ctx context.Context, group, client string, queues []locks.Queue) ([]locks.Queue, error)
+	UnlockAll(group, client string, queues []locks.Queue)
+}
+
+// openLocks returns the table that grants locks. Only a replicated store saves their owners.
+func (b *Broker) openLocks(o *Options, sp *spool.Spool) (_ lockTable, err error) {
+	if o.Replication == nil {
+		return b.locks, nil
+	}
+	b.replicatedLocks, err = locks.Replicate(b.locks, locks.Options{
+		FS: o.FS, Path: o.tablePath(locksFile), Suspended: sp.Suspended, Barrier: o.Replication.Barrier, Logger: o.Logger, Now: o.Now,
+	})
+	return b.replicatedLocks, err
+}
+
 // lock answers 41 with the queues that the client has now. It gets none that does not
 // exist.
-func (l *queueLocks) lock(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (l *queueLocks) lock(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	body, err := l.decode(req)
 	if err != nil {
 		return nil, err
 	}
-	granted := make([]protocol.MessageQueue, 0, len(body.MQSet))
+	asked := make(map[locks.Queue]protocol.MessageQueue, len(body.MQSet))
+	existing := make([]locks.Queue, 0, len(body.MQSet))
 	for _, q := range body.MQSet {
-		topic, ok := l.topics.Get(q.Topic)
-		if !ok || q.QueueID < 0 || q.QueueID >= max(topic.ReadQueueNums, topic.WriteQueueNums) {
-			continue
+		if topic, ok := l.topics.Get(q.Topic); ok && q.QueueID >= 0 && q.QueueID < max(topic.ReadQueueNums, topic.WriteQueueNums) {
+			queue := locks.Queue{Topic: topic.Name, ID: q.QueueID}
+			asked[queue], existing = q, append(existing, queue)
 		}
-		if l.locks.Lock(body.ConsumerGroup, body.ClientID, locks.Queue{Topic: topic.Name, ID: q.QueueID}) {
-			granted = append(granted, q)
-		}
+	}
+	locked, err := l.locks.LockAll(ctx, body.ConsumerGroup, body.ClientID, existing)
+	if err != nil {
+		return nil, suspensionError(err)
+	}
+	granted := make([]protocol.MessageQueue, len(locked))
+	for i, q := range locked {
+		granted[i] = asked[q]
 	}
 	return protocol.NewJSONResponse(nil, protocol.LockBatchResponse{LockOKMQSet: granted})
 }
@@ -44,9 +68,11 @@ func (l *queueLocks) unlock(_ context.Context, _ *remoting.Conn, req *protocol.C
 	if err != nil {
 		return nil, err
 	}
-	for _, q := range body.MQSet {
-		l.locks.Unlock(body.ConsumerGroup, body.ClientID, locks.Queue{Topic: q.Topic, ID: q.QueueID})
+	queues := make([]locks.Queue, len(body.MQSet))
+	for i, q := range body.MQSet {
+		queues[i] = locks.Queue{Topic: q.Topic, ID: q.QueueID}
 	}
+	l.locks.UnlockAll(body.ConsumerGroup, body.ClientID, queues)
 	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
 }
 

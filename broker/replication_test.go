@@ -275,6 +275,39 @@ func TestPromotionRecoversWaitingWorkAndTables(t *testing.T) {
 	}
 }
 
+func TestQueueLocksSurviveAPromotion(t *testing.T) {
+	m, slave := startPair(t)
+	m.createTopic("t", 4)
+	m.createGroup("g")
+	m.lock("g", "a", 0, 1, 2)
+	m.unlock("g", "a", 1)
+	m.lock("g", "b", 1)
+
+	deposed := errors.New("deposed")
+	m.barrier.Store(&deposed)
+	m.want(m.call(protocol.LockBatchMQ, nil, lockBody(t, "g", "a", 0)), protocol.SystemError)
+	m.barrier.Store(new(error))
+
+	m.setLink(linkStalled)
+	uncommitted := m.later(protocol.LockBatchMQ, nil, lockBody(t, "g", "a", 3))
+	eventually(t, "the owner waits for the slave", func() bool { _, ok := m.waited.Load(locksFile + ".tmp"); return ok })
+	if got := m.lock("g", "b", 0); len(got) > 0 {
+		t.Errorf("a second client locked %v", got)
+	}
+	m.spool.Suspend(errNoSlave)
+	if m.await(uncommitted).Err() == nil {
+		t.Error("a lock was granted that the slave lacks")
+	}
+	m.want(m.call(protocol.LockBatchMQ, nil, lockBody(t, "g", "a", 0)), protocol.ServiceNotAvailable)
+	m.stop()
+	slave.stop()
+
+	promoted := startMaster(t, slave.dir, nil)
+	if b, a := promoted.lock("g", "b", 0, 1, 2, 3), promoted.lock("g", "a", 0, 1, 2, 3); !slices.Equal(a, []int32{0, 2}) || !slices.Equal(b, []int32{1, 3}) {
+		t.Errorf("after the promotion a has %v and b has %v", a, b)
+	}
+}
+
 func TestReplicaStatusForApachesTools(t *testing.T) {
 	learned := make(chan string, 1)
 	slave := startSlave(t, t.TempDir(), func(o *Options, _ *spool.Options) {

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -340,5 +342,8 @@ func testQueueLocks(t *testing.T) {
 		e.want(e.call(protocol.LockBatchMQ, nil, []byte(body)), protocol.InvalidParameter)
 	}
 	e.stop()
+	if _, err := os.Stat(filepath.Join(dir, "config", locksFile)); !os.IsNotExist(err) {
+		t.Errorf("a broker without replication has saved its locks: %v", err)
+	}
 	want(start(t, dir, nil).lock("g", "c3", 0, 1, 2, 3), "[0 1 2 3]")
 }

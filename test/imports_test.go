@@ -94,6 +94,7 @@ var neighbours = map[string][]string{
 	"broker/pop":        {"broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},
 	"broker/access":     {"broker/statefile"},
+	"broker/locks":      {"broker/statefile"},
 }
 
 // keep and talk are the engines that know nothing of each other.

@@ -1,12 +1,13 @@
 // Package locks is the table of queue locks: which client of a group reads a queue
 // in order.
 //
-// Locks are in memory only. After a restart every queue is free, and whoever read it
-// asks again before its own patience of 30 s is over.
+// A Table is in memory only. After a restart every queue is free, and its owner asks
+// again within 30 s. Replicated keeps the owners across restarts and promotions.
 package locks
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"time"
 )
@@ -100,6 +101,34 @@ func (t *Table) Unlock(group, client string, q Queue) {
 	if l, ok := t.groups[group][q]; ok && l.owner == client {
 		t.removeLocked(group, q)
 	}
+}
+
+// LockAll calls Lock for each queue, and returns those that the client has now. It never fails; its
+// signature is that of Replicated.LockAll.
+func (t *Table) LockAll(_ context.Context, group, client string, queues []Queue) (granted []Queue, _ error) {
+	for _, q := range queues {
+		if t.Lock(group, client, q) {
+			granted = append(granted, q)
+		}
+	}
+	return granted, nil
+}
+
+// UnlockAll calls Unlock for each queue.
+func (t *Table) UnlockAll(group, client string, queues []Queue) {
+	for _, q := range queues {
+		t.Unlock(group, client, q)
+	}
+}
+
+// owner returns the client that has a queue, or "".
+func (t *Table) owner(group string, q Queue) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l, ok := t.groups[group][q]; ok && l.live(time.Now()) {
+		return l.owner
+	}
+	return ""
 }
 
 // Held says whether a member of the group has a lock, which means that the group

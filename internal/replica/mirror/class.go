@@ -49,6 +49,7 @@ var fileClasses = map[string]Class{
 	"config/messageRequestMode.json": Replicated,
 	"config/mqttRetained.json":       Replicated,
 	"config/popInFlight.json":        Replicated,
+	"config/queueLocks.json":         Replicated,
 	"config/settings.json":           Replicated,
 	"config/subscriptionGroup.json":  Replicated,
 	"config/timercheck":              Replicated,
