@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/sluicemq/sluice/internal/replica"
@@ -37,8 +38,14 @@ func fill(v reflect.Value) {
 func TestMetricsFollowTheConventionsAndAreDocumented(t *testing.T) {
 	var r Report
 	fill(reflect.ValueOf(&r).Elem())
-	r.Replication = &replica.Status{Role: replica.Master, Slaves: []replica.SlaveStatus{{ID: 1}}}
-	families := scrape(t, &r)
+	r.Replication = &replica.Status{Role: replica.Master, Slaves: []replica.SlaveStatus{{ID: 1}}, Controllers: &replica.ControllerStatus{}}
+	controller := prometheus.NewRegistry()
+	controller.MustRegister(collector(Controller{}.collect))
+	families, err := controller.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	families = append(families, scrape(t, &r)...)
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v, %v", problems, err)
 	}

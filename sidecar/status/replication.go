@@ -83,7 +83,11 @@ func (v *View) replication(s *replica.Status) {
 	default:
 		v.out.WriteString("not in sync")
 	}
-	fmt.Fprintf(&v.out, ", lag %s\n", Size(s.LagBytes))
+	fmt.Fprintf(&v.out, ", lag %s", Size(s.LagBytes))
+	if c := s.Controllers; c != nil {
+		fmt.Fprintf(&v.out, ", %d of %d controllers", c.Connected, c.Configured)
+	}
+	v.out.WriteByte('\n')
 }
 
 var replicaStates = []replica.State{
@@ -99,12 +103,17 @@ func (s series) replication(r *replica.Status) {
 	for _, state := range replicaStates {
 		s.with("state", string(state)).flag("replica_state", state == r.State, "1 for the state that the replica is in, 0 for the others.")
 	}
-	s.count("replica_term", r.Term, "Promotions in the replica's group.")
+	s.count("replica_term", r.Term, "Promotions and elections in the replica's group.")
 	s.flag("replica_in_sync", r.InSync, "1 on a master, and on a slave that is in the in-sync set.")
 	s.count("replica_lag_bytes", r.LagBytes, "Bytes of the master's log that a slave lacks; on a master, the largest lag of its slaves.")
 	s.count("replica_uncommitted_bytes", max(r.End-r.Committed, 0), "Bytes of the log that the in-sync set has not confirmed.")
 	s.flag("replica_problem", r.Problem != "", "1 while something keeps the replica from serving or following.")
 	s.flag("replica_promotable", r.Promotable, "1 on a slave that had every committed message at its last contact with the master.")
+	if c := r.Controllers; c != nil {
+		s.count("replica_controllers", int64(c.Configured), "Controllers that a replica with the role auto is configured with.")
+		s.count("replica_controllers_connected", int64(c.Connected), "Controllers that the replica is connected to.")
+		s.flag("replica_has_raft_leader", c.Leader != "", "1 while the replica is connected to the Raft leader of its controllers.")
+	}
 	if r.Role != replica.Master {
 		return
 	}

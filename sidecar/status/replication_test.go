@@ -19,6 +19,8 @@ func TestStandbyReportsItsReplicaAndNoBacklog(t *testing.T) {
 		{replica.Status{Role: replica.Slave, State: replica.Stopped, Problem: "diverged"}, Refusing, "diverged"},
 		{replica.Status{Role: replica.Master, State: replica.Waiting, InSyncReplicas: 1, MinInSync: 2,
 			Slaves: []replica.SlaveStatus{{ID: 2, Address: "b:1"}}}, Refusing, "slave 2 at b:1 is not connected"},
+		{replica.Status{Role: replica.Slave, State: replica.Following, Controllers: &replica.ControllerStatus{Configured: 3, Connected: 2, Leader: "a:1"}},
+			Standby, "lag 0 B, 2 of 3 controllers\n"},
 		// The replica may be ahead of the node, which has yet to switch to the sidecar.
 		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, Refusing, "2 in sync (at least 2)"},
 	} {
