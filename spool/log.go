@@ -2,6 +2,7 @@ package spool
 
 import (
 	"context"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -20,6 +21,9 @@ func (s *Spool) AppendPart(b *Batch, from, to int) error { return s.log.AppendPa
 // Writable returns nil while messages are accepted, or else an error that wraps ErrFull, ErrDisk, ErrBroken,
 // ErrSuspended or ErrClosed.
 func (s *Spool) Writable() error { return s.retention.Err() }
+
+// DiskBusy returns the age of the log's running write or flush, or 0. Unlike Stats, it never waits for the disk.
+func (s *Spool) DiskBusy() time.Duration { return s.log.Stats().Busy }
 
 // FlushMode returns the flush mode.
 func (s *Spool) FlushMode() FlushMode { return s.o.Flush }

@@ -84,7 +84,7 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 	if err == nil {
 		err = r.meta.update(func(m *meta) {
 			m.Promotable = m.Promotable && !m.Led && m.Term == theirs.Term
-			m.Term, m.Epochs, m.Seeding = theirs.Term, theirs.Epochs, false
+			m.Term, m.LatestTerm, m.Epochs, m.Seeding = theirs.Term, max(m.LatestTerm, theirs.Term), theirs.Epochs, false
 			m.Led, m.InSync, m.Drained = false, nil, nil
 		})
 	}
@@ -140,7 +140,11 @@ func (s *slave) reopen(open func(spool.Options) (*spool.Spool, error)) error {
 		return fmt.Errorf("cannot reopen the store: %w", err)
 	}
 	s.r.runStore(store)
-	return nil
+	before := s.r.meta.get().Store
+	if err = s.r.disownLosses(); err == nil && s.r.meta.get().Store != before {
+		err = errors.New("this store has lost records, and joins again as a new copy")
+	}
+	return err
 }
 
 // A seedReader reads the payloads of Seed frames.

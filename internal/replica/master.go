@@ -34,6 +34,7 @@ type master struct {
 	r        *Replica
 	store    *store
 	set      *syncSet
+	setStore setStore
 	sessions sessions
 
 	// ctx ends with the epoch. endService ends the service alone.
@@ -41,7 +42,7 @@ type master struct {
 	serviceCtx context.Context
 	endService context.CancelFunc
 	serving    atomic.Bool
-	// takeOver is notified when a slave asks for the master's role.
+	// takeOver is notified when a slave or the controllers ask for the master's role.
 	takeOver wake.Signal
 	// rival is the address of another master of the same term.
 	rival atomic.Pointer[string]
@@ -57,6 +58,9 @@ func (r *Replica) lead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.meta.get().Role != Master { // opening the store may have revealed a loss
+		return nil
+	}
 	// The epoch is durable before any of its records. The log before it must be too, or a power cut
 	// could leave it shorter than a slave has been told.
 	end, err := s.spool.FlushLocal(context.Background())
@@ -71,8 +75,11 @@ func (r *Replica) lead(ctx context.Context) error {
 	var endEpoch context.CancelFunc
 	m.ctx, endEpoch = context.WithCancel(context.Background())
 	m.serviceCtx, m.endService = context.WithCancel(ctx)
+	if m.setStore = (localSet{m}); r.elections != nil {
+		m.setStore = r.elections.set.Load()
+	}
 	r.mu.Lock()
-	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, r.meta.get().InSync)
+	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, m.setStore.start())
 	s.source.Gate(s.spool.End, m.set.waitSequence)
 	r.master.Store(m)
 	r.mu.Unlock()
@@ -94,6 +101,7 @@ func (r *Replica) lead(ctx context.Context) error {
 	m.set.halt()
 	demotion.finish(r, drained)
 	r.master.Store(nil)
+	r.reportChange()
 	endEpoch()
 	m.sessions.close()
 	background.Wait()
@@ -140,7 +148,7 @@ func (d demotion) finish(r *Replica, drained bool) {
 	case d.request != nil:
 		r.log.Info("becoming a slave, as configured")
 		d.request.done <- r.meta.update(func(m *meta) { m.Role = Slave; d.request.record(m) })
-	case d.takeOver && drained:
+	case d.takeOver && (drained || r.elections != nil): // any copy that the controllers elect has what was committed
 		r.log.Info("handing the master's role to a slave")
 		if err := r.meta.update(func(m *meta) { m.Role = Slave }); err != nil {
 			r.log.Error("cannot hand over; continuing as master", "err", err)
@@ -160,7 +168,9 @@ func (m *master) depose() {
 func (m *master) runService() error {
 	defer m.endService()
 	r, sp, ctx := m.r, m.store.spool, m.serviceCtx
-	r.probe(ctx, r.addresses(), r.silenceTimeout())
+	if r.elections == nil {
+		r.probe(ctx, r.addresses(), r.silenceTimeout())
+	}
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -290,10 +300,19 @@ func (m *master) watchLog() {
 }
 
 func (m *master) reviewSet() {
-	was := ""
+	was, lastHope := "", time.Now()
 	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
 		m.set.reviewAll()
-		switch _, suspension := m.set.health(); {
+		_, suspension := m.set.health()
+		// A master that is cut off has probably been replaced, and must not keep its clients. It keeps its
+		// term, so that it can continue without an election if only the controllers are down.
+		if e := m.r.elections; e == nil || suspension == "" || !m.serving.Load() || e.client.View().Leader {
+			lastHope = time.Now()
+		} else if time.Since(lastHope) >= m.r.o.MaxLag && m.serviceCtx.Err() == nil {
+			m.r.log.Warn("stopping the service: this master has neither its slaves nor the controllers")
+			m.endService()
+		}
+		switch {
 		case suspension == was || !m.serving.Load():
 		case suspension != "":
 			was = suspension
@@ -305,19 +324,17 @@ func (m *master) reviewSet() {
 	}
 }
 
-// saveSet keeps the list of in-sync slaves in replica.json up to date.
+// saveSet keeps the saved list of in-sync slaves up to date.
 func (m *master) saveSet() {
-	// A slave may have left because it was promoted while this process was paused.
-	findSuccessor := func() { m.r.probe(m.ctx, m.absentPeers(), probeTimeout) }
-	write := func(ids []int64) error { return m.r.meta.update(func(saved *meta) { saved.InSync = ids }) }
 	for failing := false; m.set.changed.Wait(m.ctx); {
 		m.sessions.notify() // their slaves' flags may have changed
-		err := m.set.save(findSuccessor, write)
-		if err != nil && !failing {
+		began := time.Now()
+		err := m.set.save(m.ctx, m.setStore)
+		if err != nil && !failing && m.ctx.Err() == nil {
 			m.r.log.Error("cannot save the in-sync set; retrying", "err", err)
 		}
 		if failing = err != nil; failing {
-			wake.Sleep(m.ctx, probeInterval)
+			wake.Sleep(m.ctx, probeInterval-time.Since(began))
 		}
 	}
 }
@@ -336,6 +353,9 @@ func (m *master) absentPeers() []string {
 // watchPeers announces this master to absent replicas, and so also learns of a newer one.
 func (m *master) watchPeers() {
 	start := time.Now()
+	if m.r.elections != nil { // ends the pause of slaves that came too early
+		m.r.probe(m.ctx, m.r.addresses(), probeTimeout)
+	}
 	for wake.Sleep(m.ctx, probeInterval) {
 		var rival *string
 		for _, h := range m.r.probe(m.ctx, m.absentPeers(), m.r.silenceTimeout()) {

@@ -51,6 +51,9 @@ type meta struct {
 	Promotable bool `json:"promotable,omitempty"`
 	// Dispensable says that the master could commit alone. Promotable then does not survive a restart.
 	Dispensable bool `json:"dispensable,omitempty"`
+
+	// LossAt is the time of the last loss of records that has given this copy a new Store id.
+	LossAt int64 `json:"loss_at,omitempty"`
 }
 
 // openEpoch records that this replica writes the log from offset end on. The first epoch also covers older records.
@@ -85,6 +88,7 @@ type metaFile struct {
 	mu      sync.Mutex // held during a save
 	file    *segment.StateFile
 	current atomic.Pointer[meta]
+	failing atomic.Bool // the last save failed
 }
 
 // loadMeta reads replica.json. Without one, the content has no Store.
@@ -122,7 +126,7 @@ func (f *metaFile) update(change func(*meta)) error {
 	if err == nil {
 		err = f.file.Save(segment.EncodeState(text))
 	}
-	if err != nil {
+	if f.failing.Store(err != nil); err != nil {
 		return err
 	}
 	f.current.Store(&next)

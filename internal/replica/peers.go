@@ -17,7 +17,10 @@ import (
 // hello describes this replica.
 func (r *Replica) hello() wire.Hello {
 	m, sp := r.meta.get(), r.store.Load().spool
-	match := map[string]string{"store.segment": strconv.FormatInt(sp.SegmentBytes(), 10)}
+	match := map[string]string{"store.segment": strconv.FormatInt(sp.SegmentBytes(), 10), "replication.role": "master or slave"}
+	if r.elections != nil {
+		match["replication.role"] = string(Auto)
+	}
 	maps.Copy(match, r.o.Match)
 	start, end, _ := sp.Extent()
 	var l link
@@ -132,33 +135,38 @@ func (r *Replica) probe(ctx context.Context, addresses []string, timeout time.Du
 	return hellos
 }
 
-// observe acts on what a peer of the group has said. A master that has been replaced steps down, and a
-// slave leaves such a master.
+// observe acts on what a peer of the group has said.
 func (r *Replica) observe(theirs *wire.Hello) {
 	ours := r.hello()
-	const replaced = "another replica has been promoted"
-	reason := ""
 	_, related := wire.SharedEnd(&ours, theirs)
-	switch {
-	case !ours.Master:
-	case theirs.LatestTerm > ours.Term:
-		reason = replaced
-	case ours.End == 0 && !related && len(theirs.Epochs) > 0 && !theirs.Incomplete && theirs.Term == ours.Term && len(ours.InSync) == 0:
+	emptied := r.elections == nil && ours.Master && theirs.LatestTerm <= ours.Term && theirs.Term == ours.Term &&
+		ours.End == 0 && !related && len(theirs.Epochs) > 0 && !theirs.Incomplete && len(ours.InSync) == 0
+	reason := "another replica has been promoted"
+	if emptied {
 		reason = "this store is empty, and a peer has the group's data; promote that one"
 	}
+	r.advanceTerm(theirs.LatestTerm, func(saved *meta) bool { return emptied && saved.Term == ours.Term }, reason, theirs)
+}
+
+// advanceTerm records that a term has begun. A master of an earlier term steps down, as does one for which
+// resign returns true, and a slave leaves such a master. source is the peer that said so, or nil.
+func (r *Replica) advanceTerm(term int64, resign func(*meta) bool, reason string, source *wire.Hello) {
+	deposed := func(saved *meta) bool {
+		return saved.Role == Master && (term > saved.Term || resign != nil && resign(saved))
+	}
 	m := r.master.Load()
-	if reason != "" && m != nil {
+	if saved := r.meta.get(); m != nil && deposed(&saved) {
 		m.depose()
 	}
 	err := r.meta.update(func(saved *meta) {
-		saved.LatestTerm = max(saved.LatestTerm, theirs.LatestTerm)
-		if saved.Role == Master && (saved.LatestTerm > saved.Term || (reason != "" && saved.Term == ours.Term)) {
-			r.log.Warn("stepping down as master: "+cmp.Or(reason, replaced), "peer", theirs.Address, "term", ours.Term, "peer_term", theirs.LatestTerm)
+		saved.LatestTerm = max(saved.LatestTerm, term)
+		wasDeposed := deposed(saved)
+		if wasDeposed {
+			r.log.Warn("stepping down as master: "+reason, "term", saved.Term, "latest_term", saved.LatestTerm)
 			saved.Role = Slave
-			saved.addPeer(theirs.Peer)
 		}
-		if theirs.Master && saved.Role == Slave {
-			saved.addPeer(theirs.Peer)
+		if source != nil && (wasDeposed || source.Master && saved.Role == Slave) {
+			saved.addPeer(source.Peer)
 		}
 	})
 	if err != nil {
@@ -169,6 +177,6 @@ func (r *Replica) observe(theirs *wire.Hello) {
 		later.depose()
 	}
 	if s := r.slave.Load(); s != nil {
-		s.leaveOlderMaster(theirs.LatestTerm)
+		s.leaveOlderMaster(term)
 	}
 }

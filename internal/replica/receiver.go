@@ -127,7 +127,9 @@ func (c *receiver) heartbeat(f wire.Frame) error {
 	if c.sequence.Load() == 0 {
 		state = CatchingUp
 	}
-	c.slave.update(state, func(l *link) { l.end, l.inSync = f.B, flags&wire.InSync != 0 })
+	c.slave.update(state, func(l *link) {
+		l.end, l.inSync, l.stalled = f.B, flags&wire.InSync != 0, flags&wire.Stalled != 0
+	})
 	c.ackDue.Notify()
 	return sp.Commit(min(f.A, sp.End()))
 }

@@ -28,6 +28,8 @@ type Replica struct {
 	listener net.Listener
 	address  string // advertised
 	meta     *metaFile
+	// elections is nil unless the configured role is Auto.
+	elections *elections
 
 	store  atomic.Pointer[store]  // the last one opened
 	master atomic.Pointer[master] // set while the replica leads
@@ -92,6 +94,10 @@ func (r *Replica) open() (err error) {
 	// A slave that is now configured as master stays a slave until Run has checked the promotion.
 	m := r.meta.get()
 	switch {
+	case r.o.Role == Auto: // each start needs an election, in case the disk has lost something
+		m.Store, m.Role, m.Configured = cmp.Or(m.Store, rand.Text()), Slave, Auto
+	case m.Configured == Auto: // becoming the master then opens a term, which outdates the controllers' record
+		m.Role, m.Configured = Slave, Slave
 	case m.Store == "" && r.o.Role == Master:
 		m.Store, m.Role, m.Configured, m.Term, m.LatestTerm = rand.Text(), Master, Master, 1, 1
 	case m.Store == "":
@@ -100,11 +106,19 @@ func (r *Replica) open() (err error) {
 		m.Role, m.Configured = r.o.Role, r.o.Role
 	}
 	m.Promotable = m.Promotable && !m.Dispensable
+	if r.o.Role == Auto {
+		if r.elections, err = newElections(r); err != nil {
+			return err
+		}
+	}
 	// The store comes first, because its lock also excludes a process that does not replicate.
 	if _, err := r.openStore(m.Role, spool.Open); err != nil {
 		return err
 	}
-	return r.meta.update(func(saved *meta) { *saved = m })
+	if err := r.meta.update(func(saved *meta) { *saved = m }); err != nil {
+		return err
+	}
+	return r.disownLosses()
 }
 
 // advertised fills in what the configured address leaves to the bound one.
@@ -141,7 +155,7 @@ func (r *Replica) Close() (err error) {
 }
 
 // Run leads or follows until ctx ends or a part fails, and then releases the replica. A master first
-// sends its connected slaves all that it has. Call Run once.
+// sends its connected slaves all that it has, and with the role Auto lets one of them be elected. Call Run once.
 func (r *Replica) Run(ctx context.Context) error {
 	defer close(r.stopped)
 	runCtx, fail := context.WithCancelCause(ctx)
@@ -153,6 +167,9 @@ func (r *Replica) Run(ctx context.Context) error {
 	if r.meta.get().Configured != r.o.Role {
 		background.Go(func() { r.promoteAtStart(runCtx) })
 	}
+	if r.elections != nil {
+		background.Go(func() { r.elections.run(listenCtx, runCtx) })
+	}
 
 	for runCtx.Err() == nil {
 		run := r.follow
@@ -162,6 +179,9 @@ func (r *Replica) Run(ctx context.Context) error {
 		if err := run(runCtx); err != nil {
 			fail(fmt.Errorf("replication: %w", err))
 		}
+	}
+	if r.elections != nil {
+		r.elections.awaitSuccessor()
 	}
 	stopListening()
 	background.Wait()

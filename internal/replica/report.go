@@ -33,7 +33,9 @@ func (r *Replica) Status() Status {
 			st.Master, st.InSync, st.LagBytes = l.address, l.inSync && st.Promotable, max(0, l.end-st.End)
 		}
 	}
-	if st.Role != st.Configured {
+	if r.elections != nil {
+		r.elections.describe(&st)
+	} else if st.Role != st.Configured {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("this replica is a %s, but is configured as %s", st.Role, st.Configured))
 	}
 	return st

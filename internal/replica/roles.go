@@ -14,6 +14,8 @@ import (
 // handOverTimeout is how long a slave waits for its master to stop serving.
 const handOverTimeout = serviceStopTimeout + drainTimeout + 5*time.Second
 
+var errAutoNeedsRestart = errors.New("a change of the role to or from auto needs a restart")
+
 type requestKind int
 
 const (
@@ -59,6 +61,9 @@ func (r *Replica) execute(ctx context.Context, req request) error {
 // Promote makes this replica the master. A live master hands its role over, which loses nothing.
 // Otherwise the replica must have everything committed, as far as it can find out; force skips that check.
 func (r *Replica) Promote(ctx context.Context, force bool) error {
+	if r.elections != nil {
+		return r.elections.claimOffice(ctx, force)
+	}
 	return r.execute(ctx, request{kind: promote, force: force})
 }
 
@@ -68,6 +73,9 @@ func (r *Replica) Resync(ctx context.Context) error { return r.execute(ctx, requ
 
 // Check reports whether Configure is likely to accept the settings. It changes nothing.
 func (r *Replica) Check(ctx context.Context, next Settings) error {
+	if (next.Role == Auto) != (r.elections != nil) {
+		return errAutoNeedsRestart
+	}
 	s := r.slave.Load()
 	if s == nil || next.Role != Master || r.currentSettings().Role == Master {
 		return nil
@@ -84,6 +92,9 @@ func (r *Replica) Check(ctx context.Context, next Settings) error {
 // Configure applies new settings. If the role changes, it returns once the new one is saved. After an
 // error the old settings are in force.
 func (r *Replica) Configure(ctx context.Context, next Settings) (err error) {
+	if (next.Role == Auto) != (r.elections != nil) {
+		return errAutoNeedsRestart
+	}
 	old := r.currentSettings()
 	r.setSettings(next)
 	switch next.Role {

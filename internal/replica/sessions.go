@@ -53,7 +53,7 @@ func (m *master) runSession(peer wire.Peer, store string, serve func(context.Con
 	defer end(nil)
 	s := &session{peer: peer, store: store, more: wake.NewSignal(), end: end, gone: make(chan struct{})}
 	defer close(s.gone)
-	s.member = m.set.add(peer.ID, end)
+	s.member = m.set.add(m.setStore.copyOf(peer.ID, store), end)
 	defer m.set.remove(s.member)
 	// One slave must never count twice, so its earlier session has to end first.
 	earlier, err := m.sessions.add(s)

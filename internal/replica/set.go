@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -35,7 +37,7 @@ const (
 
 // A member is a connected slave. The set's mutex guards its fields.
 type member struct {
-	id    int64 // apacheID for an Apache slave
+	copy  election.Copy // the id is apacheID for an Apache slave
 	state membership
 	acked position
 	// goal is the end of the stream at goalTime. It is renewed whenever the slave reaches it.
@@ -60,7 +62,7 @@ var errHalted = errors.New("this master has stopped or stepped down")
 // A syncSet decides what is committed: everything that all of its members have acknowledged, provided
 // that there are enough of them.
 //
-// replica.json lists the slaves that have everything committed. Nothing is committed without a listed
+// A setStore lists the slaves that have everything committed. Nothing is committed without a listed
 // slave, so a slave's removal is saved before the master continues. Below min_in_sync nothing is
 // committed at all, and absent slaves therefore stay listed and promotable.
 type syncSet struct {
@@ -69,17 +71,17 @@ type syncSet struct {
 	async  bool
 	maxLag time.Duration
 	log    *slog.Logger
-	// changed is notified when membership or the list in replica.json may have changed.
+	// changed is notified when membership or the saved list may have changed.
 	changed wake.Signal
 
 	mu        sync.Mutex
 	minInSync int
 	members   []*member
-	// saved is the list in replica.json, and saving the one that is being written. Both bind.
-	saved, saving []int64
+	// saved is the list in the setStore, and saving the one that is being written. Both bind.
+	saved, saving []election.Copy
 	saveErr       error
 	// A starting master waits until graceEnd for the listed slaves. awaited are those that have not joined yet.
-	awaited  []int64
+	awaited  []election.Copy
 	graceEnd time.Time
 	// opened is false until the peers have been asked for a newer master.
 	opened, halted bool
@@ -90,13 +92,13 @@ type syncSet struct {
 	advanced   chan struct{} // closed when committed.sequence grows or the set halts; nil without waiters
 }
 
-func newSyncSet(target commitTarget, end func() position, o *Options, minInSync int, saved []int64) *syncSet {
+func newSyncSet(target commitTarget, end func() position, o *Options, minInSync int, start startingSet) *syncSet {
 	s := &syncSet{
 		target: target, end: end, async: o.Async, maxLag: o.MaxLag, log: o.Logger, changed: wake.NewSignal(),
-		minInSync: minInSync, saved: saved, inherited: end().log,
+		minInSync: minInSync, saved: start.listed, saveErr: start.doubt, inherited: end().log,
 	}
 	if !o.Async {
-		s.awaited, s.graceEnd = slices.Clone(saved), time.Now().Add(o.MaxLag)
+		s.awaited, s.graceEnd = slices.Clone(start.awaited), time.Now().Add(o.MaxLag)
 	}
 	s.change(func() {})
 	return s
@@ -114,7 +116,7 @@ func (s *syncSet) change(f func()) {
 		return
 	case count < s.minInSync:
 		reason = fmt.Errorf("%d of the %d replicas that replication.min_in_sync requires are in sync", count, s.minInSync)
-	case s.saveErr != nil && !s.waitsForListed():
+	case s.stalled():
 		reason = fmt.Errorf("cannot remove a slave from the in-sync set: %w", s.saveErr)
 	}
 	text := ""
@@ -128,6 +130,9 @@ func (s *syncSet) change(f func()) {
 	s.changed.Notify()
 }
 
+// stalled reports whether commits wait for a removal that cannot be saved.
+func (s *syncSet) stalled() bool { return s.saveErr != nil && !s.waitsForListed() }
+
 // count returns the size of the in-sync set, which includes the master.
 func (s *syncSet) count() int {
 	n := 1
@@ -139,12 +144,12 @@ func (s *syncSet) count() int {
 	return n
 }
 
-func (s *syncSet) waitsFor(id int64) bool {
-	return slices.ContainsFunc(s.members, func(m *member) bool { return m.id == id && m.state != outside })
+func (s *syncSet) waitsFor(c election.Copy) bool {
+	return slices.ContainsFunc(s.members, func(m *member) bool { return m.copy == c && m.state != outside })
 }
 
 func (s *syncSet) waitsForListed() bool {
-	absent := func(id int64) bool { return !s.waitsFor(id) }
+	absent := func(c election.Copy) bool { return !s.waitsFor(c) }
 	return !slices.ContainsFunc(s.saved, absent) && !slices.ContainsFunc(s.saving, absent)
 }
 
@@ -227,8 +232,8 @@ func (s *syncSet) halt() {
 func (s *syncSet) setMinInSync(n int) { s.change(func() { s.minInSync = n }) }
 
 // add registers a connected slave, outside the in-sync set.
-func (s *syncSet) add(id int64, disconnect func(error)) *member {
-	m := &member{id: id, disconnect: disconnect, goal: s.end(), goalTime: time.Now()}
+func (s *syncSet) add(c election.Copy, disconnect func(error)) *member {
+	m := &member{copy: c, disconnect: disconnect, goal: s.end(), goalTime: time.Now()}
 	s.change(func() { s.members = append(s.members, m) })
 	return m
 }
@@ -269,41 +274,46 @@ func (s *syncSet) review(m *member, now time.Time) bool {
 		}
 	case age > s.maxLag && m.state != outside:
 		m.state = outside
-		s.log.Warn("slave left the in-sync set: it has not acknowledged in time", "slave", m.id, "max_lag", s.maxLag)
+		s.log.Warn("slave left the in-sync set: it has not acknowledged in time", "slave", m.copy.ID, "max_lag", s.maxLag)
 	}
 	if m.state == joining && m.acked.covers(s.committed) && m.acked.log >= s.inherited {
 		m.state = inSync
-		s.awaited = slices.DeleteFunc(s.awaited, func(id int64) bool { return id == m.id })
-		s.log.Info("slave joined the in-sync set", "slave", m.id)
+		s.awaited = slices.DeleteFunc(s.awaited, func(c election.Copy) bool { return c == m.copy })
+		s.log.Info("slave joined the in-sync set", "slave", m.copy.ID)
 	}
 	return m.state != before
 }
 
-// wanted returns the list that replica.json should have.
-func (s *syncSet) wanted() (ids []int64) {
+// wanted returns the list that should be saved.
+func (s *syncSet) wanted() (list []election.Copy) {
 	tooFew, starting := s.count() < s.minInSync, time.Now().Before(s.graceEnd)
-	for _, id := range s.saved {
-		if tooFew || s.waitsFor(id) || starting && slices.Contains(s.awaited, id) {
-			ids = append(ids, id)
+	for _, c := range s.saved {
+		if tooFew || s.waitsFor(c) || starting && slices.Contains(s.awaited, c) {
+			list = append(list, c)
 		}
 	}
 	for _, m := range s.members {
-		if m.state == inSync && m.id != apacheID {
-			ids = append(ids, m.id)
+		if m.state == inSync && m.copy.ID != apacheID {
+			list = append(list, m.copy)
 		}
 	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
+	return union(list)
 }
 
-// save passes the wanted list to write, unless it is saved already. If that removes a slave, it calls
-// beforeRemoval first. One goroutine calls it.
-func (s *syncSet) save(beforeRemoval func(), write func(ids []int64) error) error {
+// union returns the copies of all lists, sorted and once each.
+func union(lists ...[]election.Copy) []election.Copy {
+	all := slices.Concat(lists...)
+	slices.SortFunc(all, election.Copy.Compare)
+	return slices.Compact(all)
+}
+
+// save writes the wanted list, unless it is saved already. One goroutine calls it.
+func (s *syncSet) save(ctx context.Context, store setStore) error {
 	s.mu.Lock()
 	wanted := s.wanted()
-	if !s.halted && slices.ContainsFunc(s.saved, func(id int64) bool { return !slices.Contains(wanted, id) }) {
+	if !s.halted && slices.ContainsFunc(s.saved, func(c election.Copy) bool { return !slices.Contains(wanted, c) }) {
 		s.mu.Unlock()
-		beforeRemoval()
+		store.beforeRemoval(ctx)
 		s.mu.Lock()
 		wanted = s.wanted()
 	}
@@ -311,17 +321,17 @@ func (s *syncSet) save(beforeRemoval func(), write func(ids []int64) error) erro
 		s.mu.Unlock()
 		return nil
 	}
-	s.saving = append(s.saving, wanted...)
+	before := s.saving
+	s.saving = union(before, wanted)
 	s.mu.Unlock()
 
-	err := write(wanted)
+	err := store.write(ctx, wanted)
 	s.change(func() {
-		// After an error the file may have either list, so both continue to bind.
+		// After any other error the store may have either list, so both continue to bind.
 		if s.saveErr = err; err == nil {
 			s.saved, s.saving = wanted, nil
-		} else {
-			slices.Sort(s.saving)
-			s.saving = slices.Compact(s.saving)
+		} else if errors.Is(err, errNoQuorum) {
+			s.saving = before
 		}
 	})
 	return err
@@ -340,11 +350,14 @@ func (s *syncSet) view(m *member) memberView {
 	if m.state == inSync {
 		v.flags |= wire.InSync
 	}
-	if slices.Contains(s.saved, m.id) && m.acked.log >= s.committed.log {
+	if slices.Contains(s.saved, m.copy) && m.acked.log >= s.committed.log {
 		v.flags |= wire.Listed
 	}
 	if s.minInSync > 1 {
 		v.flags |= wire.Required
+	}
+	if s.stalled() {
+		v.flags |= wire.Stalled
 	}
 	return v
 }

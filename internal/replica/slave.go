@@ -41,7 +41,11 @@ type link struct {
 	term    int64
 	end     int64 // of the master's log
 	inSync  bool
+	stalled bool // the master cannot commit
 }
+
+// served reports whether the slave follows a master that can commit.
+func (l *link) served() bool { return l.conn != nil && !l.stalled }
 
 // follow follows masters until ctx ends or the replica is promoted.
 func (r *Replica) follow(ctx context.Context) error {
@@ -53,11 +57,14 @@ func (r *Replica) follow(ctx context.Context) error {
 			return err
 		}
 		r.markStarted()
-		began := time.Now()
+		if r.elections != nil && r.elections.takeOffice() {
+			return nil
+		}
+		began, term := time.Now(), r.meta.get().LatestTerm
 		if err := s.supervise(ctx, pause); err != nil {
 			return err
 		}
-		if time.Since(began) > maxRetryPause+r.silenceTimeout() {
+		if time.Since(began) > maxRetryPause+r.silenceTimeout() || r.meta.get().LatestTerm > term {
 			pause = minRetryPause
 		}
 	}
@@ -77,7 +84,10 @@ func (s *slave) supervise(ctx context.Context, pause time.Duration) error {
 	}()
 
 	var timeout <-chan time.Time
-	var retry <-chan struct{}
+	var retry, elected <-chan struct{}
+	if r.elections != nil {
+		elected = r.elections.elected
+	}
 	for running := (<-chan struct{})(ended); ; {
 		select {
 		case <-running:
@@ -86,6 +96,10 @@ func (s *slave) supervise(ctx context.Context, pause time.Duration) error {
 			return nil
 		case <-retry:
 			return nil
+		case <-elected:
+			if _, l, _ := s.view(); l.conn == nil || l.term < r.elections.client.View().Record.Term {
+				return nil
+			}
 		case <-ctx.Done():
 			return nil
 		case req := <-r.requests:
@@ -142,7 +156,11 @@ func (s *slave) attempt(ctx context.Context) error {
 // findMaster returns a connection to the first replica that is the master of the latest term.
 func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs wire.Hello, err error) {
 	var failure error
-	for _, address := range s.r.addresses() {
+	addresses, advice := s.r.addresses(), "; if the group has none, run 'sluice replica promote' on a slave"
+	if s.r.elections != nil {
+		addresses, advice = s.r.elections.masterAddresses(), ""
+	}
+	for _, address := range addresses {
 		ours = s.r.hello()
 		ours.Follow = true
 		conn, theirs, err = s.r.dial(ctx, address, ours)
@@ -151,13 +169,15 @@ func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs w
 		}
 		if err == nil {
 			conn.Close()
-			err = fmt.Errorf("%s is not the master; if the group has none, run 'sluice replica promote' on a slave", address)
+			err = fmt.Errorf("%s is not the master%s", address, advice)
 		}
 		if failure == nil {
 			failure = fmt.Errorf("cannot find the master: %w", err)
 		}
 	}
-	if failure == nil {
+	if failure == nil && s.r.elections != nil {
+		failure = errNoElection
+	} else if failure == nil {
 		failure = errNoMaster
 	}
 	return nil, ours, theirs, failure
@@ -171,6 +191,9 @@ func (s *slave) disconnected(ctx context.Context, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joinedLast = s.link.address != ""
+	if s.link.served() {
+		defer s.r.reportChange()
+	}
 	s.link, s.state = link{end: s.link.end}, Searching
 	if ctx.Err() != nil {
 		return
@@ -192,7 +215,10 @@ func (s *slave) disconnected(ctx context.Context, err error) {
 func (s *slave) update(state State, change func(*link)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change(&s.link)
+	served := s.link.served()
+	if change(&s.link); s.link.served() != served {
+		s.r.reportChange()
+	}
 	if !s.joinedLast {
 		s.problem = ""
 	}

@@ -89,7 +89,7 @@ func (r *Replica) runningStore(role Role) (s *store, err error) {
 		}
 	}
 	r.runStore(s)
-	return s, nil
+	return s, r.disownLosses()
 }
 
 func (r *Replica) runStore(s *store) {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"slices"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -14,6 +15,12 @@ import (
 type store struct {
 	fs  segment.FS
 	dir string
+}
+
+// HasState reports whether the store in dir has files that the mirror copies, other than cursors.
+func HasState(fsys segment.FS, dir string) (bool, error) {
+	files, err := store{fsys, dir}.replicatedFiles()
+	return slices.ContainsFunc(files, func(rel string) bool { return !isCursorFile(rel) }), err
 }
 
 func (s store) path(rel string) string { return filepath.Join(s.dir, filepath.FromSlash(rel)) }

@@ -71,6 +71,7 @@ const (
 	InSync   Flags = 1 << iota // the slave is in the in-sync set
 	Listed                     // the master commits nothing without the slave until it has saved its removal
 	Required                   // the master commits nothing alone
+	Stalled                    // the master commits nothing, because it cannot save a removal
 )
 
 // A Frame is one message of the protocol.

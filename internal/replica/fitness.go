@@ -1,0 +1,93 @@
+package replica
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// hungDisk is how long a write or flush may last before the disk counts as failing. Flash pauses for seconds.
+const hungDisk = 10 * time.Second
+
+// report describes the replica to the controllers. It does not wait for the disk.
+func (e *elections) report() election.Report {
+	r := e.r
+	saved, sp := r.meta.get(), r.store.Load().spool
+	start, end, _ := sp.Extent()
+	refusal := sp.Writable()
+	report := election.Report{
+		Group: r.o.Group, Cluster: r.o.Cluster,
+		Member: election.Member{Copy: election.Copy{ID: r.o.ID, Store: saved.Store}, Address: r.address, Client: r.o.Client},
+		Term:   saved.Term, LatestTerm: saved.LatestTerm, End: end,
+		Master: saved.Role == Master, Led: saved.Led, Adopted: e.adopted, Claim: e.claim.Load(),
+		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || sp.DiskBusy() > hungDisk || r.meta.failing.Load(),
+		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
+	}
+	for _, peer := range saved.Peers {
+		report.Peers = append(report.Peers, peer.ID)
+	}
+	if set := e.set.Load(); set != nil && set.term == saved.Term && set.self == report.Copy {
+		report.Proposal = set.pending()
+	}
+	if s := r.slave.Load(); s != nil {
+		_, l, _ := s.view()
+		report.Served = l.served()
+	}
+	switch {
+	case e.stopping.Load() && r.master.Load() == nil: // a master drains first
+		report.Master, report.Unfit = false, "is stopping"
+	case saved.Incomplete:
+		report.Unfit = "has only a part of the store"
+	}
+	return report
+}
+
+// disownLosses makes this replica a new copy if its log has lost records. The in-sync set then no longer
+// vouches for it, and it is not elected until it has joined a master again.
+func (r *Replica) disownLosses() error {
+	if r.elections == nil {
+		return nil
+	}
+	for _, loss := range slices.Backward(r.store.Load().spool.Losses()) {
+		if loss.Topic != "" {
+			continue
+		}
+		if loss.At == r.meta.get().LossAt {
+			return nil
+		}
+		r.log.Error("the log has lost records; this replica is not elected until it has joined a master",
+			"from", loss.From, "to", loss.To, "cause", loss.Cause)
+		defer r.reportChange()
+		if err := r.meta.update(func(m *meta) { m.Store, m.LossAt, m.Role = rand.Text(), loss.At, Slave }); err != nil {
+			return fmt.Errorf("cannot record a loss: %w", err)
+		}
+		return nil
+	}
+	return nil
+}
+
+// describe adds what the controllers say to a status.
+func (e *elections) describe(st *Status) {
+	view, contact, saved := e.client.View(), e.client.Contact(), e.r.meta.get()
+	st.Controllers = &ControllerStatus{Configured: len(e.r.o.Controllers), Connected: contact.Connected, Leader: contact.Leader}
+	if st.Role == Slave {
+		st.Promotable = !saved.Incomplete && view.Record.InSync.Has(election.Copy{ID: st.ID, Store: saved.Store})
+	}
+	switch {
+	case st.State == Searching && view.Problem != "":
+		st.Problem = view.Problem
+	case st.State == Waiting && !view.Leader:
+		st.Problem += "; " + errNoQuorum.Error()
+	}
+	if !view.Leader {
+		st.Warnings = append(st.Warnings, "no fail-over is possible: the controllers have no reachable Raft leader; see 'sluice controller status'")
+	}
+	for _, problem := range contact.Problems {
+		st.Warnings = append(st.Warnings, "no connection to the controller at "+problem)
+	}
+}
