@@ -130,7 +130,11 @@ func (t *timer) resume(own *progress) (err error) {
 		return err
 	}
 	if have := t.log.Units(); have != own.units {
-		t.o.Logger.Error("timer log is not whole, it is made anew", "units", have, "want", own.units)
+		if have == 0 { // slaves keep none
+			t.o.Logger.Info("rebuilding the timer log, as after a promotion", "units", own.units)
+		} else {
+			t.o.Logger.Error("timer log is not whole, it is made anew", "units", have, "want", own.units)
+		}
 		return t.rebuild()
 	}
 	t.read, t.start, t.saved = own.synced, end, *own

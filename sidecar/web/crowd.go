@@ -3,6 +3,7 @@ package web
 import (
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
@@ -39,15 +40,20 @@ func (c *crowd) gone() bool {
 }
 
 // idle says that everybody has had an answer and has asked nothing since.
-func (c *crowd) idle() bool {
+func (c *crowd) idle() bool { return !c.has(http.StateNew, http.StateActive) }
+
+// answered is idle, but ignores connections that have not sent a request yet.
+func (c *crowd) answered() bool { return !c.has(http.StateActive) }
+
+func (c *crowd) has(states ...http.ConnState) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, state := range c.states {
-		if state != http.StateIdle {
-			return false
+		if slices.Contains(states, state) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // await returns when the condition holds or the time is over. It polls, as it is only for a stop.

@@ -33,6 +33,8 @@ const (
 	patience = time.Minute     // for a client to send a request, or to take an answer
 	grace    = 2 * time.Second // at a stop, for requests under way
 	lastWord = time.Second     // for the answers of those that were interrupted then
+
+	handoverGrace = 50 * time.Millisecond // see Options.Handover
 )
 
 // Options configure a Door. Zero values take the defaults.
@@ -46,6 +48,9 @@ type Options struct {
 	// Farewell is how long, at a stop, connections that are kept alive may bring one more request,
 	// whose answer tells them to connect anew.
 	Farewell time.Duration
+	// Handover says that a successor waits for the stop. A connection that has sent no request yet then
+	// gets 50 ms instead of 2 s, and so does everything on a standby.
+	Handover bool
 
 	// Budget is the memory that requests share with the other inputs. Nil: a budget of the door's own.
 	Budget *membudget.Budget
@@ -146,14 +151,27 @@ func (d *Door) Run(ctx context.Context) error {
 		group.Go(func() error { return d.accept(ctx, server, l) })
 	}
 	err := group.Wait()
-	// Server.Shutdown would drop the requests that it has not read yet.
-	await(d.o.Farewell, d.crowd.gone)
-	await(grace, d.crowd.idle)
-	interrupt()
-	await(lastWord, d.crowd.idle)
+	d.finishRequests(interrupt)
 	_ = server.Close() // its error is about listeners, which are closed
 	await(lastWord, d.crowd.gone)
 	return err
+}
+
+// finishRequests waits for the responses that are due at a stop. Server.Shutdown would drop the requests
+// that it has not read yet.
+func (d *Door) finishRequests(interrupt func()) {
+	await(d.o.Farewell, d.crowd.gone)
+	finished := d.crowd.idle
+	if d.o.Handover {
+		if await(handoverGrace, d.crowd.idle); d.o.Unavailable != nil {
+			interrupt()
+			return
+		}
+		finished = d.crowd.answered
+	}
+	await(grace, finished)
+	interrupt()
+	await(lastWord, finished)
 }
 
 func (d *Door) accept(ctx context.Context, server *http.Server, l net.Listener) error {

@@ -164,3 +164,37 @@ func TestStopAnswersWhoHasBeenLetIn(t *testing.T) {
 		})
 	}
 }
+
+func TestHandoverWaitsOnlyForTheRequestsOfAMaster(t *testing.T) {
+	const request = "POST /v1/topics/t/messages HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
+	slow := func(ctx context.Context) (ingest.Stored, error) { time.Sleep(time.Second); return stores(ctx) }
+	for name, tt := range map[string]struct {
+		sent        string
+		unavailable func() error
+		lasts       time.Duration // of virtual time
+	}{
+		"unused connection":  {"", nil, handoverGrace},
+		"request in flight":  {request, nil, time.Second},
+		"standby, half sent": {request[:len(request)-1], func() error { return io.EOF }, handoverGrace},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &pipes{conns: make(chan net.Conn)}
+			d := newDoor(t, ingest.Options{Engine: engine{put: slow}}, Options{Listeners: []net.Listener{l}, Handover: true, Unavailable: tt.unavailable})
+			ctx, stop := context.WithCancel(t.Context())
+			var group errgroup.Group
+			group.Go(func() error { return d.Run(ctx) })
+			ours, theirs := net.Pipe()
+			l.conns <- theirs
+			var answers strings.Builder
+			group.Go(func() error { _, err := io.Copy(&answers, ours); return err })
+			_, _ = strings.NewReader(tt.sent).WriteTo(ours)
+			synctest.Wait()
+			stop()
+			began := time.Now()
+			err := group.Wait()
+			if took := time.Since(began); err != nil || took > tt.lasts+handoverGrace || strings.Contains(answers.String(), "200 OK") != (tt.sent == request) {
+				t.Errorf("%s: %q after %v (%v)", name, answers.String(), took, err)
+			}
+		})
+	}
+}
