@@ -24,7 +24,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Barrier:  s.topics.barrier,
 		Ledger:   s.edge.Ledger,
-		Logger:   o.Logger, DelayLevels: o.DelayLevels,
+		Logger:   o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 	}, sp)
 	return err
 }

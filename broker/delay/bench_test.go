@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"os"
 	"runtime"
 	"strconv"
 	"testing"
@@ -15,14 +16,15 @@ import (
 
 // BenchmarkMillion has a million messages wait for the next hours and days, and then be due
 // together. It tells the heap that they take meanwhile, how fast they are taken in, and how
-// fast they are delivered.
+// fast they are delivered, and how long the rebuild after a promotion lasts.
 func BenchmarkMillion(b *testing.B) {
 	const messages = 1_000_000
 	for b.Loop() {
 		c := newClock()
-		s := start(b, b.TempDir(), c.wall, func(_ *Options, so *spool.Options) {
+		dir, large := b.TempDir(), func(_ *Options, so *spool.Options) {
 			so.SegmentBytes, so.Flush, so.Index = 64<<20, spool.FlushAsync, index.Geometry{}
-		})
+		}
+		s := start(b, dir, c.wall, large)
 		empty := inUse()
 		began := time.Now()
 		body, now := make([]byte, 200), c.ms.Load()
@@ -40,6 +42,17 @@ func BenchmarkMillion(b *testing.B) {
 		}
 		b.ReportMetric(messages/time.Since(began).Seconds(), "taken/s")
 		b.ReportMetric(float64(inUse()-empty)/1e6, "MB-waiting")
+
+		s.stop()
+		if err := os.RemoveAll(s.timer.dir); err != nil {
+			b.Fatal(err)
+		}
+		began = time.Now()
+		s = start(b, dir, c.wall, large)
+		for s.Figures().Waiting < messages {
+			time.Sleep(time.Millisecond)
+		}
+		b.ReportMetric(time.Since(began).Seconds(), "s-rebuild")
 
 		began, used := time.Now(), processorTime(b)
 		c.ms.Add(73 * 3600_000)

@@ -82,6 +82,13 @@ type outage struct {
 	stepsFrom time.Time       // start of this series of steps
 }
 
+// down reports whether the upstream is in an outage.
+func (s *scheduler) down() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outage != nil
+}
+
 // retryAtLocked returns when r allows e its next attempt. A client that has failed over returns at most
 // once in FailoverAfter, because an attempt that gets no response holds it up for a whole timeout.
 func (s *scheduler) retryAtLocked(r *retryState, e *entry) time.Time {

@@ -48,6 +48,8 @@ type Options struct {
 	Accepted func() int64 // messages taken from producers so far
 	Logger   *slog.Logger
 
+	// Handover says that a successor waits for the stop, which then does not wait for an upstream that is down.
+	Handover bool
 	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
 	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
 	Ledger func(upstream string) *upstream.Ledger
@@ -155,7 +157,7 @@ const stopPeriod = 2 * time.Second
 func (s *Set) stopSenders() {
 	deadline := time.Now().Add(stopPeriod)
 	for _, sched := range s.plan.Load().schedulers {
-		for !sched.idle() && time.Now().Before(deadline) {
+		for !sched.idle() && (!s.o.Handover || !sched.down()) && time.Now().Before(deadline) {
 			sleep(context.Background(), time.Millisecond)
 		}
 		sched.retire()
