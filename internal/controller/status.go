@@ -1,0 +1,203 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/sluicemq/sluice/internal/election"
+)
+
+// The values of Status.State.
+const (
+	Uninitialized = "uninitialized"
+	Follower      = "follower"
+	Candidate     = "candidate"
+	Leader        = "leader"
+)
+
+// Status is one controller's view of the cluster. Its texts may come from other hosts.
+type Status struct {
+	ID      string `json:"id"`
+	Address string `json:"address"`
+	State   string `json:"state"`
+	// Leader is the id of the Raft leader, and LeaderAdmin the address of its admin port.
+	Leader      string `json:"leader,omitempty"`
+	LeaderAdmin string `json:"leader_admin,omitempty"`
+	// Voters are sorted by id. Before the controller is initialised, they are the configured ones.
+	Voters []Voter                `json:"voters"`
+	Groups []election.GroupStatus `json:"groups"`
+	// Problem says what an operator must do. A minority of unreachable voters shows only in Voters.
+	Problem string `json:"problem,omitempty"`
+}
+
+// A Voter is one controller's view of another, or of itself.
+type Voter struct {
+	ID           string `json:"id"`
+	Address      string `json:"address"`
+	AdminAddress string `json:"admin_address,omitempty"`
+	Leader       bool   `json:"leader"`
+	// Reachable is true if the voter responded to the last request and has its state. Otherwise, Problem says why not.
+	Reachable bool   `json:"reachable"`
+	Problem   string `json:"problem,omitempty"`
+}
+
+// Status returns at once. What it says about other voters is at most a sixth of Options.Timeout old, or half
+// of it while one is silent.
+func (c *Controller) Status() Status {
+	s := c.clusterStatus()
+	s.Groups = c.elector.Groups()
+	return s
+}
+
+// clusterStatus is Status without the groups.
+func (c *Controller) clusterStatus() Status {
+	own := c.description()
+	s := Status{ID: c.o.ID, Address: c.self.Address, State: c.state(&own), Leader: own.Leader}
+	var repair string
+	for _, server := range c.shownServers(&own) {
+		p := probe{description: own}
+		if server.ID == c.o.ID {
+			server.Address = c.self.Address
+		} else {
+			p = c.monitor.get(server.Address)
+		}
+		v := Voter{ID: server.ID, Address: server.Address, Leader: server.ID == own.Leader}
+		if err := p.failure(server.ID); err != nil {
+			v.Problem = err.Error()
+		} else {
+			v.AdminAddress, v.Problem = p.Admin, membershipProblem(&own, server, &p.description)
+			repair = cmp.Or(repair, v.Problem)
+		}
+		if v.Reachable = v.Problem == ""; v.Leader {
+			s.LeaderAdmin = v.AdminAddress
+		}
+		s.Voters = append(s.Voters, v)
+	}
+	s.Problem = cmp.Or(c.ownProblem(&own), quorumProblem(&s), repair, c.peersProblem(own.Servers))
+	return s
+}
+
+func (c *Controller) state(own *description) string {
+	switch m := c.member.Load(); {
+	case own.Cluster == "":
+		return Uninitialized
+	case own.leads():
+		return Leader
+	case m != nil && (m.raft.State() == raft.Candidate || m.raft.State() == raft.Leader):
+		return Candidate
+	}
+	return Follower
+}
+
+// shownServers returns the stored voters, or else the configured ones, which have no store.
+func (c *Controller) shownServers(own *description) configuration {
+	if len(own.Servers) > 0 {
+		return own.Servers.latest()
+	}
+	if len(c.o.Peers) == 0 {
+		return configuration{c.self}
+	}
+	var servers configuration
+	for _, p := range c.o.Peers {
+		servers = append(servers, server{ID: p.ID, Address: p.Address})
+	}
+	return servers
+}
+
+// membershipProblem says why the controller that responds at a server's address does not vote.
+func membershipProblem(own *description, s server, d *description) string {
+	switch {
+	case s.Store == "":
+		return ""
+	case d.Cluster != "" && d.Cluster != own.Cluster:
+		return fmt.Sprintf("voter %q belongs to another cluster: check its controller.peers, restart it without its state directory, and run 'sluice controller replace' for it", s.ID)
+	case d.Store != s.Store:
+		return fmt.Sprintf("voter %q has lost its state: run 'sluice controller replace' for it", s.ID)
+	case d.Cluster == "":
+		return fmt.Sprintf("voter %q is not initialised: run 'sluice controller init' again", s.ID)
+	case s.Joining:
+		return fmt.Sprintf("the replacement of voter %q is incomplete: run 'sluice controller replace' for it again", s.ID)
+	}
+	return ""
+}
+
+// ownProblem says why this controller takes no part in Raft.
+func (c *Controller) ownProblem(own *description) string {
+	if err := c.failure.Load(); err != nil {
+		return fmt.Sprintf("this voter cannot use its state, and keeps trying: %v", *err)
+	}
+	for _, peer := range c.otherPeers() {
+		p := c.monitor.get(peer.Address)
+		switch stored := p.Servers.withID(c.o.ID); {
+		case own.Leader != "" || len(p.Servers) == 0 || stored.hasVoter(c.self.Store):
+		case own.Cluster == "" && len(stored) == 0:
+			return fmt.Sprintf("not initialised, and %q belongs to a cluster without this voter: to change the set of voters, %s", p.ID, startOver)
+		case own.Cluster == "":
+			return fmt.Sprintf("not initialised, and a cluster exists: run 'sluice controller replace' for %q", c.o.ID)
+		case own.Cluster == p.Cluster && p.Leader != "":
+			return fmt.Sprintf("this controller has no vote in its cluster: if another has replaced it, stop it; otherwise run 'sluice controller replace' for %q", c.o.ID)
+		}
+	}
+	if own.Cluster == "" {
+		return "not initialised: run 'sluice controller init' on one voter once all have started"
+	}
+	return ""
+}
+
+func quorumProblem(s *Status) string {
+	if s.Leader != "" {
+		return ""
+	}
+	var missing []string
+	for _, v := range s.Voters {
+		if !v.Reachable {
+			missing = append(missing, fmt.Sprintf("%q", v.ID))
+		}
+	}
+	if 2*len(missing) < len(s.Voters) {
+		return "no quorum yet: the voters are electing a Raft leader"
+	}
+	return fmt.Sprintf("no quorum: voters %s are missing, so no master can be elected. Start them; if a majority has lost its state, %s", strings.Join(missing, ", "), startOver)
+}
+
+// peersProblem says how controller.peers differs from the stored voters, which remain in force.
+func (c *Controller) peersProblem(servers configuration) string {
+	stored, configured := servers.peers(), c.o.Peers
+	switch {
+	case len(stored) == 0, len(stored) == 1 && len(configured) <= 1, slices.Equal(stored, configured):
+		return ""
+	case slices.EqualFunc(stored, configured, func(a, b Peer) bool { return a.ID == b.ID }):
+		return fmt.Sprintf("controller.peers is %q, but the cluster uses %q: correct it, or run 'sluice controller replace' with the new address of a voter that has moved", configured, stored)
+	}
+	return fmt.Sprintf("controller.peers is %q, but the cluster consists of %q: correct it; to change the set of voters, %s", configured, stored, startOver)
+}
+
+// A statusLog logs each new Raft leader, and each problem that lasts for delay.
+type statusLog struct {
+	log   *slog.Logger
+	delay time.Duration
+
+	leader          string
+	problem, logged string
+	since           time.Time // of problem
+}
+
+func (l *statusLog) update(s Status) {
+	if s.Leader != l.leader && s.Leader != "" {
+		l.log.Info("the controllers have a Raft leader", "leader", s.Leader)
+	}
+	if l.leader = s.Leader; s.Problem != l.problem {
+		l.problem, l.since = s.Problem, time.Now()
+	}
+	if l.problem != l.logged && time.Since(l.since) >= l.delay {
+		if l.logged = l.problem; l.problem != "" {
+			l.log.Warn("the controller needs attention", "problem", l.problem)
+		}
+	}
+}
