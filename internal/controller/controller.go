@@ -183,7 +183,7 @@ func (c *Controller) poll(ctx context.Context, done func() bool) bool {
 func (c *Controller) commit(r election.Record) error {
 	m := c.member.Load()
 	if m == nil {
-		return errNotLeader
+		return election.ErrNotLeader
 	}
 	entry, err := json.Marshal(r)
 	if err != nil {

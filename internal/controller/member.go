@@ -18,8 +18,6 @@ import (
 // snapshotEntries is the number of new entries that cause a snapshot, and the number that the log keeps after one.
 const snapshotEntries = 1024
 
-var errNotLeader = errors.New("this controller is not the Raft leader")
-
 // A member is one run of Raft: from the admission or start of a controller until it stops or its disk fails.
 type member struct {
 	o         *Options

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sluicemq/sluice/internal/election"
 )
 
 // Replace gives the vote of the lost voter id to the controller that now runs under that id, and returns once
@@ -60,7 +62,7 @@ func (c *Controller) findLeader(ctx context.Context) (address string, err error)
 func (c *Controller) replaceAsLeader(ctx context.Context, voter Peer) error {
 	m := c.member.Load()
 	if m == nil || !m.leads() {
-		return errNotLeader
+		return election.ErrNotLeader
 	}
 	if c.replacing.Swap(true) {
 		return errors.New("another replacement is in progress")

@@ -87,7 +87,7 @@ func (s Security) ClientStream(raw net.Conn) (net.Conn, error) {
 		return nil, err
 	}
 	if _, err := io.ReadFull(raw, theirs); err != nil {
-		return nil, fmt.Errorf("no response from a Sluice replication port: %w", err)
+		return nil, fmt.Errorf("no response from a Sluice replication or controller peer port: %w", err)
 	}
 	return s.secure(raw, theirs, tls.Client)
 }
@@ -109,11 +109,11 @@ func (s Security) ServerStream(raw net.Conn) (net.Conn, error) {
 func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, error) {
 	switch {
 	case !bytes.HasPrefix(theirs, []byte(magic)):
-		return nil, errors.New("the peer does not speak Sluice's replication protocol; to follow an Apache master, set replication.protocol to rocketmq")
+		return nil, errors.New("the peer does not speak Sluice's peer protocol; check the port, or to follow an Apache master, set replication.protocol to rocketmq")
 	case !bytes.Equal(theirs, s.preamble()):
-		return nil, errors.New("only one of the two replicas has access.peer_secret_file")
+		return nil, errors.New("only one of the two sides has access.peer_secret_file")
 	case s.config == nil && !sockets.AddrPort(raw.RemoteAddr()).Addr().Unmap().IsLoopback():
-		return nil, errors.New("replication off loopback needs access.peer_secret_file")
+		return nil, errors.New("a peer off loopback needs access.peer_secret_file")
 	case s.config == nil:
 		return raw, nil
 	}
