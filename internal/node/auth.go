@@ -27,7 +27,7 @@ type credentials struct {
 func (n *Node) openAuth(c *configs.Config) error {
 	replicated, _, isReplicated := c.Replicated()
 	role, dir := userTableDir(c)
-	if !isReplicated && role != configs.RoleNamesrv { // the store's lock excludes other processes
+	if !isReplicated && (role == configs.RoleBroker || role == configs.RoleSidecar) { // the store's lock excludes other processes
 		if _, err := n.store(c, role); err != nil {
 			return roleError(c, role, err)
 		}
@@ -51,7 +51,7 @@ func (n *Node) openAuth(c *configs.Config) error {
 }
 
 // userTableDir returns the role that has the user table of an unreplicated node, and its directory: the
-// broker's, else the name server's, else the sidecar's.
+// broker's, else the name server's, else the sidecar's, else the controller's.
 func userTableDir(c *configs.Config) (role, dir string) {
 	role = configs.RoleSidecar
 	switch {
@@ -59,6 +59,8 @@ func userTableDir(c *configs.Config) (role, dir string) {
 		role = configs.RoleBroker
 	case c.Has(configs.RoleNamesrv):
 		return configs.RoleNamesrv, filepath.Join(c.Data, "namesrv")
+	case !c.Has(configs.RoleSidecar):
+		return configs.RoleController, filepath.Join(controllerDir(c), "config")
 	}
 	return role, filepath.Join(StoreDir(c, role), "config")
 }

@@ -17,6 +17,7 @@ var controlSockets = []struct{ role, file string }{
 	{configs.RoleSidecar, "control.sock"},
 	{configs.RoleBroker, "control-broker.sock"},
 	{configs.RoleNamesrv, "control-namesrv.sock"},
+	{configs.RoleController, "control-controller.sock"},
 }
 
 // ControlSockets returns the possible control sockets of a data directory, in the order to try them.

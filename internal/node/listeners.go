@@ -27,6 +27,8 @@ const (
 	SidecarSyslogUDP    ListenerName = syslogPrefix + "udp"
 	SidecarSyslogUnix   ListenerName = syslogPrefix + "unixgram"
 	Replication         ListenerName = "replication"
+	Controller          ListenerName = "controller"
+	ControllerPeer      ListenerName = "controller peer"
 	Pprof               ListenerName = "profiles"
 
 	syslogPrefix = "sidecar syslog "
@@ -60,6 +62,8 @@ func roleError(c *configs.Config, role string, err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
 		for _, l := range []struct{ key, addr string }{
 			{"namesrv.listen", c.Namesrv.Listen},
+			{"controller.listen", c.Controller.Listen},
+			{"controller.peer_listen", c.Controller.PeerListen},
 			{"broker.listen", c.Broker.Listen},
 			{"broker.replication.listen", c.Broker.Replication.Listen},
 			{"sidecar.replication.listen", c.Sidecar.Replication.Listen},

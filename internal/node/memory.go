@@ -15,14 +15,20 @@ import (
 // mapped files, which do not count.
 const baseMemoryLimit = 84 << 20
 
+// controllerMemoryLimit takes its place in a process that is only a controller, and handles no messages.
+const controllerMemoryLimit = 32 << 20
+
 // maxMessage returns the largest message that any role accepts.
 func maxMessage(c *configs.Config) configs.Size {
 	return max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)
 }
 
-// memoryFloor returns the least memory limit of a process. It has space for 16 messages of the
-// maximum size.
+// memoryFloor returns the least memory limit of a process. Unless that is only a controller, it has
+// space for 16 messages of the maximum size.
 func memoryFloor(c *configs.Config) int64 {
+	if slices.Equal(c.Roles, []string{configs.RoleController}) {
+		return controllerMemoryLimit
+	}
 	return max(baseMemoryLimit, 16*int64(maxMessage(c)))
 }
 
@@ -34,7 +40,7 @@ func budgetSize(limit int64) int64 {
 }
 
 // budgets holds the memory budget of each role.
-type budgets struct{ core, sidecar *membudget.Budget } // core: name server and broker
+type budgets struct{ core, sidecar *membudget.Budget } // core: name server, broker and controller
 
 // newBudgets gives all roles one budget, unless a sidecar runs beside a broker. Then each gets half:
 // sends that wait for the sidecar to forward must not hold the memory that the broker needs to
@@ -69,7 +75,7 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool)) (budg
 	budget = newBudgets(c, floor)
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
-	if slices.Equal(c.Roles, []string{"sidecar"}) {
+	if c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv) {
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
 	stop := afterEachGC(func() { debug.SetMemoryLimit(limit(floor, budget.lasting(liveMemory()))) })

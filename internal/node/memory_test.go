@@ -125,6 +125,15 @@ func TestStacksAreInUse(t *testing.T) {
 	all.Wait()
 }
 
+func TestOnlyALoneControllerHasTheLowFloor(t *testing.T) {
+	if floor := memoryFloor(&configs.Config{Roles: []string{"controller"}, Broker: configs.Broker{MaxMessage: 4 << 20}}); floor != controllerMemoryLimit {
+		t.Errorf("alone: %d", floor)
+	}
+	if floor := memoryFloor(&configs.Config{Roles: []string{"controller", "sidecar"}}); floor != baseMemoryLimit {
+		t.Errorf("beside a sidecar: %d", floor)
+	}
+}
+
 func TestBudgetFollowsTheLimitAndTheRoles(t *testing.T) {
 	size := func(b *membudget.Budget) (sum int64) {
 		for _, u := range b.Usage() {

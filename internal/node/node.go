@@ -1,5 +1,5 @@
-// Package node builds and supervises the roles that a configuration names: name server, broker and
-// sidecar. It is the only place that turns configuration keys into the options of those roles.
+// Package node builds and supervises the roles that a configuration names: name server, broker, sidecar and
+// controller. It is the only place that turns configuration keys into the options of those roles.
 //
 // Open and Node.Run touch no process-wide state, so one process can run many nodes. RunService adds
 // what belongs to a whole process: SIGHUP, the Go memory limit and systemd.
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -63,6 +64,7 @@ type Node struct {
 	stores      map[string]*spool.Spool         // the unreplicated ones, by role
 	sidecar     atomic.Pointer[sidecar.Sidecar] // nil without that role, and while a replica runs its standby
 	replication *replication                    // nil unless a store is replicated
+	controller  *controller.Controller          // nil without that role
 	routes      http.ServeMux                   // of the control API
 	listeners   []Listener
 
@@ -138,6 +140,11 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 	if c.Has(configs.RoleNamesrv) {
 		if err := n.openNamesrv(c); err != nil {
 			return roleError(c, configs.RoleNamesrv, err)
+		}
+	}
+	if c.Has(configs.RoleController) {
+		if err := n.openController(c); err != nil {
+			return roleError(c, configs.RoleController, err)
 		}
 	}
 	if c.Has(configs.RoleBroker) {

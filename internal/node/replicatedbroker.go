@@ -65,7 +65,7 @@ func (b *replicatedBroker) options(c *configs.Config, store replica.Store) (brok
 	}
 	o.Listen, o.Network, o.FS = b.listen, b.sockets, store.FS
 	o.Replication = &broker.Replication{
-		Address: store.Address, StateVersion: store.Term, Barrier: store.Barrier, RegisterAsMaster: store.SeeksSlaves,
+		Address: store.Address, StateVersion: store.Term, Barrier: store.Barrier, RegisterAsMaster: store.SeeksSlaves, Elected: elected(c),
 		Status:   b.brokerStatus,
 		OnMaster: func(brokerAddr, haAddr string) { b.replica.SetMaster(brokerAddr, haAddr) },
 	}

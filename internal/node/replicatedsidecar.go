@@ -5,11 +5,18 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
+)
+
+const (
+	// electionGrace bounds how long a starting node leaves clients in systemd's sockets because it may be elected.
+	electionGrace = 10 * time.Second
+	electionPoll  = 20 * time.Millisecond
 )
 
 // replicatedSidecar is the replicatedRole of a sidecar. The replica calls its methods one at a time.
@@ -32,6 +39,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 		replication: n.newReplication(c), sockets: inputs, reserved: map[ListenerName]string{}, running: make(chan struct{}),
 	}
 	n.closers = append(n.closers, s.close)
+	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
 	store, err := sidecarStoreOptions(c)
 	if err != nil {
 		return err
@@ -48,8 +56,29 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	}
 	s.standby.Mount(&s.routes.fallback)
 	n.routes.Handle("/", &s.routes)
-	n.supervisor.add("standby", n.onceStarted(func() { close(s.running) }))
+	n.supervisor.add("standby", n.onceStarted(func(ctx context.Context) {
+		if elected(c) && socketActivated {
+			awaitElection(ctx, s.status)
+		}
+		if ctx.Err() == nil {
+			close(s.running)
+		}
+	}))
 	return s.open(c, store, s)
+}
+
+// awaitElection returns once the replica serves or has found its master, or after electionGrace. Every replica
+// starts as a slave, which would turn away the clients that it can serve a moment later.
+func awaitElection(ctx context.Context, status func() replica.Status) {
+	ctx, cancel := context.WithTimeout(ctx, electionGrace)
+	defer cancel()
+	for s := status(); s.State == replica.Searching || s.State == replica.Waiting; s = status() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(electionPoll):
+		}
+	}
 }
 
 // An inputAddress is a configuration key that makes an input listen.

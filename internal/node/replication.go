@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,12 @@ func replicates(c *configs.Config, role string) bool {
 	return ok && replicated == role
 }
 
+// elected reports whether controllers choose the master of the replicated store.
+func elected(c *configs.Config) bool {
+	_, section, _ := c.Replicated()
+	return section.Role == configs.ReplicationAuto
+}
+
 func (n *Node) newReplication(c *configs.Config) *replication {
 	n.replication = &replication{node: n, applied: c}
 	n.replication.config.Store(c)
@@ -60,15 +67,20 @@ func (n *Node) newReplication(c *configs.Config) *replication {
 func (r *replication) open(c *configs.Config, store spool.Options, role replicatedRole) error {
 	n := r.node
 	name, section, _ := c.Replicated()
-	secrets, err := readPeerSecrets(c.Access.PeerSecretFile)
+	secrets, err := readPeerSecrets(c)
 	if err != nil {
-		return fmt.Errorf("access.peer_secret_file: %w", err)
+		return err
+	}
+	var cluster, client string
+	if name == configs.RoleBroker {
+		cluster, client = c.Broker.Cluster, cmp.Or(c.Broker.Advertise, n.Addr(Broker))
 	}
 	store.Logger, store.FS = n.log.With("store", name), n.options.FS
 	r.replica, err = replica.Open(replica.Options{
 		Settings: replicaSettings(c), Group: section.Group, ID: section.ID, Listen: section.Listen, Advertise: section.Advertise,
 		Secrets: secrets, Async: section.Ack == configs.AckAsync, MaxLag: time.Duration(section.MaxLag), Match: matchedSettings(c, name),
 		FollowApache: section.Protocol == configs.ProtocolRocketMQ, Signer: n.auth.signer, ApacheSlaves: section.ClassicPrefixes(),
+		Controllers: n.controllersOf(c, section), Cluster: cluster, Client: client,
 		Store:      store,
 		NewService: func(s replica.Store) (replica.Service, error) { return r.newService(role, s) },
 		NewStandby: func(s replica.Store) (replica.Standby, error) { return r.newStandby(role, s) },
@@ -111,15 +123,18 @@ func matchedSettings(c *configs.Config, role string) map[string]string {
 	return match
 }
 
-func readPeerSecrets(file string) ([][]byte, error) {
-	if file == "" {
+func readPeerSecrets(c *configs.Config) (secrets [][]byte, err error) {
+	if c.Access.PeerSecretFile == "" {
 		return nil, nil
 	}
-	text, err := textfile.Read(file)
-	if err != nil {
-		return nil, err
+	text, err := textfile.Read(c.Access.PeerSecretFile)
+	if err == nil {
+		secrets, err = replica.ParseSecret(text)
 	}
-	return replica.ParseSecret(text)
+	if err != nil {
+		return nil, fmt.Errorf("access.peer_secret_file: %w", err)
+	}
+	return secrets, nil
 }
 
 // newService makes the user table writable and builds the service of a master.
@@ -218,7 +233,8 @@ func (n *Node) Replica() *replica.Replica {
 }
 
 // Started returns a channel that is closed once the running node has taken up its first role: it serves,
-// it is a slave, or it is a master that waits for slaves. Without replication it is closed from the start.
+// it is a slave, or it is a master that waits for slaves. It does not wait for an election.
+// Without replication it is closed from the start.
 func (n *Node) Started() <-chan struct{} {
 	if n.replication != nil {
 		return n.replication.replica.Started()

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -71,17 +72,17 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	if n.replication == nil {
 		announce()
 	} else { // Run starts a master's service
-		n.supervisor.add("readiness", n.onceStarted(announce))
+		n.supervisor.add("readiness", n.onceStarted(func(context.Context) { announce() }))
 	}
 	return n.Run(ctx)
 }
 
 // onceStarted returns a task that calls f when the node has taken up its first role.
-func (n *Node) onceStarted(f func()) func(context.Context) error {
+func (n *Node) onceStarted(f func(context.Context)) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
 		case <-n.Started():
-			f()
+			f(ctx)
 		case <-ctx.Done():
 		}
 		<-ctx.Done()
@@ -144,6 +145,10 @@ func (n *Node) statusLine(roles []string) string {
 	if r := n.Replica(); r != nil {
 		s := r.Status()
 		line = fmt.Sprintf("%s, %s; %s", s.Role, s.State, line)
+	}
+	if n.controller != nil {
+		s := n.controller.Status()
+		line += "; controller: " + cmp.Or(s.Problem, s.State)
 	}
 	if err := n.reloader.Trouble(); err != nil {
 		line += "; the configuration file is not in force: " + err.Error()

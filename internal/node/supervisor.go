@@ -28,7 +28,8 @@ func (t task) supervise(ctx context.Context) error {
 }
 
 // A supervisor runs tasks and stops them in two stages. Dependencies stop last, so that a store
-// flushes after its last append and a broker can unregister from the node's own name server.
+// flushes after its last append, a broker can unregister from the node's own name server, and a master can
+// hand over through the node's own controller.
 type supervisor struct{ dependencies, tasks []task }
 
 func (s *supervisor) add(name string, run func(context.Context) error) {

@@ -1,0 +1,90 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// openController opens the controller. It is a dependency, because the node's own replica needs it to hand over.
+func (n *Node) openController(c *configs.Config) error {
+	secrets, err := readPeerSecrets(c)
+	if err != nil {
+		return err
+	}
+	section, self := &c.Controller, c.Controller.Self()
+	o := controller.Options{
+		ID: self.ID, Dir: controllerDir(c), Listen: section.PeerListen, Advertise: self.Address,
+		Secrets: secrets, Timeout: time.Duration(section.Timeout),
+		Network: n.options.Network, Logger: n.log.With("role", configs.RoleController),
+	}
+	for _, peer := range section.Voters() {
+		o.Peers = append(o.Peers, controller.Peer(peer))
+	}
+	if n.controller, err = controller.Open(o); err != nil {
+		return err
+	}
+	n.closers = append(n.closers, n.controller.Close)
+	n.supervisor.addDependency(configs.RoleController, func(ctx context.Context) error {
+		err := n.controller.Run(ctx)
+		return errors.Join(err, n.controller.Close())
+	})
+	n.addListener(ControllerPeer, n.controller.Addr())
+	n.mountController(c)
+	return nil
+}
+
+func controllerDir(c *configs.Config) string { return filepath.Join(c.Data, configs.RoleController) }
+
+// mountController adds the controller's routes. Its /metrics and /readyz are below its status route, and also at the
+// top unless a sidecar or a replicated broker has those paths.
+func (n *Node) mountController(c *configs.Config) {
+	n.controller.Mount(&n.routes)
+	probes := new(http.ServeMux)
+	status.MountController(probes, func() status.Controller { return summarize(n.controller.Status()) })
+	for _, path := range []string{"/metrics", "/readyz"} {
+		n.routes.Handle("GET "+controller.StatusRoute+path, http.StripPrefix(controller.StatusRoute, probes))
+		if !c.Has(configs.RoleSidecar) && !replicates(c, configs.RoleBroker) {
+			n.routes.Handle("GET "+path, probes)
+		}
+	}
+}
+
+func summarize(s controller.Status) status.Controller {
+	summary := status.Controller{Leader: s.Leader == s.ID, Voters: len(s.Voters), Groups: len(s.Groups)}
+	if s.Leader == "" {
+		summary.NoLeader = errors.New(cmp.Or(s.Problem, "the controllers have no Raft leader"))
+	}
+	for _, voter := range s.Voters {
+		if voter.Reachable {
+			summary.Reachable++
+		}
+	}
+	for _, group := range s.Groups {
+		if !slices.ContainsFunc(group.Replicas, func(r election.ReplicaStatus) bool { return r.Master }) {
+			summary.Masterless++
+		}
+	}
+	return summary
+}
+
+// controllersOf returns the addresses that the node's replica dials. For a controller of its own that has no
+// peers, that is the bound address.
+func (n *Node) controllersOf(c *configs.Config, section configs.Replication) []string {
+	if n.controller != nil && slices.Equal(section.Controllers, []string{c.Controller.PeerListen}) {
+		return []string{n.controller.Addr()}
+	}
+	return section.Controllers
+}
+
+// Controller returns the controller, or nil if the node does not have that role.
+func (n *Node) Controller() *controller.Controller { return n.controller }
