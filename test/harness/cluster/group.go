@@ -12,6 +12,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,6 +34,7 @@ type Group struct {
 	Client      *netns.Host // a host at the same site, without a process
 
 	t testing.TB
+	dialed []string // the addresses at which replicas reach the controllers
 }
 
 // NewNetwork returns a network for groups.
@@ -68,7 +70,7 @@ func Start(nodes ...*Node) {
 // Exclude a master that is cut off: it may not have noticed yet.
 func (g *Group) Master(excluded ...*Node) (master *Node) {
 	g.t.Helper()
-	Await(g.t, "a master", func() (err error) {
+	g.Await("a master", func() (err error) {
 		master, _, err = findMaster(Without(g.Replicas, excluded...))
 		return err
 	})
@@ -82,10 +84,9 @@ func findMaster(replicas []*Node) (master *Node, status replica.Status, err erro
 		if failed == nil && s.Ready() && s.Term >= status.Term {
 			master, status = n, s
 		}
-		err = errors.Join(err, failed, fmt.Errorf("%s: %+v", n, s))
 	}
 	if master == nil {
-		return nil, status, err
+		return nil, status, errors.New("no replica serves")
 	}
 	return master, status, nil
 }
@@ -94,52 +95,85 @@ func findMaster(replicas []*Node) (master *Node, status replica.Status, err erro
 func (g *Group) AwaitInSync(excluded ...*Node) (master *Node) {
 	g.t.Helper()
 	replicas := Without(g.Replicas, excluded...)
-	Await(g.t, "replicas in sync", func() (err error) {
+	g.Await("replicas in sync", func() (err error) {
 		var status replica.Status
 		if master, status, err = findMaster(replicas); err != nil {
 			return err
 		}
 		for _, n := range Without(replicas, master) {
 			if s, err := n.Status(); err != nil || s.State != replica.Following || !s.InSync || !s.Promotable || s.Term != status.Term {
-				return errors.Join(err, fmt.Errorf("%s: %+v", n, s), fmt.Errorf("%s: %+v", master, status))
+				return fmt.Errorf("%s is not in sync", n)
 			}
 		}
 		if status.InSyncReplicas != len(replicas) {
-			return fmt.Errorf("%s: %+v", master, status)
+			return fmt.Errorf("the in-sync set of %s has %d members", master, status.InSyncReplicas)
 		}
 		return nil
 	})
 	return master
 }
 
+// Promote makes a replica the master, unless it is, and waits until all are in sync.
+func (g *Group) Promote(n *Node) {
+	g.t.Helper()
+	g.Await(n.Name+" as the master", func() error {
+		if g.AwaitInSync() == n {
+			return nil
+		}
+		n.Command("replica", "promote")
+		return errors.New("another replica has been elected since")
+	})
+}
+
 // RaftLeader waits until a running controller that is not excluded is the Raft leader, and returns it.
 func (g *Group) RaftLeader(excluded ...*Node) (leader *Node) {
 	g.t.Helper()
-	Await(g.t, "a Raft leader", func() (err error) {
+	g.Await("a Raft leader", func() error {
 		for _, leader = range Without(g.Controllers, excluded...) {
-			s, failed := leader.ControllerStatus()
-			if s.State == "leader" {
+			if s, _ := leader.ControllerStatus(); s.State == "leader" {
 				return nil
 			}
-			err = errors.Join(err, failed, fmt.Errorf("%s: %+v", leader, s))
 		}
-		return err
+		return errors.New("there is none")
 	})
 	return leader
+}
+
+// Describe returns the status of all replicas and controllers as an error.
+func (g *Group) Describe() (err error) {
+	for _, n := range g.Replicas {
+		s, failed := n.Status()
+		err = errors.Join(err, cmp.Or(failed, fmt.Errorf("%s: %+v", n, s)))
+	}
+	for _, n := range g.Controllers {
+		s, failed := n.ControllerStatus()
+		err = errors.Join(err, cmp.Or(failed, fmt.Errorf("%s: %+v", n, s)))
+	}
+	return err
+}
+
+// Await is the function Await, and describes the group if it fails.
+func (g *Group) Await(what string, check func() error) {
+	g.t.Helper()
+	if err := poll(check); err != nil {
+		g.t.Fatalf("waited in vain for %s: %v\n%v", what, err, g.Describe())
+	}
 }
 
 // Await polls check until it returns nil, and fails the test after harness.Patience.
 func Await(t testing.TB, what string, check func() error) {
 	t.Helper()
+	if err := poll(check); err != nil {
+		t.Fatalf("waited in vain for %s: %v", what, err)
+	}
+}
+
+func poll(check func() error) error {
 	deadline := time.Now().Add(harness.Patience)
 	for pace := time.Tick(50 * time.Millisecond); ; <-pace {
 		late := time.Now().After(deadline)
-		err := check()
-		if err == nil {
-			return
-		}
-		if late {
-			t.Fatalf("waited in vain for %s:\n%v", what, err)
+		if err := check(); err == nil || late {
+			return err
 		}
 	}
 }

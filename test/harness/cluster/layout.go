@@ -38,6 +38,8 @@ type Options struct {
 
 	// SeparateControllers gives the controllers three hosts of their own.
 	SeparateControllers bool
+	// Proxy is called for each controller before anything starts, and returns the address that replicas dial instead.
+	Proxy func(controller *Node) string
 	// LossyDisks puts stores and controller state on disks that lose unsynced data in a power cut.
 	LossyDisks bool
 	Seed       uint64 // decides what they lose
@@ -74,6 +76,21 @@ func StartEdge(t testing.TB, network *netns.Network, nameServers []string, o Opt
 	return g
 }
 
+// StartUpstream starts a name server and an unreplicated broker on a new host, and returns their addresses.
+func StartUpstream(t testing.TB, network *netns.Network) (nameServer, broker string) {
+	t.Helper()
+	host := network.AddHost()
+	nameServer, broker = host.Addr(NamesrvPort), host.Addr(RocketMQPort)
+	config := harness.WriteConfig(t, "upstream", `
+roles: [namesrv, broker]
+data: %q
+namesrv: {listen: %q}
+broker: {listen: %q, namesrv: [%[2]q], flush: async, store: {segment: 16MiB}}
+`, t.TempDir(), nameServer, broker)
+	host.Launch(func() *harness.Child { return harness.Launch(t, "upstream", config) })
+	return nameServer, broker
+}
+
 // layOut creates the hosts of a group.
 func layOut(t testing.TB, network *netns.Network, o Options, site string, replicas int, roles ...string) *Group {
 	g := &Group{t: t, Client: network.AddHost()}
@@ -94,16 +111,19 @@ func layOut(t testing.TB, network *netns.Network, o Options, site string, replic
 	for len(g.Controllers) < 3 {
 		g.Controllers = append(g.Controllers, add(fmt.Sprintf("%s-controller-%d", site, len(g.Controllers)+1), "controller"))
 	}
+	for _, c := range g.Controllers {
+		address := c.Addr(PeerPort)
+		if o.Proxy != nil {
+			address = o.Proxy(c)
+		}
+		g.dialed = append(g.dialed, address)
+	}
 	return g
 }
 
 func (g *Group) replicaSettings(n *Node, o Options) string {
-	var controllers []string
-	for _, c := range g.Controllers {
-		controllers = append(controllers, c.Addr(PeerPort))
-	}
 	return fmt.Sprintf("store: {%s},\n  replication: {role: auto, id: %d, listen: %q, controllers: %s, %s},\n  %s",
-		cmp.Or(o.Store, "segment: 1MiB"), n.ID, n.Replication, list(controllers), o.Replication, cmp.Or(o.Role, "max_message: 256KiB"))
+		cmp.Or(o.Store, "segment: 1MiB"), n.ID, n.Replication, list(g.dialed), o.Replication, cmp.Or(o.Role, "max_message: 256KiB"))
 }
 
 func (g *Group) controllerSettings(n *Node, o Options) string {

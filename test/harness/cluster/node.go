@@ -54,12 +54,13 @@ func (n *Node) Running() bool {
 // Launch starts the process without waiting for it. After a power cut it first restores the power.
 func (n *Node) Launch() {
 	n.t.Helper()
-	n.restorePower()
+	n.RestorePower()
 	n.paused = false
 	n.Child = n.Host.Launch(func() *harness.Child { return harness.Launch(n.t, n.Name, n.Config) })
 }
 
-func (n *Node) restorePower() {
+// RestorePower undoes CutPower without starting the process.
+func (n *Node) RestorePower() {
 	n.t.Helper()
 	if !n.powerless {
 		return
