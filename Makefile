@@ -11,8 +11,10 @@ FUZZ    ?= 20s
 ROUNDS  ?= 5
 # Kills of each loop of crash tests, and cuts of each disk.
 KILLS   ?= 1000
-# Rounds of the failover tests for each role.
+# Rounds of the long fail-over tests.
 FAILOVERS ?= 200
+# How long bench-elections saturates the machine.
+SATURATION ?= 10m
 # Messages in the store of the tests of scale.
 SCALE_GB ?= 50
 # Of binaries and packages: the tag of this commit, or else one that rises with every commit.
@@ -26,7 +28,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults cross cross-client bench bench-speed bench-replication bench-wan bench-sdk fuzz crash failover scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -76,6 +78,11 @@ conformance:
 faults:
 	$(GO) test ./test/faults -tags faults -count=1 -parallel 6 -timeout 1h -v -outage $(OUTAGE)
 
+# Automatic fail-over of real processes in network namespaces. The tests mostly wait, so several run at once.
+# Needs root, iproute2 and /dev/fuse.
+auto-failover:
+	$(GO) test ./test/failover -tags failover -count=1 -parallel 6 -timeout 20m
+
 cross:
 	@for arch in $(TARGETS); do \
 		GOOS=linux GOARCH=$$arch GOARM=7 CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
@@ -109,6 +116,15 @@ bench-replication:
 	$(GO) test -tags interop -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh" \
 		-run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
+# The time until a group is writable after its master has failed, beside a JetStream stream; $(ROUNDS) rounds.
+# Needs root, iproute2 and an idle machine.
+bench-failover:
+	$(GO) test -tags failover -run '^$$' -bench Failover -benchtime $(ROUNDS)x -timeout 2h ./test/bench
+
+# Fails if a healthy group has an election while all cores are saturated for $(SATURATION). Needs root and iproute2.
+bench-elections:
+	$(GO) test -tags failover -run '^$$' -bench FalseElections -benchtime 1x -timeout 0 ./test/bench -saturation $(SATURATION)
+
 # A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
 bench-wan:
 	$(GO) test -run '^$$' -bench WAN -benchtime 1x -count $(ROUNDS) -timeout 30m ./test/bench
@@ -133,6 +149,10 @@ crash:
 # Master/slave pairs of each role under load: $(FAILOVERS) rounds of kills, power cuts, lost disks and promotions. The cuts need /dev/fuse.
 failover:
 	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Failovers' -failovers $(FAILOVERS)
+
+# $(FAILOVERS) random automatic fail-overs, half of them of brokers and half of sidecars. Needs what auto-failover needs.
+auto-failover-long:
+	$(GO) test ./test/failover -tags failover -count=1 -parallel 5 -timeout 3h -v -run RandomFailovers -failovers $(FAILOVERS)
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:

@@ -39,5 +39,8 @@ func Main(m *testing.M) int {
 	return m.Run()
 }
 
+// UseBinary selects the program for a package that builds it without Main.
+func UseBinary(path string) { binary = path }
+
 // Binary is the path of the program that Main has built.
 func Binary() string { return binary }
