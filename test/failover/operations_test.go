@@ -5,7 +5,6 @@ package failover
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -47,10 +46,7 @@ func TestRollingRestartFailsNoSendOfARetryingClient(t *testing.T) {
 func (s *trial) startRetryingProducer(topic string) (stop func() map[int64]string) {
 	s.t.Helper()
 	s.send(topic, "first", nil)
-	c, err := client.Connect(s.t.Context(), client.Options{NameServers: s.NameServers, Network: s.Client, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	c := connectToSite(s.t, s.Group)
 	producer, err := client.NewProducer(c, client.ProducerOptions{Group: "retrying", Timeout: harness.Patience})
 	if err != nil {
 		s.t.Fatal(err)
@@ -72,7 +68,6 @@ func (s *trial) startRetryingProducer(topic string) (stop func() map[int64]strin
 	stop = sync.OnceValue(func() map[int64]string {
 		cancel()
 		sender.Wait()
-		_ = c.Close()
 		return sent
 	})
 	s.t.Cleanup(func() { stop() })

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
@@ -130,7 +131,7 @@ func (g *Group) RaftLeader(excluded ...*Node) (leader *Node) {
 	g.t.Helper()
 	g.Await("a Raft leader", func() error {
 		for _, leader = range Without(g.Controllers, excluded...) {
-			if s, _ := leader.ControllerStatus(); s.State == "leader" {
+			if s, _ := leader.ControllerStatus(); s.State == controller.Leader {
 				return nil
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
@@ -164,12 +165,9 @@ func (n *Node) EditStore(edit func(dir string) error) {
 // Status returns the status of the node's replica.
 func (n *Node) Status() (replica.Status, error) { return get[replica.Status](n, replica.StatusRoute) }
 
-// ControllerStatus is the part of a controller's status that tests use.
-type ControllerStatus struct{ State string }
-
 // ControllerStatus returns the status of the node's controller.
-func (n *Node) ControllerStatus() (ControllerStatus, error) {
-	return get[ControllerStatus](n, "/v1/controller")
+func (n *Node) ControllerStatus() (controller.Status, error) {
+	return get[controller.Status](n, controller.StatusRoute)
 }
 
 func get[T any](n *Node, route string) (response T, err error) {
