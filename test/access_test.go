@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/controller/admin"
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
@@ -21,7 +22,7 @@ import (
 
 // TestEveryServedCodeHasRights: what nobody described would be served to super users alone.
 func TestEveryServedCodeHasRights(t *testing.T) {
-	for _, codes := range [][]protocol.RequestCode{namesrv.Codes(), broker.Codes(), sidecar.Codes(), protocol.RequestCodes()} {
+	for _, codes := range [][]protocol.RequestCode{namesrv.Codes(), broker.Codes(), sidecar.Codes(), admin.Codes(), protocol.RequestCodes()} {
 		for _, code := range codes {
 			if _, ok := rights.Of(code); !ok {
 				t.Errorf("%d %s has no line in protocol/rights", code, code)
@@ -54,7 +55,9 @@ func testEveryCodeAsksWhoItIs(t *testing.T) {
 	if answer := root(servers["broker"], protocol.AuthCreateACL, &protocol.ACLRequest{Subject: "User:onlooker"}, rules); answer.Err() != nil {
 		t.Fatal(answer.Err())
 	}
-	for role, codes := range map[string][]protocol.RequestCode{"name server": namesrv.Codes(), "broker": broker.Codes(), "sidecar": sidecar.Codes()} {
+	for role, codes := range map[string][]protocol.RequestCode{
+		"name server": namesrv.Codes(), "broker": broker.Codes(), "sidecar": sidecar.Codes(), "controller": admin.Codes(),
+	} {
 		for _, code := range codes {
 			if answer := stranger(servers[role], code, nil, nil); answer.ResponseCode() != protocol.NoPermission {
 				t.Errorf("%s answers a stranger's %s: %s", role, code, answer.ResponseCode())
@@ -108,7 +111,14 @@ func startRoles(t *testing.T, network sockets.Network, users *access.Control) ma
 		t.Fatal(err)
 	}
 	background(t, edge.Run)
-	return map[string]string{"name server": names.Addr().String(), "broker": core.Addr().String(), "sidecar": edge.RocketMQAddr().String()}
+	tools, err := admin.New(admin.Options{Server: remoting.ServerOptions{Network: network}, Listen: "127.0.0.1:0", Access: users})
+	if err != nil {
+		t.Fatal(err)
+	}
+	background(t, tools.Run)
+	return map[string]string{
+		"name server": names.Addr().String(), "broker": core.Addr().String(), "sidecar": edge.RocketMQAddr().String(), "controller": tools.Addr().String(),
+	}
 }
 
 func background(t *testing.T, run func(context.Context) error) {

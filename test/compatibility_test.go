@@ -2,6 +2,7 @@ package test
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/controller/admin"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar"
@@ -17,7 +19,7 @@ import (
 var update = flag.Bool("update", false, "write docs/COMPATIBILITY.md anew")
 
 // unsupported says why a request code is answered with code 3, where the answer does not
-// say it (broker.Refusals). A code that a role serves must not be here, and one that none
+// say it (the Refusals functions). A code that a role serves must not be here, and one that none
 // serves must.
 var unsupported = map[string][]protocol.RequestCode{
 	"sent to clients, never to a server": {
@@ -31,28 +33,27 @@ var unsupported = map[string][]protocol.RequestCode{
 		protocol.RegisterFilterServer, protocol.RegisterMessageFilterClass,
 	},
 	"there is no acting master": {905},
-	"there is no controller":    {1001, 1002, 1003, 1004, 1005, 1006, 1009, 1010, 1011, 1012, 1013},
 }
 
 // TestEveryRequestCodeIsServedOrExplained holds docs/COMPATIBILITY.md against
 // the roles' own tables.
 func TestEveryRequestCodeIsServedOrExplained(t *testing.T) {
 	served := map[string][]protocol.RequestCode{
-		"name server": namesrv.Codes(), "broker": broker.Codes(), "sidecar": sidecar.Codes(),
+		"name server": namesrv.Codes(), "broker": broker.Codes(), "sidecar": sidecar.Codes(), "controller": admin.Codes(),
 	}
 	var page bytes.Buffer
 	page.WriteString(compatibilityHead)
 	for _, code := range protocol.RequestCodes() {
 		fmt.Fprintf(&page, "| %d | %s |", code, code)
 		any := false
-		for _, role := range []string{"name server", "broker", "sidecar"} {
+		for _, role := range []string{"name server", "broker", "sidecar", "controller"} {
 			mark := "  "
 			if slices.Contains(served[role], code) {
 				mark, any = "x ", true
 			}
 			fmt.Fprintf(&page, " %s|", mark)
 		}
-		reason := broker.Refusals()[code]
+		reason := cmp.Or(broker.Refusals()[code], admin.Refusals()[code])
 		for why, codes := range unsupported {
 			if slices.Contains(codes, code) {
 				reason = why
@@ -90,6 +91,6 @@ reason, or the remark " request type N not supported"; the connection stays open
 Clients that are driven against these servers by the tests: Java 5.4.0, Java 4.9.8, rocketmq-client-go v2. Both header codings
 (JSON and ROCKETMQ) are read, and a request is answered in the coding that it came in. TLS and plain share a port.
 
-| code | name | name server | broker | sidecar | why not |
-|---|---|---|---|---|---|
+| code | name | name server | broker | sidecar | controller | why not |
+|---|---|---|---|---|---|---|
 `
