@@ -47,9 +47,14 @@ func newReplicaPromote() *cobra.Command {
 		Use:   "promote",
 		Short: "Make this slave the master of its group",
 		Long: `Make this slave the master of its group. A master that is reachable hands over and becomes a slave, and no
-message is lost. Otherwise the slave must have been in sync at its last contact with the master; make sure
-that the old master is stopped. The new role survives restarts, until the configured role changes.
-The command waits up to 5 s for the new master to accept messages, and prints its status.`,
+message is lost. The command waits up to 5 s for the new master to accept messages, and prints its status.
+
+With the roles master and slave: if the master is not reachable, the slave must have been in sync at its last
+contact; make sure that the old master is stopped. The new role survives restarts, until the configured role changes.
+
+With the role auto: the controllers replace a failed master by themselves, so use this command to move the master.
+It needs a majority of the controllers, and a slave in the in-sync set. --force elects one outside that set,
+but only while the group has no master.`,
 		Example: "  sluice replica promote\n  sluice replica promote --force   # accept the loss of what only the old master has",
 		Args:    cobra.NoArgs,
 	}

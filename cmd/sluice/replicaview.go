@@ -18,7 +18,11 @@ func renderReplica(s *replica.Status) string {
 		fmt.Fprintf(&out, "%-8s %s\n", label, printable(fmt.Sprintf(format, args...)))
 	}
 	role := string(s.Role)
-	if s.Configured != s.Role {
+	switch s.Configured {
+	case s.Role:
+	case replica.Auto:
+		role += " (auto)"
+	default:
 		role += " (configured as " + string(s.Configured) + ")"
 	}
 	line("Replica", "%s, %s, term %d", role, s.State, s.Term)
@@ -34,6 +38,9 @@ func renderReplica(s *replica.Status) string {
 	default:
 		line("In sync", "%d (at least %d), lag %s", s.InSyncReplicas, s.MinInSync, status.Size(s.LagBytes))
 	}
+	if c := s.Controllers; c != nil {
+		line("Voters", "%d of %d controllers connected; Raft leader: %s", c.Connected, c.Configured, cmp.Or(c.Leader, "none"))
+	}
 	if s.Problem != "" {
 		line("Problem", "%s", s.Problem)
 	}
@@ -48,7 +55,7 @@ func renderReplica(s *replica.Status) string {
 				name = "apache"
 			}
 			rows = append(rows, []any{name, printable(slave.Address), yesNo(slave.Connected), yesNo(slave.InSync),
-				status.Size(slave.LagBytes), cmp.Or(printable(slave.Problem), "-")})
+				status.Size(slave.LagBytes), cell(slave.Problem)})
 		}
 		out.WriteString("\n")
 		_ = table(&out, rows) // a strings.Builder does not fail
@@ -57,7 +64,12 @@ func renderReplica(s *replica.Status) string {
 }
 
 func promotion(s *replica.Status) string {
-	if s.Promotable {
+	switch auto := s.Configured == replica.Auto; {
+	case auto && s.Promotable:
+		return "automatic if the master fails: it is in the in-sync set"
+	case auto:
+		return "only with --force, while the group has no master: it is not in the in-sync set"
+	case s.Promotable:
 		return "possible: it had every committed message at its last contact with the master"
 	}
 	return "only by a hand-over from the master, or with --force: it may lack acknowledged messages"

@@ -34,10 +34,25 @@ func detachReplica(dir string, log io.Writer) error {
 	if err := errors.Join(replica.Detach(segment.OS(), dir, store.End()), store.Close()); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(log, "sluice: %s is replicated. If it is the master's, its slaves copy this change. If it is a slave's, "+
-		"the master's state replaces its own, and added messages stop it until 'sluice replica resync' discards them.\n", dir)
+	role, err := replica.ConfiguredRole(segment.OS(), dir)
+	if err != nil {
+		return err
+	}
+	consequence := manualConsequence
+	if role == replica.Auto {
+		consequence = autoConsequence
+	}
+	_, err = fmt.Fprintf(log, "sluice: %s is replicated. %s\n", dir, consequence)
 	return err
 }
+
+// What an offline change means for a store with the role master or slave, and for one with the role auto.
+const (
+	manualConsequence = "If it is the master's, its slaves copy this change. If it is a slave's, " +
+		"the master's state replaces its own, and added messages stop it until 'sluice replica resync' discards them."
+	autoConsequence = "The change lasts only if this replica is elected next: stop the group with its master last, change the master's store, " +
+		"and start the slaves after it has been elected. Any other master's state replaces this one's, and added messages are not delivered."
+)
 
 // wasReplicated reports whether a store has replica.json, or only its backup, as after a power cut during a save.
 func wasReplicated(dir string) bool {

@@ -26,7 +26,7 @@ type statusCommand struct {
 
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show a running sidecar's backlog and problems, and the state of replication", Args: cobra.NoArgs,
+		Use: "status", Short: "Show a running sidecar's backlog and problems, and the state of replication and controller", Args: cobra.NoArgs,
 		Example: `  sluice status
   sluice status --watch           # a live view, with the progress of draining
   sluice status --until-drained   # the same, until the backlog is gone
@@ -60,7 +60,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 			break
 		}
 		if err == nil && s.drain && r.Report == nil {
-			return usagef("--until-drained needs a sidecar, and this process is a broker")
+			return usagef("--until-drained needs a sidecar, and this process has none")
 		}
 		if err := s.show(w, r, err); err != nil {
 			return err

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+func newController() *cobra.Command {
+	cmd := group("controller", "Initialize, show and repair the controllers, which elect masters",
+		"  sluice controller init\n  sluice controller status")
+	cmd.AddCommand(newControllerInit(), newControllerStatus(), newControllerReplace())
+	return cmd
+}
+
+func newControllerInit() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Form a new cluster of the controllers in controller.peers",
+		Long: `Form a new cluster of the controllers in controller.peers. Run it once, on any of them, when all are running.
+It changes nothing if a cluster exists. A controller without peers initializes itself.`,
+		Example: "  sluice controller init",
+		Args:    cobra.NoArgs,
+	}
+	ctl := addControlFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return changeControllers(cmd, ctl, controller.InitRoute) }
+	return cmd
+}
+
+func newControllerStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the voters, and each group's master and in-sync set",
+		Long: `Show this controller's view of the voters, and of each group's master and in-sync set.
+
+The exit code is 1 if there is no Raft leader, a voter is missing or needs repair, or a group has
+running replicas but no master.`,
+		Example: "  sluice controller status\n  sluice controller status --json | jq .leader",
+		Args:    cobra.NoArgs,
+	}
+	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := callController(cmd, ctl, http.MethodGet, controller.StatusRoute)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			err = printIndented(cmd.OutOrStdout(), s)
+		} else {
+			_, err = io.WriteString(cmd.OutOrStdout(), renderController(s))
+		}
+		if verdict, reason := controllerVerdict(s); err == nil && verdict != status.OK {
+			return fmt.Errorf("%s: %s", verdict, printable(reason))
+		}
+		return err
+	}
+	return cmd
+}
+
+func newControllerReplace() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "replace ID [HOST:PORT]",
+		Short: "Give a lost voter's vote to a new controller with the same id",
+		Long: `Give the vote of a controller that has lost its state to the one that now runs with the same controller.id.
+Start that one first, and run this command on any controller. A majority of the voters must be running.
+
+Add the new peer address if it has changed, also for a voter that has moved with its state. Then
+correct controller.peers and replication.controllers on the other hosts.`,
+		Example: "  sluice controller replace c3\n  sluice controller replace c3 10.0.0.7:9879",
+		Args:    cobra.RangeArgs(1, 2),
+	}
+	ctl := addControlFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		query := url.Values{"id": args[:1], "address": args[1:]}
+		for _, address := range args[1:] {
+			if _, _, err := net.SplitHostPort(address); err != nil {
+				return usagef("%q is not a peer address such as 10.0.0.7:9879", address)
+			}
+		}
+		return changeControllers(cmd, ctl, controller.ReplaceRoute+"?"+query.Encode())
+	}
+	return cmd
+}
+
+// changeControllers posts to a route, and prints the voters afterwards.
+func changeControllers(cmd *cobra.Command, ctl *controlFlags, route string) error {
+	s, err := callController(cmd, ctl, http.MethodPost, route)
+	if err != nil {
+		return err
+	}
+	_, err = io.WriteString(cmd.OutOrStdout(), renderVoters(s))
+	return err
+}
+
+// callController calls one of the controller's control routes. The error is safe to print.
+func callController(cmd *cobra.Command, ctl *controlFlags, method, route string) (*controller.Status, error) {
+	s := new(controller.Status)
+	err := ctl.call(cmd.Context(), method, route, nil, s)
+	if isNotServed(err) {
+		return nil, errors.New("the process is no controller; run this command on a host whose roles include controller")
+	}
+	if e, ok := errors.AsType[*control.Error](err); ok {
+		e.Text = printable(e.Text) // it may quote a peer
+	}
+	return s, err
+}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// controllerVerdict judges a controller's view. A group whose replicas are all down does not count, because it
+// may have been retired.
+func controllerVerdict(s *controller.Status) (verdict status.Verdict, reason string) {
+	if s.Leader == "" {
+		return status.Refusing, cmp.Or(s.Problem, "the controllers have no Raft leader")
+	}
+	if s.Problem != "" {
+		return status.Degraded, s.Problem
+	}
+	for _, v := range s.Voters {
+		if !v.Reachable {
+			return status.Degraded, fmt.Sprintf("the voter %s is not reachable", v.ID)
+		}
+	}
+	for _, g := range s.Groups {
+		if g.Problem != "" && slices.ContainsFunc(g.Replicas, func(r election.ReplicaStatus) bool { return r.Alive }) {
+			return status.Degraded, fmt.Sprintf("the group %s has no master: %s", g.Group, g.Problem)
+		}
+	}
+	return status.OK, ""
+}
+
+// renderController returns the voters and the groups as text.
+func renderController(s *controller.Status) string { return renderVoters(s) + renderGroups(s.Groups) }
+
+// controllerSummary returns the controller's state in one line.
+func controllerSummary(s *controller.Status) string {
+	reachable := 0
+	for _, v := range s.Voters {
+		if v.Reachable {
+			reachable++
+		}
+	}
+	return printable(fmt.Sprintf("%s, %s; Raft leader: %s; %d of %d voters reachable", s.ID, s.State, cmp.Or(s.Leader, "none"), reachable, len(s.Voters)))
+}
+
+func renderVoters(s *controller.Status) string {
+	var out strings.Builder
+	fmt.Fprintf(&out, "Voter    %s\n", controllerSummary(s))
+	if s.Problem != "" {
+		fmt.Fprintf(&out, "Problem  %s\n", printable(s.Problem))
+	}
+	rows := [][]any{{"VOTER", "PEER ADDRESS", "ADMIN ADDRESS", "LEADER", "REACHABLE", "PROBLEM"}}
+	for _, v := range s.Voters {
+		rows = append(rows, []any{cell(v.ID), cell(v.Address), cell(v.AdminAddress), yesNo(v.Leader), yesNo(v.Reachable), cell(v.Problem)})
+	}
+	out.WriteString("\n")
+	_ = table(&out, rows) // a strings.Builder does not fail
+	return out.String()
+}
+
+func renderGroups(groups []election.GroupStatus) string {
+	if len(groups) == 0 {
+		return "\nNo replica with the role auto has connected.\n"
+	}
+	var out, problems strings.Builder
+	rows := [][]any{{"GROUP", "TERM", "REPLICA", "ADDRESS", "ROLE", "ALIVE", "IN SYNC", "LOG END"}}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			role, end := "slave", "-"
+			if r.Master {
+				role = "master"
+			}
+			if r.Alive {
+				end = fmt.Sprint(r.End)
+			}
+			rows = append(rows, []any{cell(g.Group), g.Term, r.ID, cell(r.Address), role, yesNo(r.Alive), yesNo(r.InSync), end})
+		}
+		if g.Problem != "" {
+			fmt.Fprintf(&problems, "\n%s has no master: %s\n", cell(g.Group), cell(g.Problem))
+		}
+	}
+	out.WriteString("\n")
+	_ = table(&out, rows) // a strings.Builder does not fail
+	return out.String() + problems.String()
+}
+
+// cell returns text from another host for a table.
+func cell(text string) string { return cmp.Or(printable(text), "-") }
