@@ -19,7 +19,7 @@ const (
 
 // FreePort returns a loopback port that is the test's own until it ends, with the two below
 // it and the one above, which brokers take as well. Tests in other processes keep off them.
-func FreePort(t *testing.T) int {
+func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 1000 {
 		first := firstPort + blockPorts*rand.IntN(blocks)
@@ -37,7 +37,7 @@ func FreePort(t *testing.T) int {
 }
 
 // FreeAddr is FreePort as an address.
-func FreeAddr(t *testing.T) string {
+func FreeAddr(t testing.TB) string {
 	t.Helper()
 	return fmt.Sprintf("127.0.0.1:%d", FreePort(t))
 }

@@ -66,7 +66,7 @@ func command(dir string, argv ...string) error {
 }
 
 // program returns the path of a built program.
-func program(t *testing.T, build func() (string, error)) string {
+func program(t testing.TB, build func() (string, error)) string {
 	t.Helper()
 	path, err := build()
 	if err != nil {

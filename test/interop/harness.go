@@ -183,7 +183,7 @@ namesrv: {listen: %s}
 	return namesrv
 }
 
-func writeConfig(t *testing.T, dir, name, text string) string {
+func writeConfig(t testing.TB, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {

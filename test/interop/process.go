@@ -186,7 +186,7 @@ func (p *process) keepLog(dir string) {
 
 // start is newProcess for one test: the child ends with it, and its output is
 // kept when the test fails.
-func start(t *testing.T, name, dir string, env []string, argv ...string) *process {
+func start(t testing.TB, name, dir string, env []string, argv ...string) *process {
 	t.Helper()
 	p, err := newProcess(name, dir, env, argv...)
 	if err != nil {

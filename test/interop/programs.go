@@ -49,7 +49,7 @@ type received struct {
 	retries int
 }
 
-func (c client) start(t *testing.T, command string, args ...string) *process {
+func (c client) start(t testing.TB, command string, args ...string) *process {
 	t.Helper()
 	argv := append([]string{program(t, c.build)}, c.argv...)
 	argv = append(append(argv, command), args...)

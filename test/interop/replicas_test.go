@@ -44,14 +44,14 @@ func startNode(t *testing.T, name, namesrv, properties string, keys ...string) *
 	return n
 }
 
-func (n *node) start(t *testing.T) {
+func (n *node) start(t testing.TB) {
 	t.Helper()
 	n.process = start(t, n.name, filepath.Dir(n.data), nil, n.argv...)
 	n.await(t, "runs", func(*replica.Status) bool { return true })
 }
 
 // await polls the node's status until ok accepts it.
-func (n *node) await(t *testing.T, what string, ok func(s *replica.Status) bool) *replica.Status {
+func (n *node) await(t testing.TB, what string, ok func(s *replica.Status) bool) *replica.Status {
 	t.Helper()
 	var s *replica.Status
 	waitFor(t, n.name+" "+what, func(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (n *node) awaitLog(t *testing.T, end int64) {
 }
 
 // waitFor is eventually for a condition that the test needs. It reports the last error before the deadline.
-func waitFor(t *testing.T, what string, ready func(ctx context.Context) error) {
+func waitFor(t testing.TB, what string, ready func(ctx context.Context) error) {
 	t.Helper()
 	var last error
 	if eventually(bootTime, func(ctx context.Context) error {
@@ -100,7 +100,7 @@ func waitFor(t *testing.T, what string, ready func(ctx context.Context) error) {
 }
 
 // request returns the successful response to a request, after retries.
-func request(t *testing.T, address string, code protocol.RequestCode, h protocol.Header, body string) (resp *protocol.Command) {
+func request(t testing.TB, address string, code protocol.RequestCode, h protocol.Header, body string) (resp *protocol.Command) {
 	t.Helper()
 	waitFor(t, fmt.Sprint(code, " succeeds"), func(ctx context.Context) (err error) {
 		if resp, err = exchangeWith(ctx, address, protocol.NewRequest(code, h, []byte(body))); err == nil {
@@ -112,7 +112,7 @@ func request(t *testing.T, address string, code protocol.RequestCode, h protocol
 }
 
 // createTopics creates topics with four queues on one broker, and waits for their routes.
-func createTopics(t *testing.T, namesrv, broker string, topics ...string) {
+func createTopics(t testing.TB, namesrv, broker string, topics ...string) {
 	t.Helper()
 	for _, topic := range topics {
 		request(t, broker, protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{

@@ -20,7 +20,7 @@ type options struct {
 	count, batch, expect, timeout                   int
 	first, delayLevel, delayMillis                  int
 	fail, level, retries                            int
-	orderly, stay                                   bool
+	orderly, stay, renew                            bool
 }
 
 var errTime = errors.New("time is up")
@@ -51,7 +51,7 @@ func main() {
 	flags.IntVar(&o.fail, "fail", 0, "")
 	flags.IntVar(&o.level, "level", 0, "")
 	flags.IntVar(&o.retries, "retries", -1, "")
-	for name, to := range map[string]*bool{"stay": &o.stay, "orderly": &o.orderly} { // "--stay true", as for Java
+	for name, to := range map[string]*bool{"stay": &o.stay, "orderly": &o.orderly, "renew": &o.renew} { // "--stay true", as for Java
 		flags.Func(name, "", func(text string) (err error) { *to, err = strconv.ParseBool(text); return err })
 	}
 	_ = flags.Parse(os.Args[2:])
@@ -64,6 +64,8 @@ func main() {
 		err = consume(o)
 	case "bench":
 		err = bench(flags.Arg(0) == "tuned")
+	case "probe":
+		err = probe(o)
 	case "transact":
 		err = transact(o)
 	case "request":

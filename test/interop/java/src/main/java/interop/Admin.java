@@ -7,7 +7,8 @@ import java.nio.charset.StandardCharsets;
 
 /**
  * Runs the commands of Apache's mqadmin, one a line of standard input, in one process. Before each stands "$ " and the
- * command, after the last "$". The tools are found when it runs: clients are built without them.
+ * command, after the last "$". A line that begins with # is only printed. The tools are found when it runs:
+ * clients are built without them.
  */
 final class Admin {
     private Admin() { }
@@ -19,7 +20,9 @@ final class Admin {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             System.out.println("$ " + line);
-            main.invoke(null, line.trim().split(" +"), null);
+            if (!line.startsWith("#")) {
+                main.invoke(null, line.trim().split(" +"), null);
+            }
             System.out.println();
         }
         System.out.println("$");

@@ -22,7 +22,7 @@ public final class Main {
 
     private static int run(String[] args) throws Exception {
         if (args.length == 0) {
-            throw new IllegalArgumentException("usage: admin, or produce|consume|member|pop|transact|request|reply --namesrv ADDR --topic NAME …");
+            throw new IllegalArgumentException("usage: admin, or produce|consume|member|pop|probe|transact|request|reply --namesrv ADDR --topic NAME …");
         }
         if (args[0].equals("admin")) {
             return Admin.run();
@@ -41,6 +41,8 @@ public final class Main {
                 return new Reply(o).run();
             case "member":
                 return new Member(o).run();
+            case "probe":
+                return Probe.run(o);
             case "pop":
                 return new Pop(o).run();
             default:
