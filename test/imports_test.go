@@ -103,7 +103,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/memnet", "internal/node/nodetest", "internal/natstest"}
+var outside = []string{"test/...", "internal/memnet", "internal/memfs", "internal/node/nodetest", "internal/natstest"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {

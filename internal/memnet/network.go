@@ -2,7 +2,8 @@
 // blocked, so servers and clients run on virtual time under testing/synctest.
 //
 // A Network models one host: listeners are found by port, and a port can be bound again as soon as
-// its listener is closed. Create the Network inside the bubble that uses it.
+// its listener is closed. Create the Network inside the bubble that uses it. A Site models several
+// hosts, and their faults.
 package memnet
 
 import (

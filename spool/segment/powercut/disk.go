@@ -18,6 +18,7 @@ type Disk struct {
 	names   map[string]*File // as processes see them; directories are nil
 	durable map[string]*File // as they were at the last sync
 	pending []change         // changes since
+	virtual bool             // there are no real files
 }
 
 // A change of names happens as a whole or not at all.
@@ -48,6 +49,15 @@ func Load(root string) (*Disk, error) {
 	d.names = maps.Clone(d.durable)
 	return d, err
 }
+
+// Virtual returns a disk with only the directory root, for a caller that keeps the content of
+// files in memory. Use Survivors instead of Cut.
+func Virtual(root string) *Disk {
+	return &Disk{root: root, names: map[string]*File{root: nil}, durable: map[string]*File{root: nil}, virtual: true}
+}
+
+// DurableFile returns the file that had a name at the last sync of its directory, or nil.
+func (d *Disk) DurableFile(name string) *File { return d.durable[name] }
 
 // File is the file of that name, or nil.
 func (d *Disk) File(name string) *File { return d.names[name] }
@@ -135,7 +145,7 @@ func (d *Disk) Rename(oldName, newName string, real func() error) error {
 }
 
 func (d *Disk) pin(name string) error {
-	if f := d.names[name]; f != nil {
+	if f := d.names[name]; f != nil && !d.virtual {
 		return f.pin()
 	}
 	return nil
@@ -155,27 +165,48 @@ func (d *Disk) SyncDir(dir string) {
 	d.pending = slices.Clone(d.pending[n:])
 }
 
-// Cut writes what a power cut at this moment might leave into dst, which must
-// not exist. The same source of randomness gives the same outcome.
-func (d *Disk) Cut(rng *rand.Rand, dst string) error {
+// A Survivor is a file or directory after a power cut.
+type Survivor struct {
+	Name string
+	File *File // nil for a directory
+	size int64
+	// sectors replace the visible content.
+	sectors map[int64][]byte
+}
+
+// Survivors returns what a power cut at this moment might leave, sorted by name.
+// The same source of randomness gives the same outcome.
+func (d *Disk) Survivors(rng *rand.Rand) (all []Survivor) {
 	names := maps.Clone(d.durable)
 	for _, c := range d.pending[:rng.IntN(len(d.pending)+1)] {
 		c.apply(names)
 	}
 	o := outcome{rng, []int64{1, pageSectors}[rng.IntN(2)], []float64{0, 0.5, 0.9, 1}[rng.IntN(4)]}
 	for _, n := range slices.Sorted(maps.Keys(names)) {
-		rel, err := filepath.Rel(d.root, n)
+		s := Survivor{Name: n, File: names[n]}
+		if s.File != nil {
+			s.size, s.sectors = s.File.choose(o)
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Cut writes the Survivors into dst, which must not exist.
+func (d *Disk) Cut(rng *rand.Rand, dst string) error {
+	for _, s := range d.Survivors(rng) {
+		rel, err := filepath.Rel(d.root, s.Name)
 		if err != nil {
 			return err
 		}
 		to := filepath.Join(dst, rel)
-		if f := names[n]; f != nil {
-			err = f.dump(o, to)
+		if s.File != nil {
+			err = s.dump(to)
 		} else {
 			err = os.MkdirAll(to, 0o755)
 		}
 		if err != nil {
-			return fmt.Errorf("powercut: copy %s: %w", n, err)
+			return fmt.Errorf("powercut: copy %s: %w", s.Name, err)
 		}
 	}
 	return nil

@@ -120,6 +120,16 @@ func (f *File) Lose() {
 // visible one; as many are held in memory.
 func (f *File) Unsynced() int { return len(f.sectors) }
 
+// Revert turns p, the visible content at off, into the content at the last sync.
+func (f *File) Revert(p []byte, off int64) {
+	for i := off / sectorSize; i*sectorSize < off+int64(len(p)); i++ {
+		if s, at := f.sectors[i], i*sectorSize-off; s != nil {
+			copy(p[max(at, 0):], s.durable[max(-at, 0):])
+		}
+	}
+	clear(p[min(max(f.durableSize-off, 0), int64(len(p))):])
+}
+
 // pin keeps the real file's content within reach before its name goes.
 func (f *File) pin() error {
 	if f.pinned != nil {
@@ -147,13 +157,27 @@ type outcome struct {
 	chance float64 // of each unit to have arrived
 }
 
-// dump writes what may be found after a power cut to a new file.
-func (f *File) dump(o outcome, to string) error {
+// Size returns the length of the file.
+func (s Survivor) Size() int64 { return s.size }
+
+// Patch turns a copy of the file's visible content, up to Size, into what is left of it.
+func (s Survivor) Patch(w io.WriterAt) error {
+	for i, content := range s.sectors {
+		if at := i * sectorSize; at < s.size {
+			if _, err := w.WriteAt(content[:min(sectorSize, s.size-at)], at); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// dump writes the survivor to a new file.
+func (s Survivor) dump(to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
-	size, chosen := f.choose(o)
-	r, end, err := f.open()
+	r, end, err := s.File.open()
 	if err != nil {
 		return err
 	}
@@ -162,13 +186,7 @@ func (f *File) dump(o outcome, to string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(copySparse(w, r, size), w.Truncate(size))
-	for i, s := range chosen {
-		if at := i * sectorSize; at < size && err == nil {
-			_, err = w.WriteAt(s[:min(sectorSize, size-at)], at)
-		}
-	}
-	return errors.Join(err, w.Close())
+	return errors.Join(copySparse(w, r, s.size), w.Truncate(s.size), s.Patch(w), w.Close())
 }
 
 // choose picks a length and a version of each sector in memory.
