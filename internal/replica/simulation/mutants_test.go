@@ -1,0 +1,84 @@
+package simulation
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// A mutation removes a safeguard from the product. TestMutations, which has the build tag mutation, runs them.
+type mutation struct {
+	name string
+	// file is relative to internal/. The text from occurs in it once.
+	file, from, to string
+	// violation matches the start of the expected failure.
+	violation string
+}
+
+const anyLoss = "two masters|two messages|data is lost|the in-sync set is wrong"
+
+var mutations = []mutation{
+	{
+		"the master shrinks the set without consent", "replica/set.go",
+		"err := store.write(ctx, wanted)", "_ = store.write(ctx, wanted); var err error", anyLoss,
+	},
+	{
+		"the controller accepts a stale term's proposal", "election/decide.go",
+		"func (s *situation) accept() *Record {", `func (s *situation) accept() *Record {
+			for _, r := range s.alive {
+				if next := s.record; r.Proposal != nil && r.Term < next.Term && !slices.Equal(r.Proposal.Copies, next.InSync.Copies) {
+					next.InSync = Set{next.InSync.Version + 1, r.Proposal.Copies}
+					return s.finish(next)
+				}
+			}`, anyLoss,
+	},
+	{
+		"the controller elects outside the set", "election/decide.go",
+		` || !s.record.InSync.Has(r.Copy)`, "", anyLoss,
+	},
+	{
+		"a slave keeps a diverged tail", "replica/wire/hello.go",
+		"min(a.epochEnd(i), b.epochEnd(j))", "min(a.End, b.End)", anyLoss + "|no progress",
+	},
+	{
+		"a slave does not truncate", "replica/join.go",
+		"spool.OpenRewound(o, offset, tombstones, theirs.Start)", "spool.Open(o)", anyLoss + "|no progress",
+	},
+	{
+		"a slave acknowledges before it flushes", "replica/receiver.go",
+		"flushed, err := c.store.spool.FlushLocal(ctx)", "flushed, err := c.store.spool.End(), ctx.Err()", anyLoss,
+	},
+	{
+		"a save does not wait for the slaves", "replica/set.go",
+		"limit.sequence = min(limit.sequence, m.acked.sequence)", "", anyLoss,
+	},
+	{
+		"a master that only lost the controllers is replaced", "election/decide.go",
+		"master == nil && s.masterServes()", "false", "an election without a fault|.* although only controllers had faults",
+	},
+}
+
+// apply returns the path of the file and its mutated source.
+func (m mutation) apply(t *testing.T) (path, source string) {
+	t.Helper()
+	path, err := filepath.Abs(filepath.Join("..", "..", m.file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := strings.Count(string(text), m.from); n != 1 {
+		t.Fatalf("%s has %q %d times, want once; update the mutation", m.file, m.from, n)
+	}
+	return path, strings.Replace(string(text), m.from, m.to, 1)
+}
+
+// TestMutantsMatchTheSource notices a change of the product that outdates a mutation.
+func TestMutantsMatchTheSource(t *testing.T) {
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) { m.apply(t) })
+	}
+}
