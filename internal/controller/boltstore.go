@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,25 +22,18 @@ var buckets = [][]byte{logBucket, stableBucket, snapshotBucket}
 // A boltStore is a storage in one bbolt file. bbolt has no checksums for data, so each value begins with one.
 type boltStore struct{ db *bolt.DB }
 
-func openBolt(path string) (s *boltStore, err error) {
-	var file *os.File
-	err = catchDamage(func() error {
-		db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Nanosecond, OpenFile: func(name string, flag int, mode os.FileMode) (f *os.File, err error) {
-			file, err = os.OpenFile(name, flag, mode)
-			return file, err
-		}})
-		s = &boltStore{db}
-		return err
-	})
+// openBolt needs an exclusive lock on the directory. bbolt derives the free pages from the tree, so no stored list of
+// them can be damaged.
+func openBolt(path string) (*boltStore, error) {
+	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Nanosecond, NoFreelistSync: true})
 	if err != nil {
-		_ = file.Close() // still open after a panic
 		return nil, err
 	}
-	s.db.AllocSize = 1 << 20
-	return s, nil
+	db.AllocSize = 1 << 20
+	return &boltStore{db}, nil
 }
 
-// catchDamage returns the panics and memory faults with which bbolt responds to a damaged file as errors.
+// catchDamage returns the panics and memory faults with which bbolt responds to a failing disk as errors.
 func catchDamage(f func() error) (err error) {
 	defer segment.PanicOnFault()()
 	defer func() {
@@ -81,8 +73,8 @@ func inBucket(begin func(func(*bolt.Tx) error) error, name []byte, f func(*bolt.
 func (s *boltStore) verifyChecksums() error {
 	for _, name := range buckets {
 		err := inBucket(s.db.View, name, func(b *bolt.Bucket) error {
-			return b.ForEach(func(key, stored []byte) error {
-				_, err := checked(key, stored)
+			return b.ForEach(func(key, _ []byte) error {
+				_, err := checked(key, b.Get(key)) // a search also tests the keys of the branch pages
 				return err
 			})
 		})

@@ -75,9 +75,11 @@ func createStateFile(path, id string) (err error) {
 	return errors.Join(segment.OS().SyncDir(dir), segment.OS().SyncDir(filepath.Dir(dir)))
 }
 
-func openStateFile(path string) (*boltStore, error) {
-	s, err := openBolt(path)
-	if err == nil {
+func openStateFile(path string) (s *boltStore, err error) {
+	if err = verifyPages(path); err == nil {
+		if s, err = openBolt(path); err != nil {
+			return nil, fmt.Errorf("cannot open %s: %w", path, err)
+		}
 		if err = verify(s); err == nil {
 			return s, nil
 		}
