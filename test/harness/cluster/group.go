@@ -34,7 +34,7 @@ type Group struct {
 	NameServers []string
 	Client      *netns.Host // a host at the same site, without a process
 
-	t testing.TB
+	t      testing.TB
 	dialed []string // the addresses at which replicas reach the controllers
 }
 

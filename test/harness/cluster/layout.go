@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
 )
@@ -152,7 +154,8 @@ func (g *Group) start(o Options, settings func(*Node) string) {
 			list(n.roles), n.Data, secret, strings.Join(sections, "\n"))
 	}
 	Start(g.Nodes...)
-	g.Controllers[0].Command("controller", "init")
+	_, err := call[controller.Status](g.Controllers[0], http.MethodPost, controller.InitRoute)
+	must(g.t, err)
 	g.AwaitInSync()
 }
 

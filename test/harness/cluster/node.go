@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/controller"
@@ -163,14 +162,16 @@ func (n *Node) EditStore(edit func(dir string) error) {
 }
 
 // Status returns the status of the node's replica.
-func (n *Node) Status() (replica.Status, error) { return get[replica.Status](n, replica.StatusRoute) }
+func (n *Node) Status() (replica.Status, error) {
+	return call[replica.Status](n, http.MethodGet, replica.StatusRoute)
+}
 
 // ControllerStatus returns the status of the node's controller.
 func (n *Node) ControllerStatus() (controller.Status, error) {
-	return get[controller.Status](n, controller.StatusRoute)
+	return call[controller.Status](n, http.MethodGet, controller.StatusRoute)
 }
 
-func get[T any](n *Node, route string) (response T, err error) {
+func call[T any](n *Node, method, route string) (response T, err error) {
 	if !n.Running() {
 		return response, fmt.Errorf("%s is not running", n)
 	}
@@ -178,10 +179,10 @@ func get[T any](n *Node, route string) (response T, err error) {
 	if err != nil || len(paths) == 0 {
 		return response, fmt.Errorf("%s has no control socket", n)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
 	client := control.Client{Sockets: paths}
-	err = client.Call(ctx, http.MethodGet, route, nil, &response)
+	err = client.Call(ctx, method, route, nil, &response)
 	return response, err
 }
 
