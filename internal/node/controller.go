@@ -11,7 +11,9 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/controller/admin"
 	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -21,9 +23,13 @@ func (n *Node) openController(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
+	adminAddress, err := n.openControllerAdmin(c)
+	if err != nil {
+		return err
+	}
 	section, self := &c.Controller, c.Controller.Self()
 	o := controller.Options{
-		ID: self.ID, Dir: controllerDir(c), Listen: section.PeerListen, Advertise: self.Address,
+		ID: self.ID, Dir: controllerDir(c), Listen: section.PeerListen, Advertise: self.Address, AdminAddress: adminAddress,
 		Secrets: secrets, Timeout: time.Duration(section.Timeout),
 		Network: n.options.Network, Logger: n.log.With("role", configs.RoleController),
 	}
@@ -41,6 +47,34 @@ func (n *Node) openController(c *configs.Config) error {
 	n.addListener(ControllerPeer, n.controller.Addr())
 	n.mountController(c)
 	return nil
+}
+
+// openControllerAdmin binds the port for admin tools, and returns the address that they are given.
+func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error) {
+	section := &c.Controller
+	if section.Listen == "" {
+		return "", nil
+	}
+	tlsConfig, err := n.certs.serverConfig(section.TLS)
+	if err != nil {
+		return "", err
+	}
+	server, err := admin.New(admin.Options{
+		Listen: section.Listen, Timeout: time.Duration(section.Timeout), Access: n.auth.control,
+		// The controller is opened next, with this port's address.
+		Status: func() controller.Status { return n.controller.Status() },
+		Elect: func(ctx context.Context, group string, id int64) error {
+			return n.controller.Elector().Elect(ctx, group, id)
+		},
+		Server: remoting.ServerOptions{TLS: tlsConfig, Network: n.trackedNetwork(), Budget: n.budget.core},
+		Logger: n.log.With("role", configs.RoleController),
+	})
+	if err != nil {
+		return "", err
+	}
+	n.supervisor.add("controller's admin port", server.Run)
+	n.addListener(Controller, server.Addr().String())
+	return section.AdminAddress(server.Addr().String()), nil
 }
 
 func controllerDir(c *configs.Config) string { return filepath.Join(c.Data, configs.RoleController) }
