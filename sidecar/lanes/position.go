@@ -3,6 +3,7 @@ package lanes
 import (
 	"time"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -63,6 +64,11 @@ func (p *position) stretch(at, end int64) span {
 		}
 	}
 	return span{mainTrack, at, end, nil}
+}
+
+// trackOf returns the track of a message.
+func (p *position) trackOf(m *message.Message) int {
+	return p.stretch(m.QueueOffset, openEnd).in.track(m.Properties)
 }
 
 // openSplit is the split that new messages join, or nil.

@@ -25,8 +25,8 @@ func (s *Set) countSettled(name string, source upstream.Source, from, to int64, 
 	return n
 }
 
-// findSettled returns the first offset in [from, to) whose message has been passed as acknowledged and
-// matches, or cannot be read.
+// findSettled returns the first offset in [from, to) whose message has been passed as acknowledged on
+// the track of the source and matches, or cannot be read.
 func (s *Set) findSettled(name string, source upstream.Source, from, to int64, match func(*message.Message) bool) (offset int64, found bool) {
 	q, r := s.spool.LookupQueue([]byte(source.Topic), int32(source.Queue)), s.plan.Load().route(name, source.Topic)
 	if q == nil || r == nil || !source.Spooled() || source.For != "" {
@@ -41,6 +41,10 @@ func (s *Set) findSettled(name string, source upstream.Source, from, to int64, m
 	}
 	from, to = max(from, s.o.Streams.Floor(q)), min(to, c.Offset())
 	from, to = withoutFailovers(r, source, from, to)
+	if from >= to {
+		return 0, false
+	}
+	tracks := s.savedTracks(name, c)
 	b := takeBatch(span{from: from, to: to})
 	defer b.free()
 	for from < to {
@@ -48,13 +52,24 @@ func (s *Set) findSettled(name string, source upstream.Source, from, to int64, m
 			return from, true // nothing shows that it was left out
 		}
 		for i := range b.read {
-			if m := &b.read[i]; r.wants(m.Properties) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
+			m := &b.read[i]
+			if tracks.trackOf(m) == source.Track && r.wants(m.Properties) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
 				return m.QueueOffset, true
 			}
 		}
 		from += int64(len(b.read))
 	}
 	return 0, false
+}
+
+// savedTracks returns the saved splits of a cursor's queue. A cursor also passes the messages of the other
+// track, which the upstream does not have under this source.
+func (s *Set) savedTracks(name string, c *spool.Cursor) *position {
+	saved, err := s.splitsFile(name, c.Queue()).load(s.o.Logger)
+	if err != nil || saved.Life < c.Life() {
+		return &position{}
+	}
+	return &position{splits: saved.Splits}
 }
 
 // withoutFailovers shortens [from, to) by the offsets that may have gone to a failover upstream.

@@ -1,0 +1,42 @@
+package lanes
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// After a crash, a ledger takes a settled message beyond the upstream's cursor for a lost one, and has it sent again.
+func TestHistoryOfATrackHasOnlyItsOwnMessages(t *testing.T) {
+	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone} {
+		narrow(t, func(t *testing.T, s *site) {
+			s.policies["t"] = streams.Policy{Order: order}
+			s.start()
+			arrived := func(track int) (n int64) {
+				for _, a := range s.core.of("t") {
+					if a.track == track {
+						n++
+					}
+				}
+				return n
+			}
+			settled := func(track int) int64 {
+				return s.countSettled("core", upstream.Source{Topic: "t", Track: track}, 0, openEnd, func(*message.Message) bool { return true })
+			}
+			s.offline(func() { s.put("t", "old", 4000) })
+			for range 20 {
+				s.put("t", "new", 1)
+				s.put("t", "old", 1)
+				pass(100 * time.Millisecond)
+			}
+			pass(time.Second)
+			within(t, "messages that have overtaken", arrived(liveTrack), 20, 40)
+			want(t, "history of the live track", settled(liveTrack), arrived(liveTrack))
+			s.drained()
+			want(t, "history of the main track", settled(mainTrack), arrived(mainTrack))
+		})
+	}
+}
