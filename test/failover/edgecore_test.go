@@ -51,32 +51,23 @@ func TestEdgeAndCoreFailOverWithoutLossOrDuplicate(t *testing.T) {
 	for _, n := range s.edge.Replicas {
 		stops = append(stops, history.StartSteady(s.ledger, s.edge.Client, n.RocketMQ, n.HTTP).End)
 	}
-	s.step("the edge's master is killed while the WAN is down", s.killEdgeMaster)
+	runStep(t, "the edge's master is killed while the WAN is down", s.killEdgeMaster)
 
-	s.step("the WAN comes up, and new keys overtake the backlog", func() {
+	runStep(t, "the WAN comes up, and new keys overtake the backlog", func() {
 		s.network.Heal()
 		stops = append(stops, s.keyed.start("new", 4, 20, 100*time.Millisecond))
 		s.arrived.await("a new key", s.overtaken)
 	})
-	s.step("the core's master is killed during the drain", s.killCoreMaster)
-	s.step("the edge's master is paused during the drain", s.pauseEdgeMaster)
-	s.step("the backlog drains", func() {
+	runStep(t, "the core's master is killed during the drain", s.killCoreMaster)
+	runStep(t, "the edge's master is paused during the drain", s.pauseEdgeMaster)
+	runStep(t, "the backlog drains", func() {
 		for _, stop := range stops {
 			stop()
 		}
 		s.drain()
 		s.verify()
 	})
-	s.step("the edge's master is killed during a replay", s.replay)
-}
-
-func (s *edgeAndCore) step(name string, run func()) {
-	s.t.Log(name)
-	began := time.Now()
-	if run(); s.t.Failed() {
-		s.t.FailNow()
-	}
-	s.t.Logf("took %v", time.Since(began).Round(time.Millisecond))
+	runStep(t, "the edge's master is killed during a replay", s.replay)
 }
 
 // awaitIntake waits until both loads have got further acknowledgements.

@@ -37,19 +37,22 @@ func TestTimersTransactionsAndOrderlyConsumersSurviveAFailOver(t *testing.T) {
 	if !lockFirstQueue(t, c, core, "owner") {
 		t.Fatal("a free queue was not granted")
 	}
-	old.Kill()
-	core.Master(old)
-	if lockFirstQueue(t, c, core, "rival") || !lockFirstQueue(t, c, core, "owner") {
-		t.Error("the lock has not stayed with its owner")
-	}
-
-	group.join()
-	load.awaitMore(50)
-	group.awaitAllMembersAtWork()
-	stopLoad()
-	group.verify(load)
-	finishTransactions()
-	finishTimers()
+	runStep(t, "the master is killed, and a lock stays with its owner", func() {
+		old.Kill()
+		core.Master(old)
+		if lockFirstQueue(t, c, core, "rival") || !lockFirstQueue(t, c, core, "owner") {
+			t.Error("the lock has not stayed with its owner")
+		}
+	})
+	runStep(t, "orderly consumers go on, and a third joins them", func() {
+		group.join()
+		load.awaitMore(50)
+		group.awaitAllMembersAtWork()
+		stopLoad()
+		group.verify(load)
+	})
+	runStep(t, "open transactions are checked", finishTransactions)
+	runStep(t, "timers fire", finishTimers)
 }
 
 // lockFirstQueue asks the master for a lock, as a consumer that does not renew it.

@@ -205,3 +205,14 @@ func keyedIDs(messages []*client.Message) (ids []keyedID) {
 	}
 	return ids
 }
+
+// runStep logs a step of a scenario with its duration, and ends the test if it has failed.
+func runStep(t *testing.T, name string, run func()) {
+	t.Helper()
+	t.Log(name)
+	began := time.Now()
+	if run(); t.Failed() {
+		t.FailNow()
+	}
+	t.Logf("took %v", time.Since(began).Round(time.Millisecond))
+}
