@@ -13,6 +13,8 @@ ROUNDS  ?= 5
 KILLS   ?= 1000
 # Rounds of the long fail-over tests.
 FAILOVERS ?= 200
+# Seeds of the long simulation.
+SEEDS   ?= 10000
 # How long bench-elections saturates the machine.
 SATURATION ?= 10m
 # Messages in the store of the tests of scale.
@@ -28,7 +30,7 @@ NFPM    := bin/nfpm
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
 SYSTEM_TESTS = $(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(SYSTEM_FILES) | paste -sd'|' -)
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long scale packages service
+.PHONY: build test system release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -52,7 +54,7 @@ race:
 vet:
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
 	$(GO) vet ./...
-	$(GO) vet -tags system,release,interop,conformance,service,faults,failover,crash,scale ./...
+	$(GO) vet -tags system,release,interop,conformance,service,faults,failover,mutation,crash,scale ./...
 
 # golangci-lint on the files added since the first release. Needs the git history.
 lint: vet $(filter bin/%,$(GOLANGCI))
@@ -153,6 +155,14 @@ failover:
 # $(FAILOVERS) random automatic fail-overs, half of them of brokers and half of sidecars. Needs what auto-failover needs.
 auto-failover-long:
 	$(GO) test ./test/failover -tags failover -count=1 -parallel 5 -timeout 3h -v -run RandomFailovers -failovers $(FAILOVERS)
+
+# Elections and replication under virtual time, with $(SEEDS) schedules of faults.
+simulate:
+	$(GO) test ./internal/replica/simulation -count=1 -timeout 3h -v -run '^TestSimulation$$' -seeds $(SEEDS)
+
+# Removes one safety mechanism at a time, and demands that the simulation notices.
+mutations:
+	$(GO) test ./internal/replica/simulation -tags mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:

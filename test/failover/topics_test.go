@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/test/harness/cluster"
 )
 
-var fillerBody = strings.Repeat("x", 200<<10)
+var fillerBody = strings.Repeat("x", 100<<10)
 
 func TestCreatedTopicSurvivesAKillAtTheResponse(t *testing.T) {
 	forBothLayouts(t, func(t *testing.T, l layout) {
@@ -40,10 +40,10 @@ func TestCreatedTopicSurvivesAKillAtTheResponse(t *testing.T) {
 // delayed, and a sidecar because a consumer group has not read it.
 func TestSlaveBehindRetentionIsSeeded(t *testing.T) {
 	forBothLayouts(t, func(t *testing.T, l layout) {
-		o := cluster.Options{Store: "segment: 1MiB, max_bytes: 8MiB", Replication: "min_in_sync: 1"}
+		o := cluster.Options{Role: "max_message: 128KiB", Store: "segment: 256KiB, max_bytes: 2MiB", Replication: "min_in_sync: 1"}
 		delay := message.AppendProperty(nil, message.PropertyTimerDelaySeconds, "15")
 		if l == sidecars {
-			o.Role, delay = "max_message: 256KiB, streams: [{name: held, topics: [held], retain_for: [absent]}]", nil
+			o.Role, delay = o.Role+", streams: [{name: held, topics: [held], retain_for: [absent]}]", nil
 		}
 		s := newTrial(t, l, o)
 		slave := cluster.Without(s.Replicas, s.Master())[0]
@@ -87,7 +87,7 @@ func TestRecreatedTopicMatchesAfterASlavesDiskWasFull(t *testing.T) {
 		slave.Kill()
 		s.tellMaster(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "recreated"}, nil)
 		sendSome("new", 3)
-		for range 20 {
+		for range 30 {
 			s.send("filler", fillerBody, nil)
 		}
 		end := sendSome("last", 2)

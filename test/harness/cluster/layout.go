@@ -150,13 +150,23 @@ func (g *Group) start(o Options, settings func(*Node) string) {
 		if slices.Contains(g.Controllers, n) {
 			sections = append(sections, g.controllerSettings(n, o))
 		}
-		n.Config = harness.WriteConfig(g.t, n.Name, "roles: %s\ndata: %q\naccess: {peer_secret_file: %q}\n%s\n",
+		n.Config = harness.WriteConfig(g.t, n.Name, "roles: %s\ndata: %q\naccess: {peer_secret_file: %q, unsigned_remote_operators: true}\n%s\n",
 			list(n.roles), n.Data, secret, strings.Join(sections, "\n"))
 	}
 	Start(g.Nodes...)
-	_, err := call[controller.Status](g.Controllers[0], http.MethodPost, controller.InitRoute)
-	must(g.t, err)
+	g.Await("initialised controllers", g.initialise)
 	g.AwaitInSync()
+}
+
+// initialise forms the Raft cluster. On a busy machine that can time out half-way, and is then to be repeated.
+func (g *Group) initialise() error {
+	for _, n := range g.Controllers {
+		if s, err := n.ControllerStatus(); err != nil || s.State == controller.Uninitialized {
+			_, err = call[controller.Status](n, http.MethodPost, controller.InitRoute)
+			return err
+		}
+	}
+	return nil
 }
 
 // makeData creates the data directory. A lossy disk cannot hold the control socket, so it gets the roles' subdirectories.
