@@ -17,8 +17,12 @@ import (
 )
 
 const (
-	registerRetry   = 2 * time.Second
-	registerTimeout = 6 * time.Second
+	// The pause after a failed registration doubles from firstRegisterRetry to registerRetry.
+	firstRegisterRetry = 50 * time.Millisecond
+	registerRetry      = 2 * time.Second
+	registerTimeout    = 6 * time.Second
+	// unregisterTimeout is how long a silent name server can delay a stop, and so a hand-over.
+	unregisterTimeout = 200 * time.Millisecond
 	// newsInterval is how long changes gather behind one that has been told.
 	newsInterval = 20 * time.Millisecond
 	// plainTopics is how many are told as JSON. More might not fit a frame: they
@@ -101,9 +105,12 @@ type notice struct {
 func newRegistrar(o *Options) *registrar {
 	r := &registrar{
 		servers: o.NameServers, interval: o.registerInterval, log: o.Logger, changed: make(chan struct{}),
-		client: remoting.NewClient(remoting.ClientOptions{Network: o.Network, Signer: o.Signer, Logger: o.Logger}),
 		header: protocol.RegisterBrokerRequest{BrokerName: o.Name, ClusterName: o.Cluster, BrokerID: o.ID},
 	}
+	r.client = remoting.NewClient(remoting.ClientOptions{
+		Network: o.Network, Signer: o.Signer, Logger: o.Logger,
+		OnClose: func(*remoting.Conn) { r.topicsChanged() }, // see listing.conn
+	})
 	if o.Replication != nil {
 		r.header.HAServerAddr, r.term = o.Replication.Address, o.Replication.StateVersion
 	}
@@ -160,6 +167,7 @@ func (r *registrar) run(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	err := servers.Wait()
+	r.client.CloseConns() // a silent server would not take what is still queued
 	hangUp()
 	return errors.Join(err, client.Wait())
 }
@@ -183,7 +191,7 @@ func (r *registrar) change() <-chan struct{} {
 func (r *registrar) keep(ctx context.Context, server string) error {
 	l := listing{registrar: r, server: server}
 	pace := rate.NewLimiter(rate.Every(newsInterval), 1)
-	failing := false
+	failing, retry := false, firstRegisterRetry
 	known := false // the server may have a registration of this broker
 	for pace.Wait(ctx) == nil {
 		changed := r.change() // before the view, so that no change falls between
@@ -194,11 +202,12 @@ func (r *registrar) keep(ctx context.Context, server string) error {
 			pause = min(pause, masterPoll)
 		}
 		if err != nil && ctx.Err() == nil {
-			pause, changed = registerRetry, nil
+			pause, changed, retry = retry, nil, min(2*retry, registerRetry)
 			if !failing {
 				r.log.Warn("cannot register with the name server; trying on", "namesrv", server, "err", err)
 			}
 		} else if failing && err == nil {
+			retry = firstRegisterRetry
 			r.log.Info("registered with the name server again", "namesrv", server)
 		}
 		failing = err != nil
@@ -222,12 +231,21 @@ type listing struct {
 	server     string
 	told       offer     // what the server knows; without topics: nobody is sure
 	completeAt time.Time // when it is told everything, changed or not
+	// conn carried the last registration. A name server forgets a broker when that connection closes.
+	conn *remoting.Conn
 }
 
 // update tells the server what it has to hear now.
 func (l *listing) update(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
+	conn, err := l.client.Conn(ctx, l.server)
+	if err != nil {
+		return err
+	}
+	if conn != l.conn {
+		l.conn, l.told = conn, offer{}
+	}
 	now := l.offer()
 	n, err := l.next(ctx, now)
 	if err != nil || len(n.body) == 0 {
@@ -237,6 +255,8 @@ func (l *listing) update(ctx context.Context) error {
 	answer, err := l.client.Call(ctx, l.server, protocol.NewRequest(protocol.RegisterBroker, &n.header, n.body))
 	if err == nil {
 		err = answer.Err()
+	} else if errors.Is(err, remoting.ErrTimeout) {
+		conn.Close() // TCP would retransmit at growing intervals long after the host is back
 	}
 	if err == nil {
 		l.told = now
@@ -318,7 +338,7 @@ func (r *registrar) encode(version protocol.DataVersion, configs map[string]prot
 }
 
 func (r *registrar) unregister(ctx context.Context, server string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, unregisterTimeout)
 	defer cancel()
 	_, err := r.client.Call(ctx, server, protocol.NewRequest(protocol.UnregisterBroker, &protocol.UnregisterBrokerRequest{
 		BrokerName: r.header.BrokerName, BrokerAddr: r.header.BrokerAddr,

@@ -38,13 +38,18 @@ type rebalanceState struct {
 
 // rebalanceLoop rebalances at every interval and on request, until the member stops.
 func (m *member) rebalanceLoop(wait time.Duration) {
-	for {
+	for changed := m.c.MasterChanged(); ; {
+		if wait == m.o.rebalanceInterval { // the last rebalance was complete
+			changed = nil
+		}
 		select {
 		case <-m.ctx.Done():
 			return
 		case <-m.wake:
+		case <-changed:
 		case <-time.After(wait):
 		}
+		changed = m.c.MasterChanged()
 		wait = m.nextRebalance(m.rebalance(m.ctx))
 	}
 }
@@ -60,6 +65,7 @@ func (m *member) nextRebalance(result error) time.Duration {
 // has failed a request may have moved, or restarted and forgotten this member.
 func (m *member) refreshSoon() {
 	if !m.stale.Swap(true) {
+		m.c.watch.suspicion.notify()
 		time.AfterFunc(refreshDelay, func() { signal(m.wake) })
 	}
 }

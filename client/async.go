@@ -163,21 +163,25 @@ func (s *sendPipeline) route(ctx context.Context, topic string) (*Route, error) 
 	return s.awaitRoute(ctx, topic)
 }
 
-// awaitRoute looks a route up, and repeats that for AsyncTimeout while no name server responds.
+// awaitRoute looks a route up, and repeats that for AsyncTimeout while no name server responds or the
+// topic has no master.
 func (s *sendPipeline) awaitRoute(ctx context.Context, topic string) (*Route, error) {
 	deadline := time.Now().Add(s.p.o.AsyncTimeout)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+		changed := s.p.c.MasterChanged()
 		attempt, cancel := context.WithTimeout(ctx, s.p.o.Timeout)
 		route, err := s.p.routeToWrite(attempt, topic)
 		cancel()
 		if err == nil && len(route.Write) == 0 {
-			return nil, fmt.Errorf("send to %s: %w", topic, errNoWritableQueue)
+			err = route.unwritable()
 		}
-		if !errors.Is(err, ErrUnavailable) || s.p.c.stateError() != nil || time.Now().Add(pause).After(deadline) {
+		transient := errors.Is(err, ErrUnavailable) || s.p.c.awaitsMaster(err)
+		if !transient || s.p.c.stateError() != nil || time.Now().Add(pause).After(deadline) {
 			return route, err
 		}
 		select {
 		case <-time.After(pause):
+		case <-changed:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
 		case <-s.ctx.Done():

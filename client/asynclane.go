@@ -147,6 +147,7 @@ func (l *sendLane) send(b *asyncBatch, from, to int) (SendResult, error) {
 	}
 	out := b.request(from, to)
 	for pause := 10 * time.Millisecond; l.s.ctx.Err() == nil; pause = min(2*pause, 500*time.Millisecond) {
+		changed := p.c.MasterChanged()
 		result, err := l.attempt(&out)
 		if err == nil {
 			b.failures = 0
@@ -165,6 +166,7 @@ func (l *sendLane) send(b *asyncBatch, from, to int) (SendResult, error) {
 		refresh.wait(l.s.ctx, err)
 		select {
 		case <-backoff:
+		case <-changed:
 		case <-l.s.ctx.Done():
 		}
 	}
@@ -222,6 +224,7 @@ func (l *sendLane) target() placement {
 	if route == nil {
 		// The topic is being created. Look for its route in the background.
 		s.p.c.refreshAfter(l.topic.name, errNoWritableQueue)
+		s.p.followKnownRoute(&l.home)
 		return l.home
 	}
 	l.home.follow(route)

@@ -32,6 +32,9 @@ type Client struct {
 	routes *routeTable
 	keys   *message.UniqueKeys
 
+	watch         *masterWatch
+	masterChanged broadcast
+
 	ns namespace
 
 	members members // what heartbeats report
@@ -68,7 +71,7 @@ func New(o Options) (*Client, error) {
 		stopped: make(chan struct{}),
 	}
 	c.closing, c.beginClose = context.WithCancel(context.Background())
-	c.remote = remoting.NewClient(remoting.ClientOptions{
+	connections := remoting.ClientOptions{
 		ConnectTimeout: max(o.CallTimeout, remoting.DefaultConnectTimeout),
 
 		TLS:     o.TLS,
@@ -76,17 +79,19 @@ func New(o Options) (*Client, error) {
 		Network: o.Network,
 		Signer:  o.Signer,
 		Logger:  o.Logger,
-		OnClose: c.connectionClosed,
-		Table: remoting.Table{
-			protocol.CheckTransactionState:       {Handler: c.checkTransaction},
-			protocol.PushReplyMessageToClient:    {Handler: c.receiveReply, Inline: true},
-			protocol.NotifyConsumerIDsChanged:    {Handler: c.membersChanged, Inline: true},
-			protocol.ResetConsumerClientOffset:   {Handler: c.resetOffsets},
-			protocol.GetConsumerStatusFromClient: {Handler: c.consumerStatus},
-			protocol.GetConsumerRunningInfo:      {Handler: c.runningInfo},
-			protocol.ConsumeMessageDirectly:      {Handler: c.consumeDirectly},
-		},
-	})
+	}
+	c.watch = newMasterWatch(c, connections)
+	connections.OnClose = c.connectionClosed
+	connections.Table = remoting.Table{
+		protocol.CheckTransactionState:       {Handler: c.checkTransaction},
+		protocol.PushReplyMessageToClient:    {Handler: c.receiveReply, Inline: true},
+		protocol.NotifyConsumerIDsChanged:    {Handler: c.membersChanged, Inline: true},
+		protocol.ResetConsumerClientOffset:   {Handler: c.resetOffsets},
+		protocol.GetConsumerStatusFromClient: {Handler: c.consumerStatus},
+		protocol.GetConsumerRunningInfo:      {Handler: c.runningInfo},
+		protocol.ConsumeMessageDirectly:      {Handler: c.consumeDirectly},
+	}
+	c.remote = remoting.NewClient(connections)
 	return c, nil
 }
 
@@ -108,6 +113,8 @@ func (c *Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (
 	}
 	addr = c.names.locate(addr)
 	asked := time.Now()
+	c.watch.waiting.Add(1)
+	defer c.watch.waiting.Add(-1)
 	resp, err := c.remote.Call(ctx, addr, cmd)
 	if err == nil && resp.ResponseCode() == protocol.GoAway {
 		resp, err = c.remote.Call(ctx, addr, cmd)
@@ -124,6 +131,7 @@ func (c *Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (
 		}
 		return nil, fmt.Errorf("%s to %s: %w: %w", cmd.RequestCode(), addr, ErrUnavailable, err)
 	}
+	c.watch.responses.Add(1)
 	return resp, nil
 }
 

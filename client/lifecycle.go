@@ -74,11 +74,12 @@ func (c *Client) run(ctx context.Context) error {
 	var maintenance errgroup.Group
 	maintenance.Go(func() error { return c.refreshRoutes(maintained) })
 	maintenance.Go(func() error { return c.sendHeartbeats(maintained) })
+	maintenance.Go(func() error { return c.watch.run(maintained) })
 
 	<-c.closing.Done()
 	drainErr := c.drain(connected)
 	endMaintenance()
-	_ = maintenance.Wait() // both loops end only with their context
+	_ = maintenance.Wait() // the loops end only with their context
 	for _, group := range c.members.producerGroups() {
 		c.unregister(connected, protocol.UnregisterClientRequest{ClientID: c.id, ProducerGroup: group})
 	}

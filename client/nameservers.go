@@ -19,12 +19,21 @@ import (
 type nameServers struct {
 	addrs   []string
 	current atomic.Uint32 // index into addrs, modulo its length
+	moved   broadcast     // prefer has chosen another server
 }
 
 func newNameServers(addrs []string) *nameServers {
 	n := &nameServers{addrs: slices.Clone(addrs)}
 	n.current.Store(rand.Uint32N(uint32(len(addrs))))
 	return n
+}
+
+// prefer makes a server that has just reported a new master the one in use. The previous one may have
+// failed together with the old master, so calls that wait for it are repeated.
+func (n *nameServers) prefer(server uint32) {
+	if n.current.Swap(server)%uint32(len(n.addrs)) != server {
+		n.moved.notify()
+	}
 }
 
 func isSocket(addr string) bool { return strings.HasPrefix(addr, sockets.UnixPrefix) }
@@ -51,13 +60,20 @@ func (c *Client) CallNameServer(ctx context.Context, newRequest func() *protocol
 	n := c.names
 	var failures []error
 	for left := len(n.addrs); left > 0; left-- {
+		moved := n.moved.next()
 		start := n.current.Load()
 		addr := n.addrs[int(start)%len(n.addrs)]
 		attempt, cancel := withShare(ctx, c.o.CallTimeout, left)
+		stop := context.AfterFunc(moved, cancel)
 		resp, err := c.Call(attempt, addr, newRequest())
+		stop()
 		cancel()
 		if err == nil {
 			return resp, nil
+		}
+		if moved.Err() != nil && ctx.Err() == nil {
+			left++
+			continue
 		}
 		failures = append(failures, fmt.Errorf("name server %s: %w", addr, err))
 		// Others may have moved on already; then their choice stands.

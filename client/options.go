@@ -48,6 +48,10 @@ type Options struct {
 	HeartbeatInterval time.Duration // default 30 s
 	StopTimeout       time.Duration // how long a shutdown waits for handlers, and then for buffered sends; default 5 s
 
+	// OnDeposed is called with the address of a master that another has replaced, for a caller that has
+	// connections of its own. It must not block.
+	OnDeposed func(addr string)
+
 	Logger *slog.Logger // nil: Connect logs warnings and errors to slog.Default, and New logs nothing
 }
 

@@ -149,6 +149,7 @@ func (b *Outbox) first() *message.Message {
 func (b *Outbox) deliver(ctx context.Context, m *message.Message) {
 	hooked, after := b.p.c.beforeSend(ctx, m)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		changed := b.p.c.MasterChanged()
 		r, err := b.p.sendOne(ctx, hooked, sendMode{}, new(placement))
 		if err == nil || refusedForGood(err) {
 			after(r, err)
@@ -157,6 +158,7 @@ func (b *Outbox) deliver(ctx context.Context, m *message.Message) {
 		}
 		select {
 		case <-time.After(pause):
+		case <-changed:
 		case <-ctx.Done():
 			after(SendResult{}, ErrOutboxClosed)
 			return

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // ErrExpired means that the broker no longer holds a popped message for this delivery: its invisible time
@@ -162,11 +163,25 @@ func (r *receipt) target() popTarget { return popTarget{r.topic, string(r.Broker
 
 // callWithReceipt sends a request about popped messages to the broker that delivered them.
 func (p *PopConsumer) callWithReceipt(ctx context.Context, target popTarget, cmd *protocol.Command) (*protocol.Command, error) {
-	addr, err := p.m.c.masterOf(ctx, target.topic, target.broker)
-	if err != nil {
-		return nil, err
+	c := p.m.c
+	if _, ok := ctx.Deadline(); !ok {
+		limited, cancel := context.WithTimeout(ctx, c.o.CallTimeout)
+		defer cancel()
+		ctx = limited
 	}
-	resp, err := p.m.c.CallOK(ctx, addr, cmd)
+	repeat := func(err error) bool {
+		// Repeating an acknowledgement is harmless, but a changed invisible time has replaced the receipt.
+		return c.awaitsMaster(err) ||
+			c.watch.active() && errors.Is(err, remoting.ErrUnknown) && cmd.RequestCode() != protocol.ChangeMessageInvisibleTime
+	}
+	var resp *protocol.Command
+	err := c.untilMaster(ctx, target.topic, repeat, func() error {
+		addr, err := c.masterOf(ctx, target.topic, target.broker)
+		if err == nil {
+			resp, err = c.CallOK(ctx, addr, cmd)
+		}
+		return err
+	})
 	if hasCode(err, protocol.NoMessage) {
 		err = fmt.Errorf("%w: %w", ErrExpired, err)
 	}

@@ -22,33 +22,22 @@ const (
 	unnotifiedPause = 500 * time.Millisecond
 )
 
-// watch waits for pause and then for one notification from a source.
-func (p *PopConsumer) watch(s *popSource, pause time.Duration) {
-	if !p.sleep(pause) {
+// watch waits for the pause and then for one notification from a source.
+func (p *PopConsumer) watch(s *popSource, wait popPause) {
+	if !pause(p.m.ctx, wait.d, wait.changed) {
 		return
 	}
-	asked := time.Now()
+	asked, changed := time.Now(), p.m.c.MasterChanged()
 	answer, err := p.awaitNotification(s.popTarget)
 	switch {
 	case p.m.ctx.Err() != nil:
 	case errors.Is(err, ErrUnsupported), err == nil && answer.PollingFull: // Apache's proxy has no notifications
-		p.sources.notified(s, p.sleep(unnotifiedPause), 0, nil)
+		p.sources.notified(s, pause(p.m.ctx, unnotifiedPause, nil), popPause{}, nil)
 	case err != nil:
-		p.sources.notified(s, false, popRetryPause, p.handleFailure(s.popTarget, err))
+		p.sources.notified(s, false, popPause{popRetryPause, changed}, p.handleFailure(s.popTarget, err))
 	default: // a server that responds early and without messages must not be asked in a tight loop
-		p.sources.notified(s, answer.HasMsg, maxEmptyPause-time.Since(asked), nil)
+		p.sources.notified(s, answer.HasMsg, popPause{d: maxEmptyPause - time.Since(asked)}, nil)
 	}
-}
-
-// sleep waits for d and reports whether the consumer still runs.
-func (p *PopConsumer) sleep(d time.Duration) bool {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-p.m.ctx.Done():
-		}
-	}
-	return p.m.ctx.Err() == nil
 }
 
 func (p *PopConsumer) awaitNotification(target popTarget) (answer protocol.NotificationResponse, err error) {
@@ -72,10 +61,10 @@ func (p *PopConsumer) awaitNotification(target popTarget) (answer protocol.Notif
 // receiveFrom pops a source once and returns the messages for the application, which may be none.
 // It returns only errors that retrying does not cure.
 func (p *PopConsumer) receiveFrom(ctx context.Context, s *popSource) ([]*Message, error) {
-	sub := p.m.subscription(s.topic)
+	sub, changed := p.m.subscription(s.topic), p.m.c.MasterChanged()
 	popped, rest, err := p.pop(ctx, s.popTarget, sub)
 	if err != nil {
-		p.sources.failed(s)
+		p.sources.failed(s, changed)
 		return nil, p.handleFailure(s.popTarget, err)
 	}
 	p.sources.popped(s, len(popped), rest)

@@ -21,8 +21,14 @@ func (t popTarget) String() string { return t.topic + " on " + t.broker }
 type popSource struct {
 	popTarget
 	ready, watched bool
-	pause          time.Duration // before the next notification request
-	rest           int64         // messages left after the last pop
+	pause          popPause // before the next notification request
+	rest           int64    // messages left after the last pop
+}
+
+// A popPause lasts for d, or until changed is closed.
+type popPause struct {
+	d       time.Duration
+	changed <-chan struct{} // see Client.MasterChanged; nil unless a request has failed
 }
 
 // popSources chooses the source of each pop, in turn among those that are ready.
@@ -35,10 +41,10 @@ type popSources struct {
 
 // A popStep tells Receive what to do next.
 type popStep struct {
-	watch   map[*popSource]time.Duration // start a notification request for each, after the pause
-	pop     *popSource                   // nil if none is ready
-	failure error                        // return this instead of popping
-	changed <-chan struct{}              // closed when the next step may differ
+	watch   map[*popSource]popPause // start a notification request for each, after the pause
+	pop     *popSource              // nil if none is ready
+	failure error                   // return this instead of popping
+	changed <-chan struct{}         // closed when the next step may differ
 }
 
 // setBrokers sets the brokers to pop a topic from.
@@ -62,7 +68,7 @@ func (ss *popSources) next() popStep {
 	if ss.changed == nil {
 		ss.changed = make(chan struct{})
 	}
-	step := popStep{failure: ss.failure, changed: ss.changed, watch: map[*popSource]time.Duration{}}
+	step := popStep{failure: ss.failure, changed: ss.changed, watch: map[*popSource]popPause{}}
 	for _, s := range ss.list {
 		if !s.ready && !s.watched {
 			s.watched, step.watch[s] = true, s.pause
@@ -78,7 +84,7 @@ func (ss *popSources) next() popStep {
 }
 
 // notified records the end of a notification request. failure is an error for Receive to return, or nil.
-func (ss *popSources) notified(s *popSource, ready bool, pause time.Duration, failure error) {
+func (ss *popSources) notified(s *popSource, ready bool, pause popPause, failure error) {
 	ss.update(func() {
 		s.watched, s.ready = false, ready
 		if !ready {
@@ -97,16 +103,16 @@ func (ss *popSources) popped(s *popSource, found int, rest int64) {
 		progress := found > 0 || rest != s.rest
 		s.ready, s.rest = progress && rest > 0, rest
 		if progress {
-			s.pause = 0
+			s.pause = popPause{}
 		} else {
-			s.pause = min(2*s.pause+time.Millisecond, maxEmptyPause)
+			s.pause = popPause{d: min(2*s.pause.d+time.Millisecond, maxEmptyPause)}
 		}
 	})
 }
 
 // failed records a pop that failed.
-func (ss *popSources) failed(s *popSource) {
-	ss.update(func() { s.ready, s.pause = false, popRetryPause })
+func (ss *popSources) failed(s *popSource, changed <-chan struct{}) {
+	ss.update(func() { s.ready, s.pause = false, popPause{popRetryPause, changed} })
 }
 
 func (ss *popSources) update(change func()) {

@@ -18,7 +18,7 @@ type ProducerOptions struct {
 	Group string
 
 	Timeout time.Duration // of a Send with all its attempts; default 3 s
-	Retries int           // attempts of Send after the first; 0: 2, negative: none
+	Retries int           // attempts of Send after the first, apart from those during a fail-over; 0: 2, negative: none
 
 	// MaxMessageBytes bounds a body, and the bodies and properties of a batch;
 	// default 4 MiB, the limit of brokers.
@@ -261,8 +261,8 @@ func (p *Producer) SendBatch(ctx context.Context, route *Route, mq protocol.Mess
 // exist and the name server agrees, the route is forgotten, so that the topic is
 // created again.
 func (p *Producer) RouteFailed(ctx context.Context, topic string, err error) {
-	var answer *protocol.Error
-	gone := errors.As(err, &answer) && answer.Code == protocol.TopicNotExist
+	p.c.watch.suspicion.notify()
+	gone := hasCode(err, protocol.TopicNotExist)
 	if _, err := p.c.RefreshRoute(ctx, topic); !errors.Is(err, ErrTopicNotFound) {
 		return
 	}

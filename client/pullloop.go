@@ -35,16 +35,13 @@ type pullLoop struct {
 
 func (l *pullLoop) run() {
 	for l.q.ctx.Err() == nil {
-		at := l.m.cache.position(l.q)
+		at, changed := l.m.cache.position(l.q), l.m.c.MasterChanged()
 		if !l.m.cache.awaitRoom(at.ctx, l.q, resetCheckInterval) {
 			if r, redirected := l.probe(at); redirected {
 				l.move(at, r)
 			}
 		} else if wait := l.pull(at); wait > 0 {
-			select {
-			case <-at.ctx.Done():
-			case <-time.After(wait):
-			}
+			pause(at.ctx, wait, changed)
 		}
 	}
 }

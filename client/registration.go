@@ -124,6 +124,7 @@ func (r *producerRegistration) run() {
 	var masters []string
 	listed := false
 	for renew, pause := true, minRegisterPause; r.ctx.Err() == nil; {
+		changed := r.p.c.MasterChanged()
 		if renew || !listed {
 			latest, err := r.p.c.masters(r.ctx)
 			if len(latest) > 0 { // a name server that has just started lists none
@@ -145,6 +146,8 @@ func (r *producerRegistration) run() {
 		select {
 		case <-ticker.C:
 			renew = true
+		case <-changed:
+			listed = false
 		case <-wake:
 		case <-retry:
 		case <-r.ctx.Done():

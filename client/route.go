@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 	"weak"
 
 	"github.com/sluicemq/sluice/client/rebalance"
@@ -40,6 +41,8 @@ type Route struct {
 	Provisional bool
 
 	brokers map[string]map[int64]string // broker name → broker id → address
+	dormant map[string]int32            // by broker name: write queues that lack only a master
+	terms   map[string]int64            // by broker name, as the name server has told them
 }
 
 // Master returns the address of a broker name's master.
@@ -72,8 +75,8 @@ func newRoute(topic string, data *protocol.TopicRouteData) *Route {
 		if q.Perm&protocol.PermRead != 0 {
 			r.Read = appendQueues(r.Read, topic, q.BrokerName, q.ReadQueueNums)
 		}
-		if _, ok := r.Master(q.BrokerName); ok && q.Perm&protocol.PermWrite != 0 && data.OrderTopicConf == "" {
-			r.Write = appendQueues(r.Write, topic, q.BrokerName, q.WriteQueueNums)
+		if q.Perm&protocol.PermWrite != 0 && data.OrderTopicConf == "" {
+			r.addWritable(q.BrokerName, q.WriteQueueNums)
 		}
 	}
 	r.addOrdered(data.OrderTopicConf)
@@ -91,10 +94,29 @@ func (r *Route) addOrdered(conf string) {
 		if err != nil {
 			continue
 		}
-		if _, ok := r.Master(name); ok {
-			r.Write = appendQueues(r.Write, r.Topic, name, int32(n))
+		r.addWritable(name, int32(n))
+	}
+}
+
+func (r *Route) addWritable(broker string, count int32) {
+	if _, ok := r.Master(broker); ok {
+		r.Write = appendQueues(r.Write, r.Topic, broker, count)
+		return
+	}
+	if r.dormant == nil {
+		r.dormant = make(map[string]int32)
+	}
+	r.dormant[broker] = count
+}
+
+// lacksMaster reports whether a broker of the route has only slaves.
+func (r *Route) lacksMaster() bool {
+	for name := range r.brokers {
+		if _, ok := r.Master(name); !ok {
+			return true
 		}
 	}
+	return false
 }
 
 func appendQueues(list []protocol.MessageQueue, topic, broker string, count int32) []protocol.MessageQueue {
@@ -119,7 +141,7 @@ func (r *Route) provisional(topic string, queues int32) *Route {
 
 // equal reports whether two routes lead to the same queues at the same addresses.
 func (r *Route) equal(o *Route) bool {
-	return slices.Equal(r.Write, o.Write) && slices.Equal(r.Read, o.Read) &&
+	return slices.Equal(r.Write, o.Write) && slices.Equal(r.Read, o.Read) && maps.Equal(r.dormant, o.dormant) &&
 		maps.EqualFunc(r.brokers, o.brokers, maps.Equal[map[int64]string, map[int64]string])
 }
 
@@ -130,23 +152,28 @@ type routeTable struct {
 	routes  map[string]routeEntry
 	layouts []*Route // the most recent distinct ones
 
+	groups     map[string]*brokerGroup  // by broker name
 	refreshing map[string]*routeRefresh // by topic
 }
 
 type routeEntry struct {
 	layout *Route // with empty topic names
 	route  weak.Pointer[Route]
+
+	postponedAt time.Time // see postponesLocked
 }
 
 const maxRecentLayouts = 32
 
 func newRouteTable() *routeTable {
-	return &routeTable{routes: make(map[string]routeEntry), refreshing: make(map[string]*routeRefresh)}
+	return &routeTable{routes: make(map[string]routeEntry), groups: make(map[string]*brokerGroup), refreshing: make(map[string]*routeRefresh)}
 }
 
 // withTopic returns a copy of the route for another topic.
 func (r *Route) withTopic(topic string) *Route {
-	c := &Route{Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers}
+	c := &Route{
+		Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers, dormant: r.dormant,
+	}
 	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read} {
 		for i := range queues {
 			queues[i].Topic = topic
@@ -173,7 +200,8 @@ func (t *routeTable) getLocked(topic string) *Route {
 	r := entry.route.Value()
 	if r == nil && entry.layout != nil {
 		r = entry.layout.withTopic(topic)
-		t.routes[topic] = routeEntry{entry.layout, weak.Make(r)}
+		entry.route = weak.Make(r)
+		t.routes[topic] = entry
 	}
 	return r
 }
@@ -181,10 +209,19 @@ func (t *routeTable) getLocked(topic string) *Route {
 // put stores a route unless it equals the one that is there, so that holders of
 // an unchanged route can compare pointers.
 func (t *routeTable) put(r *Route) (kept *Route, changed bool) {
-	layout := r.withTopic("")
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old := t.routes[r.Topic].layout; old != nil && old.equal(layout) {
+	return t.putLocked(r)
+}
+
+func (t *routeTable) putLocked(r *Route) (kept *Route, changed bool) {
+	layout, entry := r.withTopic(""), t.routes[r.Topic]
+	if entry.layout != nil && entry.layout.equal(layout) {
+		entry.postponedAt = time.Time{}
+		t.routes[r.Topic] = entry
+		return t.getLocked(r.Topic), false
+	}
+	if t.postponesLocked(entry, r) {
 		return t.getLocked(r.Topic), false
 	}
 	if i := slices.IndexFunc(t.layouts, layout.equal); i >= 0 {
@@ -192,7 +229,7 @@ func (t *routeTable) put(r *Route) (kept *Route, changed bool) {
 	} else {
 		t.layouts = append(slices.Delete(t.layouts, 0, max(len(t.layouts)+1-maxRecentLayouts, 0)), layout)
 	}
-	t.routes[r.Topic] = routeEntry{layout, weak.Make(r)}
+	t.routes[r.Topic] = routeEntry{layout: layout, route: weak.Make(r)}
 	return r, true
 }
 
@@ -244,21 +281,33 @@ func (c *Client) masterOf(ctx context.Context, topic, broker string) (string, er
 	}
 	addr, ok := route.Master(broker)
 	if !ok {
-		return "", fmt.Errorf("%w: %w: broker %s has no master", ErrUnavailable, ErrNotSent, broker)
+		return "", noMasterError(broker)
 	}
 	return addr, nil
+}
+
+func noMasterError(broker string) error {
+	return fmt.Errorf("%w: %w: broker %s has no master; %w", ErrUnavailable, ErrNotSent, broker, errNoMaster)
 }
 
 // RefreshRoute asks a name server for the topic's route now. When the topic is
 // unknown the last route stays in use: its brokers may still serve it.
 func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error) {
 	topic = c.ns.wrap(topic)
-	data, err := c.QueryRoute(ctx, topic)
+	server := c.names.current.Load()
+	data, info, err := c.queryRoute(ctx, topic)
+	c.watch.observe(topic, info)
 	if err != nil {
 		return nil, err
 	}
-	r, changed := c.routes.put(newRoute(topic, data))
-	if changed {
+	r := newRoute(topic, data)
+	r.terms = info.Terms
+	update := c.routes.update(r)
+	if update.stale {
+		c.names.current.CompareAndSwap(server, server+1)
+	}
+	c.followMasters(update.masters)
+	if r = update.route; update.changed {
 		c.logger.Debug("route changed", "topic", topic, "write_queues", len(r.Write), "read_queues", len(r.Read))
 	}
 	return r, nil
@@ -273,25 +322,42 @@ func (c *Client) ForgetRoutes() {
 
 // QueryRoute asks a name server for what it knows of a topic, keeping nothing.
 func (c *Client) QueryRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	resp, err := c.CallNameServer(ctx, func() *protocol.Command {
-		// Newer name servers then answer strict JSON instead of fastjson's dialect.
-		header := protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}
-		return protocol.NewRequest(protocol.GetRouteInfoByTopic, &header, nil)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("route of %s: %w", topic, err)
+	data, _, err := c.queryRoute(ctx, topic)
+	return data, err
+}
+
+func (c *Client) queryRoute(ctx context.Context, topic string) (data *protocol.TopicRouteData, info protocol.MasterInfo, err error) {
+	resp, err := c.CallNameServer(ctx, func() *protocol.Command { return routeRequest(topic, 0) })
+	if err == nil {
+		info = protocol.MasterInfoOf(resp)
+		data, err = routeData(resp)
 	}
+	if errors.Is(err, ErrTopicNotFound) && len(info.Terms) > 0 {
+		err = fmt.Errorf("%w; %w", err, errNoMaster)
+	}
+	if err != nil {
+		return nil, info, fmt.Errorf("route of %s: %w", topic, err)
+	}
+	return data, info, nil
+}
+
+// routeRequest asks for a route. seen is the value of protocol.FieldMastersSeen.
+func routeRequest(topic string, seen uint64) *protocol.Command {
+	// Newer name servers then answer strict JSON instead of fastjson's dialect.
+	request := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil)
+	request.AddField(protocol.FieldMastersSeen, strconv.FormatUint(seen, 10))
+	return request
+}
+
+func routeData(resp *protocol.Command) (*protocol.TopicRouteData, error) {
 	if resp.ResponseCode() == protocol.TopicNotExist {
-		return nil, fmt.Errorf("route of %s: %w: %w", topic, ErrTopicNotFound, resp.Err())
+		return nil, fmt.Errorf("%w: %w", ErrTopicNotFound, resp.Err())
 	}
 	if err := responseError(resp); err != nil {
-		return nil, fmt.Errorf("route of %s: %w", topic, err)
+		return nil, err
 	}
 	data := new(protocol.TopicRouteData)
-	if err := protocol.Unmarshal(resp.Body, data); err != nil {
-		return nil, fmt.Errorf("route of %s: %w", topic, err)
-	}
-	return data, nil
+	return data, protocol.Unmarshal(resp.Body, data)
 }
 
 // PublishRoute returns where messages of a topic can be sent. A topic that does

@@ -24,6 +24,12 @@ func (c *Client) refreshAfter(topic string, failure error) *routeRefresh {
 	if !retryable(failure) && !hasCode(failure, protocol.InvalidParameter) || errors.Is(failure, context.Canceled) {
 		return nil
 	}
+	return c.startRefresh(topic, failure)
+}
+
+// startRefresh joins or starts the refresh of a topic's route.
+func (c *Client) startRefresh(topic string, failure error) *routeRefresh {
+	c.watch.suspicion.notify()
 	topic = c.ns.wrap(topic)
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()
@@ -41,11 +47,25 @@ func (c *Client) refreshAfter(topic string, failure error) *routeRefresh {
 func (c *Client) runRefresh(topic string, r *routeRefresh) {
 	defer close(r.done)
 	_, err := c.RefreshRoute(context.Background(), topic)
+	if errors.Is(err, ErrTopicNotFound) && c.routes.get(topic) == nil {
+		c.refreshTemplates()
+	}
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()
 	delete(c.routes.refreshing, topic)
-	if r.gone && errors.Is(err, ErrTopicNotFound) {
+	if r.gone && errors.Is(err, ErrTopicNotFound) && !errors.Is(err, errNoMaster) {
 		delete(c.routes.routes, topic) // the next send creates the topic again
+	}
+}
+
+// refreshTemplates refreshes the routes that new topics borrow, which may be from before a fail-over.
+func (c *Client) refreshTemplates() {
+	done := make(map[string]bool)
+	for _, p := range c.members.allProducers() {
+		if topic := c.ns.wrap(p.o.template()); !done[topic] && c.routes.get(topic) != nil {
+			done[topic] = true
+			_, _ = c.RefreshRoute(context.Background(), topic) // after an error the old route stays
+		}
 	}
 }
 

@@ -30,6 +30,14 @@ func SelectByHash(key func(*Message) string) Selector {
 
 var errNoWritableQueue = errors.New("no queue can be written")
 
+// unwritable returns the error of a send by a route without writable queues.
+func (r *Route) unwritable() error {
+	if r.lacksMaster() {
+		return fmt.Errorf("send to %s: %w: %w", r.Topic, errNoWritableQueue, errNoMaster)
+	}
+	return fmt.Errorf("send to %s: %w", r.Topic, errNoWritableQueue)
+}
+
 // A placement is the queue chosen for a request.
 type placement struct {
 	route *Route // has the address of the queue's broker; nil until a queue is chosen
@@ -41,7 +49,7 @@ type placement struct {
 func (p *Producer) place(route *Route, m *Message, avoid string) (placement, error) {
 	queues := route.Write
 	if len(queues) == 0 {
-		return placement{}, fmt.Errorf("send to %s: %w", route.Topic, errNoWritableQueue)
+		return placement{}, route.unwritable()
 	}
 	if p.o.Selector != nil {
 		i := p.o.Selector.Select(m, queues)
@@ -71,5 +79,15 @@ func (p *Producer) nextQueue(queues []Queue, avoided func(broker string) bool) Q
 func (at *placement) follow(route *Route) {
 	if _, ok := route.Master(at.queue.BrokerName); ok {
 		at.route = route
+	}
+}
+
+// followKnownRoute makes a placement follow its topic's route, or that of the template while the topic is new.
+// It asks no name server.
+func (p *Producer) followKnownRoute(at *placement) {
+	if route := p.c.routes.get(at.queue.Topic); route != nil {
+		at.follow(route)
+	} else if template := p.c.routes.get(p.c.ns.wrap(p.o.template())); template != nil && at.route.Provisional {
+		at.follow(template.provisional(at.queue.Topic, int32(p.o.DefaultQueues)))
 	}
 }

@@ -230,7 +230,7 @@ func (p *Producer) withUniqueKey(properties []byte) (with []byte, key string) {
 func (p *Producer) send(ctx context.Context, route *Route, queue protocol.MessageQueue, out *outgoing) (SendResult, error) {
 	addr, ok := route.Master(queue.BrokerName)
 	if !ok {
-		return SendResult{}, fmt.Errorf("send to %s: %w: %w: broker %s has no master", queue.Topic, ErrUnavailable, ErrNotSent, queue.BrokerName)
+		return SendResult{}, fmt.Errorf("send to %s: %w", queue.Topic, noMasterError(queue.BrokerName))
 	}
 	result, err := p.exchange(ctx, addr, queue, out)
 	result.Queue = p.c.ns.unwrapQueue(result.Queue)

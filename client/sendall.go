@@ -54,11 +54,14 @@ func (p *Producer) sendAll(ctx context.Context, ms []*Message, results []SendRes
 			return fmt.Errorf("%w: message %d of a batch is delayed or a retry", ErrMessage, i)
 		}
 	}
-	route, err := p.routeToWrite(ctx, ms[0].Topic)
-	if err != nil {
+	var batches []*queueBatch
+	err := p.c.untilMaster(ctx, ms[0].Topic, p.repeatsWithoutMaster, func() error {
+		route, err := p.routeToWrite(ctx, ms[0].Topic)
+		if err == nil {
+			batches, err = p.groupByQueue(route, ms)
+		}
 		return err
-	}
-	batches, err := p.groupByQueue(route, ms)
+	})
 	if err != nil {
 		return err
 	}

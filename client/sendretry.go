@@ -9,20 +9,23 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// sendWithRetries sends out until it is stored, the attempts are used up or ctx ends. The first attempt goes
-// to *at if that is set, and else to a queue chosen for m. It leaves the last attempt's placement in *at.
+// sendWithRetries sends out until it is stored, the attempts are used up or ctx ends. Attempts that find no
+// master do not count. The first attempt goes to *at if that is set, and else to a queue chosen for m. It
+// leaves the last attempt's placement in *at.
 func (p *Producer) sendWithRetries(ctx context.Context, m *Message, out *outgoing, at *placement) (SendResult, error) {
 	var doubt sendDoubt
 	var last error
-	for attempt := 0; ; attempt++ {
+	for attempt, counted := 0, 0; ; attempt++ {
+		changed := p.c.MasterChanged()
 		var result SendResult
 		var err error
 		if attempt > 0 || at.route == nil {
-			route, routeErr := p.Route(ctx, m.Topic)
-			if routeErr != nil {
-				return SendResult{}, doubt.qualify(fmt.Errorf("send to %s: %w", m.Topic, routeErr))
+			var route *Route
+			if route, err = p.Route(ctx, m.Topic); err == nil {
+				err = p.placeAgain(route, m, at, last)
+			} else if err = fmt.Errorf("send to %s: %w", m.Topic, err); !p.c.awaitsMaster(err) {
+				return SendResult{}, doubt.qualify(err)
 			}
-			err = p.placeAgain(route, m, at, last)
 		}
 		if err == nil {
 			if result, err = p.send(ctx, at.route, at.queue, out); err == nil {
@@ -32,13 +35,26 @@ func (p *Producer) sendWithRetries(ctx context.Context, m *Message, out *outgoin
 		last = err
 		doubt.record(err)
 		refresh := p.c.refreshAfter(m.Topic, err)
-		if attempt == p.o.Retries || !retryable(err) {
-			return SendResult{}, doubt.qualify(err)
+		masterless := p.repeatsWithoutMaster(err)
+		if !masterless {
+			if counted++; counted > p.o.Retries || !retryable(err) {
+				return SendResult{}, doubt.qualify(err)
+			}
 		}
-		if refresh.wait(ctx, err); ctx.Err() != nil {
+		if masterless && attempt >= p.o.Retries {
+			pause(ctx, masterPause, changed)
+		} else {
+			refresh.wait(ctx, err)
+		}
+		if ctx.Err() != nil {
 			return SendResult{}, doubt.qualify(err)
 		}
 	}
+}
+
+// repeatsWithoutMaster reports whether a send that failed with err goes on until its deadline.
+func (p *Producer) repeatsWithoutMaster(err error) bool {
+	return p.o.Retries > 0 && p.c.awaitsMaster(err)
 }
 
 // placeAgain updates *at for the attempt that follows the failure last.

@@ -151,17 +151,19 @@ func (p *Producer) decide(
 func (p *Producer) endTransaction(ctx context.Context, at placement, half SendResult, state TransactionState) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.o.Timeout)
 	defer cancel()
-	if route := p.c.routes.get(at.queue.Topic); route != nil {
-		at.follow(route)
-	}
-	addr, _ := at.route.Master(at.queue.BrokerName)
 	_, logOffset, err := message.ParseOffsetID(half.OffsetID)
 	if err == nil {
-		_, err = p.c.CallOK(ctx, addr, protocol.NewRequest(protocol.EndTransaction, &protocol.EndTransactionRequest{
+		request := protocol.NewRequest(protocol.EndTransaction, &protocol.EndTransactionRequest{
 			Topic: []byte(at.queue.Topic), ProducerGroup: []byte(p.o.Group), BrokerName: []byte(at.queue.BrokerName),
 			TranStateTableOffset: half.QueueOffset, CommitLogOffset: logOffset, CommitOrRollback: int32(state.sysFlag()),
 			MsgID: []byte(half.MessageID), TransactionID: []byte(half.MessageID),
-		}, nil))
+		}, nil)
+		err = p.c.untilMaster(ctx, at.queue.Topic, p.repeatsWithoutMaster, func() error {
+			p.followKnownRoute(&at)
+			addr, _ := at.route.Master(at.queue.BrokerName)
+			_, err := p.c.CallOK(ctx, addr, request)
+			return err
+		})
 	}
 	if err != nil {
 		p.c.logger.Warn("cannot end the transaction; leaving it to a check-back", "id", half.MessageID, "state", state, "err", err)

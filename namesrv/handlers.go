@@ -92,15 +92,22 @@ func answerBytes(h protocol.Header, body []byte) (*protocol.Command, error) {
 
 const noRouteHelp = "\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details."
 
-func (h *handlers) routeInfo(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (h *handlers) routeInfo(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	if seen, ok := req.Fields.Get(protocol.FieldMastersSeen); ok {
+		return h.watchRoute(c, req, seen), nil
+	}
 	var q protocol.GetRouteInfoRequest
 	if err := req.DecodeHeader(&q); err != nil {
 		return nil, err
 	}
+	return h.routeResponse(&q, req.Version)
+}
+
+func (h *handlers) routeResponse(q *protocol.GetRouteInfoRequest, version int32) (*protocol.Command, error) {
 	if time.Since(h.started) < h.wait {
 		return nil, protocol.Errorf(protocol.SystemError, "name server not ready")
 	}
-	body, found, err := h.route(&q, req.Version >= protocol.Version4_9_4 || q.AcceptStandardJSONOnly)
+	body, found, err := h.route(q, version >= protocol.Version4_9_4 || q.AcceptStandardJSONOnly)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ type Registered struct {
 	MasterAddr, HAAddr string // for slaves of a live master
 	New                bool   // the process was not known before
 	Changed            bool   // its data version was not known before
-	// Conflict: the id belongs to another address whose state is newer. The
+	// Conflict: the id belongs or belonged to another address whose state is newer. The
 	// registration has no effect, but is no error.
 	Conflict bool
 	Rejected int // topics for which there was no room
@@ -62,6 +62,13 @@ func (t *RouteTable) Register(r *Registration, now time.Time) (Registered, error
 			t.removeLocked(me)
 			return Registered{Conflict: true}, nil
 		}
+	}
+	if t.deposedLocked(r) {
+		t.removeLocked(me)
+		return Registered{Conflict: true}, nil
+	}
+	if known.overtaken(r) {
+		return Registered{Conflict: true}, nil
 	}
 	// One topic alone may be the news of a change that overtook the first,
 	// complete registration; a broker that has just that one would lose its
@@ -89,6 +96,7 @@ func (t *RouteTable) Register(r *Registration, now time.Time) (Registered, error
 		}
 	}
 	t.setLiveLocked(me, r, now)
+	t.recordTermLocked(r, old, now)
 	if r.ID != masterID {
 		if l := t.live[member{b.cluster, b.addrs[masterID]}]; l != nil {
 			res.MasterAddr, res.HAAddr = b.addrs[masterID], l.haAddr

@@ -2,6 +2,7 @@ package namesrv
 
 import (
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +28,10 @@ type RouteTable struct {
 	live     map[member]*liveBroker
 	queues   int // queue data of all topics
 	answers  answers
+
+	terms          map[string]*masterTerm // of replicated brokers, by name
+	mastersVersion uint64                 // see protocol.FieldMastersVersion; it starts at random
+	mastersChanged chan struct{}          // closed and replaced with each version
 }
 
 // RouteOptions configure a RouteTable. Zero values mean the defaults.
@@ -102,6 +107,10 @@ func NewRouteTable(o RouteOptions) *RouteTable {
 		clusters: make(map[string]map[string]struct{}),
 		live:     make(map[member]*liveBroker),
 		answers:  make(answers),
+
+		terms:          make(map[string]*masterTerm),
+		mastersVersion: uint64(rand.Uint32()) + 1,
+		mastersChanged: make(chan struct{}),
 	}
 }
 

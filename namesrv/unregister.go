@@ -58,6 +58,7 @@ func (t *RouteTable) Expire(now time.Time) []Lost {
 	var lost []Lost
 	idle := make(map[uint64]Conn)
 	t.mu.Lock()
+	t.expireTermsLocked(now)
 	for me, l := range t.live {
 		if silent := now.Sub(l.seen); silent > l.timeout {
 			lost = append(lost, l.lost(me, silent))
@@ -103,6 +104,9 @@ func (t *RouteTable) removeLostLocked(lost []Lost) {
 			delete(t.brokers, l.Name)
 			t.forgetNameLocked(l.Name)
 			gone[l.Name] = true
+			if newest := t.terms[l.Name]; newest != nil {
+				newest.leftAt = time.Now()
+			}
 		case b.actingMaster && !b.hasMaster():
 			gone[l.Name] = false
 		}

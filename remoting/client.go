@@ -70,6 +70,9 @@ type link struct {
 	ready chan struct{} // closed when one of the two below is set
 	conn  *Conn
 	err   error
+
+	abortDial context.CancelCauseFunc
+	until     time.Time // of a link that Abandon has made
 }
 
 // NewClient starts nothing; see Run.
@@ -224,6 +227,37 @@ func (c *Client) CloseConn(addr string) {
 	}
 }
 
+// Abandon is CloseConn for a server that has been replaced. It also ends an attempt to connect, and makes
+// calls to addr fail for a moment, because their callers may have chosen it just before.
+func (c *Client) Abandon(addr string) {
+	refusal := &link{ready: make(chan struct{}), err: errAbandoned, until: time.Now().Add(abandonFor)}
+	close(refusal.ready)
+	c.mu.Lock()
+	var conns []*Conn
+	for _, l := range [...]*link{c.links[addr], c.links[retired+addr]} {
+		if l != nil && l.conn != nil {
+			conns = append(conns, l.conn)
+		} else if l != nil && l.abortDial != nil {
+			l.abortDial(errAbandoned)
+		}
+	}
+	c.links[addr] = refusal
+	c.mu.Unlock()
+	for _, conn := range conns {
+		conn.fail(errAbandoned)
+	}
+}
+
+const abandonFor = 100 * time.Millisecond
+
+// usable reports whether calls should take the link's connection or error. The client's mutex is held.
+func (l *link) usable() bool {
+	if !l.until.IsZero() {
+		return time.Now().Before(l.until)
+	}
+	return l.conn == nil || !l.conn.Closed()
+}
+
 // CloseConns is CloseConn for all addresses.
 func (c *Client) CloseConns() {
 	for _, conn := range c.conns() {
@@ -262,24 +296,31 @@ func (c *Client) conn(ctx context.Context, addr string) (*Conn, error) {
 func (c *Client) link(addr string) *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := c.links[addr]; l != nil && (l.conn == nil || !l.conn.Closed()) {
+	if l := c.links[addr]; l != nil && l.usable() {
 		return l
 	}
 	if !c.live.enter() {
 		return nil
 	}
-	l := &link{ready: make(chan struct{})}
+	ctx, abort := context.WithCancelCause(c.ep.ctx)
+	l := &link{ready: make(chan struct{}), abortDial: abort}
 	c.links[addr] = l
-	go c.serve(addr, l)
+	go c.serve(ctx, addr, l)
 	return l
 }
 
 // serve makes a connection and reads it to its end.
-func (c *Client) serve(addr string, l *link) {
+func (c *Client) serve(ctx context.Context, addr string, l *link) {
 	defer c.live.leave()
-	conn, err := c.dial(addr)
+	defer l.abortDial(nil)
+	conn, err := c.dial(ctx, addr)
 	c.mu.Lock()
 	switch {
+	case errors.Is(context.Cause(ctx), errAbandoned):
+		if l.err = errAbandoned; conn != nil {
+			conn.Close()
+			conn = nil
+		}
 	case err != nil:
 		l.err = err
 		c.dropLocked(addr, l)
@@ -309,8 +350,8 @@ func (c *Client) dropLocked(addr string, l *link) {
 	}
 }
 
-func (c *Client) dial(addr string) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(c.ep.ctx, c.o.ConnectTimeout)
+func (c *Client) dial(ctx context.Context, addr string) (*Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.o.ConnectTimeout)
 	defer cancel()
 	_, unix := sockets.UnixPath(addr)
 	if unix && !c.o.Unix {

@@ -24,6 +24,7 @@ var (
 	// peer may have handled it, or may still.
 	ErrUnknown = errors.New("request sent, outcome unknown")
 
+	errAbandoned  = errors.New("another server has taken its place")
 	errIdle       = errors.New("idle for too long")
 	errStopping   = errors.New("stopping")
 	errHandshake  = errors.New("TLS handshake failed")

@@ -23,6 +23,9 @@ type rocketDoor struct {
 	cluster   string
 	name      string
 	address   func() string
+
+	replicated bool
+	term       int64 // in which this sidecar is the master
 }
 
 // routes is the door's part of the request table.
@@ -75,7 +78,11 @@ func (d *rocketDoor) route(ctx context.Context, c *remoting.Conn, req *protocol.
 	if err != nil {
 		return nil, err
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, body), nil
+	response := protocol.NewResponse(protocol.Success, "", nil, body)
+	if _, asked := req.Fields.Get(protocol.FieldMastersSeen); asked && d.replicated {
+		protocol.MasterInfo{Terms: map[string]int64{d.name: d.term}, EdgePair: true}.AddTo(response)
+	}
+	return response, nil
 }
 
 func (d *rocketDoor) clusterInfo(_ context.Context, c *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {

@@ -141,6 +141,9 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		return nil, err
 	}
 	door := &rocketDoor{cluster: o.Cluster, name: o.Name, announce: s.topics.announce, suspended: sp.Suspended}
+	if r := o.Replication; r != nil {
+		door.replicated, door.term = true, r.Status().Term
+	}
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),

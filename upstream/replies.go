@@ -103,6 +103,17 @@ func (r *replyRelay) register(ctx context.Context, broker string, ms []message.M
 	}
 }
 
+// abandon ends the heartbeats that wait for a broker that has been replaced.
+func (r *replyRelay) abandon(broker string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, g := range r.registrations {
+		if key.broker == broker {
+			g.remote.Abandon(broker) // OnClose follows on another goroutine
+		}
+	}
+}
+
 // unregistered notes a request, and returns its sender's registration if that needs a heartbeat.
 func (r *replyRelay) unregistered(key registrationKey) (*registration, error) {
 	if _, connected := r.requester(key.clientID); !connected {

@@ -101,9 +101,10 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	var s *RocketMQ
 	c, err := client.New(client.Options{
 		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
-		CallTimeout: o.Timeout,
+		CallTimeout: o.Timeout, OnDeposed: func(addr string) { s.remote.Abandon(addr); s.replies.abandon(addr) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
@@ -112,7 +113,7 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
 	}
-	s := &RocketMQ{
+	s = &RocketMQ{
 		o: o, logger: o.Logger, client: c, producer: p, ledger: memoryLedger(o.Logger),
 		network: progress.NewNetwork(o.Network, o.Timeout),
 		conns:   make(map[string]*brokerConn),
@@ -147,6 +148,9 @@ func (s *RocketMQ) Run(ctx context.Context) error {
 	group.Go(func() error { return s.replies.run(ctx) })
 	return group.Wait()
 }
+
+// Rerouted implements Rerouter.
+func (s *RocketMQ) Rerouted() <-chan struct{} { return s.client.MasterChanged() }
 
 // Reset drops all connections, and with Resolve the routes.
 func (s *RocketMQ) Reset(r Remedy) {

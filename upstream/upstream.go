@@ -136,6 +136,13 @@ type Sender interface {
 	Stats() Stats
 }
 
+// A Rerouter is a Sender that learns by itself when its receiver has failed over. It then ends the sends to
+// the old receiver, and the caller should send again without a back-off.
+type Rerouter interface {
+	// Rerouted returns a channel that is closed at the next fail-over.
+	Rerouted() <-chan struct{}
+}
+
 // Stats counts the messages of a sender since it was made.
 type Stats struct {
 	Stored     uint64 `json:"stored"`     // acknowledged as stored, doubles among them

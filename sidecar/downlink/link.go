@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -63,18 +64,22 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 func (l *link) run(ctx context.Context) {
 	switch up := l.Sender.(type) {
 	case rocketUpstream:
-		l.persist(ctx, whole, func(ctx context.Context) error { return followTopic(ctx, l, up) })
+		l.persist(ctx, whole, nil, func(ctx context.Context) error { return followTopic(ctx, l, up) })
 	case natsUpstream:
-		l.persist(ctx, whole, (&consumer{link: l, up: up}).session)
+		l.persist(ctx, whole, nil, (&consumer{link: l, up: up}).session)
 	}
 }
 
 // persist calls attempt again and again until ctx ends, after pauses that grow while the
-// attempts are short and store nothing.
-func (l *link) persist(ctx context.Context, part string, attempt func(context.Context) error) {
+// attempts are short and store nothing. A new master of c's cluster ends a pause; c may be nil.
+func (l *link) persist(ctx context.Context, part string, c *client.Client, attempt func(context.Context) error) {
 	backoff := upstream.Backoff{Min: l.MinBackoff, Max: l.MaxBackoff}
 	for failures := 0; ; failures++ {
 		began, stored := time.Now(), l.stored.Load()
+		var rerouted <-chan struct{}
+		if c != nil {
+			rerouted = c.MasterChanged()
+		}
 		err := attempt(ctx)
 		if ctx.Err() != nil {
 			return
@@ -83,8 +88,12 @@ func (l *link) persist(ctx context.Context, part string, attempt func(context.Co
 			failures = 0
 		}
 		l.report(part, Offline, err)
-		if sleep(ctx, backoff.Delay(failures)) != nil {
+		select {
+		case <-ctx.Done():
 			return
+		case <-rerouted:
+			failures = 0
+		case <-time.After(backoff.Delay(failures)):
 		}
 	}
 }

@@ -78,7 +78,7 @@ type puller struct {
 
 func (p *puller) run(ctx context.Context) {
 	p.last = p.loadCheckpoint(p.part)
-	p.persist(ctx, p.part, p.session)
+	p.persist(ctx, p.part, p.client, p.session)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.parts, p.part)

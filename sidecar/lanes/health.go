@@ -31,6 +31,7 @@ type health struct {
 	onlineSince  time.Time
 	lastAccepted time.Time
 	successes    int64
+	reroutes     int64 // fail-overs of the receiver
 	healings     map[string]int64
 }
 

@@ -13,14 +13,15 @@ import (
 // A permit is the right to send one batch. It is charged in full when it is issued, then by the bytes
 // that were read, and in the end by the bytes that the sender put on the wire.
 type permit struct {
-	ctx     context.Context // ends with the sender, or when the batch is aborted
-	cancel  context.CancelFunc
-	entry   *entry
-	sender  *sender
-	limit   spool.Limit
-	live    bool // it is for live data
-	profile string
-	budget  int64 // daily, of that profile
+	ctx      context.Context // ends with the sender, or when the batch is aborted
+	cancel   context.CancelFunc
+	entry    *entry
+	sender   *sender
+	limit    spool.Limit
+	live     bool // it is for live data
+	profile  string
+	budget   int64 // daily, of that profile
+	reroutes int64 // of the scheduler when it was issued; a failure from before a fail-over says nothing about the new master
 
 	// Guarded by the scheduler's lock.
 	queue     *fairQueue
@@ -39,7 +40,7 @@ type permit struct {
 func (s *scheduler) issueLocked(e *entry, live bool, size int64) *permit {
 	p := &permit{
 		entry: e, sender: s.sender.Load(), limit: s.settings.Load().Limit, live: live, profile: s.profile, budget: s.limits.DailyBudget,
-		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(),
+		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(), reroutes: s.reroutes,
 	}
 	if live {
 		p.queue, p.flow = &s.live, e.live.flow
@@ -190,7 +191,7 @@ func (p *permit) complete(r upstream.Result) {
 		switch {
 		case rejection(r.Err) != nil:
 			p.entry.retry = nil
-		case r.Err != nil && !errors.Is(r.Err, upstream.ErrRestart) && p.ctx.Err() == nil:
+		case r.Err != nil && !errors.Is(r.Err, upstream.ErrRestart) && p.ctx.Err() == nil && p.reroutes == s.reroutes:
 			remedies = s.failedLocked(p, r.Err)
 		}
 		p.since, p.extension = time.Now(), 0

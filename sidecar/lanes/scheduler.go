@@ -119,6 +119,30 @@ func (s *sender) run(name string) error {
 	return nil
 }
 
+// rerouted returns a channel that is closed at the next fail-over of the receiver, or nil.
+func (s *sender) rerouted() <-chan struct{} {
+	if r, ok := s.Sender.(upstream.Rerouter); ok {
+		return r.Rerouted()
+	}
+	return nil
+}
+
+// followReroutes ends all back-offs after each fail-over, until the sender is retired. Rate and budget still apply.
+func (s *scheduler) followReroutes(sender *sender) {
+	for next := sender.rerouted(); next != nil; {
+		select {
+		case <-sender.life.Done():
+			return
+		case <-next:
+		}
+		next = sender.rerouted()
+		s.mu.Lock()
+		s.reroutes, s.quietUntil = s.reroutes+1, time.Time{}
+		s.retryNowLocked()
+		s.mu.Unlock()
+	}
+}
+
 // apply puts settings into force. A new sender is tried at once.
 func (s *scheduler) apply(u Upstream) {
 	profile := u.Profile

@@ -130,6 +130,7 @@ func (s *Set) Run(ctx context.Context) error {
 			if sender := sched.sender.Load(); !sender.running {
 				sender.running = true
 				group.Go(func() error { return sender.run(sched.name) })
+				group.Go(func() error { sched.followReroutes(sender); return nil })
 			}
 			if !sched.running {
 				sched.running = true

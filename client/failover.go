@@ -1,0 +1,42 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// masterPause is the time between attempts while a broker has no master. A new master ends it early.
+const masterPause = 250 * time.Millisecond
+
+// errNoMaster marks failures that a fail-over in progress explains.
+var errNoMaster = errors.New("waiting for a master")
+
+// awaitsMaster reports whether a request has certainly had no effect, and may succeed after a fail-over.
+func (c *Client) awaitsMaster(err error) bool {
+	switch {
+	case errors.Is(err, ErrClosed), errors.Is(err, ErrNotRunning):
+		return false
+	case errors.Is(err, errNoMaster):
+		return true
+	}
+	return c.watch.active() && (errors.Is(err, ErrNotSent) && errors.Is(err, ErrUnavailable) ||
+		hasCode(err, protocol.ServiceNotAvailable) || hasCode(err, protocol.SlaveNotAvailable) || hasCode(err, protocol.GoAway))
+}
+
+// untilMaster repeats a request about a topic while repeat accepts its error, until ctx ends.
+func (c *Client) untilMaster(ctx context.Context, topic string, repeat func(error) bool, request func() error) error {
+	for {
+		changed := c.MasterChanged()
+		err := request()
+		if err == nil || !repeat(err) {
+			return err
+		}
+		c.startRefresh(topic, err)
+		if !pause(ctx, masterPause, changed) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package namesrv
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// watchRoute handles a route request with protocol.FieldMastersSeen. It returns nil if it holds the request.
+func (h *handlers) watchRoute(c *remoting.Conn, req *protocol.Command, seen []byte) *protocol.Command {
+	version, changed := h.routes.masters()
+	if string(seen) != strconv.FormatUint(version, 10) {
+		return h.routeWithTerms(req)
+	}
+	req = req.Clone()
+	req.Body = nil
+	unchanged := protocol.NewResponse(protocol.PollingTimeout, "", nil, nil)
+	held := c.Go(func(ctx context.Context) {
+		response := unchanged
+		select {
+		case <-changed:
+			response = h.routeWithTerms(req)
+		case <-time.After(protocol.RouteHold):
+		case <-ctx.Done():
+		}
+		_ = c.Reply(req, response) // the client notices a closed connection
+	})
+	if held {
+		return nil
+	}
+	return unchanged
+}
+
+// routeWithTerms returns a route response with the terms of the masters that it names.
+func (h *handlers) routeWithTerms(req *protocol.Command) *protocol.Command {
+	var q protocol.GetRouteInfoRequest
+	if err := req.DecodeHeader(&q); err != nil {
+		return errorResponse(err)
+	}
+	for {
+		info := h.routes.masterInfo(q.Topic, time.Now())
+		response, err := h.routeResponse(&q, req.Version)
+		if err != nil {
+			response = errorResponse(err)
+		}
+		if version, _ := h.routes.masters(); version == info.Version {
+			info.AddTo(response)
+			return response
+		}
+	}
+}
+
+func errorResponse(err error) *protocol.Command {
+	cause := protocol.AsError(err)
+	return protocol.NewResponse(cause.Code, cause.Remark, nil, nil)
+}
