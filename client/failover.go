@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // masterPause is the time between attempts while a broker has no master. A new master ends it early.
@@ -24,6 +25,11 @@ func (c *Client) awaitsMaster(err error) bool {
 	}
 	return c.watch.active() && (errors.Is(err, ErrNotSent) && errors.Is(err, ErrUnavailable) ||
 		hasCode(err, protocol.ServiceNotAvailable) || hasCode(err, protocol.SlaveNotAvailable) || hasCode(err, protocol.GoAway))
+}
+
+// interrupted reports whether a fail-over may be why a request has failed, with or without an effect.
+func (c *Client) interrupted(err error) bool {
+	return c.awaitsMaster(err) || c.watch.active() && errors.Is(err, remoting.ErrUnknown) && !errors.Is(err, ErrClosed)
 }
 
 // untilMaster repeats a request about a topic while repeat accepts its error, until ctx ends.

@@ -164,6 +164,7 @@ func (c *Client) followMasters(changes []masterChange) {
 	if len(changes) == 0 {
 		return
 	}
+	c.watch.source.Store(0)
 	for _, change := range changes {
 		c.logger.Info("broker has a new master", "broker", change.broker, "master", change.master)
 		if change.deposed == "" {

@@ -37,7 +37,7 @@ type masterWatch struct {
 	need      sync.Once
 	topic     atomic.Pointer[string] // of the latest such route; the user may read it
 	edgePair  atomic.Bool
-	source    atomic.Uint32 // index of the sidecar that has last named the current master
+	source    atomic.Uint32 // 1 + index of the sidecar that has named the current master; 0 if none has
 	suspicion broadcast     // a request has failed
 	quiet     broadcast     // the master of an edge pair has not responded for an interval
 	reachable atomic.Int32  // name servers whose last request succeeded
@@ -50,7 +50,7 @@ func newMasterWatch(c *Client, o remoting.ClientOptions) *masterWatch {
 }
 
 // observe starts the watch if a response about a topic has replicated brokers.
-func (w *masterWatch) observe(topic string, info protocol.MasterInfo) {
+func (w *masterWatch) observe(topic string, info protocol.RouteTerms) {
 	if len(info.Terms) == 0 {
 		return
 	}
@@ -130,7 +130,7 @@ func (w *masterWatch) awaitDoubt(ctx context.Context, server uint32, suspected <
 	for {
 		select {
 		case <-w.quiet.next().Done():
-			if server != w.source.Load() {
+			if server+1 != w.source.Load() {
 				return
 			}
 		case <-suspected:
@@ -152,7 +152,7 @@ func (w *masterWatch) ask(ctx context.Context, server uint32, seen *uint64) erro
 	if resp.ResponseCode() == protocol.PollingTimeout && time.Since(began) >= protocol.RouteHold/2 {
 		return nil
 	}
-	version := protocol.MasterInfoOf(resp).Version
+	version := protocol.RouteTermsOf(resp).Version
 	if version == 0 || version == *seen {
 		return errNotHeld
 	}
@@ -185,7 +185,7 @@ func (w *masterWatch) query(ctx context.Context, server uint32, topic string, se
 	}
 	if data, err := routeData(resp); err == nil {
 		route := newRoute(topic, data)
-		if route.terms = protocol.MasterInfoOf(resp).Terms; len(route.terms) > 0 {
+		if route.terms = protocol.RouteTermsOf(resp).Terms; len(route.terms) > 0 {
 			w.adopt(server, route)
 		}
 	}
@@ -194,11 +194,11 @@ func (w *masterWatch) query(ctx context.Context, server uint32, topic string, se
 
 func (w *masterWatch) adopt(server uint32, route *Route) {
 	corrected, changes := w.c.routes.learn(route)
-	if corrected == route {
-		w.source.Store(server)
-	}
 	if len(changes) > 0 {
 		w.c.names.prefer(server)
 		w.c.followMasters(changes)
+	}
+	if corrected == route {
+		w.source.Store(server + 1)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/remoting"
 )
 
 // ErrExpired means that the broker no longer holds a popped message for this delivery: its invisible time
@@ -169,10 +168,9 @@ func (p *PopConsumer) callWithReceipt(ctx context.Context, target popTarget, cmd
 		defer cancel()
 		ctx = limited
 	}
-	repeat := func(err error) bool {
-		// Repeating an acknowledgement is harmless, but a changed invisible time has replaced the receipt.
-		return c.awaitsMaster(err) ||
-			c.watch.active() && errors.Is(err, remoting.ErrUnknown) && cmd.RequestCode() != protocol.ChangeMessageInvisibleTime
+	repeat := c.interrupted
+	if cmd.RequestCode() == protocol.ChangeMessageInvisibleTime { // it replaces the receipt
+		repeat = c.awaitsMaster
 	}
 	var resp *protocol.Command
 	err := c.untilMaster(ctx, target.topic, repeat, func() error {

@@ -326,10 +326,10 @@ func (c *Client) QueryRoute(ctx context.Context, topic string) (*protocol.TopicR
 	return data, err
 }
 
-func (c *Client) queryRoute(ctx context.Context, topic string) (data *protocol.TopicRouteData, info protocol.MasterInfo, err error) {
+func (c *Client) queryRoute(ctx context.Context, topic string) (data *protocol.TopicRouteData, info protocol.RouteTerms, err error) {
 	resp, err := c.CallNameServer(ctx, func() *protocol.Command { return routeRequest(topic, 0) })
 	if err == nil {
-		info = protocol.MasterInfoOf(resp)
+		info = protocol.RouteTermsOf(resp)
 		data, err = routeData(resp)
 	}
 	if errors.Is(err, ErrTopicNotFound) && len(info.Terms) > 0 {

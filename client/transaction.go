@@ -158,7 +158,7 @@ func (p *Producer) endTransaction(ctx context.Context, at placement, half SendRe
 			TranStateTableOffset: half.QueueOffset, CommitLogOffset: logOffset, CommitOrRollback: int32(state.sysFlag()),
 			MsgID: []byte(half.MessageID), TransactionID: []byte(half.MessageID),
 		}, nil)
-		err = p.c.untilMaster(ctx, at.queue.Topic, p.repeatsWithoutMaster, func() error {
+		err = p.c.untilMaster(ctx, at.queue.Topic, p.c.interrupted, func() error {
 			p.followKnownRoute(&at)
 			addr, _ := at.route.Master(at.queue.BrokerName)
 			_, err := p.c.CallOK(ctx, addr, request)

@@ -30,3 +30,31 @@ func TestAnAddressChangesBetweenMasterAndSlave(t *testing.T) {
 	}
 	wantRoute(t, rt, "t1", "broker-a 4 perm 6, map[0:10.0.0.2:10911 1000:10.0.0.1:10911]")
 }
+
+func TestADeposedMasterChangesNothing(t *testing.T) {
+	rt := NewRouteTable(RouteOptions{})
+	old, successor := master(&fakeConn{id: 1}), slave(&fakeConn{id: 3})
+	old.Version.StateVersion, successor.ID, successor.Version.StateVersion = 1, 0, 2
+	mustRegister(t, rt, old)
+	mustRegister(t, rt, successor)
+	const alone = "broker-a 4 perm 6, map[0:10.0.0.2:10911]"
+	wantRoute(t, rt, "t1", alone)
+
+	rt.Unregister(Unregistration{Cluster: old.Cluster, Name: old.Name, Addr: old.Addr, Conn: old.Conn})
+	rt.ConnClosed(old.Conn)
+	mustRegister(t, rt, slave(&fakeConn{id: 2})) // the successor's last registration as a slave, delayed
+	wantRoute(t, rt, "t1", alone)
+
+	standby := master(&fakeConn{id: 4})
+	standby.ID, standby.Version.StateVersion = 7, 1
+	mustRegister(t, rt, standby)
+	wantRoute(t, rt, "t1", "broker-a 4 perm 6, map[0:10.0.0.2:10911 7:10.0.0.1:10911]")
+
+	rt.ConnClosed(successor.Conn)
+	if res := mustRegister(t, rt, old); !res.Conflict || len(rt.Members(old.Name)) > 0 {
+		t.Errorf("after the successor has left: %+v, members %v", res, rt.Members(old.Name))
+	}
+	successor.Version.StateVersion = 0 // its replication has been turned off
+	mustRegister(t, rt, successor)
+	wantRoute(t, rt, "t1", alone)
+}

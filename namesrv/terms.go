@@ -68,11 +68,11 @@ func (t *RouteTable) masters() (version uint64, changed <-chan struct{}) {
 	return t.mastersVersion, t.mastersChanged
 }
 
-// masterInfo returns the terms that belong to a topic's route; see protocol.FieldTerms.
-func (t *RouteTable) masterInfo(name string, now time.Time) protocol.MasterInfo {
+// routeTerms returns the terms that belong to a topic's route; see protocol.FieldTerms.
+func (t *RouteTable) routeTerms(name string, now time.Time) protocol.RouteTerms {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	info := protocol.MasterInfo{Version: t.mastersVersion, Terms: map[string]int64{}}
+	info := protocol.RouteTerms{Version: t.mastersVersion, Terms: map[string]int64{}}
 	if tp := t.topics[name]; tp != nil {
 		for _, q := range tp.queues {
 			if newest := t.terms[q.BrokerName]; newest != nil {

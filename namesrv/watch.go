@@ -41,7 +41,7 @@ func (h *handlers) routeWithTerms(req *protocol.Command) *protocol.Command {
 		return errorResponse(err)
 	}
 	for {
-		info := h.routes.masterInfo(q.Topic, time.Now())
+		info := h.routes.routeTerms(q.Topic, time.Now())
 		response, err := h.routeResponse(&q, req.Version)
 		if err != nil {
 			response = errorResponse(err)

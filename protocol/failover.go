@@ -25,15 +25,15 @@ const (
 // RouteHold is the longest time for which a name server holds a route request.
 const RouteHold = time.Minute
 
-// MasterInfo is what a route response says about replicated brokers. It is zero from other servers.
-type MasterInfo struct {
+// RouteTerms is what a route response says about replicated brokers. It is zero from other servers.
+type RouteTerms struct {
 	Version  uint64           // see FieldMastersVersion
 	Terms    map[string]int64 // see FieldTerms
 	EdgePair bool             // see FieldEdgePair
 }
 
 // AddTo adds the fields to a response.
-func (m MasterInfo) AddTo(response *Command) {
+func (m RouteTerms) AddTo(response *Command) {
 	if m.Version != 0 {
 		response.AddField(FieldMastersVersion, strconv.FormatUint(m.Version, 10))
 	}
@@ -46,8 +46,8 @@ func (m MasterInfo) AddTo(response *Command) {
 	}
 }
 
-// MasterInfoOf reads the fields of a response. A malformed one counts as absent.
-func MasterInfoOf(response *Command) (m MasterInfo) {
+// RouteTermsOf reads the fields of a response. A malformed one counts as absent.
+func RouteTermsOf(response *Command) (m RouteTerms) {
 	version, _ := response.Fields.Get(FieldMastersVersion)
 	if n, err := strconv.ParseUint(string(version), 10, 64); err == nil {
 		m.Version = n

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func FuzzMasterInfo(f *testing.F) {
+func FuzzRouteTerms(f *testing.F) {
 	f.Add("7", `{"broker-a":3,"broker-b":0}`)
 	f.Add("-1", `{"broker-a":"x"}`)
 	f.Add("", "[")
@@ -13,12 +13,12 @@ func FuzzMasterInfo(f *testing.F) {
 		var received, again Command
 		received.AddField(FieldMastersVersion, version)
 		received.AddField(FieldTerms, terms)
-		info := MasterInfoOf(&received)
+		info := RouteTermsOf(&received)
 		if len(info.Terms) == 0 {
 			info.Terms = nil
 		}
 		info.AddTo(&again)
-		if got := MasterInfoOf(&again); !reflect.DeepEqual(got, info) {
+		if got := RouteTermsOf(&again); !reflect.DeepEqual(got, info) {
 			t.Errorf("encoded %+v, decoded %+v", info, got)
 		}
 	})

@@ -80,7 +80,7 @@ func (d *rocketDoor) route(ctx context.Context, c *remoting.Conn, req *protocol.
 	}
 	response := protocol.NewResponse(protocol.Success, "", nil, body)
 	if _, asked := req.Fields.Get(protocol.FieldMastersSeen); asked && d.replicated {
-		protocol.MasterInfo{Terms: map[string]int64{d.name: d.term}, EdgePair: true}.AddTo(response)
+		protocol.RouteTerms{Terms: map[string]int64{d.name: d.term}, EdgePair: true}.AddTo(response)
 	}
 	return response, nil
 }

@@ -69,7 +69,11 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 		return nil, err
 	}
 	d.chooseQueues(topic, t)
-	return d.o.Engine.Put(ctx, topic, c.Addr, t.messages)
+	stored, err := d.o.Engine.Put(ctx, topic, c.Addr, t.messages)
+	if err != nil && protocol.AsError(err).Code == protocol.ServiceNotAvailable {
+		err = cmp.Or(d.o.unavailable(), err)
+	}
+	return stored, err
 }
 
 func (t *draft) fill(messages []Message) error {

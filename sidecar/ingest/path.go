@@ -9,6 +9,7 @@ package ingest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -66,6 +67,16 @@ func (o *Options) suspended() error {
 		return Unavailable(err)
 	}
 	return nil
+}
+
+// unavailable is suspended, and also returns an error once a master has stopped committing.
+func (o *Options) unavailable() error {
+	if o.Spool != nil {
+		if err := o.Spool.Writable(); errors.Is(err, spool.ErrClosed) {
+			return Unavailable(err)
+		}
+	}
+	return o.suspended()
 }
 
 // Settings are those of the doors, by name. A door that has none is open and unlimited.

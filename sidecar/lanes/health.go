@@ -49,6 +49,7 @@ type retryState struct {
 	failedAt time.Time
 	retryAt  time.Time
 	err      error // the last one
+	reroutes int64 // of the scheduler, at the last failure; a fail-over since then ends the back-off
 
 	// Only for an entry.
 	successes int64   // of the scheduler, at the last failure
@@ -93,6 +94,9 @@ func (s *scheduler) down() bool {
 // retryAtLocked returns when r allows e its next attempt. A client that has failed over returns at most
 // once in FailoverAfter, because an attempt that gets no response holds it up for a whole timeout.
 func (s *scheduler) retryAtLocked(r *retryState, e *entry) time.Time {
+	if r.reroutes != s.reroutes {
+		return time.Time{}
+	}
 	if e.fallback && !r.retryAt.IsZero() {
 		return later(r.retryAt, r.failedAt.Add(s.settings.Load().FailoverAfter))
 	}
@@ -174,6 +178,7 @@ func (s *scheduler) failedLocked(p *permit, err error) []upstream.Remedy {
 		e.retry = new(retryState)
 	}
 	e.retry.add(p.since, err)
+	e.retry.reroutes = s.reroutes
 	if e.retry.successes = s.successes; othersSucceed {
 		e.retry.backOff(u.Backoff)
 		return nil
@@ -196,6 +201,7 @@ func (s *scheduler) failedLocked(p *permit, err error) []upstream.Remedy {
 		return nil
 	}
 	o.add(p.since, err)
+	o.reroutes = s.reroutes
 	// The time that the attempt took counts towards the wait, or timeouts would delay the recovery.
 	o.retryAt = later(p.since.Add(u.Backoff.Delay(o.failures-1)), o.untriedAt)
 	return s.escalateLocked(o, u)

@@ -81,8 +81,11 @@ func (d *Door) route(p *publication) error {
 }
 
 // fatal tells whether hanging up is the only true answer. 3.1.1 has no way to say no, and neither
-// version has one to say "perhaps".
+// version has one to say "perhaps". A client of a replica that accepts nothing must try the other one.
 func (c *connection) fatal(a *arrival) bool {
+	if a.err != nil && ingest.IsUnavailable(a.err) {
+		return true
+	}
 	if a.err == nil || a.QoS == 0 {
 		return false
 	}
@@ -187,7 +190,7 @@ func (c *connection) answer(to *bytes.Buffer, burst []arrival) error {
 		switch {
 		case a.release:
 			appendAck(to, packets.Pubcomp, a.id)
-		case a.QoS == 0:
+		case a.QoS == 0 && !c.fatal(a):
 		case a.awaits != nil:
 			if err := c.send(to); err != nil {
 				return err
@@ -241,6 +244,9 @@ func (c *connection) account(burst []arrival) {
 func reasonFor(err error) (code packets.Code, refused bool) {
 	if code, ok := errors.AsType[packets.Code](err); ok {
 		return code, true
+	}
+	if ingest.IsUnavailable(err) {
+		return packets.ErrServerUnavailable, true
 	}
 	e := protocol.AsError(err)
 	switch e.Code {

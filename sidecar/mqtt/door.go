@@ -39,6 +39,10 @@ type Options struct {
 
 	// Confirm waits until an upstream has a stored message, and tells whether it has.
 	Confirm func(ctx context.Context, topic string, at ingest.Stored) bool
+	// Suspended, if not nil, returns an error while this replica accepts no messages. New clients are then
+	// turned away, so that those with a second address try it.
+	Suspended func() error
+
 	Ingest  Ingest
 	Topics  Topics // needed for Feeds
 	Sockets *sockets.Set

@@ -57,6 +57,8 @@ func (c *connection) admission(pk *packets.Packet) packets.Code {
 		return packets.ErrBadAuthenticationMethod
 	case c.door.o.Ingest.Authenticate(c.client) != nil:
 		return packets.ErrBadUsernameOrPassword
+	case c.door.o.Suspended != nil && c.door.o.Suspended() != nil:
+		return packets.ErrServerUnavailable
 	case c.will == nil:
 		return packets.CodeSuccess
 	}
