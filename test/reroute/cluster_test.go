@@ -95,6 +95,15 @@ func (c *cluster) startNameServer(i int) {
 	c.stopNameServer[i] = background(c.t, n.Run)
 }
 
+// reboot brings back a host that is not the master's.
+func (c *cluster) reboot(i int) {
+	if !c.edge {
+		c.stopNameServer[i]()
+		c.startNameServer(i)
+	}
+	c.net.setSilent(host(i), false)
+}
+
 // promote starts the master of the next term on a host.
 func (c *cluster) promote(i int) {
 	c.at, c.term = i, c.term+1

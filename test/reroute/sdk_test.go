@@ -149,7 +149,7 @@ func TestWaitingConsumersFollow(t *testing.T) {
 		time.Sleep(7 * time.Second)
 		expect(c.failOver(f), "after")
 
-		c.net.setSilent(host(0), false)
+		c.reboot(0)
 		time.Sleep(7 * time.Second)
 		faults[2].apply(c)
 		c.promote(0)
