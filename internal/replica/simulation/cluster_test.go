@@ -133,11 +133,12 @@ func (n *node) openController(p *process) (func(context.Context) error, error) {
 
 // hasCopy reports whether a replica's present disk is a certain copy.
 func (n *node) hasCopy(c election.Copy) bool {
-	return bytes.Contains(n.readState(storeDir+"/replica.json"), []byte(c.Store))
+	return bytes.Contains(n.meta(), []byte(c.Store))
 }
 
-// readState returns the content of a segment.StateFile, or nil.
-func (n *node) readState(path string) []byte {
+// meta returns the content of replica.json, or of its backup while it is being replaced.
+func (n *node) meta() []byte {
+	const path = storeDir + "/replica.json"
 	if text := n.currentDisk().ReadFile(path); text != nil {
 		return text
 	}
@@ -167,7 +168,7 @@ func (s *simulation) initialize() bool {
 	}
 	return !slices.ContainsFunc(s.controllers, func(n *node) bool {
 		c := n.running().controller
-		return c == nil || c.Status().State == "uninitialized"
+		return c == nil || c.Status().State == controller.Uninitialized
 	})
 }
 
@@ -196,7 +197,7 @@ func (s *simulation) inSync(record election.GroupStatus) (members []*node) {
 // raftLeader returns a controller that believes that it leads, or nil.
 func (s *simulation) raftLeader() *node {
 	for _, n := range s.controllers {
-		if c := n.running().controller; c != nil && c.Status().State == "leader" {
+		if c := n.running().controller; c != nil && c.Status().State == controller.Leader {
 			return n
 		}
 	}

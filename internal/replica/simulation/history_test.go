@@ -156,8 +156,14 @@ func (n *node) hasFlushed(e entry) bool {
 	return bytes.Contains(n.currentDisk().ReadDurable(name, within, recordHeader+len(e.body)), []byte(e.body))
 }
 
-// stateVersion returns the version of the state file on a replica's disk, or 0.
+// stateVersion returns the version of the state file that would survive the worst power cut, or 0.
 func (n *node) stateVersion() int64 {
-	version, _ := strconv.ParseInt(string(n.readState(statePath)), 10, 64)
-	return version
+	const maxDigits = 19
+	for _, path := range []string{statePath, statePath + ".bak"} {
+		text := bytes.TrimRight(n.currentDisk().ReadDurable(path, 0, maxDigits), "\x00")
+		if version, err := strconv.ParseInt(string(text), 10, 64); err == nil {
+			return version
+		}
+	}
+	return 0
 }

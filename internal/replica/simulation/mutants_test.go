@@ -39,7 +39,7 @@ var mutations = []mutation{
 	},
 	{
 		"a slave keeps a diverged tail", "replica/wire/hello.go",
-		"min(a.epochEnd(i), b.epochEnd(j))", "min(a.End, b.End)", anyLoss + "|no progress",
+		"min(h.Epochs[i+1].Start, h.End)", "h.End", anyLoss + "|no progress",
 	},
 	{
 		"a slave does not truncate", "replica/join.go",

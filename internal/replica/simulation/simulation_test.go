@@ -48,6 +48,8 @@ type simulation struct {
 	history                      *history
 	log                          *slog.Logger
 	background                   sync.WaitGroup
+	// recovery is the time from the end of the last fault until the group was healthy.
+	recovery time.Duration
 
 	// serial numbers the messages and the versions of the state file.
 	serial, acknowledged, failedCalls atomic.Int64
@@ -69,26 +71,37 @@ type simulation struct {
 
 func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	var done, faults, elections, messages atomic.Int64
-	run := func(t *testing.T, seed uint64) {
-		s := simulate(t, seed)
-		done.Add(1)
-		faults.Add(s.started.Load())
-		elections.Add(s.record().Term)
-		messages.Add(s.acknowledged.Load())
-	}
+	var sum summary
 	var taken atomic.Uint64
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) { // unlike t.Parallel, this lets -failfast skip the remaining seeds
 		workers.Go(func() {
 			for i := taken.Add(1); i <= *seeds; i = taken.Add(1) {
 				seed := *firstSeed + i - 1
-				t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, seed) }) })
+				t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { sum.add(simulate(t, seed)) }) })
 			}
 		})
 	}
 	workers.Wait()
-	t.Logf("%d seeds, %d faults, %d elections, %d acknowledged messages", done.Load(), faults.Load(), elections.Load(), messages.Load())
+	t.Logf("%d seeds, %d faults, %d elections, %d acknowledged messages; the slowest recovery took %s",
+		sum.seeds, sum.faults, sum.elections, sum.messages, sum.recovery)
+}
+
+// A summary shows how much the seeds have exercised.
+type summary struct {
+	mu                                 sync.Mutex
+	seeds, faults, elections, messages int64
+	recovery                           time.Duration
+}
+
+func (sum *summary) add(s *simulation) {
+	sum.mu.Lock()
+	defer sum.mu.Unlock()
+	sum.seeds++
+	sum.faults += s.started.Load()
+	sum.elections += s.record().Term
+	sum.messages += s.acknowledged.Load()
+	sum.recovery = max(sum.recovery, s.recovery)
 }
 
 func simulate(t *testing.T, seed uint64) *simulation {
@@ -140,6 +153,7 @@ func (s *simulation) endure(ctx context.Context, faults schedule) bool {
 		s.failf("%d sends or saves have failed, although only controllers had faults", failed)
 	}
 	s.log.Info("the faults have ended")
+	defer func(start time.Time) { s.recovery = time.Since(start) }(time.Now())
 	return s.await("the group has recovered", s.healthy) && (s.Scope == anyNode || s.expectTerm(1))
 }
 
@@ -262,7 +276,7 @@ func (s *simulation) logStatus() {
 	for _, n := range s.nodes {
 		switch p := n.running(); {
 		case p.replica != nil:
-			s.log.Info(fmt.Sprintf("%+v", p.replica.Status()), "node", n, "meta", n.readState(storeDir+"/replica.json"))
+			s.log.Info(fmt.Sprintf("%+v", p.replica.Status()), "node", n, "meta", n.meta())
 		case p.controller != nil:
 			s.log.Info(fmt.Sprintf("%+v", p.controller.Status()), "node", n)
 		default:
