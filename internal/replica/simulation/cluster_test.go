@@ -172,11 +172,11 @@ func (s *simulation) initialize() bool {
 	})
 }
 
-// record returns the newest record that any controller has applied.
+// record returns the newest record that any controller has applied. That may be one that has been killed since.
 func (s *simulation) record() election.GroupStatus {
 	for _, n := range s.controllers {
-		if c := n.running().controller; c != nil {
-			s.noteRecord(c)
+		if p := n.lastProcess(); p.controller != nil && !closed(p.exited) {
+			s.noteRecord(p.controller)
 		}
 	}
 	s.mu.Lock()

@@ -141,6 +141,7 @@ func (f *fault) wipeAllControllers() {
 		n.wipe()
 		<-n.lastProcess().exited
 	}
+	time.Sleep(time.Millisecond) // lets other faults finish reading the old record
 	s.forgetRecord()
 	f.endAfter(restore...)
 	f.insist("initialize the controllers", s.initialize)

@@ -136,14 +136,22 @@ func (n *node) beforeChange(p *process, op memfs.Op) error {
 	return err
 }
 
-// running returns a copy of the current process, which is empty if there is none.
-func (n *node) running() (p process) {
+// lastProcess returns a copy of the latest process, which is empty before the first.
+func (n *node) lastProcess() (p process) {
 	n.locked(func() {
-		if n.process != nil && !closed(n.process.ended) {
+		if n.process != nil {
 			p = *n.process
 		}
 	})
 	return p
+}
+
+// running is lastProcess, but empty once the process has ended.
+func (n *node) running() process {
+	if p := n.lastProcess(); !closed(p.ended) {
+		return p
+	}
+	return process{}
 }
 
 func closed(c <-chan struct{}) bool {
@@ -204,11 +212,6 @@ func (n *node) wipe() {
 			n.raft = new(controller.MemoryState)
 		}
 	})
-}
-
-func (n *node) lastProcess() (p *process) {
-	n.locked(func() { p = n.process })
-	return p
 }
 
 func (n *node) currentDisk() (disk *memfs.Disk) {
