@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/edge"
@@ -31,6 +32,28 @@ func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
 		queues := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues
 		if len(queues) != 1 || queues[0].Counts[edge.Dropped] != 1 {
 			t.Errorf("%+v, want one dropped message", queues)
+		}
+	})
+}
+
+func TestReconcileAfterAReplayOfMessagesThatHadOvertaken(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)
+		s.mustLines("t", "", numbered("old", 300)...)
+		time.Sleep(3 * time.Second)
+		s.must("t", "live")
+		time.Sleep(time.Minute)
+		if got := core.bodiesOf("t"); len(got) != 301 || got[300] == "live" {
+			t.Fatalf("nothing has overtaken among %d messages", len(got))
+		}
+		sure(s.sidecar.lanes.Replay("core", "", time.Time{}))
+		time.Sleep(time.Minute)
+		s.drained("core", "t")
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"t"}`))
+		c := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues[0]
+		if len(c.Counts) != 1 || c.Counts[edge.Equal] != 301 || c.There != 301 {
+			t.Errorf("%+v, want 301 equal messages", c)
 		}
 	})
 }

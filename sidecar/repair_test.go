@@ -116,15 +116,17 @@ func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
 	})
 }
 
+func overtakingOnASlowLink(s *setup) {
+	u := s.Upstreams["core"]
+	u.FreshShare, u.Profiles = 0.3, map[string]lanes.Profile{lanes.DefaultProfile: {Rate: 4000}}
+	s.Upstreams["core"], s.DefaultQueues = u, 1
+	s.Streams.Policies = []streams.Policy{{Name: "all", Topics: []string{"*"}, Order: streams.OrderNone, Compression: "none"}}
+}
+
 func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, func(s *setup) {
-			u := s.Upstreams["core"]
-			u.FreshShare, u.Profiles = 0.3, map[string]lanes.Profile{lanes.DefaultProfile: {Rate: 4000}}
-			s.Upstreams["core"], s.DefaultQueues = u, 1
-			s.Streams.Policies = []streams.Policy{{Name: "all", Topics: []string{"*"}, Order: streams.OrderNone, Compression: "none"}}
-		})
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)
 		want := numbered("old", 300)
 		s.mustLines("t", "", want...)
 		time.Sleep(3 * time.Second)

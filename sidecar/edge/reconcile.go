@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/internal/duetime"
@@ -46,6 +47,8 @@ type audit struct {
 	trimmed bool           // an upstream has deleted old messages
 	first   int64          // offset that any upstream was sent in its present epoch
 	renewed int64          // where the latest new epoch began
+
+	superseded []upstream.Range // of the source that is being compared; see replayedRanges
 }
 
 // Reconcile compares the last messages that a lane has passed, as far as the spool still has them,
@@ -93,6 +96,7 @@ func (a *audit) ask(ctx context.Context, name string) error {
 			return upstream.ErrNoLanding
 		}
 		from, to, found := a.From, a.To, a.compare
+		a.superseded = replayedRanges(sender, source)
 		if !n.Source.Spooled() {
 			from, to, found = 0, math.MaxInt64, a.replayed
 		} else if a.first = min(a.first, n.First); n.Renewed {
@@ -105,6 +109,17 @@ func (a *audit) ask(ctx context.Context, name string) error {
 		a.trimmed = a.trimmed || trimmed
 	}
 	return nil
+}
+
+// replayedRanges returns the messages that had overtaken, and were then sent again on the main track. Their
+// track keeps its epoch, so the upstream still shows the first copies.
+func replayedRanges(sender *upstream.RocketMQ, source upstream.Source) []upstream.Range {
+	if source.Track == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(sender.Stats().Ranges), func(r upstream.Range) bool {
+		return r.Source != source || r.Cause != upstream.CauseReplay
+	})
 }
 
 // compare holds a run of the upstream against the same offsets of the spool.
@@ -127,10 +142,13 @@ func (a *audit) compare(there protocol.LandedRun) error {
 	}
 	a.There, a.oldest = a.There+there.Count, min(a.oldest, there.From)
 	for offset := there.From; offset < there.From+there.Count; offset++ {
-		if a.see(offset) {
-			a.note(offset, Doubled)
-		} else {
+		switch {
+		case !a.see(offset):
 			a.note(offset, verdict)
+		case slices.ContainsFunc(a.superseded, func(r upstream.Range) bool { return r.From <= offset && offset < r.To }):
+			a.There--
+		default:
+			a.note(offset, Doubled)
 		}
 	}
 	return nil
