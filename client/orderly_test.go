@@ -83,6 +83,28 @@ func TestLockIsKeptUntilTheHandlerOfARevokedQueueReturns(t *testing.T) {
 	})
 }
 
+func TestQueueThatMovesDuringAFailOverIsUnlockedAfterwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, _, p := consuming(t, 1, 1)
+		locks := newLockTable(cluster)
+		fill(t, p, 0, 2)
+		release := make(chan struct{})
+		second, _ := start(t, cluster, client.Options{InstanceName: "b"})
+		old := consume(t, second, orderlyOptions(), func(context.Context, *client.Message) error { <-release; return nil })
+		synctest.Wait()
+		first, _ := start(t, cluster, client.Options{InstanceName: "a"})
+		next := consume(t, first, orderlyOptions(), nil)
+		pass(time.Second)
+		locks.change(func() { locks.silent = true })
+		close(release)
+		pass(5 * time.Second)
+		locks.change(func() { locks.silent = false })
+		pass(10 * time.Second)
+		old.expect(t, "0000")
+		next.expect(t, "0001")
+	})
+}
+
 func TestLostLockInterruptsTheHandlerAndCommitsNothing(t *testing.T) {
 	for name, lose := range map[string]func(*lockTable){
 		"renewal fails": func(l *lockTable) { l.silent = true },

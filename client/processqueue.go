@@ -66,6 +66,9 @@ func (m *member) release(q *processQueue) {
 	grace.Stop()
 	q.abort()
 
+	if q.lease != nil && !m.o.manualCommit && m.ctx.Err() == nil {
+		_ = m.retryForNextOwner(func() error { return m.commit(m.ctx, q, false) }) // the final commit tries again
+	}
 	if m.o.manualCommit {
 		q.committing.Lock()
 		q.released = true

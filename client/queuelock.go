@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -184,18 +185,38 @@ func (m *member) releaseLock(q *processQueue) {
 	if q.lease == nil {
 		return
 	}
-	q.lease.requests.Lock()
-	defer q.lease.requests.Unlock()
+	q.lease.requests.Lock() // waits for a renewal in flight
 	q.lease.unlocked = true
 	q.lease.expiry.Stop()
-	m.unlockQueue(q.queue)
+	q.lease.requests.Unlock()
+	m.warnIfStillLocked(q.queue, m.retryForNextOwner(func() error { return m.requestUnlock(q.queue) }))
 }
 
-func (m *member) unlockQueue(queue Queue) {
-	if !m.o.lockQueues {
-		return
+// retryForNextOwner repeats a step of releasing a locked queue, for at most a lease and until the member
+// stops. A replicated broker keeps its locks across a fail-over, during which the step fails.
+func (m *member) retryForNextOwner(step func() error) error {
+	deadline := time.Now().Add(lockLease)
+	for {
+		if err := step(); err == nil || time.Now().After(deadline) || !wake.Sleep(m.ctx, lockRetry) {
+			return err
+		}
 	}
-	if _, err := m.lockRequest(m.ctx, protocol.UnlockBatchMQ, []Queue{queue}); err != nil {
+}
+
+// unlockQueue makes one attempt to give up the lock of a queue that was not started.
+func (m *member) unlockQueue(queue Queue) {
+	if m.o.lockQueues {
+		m.warnIfStillLocked(queue, m.requestUnlock(queue))
+	}
+}
+
+func (m *member) requestUnlock(queue Queue) error {
+	_, err := m.lockRequest(m.ctx, protocol.UnlockBatchMQ, []Queue{queue})
+	return err
+}
+
+func (m *member) warnIfStillLocked(queue Queue, err error) {
+	if err != nil {
 		m.logger.Warn("cannot unlock a queue; its next owner waits up to a minute", "queue", queue, "err", err)
 	}
 }

@@ -21,7 +21,7 @@ import (
 // connectToSite returns an SDK client with default settings on the client host of a group.
 func connectToSite(t *testing.T, g *cluster.Group) *client.Client {
 	t.Helper()
-	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	c, err := client.Connect(t.Context(), client.Options{NameServers: g.NameServers, Network: g.Client, Logger: log})
 	if err != nil {
 		t.Fatal(err)
