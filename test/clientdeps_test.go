@@ -17,6 +17,7 @@ var clientDependencies = []string{
 	module + "/internal/longlock",
 	module + "/internal/membudget",
 	module + "/internal/rawsocket",
+	module + "/internal/wake",
 	module + "/protocol/...",
 	module + "/remoting",
 	module + "/sockets",
