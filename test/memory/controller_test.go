@@ -1,0 +1,163 @@
+//go:build system && !race
+
+package memory
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/internal/node"
+	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// maxControllerResident is the promised limit in bytes. It includes the pages of the binary.
+const maxControllerResident = 64 << 20
+
+// A fakeReplica reports as a healthy replica does, and stores nothing.
+type fakeReplica struct {
+	member election.Member
+	group  string
+	client *election.Client
+	stop   func()
+}
+
+func (r *fakeReplica) report() election.Report {
+	record := r.client.View().Record
+	report := election.Report{Group: r.group, Cluster: "DefaultCluster", Member: r.member, Term: record.Term, LatestTerm: record.Term, End: record.Term << 30}
+	report.Master = record.Master == r.member.Copy
+	if report.Master && len(record.InSync.Copies) < len(record.Members) {
+		report.Proposal = &election.Set{Version: record.InSync.Version + 1}
+		for _, m := range record.Members {
+			report.Proposal.Copies = append(report.Proposal.Copies, m.Copy)
+		}
+	}
+	return report
+}
+
+// start connects the replica to the controller, with TLS.
+func (r *fakeReplica) start(t *testing.T, address string, security wire.Security) {
+	r.client = election.NewClient(election.ClientOptions{Controllers: []string{address}, Report: r.report,
+		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			raw, err := sockets.Dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+			conn, err := security.ClientStream(raw)
+			if err != nil {
+				_ = raw.Close()
+			}
+			return conn, err
+		}})
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { r.client.Run(ctx) })
+	r.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(r.stop)
+}
+
+type fakeGroup [3]*fakeReplica
+
+func newFakeGroup(n int) (g fakeGroup) {
+	for i := range g {
+		host := fmt.Sprintf("10.%d.%d.%d", i, n/256, n%256)
+		g[i] = &fakeReplica{group: fmt.Sprintf("broker-%04d", n),
+			member: election.Member{Copy: election.Copy{ID: int64(i + 1), Store: rand.Text()}, Address: host + ":10912", Client: host + ":10911"}}
+	}
+	return g
+}
+
+// TestPeakMemoryOfAController connects 3,000 replicas at once, and then fails all 1,000 masters at once.
+func TestPeakMemoryOfAController(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs the binary")
+	}
+	data, address, secretFile, secret := t.TempDir(), harness.FreeAddr(t), filepath.Join(t.TempDir(), "secret"), []byte(rand.Text()+rand.Text())
+	if err := os.WriteFile(secretFile, secret, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	security, err := wire.NewSecurity([][]byte{secret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	child := harness.Launch(t, "controller", harness.WriteConfig(t, "controller", `
+roles: [controller]
+data: %s
+access: {peer_secret_file: %s}
+controller: {listen: %q, peer_listen: %q}
+`, data, secretFile, harness.FreeAddr(t), address))
+	var status controller.Status
+	askStatus := func(ctx context.Context) error {
+		return control.Client{Sockets: node.ControlSockets(data)}.Call(ctx, http.MethodGet, controller.StatusRoute, nil, &status)
+	}
+	child.Ready(askStatus)
+
+	groups := make([]fakeGroup, 1000)
+	await := func(phase string, reached func(i int) bool) {
+		for i := range groups {
+			child.Ready(func(context.Context) error {
+				if !reached(i) {
+					return fmt.Errorf("%s: group %d is not there yet", phase, i)
+				}
+				return nil
+			})
+		}
+		child.Ready(askStatus)
+		t.Logf("%s: the peak is %.1f MiB of resident memory", phase, float64(peakResident(t, child.PID()))/mib)
+	}
+	complete := func(i int) bool {
+		return !slices.ContainsFunc(groups[i][:], func(r *fakeReplica) bool { return len(r.client.View().Record.InSync.Copies) < len(groups[i]) })
+	}
+	for i := range groups {
+		groups[i] = newFakeGroup(i)
+		for _, r := range groups[i] {
+			r.start(t, address, security)
+		}
+	}
+	await("first elections", complete)
+
+	failed := make([]*fakeReplica, len(groups))
+	for i, g := range groups {
+		failed[i] = g[g[0].client.View().Record.Master.ID-1]
+		failed[i].stop()
+	}
+	await("fail-over", func(i int) bool {
+		survivor := groups[i][failed[i].member.ID%3]
+		return survivor.client.View().Record.Master != failed[i].member.Copy
+	})
+
+	for _, r := range failed {
+		r.start(t, address, security)
+	}
+	await("return of the old masters", complete)
+	if peak := peakResident(t, child.PID()); peak > maxControllerResident || len(status.Groups) != len(groups) {
+		t.Errorf("%d groups took %d MiB; the limit is %d MiB", len(status.Groups), peak>>20, maxControllerResident>>20)
+	}
+}
+
+// peakResident returns the most memory that a process has had resident, in bytes.
+func peakResident(t *testing.T, pid int) (bytes int) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	if _, err := fmt.Sscan(rest, &bytes); err != nil {
+		t.Fatalf("cannot read the memory of the process: %v", err)
+	}
+	return bytes << 10
+}
