@@ -31,6 +31,7 @@ const maxControllerResident = 64 << 20
 type fakeReplica struct {
 	member election.Member
 	group  string
+	copies []election.Copy // of the whole group
 	client *election.Client
 	stop   func()
 }
@@ -39,11 +40,8 @@ func (r *fakeReplica) report() election.Report {
 	record := r.client.View().Record
 	report := election.Report{Group: r.group, Cluster: "DefaultCluster", Member: r.member, Term: record.Term, LatestTerm: record.Term, End: record.Term << 30}
 	report.Master = record.Master == r.member.Copy
-	if report.Master && len(record.InSync.Copies) < len(record.Members) {
-		report.Proposal = &election.Set{Version: record.InSync.Version + 1}
-		for _, m := range record.Members {
-			report.Proposal.Copies = append(report.Proposal.Copies, m.Copy)
-		}
+	if report.Master && len(record.InSync.Copies) < len(r.copies) {
+		report.Proposal = &election.Set{Version: record.InSync.Version + 1, Copies: r.copies}
 	}
 	return report
 }
@@ -76,10 +74,12 @@ func (r *fakeReplica) start(t *testing.T, address string, security wire.Security
 type fakeGroup [3]*fakeReplica
 
 func newFakeGroup(n int) (g fakeGroup) {
+	copies := make([]election.Copy, len(g))
 	for i := range g {
+		copies[i] = election.Copy{ID: int64(i + 1), Store: rand.Text()}
 		host := fmt.Sprintf("10.%d.%d.%d", i, n/256, n%256)
-		g[i] = &fakeReplica{group: fmt.Sprintf("broker-%04d", n),
-			member: election.Member{Copy: election.Copy{ID: int64(i + 1), Store: rand.Text()}, Address: host + ":10912", Client: host + ":10911"}}
+		g[i] = &fakeReplica{group: fmt.Sprintf("broker-%04d", n), copies: copies,
+			member: election.Member{Copy: copies[i], Address: host + ":10912", Client: host + ":10911"}}
 	}
 	return g
 }
