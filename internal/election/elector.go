@@ -33,6 +33,7 @@ type Options struct {
 type Elector struct {
 	o       Options
 	created time.Time
+	hearing chan struct{} // a semaphore of maxHearing
 
 	mu       sync.Mutex
 	groups   map[string]*group // those with a connected replica
@@ -63,7 +64,7 @@ type request struct {
 // NewElector returns an Elector that knows of no live replica.
 func NewElector(o Options) *Elector {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &Elector{o: o, created: time.Now(), groups: map[string]*group{}}
+	return &Elector{o: o, created: time.Now(), hearing: make(chan struct{}, maxHearing), groups: map[string]*group{}}
 }
 
 // Run follows changes of the Raft leadership until ctx ends. It then waits for the calls of Commit.

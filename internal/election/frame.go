@@ -39,20 +39,31 @@ func encode[T message](v T) []byte {
 
 // receive reads a frame. It returns nil for an empty one.
 func receive[T message](r io.Reader) (*T, error) {
+	text, err := readFrame(r)
+	if err != nil {
+		return nil, err
+	}
+	return decode[T](text)
+}
+
+// readFrame returns the JSON of a frame.
+func readFrame(r io.Reader) ([]byte, error) {
 	var header [4]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return nil, err
 	}
 	length := binary.BigEndian.Uint32(header[:])
-	if length == 0 {
-		return nil, nil
-	}
 	if length > maxFrame {
 		return nil, fmt.Errorf("a frame has %d bytes, and the limit is %d", length, maxFrame)
 	}
 	text := make([]byte, length)
-	if _, err := io.ReadFull(r, text); err != nil {
-		return nil, err
+	_, err := io.ReadFull(r, text)
+	return text, err
+}
+
+func decode[T message](text []byte) (*T, error) {
+	if len(text) == 0 {
+		return nil, nil
 	}
 	v := new(T)
 	if err := json.Unmarshal(text, v); err != nil {

@@ -7,11 +7,15 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"time"
 )
 
 // maxSessions bounds the replicas of one controller.
 const maxSessions = 16384
+
+// maxHearing bounds the reports that are processed at once.
+const maxHearing = 16
 
 // A session is a replica's connection to this controller. A replica is alive while it has one.
 // The Elector's mutex guards the fields after conn.
@@ -75,20 +79,39 @@ func (e *Elector) Serve(ctx context.Context, conn net.Conn) {
 	defer e.leave(ctx, c)
 	for {
 		_ = conn.SetReadDeadline(time.Now().Add(e.o.Timeout))
-		report, err := receive[Report](conn)
+		text, err := readFrame(conn)
 		if err != nil {
 			return
 		}
-		mustFlush, err := e.hear(c, report)
+		mustFlush, err := e.hearAside(c, text)
 		if err != nil {
-			_ = conn.SetWriteDeadline(time.Now().Add(e.o.Timeout))
-			_, _ = conn.Write(encode(View{Error: err.Error()}))
+			e.reject(conn, err)
 			return
 		}
 		if mustFlush {
 			e.flush(c)
 		}
 	}
+}
+
+func (e *Elector) reject(conn net.Conn, err error) {
+	_ = conn.SetWriteDeadline(time.Now().Add(e.o.Timeout))
+	_, _ = conn.Write(encode(View{Error: err.Error()}))
+}
+
+// hearAside decodes and hears a report on a goroutine of its own. That work would double the stack of each session.
+func (e *Elector) hearAside(c *session, text []byte) (mustFlush bool, err error) {
+	e.hearing <- struct{}{}
+	defer func() { <-e.hearing }()
+	var done sync.WaitGroup
+	done.Go(func() {
+		var report *Report
+		if report, err = decode[Report](text); err == nil {
+			mustFlush, err = e.hear(c, report)
+		}
+	})
+	done.Wait()
+	return mustFlush, err
 }
 
 // hear takes a report, which is nil if it is unchanged, and queues the response.

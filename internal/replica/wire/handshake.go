@@ -68,7 +68,7 @@ func (s Security) preamble() []byte {
 }
 
 // Client runs the dialer's side of the handshake. The caller bounds it by closing raw.
-func (s Security) Client(raw net.Conn) (*Conn, error) { return framed(s.ClientStream(raw)) }
+func (s Security) Client(raw net.Conn) (*Conn, error) { return framed(s.dial(raw, tls.Client)) }
 
 // Server runs the listener's side of the handshake. The caller bounds it by closing raw.
 func (s Security) Server(raw net.Conn) (*Conn, error) { return framed(s.ServerStream(raw)) }
@@ -80,8 +80,17 @@ func framed(stream net.Conn, err error) (*Conn, error) {
 	return newConn(stream), nil
 }
 
-// ClientStream is Client for a protocol without frames.
+// ClientStream is Client for a connection to a controller, which has no frames and carries no messages. It offers
+// no post-quantum key exchange, whose large hello would set the size of the controller's buffers for good.
 func (s Security) ClientStream(raw net.Conn) (net.Conn, error) {
+	return s.dial(raw, func(raw net.Conn, config *tls.Config) *tls.Conn {
+		config = config.Clone()
+		config.CurvePreferences = []tls.CurveID{tls.X25519}
+		return tls.Client(raw, config)
+	})
+}
+
+func (s Security) dial(raw net.Conn, wrap func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, error) {
 	theirs := make([]byte, len(magic)+1)
 	if _, err := raw.Write(s.preamble()); err != nil {
 		return nil, err
@@ -89,7 +98,7 @@ func (s Security) ClientStream(raw net.Conn) (net.Conn, error) {
 	if _, err := io.ReadFull(raw, theirs); err != nil {
 		return nil, fmt.Errorf("no response from a Sluice replication or controller peer port: %w", err)
 	}
-	return s.secure(raw, theirs, tls.Client)
+	return s.secure(raw, theirs, wrap)
 }
 
 // ServerStream is Server for a protocol without frames.
@@ -124,6 +133,7 @@ func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.C
 	case err != nil:
 		return nil, fmt.Errorf("cannot authenticate the peer; check access.peer_secret_file: %w", err)
 	}
+	clear(secured.ConnectionState().PeerCertificates) // frees 2 KB that only the handshake needs
 	return securedConn{secured}, nil
 }
 
