@@ -9,8 +9,8 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// sendWithRetries sends out until it is stored, the attempts are used up or ctx ends. Attempts that find no
-// master do not count. The first attempt goes to *at if that is set, and else to a queue chosen for m. It
+// sendWithRetries sends out until it is stored, the attempts are used up or ctx ends. Attempts that a fail-over
+// explains do not count. The first attempt goes to *at if that is set, and else to a queue chosen for m. It
 // leaves the last attempt's placement in *at.
 func (p *Producer) sendWithRetries(ctx context.Context, m *Message, out *outgoing, at *placement) (SendResult, error) {
 	var doubt sendDoubt
@@ -23,7 +23,7 @@ func (p *Producer) sendWithRetries(ctx context.Context, m *Message, out *outgoin
 			var route *Route
 			if route, err = p.Route(ctx, m.Topic); err == nil {
 				err = p.placeAgain(route, m, at, last)
-			} else if err = fmt.Errorf("send to %s: %w", m.Topic, err); !p.c.awaitsMaster(err) {
+			} else if err = fmt.Errorf("send to %s: %w", m.Topic, err); !p.c.interrupted(err) {
 				return SendResult{}, doubt.qualify(err)
 			}
 		}
@@ -54,7 +54,7 @@ func (p *Producer) sendWithRetries(ctx context.Context, m *Message, out *outgoin
 
 // repeatsWithoutMaster reports whether a send that failed with err goes on until its deadline.
 func (p *Producer) repeatsWithoutMaster(err error) bool {
-	return p.o.Retries > 0 && p.c.awaitsMaster(err)
+	return p.o.Retries > 0 && p.c.interrupted(err)
 }
 
 // placeAgain updates *at for the attempt that follows the failure last.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // senders are the ways to store one message and wait for the result.
@@ -72,6 +74,29 @@ func TestAnIdleProducerFollows(t *testing.T) {
 		promoted, done := c.failOver(f), make(chan error, 1)
 		go func() { done <- senders["Send"](t.Context(), p, client.NewMessage(topic, []byte("after"))) }()
 		must(t, within(t, promoted, "Send", done))
+	})
+}
+
+// A slave accepts and closes the connections to a socket that it has inherited.
+func TestSendOutlastsAPortThatClosesConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newEdgePair(t)
+		p, done := c.producer(client.ProducerOptions{}), make(chan error, 1)
+		must(t, senders["Send"](t.Context(), p, client.NewMessage(topic, []byte("before"))))
+		c.stopMaster()
+		l, err := c.net.Listen(c.names[0])
+		must(t, err)
+		background(t, func(ctx context.Context) error {
+			sockets.Serve(ctx, l, func(conn net.Conn) {
+				_, _ = conn.Read(make([]byte, 1)) // so that the request counts as sent
+				_ = conn.Close()
+			})
+			return nil
+		})
+		go func() { done <- senders["Send"](t.Context(), p, client.NewMessage(topic, []byte("during"))) }()
+		time.Sleep(900 * time.Millisecond)
+		c.promote(1)
+		must(t, within(t, time.Now(), "Send", done))
 	})
 }
 
