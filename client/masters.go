@@ -178,7 +178,7 @@ func (c *Client) followMasters(changes []masterChange) {
 		}
 	}
 	for _, m := range c.members.allConsumers() {
-		m.suspendLocks() // the new master has none
+		m.suspendLocks() // until the new master has confirmed them
 		m.refreshSoon()
 	}
 	c.masterChanged.notify()
