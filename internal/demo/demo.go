@@ -68,13 +68,15 @@ func Run(ctx context.Context, o Options) (err error) {
 func (c *cluster) run(parent context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
+	alive, kill := context.WithCancel(context.WithoutCancel(parent)) // the client closes before its servers
+	defer kill()
 	ctx, fail := context.WithCancelCause(parent)
 	defer fail(nil)
 	for _, m := range c.nodes {
 		if err := m.configure(c.nodes); err != nil {
 			return err
 		}
-		running.Go(func() { fail(c.supervise(ctx, m)) })
+		running.Go(func() { fail(c.supervise(alive, m)) })
 	}
 	master, err := c.form(ctx)
 	if err == nil {

@@ -50,7 +50,7 @@ func (c *cluster) runTraffic(ctx context.Context, started func()) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = t.client.Close() }() // its goodbyes fail, because the nodes are killed meanwhile
+	defer func() { _ = t.client.Close() }() // it fails while the group has no master
 	if t.producer, err = t.client.NewProducer(client.ProducerOptions{Group: "demo-producer", DefaultQueues: 1}); err != nil {
 		return err
 	}
