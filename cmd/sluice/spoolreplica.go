@@ -51,7 +51,7 @@ const (
 	manualConsequence = "If it is the master's, its slaves copy this change. If it is a slave's, " +
 		"the master's state replaces its own, and added messages stop it until 'sluice replica resync' discards them."
 	autoConsequence = "The change lasts only if this replica is elected next: stop the group with its master last, change the master's store, " +
-		"and start the slaves after it has been elected. Any other master's state replaces this one's, and added messages are not delivered."
+		"and start the slaves after it has been elected. Any other master's state replaces this one's, and added messages stop it until 'sluice replica resync'."
 )
 
 // wasReplicated reports whether a store has replica.json, or only its backup, as after a power cut during a save.
