@@ -27,8 +27,8 @@ type probe struct {
 	process *process
 }
 
-// A history is what a probe has printed. Times are in ms since 1970.
-type history struct {
+// A probeLog is what a probe has printed. Times are in ms since 1970.
+type probeLog struct {
 	sent     []probeEvent // text is the broker's name
 	failures []probeEvent // text is the error
 	got      map[string][]int64
@@ -39,8 +39,8 @@ type probeEvent struct {
 	number, text string
 }
 
-func (p *probe) history() history {
-	h := history{got: map[string][]int64{}}
+func (p *probe) log() probeLog {
+	h := probeLog{got: map[string][]int64{}}
 	for _, line := range p.process.lines() {
 		f := append(strings.SplitN(line, " ", 4), "", "", "")
 		at, _ := strconv.ParseInt(f[1], 10, 64)
@@ -61,7 +61,7 @@ func (p *probe) history() history {
 func (p *probe) awaitRecovery(b *testing.B, after time.Time) {
 	waitFor(b, p.name+" has recovered", func(context.Context) error {
 		time.Sleep(200 * time.Millisecond) // parsing takes time from the clients
-		h := p.history()
+		h := p.log()
 		for _, e := range h.sent {
 			if h.got[e.number] == nil {
 				return fmt.Errorf("message %s is acknowledged and not consumed", e.number)
@@ -78,7 +78,7 @@ var digits = regexp.MustCompile(`[0-9]{3,}`)
 
 // report prints what the probe has seen since a time.
 func (p *probe) report(since time.Time) {
-	h, from := p.history(), since.UnixMilli()
+	h, from := p.log(), since.UnixMilli()
 	var pause, delay, repeats int64
 	for i, e := range h.sent {
 		if got := h.got[e.number]; i > 0 && e.at >= from {
