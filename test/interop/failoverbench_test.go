@@ -155,7 +155,10 @@ broker: {name: broker-b, listen: %s, namesrv: [%s], flush: sync, store: {segment
 			createTopics(b, c[0].namesrv, second, p.name)
 		}
 		createTopics(b, c[0].namesrv, master.address, p.name)
-		p.process = p.client.start(b, "probe", append(p.args, "--namesrv", c.nameServers(";"), "--topic", p.name)...)
+		waitFor(b, p.name+" has started", func(context.Context) error { // a new JVM may miss the default timeout of its first request
+			p.process = p.client.start(b, "probe", append(p.args, "--namesrv", c.nameServers(";"), "--topic", p.name)...)
+			return p.process.awaitText(bootTime, "sent ")
+		})
 	}
 	for _, p := range probes {
 		p.awaitRecovery(b, time.Now())
