@@ -47,7 +47,8 @@ func (s *trial) startRetryingProducer(topic string) (stop func() map[int64]strin
 	s.t.Helper()
 	s.send(topic, "first", nil)
 	c := connectToSite(s.t, s.Group)
-	producer, err := client.NewProducer(c, client.ProducerOptions{Group: "retrying", Timeout: harness.Patience})
+	first := client.SelectorFunc(func(*client.Message, []client.Queue) int { return 0 })
+	producer, err := client.NewProducer(c, client.ProducerOptions{Group: "retrying", Timeout: harness.Patience, Selector: first})
 	if err != nil {
 		s.t.Fatal(err)
 	}

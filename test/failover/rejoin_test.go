@@ -21,7 +21,7 @@ func TestUncommittedTailIsNeverReadAfterARestart(t *testing.T) {
 		leader := s.RaftLeader()
 		s.isolate(old)
 		mark := s.ledger.Mark()
-		s.awaitTail(old)
+		s.awaitTail(old, cluster.Without(s.Replicas, old)...)
 		old.Kill()
 		leader.Kill()
 		cluster.Start(old, leader)
@@ -49,7 +49,7 @@ func TestTailDoesNotReturnAfterPowerCutsDuringTheRejoin(t *testing.T) {
 	forBothLayouts(t, func(t *testing.T, l layout) {
 		s, old := newLoadedTrial(t, l, cluster.Options{SeparateControllers: true, LossyDisks: true})
 		s.isolate(old)
-		s.awaitTail(old)
+		s.awaitTail(old, cluster.Without(s.Replicas, old)...)
 		old.Disk.AwaitSynced()
 		cluster.CutPower(old)
 		s.failOver(old, func() {

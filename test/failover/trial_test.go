@@ -81,7 +81,7 @@ func (s *trial) startClients() {
 	s.t.Helper()
 	for _, n := range s.Replicas {
 		s.loads = append(s.loads, history.StartSteady(s.ledger, s.Client, n.RocketMQ, n.HTTP))
-		s.consumers = append(s.consumers, history.StartConsumer(s.t, s.Client, n.Name, n.RocketMQ, 100*time.Millisecond, nil))
+		s.consumers = append(s.consumers, history.StartConsumer(s.t, s.Client, n.Name, n.RocketMQ, 250*time.Millisecond, nil))
 	}
 	s.awaitAcks()
 }
@@ -139,11 +139,15 @@ func (s *trial) isolate(nodes ...*cluster.Node) {
 	s.network.Cut(cluster.Hosts(nodes...), cluster.Hosts(cluster.Without(s.Nodes, nodes...)...))
 }
 
-// awaitTail waits until a master that cannot commit has stored a further message.
-func (s *trial) awaitTail(master *cluster.Node) {
+// awaitTail waits until a master has stored a message that some slaves, which are cut off from it, lack.
+func (s *trial) awaitTail(master *cluster.Node, slaves ...*cluster.Node) {
 	s.t.Helper()
-	end := s.status(master).End
-	master.Await("uncommitted messages", func(now replica.Status) bool { return now.End > end })
+	master.Await("uncommitted messages", func(now replica.Status) bool {
+		return !slices.ContainsFunc(slaves, func(n *cluster.Node) bool {
+			slave := s.status(n)
+			return slave.Term == now.Term && slave.End >= now.End
+		}) && now.End > now.Committed
+	})
 }
 
 // verify stops the clients, and checks their history against the master and the upstream.

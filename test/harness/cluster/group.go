@@ -171,7 +171,7 @@ func Await(t testing.TB, what string, check func() error) {
 
 func poll(check func() error) error {
 	deadline := time.Now().Add(harness.Patience)
-	for pace := time.Tick(50 * time.Millisecond); ; <-pace {
+	for pace := time.Tick(100 * time.Millisecond); ; <-pace {
 		late := time.Now().After(deadline)
 		if err := check(); err == nil || late {
 			return err

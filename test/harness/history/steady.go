@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	steadyPause   = 50 * time.Millisecond
+	steadyPause   = 100 * time.Millisecond
 	steadyBurst   = 4                // most requests between two pauses
 	steadyTimeout = 15 * time.Second // longer than a fail-over, so that a deposed master's late responses count
 )
