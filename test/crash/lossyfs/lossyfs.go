@@ -10,7 +10,9 @@ package lossyfs
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -72,7 +74,20 @@ func Mount(backing, mountpoint string) (*FS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lossyfs: mount %s: %w", mountpoint, err)
 	}
+	hideDevicesFromChildren()
 	return f, nil
+}
+
+// hideDevicesFromChildren sets close-on-exec on each open /dev/fuse. A child that held one would keep the mount
+// alive after this process has died, and then wait for it forever, even if it is killed.
+func hideDevicesFromChildren() {
+	links, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range links {
+		target, _ := os.Readlink(link)
+		if fd, err := strconv.Atoi(filepath.Base(link)); err == nil && target == "/dev/fuse" {
+			syscall.CloseOnExec(fd)
+		}
+	}
 }
 
 // SetHook makes hook see every call that reads, changes or syncs, with the path
