@@ -25,7 +25,7 @@ func TestAcknowledgementOfUnsentDataIsNotCounted(t *testing.T) {
 		slave := cluster.Without(s.Replicas, master)[0]
 		s.network.Cut(cluster.Hosts(master), cluster.Hosts(slave))
 		mark := s.ledger.Mark()
-		s.awaitTail(master, slave)
+		s.awaitTail(master)
 		_, identity := s.greet(slave, wire.Hello{Group: s.status(slave).Group, Peer: wire.Peer{ID: 99}, Store: "probe"})
 		slave.Kill()
 

@@ -17,11 +17,11 @@ import (
 // The consumers would see the tail if the master served it, before or after its restart.
 func TestUncommittedTailIsNeverReadAfterARestart(t *testing.T) {
 	forBothLayouts(t, func(t *testing.T, l layout) {
-		s, old := newLoadedTrial(t, l, cluster.Options{SeparateControllers: true})
+		s, old := newLoadedTrial(t, l, cluster.Options{Replication: "max_lag: 15s", SeparateControllers: true})
 		leader := s.RaftLeader()
 		s.isolate(old)
 		mark := s.ledger.Mark()
-		s.awaitTail(old, cluster.Without(s.Replicas, old)...)
+		s.awaitTail(old)
 		old.Kill()
 		leader.Kill()
 		cluster.Start(old, leader)
@@ -47,9 +47,9 @@ func (s *trial) wantTruncation(n *cluster.Node) {
 func TestTailDoesNotReturnAfterPowerCutsDuringTheRejoin(t *testing.T) {
 	const cuts, mostCalls = 8, 12
 	forBothLayouts(t, func(t *testing.T, l layout) {
-		s, old := newLoadedTrial(t, l, cluster.Options{SeparateControllers: true, LossyDisks: true})
+		s, old := newLoadedTrial(t, l, cluster.Options{Replication: "max_lag: 15s", SeparateControllers: true, LossyDisks: true})
 		s.isolate(old)
-		s.awaitTail(old, cluster.Without(s.Replicas, old)...)
+		s.awaitTail(old)
 		old.Disk.AwaitSynced()
 		cluster.CutPower(old)
 		s.failOver(old, func() {

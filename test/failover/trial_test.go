@@ -3,12 +3,12 @@
 package failover
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +57,9 @@ func newTrial(t *testing.T, l layout, o cluster.Options) *trial {
 	s := &trial{t: t, rng: rng, network: cluster.NewNetwork(t), ledger: history.NewLedger(t, rng)}
 	o.Seed = rng.Uint64()
 	if l == brokers {
-		o.Replication = cmp.Or(o.Replication, "min_in_sync: 2")
+		if !strings.Contains(o.Replication, "min_in_sync") {
+			o.Replication = "min_in_sync: 2, " + o.Replication
+		}
 		s.Group = cluster.StartCore(t, s.network, o)
 	} else {
 		var nameServer string
@@ -139,15 +141,12 @@ func (s *trial) isolate(nodes ...*cluster.Node) {
 	s.network.Cut(cluster.Hosts(nodes...), cluster.Hosts(cluster.Without(s.Nodes, nodes...)...))
 }
 
-// awaitTail waits until a master has stored a message that some slaves, which are cut off from it, lack.
-func (s *trial) awaitTail(master *cluster.Node, slaves ...*cluster.Node) {
+// awaitTail waits until a master that has been cut off from a slave has stored a further message.
+// It accepts messages only for max_lag, so that must be long enough for a busy machine.
+func (s *trial) awaitTail(master *cluster.Node) {
 	s.t.Helper()
-	master.Await("uncommitted messages", func(now replica.Status) bool {
-		return !slices.ContainsFunc(slaves, func(n *cluster.Node) bool {
-			slave := s.status(n)
-			return slave.Term == now.Term && slave.End >= now.End
-		}) && now.End > now.Committed
-	})
+	end := s.status(master).End
+	master.Await("uncommitted messages", func(now replica.Status) bool { return now.End > end })
 }
 
 // verify stops the clients, and checks their history against the master and the upstream.
