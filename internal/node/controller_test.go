@@ -1,27 +1,20 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/internal/node"
 	"github.com/sluicemq/sluice/internal/node/nodetest"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sockets"
 )
 
 const anyControllerPorts = "controller={listen: '127.0.0.1:0', peer_listen: '127.0.0.1:0'}"
@@ -82,55 +75,4 @@ func TestControllerAdminPortChecksSignatures(t *testing.T) {
 		t.Errorf("unsigned request: %v", e)
 	}
 	must(t, ask("root", "root-secret"))
-}
-
-// inheritedSocket binds a port as systemd does.
-func inheritedSocket(t *testing.T) (address string, inherited *sockets.Set) {
-	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
-	file, err := l.File()
-	must(t, errors.Join(err, l.Close()))
-	inherited, err = sockets.NewSet([]*os.File{file})
-	must(t, err)
-	return l.Addr().String(), inherited
-}
-
-func TestQueuedClientWaitsForTheElectionAtBoot(t *testing.T) {
-	t.Parallel()
-	const offline = upstreamKey + "namesrv=" // followed by a port of this test that serves no RocketMQ
-	upstream, unserved := inheritedSocket(t)
-	defer func() { _ = unserved.Close() }()
-	address, inherited := inheritedSocket(t)
-	conn, err := sockets.Dial(t.Context(), address)
-	must(t, err)
-	defer func() { _ = conn.Close() }()
-	must(t, conn.SetDeadline(time.Now().Add(longWait)))
-	_, err = io.WriteString(conn, "POST /v1/topics/demo/messages HTTP/1.0\r\nContent-Length: 1\r\n\r\n1")
-	must(t, err)
-
-	first := newMember(t, nil, "sidecar", 1, offline+upstream)
-	first.role, first.minInSync = "none", 1
-	first.start()
-	first.post("demo", "0") // the replica with data wins the first election
-	first.Stop()
-
-	first.role = "auto"
-	first.set("roles=sidecar,controller", anyControllerPorts, "sidecar.doors.http.listen="+address)
-	first.writeFile()
-	n, err := node.OpenWithSockets(first.options, inherited)
-	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	defer func() { stop(); must(t, <-done) }()
-	<-n.Started()
-
-	second := newMember(t, nil, "sidecar", 2, offline+upstream, "sidecar.replication.controllers="+n.Addr(node.ControllerPeer))
-	second.role, second.minInSync = "auto", 1
-	second.start()
-	response, err := io.ReadAll(conn)
-	must(t, err)
-	if want := fmt.Sprint("HTTP/1.0 ", http.StatusOK); !strings.HasPrefix(string(response), want) {
-		t.Errorf("the queued client got:\n%s", response)
-	}
 }

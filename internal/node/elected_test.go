@@ -51,7 +51,7 @@ func awaitElected(t *testing.T, members ...*member) (master *member, slaves []*m
 			s := m.Replica().Status()
 			if all = append(all, s); s.State == replica.Serving && s.InSyncReplicas == len(members) {
 				master = m
-			} else if s.State == replica.Following && s.InSync {
+			} else if s.State == replica.Following && s.InSync && s.Promotable {
 				slaves = append(slaves, m)
 			}
 		}

@@ -1,12 +1,18 @@
 package node
 
-import "github.com/sluicemq/sluice/sockets"
+import (
+	"time"
 
-// OpenWithSockets is Open for a node that has inherited sockets from systemd.
-func OpenWithSockets(o Options, inherited *sockets.Set) (*Node, error) {
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// OpenWithSockets is Open for a node that has inherited sockets from systemd, and leaves their clients waiting
+// for an election for at most grace.
+func OpenWithSockets(o Options, inherited *sockets.Set, grace time.Duration) (*Node, error) {
 	n, err := load(o)
 	if err != nil {
 		return nil, err
 	}
+	n.electionGrace = grace
 	return n, n.open(inherited)
 }

@@ -68,6 +68,8 @@ type Node struct {
 	routes      http.ServeMux                   // of the control API
 	listeners   []Listener
 
+	electionGrace time.Duration // tests change it
+
 	supervisor supervisor
 	closers    []func() error // undo a failed open, in reverse order
 }
@@ -92,7 +94,7 @@ func load(o Options) (*Node, error) {
 		return nil, ConfigError{err}
 	}
 	c := reloader.Config()
-	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}}
+	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace}
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)

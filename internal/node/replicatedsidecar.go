@@ -58,7 +58,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	n.routes.Handle("/", &s.routes)
 	n.supervisor.add("standby", n.onceStarted(func(ctx context.Context) {
 		if elected(c) && socketActivated {
-			awaitElection(ctx, s.status)
+			awaitElection(ctx, s.status, n.electionGrace)
 		}
 		if ctx.Err() == nil {
 			close(s.running)
@@ -67,10 +67,10 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	return s.open(c, store, s)
 }
 
-// awaitElection returns once the replica serves or has found its master, or after electionGrace. Every replica
+// awaitElection returns once the replica serves or has found its master, or after grace. Every replica
 // starts as a slave, which would turn away the clients that it can serve a moment later.
-func awaitElection(ctx context.Context, status func() replica.Status) {
-	ctx, cancel := context.WithTimeout(ctx, electionGrace)
+func awaitElection(ctx context.Context, status func() replica.Status, grace time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	for s := status(); s.State == replica.Searching || s.State == replica.Waiting; s = status() {
 		select {
