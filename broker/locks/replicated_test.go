@@ -86,7 +86,7 @@ func TestSuccessorGivesOwnersAWholeLife(t *testing.T) {
 		successor.ask("b", released, true)
 		time.Sleep(Life)
 		successor.ask("b", queue, false)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		successor.ask("b", queue, true)
 		open(t, dir, nil).ask("a", queue, false)
 	})

@@ -147,7 +147,7 @@ func (s *edgeAndCore) drain() {
 		if err != nil {
 			return err
 		}
-		defer resp.Body.Close()
+		defer func() { _ = resp.Body.Close() }()
 		var report status.Report
 		if err := json.NewDecoder(resp.Body).Decode(&report); err != nil || report.Drained() {
 			return err
