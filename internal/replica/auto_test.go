@@ -255,6 +255,25 @@ func TestFailingDiskHandsOver(t *testing.T) {
 	})
 }
 
+func TestSlaveRejoinsAfterAFailedFlush(t *testing.T) {
+	withElectedGroup(t, 2, 2, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		master, slaves := a.settle(h...)
+		var failed atomic.Bool
+		slaves[0].fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if op.Kind == faultfs.Sync && strings.Contains(op.Name, "commitlog") && !failed.Swap(true) {
+				return &faultfs.Fault{Err: syscall.EIO}
+			}
+			return nil
+		})
+		_ = master.send("t", "delayed") // its wait may end with the suspension
+		a.settle(h...)
+		if slaves[0].wantMessages([]string{"delayed"}); !failed.Load() {
+			g.t.Error("no flush has failed")
+		}
+	})
+}
+
 func TestLossFoundInRecoveryDisqualifies(t *testing.T) {
 	withElectedGroup(t, 2, 2, func(a *arbiter, g *group, h []*host) {
 		g.startAll()

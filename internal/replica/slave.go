@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // The pause between two searches for the master doubles between these bounds.
@@ -53,6 +54,10 @@ func (r *Replica) follow(ctx context.Context) error {
 	r.slave.Store(s)
 	defer r.slave.Store(nil)
 	for pause := minRetryPause; ctx.Err() == nil && r.meta.get().Role == Slave; pause = min(2*pause, maxRetryPause) {
+		// Nobody may be there to restart the process, and reopening checks the disk just as well.
+		if r.elections != nil && errors.Is(r.store.Load().spool.Writable(), spool.ErrBroken) {
+			r.closeStore()
+		}
 		if _, err := r.runningStore(Slave); err != nil {
 			return err
 		}
