@@ -58,7 +58,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	for id := 1; id <= nodeCount; id++ {
 		c.nodes = append(c.nodes, newMember(id, c.dir.path, ports.first))
 	}
-	fmt.Fprintf(o.Out, "Starting %d nodes in %s, each a name server, a broker and a controller.\n", nodeCount, c.dir.path)
+	c.printf("Starting %d nodes in %s, each a name server, a broker and a controller.\n", nodeCount, c.dir.path)
 	if err := c.run(ctx); ctx.Err() == nil {
 		return err
 	}
@@ -169,9 +169,7 @@ func (c *cluster) nameServers() (addresses []string) {
 }
 
 func (c *cluster) printIntroduction(master *member) {
-	c.printing.Lock()
-	defer c.printing.Unlock()
-	w := tabwriter.NewWriter(c.o.Out, 0, 4, 2, ' ', 0)
+	w := new(strings.Builder)
 	fmt.Fprint(w, "\nNODE\tPID\tNAME SERVER\tBROKER\tCONTROLLER\tLOG\n")
 	for _, m := range c.nodes {
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", m.id, m.pid.Load(), m.address(namesrvPort), m.address(brokerPort), m.address(adminPort), m.logFile())
@@ -184,11 +182,18 @@ func (c *cluster) printIntroduction(master *member) {
 	}
 	fmt.Fprintf(w, "  %s consume %s --group try -n %s\n", c.o.Command, topic, strings.Join(c.nameServers(), ","))
 	fmt.Fprint(w, "\nCtrl-C ends the nodes and removes their files.\n\n")
-	_ = w.Flush() // the cluster runs without a reader
+	c.printf("%s", w)
 }
 
 func (c *cluster) event(format string, args ...any) {
+	c.printf("%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
+// printf prints with tabs aligned as columns. The cluster keeps running if the output fails.
+func (c *cluster) printf(format string, args ...any) {
 	c.printing.Lock()
 	defer c.printing.Unlock()
-	fmt.Fprintln(c.o.Out, time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+	w := tabwriter.NewWriter(c.o.Out, 0, 4, 2, ' ', 0)
+	_, _ = fmt.Fprintf(w, format, args...)
+	_ = w.Flush()
 }

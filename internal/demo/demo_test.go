@@ -28,13 +28,13 @@ func TestBlocksWithABusyPortAreSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer busy.Close()
-	free.claim.Close()
+	defer func() { _ = busy.Close() }()
+	_ = free.claim.Close()
 	next, err := reservePorts(free.first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer next.claim.Close()
+	defer func() { _ = next.claim.Close() }()
 	if next.first <= free.first {
 		t.Errorf("the block at %d is selected, although %s is busy", next.first, busy.Addr())
 	}
