@@ -83,7 +83,7 @@ func (v *View[R]) All() iter.Seq2[string, *R] { return v.Since(new(View[R])) }
 func (v *View[R]) Since(old *View[R]) iter.Seq2[string, *R] {
 	return func(yield func(string, *R) bool) {
 		for i, b := range v.branches {
-			if b == old.branches[i] {
+			if b == nil || b == old.branches[i] { // a table that was read again can lack a branch of old
 				continue
 			}
 			before := old.branches[i]

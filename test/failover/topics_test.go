@@ -4,13 +4,16 @@ package failover
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/test/harness/cluster"
 )
 
@@ -86,11 +89,7 @@ func TestRecreatedTopicMatchesAfterASlavesDiskWasFull(t *testing.T) {
 		slave := cluster.Without(s.Replicas, s.AwaitInSync())[0]
 		slave.Kill()
 		s.tellMaster(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "recreated"}, nil)
-		sendSome("new", 3)
-		for range 30 {
-			s.send("filler", fillerBody, nil)
-		}
-		end := sendSome("last", 2)
+		end := sendSome("new", 5)
 		want := s.readQueue("recreated", end)
 		if want.first != 0 || want.bodies[0] != "new0" {
 			t.Fatalf("the master's queue is %v", want)
@@ -98,15 +97,23 @@ func TestRecreatedTopicMatchesAfterASlavesDiskWasFull(t *testing.T) {
 
 		s.isolate(slave)
 		slave.Start()
-		slave.Disk.FS.SetBudget(0)
+		slave.Disk.FS.SetHook(rejectLogWrites)
 		s.network.Heal()
 		slave.Await("a full disk", func(s replica.Status) bool {
 			return strings.Contains(s.Problem, "full") || strings.Contains(s.Problem, "no space")
 		})
-		slave.Disk.FS.Unlimit()
+		slave.Disk.FS.SetHook(nil)
 		s.Promote(slave)
 		if got := s.readQueue("recreated", end); !got.equal(want) {
 			t.Errorf("the slave's queue is %v, want %v", got, want)
 		}
 	})
+}
+
+// rejectLogWrites is a full disk. A mere budget would leave the slave its ballast and its prepared segments.
+func rejectLogWrites(op faultfs.Op) *faultfs.Fault {
+	if op.Kind == faultfs.Write && filepath.Base(filepath.Dir(op.Name)) == "commitlog" {
+		return &faultfs.Fault{Err: syscall.ENOSPC}
+	}
+	return nil
 }
