@@ -146,6 +146,8 @@ func (s *trial) isolate(nodes ...*cluster.Node) {
 func (s *trial) awaitTail(master *cluster.Node) {
 	s.t.Helper()
 	end := s.status(master).End
+	// The other producers may all be waiting for a response.
+	s.loads = append(s.loads, history.StartSteady(s.ledger, s.Client, master.RocketMQ, ""))
 	master.Await("uncommitted messages", func(now replica.Status) bool { return now.End > end })
 }
 
