@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/controller"
@@ -34,11 +35,17 @@ type fakeReplica struct {
 	copies []election.Copy // of the whole group
 	client *election.Client
 	stop   func()
+	// lostTerm is the last term in which the replica has restarted. Its log is the shortest of that term.
+	lostTerm int64
 }
 
 func (r *fakeReplica) report() election.Report {
 	record := r.client.View().Record
 	report := election.Report{Group: r.group, Cluster: "DefaultCluster", Member: r.member, Term: record.Term, LatestTerm: record.Term, End: record.Term << 30}
+	if record.Term <= r.lostTerm {
+		report.End /= 2
+		return report
+	}
 	report.Master = record.Master == r.member.Copy
 	if report.Master && len(record.InSync.Copies) < len(r.copies) {
 		report.Proposal = &election.Set{Version: record.InSync.Version + 1, Copies: r.copies}
@@ -46,22 +53,27 @@ func (r *fakeReplica) report() election.Report {
 	return report
 }
 
+// A patientConn has no read timeout. One process does the work of 3,000 hosts here, and a busy machine delays them all.
+type patientConn struct{ net.Conn }
+
+func (patientConn) SetReadDeadline(time.Time) error { return nil }
+
 // start connects the replica to the controller, with TLS.
 func (r *fakeReplica) start(t *testing.T, address string, security wire.Security) {
+	ctx, cancel := context.WithCancel(t.Context())
 	r.client = election.NewClient(election.ClientOptions{Controllers: []string{address}, Report: r.report,
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		Dial: func(_ context.Context, address string) (net.Conn, error) {
 			raw, err := sockets.Dial(ctx, address)
 			if err != nil {
 				return nil, err
 			}
 			defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-			conn, err := security.ClientStream(raw)
+			conn, err := security.ClientStream(patientConn{raw})
 			if err != nil {
 				_ = raw.Close()
 			}
 			return conn, err
 		}})
-	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { r.client.Run(ctx) })
 	r.stop = func() {
@@ -84,7 +96,7 @@ func newFakeGroup(n int) (g fakeGroup) {
 	return g
 }
 
-// TestPeakMemoryOfAController connects 3,000 replicas at once, and then fails all 1,000 masters at once.
+// TestPeakMemoryOfAController connects 3,000 replicas at once, and then restarts all 1,000 masters at once.
 func TestPeakMemoryOfAController(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the binary")
@@ -101,7 +113,7 @@ func TestPeakMemoryOfAController(t *testing.T) {
 roles: [controller]
 data: %s
 access: {peer_secret_file: %s}
-controller: {listen: %q, peer_listen: %q}
+controller: {listen: %q, peer_listen: %q, timeout: 1m}
 `, data, secretFile, harness.FreeAddr(t), address))
 	var status controller.Status
 	askStatus := func(ctx context.Context) error {
@@ -142,20 +154,21 @@ controller: {listen: %q, peer_listen: %q}
 
 	failed := make([]*fakeReplica, len(groups))
 	measure("fail-over", func() {
+		var restarting sync.WaitGroup
 		for i, g := range groups {
-			failed[i] = g[g[0].client.View().Record.Master.ID-1]
-			failed[i].stop()
+			record := g[0].client.View().Record
+			failed[i] = g[record.Master.ID-1]
+			restarting.Go(func() {
+				failed[i].stop()
+				failed[i].lostTerm = record.Term
+				failed[i].start(t, address, security)
+			})
 		}
+		restarting.Wait()
 	}, func(i int) bool {
-		survivor := groups[i][failed[i].member.ID%3]
-		return survivor.client.View().Record.Master != failed[i].member.Copy
+		record := failed[i].client.View().Record
+		return record.Term > failed[i].lostTerm && record.Master != failed[i].member.Copy
 	})
-
-	measure("return of the old masters", func() {
-		for _, r := range failed {
-			r.start(t, address, security)
-		}
-	}, complete)
 }
 
 // peakResident returns the most memory that a process has had resident, in bytes. It includes the binary's pages.
