@@ -65,6 +65,15 @@ func TestControllerStatus(t *testing.T) {
 	}
 }
 
+func TestUninitializedControllerShowsNoGroups(t *testing.T) {
+	s := healthyController()
+	s.State, s.Leader, s.Groups[0].Problem = controller.Uninitialized, "", "no record"
+	r := serveControl(t, map[string]func(*http.Request) (any, error){"GET " + controller.StatusRoute: respondWith(s)})("controller status")
+	if r.want(t, exitFailure, "uninitialized"); strings.Contains(r.out, "GROUP") || strings.Contains(r.out, "no master") {
+		t.Errorf("it describes groups without having their records:\n%s", r.out)
+	}
+}
+
 func TestControllerInitAndReplace(t *testing.T) {
 	sluice := serveControl(t, map[string]func(*http.Request) (any, error){
 		"POST " + controller.InitRoute: respondWith(healthyController()),

@@ -34,7 +34,12 @@ func controllerVerdict(s *controller.Status) (verdict status.Verdict, reason str
 }
 
 // renderController returns the voters and the groups as text.
-func renderController(s *controller.Status) string { return renderVoters(s) + renderGroups(s.Groups) }
+func renderController(s *controller.Status) string {
+	if s.State == controller.Uninitialized {
+		return renderVoters(s) // it has no records, so it would call every group masterless
+	}
+	return renderVoters(s) + renderGroups(s.Groups)
+}
 
 // controllerSummary returns the controller's state in one line.
 func controllerSummary(s *controller.Status) string {

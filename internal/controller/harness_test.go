@@ -64,7 +64,7 @@ func simulate(t *testing.T, n int, test func(*testbed)) {
 	})
 }
 
-// simulateCluster runs test with three initialised controllers.
+// simulateCluster runs test with three initialized controllers.
 func simulateCluster(t *testing.T, test func(*testbed)) {
 	t.Helper()
 	simulate(t, 3, func(b *testbed) {

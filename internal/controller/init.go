@@ -16,7 +16,7 @@ const startOver = "stop all controllers, remove their state directories, start t
 // state. It completes an earlier Init that failed half-way, and may run on several voters at once.
 func (c *Controller) Init(ctx context.Context) error {
 	if len(c.o.Peers) == 0 {
-		return errors.New("the cluster exists already: a controller without controller.peers initialises itself")
+		return errors.New("the cluster exists already: a controller without controller.peers initializes itself")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.changeTimeout())
 	defer cancel()
@@ -27,11 +27,11 @@ func (c *Controller) Init(ctx context.Context) error {
 	// Every Init takes the voters in the same order, so the first one decides between two that differ.
 	for _, s := range founders {
 		if _, err := c.call(ctx, s.Address, request{Operation: opAdmit, Cluster: founders.clusterID(), Store: s.Store, Founders: founders}); err != nil {
-			return fmt.Errorf("cannot initialise %q at %s: %w; run 'sluice controller init' again", s.ID, s.Address, err)
+			return fmt.Errorf("cannot initialize %q at %s: %w; run 'sluice controller init' again", s.ID, s.Address, err)
 		}
 	}
 	if !c.poll(ctx, func() bool { return c.description().Leader != "" }) {
-		return errors.New("all voters are initialised, but they have no Raft leader yet; see 'sluice controller status'")
+		return errors.New("all voters are initialized, but they have no Raft leader yet; see 'sluice controller status'")
 	}
 	c.refreshPeers(ctx)
 	return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/election"
 )
 
-func TestSingleVoterInitialisesItselfAndKeepsItsState(t *testing.T) {
+func TestSingleVoterInitializesItselfAndKeepsItsState(t *testing.T) {
 	simulate(t, 1, func(b *testbed) {
 		h := b.hosts[0]
 		h.options.Dir, h.options.Memory = b.t.TempDir(), nil
@@ -21,7 +21,7 @@ func TestSingleVoterInitialisesItselfAndKeepsItsState(t *testing.T) {
 		if err := h.commit(election.Record{Group: "g", Version: 1}); !errors.Is(err, errStale) {
 			b.t.Errorf("a stale record gave %v", err)
 		}
-		wantError(b.t, h.Init(b.t.Context()), "initialises itself")
+		wantError(b.t, h.Init(b.t.Context()), "initializes itself")
 		h.stop()
 		h.options.Listen = "127.0.0.1:0"
 		h.start()
@@ -106,7 +106,7 @@ func TestInitChangesNothingUnlessAllVotersAgree(t *testing.T) {
 			spoil(b.hosts[2])
 			wantError(b.t, b.hosts[0].Init(b.t.Context()), `"c"`, want)
 			if b.hosts[0].clusterID() != "" || b.hosts[1].clusterID() != "" {
-				b.t.Errorf("%s: a voter was initialised", want)
+				b.t.Errorf("%s: a voter was initialized", want)
 			}
 		})
 	}

@@ -35,7 +35,7 @@ type Options struct {
 	Dir string
 	// Listen is the address of the peer port. Advertise is where others reach it; an entry in Peers takes precedence.
 	Listen, Advertise string
-	// Peers are all voters, including this one. Without any, the controller is the only voter and initialises itself.
+	// Peers are all voters, including this one. Without any, the controller is the only voter and initializes itself.
 	Peers []Peer
 	// AdminAddress is the advertised address of the admin port. The other controllers learn it.
 	AdminAddress string

@@ -2,8 +2,11 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -51,6 +54,9 @@ func (l raftLog) With(...any) hclog.Logger { return l }
 
 func (l raftLog) write(level slog.Level, message string, args []any) {
 	ctx := context.Background()
+	if slices.ContainsFunc(args, closedHere) {
+		level = slog.LevelDebug
+	}
 	if level = l.quiet.level(level, message); !l.quiet.log.Enabled(ctx, level) {
 		return
 	}
@@ -63,4 +69,10 @@ func (l raftLog) write(level slog.Level, message string, args []any) {
 		attrs = append(attrs, slog.String("raft_"+fmt.Sprint(args[0]), value))
 	}
 	l.quiet.log.LogAttrs(ctx, level, "raft: "+message, attrs...)
+}
+
+// closedHere reports whether a log argument says that this process closed the socket, as each stop does.
+func closedHere(arg any) bool {
+	err, _ := arg.(error)
+	return errors.Is(err, net.ErrClosed)
 }

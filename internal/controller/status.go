@@ -29,7 +29,7 @@ type Status struct {
 	// Leader is the id of the Raft leader, and LeaderAdmin the address of its admin port.
 	Leader      string `json:"leader,omitempty"`
 	LeaderAdmin string `json:"leader_admin,omitempty"`
-	// Voters are sorted by id. Before the controller is initialised, they are the configured ones.
+	// Voters are sorted by id. Before the controller is initialized, they are the configured ones.
 	Voters []Voter                `json:"voters"`
 	Groups []election.GroupStatus `json:"groups"`
 	// Problem says what an operator must do. A minority of unreachable voters shows only in Voters.
@@ -120,7 +120,7 @@ func membershipProblem(own *description, s server, d *description) string {
 	case d.Store != s.Store:
 		return fmt.Sprintf("voter %q has lost its state: run 'sluice controller replace' for it", s.ID)
 	case d.Cluster == "":
-		return fmt.Sprintf("voter %q is not initialised: run 'sluice controller init' again", s.ID)
+		return fmt.Sprintf("voter %q is not initialized: run 'sluice controller init' again", s.ID)
 	case s.Joining:
 		return fmt.Sprintf("the replacement of voter %q is incomplete: run 'sluice controller replace' for it again", s.ID)
 	}
@@ -137,15 +137,15 @@ func (c *Controller) ownProblem(own *description) string {
 		switch stored := p.Servers.withID(c.o.ID); {
 		case own.Leader != "" || len(p.Servers) == 0 || stored.hasVoter(c.self.Store):
 		case own.Cluster == "" && len(stored) == 0:
-			return fmt.Sprintf("not initialised, and %q belongs to a cluster without this voter: to change the set of voters, %s", p.ID, startOver)
+			return fmt.Sprintf("not initialized, and %q belongs to a cluster without this voter: to change the set of voters, %s", p.ID, startOver)
 		case own.Cluster == "":
-			return fmt.Sprintf("not initialised, and a cluster exists: run 'sluice controller replace' for %q", c.o.ID)
+			return fmt.Sprintf("not initialized, and a cluster exists: run 'sluice controller replace' for %q", c.o.ID)
 		case own.Cluster == p.Cluster && p.Leader != "":
 			return fmt.Sprintf("this controller has no vote in its cluster: if another has replaced it, stop it; otherwise run 'sluice controller replace' for %q", c.o.ID)
 		}
 	}
 	if own.Cluster == "" {
-		return "not initialised: run 'sluice controller init' on one voter once all have started"
+		return "not initialized: run 'sluice controller init' on one voter once all have started"
 	}
 	return ""
 }

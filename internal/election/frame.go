@@ -54,7 +54,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 	}
 	length := binary.BigEndian.Uint32(header[:])
 	if length > maxFrame {
-		return nil, fmt.Errorf("a frame has %d bytes, and the limit is %d", length, maxFrame)
+		return nil, fmt.Errorf("this is not a controller's peer port: a frame has %d bytes, and the limit is %d", length, maxFrame)
 	}
 	text := make([]byte, length)
 	_, err := io.ReadFull(r, text)

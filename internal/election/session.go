@@ -149,7 +149,8 @@ func (e *Elector) join(c *session, report *Report) error {
 	i, found := slices.BinarySearchFunc(g.sessions, report.ID, func(c *session, id int64) int { return cmp.Compare(c.report.ID, id) })
 	switch {
 	case found && g.sessions[i].report.Address != report.Address:
-		return fmt.Errorf("the replica at %s already has replication.id %d in the group %q", g.sessions[i].report.Address, report.ID, report.Group)
+		return fmt.Errorf("the replica at %s already has replication.id %d in the group %q; each replica needs its own id, and each group its own replication.group",
+			g.sessions[i].report.Address, report.ID, report.Group)
 	case found:
 		earlier := g.sessions[i]
 		earlier.group, g.sessions[i] = nil, c

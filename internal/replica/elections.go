@@ -20,7 +20,7 @@ import (
 // successorTimeout is how long a stopping master waits for the next election, which may need its own controller.
 const successorTimeout = time.Second
 
-var errNoElection = errors.New("the controllers have not elected a master")
+var errNoElection = errors.New("no controller has named a master")
 
 // elections connect a replica with the role Auto to its controllers, and carry out what they decide.
 type elections struct {
@@ -169,7 +169,7 @@ func (e *elections) claimOffice(ctx context.Context, force bool) error {
 	defer e.claiming.Unlock()
 	r, saved := e.r, e.r.meta.get()
 	if !e.client.View().Leader {
-		return fmt.Errorf("no election is possible: %w; see 'sluice controller status'", errNoQuorum)
+		return fmt.Errorf("no election is possible: %w, or they are not initialized; see 'sluice controller status'", errNoQuorum)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()

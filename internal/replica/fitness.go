@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/election"
@@ -81,7 +82,7 @@ func (e *elections) describe(st *Status) {
 	switch {
 	case st.State == Searching && view.Problem != "":
 		st.Problem = view.Problem
-	case st.State == Waiting && !view.Leader:
+	case st.State == Waiting && !view.Leader && !strings.HasSuffix(st.Problem, errNoQuorum.Error()):
 		st.Problem += "; " + errNoQuorum.Error()
 	}
 	if !view.Leader {
