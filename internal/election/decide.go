@@ -151,12 +151,17 @@ func falseFirst(a, b bool) int {
 	return 1
 }
 
-// relieve returns a successor for a master that is alive but cannot work, and the reason.
+// relieve returns a successor for a master that is alive but cannot work, and the reason. A master with a rival,
+// whom earlier controllers elected for the same term, succeeds itself: the new term deposes the rival.
 func (s *situation) relieve(candidates []Report) (*Report, string) {
 	master := s.byID(s.record.Master.ID)
 	i := slices.IndexFunc(candidates, func(r Report) bool { return r.Copy != s.record.Master && !r.Failing })
+	rival := func(r Report) bool { return r.Master && r.Term == s.record.Term && r.Copy != s.record.Master }
 	switch {
-	case master == nil || i < 0:
+	case master == nil:
+	case slices.ContainsFunc(s.alive, rival):
+		return master, "another replica is a master of the same term"
+	case i < 0:
 	case master.Failing:
 		return &candidates[i], fmt.Sprintf("the disk of master %d fails", master.ID)
 	case master.Term < s.record.Term && s.overdue:
@@ -184,11 +189,15 @@ func (s *situation) grant() (d decision, refusal string) {
 	const cause = "an operator asked for it"
 	chosen, master := s.byID(s.wanted.id), s.byID(s.record.Master.ID)
 	inOffice := !s.unfounded() && s.loss() == ""
+	// The controllers may have forgotten a master that is still running.
+	unrecorded := s.unfounded() && chosen != nil && chosen.Master && chosen.Term == s.latestTerm()
 	switch {
 	case chosen == nil:
 		return d, fmt.Sprintf("replica %d is not connected to the controllers", s.wanted.id)
 	case chosen.Unfit != "":
 		return d, fmt.Sprintf("replica %d %s", chosen.ID, chosen.Unfit)
+	case inOffice && chosen.Failing: // it would be relieved at once
+		return d, fmt.Sprintf("the disk of replica %d fails", chosen.ID)
 	case inOffice && chosen.Copy == s.record.Master:
 		return d, ""
 	case !s.unfounded() && s.record.InSync.Has(chosen.Copy):
@@ -196,7 +205,7 @@ func (s *situation) grant() (d decision, refusal string) {
 			return decision{handOver: true}, ""
 		}
 		return decision{next: s.elect(chosen), cause: cause}, ""
-	case inOffice || slices.ContainsFunc(s.alive, func(r Report) bool { return r.Master || r.Served }):
+	case inOffice || !unrecorded && slices.ContainsFunc(s.alive, func(r Report) bool { return r.Master || r.Served }):
 		return d, fmt.Sprintf("replica %d is not in sync with the running master; wait until it is, or stop the master first", chosen.ID)
 	case !s.wanted.force:
 		return d, fmt.Sprintf("replica %d may lack acknowledged messages; 'sluice replica promote --force' promotes it anyway", chosen.ID)

@@ -89,11 +89,16 @@ func (e *elections) run(ctx, running context.Context) {
 			known = v.Record.Term
 			e.learn(&v.Record)
 		}
-		if m := e.r.master.Load(); m != nil && v.HandOver && v.Record.Term == e.r.meta.get().Term {
-			m.takeOver.Notify()
-		}
+		e.passHandOver()
 		return false
 	})
+}
+
+// passHandOver tells the running epoch, if there is one, that the controllers ask for the master's role.
+func (e *elections) passHandOver() {
+	if m, v := e.r.master.Load(), e.client.View(); m != nil && v.HandOver && v.Record.Term == e.r.meta.get().Term {
+		m.takeOver.Notify()
+	}
 }
 
 // learn acts on an election.
@@ -167,8 +172,8 @@ func (e *elections) awaitSuccessor() {
 func (e *elections) claimOffice(ctx context.Context, force bool) error {
 	e.claiming.Lock()
 	defer e.claiming.Unlock()
-	r, saved := e.r, e.r.meta.get()
-	if !e.client.View().Leader {
+	r, saved, before := e.r, e.r.meta.get(), e.client.View()
+	if !before.Leader {
 		return fmt.Errorf("no election is possible: %w, or they are not initialized; see 'sluice controller status'", errNoQuorum)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
@@ -180,7 +185,8 @@ func (e *elections) claimOffice(ctx context.Context, force bool) error {
 	defer e.claim.Store(nil)
 	for self := (election.Copy{ID: r.o.ID, Store: saved.Store}); ; {
 		switch view, now := e.client.View(), r.meta.get(); {
-		case now.Role == Master && now.Term == view.Record.Term:
+		// A master that the controllers have forgotten needs a new term.
+		case now.Role == Master && now.Term == view.Record.Term && (before.Problem == "" || now.Term > saved.Term):
 			return nil
 		case view.Refused == e.claims:
 			return errors.New(view.Refusal)

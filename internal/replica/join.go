@@ -140,8 +140,14 @@ func (s *slave) reopen(open func(spool.Options) (*spool.Spool, error)) error {
 		return fmt.Errorf("cannot reopen the store: %w", err)
 	}
 	s.r.runStore(store)
+	return s.checkCopy()
+}
+
+// checkCopy returns an error if a loss has just made this slave another copy than the one that its master knows.
+func (s *slave) checkCopy() error {
 	before := s.r.meta.get().Store
-	if err = s.r.disownLosses(); err == nil && s.r.meta.get().Store != before {
+	err := s.r.disownLosses()
+	if err == nil && s.r.meta.get().Store != before {
 		err = errors.New("this store has lost records, and joins again as a new copy")
 	}
 	return err

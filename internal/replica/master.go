@@ -85,6 +85,8 @@ func (r *Replica) lead(ctx context.Context) error {
 	r.mu.Unlock()
 	if r.meta.get().Role != Master {
 		m.depose()
+	} else if r.elections != nil {
+		r.elections.passHandOver()
 	}
 
 	var background sync.WaitGroup
@@ -303,7 +305,12 @@ func (m *master) reviewSet() {
 	was, lastHope := "", time.Now()
 	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
 		m.set.reviewAll()
-		_, suspension := m.set.health()
+		count, suspension := m.set.health()
+		// Without a successor, only the next epoch's reopening gets the store past a failed flush.
+		if m.r.elections != nil && count == 1 && m.serviceCtx.Err() == nil && errors.Is(m.store.spool.Writable(), spool.ErrBroken) {
+			m.r.log.Warn("stopping the service to reopen the store: a flush has failed, and no slave can take over")
+			m.endService()
+		}
 		// A master that is cut off has probably been replaced, and must not keep its clients. It keeps its
 		// term, so that it can continue without an election if only the controllers are down.
 		if e := m.r.elections; e == nil || suspension == "" || !m.serving.Load() || e.client.View().Leader {

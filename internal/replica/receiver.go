@@ -20,6 +20,7 @@ const (
 	// pendingStateFrames bounds the frames that wait for the state goroutine.
 	pendingStateFrames = 16
 	commitsInterval    = time.Second
+	lossInterval       = time.Second
 )
 
 // A receiver applies a master's stream. Records are appended by the goroutine that reads. Flushes and
@@ -49,7 +50,7 @@ func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) 
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var parts sync.WaitGroup
-	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits} {
+	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits, c.watchLosses} {
 		parts.Go(func() { end(run(ctx)) })
 	}
 	<-ctx.Done()
@@ -204,6 +205,17 @@ func (c *receiver) acknowledge(ctx context.Context) error {
 func (c *receiver) forwardCommits(ctx context.Context) error {
 	for wake.Sleep(ctx, commitsInterval) {
 		if err := c.sendCommits(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// watchLosses makes a slave that finds damage join as a new copy now. Otherwise it would become one when its
+// master fails, and could not be elected.
+func (c *receiver) watchLosses(ctx context.Context) error {
+	for wake.Sleep(ctx, lossInterval) {
+		if err := c.slave.checkCopy(); err != nil {
 			return err
 		}
 	}

@@ -130,7 +130,9 @@ func (s *controllerSet) write(ctx context.Context, slaves []election.Copy) error
 	}
 	version := s.propose(slaves)
 	s.client.Notify()
-	_, err = s.client.Await(ctx, func(v election.View) bool { return v.Record.Term == s.term && v.Record.InSync.Version == version })
+	_, err = s.client.Await(ctx, func(v election.View) bool {
+		return v.Record.Term == s.term && v.Record.Master == s.self && v.Record.InSync.Version == version
+	})
 	if err != nil {
 		return fmt.Errorf("%w within %s", errUnconfirmed, s.r.silenceTimeout())
 	}

@@ -53,6 +53,7 @@ func (r *Replica) follow(ctx context.Context) error {
 	s := &slave{r: r, state: Searching}
 	r.slave.Store(s)
 	defer r.slave.Store(nil)
+	defer s.failResync(errors.New("this replica has been elected or is stopping"))
 	for pause := minRetryPause; ctx.Err() == nil && r.meta.get().Role == Slave; pause = min(2*pause, maxRetryPause) {
 		// Nobody may be there to restart the process, and reopening checks the disk just as well.
 		if r.elections != nil && errors.Is(r.store.Load().spool.Writable(), spool.ErrBroken) {
@@ -188,11 +189,16 @@ func (s *slave) findMaster(ctx context.Context) (conn *wire.Conn, ours, theirs w
 	return nil, ours, theirs, failure
 }
 
-// disconnected records why an attempt ended.
-func (s *slave) disconnected(ctx context.Context, err error) {
+// failResync ends a pending resync, if there is one.
+func (s *slave) failResync(err error) {
 	if req := s.resync.Swap(nil); req != nil {
 		req.done <- fmt.Errorf("nothing was discarded: %w", err)
 	}
+}
+
+// disconnected records why an attempt ended.
+func (s *slave) disconnected(ctx context.Context, err error) {
+	s.failResync(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joinedLast = s.link.address != ""
