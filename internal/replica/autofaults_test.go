@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -196,6 +197,31 @@ func TestHungDiskHandsOver(t *testing.T) {
 		resume()
 		a.settle(h...)
 		old.wantMessages(append(sent, "replicated"))
+	})
+}
+
+// The hung write also stops the stream, so the slave seems to lag.
+func TestHungStateFileHandsOver(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		sent := old.sendMany("a", 3)
+		resumed := make(chan struct{})
+		resume := sync.OnceFunc(func() { close(resumed) })
+		defer resume()
+		old.fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if strings.Contains(op.Name, "topics.json") {
+				<-resumed
+			}
+			return nil
+		})
+		go func() { _ = old.saveTable("hung") }()
+		time.Sleep(time.Second)
+		go func() { _ = old.send("t", "never streamed") }()
+		a.settle(slaves...)
+		resume()
+		a.settle(h...)
+		old.wantMessages(sent)
 	})
 }
 

@@ -15,10 +15,15 @@ import (
 // hungDisk is how long a write or flush may last before the disk counts as failing. Flash pauses for seconds.
 const hungDisk = 10 * time.Second
 
+func (s *store) hung() bool {
+	return s.spool.DiskBusy() > hungDisk || s.source != nil && s.source.Busy() > hungDisk
+}
+
 // report describes the replica to the controllers. It does not wait for the disk.
 func (e *elections) report() election.Report {
 	r := e.r
-	saved, sp := r.meta.get(), r.store.Load().spool
+	saved, store := r.meta.get(), r.store.Load()
+	sp := store.spool
 	start, end, _ := sp.Extent()
 	refusal := sp.Writable()
 	report := election.Report{
@@ -26,7 +31,7 @@ func (e *elections) report() election.Report {
 		Member: election.Member{Copy: election.Copy{ID: r.o.ID, Store: saved.Store}, Address: r.address, Client: r.o.Client},
 		Term:   saved.Term, LatestTerm: saved.LatestTerm, End: end,
 		Master: saved.Role == Master, Led: saved.Led, Adopted: e.adopted, Claim: e.claim.Load(),
-		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || sp.DiskBusy() > hungDisk || r.meta.failing.Load(),
+		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
 		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
 	}
 	for _, peer := range saved.Peers {

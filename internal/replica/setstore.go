@@ -91,7 +91,8 @@ func (*controllerSet) copyOf(id int64, store string) election.Copy {
 	return election.Copy{ID: id, Store: store}
 }
 
-func (*controllerSet) beforeRemoval(context.Context) {}
+// beforeRemoval waits while this master's own disk holds up the stream. Its slaves must stay electable then.
+func (s *controllerSet) beforeRemoval(context.Context) { s.r.store.Load().source.AwaitChange() }
 
 func (s *controllerSet) start() startingSet {
 	s.mu.Lock()

@@ -2,8 +2,8 @@ package mirror
 
 import (
 	"path"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -22,7 +22,7 @@ type Source struct {
 	confirmed atomic.Uint64 // a sequence for which confirm has succeeded
 
 	// mu makes a change of a file and its recording one step. It is not held during a sync.
-	mu      sync.Mutex
+	mu      timedLock
 	logEnd  func() int64
 	confirm func(seq uint64) error
 	inodes  map[string]*inode // open files by their current names
@@ -41,6 +41,7 @@ type dirState struct {
 func NewSource(inner segment.FS, dir string) *Source {
 	s := &Source{
 		store:  store{inner, dir},
+		mu:     timedLock{start: time.Now()},
 		logEnd: func() int64 { return 0 },
 		inodes: map[string]*inode{},
 		dirs:   map[string]*dirState{},
