@@ -110,6 +110,16 @@ func TestControllerDefaultsAreResolved(t *testing.T) {
 	}
 }
 
+func TestElectedSidecarsAreNamedAfterTheirEdge(t *testing.T) {
+	for keys, want := range map[string]string{
+		"role: auto, " + localThree: "plant-7", "role: auto, group: g, " + localThree: "g", "role: master": "sidecar",
+	} {
+		if _, r, _ := load(t, Loader{Set: sidecarWith(keys, "sidecar.edge_id=plant-7")}).Replicated(); r.Group != want {
+			t.Errorf("%s: group %q, want %q", keys, r.Group, want)
+		}
+	}
+}
+
 func TestWeakFailOverHasNotes(t *testing.T) {
 	const safe = autoBroker + localThree
 	for want, set := range map[string][]string{

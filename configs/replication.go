@@ -33,7 +33,8 @@ const fallbackStandbyID = 1000
 type Replication struct {
 	// This node's role in its group. With `auto`, the controllers elect the master. A reload can only switch between `master` and `slave`.
 	Role string `koanf:"role" default:"none" oneof:"none,master,slave,auto" reload:"live" explicit:"say master, slave or auto"`
-	// Name that all nodes of the group share. Defaults to `broker.name`, or to `sidecar` for a sidecar.
+	// Name that all nodes of the group share. Defaults to `broker.name`. A sidecar's defaults to its `edge_id` with the
+	// role `auto`, and otherwise to `sidecar`.
 	Group string `koanf:"group"`
 	// This node's number, unique in the group. A broker's defaults to `broker.id`, and must be above 0 on a slave and with `auto`.
 	ID int64 `koanf:"id"`
@@ -121,6 +122,8 @@ func (c *Config) resolvedReplication(role string) Replication {
 	if role == RoleBroker {
 		group, clientAddress = c.Broker.Name, cmp.Or(c.Broker.Advertise, c.Broker.Listen)
 		r.ID = cmp.Or(r.ID, c.Broker.ID)
+	} else if r.Role == ReplicationAuto { // controllers tell groups apart by name only
+		group = cmp.Or(c.Sidecar.EdgeID, group)
 	}
 	r.Group = cmp.Or(r.Group, group)
 	if r.Role == ReplicationAuto && len(r.Controllers) == 0 {

@@ -130,7 +130,7 @@ func (g *streamGroup) metaLeader() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	var status struct {
 		Meta struct{ Leader string } `json:"meta_cluster"`
 	}

@@ -53,9 +53,9 @@ func (p *controllerProxy) start(controller *cluster.Node) string {
 	p.t.Cleanup(server.Wait)
 	server.Go(func() {
 		sockets.Serve(ctx, listener, func(from net.Conn) {
-			defer from.Close()
+			defer func() { _ = from.Close() }()
 			if to, err := controller.Dial(ctx, controller.Addr(cluster.PeerPort)); err == nil {
-				defer to.Close()
+				defer func() { _ = to.Close() }()
 				p.relay(ctx, security, from, to)
 			}
 		})

@@ -23,7 +23,7 @@ func (s *trial) exchange(address string, code protocol.RequestCode, h protocol.H
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	return harness.Exchange(conn, protocol.NewRequest(code, h, body))
 }
 

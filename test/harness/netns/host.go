@@ -121,7 +121,7 @@ func onThread(enter, f func() error) error {
 		runtime.UnlockOSThread()
 		return err
 	}
-	defer home.Close()
+	defer func() { _ = home.Close() }()
 	if err := enter(); err != nil {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("enter a network namespace, which needs root: %w", err)
