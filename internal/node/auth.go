@@ -60,7 +60,8 @@ func userTableDir(c *configs.Config) (role, dir string) {
 	case c.Has(configs.RoleNamesrv):
 		return configs.RoleNamesrv, filepath.Join(c.Data, "namesrv")
 	case !c.Has(configs.RoleSidecar):
-		return configs.RoleController, filepath.Join(controllerDir(c), "config")
+		// Not in the controller's own directory, which operators remove to replace a voter.
+		return configs.RoleController, filepath.Join(c.Data, "controller-users")
 	}
 	return role, filepath.Join(StoreDir(c, role), "config")
 }

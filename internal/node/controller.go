@@ -29,7 +29,7 @@ func (n *Node) openController(c *configs.Config) error {
 	}
 	section, self := &c.Controller, c.Controller.Self()
 	o := controller.Options{
-		ID: self.ID, Dir: controllerDir(c), Listen: section.PeerListen, Advertise: self.Address, AdminAddress: adminAddress,
+		ID: self.ID, Dir: filepath.Join(c.Data, configs.RoleController), Listen: section.PeerListen, Advertise: self.Address, AdminAddress: adminAddress,
 		Secrets: secrets, Timeout: time.Duration(section.Timeout),
 		Network: n.options.Network, Logger: n.log.With("role", configs.RoleController),
 	}
@@ -76,8 +76,6 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 	n.addListener(Controller, server.Addr().String())
 	return section.AdminAddress(server.Addr().String()), nil
 }
-
-func controllerDir(c *configs.Config) string { return filepath.Join(c.Data, configs.RoleController) }
 
 // mountController adds the controller's routes. Its /metrics and /readyz are below its status route, and also at the
 // top unless a sidecar or a replicated broker has those paths.
