@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/test/harness"
-	"github.com/sluicemq/sluice/test/harness/history"
 )
 
 func TestReconcileFindsAllAfterAnUpstreamLostItsDisk(t *testing.T) {
@@ -66,7 +65,7 @@ func sendToFirstQueue(t *testing.T, addr, topic string, bodies []string) {
 	defer cancel()
 	c := remoting.NewClient(remoting.ClientOptions{})
 	running.Go(func() { _ = c.Run(ctx) })
-	h := &protocol.SendMessageRequestV2{ProducerGroup: []byte("p"), Topic: []byte(history.Topic), DefaultTopic: []byte("TBW102")}
+	h := &protocol.SendMessageRequestV2{ProducerGroup: []byte("p"), Topic: []byte(topic), DefaultTopic: []byte("TBW102")}
 	for _, body := range bodies {
 		answer, err := c.Call(ctx, addr, protocol.NewRequest(protocol.SendMessageV2, h, []byte(body)))
 		if err != nil || answer.Err() != nil {
