@@ -28,7 +28,7 @@ func TestControllerRunsAlone(t *testing.T) {
 	m.awaitControl("/v1/controller", fmt.Sprintf(`"address":%q`, m.Addr(node.ControllerPeer)), fmt.Sprintf(`"admin_address":%q`, m.Addr(node.Controller)))
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	must(t, err)
-	if want := []string{filepath.Join(dir, "control-controller.sock"), filepath.Join(dir, "controller")}; !slices.Equal(files, want) {
+	if want := []string{filepath.Join(dir, "control-controller.sock"), filepath.Join(dir, "controller"), filepath.Join(dir, "controller-users")}; !slices.Equal(files, want) {
 		t.Errorf("the data directory has %q, want %q", files, want)
 	}
 	m.Stop()
