@@ -16,7 +16,8 @@ import (
 
 // Replace gives the vote of the lost voter id to the controller that now runs under that id, and returns once
 // that one has caught up. An empty address means the stored one. For a voter that has moved with its state, it
-// only stores the new address. It may run on any controller, and may be repeated after a failure.
+// only stores the new address. It may run on any controller. A failed call may have taken effect, so a repeat
+// succeeds and changes nothing if the controller is that voter already.
 func (c *Controller) Replace(ctx context.Context, id, address string) error {
 	if id == "" {
 		return errors.New("name the voter to replace")
@@ -98,9 +99,6 @@ func (c *Controller) findSuccessor(ctx context.Context, voter Peer, old configur
 		return server{}, fmt.Errorf("the controller at %s belongs to another cluster; check its controller.peers, and restart it without its state directory", voter.Address)
 	}
 	successor := server{ID: voter.ID, Store: p.Store, Address: voter.Address}
-	if p.Cluster != "" && slices.Equal(old, configuration{successor}) {
-		return server{}, fmt.Errorf("it is a voter and is alive with its state at %s", voter.Address)
-	}
 	for _, s := range old {
 		if s.Joining || s.Store == successor.Store {
 			continue

@@ -65,7 +65,10 @@ func TestReplaceRefuses(t *testing.T) {
 		ctx := b.t.Context()
 		leader, followers := b.roles()
 		for _, h := range b.hosts {
-			wantError(b.t, followers[0].Replace(ctx, h.options.ID, ""), "alive with its state")
+			before := leader.configuration()
+			if err := followers[0].Replace(ctx, h.options.ID, ""); err != nil || !slices.Equal(leader.configuration(), before) {
+				b.t.Errorf("replacing a voter by itself: %v; the voters were %v and are %v", err, before, leader.configuration())
+			}
 			twin := b.add(Peer{h.options.ID, "127.0.0.1:9100"}, []Peer{{h.options.ID, "127.0.0.1:9100"}})
 			twin.start()
 			wantError(b.t, followers[0].Replace(ctx, h.options.ID, twin.Addr()), "alive with its state", "stop it first")

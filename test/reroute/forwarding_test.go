@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sockets"
@@ -29,7 +30,9 @@ type site struct {
 	sender   *upstream.RocketMQ
 	local    *client.Client
 	producer *client.Producer
-	sent     int
+
+	sending longlock.Mutex // guards sent
+	sent    int
 }
 
 func (c *cluster) startSite(downlinks downlink.Settings) *site {
@@ -57,6 +60,8 @@ func (c *cluster) startSite(downlinks downlink.Settings) *site {
 
 // produce stores one numbered message for each key.
 func (s *site) produce() {
+	s.sending.Lock()
+	defer s.sending.Unlock()
 	for range keys {
 		m := client.NewMessage(localName, []byte(strconv.Itoa(s.sent)), client.WithOrderingKey(fmt.Sprint("key-", s.sent%keys)))
 		if _, err := s.producer.Send(context.Background(), m); err != nil {
@@ -88,6 +93,8 @@ func (c *cluster) wantForwarded(s *site) {
 			offset, more, found = r.Next, len(r.Messages) > 0, found+len(r.Messages)
 		}
 	}
+	s.sending.Lock()
+	defer s.sending.Unlock()
 	if ranges := s.sender.Stats().Ranges; found != s.sent || len(ranges) > 0 {
 		t.Errorf("the core has %d of %d messages; reported: %v", found, s.sent, ranges)
 	}
