@@ -32,7 +32,7 @@ func BenchmarkFalseElections(b *testing.B) {
 	before := sumOfTerms(groups)
 
 	for range 2 * runtime.NumCPU() {
-		harness.Spawn(b, "busy loop", exec.Command("sh", "-c", "while :; do :; done"))
+		harness.SpawnTB(b, "busy loop", exec.Command("sh", "-c", "while :; do :; done"))
 	}
 	ctx, cancel := context.WithTimeout(b.Context(), *saturation)
 	defer cancel()

@@ -34,7 +34,7 @@ type natsHost struct {
 }
 
 func (h *natsHost) Start() {
-	h.child = h.Launch(func() *harness.Child { return harness.Spawn(h.b, h.IP(), exec.Command(h.program, "-c", h.config)) })
+	h.child = h.Launch(func() *harness.Child { return harness.SpawnTB(h.b, h.IP(), exec.Command(h.program, "-c", h.config)) })
 }
 
 func (h *natsHost) Kill() { h.child.Kill() }
@@ -62,7 +62,7 @@ func (p programs) startStreamGroup(b *testing.B) replicated {
 		g.servers, routes = append(g.servers, h), append(routes, fmt.Sprintf("%q", "nats://"+h.Addr(natsRoutePort)))
 	}
 	for _, h := range g.servers {
-		h.config = harness.WriteConfig(b, "nats", "listen: %q\nhttp: %q\nserver_name: %q\njetstream {store_dir: %q}\ncluster {name: bench, listen: %q, routes: [%s]}",
+		h.config = harness.WriteConfigTB(b, "nats", "listen: %q\nhttp: %q\nserver_name: %q\njetstream {store_dir: %q}\ncluster {name: bench, listen: %q, routes: [%s]}",
 			h.Addr(natsClientPort), h.Addr(natsMonitorPort), h.IP(), b.TempDir(), h.Addr(natsRoutePort), strings.Join(routes, ", "))
 		h.Start()
 	}

@@ -29,13 +29,19 @@ type Child struct {
 }
 
 // Launch starts the binary with a configuration file.
-func Launch(t testing.TB, name, config string) *Child {
+func Launch(t *testing.T, name, config string) *Child { return LaunchTB(t, name, config) }
+
+// LaunchTB is Launch for tests and benchmarks.
+func LaunchTB(t testing.TB, name, config string) *Child {
 	t.Helper()
-	return Spawn(t, name, exec.Command(binary, "run", "-c", config))
+	return SpawnTB(t, name, exec.Command(binary, "run", "-c", config))
 }
 
 // Spawn starts any program as a child.
-func Spawn(t testing.TB, name string, cmd *exec.Cmd) *Child {
+func Spawn(t *testing.T, name string, cmd *exec.Cmd) *Child { return SpawnTB(t, name, cmd) }
+
+// SpawnTB is Spawn for tests and benchmarks.
+func SpawnTB(t testing.TB, name string, cmd *exec.Cmd) *Child {
 	t.Helper()
 	c := &Child{t: t, name: name, cmd: cmd, ended: make(chan struct{})}
 	c.cmd.Stdout, c.cmd.Stderr = &c.logs, &c.logs
@@ -156,7 +162,12 @@ func (b *tail) String() string {
 }
 
 // WriteConfig writes a configuration file.
-func WriteConfig(t testing.TB, name, format string, args ...any) string {
+func WriteConfig(t *testing.T, name, format string, args ...any) string {
+	return WriteConfigTB(t, name, format, args...)
+}
+
+// WriteConfigTB is WriteConfig for tests and benchmarks.
+func WriteConfigTB(t testing.TB, name, format string, args ...any) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name+".yaml")
 	text := strings.TrimLeft(fmt.Sprintf(format, args...), "\n")

@@ -19,7 +19,10 @@ const (
 
 // FreePort returns a loopback port that is the test's own until it ends, with the two below
 // it and the one above, which brokers take as well. Tests in other processes keep off them.
-func FreePort(t testing.TB) int {
+func FreePort(t *testing.T) int { return FreePortTB(t) }
+
+// FreePortTB is FreePort for tests and benchmarks.
+func FreePortTB(t testing.TB) int {
 	t.Helper()
 	for range 1000 {
 		first := firstPort + blockPorts*rand.IntN(blocks)
@@ -37,9 +40,12 @@ func FreePort(t testing.TB) int {
 }
 
 // FreeAddr is FreePort as an address.
-func FreeAddr(t testing.TB) string {
+func FreeAddr(t *testing.T) string { return FreeAddrTB(t) }
+
+// FreeAddrTB is FreeAddr for tests and benchmarks.
+func FreeAddrTB(t testing.TB) string {
 	t.Helper()
-	return fmt.Sprintf("127.0.0.1:%d", FreePort(t))
+	return fmt.Sprintf("127.0.0.1:%d", FreePortTB(t))
 }
 
 // unused reports whether a server could bind every port of a block. A port can be taken without a

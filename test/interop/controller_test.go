@@ -34,7 +34,7 @@ func startCore(t testing.TB) (c core) {
 	dir := t.TempDir()
 	var peers []string
 	for id := 1; id <= 3; id++ {
-		name, port, more := fmt.Sprint("core", id), harness.FreePort(t), harness.FreePort(t)
+		name, port, more := fmt.Sprint("core", id), harness.FreePortTB(t), harness.FreePortTB(t)
 		c = append(c, &coreNode{
 			node: node{name: name, data: filepath.Join(dir, name), address: loopback(port), haAddress: loopback(port + 1)},
 			id:   id, namesrv: loopback(more - 1), admin: loopback(more), peer: loopback(more + 1),

@@ -136,7 +136,7 @@ func BenchmarkStockClientsInAFailOver(b *testing.B) {
 }
 
 func startProbes(b *testing.B, c core) []*probe {
-	dir, second := b.TempDir(), harness.FreeAddr(b)
+	dir, second := b.TempDir(), harness.FreeAddrTB(b)
 	start(b, "broker-b", dir, nil, program(b, sluice), "run", "-c", writeConfig(b, dir, "b.yaml", fmt.Sprintf(`
 roles: [broker]
 data: %s

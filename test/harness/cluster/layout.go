@@ -83,13 +83,13 @@ func StartUpstream(t testing.TB, network *netns.Network) (nameServer, broker str
 	t.Helper()
 	host := network.AddHost()
 	nameServer, broker = host.Addr(NamesrvPort), host.Addr(RocketMQPort)
-	config := harness.WriteConfig(t, "upstream", `
+	config := harness.WriteConfigTB(t, "upstream", `
 roles: [namesrv, broker]
 data: %q
 namesrv: {listen: %q}
 broker: {listen: %q, namesrv: [%[2]q], flush: async, store: {segment: 16MiB}}
 `, t.TempDir(), nameServer, broker)
-	host.Launch(func() *harness.Child { return harness.Launch(t, "upstream", config) })
+	host.Launch(func() *harness.Child { return harness.LaunchTB(t, "upstream", config) })
 	return nameServer, broker
 }
 
@@ -150,7 +150,7 @@ func (g *Group) start(o Options, settings func(*Node) string) {
 		if slices.Contains(g.Controllers, n) {
 			sections = append(sections, g.controllerSettings(n, o))
 		}
-		n.Config = harness.WriteConfig(g.t, n.Name, "roles: %s\ndata: %q\naccess: {peer_secret_file: %q, unsigned_remote_operators: true}\n%s\n",
+		n.Config = harness.WriteConfigTB(g.t, n.Name, "roles: %s\ndata: %q\naccess: {peer_secret_file: %q, unsigned_remote_operators: true}\n%s\n",
 			list(n.roles), n.Data, secret, strings.Join(sections, "\n"))
 	}
 	Start(g.Nodes...)

@@ -56,7 +56,7 @@ func (n *Node) Launch() {
 	n.t.Helper()
 	n.RestorePower()
 	n.paused = false
-	n.Child = n.Host.Launch(func() *harness.Child { return harness.Launch(n.t, n.Name, n.Config) })
+	n.Child = n.Host.Launch(func() *harness.Child { return harness.LaunchTB(n.t, n.Name, n.Config) })
 }
 
 // RestorePower undoes CutPower without starting the process.
