@@ -181,7 +181,7 @@ func (f *follower) run(ctx context.Context, from int64, last []byte) error {
 	f.o.Logger.Info("following Apache's master", "address", f.conn.RemoteAddr().String(), "offset", f.spool.End(), "master_end", f.masterEnd)
 	return runConnected(ctx, f.conn,
 		func(context.Context) error { return f.receive(log, skipped) },
-		f.acknowledge,
+		func(ctx context.Context) error { return f.acknowledge(ctx, request) },
 		newPoller(f).run)
 }
 
@@ -247,8 +247,9 @@ func (f *follower) commit(ctx context.Context) (flushed int64, err error) {
 	return flushed, f.spool.Commit(flushed)
 }
 
-// acknowledge reports the flushed offset after each append, and as a heartbeat.
-func (f *follower) acknowledge(ctx context.Context) error {
+// acknowledge reports the flushed offset after each append, and as a heartbeat. It reports nothing below the
+// requested offset: a busy Apache reads several reports at once, and takes the last for the request.
+func (f *follower) acknowledge(ctx context.Context, requested int64) error {
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	for {
@@ -256,7 +257,7 @@ func (f *follower) acknowledge(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := writeReport(f.conn, flushed); err != nil {
+		if err := writeReport(f.conn, max(flushed, requested)); err != nil {
 			return err
 		}
 		f.flushed.Store(flushed)

@@ -136,10 +136,16 @@ func (m *scriptedMaster) topicPage(req *protocol.Command) ([]byte, error) {
 func (m *scriptedMaster) serve(ctx context.Context, conn net.Conn) error {
 	first := make(chan int64, 1)
 	return runConnected(ctx, conn, func(context.Context) error {
-		for {
+		for requested := int64(-1); ; {
 			offset, err := readReport(conn)
 			if err != nil {
 				return err
+			}
+			// Apache may take any of the first reports for the request.
+			if requested < 0 {
+				requested = offset
+			} else if offset < requested {
+				return fmt.Errorf("report of %d after a request for %d", offset, requested)
 			}
 			m.edit(func() {
 				if m.reports = append(m.reports, offset); m.onReport != nil {
