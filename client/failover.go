@@ -23,13 +23,13 @@ func (c *Client) awaitsMaster(err error) bool {
 	case errors.Is(err, errNoMaster):
 		return true
 	}
-	return c.watch.active() && (errors.Is(err, ErrNotSent) && errors.Is(err, ErrUnavailable) ||
+	return c.watch.expectsFailOvers() && (errors.Is(err, ErrNotSent) && errors.Is(err, ErrUnavailable) ||
 		hasCode(err, protocol.ServiceNotAvailable) || hasCode(err, protocol.SlaveNotAvailable) || hasCode(err, protocol.GoAway))
 }
 
 // interrupted reports whether a fail-over may be why a request has failed, with or without an effect.
 func (c *Client) interrupted(err error) bool {
-	return c.awaitsMaster(err) || c.watch.active() && errors.Is(err, remoting.ErrUnknown) && !errors.Is(err, ErrClosed)
+	return c.awaitsMaster(err) || c.watch.expectsFailOvers() && errors.Is(err, remoting.ErrUnknown) && !errors.Is(err, ErrClosed)
 }
 
 // untilMaster repeats a request about a topic while repeat accepts its error, until ctx ends.

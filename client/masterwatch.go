@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -36,6 +37,7 @@ type masterWatch struct {
 	needed    chan struct{} // closed by the first route with a replicated broker
 	need      sync.Once
 	topic     atomic.Pointer[string] // of the latest such route; the user may read it
+	informed  atomic.Bool            // a name server has said whether a topic has a route
 	edgePair  atomic.Bool
 	source    atomic.Uint32 // 1 + index of the sidecar that has named the current master; 0 if none has
 	suspicion broadcast     // a request has failed
@@ -59,8 +61,11 @@ func (w *masterWatch) observe(topic string, info protocol.RouteTerms) {
 	w.need.Do(func() { close(w.needed) })
 }
 
-// active reports whether the client has met a replicated broker.
-func (w *masterWatch) active() bool { return w.topic.Load() != nil }
+// expectsFailOvers reports whether the client has met a replicated broker, or cannot tell yet. Several name
+// servers that have never responded may be an edge pair, whose ports are both closed during a fail-over.
+func (w *masterWatch) expectsFailOvers() bool {
+	return !w.informed.Load() && len(w.c.names.addrs) > 1 || w.topic.Load() != nil
+}
 
 // run watches until ctx ends.
 func (w *masterWatch) run(ctx context.Context) error {
@@ -83,7 +88,7 @@ func (w *masterWatch) run(ctx context.Context) error {
 
 // reportQuiet notifies quiet after each interval in which a response was expected and none has come.
 func (w *masterWatch) reportQuiet(ctx context.Context) {
-	for before := w.responses.Load(); pause(ctx, quietInterval, nil); {
+	for before := w.responses.Load(); wake.Sleep(ctx, quietInterval); {
 		now := w.responses.Load()
 		if now == before && (w.waiting.Load() > 0 || len(w.c.members.allConsumers()) > 0) {
 			w.quiet.notify()
@@ -110,7 +115,7 @@ func (w *masterWatch) follow(ctx context.Context, server uint32) {
 			backoff = minWatchPause
 			continue
 		}
-		pause(ctx, minWatchPause, nil)
+		wake.Sleep(ctx, minWatchPause)
 		if w.edgePair.Load() {
 			w.awaitDoubt(ctx, server, suspected)
 			continue
@@ -165,7 +170,7 @@ func (w *masterWatch) ask(ctx context.Context, server uint32, seen *uint64) erro
 		w.c.masterChanged.notify() // it may have a topic that had no route
 	}
 	*seen = version
-	pause(ctx, minWatchPause/4-time.Since(began), nil) // a version that always changes must not cause a tight loop
+	wake.Sleep(ctx, minWatchPause/4-time.Since(began)) // a version that always changes must not cause a tight loop
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -32,7 +33,7 @@ func (p *PopConsumer) watch(s *popSource, wait popPause) {
 	switch {
 	case p.m.ctx.Err() != nil:
 	case errors.Is(err, ErrUnsupported), err == nil && answer.PollingFull: // Apache's proxy has no notifications
-		p.sources.notified(s, pause(p.m.ctx, unnotifiedPause, nil), popPause{}, nil)
+		p.sources.notified(s, wake.Sleep(p.m.ctx, unnotifiedPause), popPause{}, nil)
 	case err != nil:
 		p.sources.notified(s, false, popPause{popRetryPause, changed}, p.handleFailure(s.popTarget, err))
 	default: // a server that responds early and without messages must not be asked in a tight loop

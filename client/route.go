@@ -297,6 +297,9 @@ func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error)
 	server := c.names.current.Load()
 	data, info, err := c.queryRoute(ctx, topic)
 	c.watch.observe(topic, info)
+	if err == nil || errors.Is(err, ErrTopicNotFound) {
+		c.watch.informed.Store(true)
+	}
 	if err != nil {
 		return nil, err
 	}

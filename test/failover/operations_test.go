@@ -31,6 +31,9 @@ func TestRollingRestartFailsNoSendOfARetryingClient(t *testing.T) {
 			s.AwaitInSync()
 		}
 		sent := stop()
+		if len(sent) == 0 {
+			t.Fatal("no send has succeeded")
+		}
 		q := s.readQueue("rolling", slices.Max(slices.Collect(maps.Keys(sent)))+1)
 		for offset, body := range sent {
 			if q.bodies[offset] != body {

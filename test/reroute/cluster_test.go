@@ -202,6 +202,16 @@ func (c *cluster) producer(o client.ProducerOptions) *client.Producer {
 	return p
 }
 
+// unusedProducer returns a producer whose client has made no request yet. Its timeout outlasts a silent name server.
+func (c *cluster) unusedProducer(nameServers []string) *client.Producer {
+	cl, err := client.New(client.Options{NameServers: nameServers, Network: c.net.from(clientsAt)})
+	must(c.t, err)
+	background(c.t, cl.Run)
+	p, err := cl.NewProducer(client.ProducerOptions{Group: "shop", Checker: rollsBack, Timeout: 10 * time.Second})
+	must(c.t, err)
+	return p
+}
+
 // send stores a message through a new client.
 func (c *cluster) send(body string) {
 	_, err := c.producer(client.ProducerOptions{}).Send(c.t.Context(), client.NewMessage(topic, []byte(body)))

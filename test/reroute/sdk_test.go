@@ -64,6 +64,36 @@ func TestSendsDuringAFailOverSucceed(t *testing.T) {
 	})
 }
 
+// Both ports of an edge pair are closed during a fail-over, so no response has told these clients that it is a pair.
+func TestAFirstSendDuringAFailOverSucceeds(t *testing.T) {
+	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
+		c.send("creates the topic")
+		results := map[string]chan error{}
+		for name, send := range senders {
+			p, done := c.unusedProducer(c.names), make(chan error, 1)
+			results[name] = done
+			time.AfterFunc(100*time.Millisecond, func() { done <- send(t.Context(), p, client.NewMessage(topic, []byte("first"))) })
+		}
+		c.failOver(f)
+		for name, done := range results {
+			if err := <-done; err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestAFirstSendToASingleClosedPortFailsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newEdgePair(t)
+		began := time.Now()
+		_, err := c.unusedProducer(c.names[1:]).Send(t.Context(), client.NewMessage(topic, []byte("first")))
+		if !errors.Is(err, client.ErrNotSent) || time.Since(began) > 0 {
+			t.Fatalf("after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestAnIdleProducerFollows(t *testing.T) {
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		p := c.producer(client.ProducerOptions{})
