@@ -6,42 +6,26 @@ import (
 	"fmt"
 	"net"
 	"sync"
+
+	"github.com/sluicemq/sluice/internal/replica/wire"
 )
 
-var errSilent = errors.New("no response in time")
-
 // dial connects to the peer port of another controller. ctx bounds the attempt.
-func (c *Controller) dial(ctx context.Context, address string) (conn net.Conn, err error) {
-	raw, err := c.o.Network.Dial(ctx, address)
+func (c *Controller) dial(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := c.security.DialController(ctx, c.o.Network, address)
 	if err != nil {
 		return nil, err
 	}
-	err = closeOnFailure(ctx, raw, func() error {
-		if conn, err = c.security.ClientStream(raw); err == nil {
-			_, err = conn.Write([]byte{controllerService})
-		}
+	return conn, wire.CloseOnFailure(ctx, conn, func() error {
+		_, err := conn.Write([]byte{controllerService})
 		return err
 	})
-	return conn, err
-}
-
-// closeOnFailure runs f, and closes conn if f fails or ctx ends first.
-func closeOnFailure(ctx context.Context, conn net.Conn, f func() error) error {
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	err := f()
-	if !stop() {
-		return errSilent
-	}
-	if err != nil {
-		_ = conn.Close()
-	}
-	return err
 }
 
 // exchange sends a request and returns the other controller's description. It closes conn after any error.
 func exchange(ctx context.Context, conn net.Conn, r request) (d description, err error) {
 	r.Version = protocolVersion
-	err = closeOnFailure(ctx, conn, func() error {
+	err = wire.CloseOnFailure(ctx, conn, func() error {
 		if err := writeMessage(conn, r); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -73,10 +74,8 @@ func awaitElection(ctx context.Context, status func() replica.Status, grace time
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	for s := status(); s.State == replica.Searching || s.State == replica.Waiting; s = status() {
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, electionPoll) {
 			return
-		case <-time.After(electionPoll):
 		}
 	}
 }

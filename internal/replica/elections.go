@@ -51,20 +51,7 @@ func newElections(r *Replica) (*elections, error) {
 }
 
 func (e *elections) dial(ctx context.Context, address string) (net.Conn, error) {
-	raw, err := e.r.o.Network.Dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	conn, err := e.r.security.ClientStream(raw)
-	if !stop() {
-		err = errors.New("no response in time")
-	}
-	if err != nil {
-		_ = raw.Close()
-		return nil, err
-	}
-	return conn, nil
+	return e.r.security.DialController(ctx, e.r.o.Network, address)
 }
 
 // reportChange tells the controllers, if there are any, that the replica's report has changed.

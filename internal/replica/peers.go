@@ -94,20 +94,22 @@ func (r *Replica) dial(ctx context.Context, address string, ours wire.Hello) (co
 	if err != nil {
 		return nil, theirs, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	if conn, err = r.security.Client(raw); err == nil {
-		if err = conn.SendHello(ours); err == nil {
-			theirs, err = conn.ReceiveHello()
+	err = wire.CloseOnFailure(ctx, raw, func() (err error) {
+		if conn, err = r.security.Client(raw); err != nil {
+			return err
 		}
-	}
-	if !stop() {
-		err = errors.New("no response in time; if the master is Apache's, set replication.protocol to rocketmq")
-	}
-	if err == nil {
-		err = checkIdentity(&ours, &theirs)
+		if err := conn.SendHello(ours); err != nil {
+			return err
+		}
+		if theirs, err = conn.ReceiveHello(); err != nil {
+			return err
+		}
+		return checkIdentity(&ours, &theirs)
+	})
+	if errors.Is(err, wire.ErrSilent) {
+		err = fmt.Errorf("%w; if the master is Apache's, set replication.protocol to rocketmq", err)
 	}
 	if err != nil {
-		_ = raw.Close()
 		return nil, theirs, fmt.Errorf("%s: %w", address, err)
 	}
 	r.observe(&theirs)
