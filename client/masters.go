@@ -47,7 +47,7 @@ type routeUpdate struct {
 	masters []masterChange
 }
 
-// update is learn and put in one step.
+// update learns the masters of a route and stores it, in one step.
 func (t *routeTable) update(r *Route) (u routeUpdate) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

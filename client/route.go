@@ -206,14 +206,8 @@ func (t *routeTable) getLocked(topic string) *Route {
 	return r
 }
 
-// put stores a route unless it equals the one that is there, so that holders of
+// putLocked stores a route unless it equals the one that is there, so that holders of
 // an unchanged route can compare pointers.
-func (t *routeTable) put(r *Route) (kept *Route, changed bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.putLocked(r)
-}
-
 func (t *routeTable) putLocked(r *Route) (kept *Route, changed bool) {
 	layout, entry := r.withTopic(""), t.routes[r.Topic]
 	if entry.layout != nil && entry.layout.equal(layout) {

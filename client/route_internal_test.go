@@ -70,16 +70,16 @@ func TestRouteBrokerFallsBackToMasterThenToAny(t *testing.T) {
 
 func TestUnchangedRouteStaysTheSamePointer(t *testing.T) {
 	table := newRouteTable()
-	first, changed := table.put(newRoute("T", twoBrokers("", 6, 6)))
-	if !changed {
+	first := table.update(newRoute("T", twoBrokers("", 6, 6)))
+	if !first.changed {
 		t.Error("the first route is no change")
 	}
-	if again, changed := table.put(newRoute("T", twoBrokers("", 6, 6))); changed || again != first {
+	if again := table.update(newRoute("T", twoBrokers("", 6, 6))); again.changed || again.route != first.route {
 		t.Error("an equal route replaced the old one")
 	}
 	moved := twoBrokers("", 6, 6)
 	moved.BrokerDatas[0].BrokerAddrs[0] = "10.0.0.9:10911"
-	if r, changed := table.put(newRoute("T", moved)); !changed || r == first {
+	if u := table.update(newRoute("T", moved)); !u.changed || u.route == first.route {
 		t.Error("a new address went unnoticed")
 	}
 	if addrs := table.addresses(false); len(addrs) != 1 || addrs[0] != "10.0.0.9:10911" {
@@ -123,8 +123,8 @@ func TestChooseIP(t *testing.T) {
 
 func TestCollectedRouteIsRebuiltFromASharedLayout(t *testing.T) {
 	table := newRouteTable()
-	held, _ := table.put(newRoute("held", twoBrokers("", 6, 6)))
-	table.put(newRoute("idle", twoBrokers("", 6, 6)))
+	held := table.update(newRoute("held", twoBrokers("", 6, 6))).route
+	table.update(newRoute("idle", twoBrokers("", 6, 6)))
 	runtime.GC()
 	if table.routes["idle"].route.Value() != nil || table.routes["idle"].layout != table.routes["held"].layout {
 		t.Error("an idle topic keeps a route or a layout of its own")
