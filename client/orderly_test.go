@@ -63,17 +63,23 @@ func orderlyOptions() client.ConsumerOptions {
 	return o
 }
 
+// revokeDuringACall starts a member whose handler blocks until release is closed, and then one that gets its queue.
+func revokeDuringACall(t *testing.T, cluster *clienttest.Cluster) (old, next *deliveries, release chan struct{}) {
+	t.Helper()
+	release = make(chan struct{})
+	second, _ := start(t, cluster, client.Options{InstanceName: "b"})
+	old = consume(t, second, orderlyOptions(), func(context.Context, *client.Message) error { <-release; return nil })
+	synctest.Wait()
+	first, _ := start(t, cluster, client.Options{InstanceName: "a"})
+	return old, consume(t, first, orderlyOptions(), nil), release
+}
+
 func TestLockIsKeptUntilTheHandlerOfARevokedQueueReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, _, p := consuming(t, 1, 1)
 		newLockTable(cluster)
 		fill(t, p, 0, 3)
-		release := make(chan struct{})
-		second, _ := start(t, cluster, client.Options{InstanceName: "b"})
-		old := consume(t, second, orderlyOptions(), func(context.Context, *client.Message) error { <-release; return nil })
-		synctest.Wait()
-		first, _ := start(t, cluster, client.Options{InstanceName: "a"})
-		next := consume(t, first, orderlyOptions(), nil)
+		old, next, release := revokeDuringACall(t, cluster)
 		pass(5 * time.Minute)
 		next.expect(t)
 		close(release)
@@ -88,12 +94,7 @@ func TestQueueThatMovesDuringAFailOverIsUnlockedAfterwards(t *testing.T) {
 		cluster, _, p := consuming(t, 1, 1)
 		locks := newLockTable(cluster)
 		fill(t, p, 0, 2)
-		release := make(chan struct{})
-		second, _ := start(t, cluster, client.Options{InstanceName: "b"})
-		old := consume(t, second, orderlyOptions(), func(context.Context, *client.Message) error { <-release; return nil })
-		synctest.Wait()
-		first, _ := start(t, cluster, client.Options{InstanceName: "a"})
-		next := consume(t, first, orderlyOptions(), nil)
+		old, next, release := revokeDuringACall(t, cluster)
 		pass(time.Second)
 		locks.change(func() { locks.silent = true })
 		close(release)
