@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/election"
@@ -77,8 +76,8 @@ func (r *Replica) disownLosses() error {
 	return nil
 }
 
-// describe adds what the controllers say to a status.
-func (e *elections) describe(st *Status) {
+// describe adds what the controllers say to a status. suspension is why a master rejects messages, or nil.
+func (e *elections) describe(st *Status, suspension error) {
 	view, contact, saved := e.client.View(), e.client.Contact(), e.r.meta.get()
 	st.Controllers = &ControllerStatus{Configured: len(e.r.o.Controllers), Connected: contact.Connected, Leader: contact.Leader}
 	if st.Role == Slave {
@@ -87,7 +86,7 @@ func (e *elections) describe(st *Status) {
 	switch {
 	case st.State == Searching && view.Problem != "":
 		st.Problem = view.Problem
-	case st.State == Waiting && !view.Leader && !strings.HasSuffix(st.Problem, errNoQuorum.Error()):
+	case st.State == Waiting && !view.Leader && !errors.Is(suspension, errNoQuorum):
 		st.Problem += "; " + errNoQuorum.Error()
 	}
 	if !view.Leader {

@@ -177,7 +177,7 @@ func (m *master) runService() error {
 		return nil
 	}
 	m.set.open()
-	if _, suspension := m.set.health(); suspension != "" || len(r.meta.get().InSync) > 0 {
+	if _, suspension := m.set.health(); suspension != nil || len(r.meta.get().InSync) > 0 {
 		r.log.Info("master is waiting for its slaves")
 		r.markStarted()
 	}
@@ -249,7 +249,7 @@ func (m *master) merge(commits []byte) {
 // stopService ends the service. Its last saves are replicated if possible, and fail otherwise.
 func (m *master) stopService(served <-chan error) error {
 	m.endService()
-	if _, suspension := m.set.health(); suspension != "" || !m.serving.Load() {
+	if _, suspension := m.set.health(); suspension != nil || !m.serving.Load() {
 		m.set.halt()
 	}
 	defer time.AfterFunc(serviceStopTimeout, m.set.halt).Stop()
@@ -302,32 +302,43 @@ func (m *master) watchLog() {
 }
 
 func (m *master) reviewSet() {
-	was, lastHope := "", time.Now()
+	var logged error
+	lastContact := time.Now()
 	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
 		m.set.reviewAll()
 		count, suspension := m.set.health()
 		// Without a successor, only the next epoch's reopening gets the store past a failed flush.
-		if m.r.elections != nil && count == 1 && m.serviceCtx.Err() == nil && errors.Is(m.store.spool.Writable(), spool.ErrBroken) {
-			m.r.log.Warn("stopping the service to reopen the store: a flush has failed, and no slave can take over")
-			m.endService()
+		if m.r.elections != nil && count == 1 && errors.Is(m.store.spool.Writable(), spool.ErrBroken) {
+			m.abortService("stopping the service to reopen the store: a flush has failed, and no slave can take over")
 		}
 		// A master that is cut off has probably been replaced, and must not keep its clients. It keeps its
 		// term, so that it can continue without an election if only the controllers are down.
-		if e := m.r.elections; e == nil || suspension == "" || !m.serving.Load() || e.client.View().Leader {
-			lastHope = time.Now()
-		} else if time.Since(lastHope) >= m.r.o.MaxLag && m.serviceCtx.Err() == nil {
-			m.r.log.Warn("stopping the service: this master has neither its slaves nor the controllers")
-			m.endService()
+		if !m.cutOff(suspension) {
+			lastContact = time.Now()
+		} else if time.Since(lastContact) >= m.r.o.MaxLag {
+			m.abortService("stopping the service: this master has neither its slaves nor the controllers")
 		}
-		switch {
-		case suspension == was || !m.serving.Load():
-		case suspension != "":
-			was = suspension
-			m.r.log.Error("messages are rejected: " + suspension)
-		default:
-			was = ""
+		if sameReason(suspension, logged) || !m.serving.Load() {
+			continue
+		}
+		if logged = suspension; suspension != nil {
+			m.r.log.Error("messages are rejected: " + suspension.Error())
+		} else {
 			m.r.log.Info("messages are accepted again")
 		}
+	}
+}
+
+// cutOff reports whether an elected master serves, but can neither commit nor reach the Raft leader.
+func (m *master) cutOff(suspension error) bool {
+	return m.r.elections != nil && suspension != nil && m.serving.Load() && !m.r.elections.client.View().Leader
+}
+
+// abortService ends the service with a warning, unless it has ended already.
+func (m *master) abortService(warning string) {
+	if m.serviceCtx.Err() == nil {
+		m.r.log.Warn(warning)
+		m.endService()
 	}
 }
 

@@ -18,10 +18,12 @@ func (r *Replica) Status() Status {
 		Term: saved.Term, Epoch: saved.lastEpoch(), Committed: sp.Committed(), Async: r.o.Async, MinInSync: settings.MinInSync,
 	}
 	st.Start, st.End, _ = sp.Extent()
+	var suspension error
 	if saved.Role == Master {
 		st.State, st.InSync, st.InSyncReplicas = Waiting, true, 1
 		if m := r.master.Load(); m != nil {
-			m.describe(&st, saved.Peers)
+			st.InSyncReplicas, suspension = m.set.health()
+			m.describe(&st, suspension, saved.Peers)
 		}
 	} else {
 		ours := r.hello()
@@ -34,15 +36,17 @@ func (r *Replica) Status() Status {
 		}
 	}
 	if r.elections != nil {
-		r.elections.describe(&st)
+		r.elections.describe(&st, suspension)
 	} else if st.Role != st.Configured {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("this replica is a %s, but is configured as %s", st.Role, st.Configured))
 	}
 	return st
 }
 
-func (m *master) describe(st *Status, peers []wire.Peer) {
-	st.InSyncReplicas, st.Problem = m.set.health()
+func (m *master) describe(st *Status, suspension error, peers []wire.Peer) {
+	if suspension != nil {
+		st.Problem = suspension.Error()
+	}
 	switch serving := m.serving.Load(); {
 	case serving && st.Problem == "":
 		st.State = Serving

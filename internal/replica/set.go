@@ -88,7 +88,7 @@ type syncSet struct {
 	// inherited is the log's end at the start. An earlier run may have committed all of it.
 	inherited  int64
 	committed  position
-	suspension string
+	suspension error
 	advanced   chan struct{} // closed when committed.sequence grows or the set halts; nil without waiters
 }
 
@@ -119,15 +119,19 @@ func (s *syncSet) change(f func()) {
 	case s.stalled():
 		reason = fmt.Errorf("cannot remove a slave from the in-sync set: %w", s.saveErr)
 	}
-	text := ""
-	if reason != nil {
-		text = reason.Error()
-	}
-	if text != s.suspension {
-		s.suspension = text
+	if !sameReason(reason, s.suspension) {
+		s.suspension = reason
 		s.target.Suspend(reason)
 	}
 	s.changed.Notify()
+}
+
+// sameReason compares by text, because each change of the set makes a new error.
+func sameReason(a, b error) bool {
+	if a == nil || b == nil {
+		return a == nil && b == nil
+	}
+	return a.Error() == b.Error()
 }
 
 // stalled reports whether commits wait for a removal that cannot be saved.
@@ -363,7 +367,7 @@ func (s *syncSet) view(m *member) memberView {
 }
 
 // health returns the size of the in-sync set, and why the spool is suspended, if it is.
-func (s *syncSet) health() (count int, suspension string) {
+func (s *syncSet) health() (count int, suspension error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.count(), s.suspension
