@@ -43,13 +43,7 @@ func renderController(s *controller.Status) string {
 
 // controllerSummary returns the controller's state in one line.
 func controllerSummary(s *controller.Status) string {
-	reachable := 0
-	for _, v := range s.Voters {
-		if v.Reachable {
-			reachable++
-		}
-	}
-	return printable(fmt.Sprintf("%s, %s; Raft leader: %s; %d of %d voters reachable", s.ID, s.State, cmp.Or(s.Leader, "none"), reachable, len(s.Voters)))
+	return printable(fmt.Sprintf("%s, %s; Raft leader: %s; %d of %d voters reachable", s.ID, s.State, cmp.Or(s.Leader, "none"), s.ReachableVoters(), len(s.Voters)))
 }
 
 func renderVoters(s *controller.Status) string {

@@ -36,6 +36,16 @@ type Status struct {
 	Problem string `json:"problem,omitempty"`
 }
 
+// ReachableVoters returns the number of voters that are Reachable.
+func (s *Status) ReachableVoters() (n int) {
+	for _, v := range s.Voters {
+		if v.Reachable {
+			n++
+		}
+	}
+	return n
+}
+
 // A Voter is one controller's view of another, or of itself.
 type Voter struct {
 	ID           string `json:"id"`

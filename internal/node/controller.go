@@ -92,14 +92,9 @@ func (n *Node) mountController(c *configs.Config) {
 }
 
 func summarize(s controller.Status) status.Controller {
-	summary := status.Controller{Leader: s.Leader == s.ID, Voters: len(s.Voters), Groups: len(s.Groups)}
+	summary := status.Controller{Leader: s.Leader == s.ID, Voters: len(s.Voters), Reachable: s.ReachableVoters(), Groups: len(s.Groups)}
 	if s.Leader == "" {
 		summary.NoLeader = errors.New(cmp.Or(s.Problem, "the controllers have no Raft leader"))
-	}
-	for _, voter := range s.Voters {
-		if voter.Reachable {
-			summary.Reachable++
-		}
 	}
 	for _, group := range s.Groups {
 		if !slices.ContainsFunc(group.Replicas, func(r election.ReplicaStatus) bool { return r.Master }) {
