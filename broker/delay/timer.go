@@ -133,7 +133,7 @@ func (t *timer) resume(own *progress) (err error) {
 		if have == 0 { // slaves keep none
 			t.o.Logger.Info("rebuilding the timer log, as after a promotion", "units", own.units)
 		} else {
-			t.o.Logger.Error("timer log is not whole, it is made anew", "units", have, "want", own.units)
+			t.o.Logger.Error("rebuilding the timer log, which is incomplete", "units", have, "want", own.units)
 		}
 		return t.rebuild()
 	}

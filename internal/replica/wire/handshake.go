@@ -81,7 +81,7 @@ func framed(stream net.Conn, err error) (*Conn, error) {
 }
 
 // ClientStream is Client for a connection to a controller, which has no frames and carries no messages. It offers
-// no post-quantum key exchange, whose large hello would set the size of the controller's buffers for good.
+// no post-quantum key exchange, whose large hello would enlarge the controller's buffers permanently.
 func (s Security) ClientStream(raw net.Conn) (net.Conn, error) {
 	return s.dial(raw, func(raw net.Conn, config *tls.Config) *tls.Conn {
 		config = config.Clone()
