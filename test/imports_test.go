@@ -24,7 +24,7 @@ var rows = []struct {
 	packages []string
 }{
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/demo", "internal/node", "reload", "configs"}},
-	{"roles", []string{"sidecar/...", "namesrv/...", "console/..."}},
+	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate"}},
 	{"commit point", []string{"internal/commit"}},
