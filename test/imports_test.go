@@ -24,7 +24,8 @@ var rows = []struct {
 	packages []string
 }{
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/demo", "internal/node", "reload", "configs"}},
-	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console"}},
+	{"console", []string{"internal/console"}},
+	{"roles", []string{"sidecar/...", "namesrv/..."}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate"}},
 	{"commit point", []string{"internal/commit"}},

@@ -1,0 +1,282 @@
+package console
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+// This file has the JSON of the API below /console/api/. STORE in a path is "sidecar" or "broker".
+// Times are RFC 3339 and are left out when unknown. Any text may come from a client or another host.
+
+// An Error is the body of every response whose status is not 200: 400 (bad parameter), 401, 403, 404,
+// 405, 415, 429 (too many concurrent requests) or 503 (a standby, or a role change).
+type Error struct {
+	Error string `json:"error"`
+}
+
+// A Page is part of a list. Lists accept the parameters q (a substring of the name, in any case),
+// offset, and limit (default 50, at most 500). Total counts the items that match q.
+type Page[T any] struct {
+	Total int `json:"total"`
+	Items []T `json:"items"`
+}
+
+// Node is the response to GET node.
+type Node struct {
+	Version string   `json:"version"`
+	Host    string   `json:"host"`
+	Roles   []string `json:"roles"`  // namesrv, broker, sidecar, controller
+	Stores  []string `json:"stores"` // the values of STORE, the sidecar first
+	User    string   `json:"user"`   // "" without authentication
+	// Pages are those that apply to the roles, in this order: overview, topics, groups, dead-letters,
+	// gaps, replicas, edges. A standby lists them too, and responds to some with 503.
+	Pages []string `json:"pages"`
+}
+
+// Overview is the response to GET overview. A role that the node lacks is left out.
+type Overview struct {
+	Time     time.Time        `json:"time"`
+	Uptime   time.Duration    `json:"uptime_ns"`
+	Status   status.Verdict   `json:"status"`   // the worst of all roles: ok, degraded, standby, refusing or stuck
+	Problems []string         `json:"problems"` // the worst first
+	Sidecar  *SidecarOverview `json:"sidecar,omitempty"`
+	Broker   *BrokerOverview  `json:"broker,omitempty"`
+	Namesrv  *NamesrvOverview `json:"namesrv,omitempty"`
+}
+
+// SidecarOverview describes a sidecar. Counters start at 0 when it starts or becomes master.
+type SidecarOverview struct {
+	// Unavailable says why the sidecar does not serve. If it is set, only Edge, Uptime and Spool have values.
+	Unavailable string        `json:"unavailable,omitempty"`
+	Edge        string        `json:"edge"`
+	Uptime      time.Duration `json:"uptime_ns"`
+	Accepted    int64         `json:"accepted"`
+	Rejected    int64         `json:"rejected"`
+	Forwarded   int64         `json:"forwarded"` // summed over the upstreams, like Backlog
+	Backlog     int64         `json:"backlog"`
+	// Outlook adds backlog_bytes, oldest_age_ns, rate, inflow and drain_ns (null: never at these rates).
+	status.Outlook
+	Spool       Spool                  `json:"spool"`
+	Inputs      []ingest.DoorStatus    `json:"inputs"` // name, messages, bytes, limited, denied, figures
+	Upstreams   []Upstream             `json:"upstreams"`
+	Downlinks   []downlink.Status      `json:"downlinks"`
+	Streams     []streams.StreamStatus `json:"streams"`
+	DeadLetters int                    `json:"dead_letters"` // without messages that only wait for their due time
+	Gaps        int64                  `json:"gaps"`         // records since the store was created
+}
+
+// An Upstream is the sum of the forwarders to one upstream.
+type Upstream struct {
+	Name         string      `json:"name"`
+	State        lanes.State `json:"state"` // online, throttled, blocked, offline, stalled or disk-full
+	Since        time.Time   `json:"since,omitzero"`
+	LastError    string      `json:"last_error,omitempty"`
+	LastAccepted time.Time   `json:"last_accepted,omitzero"`
+	Forwarded    int64       `json:"forwarded"`
+	Backlog      int64       `json:"backlog"`
+	status.Outlook
+}
+
+// Spool describes a store's disk usage.
+type Spool struct {
+	Writable bool  `json:"writable"`
+	Bytes    int64 `json:"bytes"`
+	MaxBytes int64 `json:"max_bytes"`       // 0: no limit
+	DiskFree int64 `json:"disk_free_bytes"` // -1: unknown
+}
+
+// BrokerOverview describes a broker. Counters start at 0 when it starts or changes its role.
+type BrokerOverview struct {
+	// Unavailable says why the broker's store cannot be read. If it is set, the other fields have no values.
+	Unavailable string `json:"unavailable,omitempty"`
+	Name        string `json:"name"`
+	Cluster     string `json:"cluster"`
+	Stored      int64  `json:"stored"`
+	StoredBytes int64  `json:"stored_bytes"`
+	Rejected    int64  `json:"rejected"`
+	Pulled      int64  `json:"pulled"`
+	PulledBytes int64  `json:"pulled_bytes"`
+	Lag         int64  `json:"lag"` // messages, summed over all consumer groups
+	Connections int    `json:"connections"`
+	Spool       Spool  `json:"spool"`
+}
+
+// NamesrvOverview counts what is registered with a name server.
+type NamesrvOverview struct {
+	Brokers int `json:"brokers"`
+	Topics  int `json:"topics"`
+}
+
+// A Topic is an item of GET STORE/topics, which is sorted by name. System topics, and the retry and
+// dead-letter topics of groups, are listed only with system=1.
+type Topic struct {
+	Name      string    `json:"name"`
+	System    bool      `json:"system"`
+	Queues    int       `json:"queues"`
+	Messages  int64     `json:"messages"` // that the store still has
+	LastWrite time.Time `json:"last_write,omitzero"`
+	// Backlog is summed over the upstreams. It is left out in a broker, and for a topic that is not forwarded.
+	Backlog *int64 `json:"backlog,omitempty"`
+}
+
+// TopicDetail is the response to GET STORE/topics/{topic}.
+type TopicDetail struct {
+	Topic
+	Permission string        `json:"permission"` // "rw", "r", "w" or ""
+	Offsets    []QueueRange  `json:"offsets"`    // one for each queue
+	Groups     []TopicGroup  `json:"groups"`     // those that the user may see, at most 500, the largest lag first
+	Forwarding []status.Lane `json:"forwarding"` // upstream, state, last_error, backlog, oldest_age_ns, rate, drain_ns, ...
+}
+
+// A QueueRange says which offsets a queue has: from Min to just before Max.
+type QueueRange struct {
+	Queue     int32     `json:"queue"`
+	Min       int64     `json:"min_offset"`
+	Max       int64     `json:"max_offset"`
+	LastWrite time.Time `json:"last_write,omitzero"`
+}
+
+// A TopicGroup is a consumer group's lag in one topic.
+type TopicGroup struct {
+	Name string `json:"name"`
+	Lag  int64  `json:"lag"`
+}
+
+// Messages is the response to GET STORE/topics/{topic}/messages, the newest first. Its parameters are
+// limit (default 50, at most 200), queue and cursor; or key, which finds up to 64 messages by key or message id.
+type Messages struct {
+	Items  []Message `json:"items"`
+	Cursor string    `json:"cursor,omitempty"` // continues with older messages; left out at the end
+}
+
+// A Message is a list item. Its texts are cut at 256 bytes.
+type Message struct {
+	Queue  int32     `json:"queue"`
+	Offset int64     `json:"offset"`
+	ID     string    `json:"id"`
+	Stored time.Time `json:"stored"`
+	Tags   string    `json:"tags"`
+	Keys   string    `json:"keys"` // separated by spaces
+	Size   int       `json:"size"` // bytes of the body as it is stored, which may be compressed
+	// Preview is the beginning of the body. It is "" if Binary is set.
+	Preview string `json:"preview"`
+	Binary  bool   `json:"binary,omitempty"`
+}
+
+// MessageDetail is the response to GET STORE/topics/{topic}/messages/{queue}/{offset}.
+type MessageDetail struct {
+	Message
+	Topic      string    `json:"topic"`
+	BornHost   string    `json:"born_host"`
+	Reconsumed int32     `json:"reconsumed"`
+	Born       time.Time `json:"born"`
+	Content
+}
+
+// Content is a message's properties and the first 256 KiB of its body, decompressed.
+type Content struct {
+	Properties map[string]string `json:"properties"`
+	Body       string            `json:"body"`
+	Encoding   string            `json:"encoding"` // "text" or "base64"
+	Truncated  bool              `json:"truncated"`
+	Compressed bool              `json:"compressed,omitempty"`
+	// BodyError says why the body cannot be decompressed. Body then has the stored bytes.
+	BodyError string `json:"body_error,omitempty"`
+}
+
+// A Group is an item of GET STORE/groups, which has the largest lag first. RocketMQ's own groups are
+// listed only with system=1.
+type Group struct {
+	Name        string `json:"name"`
+	Members     int    `json:"members"`
+	Topics      int    `json:"topics"`
+	Lag         int64  `json:"lag"`
+	DeadLetters int64  `json:"dead_letters"` // messages in the topic %DLQ%name
+}
+
+// GroupDetail is the response to GET STORE/groups/{group}. The list parameters apply to Queues, q to their topics.
+type GroupDetail struct {
+	Group
+	Clients []Member         `json:"clients"`  // at most 500
+	ByTopic []GroupTopic     `json:"by_topic"` // at most 500, the largest lag first
+	Queues  Page[GroupQueue] `json:"queues"`   // sorted by topic and queue
+}
+
+// A Member is a connected consumer.
+type Member struct {
+	ID       string `json:"id"`
+	Address  string `json:"address"`
+	Language string `json:"language"`
+	Version  string `json:"version"`
+}
+
+// A GroupTopic is a group's lag in one topic.
+type GroupTopic struct {
+	Topic string `json:"topic"`
+	Lag   int64  `json:"lag"`
+}
+
+// A GroupQueue is a group's position in one queue.
+type GroupQueue struct {
+	Topic     string `json:"topic"`
+	Queue     int32  `json:"queue"`
+	Max       int64  `json:"max_offset"`
+	Committed int64  `json:"committed_offset"`
+	Lag       int64  `json:"lag"`
+	// LastConsumed is when the last message that the group has consumed was stored.
+	LastConsumed time.Time `json:"last_consumed,omitzero"`
+}
+
+// DeadLetters is the response to GET dead-letters, the oldest first. q matches the topic, upstream, key,
+// message id or reason. The state "refused" means that an operator must replay or drop the message, and
+// "held" that it waits for such a message. Delayed messages are not listed.
+type DeadLetters = Page[deadletters.Letter]
+
+// DeadLetterDetail is the response to GET dead-letters/{id}.
+type DeadLetterDetail struct {
+	deadletters.Letter
+	Born time.Time `json:"born"`
+	Content
+}
+
+// A Selection is the body of POST dead-letters/replay and POST dead-letters/drop, which need the
+// content type application/json. Exactly one field must be set.
+type Selection struct {
+	IDs []int64 `json:"ids,omitempty"`
+	All bool    `json:"all,omitempty"`
+}
+
+// Changed is the response to a replay or drop.
+type Changed struct {
+	Count int `json:"count"`
+}
+
+// Gaps is the response to GET gaps, the newest first. q matches the stream, topic, cause, upstream, group or input.
+type Gaps = Page[streams.Gap]
+
+// Replicas is the response to GET replicas. A part that the node lacks is left out.
+type Replicas struct {
+	Store      string             `json:"store,omitempty"` // the replicated one
+	Replica    *replica.Status    `json:"replica,omitempty"`
+	Controller *controller.Status `json:"controller,omitempty"`
+}
+
+// GET edges responds with {total, items, totals}. The items are fleet.Edge, the quiet ones first, and q matches
+// the id or address.
+
+// EdgeTotals are sums over all edges, whatever q is.
+type EdgeTotals struct {
+	Edges       int   `json:"edges"`
+	Quiet       int   `json:"quiet"`
+	Backlog     int64 `json:"backlog"`
+	Gaps        int64 `json:"gaps"`
+	DeadLetters int64 `json:"dead_letters"`
+}
