@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -94,12 +93,7 @@ func letterReason(l *deadletters.Letter) string {
 	return cmp.Or(l.Reason, "-")
 }
 
-func printIndented(w io.Writer, v any) error {
-	out := json.NewEncoder(w)
-	out.SetIndent("", "  ")
-	out.SetEscapeHTML(false)
-	return out.Encode(v)
-}
+func printIndented(w io.Writer, v any) error { return printJSON(w, v) }
 
 func newDLQShow() *cobra.Command {
 	cmd := &cobra.Command{

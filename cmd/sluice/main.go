@@ -72,7 +72,7 @@ func execute(ctx context.Context, args []string, s streams) int {
 	if err == nil {
 		return exitOK
 	}
-	fmt.Fprintln(s.err, "sluice: "+oneLine(err.Error()))
+	fmt.Fprintln(s.err, "sluice: "+printable(oneLine(err.Error())))
 	// What fails before a command starts is a wrong flag, argument or command name.
 	if !started || isUsage(err) {
 		return exitUsage
@@ -115,8 +115,8 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetIn(s.in)
-	root.SetOut(s.out)
-	root.SetErr(s.err)
+	root.SetOut(escapedIfTerminal(s.out))
+	root.SetErr(escapedIfTerminal(s.err))
 	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(), newSimulate(s), newConfig(s), newVersion())
 	root.AddCommand(newStatus(), newDLQ(), newReconcile(), newUpstream(), newReplica(), newController(), newDemo(s), newBench())
 	return root

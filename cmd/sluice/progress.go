@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -18,7 +17,7 @@ func withProgress(cmd *cobra.Command, run func(cmd *cobra.Command, args []string
 		w := cmd.ErrOrStderr()
 		switch {
 		case terminal(w):
-			bar := &progressBar{w: w, began: time.Now()}
+			bar := &progressBar{w: unescaped(w), began: time.Now()}
 			defer bar.clear()
 			cmd.SetOut(besideBar{cmd.OutOrStdout(), bar})
 			cmd.SetErr(besideBar{w, bar})
@@ -28,15 +27,6 @@ func withProgress(cmd *cobra.Command, run func(cmd *cobra.Command, args []string
 		}
 		return run(cmd, args, nil)
 	}
-}
-
-func terminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
 // A progressBar is a line of a terminal that is written over and over.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -80,15 +79,4 @@ func yesNo(value bool) string {
 		return "yes"
 	}
 	return "no"
-}
-
-// printable replaces line breaks, control characters and invalid bytes, so that text from another
-// host cannot drive the terminal or forge lines.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return ' '
-	}, text)
 }

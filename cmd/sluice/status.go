@@ -97,7 +97,8 @@ func (s *statusCommand) show(w io.Writer, r *processStatus, failure error) error
 		text = r.render(&s.view)
 	}
 	if s.watch {
-		text = asScreen(w, text)
+		w = unescaped(w)
+		text = asScreen(w, printableLines(text))
 	}
 	_, err := io.WriteString(w, text)
 	return err

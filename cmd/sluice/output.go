@@ -1,0 +1,118 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"reflect"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+)
+
+// table writes rows as aligned columns, with control characters escaped.
+func table(w io.Writer, rows [][]any) error {
+	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	for _, row := range rows {
+		for i, cell := range row {
+			if i > 0 {
+				fmt.Fprint(t, "\t")
+			}
+			fmt.Fprint(t, printable(fmt.Sprint(cell)))
+		}
+		fmt.Fprintln(t)
+	}
+	return t.Flush()
+}
+
+// printLine writes one formatted line, with control characters escaped.
+func printLine(w io.Writer, format string, args ...any) error {
+	_, err := fmt.Fprintln(w, printable(fmt.Sprintf(format, args...)))
+	return err
+}
+
+// addJSONFlag adds --json. A command that is given the flag writes nothing but JSON to stdout.
+func addJSONFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("json", false, "print JSON")
+}
+
+// printJSON writes v as indented JSON. Nil slices and maps appear as [] and {}.
+func printJSON(w io.Writer, v any) error {
+	return encodeJSON(w, v, func(e *json.Encoder) {
+		e.SetIndent("", "  ")
+		e.SetEscapeHTML(false)
+	})
+}
+
+// printJSONLine is like printJSON, but writes a single line.
+func printJSONLine(w io.Writer, v any) error { return encodeJSON(w, v, func(*json.Encoder) {}) }
+
+func encodeJSON(w io.Writer, v any, configure func(*json.Encoder)) error {
+	var text bytes.Buffer
+	e := json.NewEncoder(&text)
+	configure(e)
+	fillEmpty(reflect.ValueOf(&v))
+	if err := e.Encode(v); err != nil {
+		return err
+	}
+	_, err := w.Write(escapeJSONControls(text.Bytes()))
+	return err
+}
+
+// escapeJSONControls escapes the controls that encoding/json leaves in strings: DEL, C1 and bidirectional controls.
+func escapeJSONControls(text []byte) []byte {
+	var out []byte
+	for {
+		i := bytes.IndexFunc(text, func(r rune) bool { return r > '~' && isControl(r) })
+		if i < 0 && out == nil {
+			return text
+		} else if i < 0 {
+			return append(out, text...)
+		}
+		r, size := utf8.DecodeRune(text[i:])
+		out = fmt.Appendf(append(out, text[:i]...), `\u%04x`, r)
+		text = text[i+size:]
+	}
+}
+
+// fillEmpty replaces the nil slices and maps that v refers to with empty ones, which do not encode as null.
+func fillEmpty(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Pointer:
+		fillEmpty(v.Elem())
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			field := v.Type().Field(i)
+			omitted := strings.Contains(field.Tag.Get("json"), ",omit") && v.Field(i).IsZero()
+			if !omitted && (field.IsExported() || field.Anonymous) {
+				fillEmpty(v.Field(i))
+			}
+		}
+	case !v.CanSet():
+	case kind == reflect.Interface && !v.IsNil():
+		v.Set(filledCopy(v.Elem()))
+	case kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
+		if v.IsNil() {
+			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		}
+		for i := range v.Len() {
+			fillEmpty(v.Index(i))
+		}
+	case kind == reflect.Map:
+		filled := reflect.MakeMapWithSize(v.Type(), v.Len())
+		for key, value := range v.Seq2() {
+			filled.SetMapIndex(key, filledCopy(value))
+		}
+		v.Set(filled)
+	}
+}
+
+func filledCopy(v reflect.Value) reflect.Value {
+	c := reflect.New(v.Type()).Elem()
+	c.Set(v)
+	fillEmpty(c)
+	return c
+}
