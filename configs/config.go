@@ -41,6 +41,8 @@ type Config struct {
 	Reload Reload `koanf:"reload" reload:"live"`
 	// Access control for all RocketMQ listeners and for messages sent over HTTP.
 	Access Access `koanf:"access" reload:"live"`
+	// Metrics, probes, status and the console of all roles, over HTTP. See MONITORING.md.
+	Admin Admin `koanf:"admin"`
 	// The name server role.
 	Namesrv Namesrv `koanf:"namesrv"`
 	// The broker role.
@@ -102,6 +104,17 @@ type Access struct {
 	// File with the secret that authenticates and encrypts replication, the same on all replicas and controllers: one line of
 	// at least 32 characters, and a second one during a rotation. Required beyond loopback.
 	PeerSecretFile string `koanf:"peer_secret_file" format:"path" reload:"restart"`
+}
+
+// Admin is the HTTP listener for monitoring and the console.
+type Admin struct {
+	// Listen address, by convention with port 9880. Empty disables the listener.
+	Listen string `koanf:"listen"`
+	// Host names under which browsers may use a loopback port, besides `localhost` and IP addresses. `*.example.com`
+	// matches subdomains, and `*` every name. If set, it also applies to a port on another address.
+	AllowedHosts []string `koanf:"allowed_hosts"`
+	// With a certificate, the port serves HTTPS only.
+	TLS TLS `koanf:"tls"`
 }
 
 // A Login is a name with a password, which RocketMQ calls access key and secret key.

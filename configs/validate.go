@@ -56,6 +56,7 @@ func (c *Config) Validate() error {
 		k.failf("data", "want a directory")
 	}
 	k.access()
+	k.admin()
 	k.namesrv()
 	k.broker()
 	k.sidecar()
@@ -163,9 +164,22 @@ func (k *checker) doors(d *Doors) {
 	}
 	k.tls("sidecar.doors.rocketmq.tls", d.RocketMQ.TLS)
 	k.tls("sidecar.doors.http.tls", d.HTTP.TLS)
-	for _, host := range d.HTTP.AllowedHosts {
+	k.hosts("sidecar.doors.http.allowed_hosts", d.HTTP.AllowedHosts)
+}
+
+func (k *checker) admin() {
+	a := &k.c.Admin
+	if a.Listen != "" {
+		k.listen("admin.listen", a.Listen)
+	}
+	k.tls("admin.tls", a.TLS)
+	k.hosts("admin.allowed_hosts", a.AllowedHosts)
+}
+
+func (k *checker) hosts(key string, names []string) {
+	for _, host := range names {
 		if !hostPattern.MatchString(host) {
-			k.failf("sidecar.doors.http.allowed_hosts", "want a host name without scheme or port, *.DOMAIN or *, have %q", host)
+			k.failf(key, "want a host name without scheme or port, *.DOMAIN or *, have %q", host)
 		}
 	}
 }
@@ -330,6 +344,7 @@ func (k *checker) listeners() {
 	claim(RoleSidecar, "sidecar.doors.mqtt.listen", k.c.Sidecar.Doors.MQTT.Listen)
 	claim(RoleSidecar, "sidecar.doors.syslog.tcp", k.c.Sidecar.Doors.Syslog.TCP)
 	k.replicationPorts(taken)
+	k.claimPort(taken, "admin.listen", k.c.Admin.Listen)
 }
 
 // natsURLs splits the url of a NATS upstream into its servers.

@@ -149,6 +149,9 @@ func TestExamplesLoad(t *testing.T) {
 			t.Errorf("%v", err)
 			continue
 		}
+		if c.Admin.Listen == "" {
+			t.Errorf("%s: no admin listener", file)
+		}
 		if c.given("sidecar.upstreams") != c.Has(RoleSidecar) {
 			t.Errorf("%s: the sidecar role and its upstreams do not go together", file)
 		}
@@ -157,7 +160,8 @@ func TestExamplesLoad(t *testing.T) {
 
 // TestEverythingLocalExampleEqualsTheDefaults keeps the example honest.
 func TestEverythingLocalExampleEqualsTheDefaults(t *testing.T) {
-	if changed := Diff(load(t, Loader{}), load(t, Loader{File: "examples/everything-local.yaml"})); len(changed) > 0 {
+	defaults := load(t, Loader{Set: []string{"admin.listen=127.0.0.1:9880"}})
+	if changed := Diff(defaults, load(t, Loader{File: "examples/everything-local.yaml"})); len(changed) > 0 {
 		t.Errorf("differs in %v", changed)
 	}
 }

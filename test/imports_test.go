@@ -27,10 +27,10 @@ var rows = []struct {
 	{"console", []string{"internal/console"}},
 	{"roles", []string{"sidecar/...", "namesrv/..."}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate"}},
+	{"parts", []string{"broker/...", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/httpguard", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
-	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/rawsocket"}},
+	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/rawsocket", "internal/metrics"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -40,6 +40,9 @@ var neighbours = map[string][]string{
 	"cmd/sluice":                {"configs", "internal/demo", "internal/node", "reload"},
 	"internal/demo":             {"internal/node"},
 	"internal/node":             {"configs", "reload"},
+	"internal/httpguard":        {"broker/access"},
+	"internal/metrics":          {"internal/version"},
+	"internal/monitor":          {"sidecar/status"},
 	"reload":                    {"configs"},
 	"internal/replica":          {"internal/replica/...", "internal/election"},
 	"internal/controller":       {"internal/controller/...", "internal/election", "internal/replica/wire"},

@@ -2,6 +2,9 @@
 roles: [broker]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 0.0.0.0:9882}
+
 # The same file on both hosts: openssl rand -hex 32 > peer.key
 access: {peer_secret_file: /etc/sluice/peer.key}
 

@@ -2,6 +2,9 @@
 roles: [broker]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 0.0.0.0:9882}
+
 broker:
   listen: 0.0.0.0:10911
   advertise: 10.0.0.21:10911

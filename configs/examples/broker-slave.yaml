@@ -3,6 +3,9 @@
 roles: [broker]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 0.0.0.0:9882}
+
 access: {peer_secret_file: /etc/sluice/peer.key}
 
 broker:

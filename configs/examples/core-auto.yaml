@@ -4,6 +4,9 @@
 roles: [namesrv, broker, controller]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 0.0.0.0:9882}
+
 # The same file on all hosts: openssl rand -hex 32 > peer.key
 access: {peer_secret_file: /etc/sluice/peer.key}
 

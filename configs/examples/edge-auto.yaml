@@ -5,6 +5,9 @@
 roles: [sidecar, controller]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9880}
+
 # The same file on all three hosts: openssl rand -hex 32 > peer.key
 access: {peer_secret_file: /etc/sluice/peer.key}
 

@@ -3,6 +3,9 @@
 roles: [sidecar]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9880}
+
 access: {peer_secret_file: /etc/sluice/peer.key}
 
 sidecar:

@@ -3,6 +3,9 @@
 roles: [controller]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9883}
+
 access: {peer_secret_file: /etc/sluice/peer.key}
 
 controller:

@@ -1,7 +1,10 @@
-# All three roles in one process on loopback: what the embedded defaults do, written out.
+# All three roles in one process on loopback: the defaults written out, plus the admin listener.
 # For a laptop, a test bench, or a site that keeps its own messages.
 roles: [namesrv, broker, sidecar]
 data: ./sluice-data
+
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9880}
 
 namesrv:
   listen: 127.0.0.1:9876

@@ -3,6 +3,9 @@
 roles: [sidecar]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9880}
+
 sidecar:
   flush: sync
   # What has not been forwarded is kept however old it is, up to max_bytes.

@@ -3,6 +3,9 @@
 roles: [sidecar]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/MONITORING.md.
+admin: {listen: 127.0.0.1:9880}
+
 sidecar:
   store: {segment: 64MiB, max_bytes: 20GiB}
   doors:

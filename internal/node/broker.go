@@ -30,6 +30,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 		return err
 	}
 	n.closers = append(n.closers, func() error { engine.Close(); return nil })
+	n.broker.Store(engine)
 	n.supervisor.add(configs.RoleBroker, engine.Run)
 	n.addListener(Broker, engine.Addr().String())
 	return nil

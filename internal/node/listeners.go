@@ -29,6 +29,7 @@ const (
 	Replication         ListenerName = "replication"
 	Controller          ListenerName = "controller"
 	ControllerPeer      ListenerName = "controller peer"
+	Admin               ListenerName = "admin"
 	Pprof               ListenerName = "profiles"
 
 	syslogPrefix = "sidecar syslog "

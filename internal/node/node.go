@@ -7,6 +7,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -15,8 +16,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -67,6 +70,13 @@ type Node struct {
 	controller  *controller.Controller          // nil without that role
 	routes      http.ServeMux                   // of the control API
 	listeners   []Listener
+
+	broker        atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
+	brokerStandby atomic.Pointer[broker.Standby] // nil unless a replica runs it
+
+	admin      http.ServeMux          // the routes of the admin listener; each checks its own callers
+	opened     atomic.Bool            // set once all roles are open; until then the admin listener serves only probes
+	collectors []func(metrics.Series) // see addCollector
 
 	electionGrace time.Duration // tests change it
 
@@ -129,10 +139,14 @@ func (n *Node) open(inputs *sockets.Set) error {
 		n.supervisor.add("reload", n.reloader.Run)
 		n.supervisor.add("certificates", n.certs.watch)
 	}
+	n.opened.Store(true)
 	return nil
 }
 
 func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
+	if err := n.openAdmin(c); err != nil {
+		return fmt.Errorf("admin.listen: %w", err)
+	}
 	if err := n.openPprof(); err != nil {
 		return err
 	}
@@ -184,3 +198,7 @@ func (n *Node) Config() *configs.Config { return n.reloader.Config() }
 // Sidecar returns the sidecar, or nil if the node does not have that role. With replication it is nil unless
 // the node is a master that has started to serve, and each role change replaces it.
 func (n *Node) Sidecar() *sidecar.Sidecar { return n.sidecar.Load() }
+
+// Broker returns the broker, or nil if the node does not have that role. With replication it is nil unless
+// the node is a master that has started to serve, and each role change replaces it.
+func (n *Node) Broker() *broker.Broker { return n.broker.Load() }

@@ -79,6 +79,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 		return nil, err
 	}
 	b.serving.Store(store.Spool)
+	b.node.broker.Store(engine)
 	return brokerService{engine, b}, nil
 }
 
@@ -88,7 +89,23 @@ func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (r
 		return nil, err
 	}
 	o.ID = c.Broker.StandbyID()
-	return broker.NewStandby(o, store.Spool)
+	standby, err := broker.NewStandby(o, store.Spool)
+	if err != nil {
+		return nil, err
+	}
+	return brokerStandby{standby, b}, nil
+}
+
+// A brokerStandby is visible to the node while it runs.
+type brokerStandby struct {
+	*broker.Standby
+	role *replicatedBroker
+}
+
+func (s brokerStandby) Run(ctx context.Context) error {
+	s.role.node.brokerStandby.Store(s.Standby)
+	defer s.role.node.brokerStandby.Store(nil)
+	return s.Standby.Run(ctx)
 }
 
 // A brokerService ends the node's readiness when its broker stops.
@@ -99,6 +116,7 @@ type brokerService struct {
 
 func (s brokerService) Run(ctx context.Context) error {
 	defer s.role.serving.Store(nil)
+	defer s.role.node.broker.Store(nil)
 	return s.Broker.Run(ctx)
 }
 

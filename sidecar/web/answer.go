@@ -100,7 +100,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if ingest.IsUnavailable(err) {
 		status, wait = http.StatusServiceUnavailable, time.Second
 	}
-	if ingest.Unauthenticated(err) && visitorOf(r).User == "" {
+	if ingest.Unauthenticated(err) && clientOf(r).User == "" {
 		status = http.StatusUnauthorized
 		w.Header().Set("WWW-Authenticate", `Basic realm="sluice"`)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -28,7 +29,7 @@ func serveInMemory(t *testing.T, limit int, put func(context.Context) (ingest.St
 		t.Fatal(err)
 	}
 	d := newDoor(t, ingest.Options{Engine: engine{put: put}}, Options{Listeners: []net.Listener{l}})
-	d.conns.limit = limit
+	d.conns.Limit = limit
 	ended := make(chan error)
 	go func() { ended <- d.Run(t.Context()) }()
 	t.Cleanup(func() {
@@ -65,7 +66,7 @@ func TestSilentConnectionsTakeNoSlot(t *testing.T) {
 		if status := nextStatus(send(wholeRequest)); status != http.StatusOK || time.Since(began) != 0 {
 			t.Errorf("%d after %v", status, time.Since(began))
 		}
-		if nextStatus(silent) != 0 || time.Since(began) != headerTimeout {
+		if nextStatus(silent) != 0 || time.Since(began) != httpguard.HeaderTimeout {
 			t.Errorf("the silent connection ended after %v", time.Since(began))
 		}
 	})
@@ -77,7 +78,7 @@ func TestStalledConnectionYieldsItsSlot(t *testing.T) {
 			_, send := serveInMemory(t, 1, stores)
 			stalled, began := send(sent), time.Now()
 			status := nextStatus(send(wholeRequest))
-			if _, _ = io.Copy(io.Discard, stalled); status != http.StatusOK || time.Since(began) != evictAfter {
+			if _, _ = io.Copy(io.Discard, stalled); status != http.StatusOK || time.Since(began) != httpguard.EvictAfter {
 				t.Errorf("%s: %d after %v", name, status, time.Since(began))
 			}
 		})
@@ -98,25 +99,26 @@ func TestCompleteRequestsKeepTheirSlots(t *testing.T) {
 
 func TestLargeHeadersShareALimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, send := serveInMemory(t, maxConnections, stores)
+		d, send := serveInMemory(t, httpguard.MaxConnections, stores)
 		large := requestHead + "Cookie: " + strings.Repeat("x", 60<<10)
 		for range 100 {
 			send(large)
 		}
-		if used := d.conns.headerBytes.Load(); used > sharedHeaders || used < sharedHeaders/2 || len(d.conns.conns) == 100 {
-			t.Errorf("%d connections hold %d bytes", len(d.conns.conns), used)
+		if open, used := d.conns.Usage(); used > httpguard.SharedHeaders || used < httpguard.SharedHeaders/2 || open == 100 {
+			t.Errorf("%d connections hold %d bytes", open, used)
 		}
 		if status := nextStatus(send(wholeRequest)); status != http.StatusOK {
 			t.Errorf("an ordinary request: %d", status)
 		}
-		time.Sleep(headerTimeout + time.Second)
+		time.Sleep(httpguard.HeaderTimeout + time.Second)
 		if status := nextStatus(send(large + "\r\n\r\nx")); status != http.StatusOK {
 			t.Errorf("large headers alone: %d", status)
 		}
-		if synctest.Wait(); d.conns.headerBytes.Load() != 0 {
-			t.Errorf("%d bytes stay charged", d.conns.headerBytes.Load())
+		synctest.Wait()
+		if _, used := d.conns.Usage(); used != 0 {
+			t.Errorf("%d bytes stay charged", used)
 		}
-		many := requestHead + "X-" + strings.Join(numberedLines(maxHeaderFields), ": 1\r\nX-") + ": 1\r\n\r\nx"
+		many := requestHead + "X-" + strings.Join(numberedLines(httpguard.MaxHeaderFields), ": 1\r\nX-") + ": 1\r\n\r\nx"
 		if status := nextStatus(send(many)); status != http.StatusRequestHeaderFieldsTooLarge {
 			t.Errorf("many fields: %d", status)
 		}
@@ -125,7 +127,7 @@ func TestLargeHeadersShareALimit(t *testing.T) {
 
 func TestLateBodyGetsARetryableStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, send := serveInMemory(t, maxConnections, stores)
+		_, send := serveInMemory(t, httpguard.MaxConnections, stores)
 		if status := nextStatus(send(requestHead + "\r\n")); status != http.StatusTooManyRequests {
 			t.Errorf("status %d", status)
 		}

@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -20,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -34,7 +34,6 @@ const (
 	grace    = 2 * time.Second // at a stop, for requests under way
 	lastWord = time.Second     // for the answers of those that were interrupted then
 
-	headerTimeout = 10 * time.Second      // for the first byte of a connection, and again for the headers of a request
 	handoverGrace = 50 * time.Millisecond // see Options.Handover
 )
 
@@ -71,7 +70,7 @@ type Options struct {
 type Door struct {
 	o         Options
 	ingest    *ingest.Door
-	conns     connTable
+	conns     httpguard.Conns
 	followers atomic.Int64
 	inflating sync.Mutex // held while a feed decompresses a message, which takes memory outside the budget
 	// A web page must not act in the name of a browser that runs on this host.
@@ -88,7 +87,7 @@ func New(o Options) *Door {
 		o.Budget = membudget.New(membudget.Default)
 	}
 	d := &Door{o: o, ingest: o.Path.Door(Name), open: context.Background()}
-	d.conns.limit = maxConnections
+	d.conns.Limit = httpguard.MaxConnections
 	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postMessages))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
@@ -115,11 +114,11 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 		case d.ownSite.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) != nil: // a GET may commit
 			err = protocol.Errorf(protocol.NoPermission, "pages of other sites may neither send nor read messages")
 		case d.o.Unavailable != nil:
-			if err = d.ingest.Authenticate(visitorOf(r).Client); err == nil {
+			if err = d.ingest.Authenticate(clientOf(r)); err == nil {
 				err = ingest.Unavailable(d.o.Unavailable())
 			}
 		default:
-			err = f(w, r, visitorOf(r).Client, topic)
+			err = f(w, r, clientOf(r), topic)
 		}
 		if err != nil {
 			refuse(w, r, err)
@@ -129,22 +128,6 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.partAtStop(w)
-	if d.conns.crowded() {
-		w.Header().Set("Connection", "close")
-	}
-	if len(r.Header) > maxHeaderFields {
-		w.Header().Set("Connection", "close")
-		answer(w, http.StatusRequestHeaderFieldsTooLarge, problem(protocol.AsError(invalid("the request has more than %d header fields", maxHeaderFields))))
-		return
-	}
-	if err := d.checkHost(r); err != nil {
-		refuse(w, r, err)
-		return
-	}
-	if c := visitorOf(r).tracked; c != nil && r.Body != http.NoBody {
-		r = r.WithContext(r.Context()) // a copy, because the server inspects the body of the original
-		r.Body = c.trackBody(r.Body)
-	}
 	d.mux.ServeHTTP(w, r)
 }
 
@@ -160,51 +143,37 @@ func (d *Door) partAtStop(w http.ResponseWriter) {
 func (d *Door) Run(ctx context.Context) error {
 	requests, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	defer interrupt()
-	server := &http.Server{
-		Handler: http.HandlerFunc(d.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: 2 * time.Minute,
-		ReadTimeout: patience, WriteTimeout: patience, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(l net.Listener) context.Context { return d.withHostCheck(requests, l.Addr()) },
-		ConnContext: withVisitor, ConnState: d.conns.setState,
-		ErrorLog: slog.NewLogLogger(d.o.Logger.Handler(), slog.LevelDebug),
-	}
+	server := httpguard.NewServer(requests, httpguard.Options{
+		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, Logger: d.o.Logger,
+		Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: "sidecar.doors.http.allowed_hosts"},
+	})
 	group, ctx := errgroup.WithContext(ctx)
 	d.open = ctx
 	for _, l := range d.o.Listeners {
-		group.Go(func() error { return d.accept(ctx, server, l) })
+		group.Go(func() error { return server.Serve(ctx, l) })
 	}
 	err := group.Wait()
 	d.finishRequests(interrupt)
-	_ = server.Close() // its error is about listeners, which are closed
-	await(lastWord, d.conns.empty)
+	server.Close()
+	await(lastWord, d.conns.Empty)
 	return err
 }
 
 // finishRequests waits for the responses that are due at a stop. Server.Shutdown would drop the requests
 // that it has not read yet.
 func (d *Door) finishRequests(interrupt func()) {
-	await(d.o.Farewell, d.conns.empty)
-	finished := d.conns.idle
+	await(d.o.Farewell, d.conns.Empty)
+	finished := d.conns.Idle
 	if d.o.Handover {
-		if await(handoverGrace, d.conns.idle); d.o.Unavailable != nil {
+		if await(handoverGrace, d.conns.Idle); d.o.Unavailable != nil {
 			interrupt()
 			return
 		}
-		finished = d.conns.noneActive
+		finished = d.conns.NoneActive
 	}
 	await(grace, finished)
 	interrupt()
 	await(lastWord, finished)
-}
-
-func (d *Door) accept(ctx context.Context, server *http.Server, l net.Listener) error {
-	encrypted := d.o.TLS != nil && l.Addr().Network() == "tcp"
-	if l = newQueueingListener(ctx, l, &d.conns, encrypted); encrypted {
-		l = tls.NewListener(l, d.o.TLS)
-	}
-	if err := server.Serve(l); ctx.Err() == nil {
-		return fmt.Errorf("HTTP door: %w", err)
-	}
-	return nil
 }
 
 // await returns when the condition holds or the time is over. It polls, as it is only for a stop.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -102,7 +103,7 @@ func TestStatusAndMetricsNeedCredentialsFromOtherHosts(t *testing.T) {
 		status         int
 	}{{"127.0.0.1", "", 200}, {"192.0.2.1", "", 200}, {"192.0.2.2", "", 401}, {"192.0.2.2", "guess", 403}, {"192.0.2.2", "secret", 200}} {
 		for path, want := range map[string]int{"/metrics": tt.status, "/v1/status": tt.status, "/healthz": 200, "/readyz": 200} {
-			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(withVisitor(t.Context(), between{from: tt.from}), http.MethodGet, path, nil)
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(httpguard.WithVisitor(t.Context(), between{from: tt.from}), http.MethodGet, path, nil)
 			if tt.password != "" {
 				r.SetBasicAuth("root", tt.password)
 			}

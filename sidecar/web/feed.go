@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol"
@@ -43,7 +44,7 @@ type feed struct {
 }
 
 func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
-	f := &feed{Door: d, w: w, conn: visitorOf(r).conn, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
+	f := &feed{Door: d, w: w, conn: httpguard.VisitorOf(r).Conn, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
 	defer f.release()
 	from, err := f.readQuery(r)
 	if err != nil {

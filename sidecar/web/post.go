@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -105,7 +106,7 @@ func (p *submission) store(messages []ingest.Message) error {
 		size = 0
 	}
 	if p.body.releaseAllBut(size); size > 0 {
-		defer watchResponse(&p.body.staging, p.w, visitorOf(p.r).conn).Stop()
+		defer watchResponse(&p.body.staging, p.w, httpguard.VisitorOf(p.r).Conn).Stop()
 	}
 	acknowledge(p.w, stored, p.format.batch)
 	return nil

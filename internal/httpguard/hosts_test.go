@@ -1,12 +1,12 @@
-package web
+package httpguard
 
 import (
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 func TestBrowsersNeedAKnownHostName(t *testing.T) {
@@ -40,17 +40,24 @@ func TestBrowsersNeedAKnownHostName(t *testing.T) {
 		{wildcard, []string{"panel.example"}, "other.example", firefox, false},
 		{&net.UnixAddr{}, []string{"panel.example"}, "other.example", firefox, true},
 	} {
-		d := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{AllowedHosts: tt.allowed, Health: ok, Ready: ok, Status: ok, Metrics: ok})
-		for path, method := range map[string]string{
-			"/healthz": "GET", "/readyz": "GET", "/v1/status": "GET", "/metrics": "GET", "/unknown": "GET",
-			"/v1/topics/t/events?unknown": "GET", "/v1/topics/t/messages": "POST", "/v1/topics/t/groups/g/position": "PUT",
-		} {
-			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(d.withHostCheck(t.Context(), tt.listener), method, path, nil)
-			r.Host = tt.host
-			addHeaders(r, tt.headers)
-			if d.serve(w, r); (w.Code != http.StatusForbidden) != tt.served {
-				t.Errorf("%+v, %s: %d %s", tt, path, w.Code, w.Body)
-			}
+		s := NewServer(t.Context(), Options{
+			Handler: ok, Conns: &Conns{Limit: 1}, Hosts: Hosts{Allowed: tt.allowed}, Logger: slog.New(slog.DiscardHandler),
+		})
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(s.http.BaseContext(listenerAt{addr: tt.listener}), http.MethodGet, "/", nil)
+		r.Host = tt.host
+		for line := range strings.SplitSeq(tt.headers, "\n") {
+			name, value, _ := strings.Cut(line, ": ")
+			r.Header.Add(name, value)
+		}
+		if s.serve(w, r); (w.Code != http.StatusForbidden) != tt.served {
+			t.Errorf("%+v: %d %s", tt, w.Code, w.Body)
 		}
 	}
 }
+
+type listenerAt struct {
+	net.Listener
+	addr net.Addr
+}
+
+func (l listenerAt) Addr() net.Addr { return l.addr }

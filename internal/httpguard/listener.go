@@ -1,4 +1,4 @@
-package web
+package httpguard
 
 import (
 	"context"
@@ -10,21 +10,21 @@ import (
 )
 
 // maxQueued bounds the connections that wait to be served. Each takes a file descriptor, and the spool needs some too.
-const maxQueued = remoting.DefaultMaxConns - maxConnections
+const maxQueued = remoting.DefaultMaxConns - MaxConnections
 
 // A queueingListener yields a connection once its client has sent a byte and the table has a slot for it.
 // Until then the connection takes no buffers.
 type queueingListener struct {
 	net.Listener
 	ctx       context.Context
-	table     *connTable
+	table     *Conns
 	allowance int64 // see trackedConn
 	ready     chan *trackedConn
 }
 
 // newQueueingListener accepts from l until ctx ends, and then closes l. It yields all remaining connections
 // at once, so that they get their responses. The caller must call Accept until it fails.
-func newQueueingListener(ctx context.Context, l net.Listener, table *connTable, encrypted bool) net.Listener {
+func newQueueingListener(ctx context.Context, l net.Listener, table *Conns, encrypted bool) net.Listener {
 	q := &queueingListener{Listener: l, ctx: ctx, table: table, allowance: headerAllowance, ready: make(chan *trackedConn)}
 	if encrypted {
 		q.allowance += tlsAllowance
@@ -52,7 +52,7 @@ func (q *queueingListener) enqueue(conn net.Conn) {
 
 // awaitFirstByte returns nothing if the connection ends or times out, or the listener stops.
 func (q *queueingListener) awaitFirstByte(conn net.Conn) []byte {
-	_ = conn.SetReadDeadline(time.Now().Add(headerTimeout))
+	_ = conn.SetReadDeadline(time.Now().Add(HeaderTimeout))
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(q.ctx, func() {
 		defer close(interrupted)

@@ -1,4 +1,4 @@
-package web
+package httpguard
 
 import (
 	"bytes"
@@ -15,42 +15,42 @@ import (
 
 // The server's buffers and parsed headers are outside the memory budget. These limits bound them.
 const (
-	maxConnections  = 1024 // that are served at once
-	maxHeaderFields = 200
-	// evictAfter is how long a client must have been silent before its connection yields to a new one.
-	evictAfter = 500 * time.Millisecond
+	MaxConnections  = 1024 // that are served at once
+	MaxHeaderFields = 200
+	// EvictAfter is how long a client must have been silent before its connection yields to a new one.
+	EvictAfter = 500 * time.Millisecond
 
 	headerFieldCost = 128      // bytes that a parsed header line takes besides its text
 	headerAllowance = 12 << 10 // bytes of headers that every connection may hold
 	tlsAllowance    = 28 << 10 // further bytes for the handshake and for one record, which is read whole
-	sharedHeaders   = 4 << 20  // bytes that all connections together may hold beyond their allowance
+	SharedHeaders   = 4 << 20  // bytes that all connections together may hold beyond their allowance
 )
 
 var errHeaderMemory = errors.New("too many requests with large headers are in flight")
 
-// A connTable tracks and bounds the connections of an HTTP server. At the limit, a new connection replaces
+// Conns tracks and bounds the connections of an HTTP server. At the limit, a new connection replaces
 // the one whose client has been silent longest, or waits if all are in use.
-type connTable struct {
-	limit       int
+type Conns struct {
+	Limit       int          // of connections that are served at once
 	queued      atomic.Int64 // connections that listeners have accepted and not added yet
-	headerBytes atomic.Int64 // in use of sharedHeaders
+	headerBytes atomic.Int64 // in use of SharedHeaders
 
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
 }
 
 // crowded reports whether the remaining slots should not go to idle connections.
-func (t *connTable) crowded() bool {
+func (t *Conns) crowded() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.conns) > t.limit-t.limit/8
+	return len(t.conns) > t.Limit-t.Limit/8
 }
 
 // add registers c if there is a slot, if one can be freed, or if force is set.
-func (t *connTable) add(c *trackedConn, force bool) bool {
+func (t *Conns) add(c *trackedConn, force bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.conns) >= t.limit && !force && !t.evictLocked() {
+	if len(t.conns) >= t.Limit && !force && !t.evictLocked() {
 		return false
 	}
 	if t.conns == nil {
@@ -61,9 +61,9 @@ func (t *connTable) add(c *trackedConn, force bool) bool {
 }
 
 // evictLocked closes the connection that has waited longest for its client, and reports whether there was one.
-func (t *connTable) evictLocked() bool {
+func (t *Conns) evictLocked() bool {
 	var victim *trackedConn
-	oldest := time.Now().Add(-evictAfter)
+	oldest := time.Now().Add(-EvictAfter)
 	for c := range t.conns {
 		if since, waiting := c.silentSince(); waiting && !since.After(oldest) {
 			victim, oldest = c, since
@@ -77,7 +77,7 @@ func (t *connTable) evictLocked() bool {
 }
 
 // setState is for http.Server.ConnState.
-func (t *connTable) setState(conn net.Conn, state http.ConnState) {
+func (t *Conns) setState(conn net.Conn, state http.ConnState) {
 	c := trackedOf(conn)
 	if c.setState(state); state == http.StateClosed {
 		t.mu.Lock()
@@ -86,15 +86,23 @@ func (t *connTable) setState(conn net.Conn, state http.ConnState) {
 	}
 }
 
-func (t *connTable) empty() bool { return !t.has(http.StateNew, http.StateActive, http.StateIdle) }
+// Usage returns the number of connections, and the bytes of SharedHeaders that they hold.
+func (t *Conns) Usage() (conns int, headerBytes int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.conns), t.headerBytes.Load()
+}
 
-// idle reports whether every connection has had a response and no request since.
-func (t *connTable) idle() bool { return !t.has(http.StateNew, http.StateActive) }
+// Empty reports whether no connection is open.
+func (t *Conns) Empty() bool { return !t.has(http.StateNew, http.StateActive, http.StateIdle) }
 
-// noneActive is idle, but ignores connections that have not sent a request yet.
-func (t *connTable) noneActive() bool { return !t.has(http.StateActive) }
+// Idle reports whether every connection has had a response and no request since.
+func (t *Conns) Idle() bool { return !t.has(http.StateNew, http.StateActive) }
 
-func (t *connTable) has(states ...http.ConnState) bool {
+// NoneActive is Idle, but ignores connections that have not sent a request yet.
+func (t *Conns) NoneActive() bool { return !t.has(http.StateActive) }
+
+func (t *Conns) has(states ...http.ConnState) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
@@ -108,10 +116,10 @@ func (t *connTable) has(states ...http.ConnState) bool {
 	return false
 }
 
-// A trackedConn is a connection of a connTable, below TLS. The table's lock is taken before its own.
+// A trackedConn is a connection of a Conns, below TLS. The table's lock is taken before its own.
 type trackedConn struct {
 	net.Conn
-	table     *connTable
+	table     *Conns
 	allowance int64
 	unread    []byte // what the listener has read
 
@@ -156,7 +164,7 @@ func (c *trackedConn) beginRead() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if due := c.headerCost - c.allowance - c.charged; due > 0 && c.state != http.StateActive {
-		if c.table.headerBytes.Add(due) > sharedHeaders {
+		if c.table.headerBytes.Add(due) > SharedHeaders {
 			c.table.headerBytes.Add(-due)
 			// The server closes the connection on this type of error, instead of responding 400, which clients do not retry.
 			return &net.OpError{Op: "read", Err: errHeaderMemory}

@@ -1,7 +1,6 @@
-package web
+package httpguard
 
 import (
-	"context"
 	"net"
 	"net/http"
 	"net/netip"
@@ -12,30 +11,40 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// hostCheckKey marks the context of a listener whose requests are subject to checkHost.
-type hostCheckKey struct{}
-
-// withHostCheck returns the base context for a listener. Browsers cannot reach a unix socket.
-func (d *Door) withHostCheck(ctx context.Context, listener net.Addr) context.Context {
-	if tcp, ok := listener.(*net.TCPAddr); ok && (tcp.IP.IsLoopback() || len(d.o.AllowedHosts) > 0) {
-		return context.WithValue(ctx, hostCheckKey{}, true)
-	}
-	return ctx
+// Hosts are the names under which browsers may use a server. Checking them prevents DNS rebinding, in which
+// a web page points its own host name at this address, so that the browser treats the server as the page's origin.
+type Hosts struct {
+	// Allowed are the names besides localhost and IP addresses: "host", "*.domain" or "*". They apply to
+	// loopback listeners and, if there are any, to all TCP listeners.
+	Allowed []string
+	// Key is the configuration key of Allowed, for error messages.
+	Key string
 }
 
-// checkHost prevents DNS rebinding, in which a web page points its own host name at this address, so that
-// the browser treats the listener as the page's origin.
-func (d *Door) checkHost(r *http.Request) error {
+// hostCheckKey marks the context of a listener whose requests are subject to Hosts.check.
+type hostCheckKey struct{}
+
+// appliesTo reports whether the requests of a listener are checked. Browsers cannot reach a unix socket.
+func (h Hosts) appliesTo(listener net.Addr) bool {
+	tcp, ok := listener.(*net.TCPAddr)
+	return ok && (tcp.IP.IsLoopback() || len(h.Allowed) > 0)
+}
+
+func (h Hosts) check(r *http.Request) *protocol.Error {
 	if r.Context().Value(hostCheckKey{}) == nil || !fromBrowser(r.Header) {
 		return nil
 	}
+	return h.Check(r)
+}
+
+// Check returns an error unless the request names an allowed host, whatever its listener and client.
+func (h Hosts) Check(r *http.Request) *protocol.Error {
 	host := canonicalHost((&url.URL{Host: r.Host}).Hostname())
 	matches := func(pattern string) bool { return matchHost(canonicalHost(pattern), host) }
-	if _, err := netip.ParseAddr(host); err == nil || matches("localhost") || matches("*.localhost") || slices.ContainsFunc(d.o.AllowedHosts, matches) {
+	if _, err := netip.ParseAddr(host); err == nil || matches("localhost") || matches("*.localhost") || slices.ContainsFunc(h.Allowed, matches) {
 		return nil
 	}
-	return protocol.Errorf(protocol.NoPermission,
-		"browser requests for the host %.255q are rejected; use localhost, or add the name to sidecar.doors.http.allowed_hosts", host)
+	return protocol.Errorf(protocol.NoPermission, "browser requests for the host %.255q are rejected; use localhost, or add the name to %s", host, h.Key)
 }
 
 func canonicalHost(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+const (
+	adminConnections = 256         // that are served at once
+	adminTimeout     = time.Minute // for a client to send a request, or to read a response
+)
+
+// openAdmin binds the admin listener, if there is one. Unlike the other parts it serves at once, because a
+// liveness probe that failed during a long recovery would restart the process again and again.
+// It is a dependency, so probes also get responses while the roles stop.
+func (n *Node) openAdmin(c *configs.Config) error {
+	if c.Admin.Listen == "" {
+		return nil
+	}
+	tlsConfig, err := n.certs.serverConfig(c.Admin.TLS)
+	if err != nil {
+		return err
+	}
+	listener, err := sockets.OrSystem(n.options.Network).Listen(c.Admin.Listen)
+	if err != nil {
+		return err
+	}
+	n.addListener(Admin, listener.Addr().String())
+	n.mountAdmin()
+
+	serving, stop := context.WithCancel(context.Background())
+	server := httpguard.NewServer(serving, httpguard.Options{
+		Handler: http.HandlerFunc(n.serveAdmin), Conns: &httpguard.Conns{Limit: adminConnections}, TLS: tlsConfig,
+		Hosts:   httpguard.Hosts{Allowed: c.Admin.AllowedHosts, Key: "admin.allowed_hosts"},
+		Timeout: adminTimeout, Logger: n.log.With("listener", Admin),
+	})
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(serving, listener) }()
+	wait := sync.OnceValue(func() error {
+		defer server.Close()
+		return <-served
+	})
+	n.closers = append(n.closers, func() error { stop(); return wait() })
+	n.supervisor.addDependency("admin listener", func(ctx context.Context) error {
+		defer context.AfterFunc(ctx, stop)()
+		return wait()
+	})
+	return nil
+}
+
+// mountAdmin adds the monitoring routes of the control API, and none of its operator calls.
+func (n *Node) mountAdmin() {
+	n.admin.Handle("GET /healthz", n.bodyForWatchers(&n.routes))
+	n.admin.Handle("GET /readyz", n.bodyForWatchers(&n.routes))
+	n.admin.Handle("GET /v1/status", n.watchersOnly(&n.routes))
+	n.admin.Handle("GET /metrics", n.watchersOnly(&n.routes))
+	n.admin.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
+}
+
+func (n *Node) serveAdmin(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if n.opened.Load() {
+		n.admin.ServeHTTP(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	if r.URL.Path != "/healthz" {
+		w.Header().Set("Retry-After", "1")
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_, _ = w.Write([]byte(`{"status":"starting","reason":"the stores are being opened"}` + "\n")) // fails when the client has gone
+}
+
+// mayWatch returns why a visitor may not read status and metrics, or nil. This host needs no password.
+func (n *Node) mayWatch(v httpguard.Visitor) *protocol.Error {
+	if v.Near {
+		return nil
+	}
+	return n.auth.control.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr())
+}
+
+func (n *Node) watchersOnly(h http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		v := httpguard.VisitorOf(r)
+		switch err := n.mayWatch(v); {
+		case err == nil:
+			h.ServeHTTP(w, r)
+		case v.User == "":
+			httpguard.Reject(w, http.StatusUnauthorized, err)
+		default:
+			httpguard.Reject(w, http.StatusForbidden, err)
+		}
+	}
+}
+
+// bodyForWatchers gives other visitors only the status code. A probe without credentials is not logged as denied.
+func (n *Node) bodyForWatchers(h http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if v := httpguard.VisitorOf(r); !v.Near && v.User == "" && n.auth.control.Authenticates() || n.mayWatch(v) != nil {
+			w = httpguard.WithoutBody(w)
+		}
+		h.ServeHTTP(w, r)
+	}
+}
+
+// addCollector adds series to the node's metrics. Call it while the node opens. collect runs for each
+// scrape, and must not wait for a disk or a peer.
+func (n *Node) addCollector(collect func(metrics.Series)) {
+	n.collectors = append(n.collectors, collect)
+}
