@@ -94,8 +94,8 @@ type Access struct {
 	Authentication bool `koanf:"authentication" explicit:"say false to switch it off" conf:"authenticationEnabled"`
 	// Apply access rules to all users except super users.
 	Authorization bool `koanf:"authorization" explicit:"say false to switch it off" conf:"authorizationEnabled"`
-	// Without `authentication`, let other hosts read and change settings. Behind a local proxy or a forwarded port
-	// every client appears local, so enable `authentication` there.
+	// Accept administrative requests from other hosts although `authentication` is off. Behind a local proxy or a forwarded
+	// port every client appears local, so enable `authentication` there.
 	UnsignedRemoteOperators bool `koanf:"unsigned_remote_operators"`
 	// A super user that exists from the first start. Its password is applied whenever it changes.
 	Admin Login `koanf:"admin" conf:"initAuthenticationUser,username,password"`
@@ -257,8 +257,8 @@ type Transactions struct {
 
 // Sidecar is the role that takes local traffic into a spool and forwards it.
 type Sidecar struct {
-	// Identity that forwarded messages carry. Defaults to the host name with a random suffix, chosen once. See
-	// DELIVERY.md.
+	// This sidecar's ID in forwarded messages: 1 to 64 letters, digits, `-`, `_` and `.`. Defaults to the host name with a
+	// random suffix, chosen once. See DELIVERY.md.
 	EdgeID string `koanf:"edge_id"`
 	// Whether messages are flushed before they are acknowledged (group commit) or in the background.
 	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH"`
@@ -275,10 +275,10 @@ type Sidecar struct {
 	DefaultQueues int64 `koanf:"default_queues" default:"4"`
 	// Delay of each level, starting with level 1. Use the levels of the upstream's brokers.
 	DelayLevels string `koanf:"delay_levels" default:"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h" join:" "`
-	// Doors are the inputs for local producers. A door without an address is disabled.
+	// Inputs for local producers. An input without an address is disabled.
 	Doors Doors `koanf:"doors"`
-	// Forwarding destinations, under names that you choose. Progress is stored under the name, so keep it when the
-	// address changes. See LANES.md and DELIVERY.md.
+	// Forwarding destinations, under names that you choose. Forwarding cursors are stored under the name, so keep the name
+	// when the address changes. See LANES.md and DELIVERY.md.
 	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"write out the default if that is meant"`
 	// Lanes (forwarders) send topics to upstreams. A topic goes to every upstream that has a matching lane. See
 	// LANES.md.
@@ -288,7 +288,7 @@ type Sidecar struct {
 	// Subscriptions that copy upstream messages into local topics, under names that you choose. See DOWNLINK.md.
 	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live"`
 
-	// Streams give groups of topics their acknowledgement level, limits and priority. See STREAMS.md.
+	// Acknowledgement level, backlog limits and priority for sets of topics. See STREAMS.md.
 	Streams []Stream `koanf:"streams" reload:"live"`
 	// What happens to the messages of streams that are no longer configured.
 	RemovedStreams RemovedStreams `koanf:"removed_streams" reload:"live"`
@@ -370,7 +370,7 @@ type Upstream struct {
 
 	// Server URLs, as a list or separated by commas. Required.
 	URL string `koanf:"url" kind:"nats" join:","`
-	// The only JetStream stream that may accept the messages. Required.
+	// JetStream stream that must store the messages. Required.
 	Stream string `koanf:"stream" kind:"nats"`
 	// Subject to publish to. `{stream}`, `{topic}` and `{queue}` are replaced.
 	Subject string `koanf:"subject" kind:"nats" default:"{stream}.{topic}"`
@@ -386,7 +386,8 @@ type Upstream struct {
 	Replicas int64 `koanf:"replicas" kind:"nats" default:"1" range:"1,5"`
 	// Duplicate window of a created stream.
 	DuplicateWindow Duration `koanf:"duplicate_window" kind:"nats" default:"2m"`
-	// Declares that all readers decompress bodies according to the `Sluice-Content-Encoding` header.
+	// Send compressed bodies. Set it only if all consumers decompress them according to the `Sluice-Content-Encoding`
+	// header.
 	ContentEncoding bool `koanf:"content_encoding" kind:"nats" default:"false"`
 	// Credentials file, as written by nsc, or a file that holds only an nkey seed.
 	Credentials string `koanf:"credentials" kind:"nats" format:"path" file:"true"`
@@ -403,7 +404,7 @@ type Upstream struct {
 
 	// TLS for connections to the upstream.
 	TLS ClientTLS `koanf:"tls"`
-	// Timeout of a handshake, request or acknowledgement. It does not run while bytes move.
+	// Timeout of a handshake, request or acknowledgement. Time during which data is being transferred does not count.
 	Timeout Duration `koanf:"timeout" default:"10s"`
 	// Limits of one batch read from the spool.
 	Batch Batch `koanf:"batch"`
@@ -418,9 +419,9 @@ type Upstream struct {
 	Profiles []LinkProfile `koanf:"profiles" reload:"live"`
 	// Active profile. `default` uses the upstream's own `rate` and `daily_budget`.
 	Profile string `koanf:"profile" default:"default" reload:"live"`
-	// Percentage of the link for live data, up to 90. With 0 nothing overtakes the backlog.
+	// Percentage of the bandwidth for new messages while a backlog drains, up to 90. With 0 nothing overtakes the backlog.
 	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live"`
-	// Time without progress that counts as a stall. Moving bytes are progress. At least `timeout`.
+	// Time without progress after which the state is `stalled`. Any data transfer counts as progress. At least `timeout`.
 	StallAfter Duration `koanf:"stall_after" default:"1m" reload:"live"`
 	// How long the upstream must fail before lanes use a failover upstream.
 	FailoverAfter Duration `koanf:"failover_after" default:"30s" reload:"live"`

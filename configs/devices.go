@@ -15,7 +15,7 @@ import (
 
 // MQTTDoor is an MQTT 3.1.1 and 5 server.
 type MQTTDoor struct {
-	// `host:port` or `unix:/path`.
+	// Listen address: `host:port`, or `unix:/path` for a socket that the sidecar's user and group can open.
 	Listen string `koanf:"listen" format:"path"`
 	// With a certificate, the listener accepts TLS only.
 	TLS TLS `koanf:"tls"`
@@ -25,7 +25,8 @@ type MQTTDoor struct {
 	Feeds []MQTTFeed `koanf:"feeds"`
 	// Largest PUBLISH packet.
 	MaxPacket Size `koanf:"max_packet" default:"1MiB"`
-	// Limit on connections, and on stored sessions of disconnected clients.
+	// Limit on connections, and on stored sessions of disconnected clients. Beyond it, the session that has been
+	// disconnected longest is deleted.
 	MaxConnections int64 `koanf:"max_connections" default:"1024"`
 	// Total size of retained messages.
 	MaxRetained Size `koanf:"max_retained" default:"8MiB"`
@@ -67,7 +68,7 @@ type SyslogDoor struct {
 	TLS TLS `koanf:"tls"`
 	// Local topic to store in.
 	Topic string `koanf:"topic" default:"syslog"`
-	// Length at which lines are truncated.
+	// Longer lines are truncated.
 	MaxMessage Size `koanf:"max_message" default:"64KiB"`
 	// Limit on TCP connections.
 	MaxConnections int64 `koanf:"max_connections" default:"256"`
@@ -95,13 +96,13 @@ type TailDoor struct {
 
 // TailFiles are files whose lines go into one topic.
 type TailFiles struct {
-	// Absolute paths, which may contain `*`, `?` and `[a-z]`.
+	// Absolute paths, which may contain `*`, `?` and `[a-z]`, but not `**`.
 	Paths []string `koanf:"paths" format:"path"`
 	// Local topic to store in. Required.
 	Topic string `koanf:"topic"`
-	// Where reading starts when a pattern is first used.
+	// Where reading starts when a pattern is first used. `end` skips the complete lines that exist at that time.
 	From string `koanf:"from" default:"beginning" oneof:"beginning,end"`
-	// How lines are wrapped: not at all, by containerd or CRI-O, or by Docker's json-file driver.
+	// Log format: plain text, CRI (containerd and CRI-O), or Docker's json-file driver.
 	Format string `koanf:"format" default:"text" oneof:"text,cri,docker"`
 	// Regular expression for the first line of a message. Other lines are joined to the line before.
 	MultilineStart string `koanf:"multiline_start"`

@@ -71,13 +71,13 @@ func (k *checker) doorUsers(door string, users []DoorUser, l Limits) {
 
 // A UnixSocket is a way to a door beside its port, or instead of it.
 type UnixSocket struct {
-	// Absolute path of the socket.
+	// Absolute path of the socket, at most 107 bytes.
 	Path string `koanf:"path" format:"path"`
 	// Who can open the socket: permissions 0600, 0660 or 0666.
 	Mode string `koanf:"mode" default:"group" oneof:"owner,group,all"`
-	// Local users whose processes are served. Without users and groups, all processes are.
+	// Local users that may connect, by name or number. If `users` and `groups` are empty, only `mode` restricts access.
 	Users []string `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
-	// Local groups whose processes are served.
+	// Local groups whose members may connect, by name or number.
 	Groups []string `koanf:"groups" reload:"live" explicit:"say [] to let everybody in"`
 }
 

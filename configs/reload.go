@@ -10,7 +10,8 @@ import (
 type Reload struct {
 	// Reload when the configuration file changes.
 	Watch bool `koanf:"watch" default:"true"`
-	// Health window, after which a reload that broke something is rolled back. 0 disables rollback.
+	// Health window. A reload is rolled back if something that worked before it fails at the end of this time. 0 disables
+	// rollback.
 	Window Duration `koanf:"window" default:"30s"`
 }
 

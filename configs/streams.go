@@ -10,16 +10,16 @@ import (
 
 // A Stream is the policy of some topics. Zero values take the defaults of streams.Policy.
 type Stream struct {
-	// The stream's identity. Required. `default` covers all topics that no other stream has; `gaps` is reserved.
+	// Stream name. Required. `default` covers all topics that match no other stream; `gaps` is reserved.
 	Name string `koanf:"name"`
 	// Topic names, in which `*` matches any characters.
 	Topics []string `koanf:"topics"`
-	// What an acknowledgement waits for. Defaults to `flushed`, or to `written` with `flush: async` or a producer's
-	// `WAIT=false`.
+	// Durability that a message must reach before it is acknowledged. Defaults to `flushed`, or to `written` with
+	// `flush: async` or a producer's `WAIT=false`.
 	Ack string `koanf:"ack" oneof:"memory,written,flushed,upstream"`
 	// How long `ack: upstream` waits.
 	AckTimeout Duration `koanf:"ack_timeout"`
-	// Size limit of retained records. 0 means the store's limit.
+	// Size limit of retained messages. 0 means the store's `max_bytes`, or else the disk's size.
 	MaxBytes Size `koanf:"max_bytes"`
 	// Limit on retained messages. 0 means no limit.
 	MaxMessages int64 `koanf:"max_messages"`
@@ -35,13 +35,13 @@ type Stream struct {
 	RetainFor []string `koanf:"retain_for"`
 	// Higher priorities are forwarded first and dropped last.
 	Priority int64 `koanf:"priority" range:"-1000,1000"`
-	// Share of the link among streams of equal priority, up to 1000.
+	// Share of the bandwidth among streams of equal priority, up to 1000.
 	Weight int64 `koanf:"weight"`
 	// The order that forwarding preserves.
 	Order string `koanf:"order" oneof:"queue,key,none,latest-wins"`
-	// Property that holds a message's ordering key.
+	// Property that holds a message's ordering key. The default is RocketMQ's sharding key.
 	OrderingKey string `koanf:"ordering_key"`
-	// Compression on the way upstream. Empty means `zstd` to a Sluice broker and `none` otherwise.
+	// Compression of forwarded messages. Empty means `zstd` to a Sluice broker and `none` otherwise.
 	Compression string `koanf:"compression" oneof:"none,zstd,lz4"`
 	// Whether a dead letter blocks later messages with its ordering key.
 	Poison string `koanf:"poison" oneof:"skip,block-key"`

@@ -26,13 +26,13 @@ var unsupported = map[string][]protocol.RequestCode{
 		protocol.CheckTransactionState, protocol.NotifyConsumerIDsChanged, protocol.ResetConsumerClientOffset,
 		protocol.GetConsumerStatusFromClient, protocol.PushReplyMessageToClient,
 	},
-	"no server of Apache's answers it either": {
+	"Apache does not serve it either": {
 		protocol.QueryBrokerOffset, protocol.GetTopicConfigList, protocol.GetTopicNameList, protocol.TriggerDeleteFiles,
 		protocol.GetClientConfig, protocol.SuspendConsumer, protocol.ResumeConsumer, protocol.ResetConsumerOffsetInConsumer,
 		protocol.ResetConsumerOffsetInBroker, protocol.AdjustConsumerThreadPool, protocol.WhoConsumeTheMessage,
 		protocol.RegisterFilterServer, protocol.RegisterMessageFilterClass,
 	},
-	"there is no acting master": {905},
+	"acting masters are not supported": {905},
 }
 
 // TestEveryRequestCodeIsServedOrExplained holds docs/COMPATIBILITY.md against
