@@ -135,6 +135,7 @@ func (n *Node) open(inputs *sockets.Set) error {
 	if n.options.Network != nil {
 		n.supervisor.add("reload", n.reloader.RunWithoutWatch)
 	} else {
+		n.warnOfPublicStores(c)
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
 		n.supervisor.add("certificates", n.certs.watch)

@@ -37,10 +37,11 @@ type osFS struct{}
 
 type privateFS struct{ osFS }
 
+// Modes of new files and directories. Whatever the umask, only the owner and its group can read messages.
 const (
-	fileMode    = 0o644
+	fileMode    = 0o640
 	privateMode = 0o600
-	dirMode     = 0o755
+	dirMode     = 0o750
 )
 
 func (osFS) Create(name string) (File, error) {
