@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/settings"
@@ -35,6 +36,7 @@ type Broker struct {
 	filters *filter.Table
 	pops    *pop.Service
 	landed  *landing.Table
+	edges   *fleet.Table
 	// transactions ends and checks those that producers began.
 	transactions *transaction.Coordinator
 
@@ -125,6 +127,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	if err != nil {
 		return err
 	}
+	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Logger: o.Logger})
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,
@@ -228,7 +231,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.upkeep = &upkeep{produce: b.produce, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger}
 	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
 	if !o.ForwardDelayed {
-		answering.lander = &lander{producePath: b.produce, cursors: b.landed}
+		answering.lander = &lander{producePath: b.produce, cursors: b.landed, edges: b.edges}
 		if o.Replication != nil {
 			answering.lander.barrier = o.Replication.Barrier
 		}
@@ -264,6 +267,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { return b.clients.Run(keeping) })
 	group.Go(func() error { return b.filters.Run(keeping) })
 	group.Go(func() error { return b.landed.Run(keeping) })
+	group.Go(func() error { b.edges.Run(keeping); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -23,11 +24,14 @@ import (
 type lander struct {
 	*producePath
 	cursors *landing.Table
+	edges   *fleet.Table
 	barrier func() error // Replication.Barrier, or nil
 }
 
 func (l *lander) routes() remoting.Table {
-	streams := &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream { return &landStream{lander: l, conn: c} }}
+	streams := &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
+		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker(c.RemoteAddr().Addr())}
+	}}
 	return remoting.Table{
 		protocol.OpenLanding:  {Handler: l.open},
 		protocol.LandMessages: {Stream: streams},
@@ -48,7 +52,7 @@ func cursorOf(req *protocol.Command, h *protocol.OpenLandingRequest) (landing.ID
 	return landing.IDOf(user, h.Edge, h.Source), nil
 }
 
-func (l *lander) open(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var h protocol.OpenLandingRequest
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
@@ -57,6 +61,7 @@ func (l *lander) open(ctx context.Context, _ *remoting.Conn, req *protocol.Comma
 	if err != nil {
 		return nil, err
 	}
+	l.edges.Touch(h.Edge, c.RemoteAddr().Addr())
 	claim, err := l.cursors.Claim(ctx, id)
 	if err == nil && l.barrier != nil {
 		// Without new records the claim has waited for no slave, and a deposed master's cursor is out of date.
@@ -89,8 +94,9 @@ func (l *lander) tally(ctx context.Context, _ *remoting.Conn, req *protocol.Comm
 // goroutine of its own, so that the next are read meanwhile and share a flush.
 type landStream struct {
 	*lander
-	conn    *remoting.Conn
-	waiting atomic.Int32
+	conn     *remoting.Conn
+	contacts fleet.Tracker
+	waiting  atomic.Int32
 }
 
 // maxLandWaits bounds those goroutines; beyond, the connection's reader waits itself.
@@ -101,6 +107,9 @@ func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
 	began := time.Now()
 	u := unloading{lander: s.lander, conn: s.conn, req: req}
 	err := u.run()
+	if u.last.Cursor != (landing.ID{}) { // the header is valid
+		s.contacts.Touch(u.header.Edge, began)
+	}
 	landed, end := u.landed, u.end
 	if end > 0 && s.waiting.Load() < maxLandWaits {
 		asked := &protocol.Command{Opaque: req.Opaque, Coding: req.Coding, Flag: req.Flag}

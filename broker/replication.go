@@ -108,7 +108,7 @@ var tableWriters = [...]protocol.RequestCode{
 	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
 	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.RecallMessage, protocol.OpenLanding,
-	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
+	protocol.ForgetEdge, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 }
 

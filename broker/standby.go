@@ -180,7 +180,7 @@ func rejectOnSlave(request protocol.RequestCode) remoting.Handler {
 	code := protocol.SystemError
 	switch request {
 	case protocol.SendMessage, protocol.SendMessageV2, protocol.SendBatchMessage, protocol.SendReplyMessage, protocol.SendReplyMessageV2,
-		protocol.OpenLanding, protocol.LandMessages, protocol.TallyLanded:
+		protocol.OpenLanding, protocol.LandMessages, protocol.TallyLanded, protocol.ReportEdge:
 		code = protocol.ServiceNotAvailable
 	case protocol.EndTransaction, protocol.RecallMessage:
 		code = protocol.SlaveNotAvailable

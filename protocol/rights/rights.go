@@ -104,6 +104,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.OpenLanding:        from(Clients, topic("topic", Pub)),
 	protocol.LandMessages:       from(Clients, topic("topic", Pub)),
 	protocol.TallyLanded:        from(Clients, topic("topic", Pub)),
+	protocol.ReportEdge:         from(Clients, topic("topic", Pub)),
 
 	// Receiving.
 	protocol.PullMessage:                from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),
@@ -250,6 +251,10 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.QuerySubscriptionByConsumer:          from(Operators, group("group", Get), maybe(topic("topic", Get))),
 	protocol.UpdateAndGetGroupForbidden:           from(Operators, group("group", Update), topic("topic", Update)),
 	protocol.SetMessageRequestMode:                named(Operators, needsOfRequestMode),
+
+	// Edges.
+	protocol.ListEdges:  from(Operators, cluster(Get|List)),
+	protocol.ForgetEdge: from(Operators, cluster(Update)),
 
 	// Users and rules.
 	protocol.AuthCreateUser: from(Operators, cluster(Update)),

@@ -43,6 +43,7 @@ var fileClasses = map[string]Class{
 	"config/consumerOrderInfo.json":  Replicated,
 	"config/delayMigration.json":     Replicated,
 	"config/delayOffset.json":        Replicated,
+	"config/edges.json":              Replicated,
 	"config/keyOrder.json":           Replicated,
 	"config/landing.json":            Replicated,
 	"config/lmqConsumerOffset.json":  Replicated,

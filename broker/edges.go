@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// Edges returns the table of the sidecars that forward to this broker. It stays empty in a sidecar's engine.
+func (b *Broker) Edges() *fleet.Table { return b.edges }
+
+// edgeHandlers serve requests 7304 to 7306 (docs/PROTOCOL.md, "Edge reports").
+type edgeHandlers struct{ table *fleet.Table }
+
+func (h edgeHandlers) routes() remoting.Table {
+	return remoting.Table{
+		protocol.ReportEdge: {Handler: h.report, Inline: true},
+		protocol.ListEdges:  {Handler: h.list, Limit: 4},
+		protocol.ForgetEdge: {Handler: h.forget, Limit: adminLimit},
+	}
+}
+
+func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	topic, _ := req.Fields.Get(fleet.FieldTopic)
+	report, err := fleet.ParseReport(req.Body)
+	if err == nil {
+		err = message.ValidateTopic(string(topic))
+	}
+	if err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
+	}
+	if !h.table.Report(report, c.RemoteAddr().Addr()) {
+		return nil, protocol.Errorf(protocol.SystemError, "the list of edges is full")
+	}
+	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+}
+
+func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	after, _ := req.Fields.Get(fleet.FieldAfter)
+	return protocol.NewJSONResponse(nil, new(fleet.PageAfter(h.table.List(), string(after))))
+}
+
+func (h edgeHandlers) forget(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	id, _ := req.Fields.Get(fleet.FieldEdge)
+	found, err := h.table.Forget(string(id))
+	if err != nil {
+		return nil, storeError(err)
+	}
+	return protocol.NewJSONResponse(nil, &fleet.Forgotten{Found: found})
+}

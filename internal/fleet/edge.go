@@ -1,0 +1,81 @@
+// Package fleet tells a broker's operator how the edges that forward to it are doing.
+//
+// An edge sends a small Report about once a minute. The broker keeps the last one in a Table, with the time
+// of the edge's last request. The table only informs: forwarding and deduplication never read it.
+package fleet
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// A State says whether a broker hears from an edge.
+type State string
+
+// The states of an edge.
+const (
+	Online State = "online" // its reports arrive
+	// Unreported is an edge that is in contact without a recent report: it is an older release, has used up
+	// its daily budget, reports to another broker, or has not reported since this broker started.
+	Unreported State = "unreported"
+	Quiet      State = "quiet" // no request has arrived for too long
+)
+
+// States lists all states.
+func States() []State { return []State{Online, Unreported, Quiet} }
+
+// An Edge is what a broker knows about one sidecar.
+type Edge struct {
+	ID          string        `json:"id"`
+	Address     string        `json:"address"` // IP address of its last request
+	State       State         `json:"state"`
+	LastContact time.Time     `json:"last_contact"` // the broker's date less Silent
+	Silent      time.Duration `json:"silent_ns"`    // since its last request, by the broker's monotonic clock
+
+	// Figures is nil, and its JSON fields are absent, if the edge has never reported.
+	*Figures
+	ReportAge time.Duration `json:"report_age_ns,omitempty"` // since Figures arrived
+}
+
+// Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
+type Figures struct {
+	Version     string        `json:"version"`
+	Forwarding  string        `json:"forwarding"`           // the worst state of its lanes, such as "throttled"
+	BudgetLow   bool          `json:"budget_low,omitempty"` // less than a tenth of the upstream's daily budget is left
+	Backlog     int64         `json:"backlog"`              // messages
+	OldestAge   time.Duration `json:"oldest_age_ns"`        // of the oldest unforwarded message
+	Gaps        int64         `json:"gaps"`                 // gap records since its store was created
+	DeadLetters int64         `json:"dead_letters"`         // stored now
+	Interval    time.Duration `json:"interval_ns"`          // until its next report
+}
+
+func byID(a, b Edge) int { return cmp.Compare(a.ID, b.ID) }
+
+// Merge combines the lists of several brokers into one, sorted by id. An edge gets its latest contact, its
+// latest report and its best state.
+func Merge(lists ...[]Edge) []Edge {
+	all := slices.Concat(lists...)
+	slices.SortStableFunc(all, byID)
+	merged := make([]Edge, 0, len(all))
+	for _, e := range all {
+		if last := len(merged) - 1; last >= 0 && merged[last].ID == e.ID {
+			merged[last].merge(e)
+		} else {
+			merged = append(merged, e)
+		}
+	}
+	return merged
+}
+
+func (e *Edge) merge(other Edge) {
+	if other.Silent < e.Silent {
+		e.Address, e.LastContact, e.Silent = other.Address, other.LastContact, other.Silent
+	}
+	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
+		e.Figures, e.ReportAge = other.Figures, other.ReportAge
+	}
+	if other.State == Online || e.State == Quiet {
+		e.State = other.State
+	}
+}

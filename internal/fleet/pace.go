@@ -1,0 +1,42 @@
+package fleet
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// MinInterval is the shortest time between two reports to one upstream.
+	MinInterval = time.Minute
+	// BytesPerMinute bounds the request and response frames of the reports to one upstream.
+	BytesPerMinute = 200
+	// linkShare is the part of a rate limit or a daily budget that reports may use.
+	linkShare = 0.01
+)
+
+// A Link has the limits of an upstream, in bytes. Zero means no limit.
+type Link struct {
+	Rate        int64 // per second
+	DailyBudget int64
+}
+
+// Interval returns how long the next report must wait after one of the given bytes, in whole seconds.
+func (l Link) Interval(bytes int) time.Duration {
+	perSecond := BytesPerMinute / time.Minute.Seconds()
+	if l.Rate > 0 {
+		perSecond = min(perSecond, linkShare*float64(l.Rate))
+	}
+	if l.DailyBudget > 0 {
+		perSecond = min(perSecond, linkShare*float64(l.DailyBudget)/(24*time.Hour).Seconds())
+	}
+	seconds := min(float64(bytes)/perSecond+1, maxInterval.Seconds())
+	return max(time.Duration(seconds)*time.Second, MinInterval)
+}
+
+// A Sender delivers reports to an upstream. Its method is not called concurrently.
+type Sender interface {
+	// SendReport sends figures to one Sluice broker of the upstream, with Interval set for link. topics are
+	// upstream topics that the edge may send to, the most certain one first. It returns the bytes of the request
+	// and its response, or 0 if it sent no report.
+	SendReport(ctx context.Context, figures Figures, link Link, topics []string) (bytes int)
+}

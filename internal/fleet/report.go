@@ -1,0 +1,123 @@
+package fleet
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+// A Report is the body of request 7304; docs/PROTOCOL.md has its layout.
+type Report struct {
+	Edge string
+	Figures
+}
+
+const (
+	maxReportBytes  = 512
+	maxVersionBytes = 48
+	maxInterval     = 7 * 24 * time.Hour
+	maxAge          = 100 * 365 * 24 * time.Hour
+	// maxCount keeps the sum over a full table within an int64.
+	maxCount = math.MaxInt64 / MaxEdges
+
+	budgetLowBit = 0x80
+)
+
+// forwardingStates is indexed by the code on the wire. New states go at the end.
+var forwardingStates = []string{"unknown", "online", "throttled", "blocked", "offline", "stalled", "disk-full"}
+
+var errTruncated = errors.New("it is truncated")
+
+func unprintable(r rune) bool { return r <= ' ' || r > '~' }
+
+// Append appends the encoded report. It cuts values to the limits that ParseReport enforces.
+func (r *Report) Append(b []byte) []byte {
+	version := strings.Join(strings.FieldsFunc(r.Version, unprintable), "_")
+	for _, text := range [...]string{r.Edge, version[:min(len(version), maxVersionBytes)]} {
+		b = append(append(b, byte(len(text))), text...)
+	}
+	state := byte(max(slices.Index(forwardingStates, r.Forwarding), 0))
+	if r.BudgetLow {
+		state |= budgetLowBit
+	}
+	b = append(b, state)
+	for _, n := range [...]int64{
+		int64(min(r.Interval, maxInterval) / time.Second), r.Backlog, int64(min(r.OldestAge, maxAge) / time.Second), r.Gaps, r.DeadLetters,
+	} {
+		b = binary.AppendUvarint(b, uint64(min(max(n, 0), maxCount)))
+	}
+	return b
+}
+
+// ParseReport decodes a report from an untrusted edge. It ignores trailing bytes, which later releases may add.
+func ParseReport(body []byte) (Report, error) {
+	if len(body) > maxReportBytes {
+		return Report{}, fmt.Errorf("invalid edge report: it has %d bytes, the limit is %d", len(body), maxReportBytes)
+	}
+	d := decoder{rest: body}
+	r := Report{Edge: d.text()}
+	r.Version = d.text()
+	state := d.byte()
+	r.Forwarding, r.BudgetLow = forwardingStates[0], state&budgetLowBit != 0
+	if code := int(state &^ budgetLowBit); code < len(forwardingStates) {
+		r.Forwarding = forwardingStates[code]
+	}
+	r.Interval, r.Backlog, r.OldestAge = d.seconds(maxInterval), d.number(maxCount), d.seconds(maxAge)
+	r.Gaps, r.DeadLetters = d.number(maxCount), d.number(maxCount)
+	if d.err == nil {
+		d.err = cargo.CheckEdge(r.Edge)
+	}
+	if d.err == nil && (len(r.Version) > maxVersionBytes || strings.ContainsFunc(r.Version, unprintable)) {
+		d.err = fmt.Errorf("a version is at most %d printable ASCII characters", maxVersionBytes)
+	}
+	if d.err != nil {
+		return Report{}, fmt.Errorf("invalid edge report: %w", d.err)
+	}
+	return r, nil
+}
+
+// A decoder reads the fields of a report, and returns zero values after an error.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) take(n int) []byte {
+	if d.err == nil && n > len(d.rest) {
+		d.err = errTruncated
+	}
+	if d.err != nil {
+		return make([]byte, n)
+	}
+	taken := d.rest[:n]
+	d.rest = d.rest[n:]
+	return taken
+}
+
+func (d *decoder) byte() byte { return d.take(1)[0] }
+
+func (d *decoder) text() string { return string(d.take(int(d.byte()))) }
+
+func (d *decoder) number(limit int64) int64 {
+	switch n, size := binary.Uvarint(d.rest); {
+	case d.err != nil:
+	case size == 0:
+		d.err = errTruncated
+	case size < 0 || n > uint64(limit):
+		d.err = fmt.Errorf("a number exceeds its limit of %d", limit)
+	default:
+		d.take(size)
+		return int64(n)
+	}
+	return 0
+}
+
+func (d *decoder) seconds(limit time.Duration) time.Duration {
+	return time.Duration(d.number(int64(limit/time.Second))) * time.Second
+}

@@ -1,0 +1,120 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+const (
+	// saveDelay lets the edges that appear together share one save.
+	saveDelay = 10 * time.Second
+	// saveInterval bounds how old the contact times and figures in the file are.
+	saveInterval = 10 * time.Minute
+)
+
+// savedTable is the content of the state file. The file is replaced as a whole, so a power cut leaves the old
+// or the new list (segment.StateFile). The old one lacks the edges that were first seen in the last saveDelay.
+type savedTable struct {
+	SavedAt time.Time `json:"saved_at"`
+	Edges   []Edge    `json:"edges"`
+}
+
+func (t *Table) load(data []byte) error {
+	var saved savedTable
+	if err := segment.DecodeState(data, &saved); err != nil {
+		return err
+	}
+	if saved.Edges == nil {
+		return errors.New("it is not a list of edges")
+	}
+	// Only the date can tell how long no broker ran. A date that has gone back counts as no time.
+	downtime := min(max(t.opened.Sub(saved.SavedAt), 0), maxAge)
+	before := func(age time.Duration) time.Duration { return -min(max(age, 0), maxAge) - downtime }
+	for _, edge := range saved.Edges[:min(len(saved.Edges), t.o.MaxEdges)] {
+		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), liveAtSave: edge.State != Quiet}
+		e.address, _ = netip.ParseAddr(edge.Address) // it may be empty
+		e.contact.Store(int64(before(edge.Silent)))
+		t.entries[edge.ID], t.savedLive = e, t.savedLive || e.liveAtSave
+	}
+	return nil
+}
+
+// Run saves the table until ctx ends, and once more then. A broker without edges writes no file.
+func (t *Table) Run(ctx context.Context) {
+	failing := false
+	for stopping := false; !stopping; {
+		due := t.awaitSave(ctx)
+		stopping = ctx.Err() != nil
+		if !due && !failing && !t.changed() {
+			continue
+		}
+		err := t.save()
+		if err != nil && !failing {
+			t.o.Logger.Warn("cannot save the list of edges; a restart would list an older one", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// awaitSave waits until the next save, and reports whether saveSoon has asked for it.
+func (t *Table) awaitSave(ctx context.Context) (requested bool) {
+	timer := time.NewTimer(saveInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return requested || len(t.added) > 0
+		case <-timer.C:
+			return requested
+		case <-t.added:
+			if !requested {
+				timer.Reset(saveDelay)
+			}
+			requested = true
+		}
+	}
+}
+
+func (t *Table) saveSoon() {
+	select {
+	case t.added <- struct{}{}:
+	default:
+	}
+}
+
+// changed reports whether an edge was in contact, or may have become quiet, since the last save.
+func (t *Table) changed() bool {
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.entries {
+		if time.Duration(e.contact.Load()) >= t.savedAt {
+			return true
+		}
+	}
+	return t.savedLive
+}
+
+func (t *Table) save() error {
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	now := time.Now()
+	edges := t.List()
+	data, err := json.Marshal(savedTable{SavedAt: now.UTC(), Edges: edges})
+	if err == nil {
+		err = t.file.Save(segment.EncodeState(data))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot save the list of edges: %w", err)
+	}
+	t.savedAt, t.savedLive = now.Sub(t.opened), slices.ContainsFunc(edges, func(e Edge) bool { return e.State != Quiet })
+	return nil
+}

@@ -1,0 +1,91 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// The header fields of requests 7304 to 7306.
+const (
+	FieldTopic = "topic" // of a report: a topic that the edge may send to
+	FieldAfter = "after" // of a list request: the last id of the previous page
+	FieldEdge  = "edge"  // of a forget request
+)
+
+// pageEdges bounds a page to about 400 KB.
+const pageEdges = 1000
+
+// A Page is the response to a list request.
+type Page struct {
+	Edges []Edge `json:"edges"`
+	More  bool   `json:"more"`
+}
+
+// Forgotten is the response to a forget request.
+type Forgotten struct {
+	Found bool `json:"found"`
+}
+
+// PageAfter returns the page of a sorted list that follows the id after.
+func PageAfter(edges []Edge, after string) Page {
+	first, found := slices.BinarySearchFunc(edges, after, func(e Edge, id string) int { return strings.Compare(e.ID, id) })
+	if found {
+		first++
+	}
+	end := min(first+pageEdges, len(edges))
+	return Page{Edges: edges[first:end], More: end < len(edges)}
+}
+
+// ErrUnsupported means that a server is Apache's broker, a sidecar or an older Sluice broker.
+var ErrUnsupported = errors.New("it keeps no list of edges")
+
+// A Caller sends a request to one broker and returns its response, whatever the code.
+type Caller func(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
+
+// List fetches all edges of the broker.
+func (call Caller) List(ctx context.Context) ([]Edge, error) {
+	var edges []Edge
+	for after := ""; ; {
+		var page Page
+		if err := call.decode(ctx, protocol.ListEdges, FieldAfter, after, &page); err != nil {
+			return nil, err
+		}
+		if edges = append(edges, page.Edges...); !page.More {
+			return edges, nil
+		}
+		if len(page.Edges) == 0 || edges[len(edges)-1].ID <= after || len(edges) > 10*MaxEdges {
+			return nil, errors.New("the broker's list of edges does not end")
+		}
+		after = edges[len(edges)-1].ID
+	}
+}
+
+// Forget removes an edge from the broker's list.
+func (call Caller) Forget(ctx context.Context, id string) (found bool, err error) {
+	var result Forgotten
+	err = call.decode(ctx, protocol.ForgetEdge, FieldEdge, id, &result)
+	return result.Found, err
+}
+
+func (call Caller) decode(ctx context.Context, code protocol.RequestCode, field, value string, body any) error {
+	req := protocol.NewRequest(code, nil, nil)
+	req.AddField(field, value)
+	resp, err := call(ctx, req)
+	switch {
+	case err != nil:
+		return err
+	case resp.ResponseCode() == protocol.RequestCodeNotSupported || resp.Language == protocol.LanguageJava:
+		return ErrUnsupported
+	case resp.Err() != nil:
+		return resp.Err()
+	}
+	if err := protocol.Unmarshal(resp.Body, body); err != nil {
+		return fmt.Errorf("cannot decode the response to %v: %w", code, err)
+	}
+	return nil
+}
