@@ -1,0 +1,29 @@
+// Calls the console's JSON API. Addresses are relative, so that a proxy can serve the console below any path.
+
+const TIMEOUT_MS = 10_000;
+
+// query returns the parameters that have a value as "?name=value", or "".
+export function query(parameters) {
+  const text = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value || value === 0)).toString();
+  return text && `?${text}`;
+}
+
+async function call(path, parameters, options) {
+  // fetch rejects an address with credentials, which a relative one inherits from the page's.
+  const url = new URL(`api/${path.map(encodeURIComponent).join("/")}${query(parameters)}`, location.origin + location.pathname);
+  let response, text;
+  try {
+    response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    text = await response.text();
+  } catch {
+    throw new Error("Sluice does not respond.");
+  }
+  const isJSON = response.headers.get("Content-Type")?.startsWith("application/json");
+  if (response.ok && isJSON) return JSON.parse(text);
+  throw new Error((isJSON && JSON.parse(text).error) || `The request failed with HTTP status ${response.status}.`);
+}
+
+// get and post take the segments of a path, and throw an Error whose message can be shown.
+export const get = (path, parameters = {}) => call(path, parameters, {});
+export const post = (path, body) =>
+  call(path, {}, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });

@@ -1,0 +1,53 @@
+// Draws line charts of the samples that the page has collected since it was opened.
+
+import { el } from "./dom.js";
+import { decimal, duration } from "./format.js";
+
+export const WINDOW_MS = 300_000;
+const MIN_WINDOW_MS = 30_000;
+const MAX_STEP_MS = 5_000; // samples further apart are not joined
+const WIDTH = 600;
+const HEIGHT = 100;
+
+// axisTop returns the smallest of 2, 4, 6, 8 and 10 times a power of ten that is at least value.
+function axisTop(value) {
+  const power = 10 ** Math.floor(Math.log10(Math.max(value, 1)));
+  return [2, 4, 6, 8, 10].map((factor) => factor * power).find((top) => top >= value);
+}
+
+// runs splits the samples of a series into lists of [time, value] without interruption.
+function runs(samples, key) {
+  const all = [];
+  let previous = -Infinity;
+  for (const { at, [key]: value } of samples) {
+    if (value === undefined) continue;
+    if (at - previous > MAX_STEP_MS) all.push([]);
+    all.at(-1).push([at, value]);
+    previous = at;
+  }
+  return all;
+}
+
+// chart draws series, given as {key: label}, of samples that have these keys and a time `at` in milliseconds.
+export function chart(title, samples, series) {
+  const keys = Object.keys(series);
+  const latest = samples.at(-1) ?? { at: 0 };
+  const span = Math.max(latest.at - (samples[0]?.at ?? 0), MIN_WINDOW_MS);
+  const top = axisTop(Math.max(0, ...samples.flatMap((sample) => keys.map((key) => sample[key] ?? 0))));
+  const point = ([at, value]) => `${(WIDTH * (1 - (latest.at - at) / span)).toFixed(1)},${(HEIGHT * (1 - value / top)).toFixed(1)}`;
+  const line = (run) => `M${run.map(point).join(" ")}`;
+  const area = (run) => `M${[[run[0][0], 0], ...run, [run.at(-1)[0], 0]].map(point).join(" ")}Z`;
+  const paths = (key, i) => [
+    el("path", { class: `area series-${i}`, d: runs(samples, key).map(area).join("") }),
+    el("path", { class: `line series-${i}`, d: runs(samples, key).map(line).join("") }),
+  ];
+  return el("figure", { class: "chart" },
+    el("figcaption", {},
+      el("h3", {}, title),
+      keys.map((key, i) => el("span", { class: `legend series-${i}` }, `${series[key]} `, el("b", {}, decimal(latest[key]))))),
+    el("div", { class: "y-axis" }, [top, top / 2, 0].map((value) => el("span", {}, decimal(value)))),
+    el("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": title },
+      [0, HEIGHT / 2, HEIGHT].map((y) => el("line", { x1: 0, x2: WIDTH, y1: y, y2: y })),
+      keys.map(paths)),
+    el("div", { class: "x-axis" }, el("span", {}, `${duration(span * 1e6)} ago`), el("span", {}, "now")));
+}
