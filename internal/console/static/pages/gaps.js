@@ -1,0 +1,29 @@
+import { get } from "../api.js";
+import { count, size, time, visible } from "../format.js";
+import { column, filter, heading, list, listParameters, muted, numberColumn, textColumn } from "../widgets.js";
+
+// In a gap record, an amount of 0 is unknown.
+const amount = (n, format) => (n > 0 ? format(n) : "unknown");
+
+function missedBy(gap) {
+  if (gap.input) return visible(`input ${gap.input} ${gap.source ?? ""}`);
+  return gap.group ? `group ${gap.group}` : gap.upstream;
+}
+
+export async function gaps({ parameters }) {
+  const page = await get(["gaps"], listParameters(parameters));
+  return [
+    heading("Gaps", filter(parameters, "Filter by topic, stream or cause")),
+    muted("Each gap records messages that this sidecar has dropped, and why."),
+    list(page, parameters, [
+      column("Time", (g) => time(g.time)),
+      column("Cause", (g) => g.cause),
+      numberColumn("Messages", (g) => amount(g.count, count) + (g.arrived ? ` (${count(g.arrived)} arrived)` : "")),
+      numberColumn("Size", (g) => amount(g.bytes, size)),
+      column("Stream", (g) => g.stream),
+      textColumn("Topic", (g) => visible(g.topic)),
+      column("Offsets", (g) => g.to > g.from && `${g.from} to ${g.to - 1} in queue ${g.queue}`),
+      textColumn("Missed by", missedBy),
+    ], "No message has been dropped."),
+  ];
+}

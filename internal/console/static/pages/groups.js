@@ -1,0 +1,50 @@
+import { get } from "../api.js";
+import { el } from "../dom.js";
+import { count, time, visible } from "../format.js";
+import {
+  bar, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, storeSwitch, systemToggle, table, textColumn,
+  tiles,
+} from "../widgets.js";
+
+const deadLetters = (store, g) => (g.dead_letters > 0 ? link(count(g.dead_letters), "topic", { store, name: `%DLQ%${g.name}` }) : "0");
+
+export async function groups(view) {
+  const { store, parameters } = view;
+  const page = await get([store, "groups"], listParameters(parameters));
+  return [
+    heading("Consumer groups", storeSwitch(view), filter(parameters, "Filter by name"), systemToggle(parameters, "System groups")),
+    list(page, parameters, [
+      textColumn("Group", (g) => link(g.name, "group", { store, name: g.name })),
+      numberColumn("Lag", (g) => count(g.lag)),
+      numberColumn("Members", (g) => count(g.members)),
+      numberColumn("Topics", (g) => count(g.topics)),
+      numberColumn("Dead letters", (g) => deadLetters(store, g)),
+    ], "There are no consumer groups yet."),
+  ];
+}
+
+export async function group({ store, parameters }) {
+  const g = await get([store, "groups", parameters.name], listParameters(parameters));
+  const topicColumn = textColumn("Topic", ({ topic }) => link(topic, "topic", { store, name: topic }));
+  return [
+    heading(g.name, muted(`consumer group in the ${store}`)),
+    tiles(["Lag", count(g.lag)], ["Members", count(g.members)], ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
+    el("section", { hidden: g.dead_letters === 0 },
+      note("", "To deliver the dead letters to this group again, run ", code(`sluice group dlq redeliver ${g.name}`), ".")),
+    section("Members", table(g.clients, [
+      textColumn("Client id", (c) => visible(c.id)),
+      column("Address", (c) => c.address),
+      column("Client", (c) => `${c.language} ${c.version}`),
+    ], "No consumer is connected.")),
+    section("Topics", table(g.by_topic, [topicColumn, numberColumn("Lag", (t) => count(t.lag))], "The group has no offsets.")),
+    bar(el("h2", {}, "Queues"), filter(parameters, "Filter by topic")),
+    list(g.queues, parameters, [
+      topicColumn,
+      numberColumn("Queue", (q) => q.queue),
+      numberColumn("Lag", (q) => count(q.lag)),
+      numberColumn("Group's offset", (q) => count(q.committed_offset)),
+      numberColumn("Next offset", (q) => count(q.max_offset)),
+      numberColumn("Consumed up to", (q) => time(q.last_consumed)),
+    ]),
+  ];
+}

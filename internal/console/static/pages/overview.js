@@ -1,0 +1,101 @@
+import { chart } from "../chart.js";
+import { el } from "../dom.js";
+import { count, decimal, drain, duration, plural, size, usage } from "../format.js";
+import { samples } from "../samples.js";
+import { badge, column, heading, link, muted, note, numberColumn, section, table, textColumn, tiles } from "../widgets.js";
+
+const columns = (...content) => el("div", { class: "columns" }, content);
+const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
+
+export function overview({ node, summary }) {
+  const tone = ["refusing", "stuck"].includes(summary.status) ? "bad" : "warning";
+  return [
+    heading("Overview", muted(`${node.roles.join(", ")} · ${node.version} · up ${duration(summary.uptime_ns)}`)),
+    el("section", { hidden: summary.problems.length === 0, "aria-label": "Problems" }, summary.problems.map((problem) => note(tone, problem))),
+    summary.sidecar && sidecar(summary.sidecar),
+    summary.broker && broker(summary.broker),
+    summary.namesrv && section("Name server", tiles(["Brokers", count(summary.namesrv.brokers)], ["Topics", count(summary.namesrv.topics)])),
+  ];
+}
+
+function spoolTile(label, spool) {
+  const limit = spool.max_bytes > 0 ? `of ${size(spool.max_bytes)}; ` : "";
+  return [label, size(spool.bytes), `${limit}${size(spool.disk_free_bytes)} free`];
+}
+
+function sidecar(s) {
+  const title = `Sidecar ${s.edge}`;
+  if (s.unavailable) return section(title, note("", s.unavailable), tiles(spoolTile("Spool", s.spool)));
+  return [
+    section(title,
+      tiles(
+        ["Backlog", count(s.backlog), s.backlog > 0 && `${size(s.backlog_bytes)}, oldest ${duration(s.oldest_age_ns)}`],
+        ["Time to drain", drain(s.drain_ns)],
+        ["Accepted", count(s.accepted), s.rejected > 0 && `${count(s.rejected)} rejected`],
+        ["Forwarded", count(s.forwarded)],
+        spoolTile("Spool", s.spool),
+        ["Dead letters", link(count(s.dead_letters), "dead-letters"), link(plural(s.gaps, "gap"), "gaps")]),
+      columns(
+        chart("Messages per second", samples, { accepted: "accepted", forwarded: "forwarded" }),
+        chart("Backlog", samples, { backlog: "messages" }))),
+    section("Upstreams", upstreams(s.upstreams)),
+    columns(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
+    s.downlinks.length > 0 && section("Downlinks", downlinks(s.downlinks)),
+  ];
+}
+
+const lastError = (rows) => rows.some((row) => row.last_error) && textColumn("Last error", (row) => row.last_error);
+
+// forwardingColumns are shared by upstreams and by the lanes of one topic.
+export const forwardingColumns = (rows) => [
+  column("State", (u) => badge(u.state)),
+  numberColumn("Backlog", (u) => count(u.backlog)),
+  numberColumn("Oldest", (u) => duration(u.backlog > 0 ? u.oldest_age_ns : null)),
+  numberColumn("Out/s", (u) => decimal(u.rate)),
+  numberColumn("Time to drain", (u) => drain(u.drain_ns)),
+  numberColumn("Forwarded", (u) => count(u.forwarded)),
+  lastError(rows),
+];
+
+const upstreams = (rows) => table(rows, [column("Upstream", (u) => u.name), ...forwardingColumns(rows)], "No upstream is configured.");
+
+const inputs = (rows) => table(rows, [
+  column("Input", (i) => i.name),
+  numberColumn("Messages", (i) => count(i.messages)),
+  numberColumn("Size", (i) => size(i.bytes)),
+  numberColumn("Limited", (i) => count(i.limited)),
+  numberColumn("Denied", (i) => count(i.denied)),
+  numberColumn("Dropped", (i) => count(sum(Object.values(i.figures?.dropped ?? {})))),
+]);
+
+const streams = (rows) => table(rows, [
+  column("Stream", (s) => [s.name, s.full && [" ", badge("full")]]),
+  numberColumn("Holds", (s) => usage(s.bytes, s.max_bytes)),
+  column("When full", (s) => s.when_full),
+  numberColumn("Rejected", (s) => count(s.rejected)),
+  numberColumn("Dropped", (s) => count(sum(Object.values(s.lost ?? {}).map((loss) => loss.messages)))),
+]);
+
+const downlinks = (rows) => table(rows, [
+  column("Downlink", (d) => d.name),
+  column("State", (d) => badge(d.state)),
+  column("Upstream", (d) => d.upstream),
+  column("Local topic", (d) => link(d.topic, "topic", { store: "sidecar", name: d.topic })),
+  numberColumn("Pending", (d) => count(d.pending)),
+  numberColumn("Stored", (d) => count(d.stored)),
+  lastError(rows),
+]);
+
+function broker(b) {
+  if (b.unavailable) return section("Broker", note("", b.unavailable));
+  return section(`Broker ${b.name} in ${b.cluster}`,
+    tiles(
+      ["Stored", count(b.stored), size(b.stored_bytes) + (b.rejected > 0 ? `, ${count(b.rejected)} rejected` : "")],
+      ["Pulled", count(b.pulled), size(b.pulled_bytes)],
+      ["Consumer lag", link(count(b.lag), "groups", { store: "broker" })],
+      ["Connections", count(b.connections)],
+      spoolTile("Store", b.spool)),
+    columns(
+      chart("Messages per second", samples, { stored: "stored", pulled: "pulled" }),
+      chart("Consumer lag", samples, { lag: "messages" })));
+}

@@ -1,0 +1,2 @@
+// Package console tests the web console in Chromium: make console.
+package console
