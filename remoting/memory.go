@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -71,8 +72,8 @@ func (c *Conn) waitFor(lease *membudget.Lease, size int) bool {
 
 // leaseFrame waits for the memory of the frame that has filled the read buffer. The peer is not
 // read meanwhile.
-func (c *Conn) leaseFrame() error {
-	if err := c.in.lease.Acquire(c.ctx, membudget.BufferSize(c.in.frameSize())); err != nil {
+func (c *Conn) leaseFrame(ctx context.Context) error {
+	if err := c.in.lease.Acquire(ctx, membudget.BufferSize(c.in.frameSize())); err != nil {
 		if c.ep.stopping.Load() {
 			return errStopping
 		}

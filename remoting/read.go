@@ -93,7 +93,7 @@ func (c *Conn) readLoop() error {
 // fill waits for bytes and takes what there is.
 func (c *Conn) fill() error {
 	if !c.in.prepare() {
-		if err := c.leaseFrame(); err != nil {
+		if err := c.leaseFrame(c.ctx); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 
-	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -36,10 +35,9 @@ func (c *Conn) rejectUnread() {
 // fillUnread is fill for a connection that has stopped.
 func (c *Conn) fillUnread(ctx context.Context) error {
 	if !c.in.prepare() {
-		if err := c.in.lease.Acquire(ctx, membudget.BufferSize(c.in.frameSize())); err != nil {
+		if err := c.leaseFrame(ctx); err != nil {
 			return err
 		}
-		c.in.beginLarge(c.fail)
 	}
 	n, err := c.stream.Read(c.in.buf[c.in.w:])
 	if c.in.received(n); n > 0 {
