@@ -34,7 +34,7 @@ PACKAGES = $(shell $(GO) list -tags system ./...)
 SYNCTEST_FILES = $(shell grep -rlE --include='*_test.go' 'synctest\.Test|natstest\.Bubble' .)
 SYNCTEST_PACKAGES = $(shell $(GO) list -tags system $(sort $(dir $(SYNCTEST_FILES))))
 
-.PHONY: build test system release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service
+.PHONY: build test system console release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -45,6 +45,10 @@ test:
 # Tests that start processes or mount file systems, and exhaustive sweeps. Mounts need root and /dev/fuse.
 system:
 	@$(GO) test -tags system -count=1 -timeout 15m -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
+
+# The web console in a browser. Needs Chromium. SCREENSHOTS=/some/directory saves each page at desktop and phone width.
+console:
+	$(GO) test ./test/console -tags console -count=1 -timeout 10m -screenshots '$(SCREENSHOTS)'
 
 # The API, the interfaces and the stored data of the first release against this tree. Needs the git history.
 release-check:
@@ -61,7 +65,7 @@ race:
 vet:
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
 	$(GO) vet ./...
-	$(GO) vet -tags system,release,interop,conformance,service,faults,failover,mutation,crash,scale ./...
+	$(GO) vet -tags system,console,release,interop,conformance,service,faults,failover,mutation,crash,scale ./...
 
 # golangci-lint on the files added since the first release. Needs the git history.
 lint: vet $(filter bin/%,$(GOLANGCI))

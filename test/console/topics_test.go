@@ -118,8 +118,8 @@ func TestGroupShowsLagMembersAndDeadLetters(t *testing.T) {
 	b.open(core.console())
 	b.seeFigure("Stored", "1")
 
-	consumer, err := core.connect(t).Consume(t.Context(), client.ConsumerOptions{Group: "billing", Topics: []string{"orders"}, From: client.FromFirst},
-		func(context.Context, *client.Message) error { return client.ErrDeadLetter })
+	options := client.ConsumerOptions{Group: "billing", Subscriptions: []client.Subscription{{Topic: "orders"}}, FromWhere: client.FromFirst}
+	consumer, err := core.connect(t).Consume(t.Context(), options, func(context.Context, *client.Message) error { return client.ErrDeadLetter })
 	if err != nil {
 		t.Fatal(err)
 	}
