@@ -29,4 +29,4 @@ issues:
   max-issues-per-linter: 0
   max-same-issues: 0
 run:
-  build-tags: [system, release, interop, conformance, service, faults, failover, mutation, crash, scale]
+  build-tags: [system, console, release, interop, conformance, service, faults, failover, mutation, crash, scale]
