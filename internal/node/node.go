@@ -80,6 +80,7 @@ type Node struct {
 
 	electionGrace time.Duration // tests change it
 
+	drainScope drainScope
 	supervisor supervisor
 	closers    []func() error // undo a failed open, in reverse order
 }
@@ -105,6 +106,7 @@ func load(o Options) (*Node, error) {
 	}
 	c := reloader.Config()
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace}
+	n.drainScope = context.WithTimeout
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
@@ -179,8 +181,10 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 }
 
 // Run serves until ctx ends or a part fails, then shuts down within 10 seconds. It returns nil after
-// a clean shutdown. Call it once.
+// a clean shutdown. When ctx ends, a sidecar first drains for up to sidecar.drain_on_stop. Call it once.
 func (n *Node) Run(ctx context.Context) error {
+	ctx, stop := n.delayStop(ctx)
+	defer stop()
 	n.supervisor.add("shutdown log", func(ctx context.Context) error {
 		<-ctx.Done()
 		n.log.Info("stopping", "within", stopTimeout)

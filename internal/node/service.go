@@ -41,6 +41,7 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 		return err
 	}
 
+	n.drainScope = serviceDrainScope(systemd)
 	n.supervisor.add("signals", func(ctx context.Context) error {
 		for {
 			select {
@@ -75,6 +76,16 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 		n.supervisor.add("readiness", n.onceStarted(func(context.Context) { announce() }))
 	}
 	return n.Run(ctx)
+}
+
+// serviceDrainScope asks systemd for the time that a drain needs, and lets a second SIGTERM or SIGINT end the drain.
+func serviceDrainScope(systemd notifier) drainScope {
+	return func(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		ctx, release := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+		systemd.send(fmt.Sprintf("%s\nEXTEND_TIMEOUT_USEC=%d", daemon.SdNotifyStopping, (limit + 2*stopTimeout).Microseconds()))
+		return ctx, func() { release(); cancel() }
+	}
 }
 
 // onceStarted returns a task that calls f when the node has taken up its first role.

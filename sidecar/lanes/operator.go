@@ -51,6 +51,13 @@ func (s *Set) SetProfile(name, profile string) error {
 	return k.chooseProfile(profile)
 }
 
+// RetryNow ends the back-off of every upstream.
+func (s *Set) RetryNow() {
+	for _, sched := range s.plan.Load().schedulers {
+		sched.retryNow()
+	}
+}
+
 // Drain ends an upstream's back-off and returns when all that waits for it now is settled, with
 // the number of those messages.
 func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error) {

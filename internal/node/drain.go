@@ -1,0 +1,49 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+)
+
+// A drainScope returns the context of a drain that may take up to limit. It may end that context earlier.
+type drainScope func(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc)
+
+// delayStop returns the context on which the node's tasks run. With sidecar.drain_on_stop it outlives
+// stopRequest by the drain, so all roles of the process, and an upstream among them, keep serving.
+func (n *Node) delayStop(stopRequest context.Context) (context.Context, context.CancelFunc) {
+	c := n.Config()
+	limit := time.Duration(c.Sidecar.DrainOnStop)
+	if limit == 0 || !c.Has(configs.RoleSidecar) {
+		return context.WithCancel(stopRequest)
+	}
+	running, stop := context.WithCancel(context.WithoutCancel(stopRequest))
+	n.supervisor.add("drain", func(ctx context.Context) error {
+		select {
+		case <-ctx.Done():
+		case <-stopRequest.Done():
+			draining, cancel := n.drainScope(ctx, limit)
+			defer cancel()
+			context.AfterFunc(draining, stop) // also if the drain hangs on the disk
+			n.drain(draining, limit)
+			stop()
+		}
+		return nil
+	})
+	return running, stop
+}
+
+// drain forwards the backlog until it is empty or ctx ends. A replica that is not the master has none.
+func (n *Node) drain(ctx context.Context, limit time.Duration) {
+	s := n.Sidecar()
+	if s == nil {
+		return
+	}
+	n.log.Info("draining before the stop", "within", limit)
+	if backlog, err := s.Drain(ctx); err != nil {
+		n.log.Warn("drain incomplete; the backlog stays in the spool", "backlog", backlog, "reason", context.Cause(ctx))
+		return
+	}
+	n.log.Info("drained")
+}

@@ -1,0 +1,41 @@
+package sidecar
+
+import (
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+const (
+	drainPoll  = 50 * time.Millisecond
+	drainRetry = 2 * time.Second // a back-off may be longer than the whole drain
+)
+
+// Drain waits until no accepted message awaits forwarding, and ends the upstreams' back-offs meanwhile. If ctx
+// ends first, it returns the backlog and the context's error. The inputs stay open, and their messages are
+// waited for too. Dead letters, messages that are not due and backlogs without a lane are not.
+func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
+	var retried time.Time
+	for {
+		stats := s.spool.Stats() // first: a message that is dispatched in between must not be missed
+		backlog = s.backlog()
+		if backlog == 0 && stats.DispatchedOffset >= stats.MaxOffset {
+			return 0, nil
+		}
+		if time.Since(retried) >= drainRetry {
+			s.lanes.RetryNow()
+			retried = time.Now()
+		}
+		if !wake.Sleep(ctx, drainPoll) {
+			return backlog, ctx.Err()
+		}
+	}
+}
+
+func (s *Sidecar) backlog() (messages int64) {
+	for _, upstream := range s.lanes.Status().Upstreams {
+		messages += upstream.Backlog
+	}
+	return messages
+}
