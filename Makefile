@@ -25,6 +25,13 @@ LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/version.stamp=$(VERSION)
 PACKAGED := amd64 arm64 arm
 PACKAGE_DIR := bin
 NFPM    := bin/nfpm
+IMAGE   := bin/sluice-image.tar
+IMAGE_ARCHS := amd64 arm64
+ROOTFS  := bin/rootfs
+ROOTFS_BINARY := bin/sluice
+# The time of the image and its files.
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+IMAGE_TOOL = $(GO) run -C deploy/image . -epoch $(SOURCE_DATE_EPOCH)
 
 # The system stage runs the tests that are declared in files with the build tag "system".
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system\b' .)
@@ -34,7 +41,7 @@ PACKAGES = $(shell $(GO) list -tags system ./...)
 SYNCTEST_FILES = $(shell grep -rlE --include='*_test.go' 'synctest\.Test|natstest\.Bubble' .)
 SYNCTEST_PACKAGES = $(shell $(GO) list -tags system $(sort $(dir $(SYNCTEST_FILES))))
 
-.PHONY: build test system console release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service
+.PHONY: build test system console release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -65,7 +72,8 @@ race:
 vet:
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
 	$(GO) vet ./...
-	$(GO) vet -tags system,console,release,interop,conformance,service,faults,failover,mutation,crash,scale ./...
+	$(GO) vet -tags system,console,release,interop,conformance,service,faults,failover,mutation,crash,scale,container ./...
+	$(GO) vet -C deploy/image .
 
 # golangci-lint on the files added since the first release. Needs the git history.
 lint: vet $(filter bin/%,$(GOLANGCI))
@@ -192,3 +200,18 @@ bin/nfpm:
 # Packages installed, upgraded and removed, and the units run by a systemd in namespaces. Needs root, systemd, dpkg and rpm.
 service: $(NFPM)
 	$(GO) test ./test/service -tags service -count=1 -timeout 10m -v
+
+# An OCI image for $(IMAGE_ARCHS), as the tar $(IMAGE). Needs nothing but Go.
+image: cross
+	$(IMAGE_TOOL) -version '$(VERSION)' -revision '$(shell git rev-parse HEAD 2>/dev/null)' \
+		$(foreach arch,$(IMAGE_ARCHS),$(arch)=$(CURDIR)/bin/sluice-linux-$(arch)) > $(IMAGE).part
+	mv $(IMAGE).part $(IMAGE)
+
+# The image's files in the directory $(ROOTFS), for the Dockerfile. Only root can give them their owners.
+rootfs: build
+	mkdir -p $(ROOTFS)
+	$(IMAGE_TOOL) -rootfs $(abspath $(ROOTFS_BINARY)) | tar -xpf - -C $(ROOTFS)
+
+# The image and the pods of deploy/kubernetes run in chroots and network namespaces. Needs root, skopeo, umoci and iproute2.
+container: image
+	$(GO) test ./test/container -tags container -count=1 -timeout 5m

@@ -46,7 +46,10 @@ func SpawnTB(t testing.TB, name string, cmd *exec.Cmd) *Child {
 	c := &Child{t: t, name: name, cmd: cmd, ended: make(chan struct{})}
 	c.cmd.Stdout, c.cmd.Stderr = &c.logs, &c.logs
 	// A child of a test that is itself killed must not live on.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if c.cmd.SysProcAttr == nil {
+		c.cmd.SysProcAttr = new(syscall.SysProcAttr)
+	}
+	c.cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	c.born = time.Now()
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)

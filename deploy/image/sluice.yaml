@@ -1,0 +1,22 @@
+# The image's default: a sidecar that forwards every topic to the RocketMQ cluster in NAMESRV_ADDR.
+# Mount your own file here, or override keys with SLUICE_ variables. See docs/CONTAINERS.md.
+roles: [sidecar]
+data: /var/lib/sluice
+
+admin:
+  listen: 0.0.0.0:9880
+
+sidecar:
+  doors:
+    rocketmq:
+      listen: 0.0.0.0:9800
+      # RocketMQ clients reconnect to this address. Container runtimes set HOSTNAME and resolve it.
+      advertise: "${HOSTNAME:-127.0.0.1}:9800"
+    http:
+      listen: 0.0.0.0:9801
+  upstreams:
+    core:
+      kind: rocketmq
+      namesrv: "${NAMESRV_ADDR:-127.0.0.1:9876}"
+  lanes:
+    - {topics: ["*"], upstream: core}
