@@ -41,11 +41,11 @@ var brokerConfAliases = sync.OnceValue(func() map[string]string {
 
 // fixedProperties have one supported value. Ignoring another would silently drop a guarantee.
 var fixedProperties = map[string]struct{ value, otherwise string }{
-	"timerWheelEnable":      {"true", "a message with a time always waits for it; leave the property out"},
+	"timerWheelEnable":      {"true", "the timer for delayed messages is always enabled; leave the property out"},
 	"brokerPermission":      {"6", "set the permission of each topic"},
-	"enableDLegerCommitLog": {"false", "DLedger stores are another format; copy the messages with a consumer and a producer"},
+	"enableDLegerCommitLog": {"false", "DLedger stores have a different format; copy the messages with a consumer and a producer"},
 	"enableControllerMode":  {"false", "Sluice's brokers use Sluice's own controllers, not Apache's; leave the property out, and set broker.replication.role=auto, broker.replication.id and broker.replication.controllers with --set or in a YAML file"},
-	"storeType":             {"default", "stores in RocksDB are another format; copy the messages with a consumer and a producer"},
+	"storeType":             {"default", "stores in RocksDB have a different format; copy the messages with a consumer and a producer"},
 	"enableConsumeQueueExt": {"false", "consume queue extension files are not written; leave the property out"},
 	"aclEnable":             {"false", "this is the access control of RocketMQ before 5.3; set authenticationEnabled and authorizationEnabled, and create the users and rules of plain_acl.yml with mqadmin createUser and createAcl"},
 }
@@ -301,7 +301,7 @@ func (r *brokerConfReader) checkStorePaths() {
 		case e.err != nil:
 			r.problem(name, p.Line, "%s", e.err)
 		case root == "" || filepath.Clean(path) != filepath.Join(root, dir) && filepath.Clean(p.Value) != filepath.Join(root, dir):
-			r.problem(name, p.Line, "a store is one directory here: move it to %s of storePathRootDir and leave the property out", dir)
+			r.problem(name, p.Line, "Sluice keeps a store in one directory: move this one to %s of storePathRootDir and leave the property out", dir)
 		}
 	}
 }

@@ -109,15 +109,15 @@ func TestBrokerConfRefusesWhatIsNotHad(t *testing.T) {
 		"aclEnable=true":                                      "mqadmin createUser",
 		"authenticationEnabled=yes":                           "want true or false",
 		`initAuthenticationUser={"username":"u","password":}`: `want {"username":"…","password":"…"}`,
-		"enableDLegerCommitLog=true":                          "another format",
-		"storeType=defaultRocksDB":                            "another format",
-		"storePathCommitLog=/other/place":                     "a store is one directory here",
+		"enableDLegerCommitLog=true":                          "a different format",
+		"storeType=defaultRocksDB":                            "a different format",
+		"storePathCommitLog=/other/place":                     "keeps a store in one directory",
 		"fileReservedTime=two":                                "not a whole number of h",
 		"brokerId=x":                                          "not a whole number",
-		"diskMaxUsedSpaceRatio=101":                           "0 (no bound) to 100 percent",
+		"diskMaxUsedSpaceRatio=101":                           "0 (no limit) to 100 percent",
 		"no equals sign":                                      "want key=value",
 		"messageDelayLevel=1s 2w":                             "with a space between",
-		"timerWheelEnable=false":                              "always waits",
+		"timerWheelEnable=false":                              "always enabled",
 	}
 	for line, want := range tests {
 		_, err := loadBrokerConf(t, "brokerName=a\n"+line+"\n")

@@ -42,7 +42,7 @@ func (r *brokerConfReader) setReplication() *haSettings {
 	case name == "SLAVE":
 		r.set(at+"role", ReplicationSlave, role.Line)
 	default:
-		r.problem(role.Key, role.Line, "%q is none of ASYNC_MASTER, SYNC_MASTER, SLAVE", name)
+		r.problem(role.Key, role.Line, "%q is not one of ASYNC_MASTER, SYNC_MASTER, SLAVE", name)
 	}
 	if name == "SYNC_MASTER" || name == "SLAVE" {
 		r.setInSyncRules()

@@ -91,9 +91,9 @@ type Log struct {
 // Access says who may do what, at all listeners for RocketMQ clients together.
 type Access struct {
 	// Require a user's signature on every request.
-	Authentication bool `koanf:"authentication" explicit:"say false to switch it off" conf:"authenticationEnabled"`
+	Authentication bool `koanf:"authentication" explicit:"write false to disable it" conf:"authenticationEnabled"`
 	// Apply access rules to all users except super users.
-	Authorization bool `koanf:"authorization" explicit:"say false to switch it off" conf:"authorizationEnabled"`
+	Authorization bool `koanf:"authorization" explicit:"write false to disable it" conf:"authorizationEnabled"`
 	// Accept administrative requests from other hosts although `authentication` is off. Behind a local proxy or a forwarded
 	// port every client appears local, so enable `authentication` there.
 	UnsignedRemoteOperators bool `koanf:"unsigned_remote_operators"`
@@ -282,10 +282,10 @@ type Sidecar struct {
 	Doors Doors `koanf:"doors"`
 	// Forwarding destinations, under names that you choose. Forwarding cursors are stored under the name, so keep the name
 	// when the address changes. See LANES.md and DELIVERY.md.
-	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"write out the default if that is meant"`
+	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"to use the default, write it out"`
 	// Lanes (forwarders) send topics to upstreams. A topic goes to every upstream that has a matching lane. See
 	// LANES.md.
-	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" explicit:"write out the default if that is meant"`
+	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" explicit:"to use the default, write it out"`
 	// Messages that an upstream rejects permanently. See DEAD-LETTERS.md.
 	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
 	// Subscriptions that copy upstream messages into local topics, under names that you choose. See DOWNLINK.md.
@@ -330,7 +330,7 @@ type RocketMQDoor struct {
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live"`
 	// Users that may connect. An empty list allows everyone.
-	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
 
 // HTTPDoor takes messages over HTTP and serves health and metrics.
@@ -350,7 +350,7 @@ type HTTPDoor struct {
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live"`
 	// Users that may connect. An empty list allows everyone.
-	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
 
 // An Upstream is a place that lanes forward to. Keys tagged with a kind belong to that kind

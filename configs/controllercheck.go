@@ -76,7 +76,7 @@ func (k *checker) controllerID(c *Controller) {
 		k.word(key, c.ID)
 	case len(voters) == 0:
 	case c.ID == "":
-		k.clash(key, "controller.peers", "must be given: say which entry of controller.peers this process is, such as %s", voters[0].ID)
+		k.clash(key, "controller.peers", "must be given: this controller's ID in controller.peers, such as %s", voters[0].ID)
 	case !slices.ContainsFunc(voters, func(p ControllerPeer) bool { return p.ID == c.ID }):
 		k.failf(key, "%q is not in controller.peers, which must list all voters, including this one", c.ID)
 	}

@@ -23,7 +23,7 @@ func (k *checker) deadLetters(s *Sidecar) {
 	}
 	forwards := func(l Lane) bool { return covered(d.ForwardTopic, l.Topics) != "" }
 	if d.ForwardTopic != "" && k.ordinaryTopic(key+".forward_topic", d.ForwardTopic) && !slices.ContainsFunc(s.Lanes, forwards) {
-		k.failf(key+".forward_topic", "no lane forwards %s; add it to the topics of one", d.ForwardTopic)
+		k.failf(key+".forward_topic", "no lane forwards %s; add it to the topics of a lane", d.ForwardTopic)
 	}
 }
 

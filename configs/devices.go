@@ -20,7 +20,7 @@ type MQTTDoor struct {
 	// With a certificate, the listener accepts TLS only.
 	TLS TLS `koanf:"tls"`
 	// Where published messages are stored. The first matching route applies.
-	Routes []MQTTRoute `koanf:"routes" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"write the default route down to go back to it"`
+	Routes []MQTTRoute `koanf:"routes" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"to use the default route, write it out"`
 	// Local topics that are published to MQTT subscribers.
 	Feeds []MQTTFeed `koanf:"feeds"`
 	// Largest PUBLISH packet.
@@ -37,7 +37,7 @@ type MQTTDoor struct {
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live"`
 	// Users that may connect. An empty list allows everyone.
-	Users []DoorUser `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
+	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
 
 // An MQTTRoute stores the MQTT topics that match its filter in a local topic.
@@ -125,7 +125,7 @@ func (k *checker) deviceDoors(d *Doors) (anyOpen bool) {
 			anyOpen = true
 			door.check(door.key, d)
 		} else if stray := k.strayKey(door.key); stray != "" {
-			k.failf(stray, "has no effect while the door is shut; give it %s", door.opener)
+			k.failf(stray, "has no effect while the input is disabled; set %s", door.opener)
 		}
 	}
 	return anyOpen
@@ -169,7 +169,7 @@ func (k *checker) mqttDoor(key string, doors *Doors) {
 			k.failf(at+".filter", "%v", err)
 		}
 		if j := slices.IndexFunc(d.Routes[:i], func(before MQTTRoute) bool { return mqtt.Route(before).Covers(r.Filter) }); j >= 0 {
-			k.failf(at+".filter", "is never reached: %q before it takes all its topics", d.Routes[j].Filter)
+			k.failf(at+".filter", "is never reached: the earlier filter %q matches all its topics", d.Routes[j].Filter)
 		}
 	}
 	for i, f := range d.Feeds {
@@ -178,7 +178,7 @@ func (k *checker) mqttDoor(key string, doors *Doors) {
 			k.failf(at+".publish", "%v", err)
 		}
 		if slices.ContainsFunc(d.Feeds[:i], func(before MQTTFeed) bool { return before.Topic == f.Topic }) {
-			k.failf(at+".topic", "%s is fed twice", f.Topic)
+			k.failf(at+".topic", "%s already has a feed", f.Topic)
 		}
 	}
 	inRange(k, key+".max_packet", d.MaxPacket, 1<<10, MaxMessageSize)
@@ -233,7 +233,7 @@ func (k *checker) tailDoor(key string, doors *Doors) {
 	inRange(k, key+".max_files", d.MaxFiles, 4, 1<<16)
 	inRange(k, key+".poll", d.Poll, Duration(100*time.Millisecond), Duration(time.Hour))
 	if k.limits(key, d.Limits); d.Limits.ClientMessages != 0 || d.Limits.ClientBytes != 0 {
-		k.failf(key+".limits", "files are no clients; use messages and bytes")
+		k.failf(key+".limits", "per-client limits do not apply to files; use messages and bytes")
 	}
 }
 

@@ -8,8 +8,8 @@ func TestValidateDeviceDoors(t *testing.T) {
 	validate(t, []validation{
 		{"defaults", []string{mqtt, udp, files}, ""},
 		{"only files", []string{files, "sidecar.doors.rocketmq.listen=", "sidecar.doors.http.listen="}, ""},
-		{"shut door", []string{m + "routes=[{filter: a, topic: a}]"}, "while the door is shut"},
-		{"port of another door", []string{m + "listen=127.0.0.1:9801"}, "is also"},
+		{"shut door", []string{m + "routes=[{filter: a, topic: a}]"}, "while the input is disabled"},
+		{"port of another door", []string{m + "listen=127.0.0.1:9801"}, "is already used by"},
 		{"bad filter", []string{mqtt, m + "routes=[{filter: 'a/#/b', topic: a}]"}, "no MQTT topic filter"},
 		{"hidden route", []string{mqtt, m + "routes=[{filter: '+/#', topic: a}, {filter: 'a/#', topic: b}]"}, "never reached"},
 		{"wider route", []string{mqtt, m + "routes=[{filter: 'a/+/#', topic: a}, {filter: '+', topic: a}, {filter: 'a/#', topic: b}]"}, ""},
@@ -22,6 +22,6 @@ func TestValidateDeviceDoors(t *testing.T) {
 		{"invalid start pattern", []string{f + "files=[{paths: [/a], topic: a, multiline_start: '('}]"}, "missing closing )"},
 		{"long multi-line timeout", []string{f + "files=[{paths: [/a], topic: a, multiline_timeout: 1h}]"}, "multiline_timeout"},
 		{"line over a message", []string{files, f + "max_line=5MiB"}, "sidecar.max_message"},
-		{"clients of files", []string{files, f + "limits.client_messages=1"}, "no clients"},
+		{"clients of files", []string{files, f + "limits.client_messages=1"}, "do not apply to files"},
 	})
 }

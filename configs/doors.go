@@ -44,7 +44,7 @@ func (k *checker) clientRate(key string, rate, ofDoor int64) {
 	case rate < 0:
 		k.failf(key, "want a number per second, or 0 for no limit")
 	case ofDoor > 0 && rate > ofDoor:
-		k.failf(key, "is more than the whole door may take, %d per second", ofDoor)
+		k.failf(key, "exceeds the limit of the whole input, %d per second", ofDoor)
 	}
 }
 
@@ -61,7 +61,7 @@ func (k *checker) doorUsers(door string, users []DoorUser, l Limits) {
 		case u.Password == "" && !k.c.Access.Authentication:
 			k.failf(key+".user", "%s has no password; give one, or set access.authentication", u.User)
 		case u.Password != "" && k.c.Access.Authentication:
-			k.failf(key+".password", "under access.authentication the table of users has the passwords; leave this one out")
+			k.failf(key+".password", "has no effect with access.authentication, which uses the passwords of the user table; remove it")
 		}
 		seen[u.User] = true
 		k.clientRate(key+".messages", u.Messages, l.Messages)
@@ -76,9 +76,9 @@ type UnixSocket struct {
 	// Who can open the socket: permissions 0600, 0660 or 0666.
 	Mode string `koanf:"mode" default:"group" oneof:"owner,group,all"`
 	// Local users that may connect, by name or number. If `users` and `groups` are empty, only `mode` restricts access.
-	Users []string `koanf:"users" reload:"live" explicit:"say [] to let everybody in"`
+	Users []string `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 	// Local groups whose members may connect, by name or number.
-	Groups []string `koanf:"groups" reload:"live" explicit:"say [] to let everybody in"`
+	Groups []string `koanf:"groups" reload:"live" explicit:"write [] to allow everyone"`
 }
 
 // FileMode is Mode as permission bits.
@@ -89,7 +89,7 @@ func (s UnixSocket) FileMode() fs.FileMode {
 // entrance checks what the RocketMQ door and the HTTP door have in common.
 func (k *checker) entrance(door, listen string, s UnixSocket, l Limits, users []DoorUser) {
 	if _, unix := sockets.UnixPath(listen); unix {
-		k.failf(door+".listen", "want host:port; the path of a unix socket goes into %s.unix.path", door)
+		k.failf(door+".listen", "want host:port; for a unix socket, set %s.unix.path", door)
 	} else if listen != "" {
 		k.listen(door+".listen", listen)
 	}
@@ -97,7 +97,7 @@ func (k *checker) entrance(door, listen string, s UnixSocket, l Limits, users []
 	case s.Path == "" && (len(s.Users)+len(s.Groups) > 0 || s.FileMode() != sockets.DefaultMode):
 		k.failf(door+".unix.path", "must be given: without it mode, users and groups have no effect")
 	case s.Path == "" && listen == "" && (l != Limits{} || len(users) > 0):
-		k.failf(door+".listen", "the door is shut, so its limits and users have no effect")
+		k.failf(door+".listen", "the input is disabled, so its limits and users have no effect")
 	case s.Path != "":
 		k.socketPath(door+".unix.path", s.Path)
 	}

@@ -52,7 +52,7 @@ func (k *checker) downlinks(s *Sidecar) {
 		if checkPattern(d.Group) != nil || strings.Contains(d.Group, "*") || len(d.Group) > 120 {
 			k.failf(key+".group", "%q is not a group: want 1 to 120 letters, digits, - and _", d.Group)
 		} else if other := readers[reads]; other != "" {
-			k.failf(key+".group", "downlink %s reads %s as %s too; each would miss messages", other, reads[2], d.Group)
+			k.failf(key+".group", "downlink %s also reads %s with the group %s, so each would miss messages", other, reads[2], d.Group)
 		}
 		readers[reads] = name
 	}
@@ -73,12 +73,12 @@ func (k *checker) natsDownlink(key string, d Downlink) {
 		k.failf(key+".from", "%q is not a subject", d.From)
 	}
 	if strings.ContainsAny(d.Stream, " .*>/\\\t") {
-		k.failf(key+".stream", "%q is not a stream name: no spaces, points, *, > or slashes", d.Stream)
+		k.failf(key+".stream", "%q is not a stream name: no spaces, dots, *, > or slashes", d.Stream)
 	}
 	if d.To == "" {
 		k.failf(key+".to", "must be given for an upstream of kind nats: the local topic")
 	}
 	if d.Tags != "" {
-		k.failf(key+".tags", "has no effect: upstream %s is of kind nats; choose by subject", d.Upstream)
+		k.failf(key+".tags", "has no effect: upstream %s is of kind nats; select messages with the subject in from", d.Upstream)
 	}
 }

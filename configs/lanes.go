@@ -17,7 +17,7 @@ func (k *checker) upstream(key string, u Upstream) {
 	}
 	upstreamSchema().walk("", func(name string, n *node) {
 		if n.only != "" && n.only != u.Kind && k.c.given(join(key, name)) {
-			k.failf(join(key, name), "belongs to kind %s, this upstream is of kind %s", n.only, u.Kind)
+			k.failf(join(key, name), "applies only to kind %s, but this upstream is of kind %s", n.only, u.Kind)
 		}
 	})
 	switch u.Kind {
@@ -52,10 +52,10 @@ func (k *checker) nats(key string, u Upstream) {
 	if u.Stream == "" {
 		k.failf(key+".stream", "must be given for kind nats")
 	} else if strings.ContainsAny(u.Stream, " .*>/\\\t") {
-		k.failf(key+".stream", "%q is not a stream name: no spaces, points, *, > or slashes", u.Stream)
+		k.failf(key+".stream", "%q is not a stream name: no spaces, dots, *, > or slashes", u.Stream)
 	}
 	if !strings.Contains(u.Subject, "{topic}") {
-		k.failf(key+".subject", "%q lacks {topic}: all topics would fall into one subject", u.Subject)
+		k.failf(key+".subject", "%q lacks {topic}: all topics would be published to the same subject", u.Subject)
 	} else if strings.ContainsAny(u.Subject, " \t*>") || strings.Contains("."+u.Subject+".", "..") || u.Subject[0] == '$' {
 		k.failf(key+".subject", "%q is not a subject that can be published to", u.Subject)
 	}
@@ -73,7 +73,7 @@ func (k *checker) nats(key string, u Upstream) {
 		}
 	}
 	if ways > 1 {
-		k.failf(key, "credentials, user with password, and token exclude each other")
+		k.failf(key, "set only one of credentials, user with password, and token")
 	}
 	if (u.User == "") != (u.Password == "") {
 		k.failf(key+".user", "want both user and password, or neither")
@@ -119,7 +119,7 @@ func (k *checker) lanes(s *Sidecar) {
 			if err := checkPattern(pattern); err != nil {
 				k.failf(key+".topics", "%s", err)
 			} else if by := covered(pattern, earlier[lane.Upstream]); by != "" {
-				k.failf(key+".topics", "%q has no effect: %q before it sends the same topics to %s", pattern, by, lane.Upstream)
+				k.failf(key+".topics", "%q has no effect: the earlier pattern %q sends the same topics to %s", pattern, by, lane.Upstream)
 			}
 			earlier[lane.Upstream] = append(earlier[lane.Upstream], pattern)
 		}

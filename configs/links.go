@@ -24,7 +24,7 @@ func (k *checker) link(key string, u Upstream) {
 	for i, p := range u.Profiles {
 		key := fmt.Sprintf("%s.profiles[%d].name", key, i)
 		if k.word(key, p.Name); slices.Contains(names, p.Name) {
-			k.failf(key, "there is a profile %q already; %s is the upstream's own rate and daily_budget", p.Name, lanes.DefaultProfile)
+			k.failf(key, "a profile named %q already exists; %s is the upstream's own rate and daily_budget", p.Name, lanes.DefaultProfile)
 		}
 		names = append(names, p.Name)
 	}
@@ -62,7 +62,7 @@ func (k *checker) failover(key string, s *Sidecar, lane Lane) {
 		case name == lane.Upstream || slices.Contains(lane.Failover[:i], name):
 			k.failf(key, "%s is named twice in this lane", name)
 		case !slices.ContainsFunc(lane.Topics, func(pattern string) bool { return covered(pattern, own) == "" }):
-			k.failf(key, "%s has no effect: another lane sends it these topics anyway", name)
+			k.failf(key, "%s has no effect: another lane already sends these topics to it", name)
 		}
 	}
 }

@@ -178,7 +178,7 @@ func TestProblemsNameKeyPlaceAndWayOut(t *testing.T) {
 		{name: "duration", env: []string{"SLUICE_BROKER_FLUSH_INTERVAL=500"}, want: []string{"env SLUICE_BROKER_FLUSH_INTERVAL: broker.flush_interval", "500ms"}},
 		{name: "number", set: []string{"broker.id=one"}, want: []string{`"one" is not a whole number`}},
 		{name: "boolean", file: "broker: {auto_create_topic: maybe}\n", want: []string{"neither true nor false"}},
-		{name: "choice", file: "broker: {flush: often}\n", want: []string{`"often" is none of sync, async`}},
+		{name: "choice", file: "broker: {flush: often}\n", want: []string{`"often" is not one of sync, async`}},
 		{name: "section given as text", file: "broker: yes\n", want: []string{"broker: want a section"}},
 		{name: "text given as list", file: "data: [a]\n", want: []string{"data: want a text"}},
 		{name: "lanes given as text", set: []string{"sidecar.lanes=core"}, want: []string{"YAML flow"}},

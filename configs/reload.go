@@ -59,7 +59,7 @@ func CheckReload(old, new *Config) error {
 			return
 		}
 		if first, _ := new.firstBelow(key); first.Source == FromDefault {
-			omitted = append(omitted, Problem{key, new.nearestOrigin(key), "is set, and the configuration does not have it any more; " + n.explicit})
+			omitted = append(omitted, Problem{key, new.nearestOrigin(key), "is in use but missing from the new configuration, and a reload does not reset it; " + n.explicit})
 		}
 	})
 	if len(omitted) > 0 {

@@ -28,7 +28,7 @@ func TestCutFileOpensNoDoor(t *testing.T) {
 	users := []string{"access.admin.user=a", "access.admin.password=p"}
 	guarded := load(t, Loader{Set: append(users, "access.authentication=true", "access.authorization=true")})
 	for _, set := range [][]string{nil, append(users, "access.authentication=true")} {
-		if err := CheckReload(guarded, load(t, Loader{Set: set})); err == nil || !strings.Contains(err.Error(), "say false") {
+		if err := CheckReload(guarded, load(t, Loader{Set: set})); err == nil || !strings.Contains(err.Error(), "write false") {
 			t.Errorf("with %q: %v", set, err)
 		}
 	}

@@ -32,7 +32,7 @@ const fallbackStandbyID = 1000
 // Replication configures the copying of a store from a master to its slaves.
 type Replication struct {
 	// This node's role in its group. With `auto`, the controllers elect the master. A reload can only switch between `master` and `slave`.
-	Role string `koanf:"role" default:"none" oneof:"none,master,slave,auto" reload:"live" explicit:"say master, slave or auto"`
+	Role string `koanf:"role" default:"none" oneof:"none,master,slave,auto" reload:"live" explicit:"write master, slave or auto"`
 	// Name that all nodes of the group share. Defaults to `broker.name`. A sidecar's defaults to its `edge_id` with the
 	// role `auto`, and otherwise to `sidecar`.
 	Group string `koanf:"group"`
@@ -44,11 +44,11 @@ type Replication struct {
 	// advertised to RocketMQ clients.
 	Advertise string `koanf:"advertise"`
 	// Replication address of the master, used while this node is a slave. Without it, a broker asks its name servers.
-	Master string `koanf:"master" reload:"live" explicit:"keep it, or say '' to clear it"`
+	Master string `koanf:"master" reload:"live" explicit:"keep it, or write '' to clear it"`
 	// Whether the master waits for its in-sync slaves before it acknowledges a message.
 	Ack string `koanf:"ack" default:"sync" oneof:"sync,async"`
 	// Number of in-sync nodes, including the master, below which sends are rejected.
-	MinInSync int64 `koanf:"min_in_sync" default:"1" range:"1,16" reload:"live" explicit:"say 1 to let the master acknowledge alone"`
+	MinInSync int64 `koanf:"min_in_sync" default:"1" range:"1,16" reload:"live" explicit:"write 1 to let the master acknowledge alone"`
 	// Time without an acknowledgement after which a slave leaves the in-sync set.
 	MaxLag Duration `koanf:"max_lag" default:"3s" range:"10ms,1h"`
 	// Brokers only: the protocol that a slave speaks to its master. `rocketmq` follows an Apache RocketMQ master.

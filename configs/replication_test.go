@@ -114,8 +114,8 @@ func TestReplicationReloadRules(t *testing.T) {
 		{brokerWith("role: master, " + others), slave, ""},
 		{slave, brokerWith("role: none, " + others), "from slave to none while running; restart"},
 		{nil, brokerWith("role: master"), "from none to master while running; restart"},
-		{slave, brokerWith(others), "say master, slave or auto"},
-		{slave, brokerWith("role: slave, id: 1, master: 'localhost:1'"), "say 1"},
+		{slave, brokerWith(others), "write master, slave or auto"},
+		{slave, brokerWith("role: slave, id: 1, master: 'localhost:1'"), "write 1"},
 		{slave, brokerWith("role: slave, id: 1, min_in_sync: 2"), "to clear it"},
 		{slave, brokerWith("role: slave, max_lag: 9s, " + others), "max_lag: cannot change"},
 		{slave, brokerWith("role: slave, "+others, peerSecret), "peer_secret_file: cannot change"},
@@ -166,7 +166,7 @@ func TestBrokerConfReplication(t *testing.T) {
 
 func TestBrokerConfReplicationProblemsNameTheLine(t *testing.T) {
 	for text, want := range map[string]string{
-		"brokerName=a\nbrokerRole=MASTER":                        "none of ASYNC_MASTER, SYNC_MASTER, SLAVE",
+		"brokerName=a\nbrokerRole=MASTER":                        "not one of ASYNC_MASTER, SYNC_MASTER, SLAVE",
 		"brokerName=a\nbrokerRole=SLAVE":                         "a slave needs an ID above 0",
 		"brokerIP1=10.0.0.1\nbrokerRole=SYNC_MASTER":             "peer_secret_file: must be given",
 		"brokerRole=SYNC_MASTER\nhaListenPort=x":                 "no valid port",

@@ -10,7 +10,7 @@ func TestValidateStreams(t *testing.T) {
 		{"good", one("ack: upstream, ack_timeout: 1s, max_bytes: 1GiB, max_age: 1h, ttl: 2h, when_full: block, block_for: 1s, retain_for: [g]"), ""},
 		{"default changed", []string{"sidecar.streams=[{name: default, when_full: drop-oldest}]"}, ""},
 		{"no topics", []string{"sidecar.streams=[{name: a}]"}, "at least one pattern"},
-		{"unknown level", one("ack: fsync"), "is none of memory, written, flushed, upstream"},
+		{"unknown level", one("ack: fsync"), "is not one of memory, written, flushed, upstream"},
 		{"unknown overflow", one("when_full: drop"), "drop-oldest"},
 		{"deadline without effect", one("block_for: 1s"), "no effect without when_full: block"},
 		{"timeout without effect", one("ack_timeout: 1s"), "no effect without ack: upstream"},

@@ -75,7 +75,7 @@ func sizeFactor(unit string) (int64, error) {
 	}
 	if len(unit) == 1 && strings.Contains("KMGT", strings.ToUpper(unit)) {
 		letter := strings.ToUpper(unit)
-		return 0, fmt.Errorf("say %sB (powers of 1000) or %siB (powers of 1024)", letter, letter)
+		return 0, fmt.Errorf("write %sB (powers of 1000) or %siB (powers of 1024)", letter, letter)
 	}
 	return 0, fmt.Errorf("unknown unit %q (known: B, KB, MB, GB, TB, KiB, MiB, GiB, TiB)", unit)
 }

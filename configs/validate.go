@@ -84,7 +84,7 @@ func (k *checker) roles() {
 func (k *checker) access() {
 	a := &k.c.Access
 	if a.Authorization && !a.Authentication {
-		k.clash("access.authorization", "access.authentication", "rules need to know who asks; set authentication, too")
+		k.clash("access.authorization", "access.authentication", "requires access.authentication, because access rules apply to authenticated users")
 	}
 	k.secret("access.admin", "user", a.Admin.User, "password", a.Admin.Password, a.Admin.PasswordFile)
 	k.secret("access.inner", "user", a.Inner.User, "password", a.Inner.Password, a.Inner.PasswordFile)
@@ -96,7 +96,7 @@ func (k *checker) secret(at, name, user, secret, value, file string) {
 	case value != "" && file != "":
 		k.failf(at+"."+secret+"_file", "want %s or %s_file, not both", secret, secret)
 	case user == "" && value+file != "":
-		k.failf(at+"."+name, "want the name that the %s belongs to", secret)
+		k.failf(at+"."+name, "must be given with %s", secret)
 	case user != "" && value+file == "":
 		k.failf(at+"."+name, "%s has neither %s nor %s_file", user, secret, secret)
 	}
@@ -152,7 +152,7 @@ func (k *checker) sidecar() {
 
 func (k *checker) doors(d *Doors) {
 	if !k.deviceDoors(d) && d.RocketMQ.Listen+d.RocketMQ.Unix.Path+d.HTTP.Listen+d.HTTP.Unix.Path == "" && k.c.Has(RoleSidecar) {
-		k.failf("sidecar.doors", "all doors are shut; give at least one a listen address")
+		k.failf("sidecar.doors", "all inputs are disabled; give at least one a listen address")
 	}
 	k.entrance("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Unix, d.RocketMQ.Limits, d.RocketMQ.Users)
 	if d.RocketMQ.Listen != "" {
@@ -160,7 +160,7 @@ func (k *checker) doors(d *Doors) {
 	}
 	k.entrance("sidecar.doors.http", d.HTTP.Listen, d.HTTP.Unix, d.HTTP.Limits, d.HTTP.Users)
 	if path := d.HTTP.Unix.Path; path != "" && path == d.RocketMQ.Unix.Path {
-		k.failf("sidecar.doors.http.unix.path", "%s is also the socket of the RocketMQ door", path)
+		k.failf("sidecar.doors.http.unix.path", "%s is also the socket of the RocketMQ input", path)
 	}
 	k.tls("sidecar.doors.rocketmq.tls", d.RocketMQ.TLS)
 	k.tls("sidecar.doors.http.tls", d.HTTP.TLS)
@@ -189,7 +189,7 @@ var hostPattern = regexp.MustCompile(`^(\*|(\*\.)?[\w-]+(\.[\w-]+)*\.?)$`)
 func (k *checker) flush(key, mode string, interval Duration) {
 	// A file may spell out every default, as the one that "config default" prints does.
 	if mode == FlushSync && k.customized(key+".flush_interval", int64(interval)) {
-		k.failf(key+".flush_interval", "has no effect under flush: sync (%s)", k.c.Origin(key+".flush"))
+		k.failf(key+".flush_interval", "has no effect with flush: sync (%s)", k.c.Origin(key+".flush"))
 	}
 }
 
@@ -201,10 +201,10 @@ func (k *checker) store(key string, s Store, maxMessage Size) {
 	}
 	// The store limits segments to a quarter of max_bytes, and the largest message must fit into one.
 	if least := min(MinSegments*s.Segment, 4*(maxMessage+MinSegment)); s.MaxBytes != 0 && s.MaxBytes < least {
-		k.clash(key+".max_bytes", key+".segment", "want 0 (no limit) or at least %s, have %s; a smaller max_message allows less", least, s.MaxBytes)
+		k.clash(key+".max_bytes", key+".segment", "want 0 (no limit) or at least %s, have %s; lower max_message to allow a smaller store", least, s.MaxBytes)
 	}
 	if s.MaxUsed < 0 || s.MaxUsed > 100 {
-		k.failf(key+".max_used", "want 0 (no bound) to 100 percent, have %d", s.MaxUsed)
+		k.failf(key+".max_used", "want 0 (no limit) to 100 percent, have %d", s.MaxUsed)
 	}
 	for i, age := range s.TopicMaxAge {
 		at := fmt.Sprintf("%s.topic_max_age[%d]", key, i)
@@ -227,7 +227,7 @@ func (k *checker) message(key string, maxMessage Size, queues int64, s Store) {
 	if maxMessage < 1024 || maxMessage > MaxMessageSize {
 		k.failf(key+".max_message", "want 1KiB to %s, have %s", MaxMessageSize, maxMessage)
 	} else if maxMessage >= s.Segment && s.Segment >= MinSegment {
-		k.clash(key+".max_message", key+".store.segment", "a message of %s does not fit into a segment of %s; lower the one or raise the other", maxMessage, s.Segment)
+		k.clash(key+".max_message", key+".store.segment", "a message of %s does not fit into a segment of %s; lower max_message or raise store.segment", maxMessage, s.Segment)
 	}
 	if queues < 1 || queues > MaxQueues {
 		k.failf(key+".default_queues", "want 1 to %d, have %d", MaxQueues, queues)
@@ -262,7 +262,7 @@ func (k *checker) listen(key, address string) {
 		return
 	}
 	if host == "" {
-		k.failf(key, "%q names no host; say 127.0.0.1:%s, or 0.0.0.0:%s to listen on every interface", address, port, port)
+		k.failf(key, "%q has no host; write 127.0.0.1:%s, or 0.0.0.0:%s to listen on every interface", address, port, port)
 	}
 	if p, err := strconv.ParseUint(port, 10, 16); err != nil {
 		k.failf(key, "%q has no valid port", address)
@@ -333,7 +333,7 @@ func (k *checker) listeners() {
 			return
 		}
 		if other, ok := taken[address]; ok {
-			k.failf(key, "%s is also %s", address, other)
+			k.failf(key, "%s is already used by %s", address, other)
 		}
 		taken[address] = key
 	}

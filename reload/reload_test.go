@@ -145,7 +145,7 @@ func TestARefusedReloadChangesNothingAndSaysWhy(t *testing.T) {
 	s := newSite(t, leadingTo("a"))
 	for text, why := range map[string]string{
 		leadingTo("b") + "data: /b": "restart to apply", leadingTo("b") + "lgo: {}": "unknown key", "\n": "is empty",
-		leadingTo("held"): "drain it", leadingTo("broken"): "no such CA", "log: {level: warn}": "any more",
+		leadingTo("held"): "drain it", leadingTo("broken"): "no such CA", "log: {level: warn}": "missing from the new configuration",
 	} {
 		replace(t, s.loader.File, text)
 		if _, err := s.Reload(t.Context(), nil); err == nil || !strings.Contains(err.Error(), why) {
