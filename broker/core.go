@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -108,9 +109,14 @@ func (c *core) newClients(o *Options) *clients.Table {
 	}})
 }
 
+// Queries returns the read-only operations that request handlers and the console share.
+func (c *core) Queries() *query.Store {
+	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats}
+}
+
 // readParts makes the parts that serve consumers and queries. remover is nil for a Standby.
 func (c *core) readParts(o *Options, remover *remover, settings settingValues) *parts {
-	sp := c.spool
+	sp, store := c.spool, c.Queries()
 	var advice *advisor
 	if o.SlaveReads {
 		advice = &advisor{spool: sp, nearEnd: memoryShare()}
@@ -121,16 +127,15 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 			maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
 		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, spool: sp, gate: o.Gate, nearEnd: memoryShare()},
 		modes:     c.modes,
-		lookup:    &lookup{spool: sp, mayRead: c.access.MayRead},
+		lookup:    &lookup{store: store, mayRead: c.access.MayRead},
 		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics},
 		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
-		readers:   &readers{clients: c.clients, groups: c.groups, offsets: c.offsets, spool: sp, address: c.advertised},
-		lag: &lag{broker: o.Name, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, stats: c.stats,
-			spool: sp, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
-		access:  c.access,
-		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, seed: maphash.MakeSeed()},
-		relay:   &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, mayRead: c.access.MayRead, log: o.Logger},
-		info:    &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
+		readers:   &readers{store: store, address: c.advertised},
+		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
+		access:    c.access,
+		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, seed: maphash.MakeSeed()},
+		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, mayRead: c.access.MayRead, log: o.Logger},
+		info:      &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}
 }
 

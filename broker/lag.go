@@ -8,26 +8,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/broker/clients"
-	"github.com/sluicemq/sluice/broker/groups"
-	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // lag answers operators how far queues reach and how far groups have read: 202, 208,
 // 303, 308, 315 and 317. It changes nothing.
 type lag struct {
 	broker  string
-	topics  *topics.Table
-	groups  *groups.Table
-	clients *clients.Table
-	offsets *offsets.Table
-	stats   *stats.Table
-	spool   *spool.Spool
+	store   *query.Store
 	mayRead topicRight
 	address func() string
 	now     func() time.Time
@@ -39,28 +31,15 @@ func (l *lag) reach(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	topic, err := l.topic(h.Topic)
+	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
 	}
-	table := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}, TopicPutTPS: l.stats.StoreRate(topic.Name)}
-	for id := range max(topic.ReadQueueNums, topic.WriteQueueNums) {
-		q := l.spool.LookupQueue([]byte(topic.Name), id)
-		var reach protocol.TopicOffset
-		if q != nil && q.Max() > 0 {
-			reach = protocol.TopicOffset{MinOffset: q.Min(), MaxOffset: q.Max(), LastUpdateTimestamp: l.spool.StoreTime(q, q.Max()-1)}
-		}
-		table.OffsetTable[l.queue(topic, id)] = reach
+	table := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}, TopicPutTPS: l.store.Stats.StoreRate(topic.Name)}
+	for id, offsets := range l.store.Ranges(topic) {
+		table.OffsetTable[l.queue(topic, int32(id))] = offsets
 	}
 	return protocol.NewJSONResponse(nil, table)
-}
-
-func (l *lag) topic(name string) (*topics.Topic, error) {
-	topic, ok := l.topics.Get(name)
-	if !ok {
-		return nil, protocol.Errorf(protocol.TopicNotExist, "topic[%s] not exist", name)
-	}
-	return topic, nil
 }
 
 func (l *lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {
@@ -80,7 +59,7 @@ func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Comm
 				return nil, err
 			}
 		}
-		if topic, ok := l.topics.Get(name); ok {
+		if topic, ok := l.store.Topics.Get(name); ok {
 			l.add(&total, topic, h.ConsumerGroup, topic.ReadQueueNums)
 		}
 	}
@@ -96,40 +75,16 @@ func (l *lag) asked(h *protocol.GetConsumeStatsRequest) []string {
 	}
 	names := []string{h.Topic}
 	if strings.TrimSpace(h.Topic) == "" {
-		names = l.offsets.Topics(h.ConsumerGroup)
-		slices.Sort(names)
+		names = l.store.Offsets.Topics(h.ConsumerGroup)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return unsubscribed(l.clients, h.ConsumerGroup, name) })
-}
-
-// unsubscribed says that members of a group are connected, and none wants the topic.
-func unsubscribed(table *clients.Table, group, topic string) bool {
-	members, ok := table.Group(group)
-	if !ok || len(members.Topics()) == 0 {
-		return false
-	}
-	_, wanted := members.Subscription(topic)
-	return !wanted
+	return l.store.Subscribed(h.ConsumerGroup, names)
 }
 
 // add adds how far a group is in the queues of a topic.
 func (l *lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group string, queues int32) {
-	total.ConsumeTPS += l.stats.PullRate(topic.Name, group)
-	committed := l.offsets.Queues(topic.Name, group)
+	total.ConsumeTPS += l.store.Stats.PullRate(topic.Name, group)
 	for id := range queues {
-		q := l.spool.LookupQueue([]byte(topic.Name), id)
-		at := protocol.OffsetWrapper{ConsumerOffset: committed[id], PullOffset: committed[id]}
-		if q != nil {
-			at.BrokerOffset = q.Max()
-		}
-		// After a reset the group has yet to pull from its new place.
-		if next, ok := l.stats.Place(topic.Name, group, id); ok && !l.offsets.ResetWaits(topic.Name, group, id) {
-			at.PullOffset = max(next, at.ConsumerOffset)
-		}
-		if at.ConsumerOffset > 0 {
-			at.LastTimestamp = max(l.spool.StoreTime(q, at.ConsumerOffset-1), 0)
-		}
-		total.OffsetTable[l.queue(topic, id)] = at
+		total.OffsetTable[l.queue(topic, id)] = l.store.Position(group, topic.Name, id)
 	}
 }
 
@@ -143,13 +98,12 @@ func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 		return nil, err
 	}
 	list := protocol.ConsumeStatsList{BrokerAddr: l.address()}
-	read, queues := l.offsets.TopicsByGroup(), 0
-	for _, group := range slices.Sorted(maps.Keys(l.groups.Snapshot().Groups)) {
+	read, queues := l.store.Offsets.TopicsByGroup(), 0
+	for _, group := range slices.Sorted(maps.Keys(l.store.Groups.Snapshot().Groups)) {
 		behind := []protocol.ConsumeStats{}
-		slices.Sort(read[group])
-		for _, name := range read[group] {
-			topic, ok := l.topics.Get(name)
-			if !ok || h.IsOrder && !topic.Order || unsubscribed(l.clients, group, name) {
+		for _, name := range l.store.Subscribed(group, read[group]) {
+			topic, ok := l.store.Topics.Get(name)
+			if !ok || h.IsOrder && !topic.Order {
 				continue
 			}
 			one := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
@@ -175,21 +129,21 @@ func (l *lag) times(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	topic, err := l.topic(h.Topic)
+	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
 	}
 	spans := protocol.ConsumeTimeSpans{}
-	committed := l.offsets.Queues(topic.Name, h.Group)
+	committed := l.store.Offsets.Queues(topic.Name, h.Group)
 	for id := range topic.WriteQueueNums {
 		span := protocol.QueueTimeSpan{MessageQueue: l.queue(topic, id), MinTimeStamp: -1, MaxTimeStamp: -1, ConsumeTimeStamp: -1}
-		if q := l.spool.LookupQueue([]byte(topic.Name), id); q != nil {
-			span.MinTimeStamp, span.MaxTimeStamp = l.spool.EarliestStoreTime(q), l.spool.StoreTime(q, q.Max()-1)
+		if q := l.store.Spool.LookupQueue([]byte(topic.Name), id); q != nil {
+			span.MinTimeStamp, span.MaxTimeStamp = l.store.Spool.EarliestStoreTime(q), l.store.Spool.StoreTime(q, q.Max()-1)
 			span.ConsumeTimeStamp = span.MinTimeStamp
 			if committed[id] > 0 {
-				span.ConsumeTimeStamp = l.spool.StoreTime(q, committed[id]-1)
+				span.ConsumeTimeStamp = l.store.Spool.StoreTime(q, committed[id]-1)
 			}
-			if next := l.spool.StoreTime(q, max(committed[id], q.Min())); next >= 0 {
+			if next := l.store.Spool.StoreTime(q, max(committed[id], q.Min())); next >= 0 {
 				span.DelayTime = max(l.now().UnixMilli()-next, 0)
 			}
 		}
@@ -216,18 +170,18 @@ func (l *lag) smallest(_ context.Context, _ *remoting.Conn, req *protocol.Comman
 	left := strings.Split(h.FilterGroups, ",")
 	slices.Sort(left)
 	smallest := map[int32]int64{}
-	for _, group := range l.offsets.Groups(h.Topic) {
+	for _, group := range l.store.Offsets.Groups(h.Topic) {
 		if _, out := slices.BinarySearch(left, group); out {
 			continue
 		}
-		for id, offset := range l.offsets.Queues(h.Topic, group) {
-			q := l.spool.LookupQueue([]byte(h.Topic), id)
+		for id, offset := range l.store.Offsets.Queues(h.Topic, group) {
+			q := l.store.Spool.LookupQueue([]byte(h.Topic), id)
 			if old, ok := smallest[id]; (!ok || offset < old) && (q == nil || offset >= q.Min()) {
 				smallest[id] = offset
 			}
 		}
 	}
-	for id, offset := range l.offsets.Queues(h.Topic, h.CompareGroup) {
+	for id, offset := range l.store.Offsets.Queues(h.Topic, h.CompareGroup) {
 		if least, ok := smallest[id]; ok && least > offset {
 			smallest[id] = math.MaxInt64
 		}
@@ -241,7 +195,7 @@ func (l *lag) counted(_ context.Context, _ *remoting.Conn, req *protocol.Command
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	sum, ok := l.stats.Lookup(h.StatsName, h.StatsKey)
+	sum, ok := l.store.Stats.Lookup(h.StatsName, h.StatsKey)
 	if !ok { // the exporter knows this text
 		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", h.StatsName, h.StatsKey)
 	}

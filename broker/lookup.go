@@ -2,8 +2,8 @@ package broker
 
 import (
 	"context"
-	"errors"
 
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -11,9 +11,6 @@ import (
 )
 
 const (
-	// maxFound bounds the messages in one answer to a query by key, as
-	// maxMsgsNumBatch of Apache's broker.
-	maxFound = 64
 	// uniqueFound is how many messages with one unique key are looked for,
 	// whatever the client asks, as in Apache's broker.
 	uniqueFound = 32
@@ -23,7 +20,7 @@ const (
 
 // lookup finds single messages: by key (12) and by log offset (33).
 type lookup struct {
-	spool   *spool.Spool
+	store   *query.Store
 	mayRead topicRight
 }
 
@@ -47,7 +44,7 @@ func (l *lookup) byKey(ctx context.Context, _ *remoting.Conn, req *protocol.Comm
 		return nil, err
 	}
 	q := spool.KeyQuery{
-		Topic: h.Topic, Key: h.Key, Begin: h.BeginTimestamp, End: h.EndTimestamp, Max: min(max(int(h.MaxNum), 1), maxFound),
+		Topic: h.Topic, Key: h.Key, Begin: h.BeginTimestamp, End: h.EndTimestamp, Max: int(h.MaxNum),
 	}
 	switch {
 	case h.UniqueKey:
@@ -57,10 +54,7 @@ func (l *lookup) byKey(ctx context.Context, _ *remoting.Conn, req *protocol.Comm
 	}
 	var records spool.Records
 	defer records.Release()
-	state, err := l.spool.Find(ctx, q, &records)
-	if errors.Is(err, spool.ErrNoIndex) {
-		return nil, protocol.Errorf(protocol.SystemError, "this broker keeps no index of keys (store.index is off)")
-	}
+	state, err := l.store.Find(ctx, q, &records)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +75,7 @@ func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	record, err := recordAt(l.spool, h.Offset)
+	record, err := query.RecordAt(l.store.Spool, h.Offset)
 	if err == nil {
 		err = l.mayRead.of(conn, req, record)
 	}
@@ -89,16 +83,4 @@ func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.
 		return nil, err
 	}
 	return protocol.NewResponse(protocol.Success, "", nil, recordsFor(req.Peer(), record)), nil
-}
-
-// recordAt copies the record at a log offset as clients read it.
-func recordAt(from *spool.Spool, offset int64) ([]byte, error) {
-	var records spool.Records
-	defer records.Release()
-	err := from.ReadAt(offset, &records)
-	record := records.AppendTo(nil)
-	if err = errors.Join(err, records.Err()); err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "can not find message by the offset, %d", offset)
-	}
-	return record, nil
 }

@@ -4,21 +4,15 @@ import (
 	"context"
 	"slices"
 
-	"github.com/sluicemq/sluice/broker/clients"
-	"github.com/sluicemq/sluice/broker/groups"
-	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // readers answers operators who reads what, and may: 300, 343, 345 and 353; and with 321
 // what there is to read.
 type readers struct {
-	clients *clients.Table
-	groups  *groups.Table
-	offsets *offsets.Table
-	spool   *spool.Spool
+	store   *query.Store
 	address func() string
 }
 
@@ -28,9 +22,7 @@ func (r *readers) ofTopic(_ context.Context, _ *remoting.Conn, req *protocol.Com
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	list := append(r.clients.Groups(h.Topic), r.offsets.Groups(h.Topic)...)
-	slices.Sort(list)
-	return protocol.NewJSONResponse(nil, protocol.GroupList{GroupList: slices.Compact(list)})
+	return protocol.NewJSONResponse(nil, protocol.GroupList{GroupList: r.store.GroupsOf(h.Topic)})
 }
 
 // topics answers 343: what a group has read.
@@ -39,7 +31,7 @@ func (r *readers) topics(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	list := r.offsets.Topics(h.Group)
+	list := r.store.Offsets.Topics(h.Group)
 	slices.Sort(list)
 	return protocol.NewJSONResponse(nil, protocol.TopicList{TopicList: list, BrokerAddr: r.address()})
 }
@@ -51,7 +43,7 @@ func (r *readers) subscription(_ context.Context, _ *remoting.Conn, req *protoco
 		return nil, err
 	}
 	body := protocol.QuerySubscriptionBody{Group: h.Group, Topic: h.Topic}
-	body.SubscriptionData, _ = r.clients.Subscription(h.Group, h.Topic)
+	body.SubscriptionData, _ = r.store.Clients.Subscription(h.Group, h.Topic)
 	return protocol.NewJSONResponse(nil, body)
 }
 
@@ -63,12 +55,12 @@ func (r *readers) forbid(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		return nil, err
 	}
 	if h.Readable.Present {
-		if err := r.groups.Forbid(h.Group, h.Topic, !h.Readable.Value); err != nil {
+		if err := r.store.Groups.Forbid(h.Group, h.Topic, !h.Readable.Value); err != nil {
 			return nil, err
 		}
 	}
 	return protocol.NewJSONResponse(nil, protocol.GroupForbidden{
-		Group: h.Group, Topic: h.Topic, Readable: !r.groups.ReadForbidden(h.Group, h.Topic),
+		Group: h.Group, Topic: h.Topic, Readable: !r.store.Groups.ReadForbidden(h.Group, h.Topic),
 	})
 }
 
@@ -81,17 +73,17 @@ func (r *readers) entries(_ context.Context, _ *remoting.Conn, req *protocol.Com
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	q := r.spool.LookupQueue([]byte(h.Topic), h.QueueID)
+	q := r.store.Spool.LookupQueue([]byte(h.Topic), h.QueueID)
 	if q == nil || q.Max() == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "%d@%s is not exist!", h.QueueID, h.Topic)
 	}
-	entries, err := r.spool.Entries(q, h.Index, int(min(h.Count, maxEntries)))
+	entries, err := r.store.Spool.Entries(q, h.Index, int(min(h.Count, maxEntries)))
 	if err != nil {
 		return nil, err
 	}
 	body := protocol.ConsumeQueueBody{MinQueueIndex: q.Min(), MaxQueueIndex: q.Max()}
 	if h.ConsumerGroup != "" {
-		if body.SubscriptionData, _ = r.clients.Subscription(h.ConsumerGroup, h.Topic); body.SubscriptionData == nil {
+		if body.SubscriptionData, _ = r.store.Clients.Subscription(h.ConsumerGroup, h.Topic); body.SubscriptionData == nil {
 			body.FilterData = h.ConsumerGroup + "@" + h.Topic + " is not online!"
 		}
 	}

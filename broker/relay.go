@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -61,7 +62,7 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "msgId: %v", err)
 	}
-	record, err := recordAt(r.spool, offset)
+	record, err := query.RecordAt(r.spool, offset)
 	if err == nil {
 		err = r.mayRead.of(conn, req, record)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -180,7 +181,7 @@ func (r *resetter) clone(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	targets := map[string]map[int32]int64{}
 	for _, name := range names {
 		topic, ok := r.topics.Get(name)
-		if !ok || !h.Offline && unsubscribed(r.clients, h.SrcGroup, name) {
+		if !ok || !h.Offline && query.Unsubscribed(r.clients, h.SrcGroup, name) {
 			continue
 		}
 		targets[topic.Name] = r.offsets.Queues(topic.Name, h.SrcGroup)

@@ -54,6 +54,36 @@ func (c *Control) May(user string, from netip.Addr, on rights.Resource, name str
 	return err
 }
 
+// MayRequest returns why a user who has passed SignIn could not send a request about a topic and a group, or nil.
+// A need that is optional is skipped if its name is "". Requests that name resources in their body are denied.
+// It logs nothing, so it can filter lists.
+func (c *Control) MayRequest(user string, from netip.Addr, code protocol.RequestCode, topic, group string) *protocol.Error {
+	g := c.guardOf(user, from)
+	if !g.of.Authentication || !g.of.Authorization || g.user.super {
+		return nil
+	}
+	g.code = code
+	needs := needsOf(code)
+	if needs.Named != nil {
+		return protocol.Errorf(protocol.NoPermission, "cannot check %s without its body", code)
+	}
+	names := [...][]byte{rights.Cluster: c.cluster, rights.Topic: []byte(topic), rights.Group: []byte(group)}
+	var owner []byte // the group that has been checked, whose retry topics need no further right
+	for _, n := range needs.Needs {
+		name := names[n.On]
+		if len(name) == 0 && n.Optional {
+			continue
+		}
+		if n.On == rights.Group {
+			owner = name
+		}
+		if err := g.demand(n.On, name, n.Actions, owner); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // guardOf makes a guard for one decision.
 func (c *Control) guardOf(user string, from netip.Addr) *guard {
 	now := c.now.Load()

@@ -91,8 +91,20 @@ func Decompress(flag SysFlag, body []byte, limit int) ([]byte, error) {
 	if flag&Compressed == 0 {
 		return body, nil
 	}
+	plain, more, err := DecompressPrefix(flag, body, limit)
+	if more {
+		return nil, fmt.Errorf("%w: more than %d bytes", ErrBodyTooLong, limit)
+	}
+	return plain, err
+}
+
+// DecompressPrefix returns at most the first limit bytes of the plain body, and whether it has more.
+// If flag does not say that the body is compressed, the result is a slice of it.
+func DecompressPrefix(flag SysFlag, body []byte, limit int) (plain []byte, more bool, err error) {
+	if flag&Compressed == 0 {
+		return body[:min(len(body), limit)], len(body) > limit, nil
+	}
 	var r io.Reader
-	var err error
 	switch flag & CompressionMask {
 	case 0, CompressionZlib:
 		r, err = zlib.NewReader(bytes.NewReader(body))
@@ -110,17 +122,17 @@ func Decompress(flag SysFlag, body []byte, limit int) ([]byte, error) {
 		err = errCompressionKind
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBadCompression, err)
+		return nil, false, fmt.Errorf("%w: %w", ErrBadCompression, err)
 	}
 	var out bytes.Buffer
 	n, err := io.Copy(&out, io.LimitReader(r, int64(limit)+1))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBadCompression, err)
+		return nil, false, fmt.Errorf("%w: %w", ErrBadCompression, err)
 	}
 	if n > int64(limit) {
-		return nil, fmt.Errorf("%w: more than %d bytes", ErrBodyTooLong, limit)
+		return out.Bytes()[:max(limit, 0)], true, nil
 	}
-	return out.Bytes(), nil
+	return out.Bytes(), false, nil
 }
 
 // maxZstdWindow bounds what a hostile frame header can make the decoder

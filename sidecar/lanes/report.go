@@ -172,9 +172,7 @@ func (s *Set) Status() Status {
 		one := l.status(forwarders, overdue)
 		status.Lanes, backlog[l.upstream] = append(status.Lanes, one), backlog[l.upstream]+one.Backlog
 	}
-	slices.SortFunc(status.Lanes, func(a, b LaneStatus) int {
-		return cmp.Or(cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.Topic, b.Topic))
-	})
+	slices.SortFunc(status.Lanes, byUpstreamAndTopic)
 	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
 		u := plan.schedulers[name].status()
 		u.Backlog, u.TransferTo, u.Unreplayable = backlog[name], history[name].Heir, s.unreplayable(u.Sender.Ranges)
@@ -182,6 +180,38 @@ func (s *Set) Status() Status {
 	}
 	status.Orphans = s.orphans(func(name, topic string) bool { return !plan.rules.join(name, topic) })
 	return status
+}
+
+// StatusOf describes the lanes of some topics, sorted by upstream. Its cost does not depend on the other topics.
+func (s *Set) StatusOf(topics []string) []LaneStatus {
+	overdue := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter })
+	var list []LaneStatus
+	for l, forwarders := range s.lanesOf(topics) {
+		list = append(list, l.status(forwarders, overdue))
+	}
+	slices.SortFunc(list, byUpstreamAndTopic)
+	return list
+}
+
+// lanesOf is activeLanes for some topics.
+func (s *Set) lanesOf(topics []string) map[*lane][]*forwarder {
+	upstreams := s.plan.Load().schedulers
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addForwardersLocked()
+	active := map[*lane][]*forwarder{}
+	for upstream := range upstreams {
+		for _, topic := range topics {
+			if l := s.lanes[laneKey{upstream, topic}]; l != nil && l.route.Load() != nil {
+				active[l] = l.forwarders
+			}
+		}
+	}
+	return active
+}
+
+func byUpstreamAndTopic(a, b LaneStatus) int {
+	return cmp.Or(cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.Topic, b.Topic))
 }
 
 // Progressing returns an error if a forwarder has been in one read, write or send for so long that only a

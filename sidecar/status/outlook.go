@@ -60,3 +60,10 @@ func (r *Report) addLanes(s lanes.Status, inflow map[string]float64) {
 		r.Upstreams = append(r.Upstreams, Upstream{u, o})
 	}
 }
+
+// Estimate adds the inflow and the drain time to lanes. The result is not nil.
+func (m *Monitor) Estimate(list []lanes.LaneStatus) []Lane {
+	var r Report
+	r.addLanes(lanes.Status{Lanes: list}, *m.inflow.Load())
+	return r.Lanes
+}

@@ -1,0 +1,107 @@
+// Package query has the read-only operations on a broker's store that remoting and the console share.
+// They create no topic, group or queue, move no offset, and check no rights.
+package query
+
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// A Store is the spool and the tables of a broker, a standby or a sidecar. Its methods may be called
+// concurrently while the spool is open.
+type Store struct {
+	Spool   *spool.Spool
+	Topics  *topics.Table
+	Groups  *groups.Table
+	Offsets *offsets.Table
+	Clients *clients.Table
+	Stats   *stats.Table
+}
+
+// Topic returns a topic, or an error with the code TopicNotExist.
+func (s *Store) Topic(name string) (*topics.Topic, error) {
+	topic, ok := s.Topics.Get(name)
+	if !ok {
+		return nil, protocol.Errorf(protocol.TopicNotExist, "topic[%s] not exist", name)
+	}
+	return topic, nil
+}
+
+// QueueCount returns the number of a topic's queues that can be read or written.
+func QueueCount(topic *topics.Topic) int32 { return max(topic.ReadQueueNums, topic.WriteQueueNums) }
+
+// Ranges returns the offsets and the last store time of each of a topic's queues, indexed by queue id.
+func (s *Store) Ranges(topic *topics.Topic) []protocol.TopicOffset {
+	ranges := make([]protocol.TopicOffset, QueueCount(topic))
+	for id := range ranges {
+		if q := s.Spool.LookupQueue([]byte(topic.Name), int32(id)); q != nil && q.Max() > 0 {
+			first, end := q.Min(), q.Max()
+			ranges[id] = protocol.TopicOffset{MinOffset: first, MaxOffset: end, LastUpdateTimestamp: s.Spool.StoreTime(q, end-1)}
+		}
+	}
+	return ranges
+}
+
+// GroupsOf returns the groups that subscribe to a topic or have an offset in it, sorted.
+func (s *Store) GroupsOf(topic string) []string {
+	list := append(s.Clients.Groups(topic), s.Offsets.Groups(topic)...)
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// Subscribed returns the candidates, sorted, without the topics that the group's connected members no longer
+// subscribe to. It reuses the slice.
+func (s *Store) Subscribed(group string, candidates []string) []string {
+	slices.Sort(candidates)
+	return slices.DeleteFunc(candidates, func(topic string) bool { return Unsubscribed(s.Clients, group, topic) })
+}
+
+// Unsubscribed reports whether a group has connected members, none of which subscribes to the topic.
+func Unsubscribed(table *clients.Table, group, topic string) bool {
+	members, ok := table.Group(group)
+	if !ok {
+		return false
+	}
+	_, subscribed := members.Subscription(topic)
+	return !subscribed && len(members.Topics()) > 0
+}
+
+// Position returns a group's offsets in one queue. A group without a committed offset is at 0. It reads one record.
+func (s *Store) Position(group, topic string, queue int32) protocol.OffsetWrapper {
+	committed, end := s.progress(group, topic, queue)
+	at := protocol.OffsetWrapper{BrokerOffset: end, ConsumerOffset: committed, PullOffset: committed}
+	// After a reset the group has not pulled from its new offset yet.
+	if next, ok := s.Stats.Place(topic, group, queue); ok && !s.Offsets.ResetWaits(topic, group, queue) {
+		at.PullOffset = max(next, committed)
+	}
+	if committed > 0 {
+		at.LastTimestamp = max(s.Spool.StoreTime(s.Spool.LookupQueue([]byte(topic), queue), committed-1), 0)
+	}
+	return at
+}
+
+// Lag returns the distance of a group's offsets from the ends of a topic's readable queues. It reads no record.
+func (s *Store) Lag(group string, topic *topics.Topic) (messages int64) {
+	for queue := range topic.ReadQueueNums {
+		committed, end := s.progress(group, topic.Name, queue)
+		messages += max(end-committed, 0)
+	}
+	return messages
+}
+
+func (s *Store) progress(group, topic string, queue int32) (committed, end int64) {
+	if offset, ok := s.Offsets.Query(topic, group, queue); ok {
+		committed = offset
+	}
+	if q := s.Spool.LookupQueue([]byte(topic), queue); q != nil {
+		end = q.Max()
+	}
+	return committed, end
+}
