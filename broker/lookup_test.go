@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -64,8 +65,8 @@ func testQueryByKey(t *testing.T) {
 	if got := found(ask(func(h *protocol.QueryMessageRequest) { h.Key, h.MaxNum = "many", 3 })); fmt.Sprint(got) != "[97 98 99]" {
 		t.Errorf("capped: %v", got)
 	}
-	if got := found(ask(func(h *protocol.QueryMessageRequest) { h.Key, h.MaxNum = "many", 1<<30 })); len(got) != maxFound {
-		t.Errorf("%d messages, want %d", len(got), maxFound)
+	if got := found(ask(func(h *protocol.QueryMessageRequest) { h.Key, h.MaxNum = "many", 1<<30 })); len(got) != query.MaxFound {
+		t.Errorf("%d messages, want %d", len(got), query.MaxFound)
 	}
 	if got := found(ask(func(h *protocol.QueryMessageRequest) { h.Key, h.IndexType = "tag3", "T" })); len(got) != 10 {
 		t.Errorf("by tag: %v", got)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -17,7 +18,7 @@ import (
 // Times are RFC 3339 and are left out when unknown. Any text may come from a client or another host.
 
 // An Error is the body of every response whose status is not 200: 400 (bad parameter), 401, 403, 404,
-// 405, 415, 429 (too many concurrent requests) or 503 (a standby, or a role change).
+// 405, 413, 415, 429 (too many concurrent requests) or 503 (a standby, or a role change).
 type Error struct {
 	Error string `json:"error"`
 }
@@ -125,6 +126,8 @@ type Topic struct {
 	LastWrite time.Time `json:"last_write,omitzero"`
 	// Backlog is summed over the upstreams. It is left out in a broker, and for a topic that is not forwarded.
 	Backlog *int64 `json:"backlog,omitempty"`
+	// Restricted means that the user may list the topic but not see its statistics, which are then 0 or left out.
+	Restricted bool `json:"restricted,omitempty"`
 }
 
 // TopicDetail is the response to GET STORE/topics/{topic}.
@@ -162,7 +165,7 @@ type Message struct {
 	Queue  int32     `json:"queue"`
 	Offset int64     `json:"offset"`
 	ID     string    `json:"id"`
-	Stored time.Time `json:"stored"`
+	Stored time.Time `json:"stored,omitzero"`
 	Tags   string    `json:"tags"`
 	Keys   string    `json:"keys"` // separated by spaces
 	Size   int       `json:"size"` // bytes of the body as it is stored, which may be compressed
@@ -177,7 +180,7 @@ type MessageDetail struct {
 	Topic      string    `json:"topic"`
 	BornHost   string    `json:"born_host"`
 	Reconsumed int32     `json:"reconsumed"`
-	Born       time.Time `json:"born"`
+	Born       time.Time `json:"born,omitzero"`
 	Content
 }
 
@@ -195,11 +198,14 @@ type Content struct {
 // A Group is an item of GET STORE/groups, which has the largest lag first. RocketMQ's own groups are
 // listed only with system=1.
 type Group struct {
-	Name        string `json:"name"`
-	Members     int    `json:"members"`
-	Topics      int    `json:"topics"`
-	Lag         int64  `json:"lag"`
-	DeadLetters int64  `json:"dead_letters"` // messages in the topic %DLQ%name
+	Name    string `json:"name"`
+	Members int    `json:"members"`
+	Topics  int    `json:"topics"`
+	Lag     int64  `json:"lag"`
+	// DeadLetters counts the messages in the topic %DLQ%name. It is left out if the user may not see that topic.
+	DeadLetters *int64 `json:"dead_letters,omitempty"`
+	// Restricted means that the user may list the group but not see its statistics, which are then 0.
+	Restricted bool `json:"restricted,omitempty"`
 }
 
 // GroupDetail is the response to GET STORE/groups/{group}. The list parameters apply to Queues, q to their topics.
@@ -215,7 +221,7 @@ type Member struct {
 	ID       string `json:"id"`
 	Address  string `json:"address"`
 	Language string `json:"language"`
-	Version  string `json:"version"`
+	Version  string `json:"version"` // RocketMQ's number of the client's release
 }
 
 // A GroupTopic is a group's lag in one topic.
@@ -243,7 +249,7 @@ type DeadLetters = Page[deadletters.Letter]
 // DeadLetterDetail is the response to GET dead-letters/{id}.
 type DeadLetterDetail struct {
 	deadletters.Letter
-	Born time.Time `json:"born"`
+	Born time.Time `json:"born,omitzero"`
 	Content
 }
 
@@ -269,8 +275,11 @@ type Replicas struct {
 	Controller *controller.Status `json:"controller,omitempty"`
 }
 
-// GET edges responds with {total, items, totals}. The items are fleet.Edge, the quiet ones first, and q matches
-// the id or address.
+// Edges is the response to GET edges: the quiet ones first, the others by id. q matches the id or address.
+type Edges struct {
+	Page[fleet.Edge]
+	Totals EdgeTotals `json:"totals"`
+}
 
 // EdgeTotals are sums over all edges, whatever q is.
 type EdgeTotals struct {

@@ -1,0 +1,170 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"mime"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/console/source"
+	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+const (
+	statusWorkers = 8 // concurrent requests for node, overview and replicas
+	storeWorkers  = 4 // concurrent other requests
+	workerWait    = 5 * time.Second
+	// responseTimeout bounds how long a client that reads or sends slowly occupies a worker.
+	responseTimeout = 15 * time.Second
+)
+
+// A request is an API call of a visitor who has signed in.
+type request struct {
+	*http.Request
+	params  url.Values
+	visitor httpguard.Visitor
+	access  *access.Control
+}
+
+// A handler returns the body of a response. It must not refer to mapped records.
+type handler func(*request) (any, error)
+
+// require returns an error unless the user may send the remoting request code about a topic and a group.
+func (r *request) require(code protocol.RequestCode, topic, group string) error {
+	if err := r.access.MayRequest(r.visitor.User, r.visitor.Addr.Addr(), code, topic, group); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (r *request) may(code protocol.RequestCode, topic, group string) bool {
+	return r.require(code, topic, group) == nil
+}
+
+// requireStatus requires the right to read the node's statistics.
+func (r *request) requireStatus() error { return r.require(protocol.GetBrokerRuntimeInfo, "", "") }
+
+// workers bounds the requests that hold a response in memory.
+type workers chan struct{}
+
+func newWorkers(n int) workers { return make(workers, n) }
+
+func (w workers) acquire(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, workerWait)
+	defer cancel()
+	select {
+	case w <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return errorf(http.StatusTooManyRequests, "the console is busy with %d other requests; try again", cap(w))
+	}
+}
+
+func (w workers) release() { <-w }
+
+func (c *Console) route(pool workers, method, path string, h handler) {
+	c.api.HandleFunc(apiPrefix+path, func(w http.ResponseWriter, r *http.Request) {
+		params, err := c.checkRequest(w, r, method)
+		if err == nil {
+			err = pool.acquire(r.Context())
+		}
+		if err != nil {
+			writeError(w, r, err)
+			return
+		}
+		defer pool.release()
+		conn := http.NewResponseController(w) // its errors mean that the client has gone
+		if method == http.MethodPost {
+			_ = conn.SetReadDeadline(time.Now().Add(responseTimeout))
+		}
+		body, err := h(&request{Request: r, params: params, visitor: httpguard.VisitorOf(r), access: c.o.Access})
+		_ = conn.SetWriteDeadline(time.Now().Add(responseTimeout))
+		if err != nil {
+			writeError(w, r, err)
+			return
+		}
+		writeJSON(w, http.StatusOK, body)
+	})
+}
+
+// checkRequest returns the parameters of a request that has the right method. A change must come from the
+// console's own origin as JSON, which no form can send and another site's script only after a preflight.
+func (c *Console) checkRequest(w http.ResponseWriter, r *http.Request, method string) (url.Values, error) {
+	if r.Method != method {
+		return nil, wrongMethod(w, method)
+	}
+	if method == http.MethodPost {
+		if c.ownSite.Check(r) != nil {
+			return nil, errorf(http.StatusForbidden, "pages of other sites may not change anything")
+		}
+		if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
+			return nil, errorf(http.StatusUnsupportedMediaType, "the content type must be application/json")
+		}
+	}
+	params, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, errorf(http.StatusBadRequest, "cannot parse the query: %v", err)
+	}
+	return params, nil
+}
+
+// A store is what topics, messages and groups are read from.
+type store struct {
+	*query.Store
+	lanes func(topics []string) []status.Lane // returns none in a broker
+}
+
+func (c *Console) withStore(name string, h func(*request, store) (any, error)) handler {
+	if name == sidecarStore {
+		return c.withSidecar(func(r *request, s *source.Sidecar) (any, error) { return h(r, store{s.Store, s.Lanes}) })
+	}
+	noLanes := func([]string) []status.Lane { return []status.Lane{} }
+	return withSlot(c, name, &c.Broker, func(r *request, b Broker) (any, error) { return h(r, store{b.Store, noLanes}) })
+}
+
+func (c *Console) withSidecar(h func(*request, *source.Sidecar) (any, error)) handler {
+	return withSlot(c, sidecarStore, &c.Sidecar, h)
+}
+
+// withSlot returns a handler that calls h with the part of a role, or says why there is none.
+func withSlot[T any](c *Console, role string, slot *Slot[T], h func(*request, T) (any, error)) handler {
+	return func(r *request) (body any, err error) {
+		if !slices.Contains(c.o.Roles, role) {
+			return nil, errorf(http.StatusNotFound, "this node has no %s", role)
+		}
+		served := slot.use(r.Context(), func(ctx context.Context, part T) {
+			r.Request = r.WithContext(ctx)
+			body, err = h(r, part)
+		})
+		if !served {
+			return nil, c.unavailable(r, role)
+		}
+		return body, err
+	}
+}
+
+// unavailable returns the error for a store that cannot be read. The reason may name other hosts, so it needs a right.
+func (c *Console) unavailable(r *request, role string) error {
+	if r.requireStatus() != nil {
+		return errorf(http.StatusServiceUnavailable, "only a serving %s has this", role)
+	}
+	return errorf(http.StatusServiceUnavailable, "only a serving %s has this: %v", role, c.o.Unavailable(role))
+}
+
+func writeJSON(w http.ResponseWriter, code int, body any) {
+	text, err := json.Marshal(body)
+	if err != nil {
+		writeJSON(w, http.StatusInternalServerError, Error{"cannot encode the response: " + err.Error()})
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_, _ = w.Write(text) // fails when the client has gone
+}

@@ -1,0 +1,112 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+// listTopics reads queues and forwarders only for the topics of the page.
+func listTopics(r *request, s store) (any, error) {
+	p, err := r.listParams()
+	if err = cmp.Or(r.require(protocol.GetAllTopicConfig, "", ""), err); err != nil {
+		return nil, err
+	}
+	view := s.Topics.View()
+	var names []string
+	for name, topic := range view.All() {
+		if (p.system || !isSystemTopic(topic)) && p.matches(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	shown := pageOf(p, names)
+	lanes := s.lanes(shown.Items)
+	page := Page[Topic]{Total: shown.Total, Items: make([]Topic, len(shown.Items))}
+	for i, name := range shown.Items {
+		if topic := view.Get(name); r.may(protocol.GetTopicStatsInfo, name, "") {
+			page.Items[i] = summarizeTopic(topic, s.Ranges(topic), lanes)
+		} else {
+			page.Items[i] = summarizeTopic(topic, nil, nil)
+			page.Items[i].Restricted = true
+		}
+	}
+	return page, nil
+}
+
+func isSystemTopic(t *topics.Topic) bool {
+	return t.System || strings.HasPrefix(t.Name, message.RetryPrefix) || strings.HasPrefix(t.Name, message.DeadLetterPrefix)
+}
+
+// summarizeTopic sums up a topic's queues, and those of lanes that belong to it.
+func summarizeTopic(topic *topics.Topic, ranges []protocol.TopicOffset, lanes []status.Lane) Topic {
+	t := Topic{Name: topic.Name, System: isSystemTopic(topic), Queues: int(query.QueueCount(topic))}
+	var lastWrite int64
+	for _, q := range ranges {
+		t.Messages += max(q.MaxOffset-q.MinOffset, 0)
+		lastWrite = max(lastWrite, q.LastUpdateTimestamp)
+	}
+	t.LastWrite = timeOf(lastWrite)
+	for i := range lanes {
+		if lanes[i].Topic == topic.Name {
+			t.Backlog = cmp.Or(t.Backlog, new(int64))
+			*t.Backlog += lanes[i].Backlog
+		}
+	}
+	return t
+}
+
+// timeOf converts ms since 1970. It returns the zero time for a value that is unknown or has no RFC 3339 form.
+func timeOf(ms int64) time.Time {
+	if ms == 0 || !message.ValidTimestamp(ms) {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).UTC()
+}
+
+// topic returns the topic in the request's path. The right comes first, so that a denial does not reveal whether it exists.
+func (s store) topic(r *request, code protocol.RequestCode) (*topics.Topic, error) {
+	name := r.PathValue("topic")
+	if err := r.require(code, name, ""); err != nil {
+		return nil, err
+	}
+	topic, ok := s.Topics.Get(name)
+	if !ok {
+		return nil, errorf(http.StatusNotFound, "there is no topic %.255q", name)
+	}
+	return topic, nil
+}
+
+func showTopic(r *request, s store) (any, error) {
+	topic, err := s.topic(r, protocol.GetTopicStatsInfo)
+	if err != nil {
+		return nil, err
+	}
+	ranges, lanes := s.Ranges(topic), s.lanes([]string{topic.Name})
+	d := TopicDetail{Topic: summarizeTopic(topic, ranges, lanes), Offsets: make([]QueueRange, len(ranges)), Forwarding: lanes}
+	if topic.Readable {
+		d.Permission = "r"
+	}
+	if topic.Writable {
+		d.Permission += "w"
+	}
+	for id, q := range ranges {
+		d.Offsets[id] = QueueRange{Queue: int32(id), Min: q.MinOffset, Max: q.MaxOffset, LastWrite: timeOf(q.LastUpdateTimestamp)}
+	}
+	for _, group := range s.GroupsOf(topic.Name) {
+		if r.may(protocol.GetConsumeStats, topic.Name, group) {
+			d.Groups = append(d.Groups, TopicGroup{Name: group, Lag: s.Lag(group, topic)})
+		}
+	}
+	slices.SortStableFunc(d.Groups, func(a, b TopicGroup) int { return cmp.Compare(b.Lag, a.Lag) })
+	d.Groups = head(d.Groups)
+	return d, nil
+}
