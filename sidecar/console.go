@@ -2,7 +2,9 @@ package sidecar
 
 import (
 	"github.com/sluicemq/sluice/internal/console/source"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/web"
 )
 
 // ConsoleSource returns the parts that the console shows.
@@ -11,4 +13,20 @@ func (s *Sidecar) ConsoleSource() *source.Sidecar {
 		Store: s.engine.Queries(), Letters: s.letters, Gaps: s.streams.Gaps,
 		Lanes: func(topics []string) []status.Lane { return s.monitor.Estimate(s.lanes.StatusOf(topics)) },
 	}
+}
+
+// HTTPInput returns the authenticator of the HTTP input, or nil if that input is disabled.
+func (s *Sidecar) HTTPInput() *ingest.Door {
+	if s.http == nil {
+		return nil
+	}
+	return s.ingest.Door(web.Name)
+}
+
+// HTTPInput is Sidecar.HTTPInput for a standby.
+func (s *Standby) HTTPInput() *ingest.Door {
+	if s.o.HTTP.Listen == "" && s.o.HTTP.Unix.Path == "" {
+		return nil
+	}
+	return s.ingest.Door(web.Name)
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/netip"
 	"sync/atomic"
 
@@ -41,6 +42,7 @@ type Options struct {
 	RocketMQ      RocketMQDoor
 	HTTP          HTTPDoor
 	HTTPHosts     []string            // see web.Options.AllowedHosts
+	Console       http.Handler        // served below /console/ on the HTTP input; it checks its own callers. May be nil
 	MQTT          mqtt.Options        // shut without Listen; of these three, New sets what leads to other parts
 	Syslog        syslog.Options      // shut without an address
 	Tail          tail.Options        // shut without Sources

@@ -25,9 +25,9 @@ var rows = []struct {
 }{
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/demo", "internal/node", "reload", "configs"}},
 	{"console", []string{"internal/console"}},
-	{"roles", []string{"sidecar/...", "namesrv/..."}},
+	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source"}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "internal/fleet", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/httpguard", "internal/brokerstats"}},
+	{"parts", []string{"broker/...", "internal/fleet", "upstream/...", "client/admin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control"}},
 	{"words", []string{"internal/version", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/rawsocket", "internal/metrics"}},
@@ -73,7 +73,8 @@ var neighbours = map[string][]string{
 	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/seed", "spool/held"}),
 	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),
 	// The sidecar composes its parts; all doors lead to ingest.
-	"sidecar":                   {"sidecar/..."},
+	"sidecar":                   {"sidecar/...", "internal/console/source"},
+	"internal/console/source":   {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
 	"sidecar/ingest":            {"sidecar/streams"},
 	"sidecar/lanes":             {"sidecar/deadletters", "sidecar/streams"},
 	"sidecar/simulate":          {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
@@ -100,6 +101,7 @@ var neighbours = map[string][]string{
 	"broker/pop":        {"broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},
 	"broker/access":     {"broker/statefile"},
+	"internal/query":    {"broker/clients", "broker/groups", "broker/offsets", "broker/stats", "broker/topics"},
 	"broker/locks":      {"broker/statefile"},
 }
 

@@ -57,6 +57,9 @@ func printBanner(w io.Writer, n *node.Node) {
 	for _, a := range n.Listeners() {
 		fmt.Fprintf(w, "  %-18s %s\n", a.Name, a.Addr)
 	}
+	if url := n.ConsoleURL(); url != "" {
+		fmt.Fprintf(w, "  %-18s %s\n", "console", url)
+	}
 	fmt.Fprintf(w, "  %-18s %s\n", "data", c.Data)
 	for _, store := range []struct{ role, dir string }{{configs.RoleBroker, c.Broker.Store.Dir}, {configs.RoleSidecar, c.Sidecar.Store.Dir}} {
 		if c.Has(store.role) && store.dir != "" {

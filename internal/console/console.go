@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 // The values of STORE in a path, which are also the names of roles.
@@ -36,7 +37,7 @@ type Options struct {
 	Access        *access.Control
 	// Input returns the sidecar's HTTP input, whose password list applies too, or nil.
 	Input    func() *ingest.Door
-	Overview func() Overview
+	Report   func() *status.Report
 	Replicas func() Replicas
 	// Unavailable returns why the slot of a store is empty, or a standby has no list of edges.
 	Unavailable func(store string) error

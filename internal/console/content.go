@@ -35,9 +35,6 @@ func summarize(m *message.Message, at query.Location) Message {
 // contentOf returns the beginning of a body, as text if possible. It shares no memory with body.
 func contentOf(flag message.SysFlag, body []byte, properties map[string]string) Content {
 	c := Content{Properties: properties, Encoding: "text", Compressed: flag&message.Compressed != 0}
-	if c.Properties == nil {
-		c.Properties = map[string]string{}
-	}
 	plain, cut, err := message.DecompressPrefix(flag, body, maxBody)
 	if err != nil {
 		plain, cut, c.BodyError = body[:min(len(body), maxBody)], len(body) > maxBody, err.Error()

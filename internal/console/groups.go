@@ -113,7 +113,7 @@ func (s store) groupQueues(group string, list []*topics.Topic, p listParams) Pag
 			at := s.Position(group, topic.Name, int32(id))
 			page.Items = append(page.Items, GroupQueue{
 				Topic: topic.Name, Queue: int32(id), Max: at.BrokerOffset, Committed: at.ConsumerOffset,
-				Lag: max(at.BrokerOffset-at.ConsumerOffset, 0), LastConsumed: timeOf(at.LastTimestamp),
+				Lag: s.QueueLag(group, topic.Name, int32(id)), LastConsumed: timeOf(at.LastTimestamp),
 			})
 		}
 		page.Total += int(topic.ReadQueueNums)

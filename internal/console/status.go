@@ -32,13 +32,6 @@ func (c *Console) node(r *request) (any, error) {
 	return n, nil
 }
 
-func (c *Console) overview(r *request) (any, error) {
-	if err := r.requireStatus(); err != nil {
-		return nil, err
-	}
-	return c.o.Overview(), nil
-}
-
 func (c *Console) replicas(r *request) (any, error) {
 	if err := r.require(protocol.GetBrokerHAStatus, "", ""); err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 	}
 	n.closers = append(n.closers, func() error { engine.Close(); return nil })
 	n.broker.Store(engine)
-	n.supervisor.add(configs.RoleBroker, engine.Run)
+	n.supervisor.add(configs.RoleBroker, n.showBroker(engine))
 	n.addListener(Broker, engine.Addr().String())
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) (err error) {
 	o.RocketMQ = sidecar.RocketMQDoor{Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), Advertise: d.RocketMQ.Advertise}
 	o.HTTP = sidecar.HTTPDoor{Listen: d.HTTP.Listen, Unix: unixSocket(d.HTTP.Unix), MaxBody: int64(d.HTTP.MaxBody)}
-	o.HTTPHosts = d.HTTP.AllowedHosts
+	o.HTTPHosts, o.Console = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP)
 	o.MQTT, o.Syslog, o.Tail = mqttOptions(&d.MQTT), syslogOptions(&d.Syslog), tailOptions(&d.Tail)
 	if o.RocketMQ.TLS, err = n.certs.serverConfig(d.RocketMQ.TLS); err != nil {
 		return err

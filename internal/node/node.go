@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/console"
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/reload"
@@ -70,6 +71,7 @@ type Node struct {
 	controller  *controller.Controller          // nil without that role
 	routes      http.ServeMux                   // of the control API
 	listeners   []Listener
+	console     *console.Console
 
 	broker        atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
 	brokerStandby atomic.Pointer[broker.Standby] // nil unless a replica runs it
@@ -156,6 +158,7 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 	if err := n.openAuth(c); err != nil {
 		return err
 	}
+	n.openConsole(c)
 	if c.Has(configs.RoleNamesrv) {
 		if err := n.openNamesrv(c); err != nil {
 			return roleError(c, configs.RoleNamesrv, err)

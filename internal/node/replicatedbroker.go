@@ -80,7 +80,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 	}
 	b.serving.Store(store.Spool)
 	b.node.broker.Store(engine)
-	return brokerService{engine, b}, nil
+	return brokerService{engine, b, b.node.showBroker(engine)}, nil
 }
 
 func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {
@@ -93,31 +93,33 @@ func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (r
 	if err != nil {
 		return nil, err
 	}
-	return brokerStandby{standby, b}, nil
+	return brokerStandby{standby, b, b.node.showBrokerStandby(standby)}, nil
 }
 
 // A brokerStandby is visible to the node while it runs.
 type brokerStandby struct {
 	*broker.Standby
 	role *replicatedBroker
+	run  func(context.Context) error
 }
 
 func (s brokerStandby) Run(ctx context.Context) error {
 	s.role.node.brokerStandby.Store(s.Standby)
 	defer s.role.node.brokerStandby.Store(nil)
-	return s.Standby.Run(ctx)
+	return s.run(ctx)
 }
 
 // A brokerService ends the node's readiness when its broker stops.
 type brokerService struct {
 	*broker.Broker
 	role *replicatedBroker
+	run  func(context.Context) error
 }
 
 func (s brokerService) Run(ctx context.Context) error {
 	defer s.role.serving.Store(nil)
 	defer s.role.node.broker.Store(nil)
-	return s.Broker.Run(ctx)
+	return s.run(ctx)
 }
 
 // brokerStatus returns the replica's status for RocketMQ's tools.

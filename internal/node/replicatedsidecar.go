@@ -196,7 +196,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	built.Mount(mux)
 	s.node.sidecar.Store(built)
 	unmount := s.routes.use(mux)
-	return sidecarService{built, sync.OnceFunc(func() {
+	return sidecarService{s.node.showSidecar(built), sync.OnceFunc(func() {
 		s.node.sidecar.Store(nil)
 		unmount()
 	})}, nil
@@ -204,14 +204,14 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 
 // A sidecarService is the sidecar of a master.
 type sidecarService struct {
-	sidecar  *sidecar.Sidecar
+	run      func(context.Context) error
 	withdraw func() // hides the sidecar from the node, and waits for its control calls
 }
 
 func (s sidecarService) Run(ctx context.Context) error {
 	defer s.withdraw()
 	defer context.AfterFunc(ctx, s.withdraw)()
-	return s.sidecar.Run(ctx)
+	return s.run(ctx)
 }
 
 // MergeCommits is never called with data, because a sidecar's standby accepts no offsets.

@@ -32,7 +32,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 	}
 	n.sidecar.Store(s)
 	s.Mount(&n.routes)
-	n.supervisor.add(configs.RoleSidecar, s.Run)
+	n.supervisor.add(configs.RoleSidecar, n.showSidecar(s))
 	n.addInputListeners(s, &c.Sidecar.Doors)
 	return nil
 }

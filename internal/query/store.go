@@ -75,33 +75,36 @@ func Unsubscribed(table *clients.Table, group, topic string) bool {
 
 // Position returns a group's offsets in one queue. A group without a committed offset is at 0. It reads one record.
 func (s *Store) Position(group, topic string, queue int32) protocol.OffsetWrapper {
-	committed, end := s.progress(group, topic, queue)
-	at := protocol.OffsetWrapper{BrokerOffset: end, ConsumerOffset: committed, PullOffset: committed}
+	committed, _ := s.Offsets.Query(topic, group, queue)
+	at := protocol.OffsetWrapper{ConsumerOffset: committed, PullOffset: committed}
+	q := s.Spool.LookupQueue([]byte(topic), queue)
+	if q != nil {
+		at.BrokerOffset = q.Max()
+	}
 	// After a reset the group has not pulled from its new offset yet.
 	if next, ok := s.Stats.Place(topic, group, queue); ok && !s.Offsets.ResetWaits(topic, group, queue) {
 		at.PullOffset = max(next, committed)
 	}
 	if committed > 0 {
-		at.LastTimestamp = max(s.Spool.StoreTime(s.Spool.LookupQueue([]byte(topic), queue), committed-1), 0)
+		at.LastTimestamp = max(s.Spool.StoreTime(q, committed-1), 0)
 	}
 	return at
 }
 
-// Lag returns the distance of a group's offsets from the ends of a topic's readable queues. It reads no record.
+// Lag returns the sum of QueueLag over a topic's readable queues.
 func (s *Store) Lag(group string, topic *topics.Topic) (messages int64) {
 	for queue := range topic.ReadQueueNums {
-		committed, end := s.progress(group, topic.Name, queue)
-		messages += max(end-committed, 0)
+		messages += s.QueueLag(group, topic.Name, queue)
 	}
 	return messages
 }
 
-func (s *Store) progress(group, topic string, queue int32) (committed, end int64) {
-	if offset, ok := s.Offsets.Query(topic, group, queue); ok {
-		committed = offset
+// QueueLag returns the number of messages that a queue still has from a group's committed offset on. It reads no record.
+func (s *Store) QueueLag(group, topic string, queue int32) int64 {
+	q := s.Spool.LookupQueue([]byte(topic), queue)
+	if q == nil {
+		return 0
 	}
-	if q := s.Spool.LookupQueue([]byte(topic), queue); q != nil {
-		end = q.Max()
-	}
-	return committed, end
+	committed, _ := s.Offsets.Query(topic, group, queue)
+	return max(q.Max()-max(committed, q.Min()), 0)
 }

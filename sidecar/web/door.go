@@ -3,7 +3,7 @@
 //	POST /v1/topics/{topic}/messages                  one message, an NDJSON batch, or records to split
 //	GET  /v1/topics/{topic}/events                    messages as server-sent events
 //	POST /v1/topics/{topic}/groups/{group}/position   how far a group has consumed them
-//	GET  /healthz  /readyz  /v1/status  /metrics
+//	GET  /healthz  /readyz  /v1/status  /metrics  /console/
 package web
 
 import (
@@ -62,6 +62,9 @@ type Options struct {
 	// Unavailable, if not nil, makes the door a standby's: requests about topics get 503 with its error.
 	Unavailable func() error
 
+	// Console is served below /console/, and checks its own callers. Nil: not served.
+	Console http.Handler
+
 	Health, Ready, Status, Metrics http.Handler // nil: not served
 	Logger                         *slog.Logger
 }
@@ -100,6 +103,9 @@ func New(o Options) *Door {
 	mount("GET /readyz", d.probe, o.Ready)
 	mount("GET /v1/status", d.private, o.Status)
 	mount("GET /metrics", d.private, o.Metrics)
+	if o.Console != nil {
+		d.mux.Handle("/console/", o.Console)
+	}
 	return d
 }
 

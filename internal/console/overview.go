@@ -1,0 +1,40 @@
+package console
+
+import (
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+func (c *Console) overview(r *request) (any, error) {
+	if err := r.requireStatus(); err != nil {
+		return nil, err
+	}
+	report := c.o.Report()
+	return Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: report.Problems, Sidecar: sidecarOverview(report)}, nil
+}
+
+func sidecarOverview(r *status.Report) *SidecarOverview {
+	s := &SidecarOverview{
+		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Backlog: r.Backlog, Outlook: r.Outlook,
+		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Upstreams: []Upstream{}, Downlinks: head(r.Downlinks), Streams: head(r.Streams),
+		Gaps: r.Gaps.Records,
+	}
+	if r.Replication != nil && len(r.Streams) == 0 { // every serving sidecar has the default stream
+		s.Unavailable = status.NotServing(r.Replication).Error()
+	}
+	for i := range r.Upstreams {
+		u := &r.Upstreams[i]
+		s.Forwarded += u.Forwarded
+		s.Upstreams = append(s.Upstreams, Upstream{
+			Name: u.Name, State: u.State, Since: u.Since, LastError: u.LastError, LastAccepted: u.LastAccepted,
+			Forwarded: u.Forwarded, Backlog: u.Backlog, Outlook: u.Outlook,
+		})
+	}
+	for _, u := range r.DeadLetters.Upstreams {
+		s.DeadLetters += u.Refused + u.Held + u.Replaying
+	}
+	return s
+}
+
+func spoolOf(s *status.Spool) Spool {
+	return Spool{Writable: s.Writable, Bytes: s.Bytes, MaxBytes: s.MaxBytes, DiskFree: s.DiskFree}
+}
