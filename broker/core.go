@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -59,6 +60,7 @@ type core struct {
 	registrar *registrar
 	rates     *rates
 	counters  *Counters
+	traffic   brokerstats.TrafficTable
 	live      live
 	address   netip.AddrPort
 }
@@ -145,9 +147,15 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 	if o.Listen == "" && len(o.Listeners) == 0 {
 		return nil
 	}
+	onDenied := o.OnDenied
+	denied := func() {
+		if c.counters.denied.Add(1); onDenied != nil {
+			onDenied()
+		}
+	}
 	vip := vipChannel(o)
 	c.server, err = remoting.NewServer(remoting.ServerOptions{
-		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: c.access.Guard, SecondGuard: o.Guard,
+		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: c.access.CountingGuard(denied), SecondGuard: o.Guard,
 		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, Logger: o.Logger,
 		OnRejected: newDropReporter(o, c.topics).rejected,
 		OnClose:    func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },

@@ -5,7 +5,7 @@ import "sync/atomic"
 // Counters count what an engine has done since it started. Safe for concurrent
 // use.
 type Counters struct {
-	stored, storedBytes, refused, pulls, pulled, pulledBytes, emptyPulls atomic.Int64
+	stored, storedBytes, refused, pulls, pulled, pulledBytes, emptyPulls, denied atomic.Int64
 
 	puts  spread // how long messages took from their arrival until they were stored
 	reads spread // how long pulls took to read the store, without their wait for messages

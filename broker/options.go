@@ -77,6 +77,8 @@ type Options struct {
 	Screen Screen
 	// OnDropped (may be nil) is called for each one-way send that is not stored. It must not block.
 	OnDropped func(DroppedSend)
+	// OnDenied (may be nil) is called for each request that Access rejects. It must not block.
+	OnDenied func()
 	// UpdateTopics (may be nil) handles an operator's request to create or change topics. It calls
 	// apply, which checks the settings and saves them.
 	UpdateTopics func(configs []protocol.TopicConfig, apply func() error) error

@@ -25,6 +25,7 @@ const forever time.Duration = 1<<63 - 1
 type spread struct {
 	steps   [len(stepEnds)]atomic.Int64
 	longest atomic.Int64 // ns
+	sum     atomic.Int64 // µs; nanoseconds would overflow within months on a busy broker
 }
 
 // counts is a reading of a spread, or the difference of two.
@@ -34,6 +35,7 @@ type counts [len(stepEnds)]int64
 func (s *spread) add(took time.Duration, n int) {
 	step, _ := slices.BinarySearch(stepEnds[:], took+1)
 	s.steps[step].Add(int64(n))
+	s.sum.Add(int64(took) * int64(n) / int64(time.Microsecond))
 	for longest := s.longest.Load(); int64(took) > longest; longest = s.longest.Load() {
 		if s.longest.CompareAndSwap(longest, int64(took)) {
 			return

@@ -113,6 +113,14 @@ func New(o Options) (*NameServer, error) {
 	return n, nil
 }
 
+// Size returns the numbers of registered broker addresses, of topics with a route, and of open connections.
+func (n *NameServer) Size() (brokers, topics, connections int) {
+	connections = n.server.Conns()
+	n.routes.mu.RLock()
+	defer n.routes.mu.RUnlock()
+	return len(n.routes.live), len(n.routes.topics), connections
+}
+
 // Addr is the address that the name server listens on.
 func (n *NameServer) Addr() netip.AddrPort { return n.server.Addr() }
 

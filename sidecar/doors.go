@@ -98,6 +98,9 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 	return err
 }
 
+// countDenial counts a request to the RocketMQ input that the engine has denied.
+func (s *Sidecar) countDenial() { s.ingest.Door(rocketName).CountDenial() }
+
 // guard puts a connection of the engine under the settings of its door.
 func (s *Sidecar) guard(c *remoting.Conn) remoting.Guard { return s.ingest.Door(rocketName).Guard(c) }
 

@@ -20,6 +20,7 @@ func (s *Sidecar) screen() broker.Screen {
 	return func(dst, group []byte, topic string, props []byte) ([]byte, error) {
 		screened, err := ingest.Screen(dst, group, topic, props)
 		if err != nil {
+			s.countDenial() // only the gap topic is rejected
 			return nil, err
 		}
 		props = screened[len(dst):]

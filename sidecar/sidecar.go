@@ -157,7 +157,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage,
-		Screen: s.screen(), OnDropped: s.droppedOneWay, TraceTopic: true, UpdateTopics: s.topics.update,
+		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
 	}, sp)

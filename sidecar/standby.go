@@ -124,5 +124,8 @@ func (s *Standby) Apply(next ingest.Settings) { s.ingest.Apply(next) }
 // Status reports on the replica and its spool.
 func (s *Standby) Status() *status.Report { return s.monitor.Report() }
 
+// Monitor returns the source of the standby's status, probes and metrics.
+func (s *Standby) Monitor() *status.Monitor { return s.monitor }
+
 // Progressing returns an error if the disk hangs or has failed.
 func (s *Standby) Progressing() error { return s.monitor.Progressing() }

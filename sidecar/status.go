@@ -25,6 +25,9 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 // Status reports on all parts.
 func (s *Sidecar) Status() *status.Report { return s.monitor.Report() }
 
+// Monitor returns the source of the sidecar's status, probes and metrics.
+func (s *Sidecar) Monitor() *status.Monitor { return s.monitor }
+
 // Ready returns nil while the sidecar is progressing and its spool takes messages, else why not.
 func (s *Sidecar) Ready() error { return s.monitor.Ready() }
 

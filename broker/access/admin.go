@@ -49,6 +49,7 @@ func (c *Control) createUser(_ context.Context, conn *remoting.Conn, req *protoc
 		case strings.TrimSpace(u.password) == "":
 			return nil, refuse("password can not be blank")
 		case u.super && !super:
+			countDenial(conn)
 			return nil, refuse("The super user can only be create by super user")
 		}
 		return u, nil
@@ -69,6 +70,7 @@ func (c *Control) updateUser(_ context.Context, conn *remoting.Conn, req *protoc
 		}
 		u, err := old.with(info)
 		if err == nil && (old.super || u.super) && !super {
+			countDenial(conn)
 			err = refuse("The super user can only be update by super user")
 		}
 		return u, err
@@ -84,6 +86,7 @@ func (c *Control) deleteUser(_ context.Context, conn *remoting.Conn, req *protoc
 	super := c.asSuper(conn, req)
 	return c.change(conn, req, "user deleted", h.Username, func(now *view) (*user, error) {
 		if old := now.Get(h.Username); old != nil && old.super && !super {
+			countDenial(conn)
 			return nil, refuse("The super user can only be update by super user")
 		}
 		return nil, nil

@@ -22,7 +22,8 @@ type guard struct {
 	control *Control
 	signer  atomic.Pointer[user] // of the last request that was signed well
 	from    netip.Addr
-	near    bool // the other end is on this host
+	near    bool   // the other end is on this host
+	denied  func() // may be nil
 
 	of       *state // what all below was found by
 	code     protocol.RequestCode
@@ -39,6 +40,22 @@ type guard struct {
 func (c *Control) Guard(conn *remoting.Conn) remoting.Guard {
 	from := conn.RemoteAddr().Addr()
 	return &guard{control: c, from: from, near: IsNear(from, conn.LocalAddr().Addr())}
+}
+
+// CountingGuard is Guard with a function that is called for each request that lacks credentials or permission.
+func (c *Control) CountingGuard(denied func()) func(*remoting.Conn) remoting.Guard {
+	return func(conn *remoting.Conn) remoting.Guard {
+		g := c.Guard(conn).(*guard)
+		g.denied = denied
+		return g
+	}
+}
+
+// countDenial counts a request that a handler denies after the connection's guard has admitted it.
+func countDenial(conn *remoting.Conn) {
+	if g, ok := conn.Guard().(*guard); ok && g.denied != nil {
+		g.denied()
+	}
 }
 
 // IsNear reports whether a connection comes from this host: from loopback, or from the very
@@ -64,7 +81,9 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		err = g.authorize(req)
 	}
 	if err != nil {
-		g.control.refused(g, err)
+		if g.control.refused(g, err); g.denied != nil {
+			g.denied()
+		}
 	}
 	return err
 }
@@ -189,6 +208,7 @@ func (c *Control) mayUse(conn *remoting.Conn, req *protocol.Command, topic []byt
 	}
 	if err := g.demand(rights.Topic, topic, actions, groupOf(req, needsOf(g.code))); err != nil {
 		c.refused(g, err)
+		countDenial(conn)
 		return err
 	}
 	return nil

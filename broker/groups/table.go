@@ -215,6 +215,9 @@ func newGroup(c protocol.SubscriptionGroupConfig) *Group {
 	return &Group{SubscriptionGroupConfig: c, Name: c.GroupName}
 }
 
+// Len returns the number of groups.
+func (t *Table) Len() int { return t.rows.View().Len() }
+
 // AutoCreate says whether groups come to life by their first consumer.
 func (t *Table) AutoCreate() bool { return t.autoCreate.Load() }
 

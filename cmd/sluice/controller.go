@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -58,7 +59,7 @@ running replicas but no master.`,
 		} else {
 			_, err = io.WriteString(cmd.OutOrStdout(), renderController(s))
 		}
-		if verdict, reason := controllerVerdict(s); err == nil && verdict != status.OK {
+		if verdict, reason := monitor.ControllerVerdict(s); err == nil && verdict != status.OK {
 			return fmt.Errorf("%s: %s", verdict, printable(reason))
 		}
 		return err

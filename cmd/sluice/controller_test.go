@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -48,7 +49,11 @@ func TestControllerStatus(t *testing.T) {
 			if tt.change(s); tt.verdict == "ok" {
 				code = exitOK
 			}
-			sluice := serveControl(t, map[string]func(*http.Request) (any, error){"GET " + controller.StatusRoute: respondWith(s)})
+			m := monitor.New()
+			m.Sources.Controller = func() controller.Status { return *s }
+			sluice := serveControl(t, map[string]func(*http.Request) (any, error){
+				"GET " + controller.StatusRoute: respondWith(s), "GET /v1/status": respondWith(m.Report()),
+			})
 			for _, line := range []string{"controller status", "status --check"} {
 				r := sluice(line)
 				if r.want(t, code, tt.has); strings.ContainsAny(r.out+r.err, "\x1b\u202e") || strings.Contains(r.out+r.err, "\nProblem forged") {

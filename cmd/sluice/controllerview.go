@@ -3,35 +3,11 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/election"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
-
-// controllerVerdict judges a controller's view. A group whose replicas are all down does not count, because it
-// may have been retired.
-func controllerVerdict(s *controller.Status) (verdict status.Verdict, reason string) {
-	if s.Leader == "" {
-		return status.Refusing, cmp.Or(s.Problem, "the controllers have no Raft leader")
-	}
-	if s.Problem != "" {
-		return status.Degraded, s.Problem
-	}
-	for _, v := range s.Voters {
-		if !v.Reachable {
-			return status.Degraded, fmt.Sprintf("the voter %s is not reachable", v.ID)
-		}
-	}
-	for _, g := range s.Groups {
-		if g.Problem != "" && slices.ContainsFunc(g.Replicas, func(r election.ReplicaStatus) bool { return r.Alive }) {
-			return status.Degraded, fmt.Sprintf("the group %s has no master: %s", g.Group, g.Problem)
-		}
-	}
-	return status.OK, ""
-}
 
 // renderController returns the voters and the groups as text.
 func renderController(s *controller.Status) string {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -90,7 +91,7 @@ func TestReplicaCommands(t *testing.T) {
 	if len(resyncs) != 1 {
 		t.Errorf("%d resyncs, want only the confirmed one", len(resyncs))
 	}
-	for _, line := range []string{"replica status", "replica promote", "status", "status --check"} {
+	for _, line := range []string{"replica status", "replica promote"} {
 		if r := sluice(line); strings.ContainsAny(r.out+r.err, "\x1b\u202e") || strings.Contains(r.out+r.err, "\nProblem forged") {
 			t.Errorf("%s prints a peer's control characters: %+q", line, r.out+r.err)
 		}
@@ -116,15 +117,32 @@ func TestStatusOfAReplicatedBroker(t *testing.T) {
 		{following, exitOK, "standby", "Master a:1 In sync yes, lag 0"},
 		{replica.Status{Role: replica.Slave, State: replica.Searching}, exitFailure, "refusing", "slave"},
 	} {
-		routes := map[string]func(*http.Request) (any, error){"GET " + replica.StatusRoute: respondWith(tt.replica)}
-		sluice := serveControl(t, routes)
-		sluice("status --check").want(t, tt.check, "Status "+tt.verdict+" (broker)", tt.has)
+		sluice := serveMonitor(t, monitor.Sources{Broker: brokerSource(tt.replica)})
+		sluice("status --check").want(t, tt.check, "Status "+tt.verdict+" (broker)", "Broker broker-a, "+tt.verdict, tt.has)
 		sluice("status --json").want(t, exitOK, `"status": "`+tt.verdict+`"`, `"broker_replication": {`)
 		sluice("status --until-drained").want(t, exitUsage, "needs a sidecar")
-
-		routes["GET /v1/status"] = respondWith(status.Report{Status: status.OK, Backlog: 7})
-		sluice = serveControl(t, routes)
-		sluice("status --check").want(t, tt.check, "Backlog 7", "Broker "+tt.verdict, tt.has)
-		sluice("status --json").want(t, exitOK, `"status": "`+tt.verdict+`"`, `"backlog": 7`, `"broker_replication": {`)
+		if r := sluice("status --check"); strings.ContainsAny(r.out+r.err, "\x1b\u202e") || strings.Contains(r.out+r.err, "\nProblem forged") {
+			t.Errorf("a peer's control characters are printed: %+q", r.out+r.err)
+		}
 	}
+}
+
+// serveMonitor is serveControl for the status of a process with these parts.
+func serveMonitor(t *testing.T, from monitor.Sources) func(line string) result {
+	m := monitor.New()
+	m.Sources = from
+	return serveControl(t, map[string]func(*http.Request) (any, error){"GET /v1/status": respondWith(m.Report())})
+}
+
+// brokerSource returns a broker that serves if its replica says so, and is between roles for its statistics.
+func brokerSource(s replica.Status) *monitor.BrokerSource {
+	source := monitor.NewBrokerSource("broker-a", nil, func() replica.Status { return s })
+	source.Attach(nil, nil, true)
+	return source
+}
+
+func TestStatusOfASidecarWithoutNodeSections(t *testing.T) {
+	sluice := serveControl(t, map[string]func(*http.Request) (any, error){"GET /v1/status": respondWith(status.Report{Status: status.OK, Backlog: 7})})
+	sluice("status --check").want(t, exitOK, "Status ok", "Backlog 7")
+	sluice("status --json").want(t, exitOK, `"status": "ok"`, `"backlog": 7`)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -26,7 +27,7 @@ type statusCommand struct {
 
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show a running sidecar's backlog and problems, and the state of replication and controller", Args: cobra.NoArgs,
+		Use: "status", Short: "Show the state and problems of a running process: backlog, broker, replication and controller", Args: cobra.NoArgs,
 		Example: `  sluice status
   sluice status --watch           # a live view, with the progress of draining
   sluice status --until-drained   # the same, until the backlog is gone
@@ -34,7 +35,7 @@ func newStatus() *cobra.Command {
 	}
 	s := &statusCommand{ctl: addControlFlags(cmd)}
 	cmd.Flags().BoolVar(&s.json, "json", false, "print the report of /v1/status; when watching, one to a line")
-	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "show it again and again, until interrupted")
+	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "refresh the report until interrupted")
 	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no lane has a backlog and no delayed message waits to be forwarded")
 	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok or standby")
 	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
@@ -59,15 +60,15 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 		if ctx.Err() != nil {
 			break
 		}
-		if err == nil && s.drain && r.Report == nil {
+		if err == nil && s.drain && r.Sidecar == nil {
 			return usagef("--until-drained needs a sidecar, and this process has none")
 		}
 		if err := s.show(w, r, err); err != nil {
 			return err
 		}
-		if err == nil && (!s.watch || s.drain && r.Drained()) {
+		if err == nil && (!s.watch || s.drain && r.Sidecar.Drained()) {
 			if s.check {
-				return r.check()
+				return checkStatus(r)
 			}
 			return nil
 		}
@@ -82,7 +83,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-func (s *statusCommand) show(w io.Writer, r *processStatus, failure error) error {
+func (s *statusCommand) show(w io.Writer, r *monitor.Report, failure error) error {
 	var text string
 	switch {
 	case s.json && failure != nil:
@@ -94,7 +95,7 @@ func (s *statusCommand) show(w io.Writer, r *processStatus, failure error) error
 	case failure != nil:
 		text = failure.Error() + "\n"
 	default:
-		text = r.render(&s.view)
+		text = renderStatus(r, &s.view)
 	}
 	if s.watch {
 		w = unescaped(w)

@@ -18,14 +18,16 @@ import (
 // HeaderTimeout is the time for the first byte of a connection, and again for the headers of a request.
 const HeaderTimeout = 10 * time.Second
 
-// Options configure a Server. Only TLS and Hosts may be zero.
+// Options configure a Server. Only TLS, Hosts and OnDenied may be zero.
 type Options struct {
 	Handler http.Handler
 	Conns   *Conns
 	TLS     *tls.Config // of TCP listeners; nil: plain HTTP
 	Hosts   Hosts
 	Timeout time.Duration // for a client to send a request, or to read a response
-	Logger  *slog.Logger
+	// OnDenied is called for each request that Hosts rejects.
+	OnDenied func()
+	Logger   *slog.Logger
 }
 
 // A Server serves HTTP on any number of listeners.
@@ -78,6 +80,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := s.o.Hosts.check(r); err != nil {
+		if s.o.OnDenied != nil {
+			s.o.OnDenied()
+		}
 		Reject(w, http.StatusForbidden, err)
 		return
 	}

@@ -13,7 +13,14 @@ import (
 type Series struct {
 	out            chan<- prometheus.Metric
 	known          map[string]*prometheus.Desc
+	prefix         string
 	labels, values []string
+}
+
+// Prefixed returns a Series whose names start with prefix, after "sluice_".
+func (s Series) Prefixed(prefix string) Series {
+	s.prefix += prefix
+	return s
 }
 
 // With returns a Series with one more label.
@@ -43,13 +50,19 @@ func (s Series) Flag(name string, set bool, help string) {
 	s.Put(name, value, help)
 }
 
+// Probes writes the results of /healthz and /readyz.
+func (s Series) Probes(healthy, ready bool) {
+	s.Flag("progressing", healthy, "1 while /healthz passes; 0 when a disk hangs or a part is stuck.")
+	s.Flag("ready", ready, "1 while /readyz passes.")
+}
+
 // Histogram writes a histogram. buckets maps each finite upper bound to the cumulative count.
 func (s Series) Histogram(name string, count uint64, sum float64, buckets map[float64]uint64, help string) {
 	s.out <- prometheus.MustNewConstHistogram(s.describe(name, help), count, sum, buckets, s.values...)
 }
 
 func (s Series) describe(name, help string) *prometheus.Desc {
-	if s.known[name] == nil {
+	if name = s.prefix + name; s.known[name] == nil {
 		s.known[name] = prometheus.NewDesc("sluice_"+name, help, s.labels, nil)
 	}
 	return s.known[name]

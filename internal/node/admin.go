@@ -116,5 +116,5 @@ func (n *Node) bodyForWatchers(h http.Handler) http.HandlerFunc {
 // addCollector adds series to the node's metrics. Call it while the node opens. collect runs for each
 // scrape, and must not wait for a disk or a peer.
 func (n *Node) addCollector(collect func(metrics.Series)) {
-	n.collectors = append(n.collectors, collect)
+	n.monitor.Sources.Collectors = append(n.monitor.Sources.Collectors, collect)
 }

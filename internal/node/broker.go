@@ -6,6 +6,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -31,6 +32,8 @@ func (n *Node) openBroker(c *configs.Config) error {
 	}
 	n.closers = append(n.closers, func() error { engine.Close(); return nil })
 	n.broker.Store(engine)
+	n.monitor.Sources.Broker = monitor.NewBrokerSource(c.Broker.Name, n.budget.core.Usage, nil)
+	n.monitor.Sources.Broker.Attach(engine, store, true)
 	n.supervisor.add(configs.RoleBroker, n.showBroker(engine))
 	n.addListener(Broker, engine.Addr().String())
 	return nil

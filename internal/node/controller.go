@@ -1,10 +1,8 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
@@ -12,9 +10,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/controller/admin"
-	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 // openController opens the controller. It is a dependency, because the node's own replica needs it to hand over.
@@ -45,7 +41,8 @@ func (n *Node) openController(c *configs.Config) error {
 		return errors.Join(err, n.controller.Close())
 	})
 	n.addListener(ControllerPeer, n.controller.Addr())
-	n.mountController(c)
+	n.controller.Mount(&n.routes)
+	n.monitor.Sources.Controller = n.controller.Status
 	return nil
 }
 
@@ -75,33 +72,6 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 	n.supervisor.add("controller's admin port", server.Run)
 	n.addListener(Controller, server.Addr().String())
 	return section.AdminAddress(server.Addr().String()), nil
-}
-
-// mountController adds the controller's routes. Its /metrics and /readyz are below its status route, and also at the
-// top unless a sidecar or a replicated broker has those paths.
-func (n *Node) mountController(c *configs.Config) {
-	n.controller.Mount(&n.routes)
-	probes := new(http.ServeMux)
-	status.MountController(probes, func() status.Controller { return summarize(n.controller.Status()) })
-	for _, path := range []string{"/metrics", "/readyz"} {
-		n.routes.Handle("GET "+controller.StatusRoute+path, http.StripPrefix(controller.StatusRoute, probes))
-		if !c.Has(configs.RoleSidecar) && !replicates(c, configs.RoleBroker) {
-			n.routes.Handle("GET "+path, probes)
-		}
-	}
-}
-
-func summarize(s controller.Status) status.Controller {
-	summary := status.Controller{Leader: s.Leader == s.ID, Voters: len(s.Voters), Reachable: s.ReachableVoters(), Groups: len(s.Groups)}
-	if s.Leader == "" {
-		summary.NoLeader = errors.New(cmp.Or(s.Problem, "the controllers have no Raft leader"))
-	}
-	for _, group := range s.Groups {
-		if !slices.ContainsFunc(group.Replicas, func(r election.ReplicaStatus) bool { return r.Master }) {
-			summary.Masterless++
-		}
-	}
-	return summary
 }
 
 // controllersOf returns the addresses that the node's replica dials. For a controller of its own that has no

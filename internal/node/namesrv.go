@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -27,6 +28,10 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 		return err
 	}
 	n.supervisor.addDependency(configs.RoleNamesrv, server.Run)
+	n.monitor.Sources.Namesrv = func() (s monitor.Namesrv) {
+		s.Brokers, s.Topics, s.Connections = server.Size()
+		return s
+	}
 	n.addListener(Namesrv, server.Addr().String())
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/console"
 	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -76,9 +76,9 @@ type Node struct {
 	broker        atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
 	brokerStandby atomic.Pointer[broker.Standby] // nil unless a replica runs it
 
-	admin      http.ServeMux          // the routes of the admin listener; each checks its own callers
-	opened     atomic.Bool            // set once all roles are open; until then the admin listener serves only probes
-	collectors []func(metrics.Series) // see addCollector
+	admin   http.ServeMux    // the routes of the admin listener; each checks its own callers
+	opened  atomic.Bool      // set once all roles are open; until then the admin listener serves only probes
+	monitor *monitor.Monitor // each role adds its source while it opens
 
 	electionGrace time.Duration // tests change it
 
@@ -107,7 +107,7 @@ func load(o Options) (*Node, error) {
 		return nil, ConfigError{err}
 	}
 	c := reloader.Config()
-	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace}
+	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace, monitor: monitor.New()}
 	n.drainScope = context.WithTimeout
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
@@ -136,6 +136,7 @@ func (n *Node) open(inputs *sockets.Set) error {
 	}
 	n.reloader.Attach(target, n.log)
 	n.reloader.Mount(&n.routes)
+	n.monitor.Mount(&n.routes)
 	if n.options.Network != nil {
 		n.supervisor.add("reload", n.reloader.RunWithoutWatch)
 	} else {
@@ -190,6 +191,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	n.supervisor.add("shutdown log", func(ctx context.Context) error {
 		<-ctx.Done()
+		n.monitor.Stopping()
 		n.log.Info("stopping", "within", stopTimeout)
 		return nil
 	})

@@ -2,13 +2,11 @@ package node
 
 import (
 	"context"
-	"net/http"
-	"sync/atomic"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -17,8 +15,8 @@ import (
 type replicatedBroker struct {
 	*replication
 	sockets *sockets.Set
-	listen  string                      // broker.listen, with the reserved port
-	serving atomic.Pointer[spool.Spool] // nil while no service runs
+	listen  string // broker.listen, with the reserved port
+	source  *monitor.BrokerSource
 }
 
 func (n *Node) openReplicatedBroker(c *configs.Config) error {
@@ -34,28 +32,12 @@ func (n *Node) openReplicatedBroker(c *configs.Config) error {
 	}
 	b.listen = listen
 	n.addListener(Broker, sockets.AddrPort(bound).String())
-	if err := b.open(c, store, b); err != nil {
-		return err
-	}
-	routes := &n.routes
-	if c.Has(configs.RoleSidecar) { // it has /metrics and /readyz
-		routes = new(http.ServeMux)
-		n.routes.Handle(replica.StatusRoute+"/", http.StripPrefix(replica.StatusRoute, routes))
-	}
-	status.MountReplica(routes, b.status, b.ready)
-	return nil
+	b.source = monitor.NewBrokerSource(c.Broker.Name, n.budget.core.Usage, b.status)
+	n.monitor.Sources.Broker = b.source
+	return b.open(c, store, b)
 }
 
 func (b *replicatedBroker) close() error { return b.sockets.Close() }
-
-// ready returns why the broker accepts no messages, or nil.
-func (b *replicatedBroker) ready() error {
-	s := b.status()
-	if sp := b.serving.Load(); sp != nil && s.Ready() {
-		return sp.Writable()
-	}
-	return status.NotServing(&s)
-}
 
 func (b *replicatedBroker) options(c *configs.Config, store replica.Store) (broker.Options, error) {
 	o, err := b.node.brokerOptions(c)
@@ -78,7 +60,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 	if err != nil {
 		return nil, err
 	}
-	b.serving.Store(store.Spool)
+	b.source.Attach(engine, store.Spool, true)
 	b.node.broker.Store(engine)
 	return brokerService{engine, b, b.node.showBroker(engine)}, nil
 }
@@ -93,19 +75,22 @@ func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (r
 	if err != nil {
 		return nil, err
 	}
-	return brokerStandby{standby, b, b.node.showBrokerStandby(standby)}, nil
+	return brokerStandby{standby, store.Spool, b, b.node.showBrokerStandby(standby)}, nil
 }
 
 // A brokerStandby is visible to the node while it runs.
 type brokerStandby struct {
 	*broker.Standby
-	role *replicatedBroker
-	run  func(context.Context) error
+	spool *spool.Spool
+	role  *replicatedBroker
+	run   func(context.Context) error
 }
 
 func (s brokerStandby) Run(ctx context.Context) error {
 	s.role.node.brokerStandby.Store(s.Standby)
 	defer s.role.node.brokerStandby.Store(nil)
+	s.role.source.Attach(s.Standby, s.spool, false)
+	defer s.role.source.Detach()
 	return s.run(ctx)
 }
 
@@ -117,7 +102,7 @@ type brokerService struct {
 }
 
 func (s brokerService) Run(ctx context.Context) error {
-	defer s.role.serving.Store(nil)
+	defer s.role.source.Detach()
 	defer s.role.node.broker.Store(nil)
 	return s.run(ctx)
 }

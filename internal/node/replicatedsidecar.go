@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -59,6 +60,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	}
 	s.standby.Mount(&s.routes.fallback)
 	n.routes.Handle("/", &s.routes)
+	n.monitor.Sources.Sidecar = s.monitor
 	n.supervisor.add("standby", n.onceStarted(func(ctx context.Context) {
 		if elected(c) && socketActivated {
 			awaitElection(ctx, s.status, n.electionGrace)
@@ -68,6 +70,14 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 		}
 	}))
 	return s.open(c, store, s)
+}
+
+// monitor returns the monitor of the sidecar while there is one, and else the standby's.
+func (s *replicatedSidecar) monitor() *status.Monitor {
+	if serving := s.node.Sidecar(); serving != nil {
+		return serving.Monitor()
+	}
+	return s.standby.Monitor()
 }
 
 // awaitElection returns once the replica serves or has found its master, or after grace. Every replica

@@ -91,6 +91,7 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 	}
 	n.closers = append(n.closers, r.replica.Close)
 	r.replica.Mount(&n.routes)
+	n.monitor.Sources.Replica = r.status
 	n.addListener(Replication, r.replica.Addr())
 	// Not a dependency: its broker unregisters from the node's own name server.
 	n.supervisor.add(name, func(ctx context.Context) error {

@@ -14,7 +14,6 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -57,7 +56,7 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	if systemd.enabled {
 		roles := n.Config().Roles // read once: Config blocks during a reload
 		n.supervisor.add("watchdog", func(ctx context.Context) error {
-			systemd.reportHealth(ctx, n.checkProgress, func() string { return n.statusLine(roles) })
+			systemd.reportHealth(ctx, n.monitor.Progressing, func() string { return n.statusLine(roles) })
 			return nil
 		})
 	}
@@ -122,36 +121,11 @@ func (n *Node) openWithInheritedSockets() error {
 	return nil
 }
 
-// checkProgress returns an error if the node is stuck in a way that a restart may fix.
-func (n *Node) checkProgress() error {
-	if s := n.reporter(); s != nil {
-		return s.Progressing()
-	}
-	return nil
-}
-
-// A reporter is a sidecar or its standby.
-type reporter interface {
-	Status() *status.Report
-	Progressing() error
-}
-
-// reporter returns nil without the sidecar role.
-func (n *Node) reporter() reporter {
-	if s := n.Sidecar(); s != nil {
-		return s
-	}
-	if n.replication != nil && n.replication.standby != nil {
-		return n.replication.standby
-	}
-	return nil
-}
-
 // statusLine returns the summary that `systemctl status` shows.
 func (n *Node) statusLine(roles []string) string {
 	line := "serving as " + strings.Join(roles, ", ")
-	if s := n.reporter(); s != nil {
-		line = s.Status().Line()
+	if sidecar := n.monitor.Sources.Sidecar; sidecar != nil {
+		line = sidecar().Snapshot().Line()
 	}
 	if r := n.Replica(); r != nil {
 		s := r.Status()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"net/http"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
@@ -31,7 +32,10 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 		return err
 	}
 	n.sidecar.Store(s)
-	s.Mount(&n.routes)
+	n.monitor.Sources.Sidecar = s.Monitor
+	routes := new(http.ServeMux) // the node has its own status, metrics and probes
+	s.Mount(routes)
+	n.routes.Handle("/", routes)
 	n.supervisor.add(configs.RoleSidecar, n.showSidecar(s))
 	n.addInputListeners(s, &c.Sidecar.Doors)
 	return nil

@@ -110,6 +110,9 @@ func (d *Door) checksUsers(r *rules) bool { return len(r.Users) > 0 || d.authent
 // authenticates says whether the table of users checks every client.
 func (d *Door) authenticates() bool { return d.o.Access != nil && d.o.Access.Authenticates() }
 
+// CountDenial counts a request that was denied outside this package.
+func (d *Door) CountDenial() { d.denied.Add(1) }
+
 // deny counts a refusal, if it is one.
 func (d *Door) deny(err *protocol.Error) *protocol.Error {
 	if err != nil {

@@ -25,6 +25,6 @@ func (v *View) delayed(d Delayed) {
 
 func (s series) delayed(d Delayed) {
 	const help = "Messages that wait for their due time: to be forwarded (upstream), or for local consumers only (local)."
-	s.with("for", "upstream").count("delayed_messages", d.Upstream, help)
-	s.with("for", "local").count("delayed_messages", d.Local, help)
+	s.with("for", "upstream").Count("delayed_messages", d.Upstream, help)
+	s.with("for", "local").Count("delayed_messages", d.Local, help)
 }

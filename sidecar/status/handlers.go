@@ -10,13 +10,13 @@ import (
 
 // ServeStatus answers 200 with the Report, whatever it says.
 func (m *Monitor) ServeStatus(w http.ResponseWriter, _ *http.Request) {
-	answer(w, true, m.sharedReport())
+	answer(w, true, m.Snapshot())
 }
 
 // ServeHealth answers with the Report: 200 while the sidecar is progressing, else 503.
 // Supervisors restart on it, so a spool that an outage has filled is healthy.
 func (m *Monitor) ServeHealth(w http.ResponseWriter, _ *http.Request) {
-	r := m.sharedReport()
+	r := m.Snapshot()
 	answer(w, r.Status != Stuck, r)
 }
 
@@ -25,7 +25,7 @@ func (m *Monitor) ServeHealth(w http.ResponseWriter, _ *http.Request) {
 func (m *Monitor) ServeReady(w http.ResponseWriter, r *http.Request) {
 	err := m.Ready()
 	if err == nil && r.URL.Query().Has("forwarding") {
-		err = m.forwarding()
+		err = m.Forwarding()
 	}
 	answerReady(w, err)
 }
@@ -38,7 +38,11 @@ func answerReady(w http.ResponseWriter, err error) {
 	answer(w, true, map[string]string{"status": "ready"})
 }
 
-func (m *Monitor) forwarding() error {
+// Forwarding returns an error while a lane has a backlog that does not move.
+func (m *Monitor) Forwarding() error {
+	if m.from.Lanes == nil {
+		return nil
+	}
 	for _, l := range m.from.Lanes.Status().Lanes {
 		if l.Backlog > 0 && halted(l.State) {
 			return fmt.Errorf("the lane of %s to %s is %s%s", l.Topic, l.Upstream, l.State, because(l.LastError))
@@ -57,7 +61,7 @@ func answer(w http.ResponseWriter, good bool, body any) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	if r, ok := body.(*Report); ok {
-		_ = writeReport(w, r) // fails when the client has gone
+		_ = r.WriteJSON(w, nil) // fails when the client has gone
 		return
 	}
 	_ = json.NewEncoder(w).Encode(body) // fails when the client has gone

@@ -20,9 +20,9 @@ var laneGauges = []struct {
 		func(l *Lane) float64 { return float64(l.Backlog) }},
 	{"sluice_lane_drain_seconds", "Estimated time until the lane has caught up; +Inf while it does not.", false,
 		func(l *Lane) float64 { return secondsOrNever(l.Drain) }},
-	{"sluice_lane_oldest_age_seconds", "How long the oldest message of the backlog has waited.", false,
+	{"sluice_lane_oldest_age_seconds", "Age of the oldest message in the backlog.", false,
 		func(l *Lane) float64 { return l.OldestAge.Seconds() }},
-	{"sluice_lane_state", "1 for the state that the lane is in; the others have no series.", true,
+	{"sluice_lane_state", "1 for the lane's current state; other states have no series.", true,
 		func(*Lane) float64 { return 1 }},
 }
 

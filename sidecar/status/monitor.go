@@ -59,7 +59,7 @@ func ask[T any](source func() T) (answer T) {
 // A Monitor makes reports. Its methods may be called concurrently, and before Run.
 type Monitor struct {
 	from    Sources
-	standby bool // from has neither a spool nor lanes
+	serving func() bool // false while a replica runs no service
 	booted  time.Time
 	pulse   pulse
 	lanes   laneSharer
@@ -71,6 +71,7 @@ func New(from Sources) *Monitor { return newMonitor(from, from.Spool.Stats) }
 
 func newMonitor(from Sources, stats func() spool.Stats) *Monitor {
 	m := &Monitor{from: from, booted: time.Now(), pulse: pulse{stats: stats, turn: make(chan struct{}, 1)}}
+	m.serving = func() bool { return true }
 	m.inflow.Store(new(map[string]float64))
 	return m
 }
@@ -141,7 +142,7 @@ func (m *Monitor) Ready() error {
 
 func (m *Monitor) examine() (st spool.Stats, stuck error) {
 	// The lanes of a suspended spool wait for the slaves, which a restart does not bring back.
-	if st, stuck = m.pulse.read(); stuck == nil && !m.standby && !errors.Is(st.Refusing, spool.ErrSuspended) {
+	if st, stuck = m.pulse.read(); stuck == nil && m.from.Lanes != nil && !errors.Is(st.Refusing, spool.ErrSuspended) {
 		stuck = m.from.Lanes.Progressing()
 	}
 	return st, stuck
@@ -152,7 +153,7 @@ func (m *Monitor) Report() *Report { return m.report(m.addLanes) }
 
 func (m *Monitor) addLanes(r *Report) {
 	var status lanes.Status
-	if !m.standby {
+	if m.from.Lanes != nil {
 		status = m.from.Lanes.Status()
 	}
 	r.addLanes(status, *m.inflow.Load())
@@ -168,7 +169,7 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: sumUnrouted(ask(m.from.Unrouted)),
 		Memory: ask(m.from.Memory), Replication: m.replication(),
 		Spool: Spool{
-			Writable: st.Refusing == nil && !m.standby, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
+			Writable: st.Refusing == nil && m.serving(), Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 			UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,
 			Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
 		},

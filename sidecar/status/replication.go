@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 
 	"github.com/sluicemq/sluice/internal/replica"
@@ -13,8 +12,15 @@ import (
 
 // NewStandby returns the Monitor of a replicated sidecar that accepts no messages. It needs no Run.
 func NewStandby(edge string, stats func() spool.Stats, replication func() replica.Status) *Monitor {
-	m := newMonitor(Sources{Edge: edge, Replication: replication}, stats)
-	m.standby = true
+	return NewStore(Sources{Edge: edge, Replication: replication}, stats, func() bool { return false })
+}
+
+// NewStore returns the Monitor of a store without lanes, such as a broker's. It does not use from.Spool or
+// from.Lanes, and needs no Run. serving may return false only with from.Replication.
+func NewStore(from Sources, stats func() spool.Stats, serving func() bool) *Monitor {
+	from.Lanes = nil
+	m := newMonitor(from, stats)
+	m.serving = serving
 	return m
 }
 
@@ -36,15 +42,15 @@ func (m *Monitor) replication() *replica.Status {
 	return new(m.from.Replication())
 }
 
-// rejection returns why the sidecar accepts no messages, or nil.
+// rejection returns why the store accepts no messages, or nil.
 func (m *Monitor) rejection(st spool.Stats, replication *replica.Status) error {
-	if m.standby {
+	if !m.serving() {
 		return NotServing(replication)
 	}
 	return refusal(st)
 }
 
-// noteReplication adds the problems of replication that do not keep the sidecar from accepting messages.
+// noteReplication adds the problems of replication that do not keep the store from accepting messages.
 func (r *Report) noteReplication() {
 	s := r.Replication
 	if s == nil {
@@ -99,46 +105,34 @@ func (s series) replication(r *replica.Status) {
 	if r == nil {
 		return
 	}
-	s.flag("replica_master", r.Role == replica.Master, "1 on a master, 0 on a slave.")
+	s.Flag("replica_master", r.Role == replica.Master, "1 on a master, 0 on a slave.")
 	for _, state := range replicaStates {
-		s.with("state", string(state)).flag("replica_state", state == r.State, "1 for the state that the replica is in, 0 for the others.")
+		s.with("state", string(state)).Flag("replica_state", state == r.State, "1 for the replica's current state, 0 for the others.")
 	}
-	s.count("replica_term", r.Term, "Promotions and elections in the replica's group.")
-	s.flag("replica_in_sync", r.InSync, "1 on a master, and on a slave that is in the in-sync set.")
-	s.count("replica_lag_bytes", r.LagBytes, "Bytes of the master's log that a slave lacks; on a master, the largest lag of its slaves.")
-	s.count("replica_uncommitted_bytes", max(r.End-r.Committed, 0), "Bytes of the log that the in-sync set has not confirmed.")
-	s.flag("replica_problem", r.Problem != "", "1 while something keeps the replica from serving or following.")
-	s.flag("replica_promotable", r.Promotable, "1 on a slave that had every committed message at its last contact with the master.")
+	s.Count("replica_term", r.Term, "Promotions and elections in the replica's group.")
+	s.Flag("replica_in_sync", r.InSync, "1 on a master, and on a slave that is in the in-sync set.")
+	s.Count("replica_lag_bytes", r.LagBytes, "Bytes of the master's log that a slave lacks; on a master, the largest lag of its slaves.")
+	s.Count("replica_uncommitted_bytes", max(r.End-r.Committed, 0), "Bytes of the log that the in-sync set has not confirmed.")
+	s.Flag("replica_problem", r.Problem != "", "1 while something keeps the replica from serving or following.")
+	s.Flag("replica_promotable", r.Promotable, "1 on a slave that had every committed message at its last contact with the master.")
 	if c := r.Controllers; c != nil {
-		s.count("replica_controllers", int64(c.Configured), "Controllers that a replica with the role auto is configured with.")
-		s.count("replica_controllers_connected", int64(c.Connected), "Controllers that the replica is connected to.")
-		s.flag("replica_has_raft_leader", c.Leader != "", "1 while the replica is connected to the Raft leader of its controllers.")
+		s.Count("replica_controllers", int64(c.Configured), "Controllers that a replica with the role auto is configured with.")
+		s.Count("replica_controllers_connected", int64(c.Connected), "Controllers that the replica is connected to.")
+		s.Flag("replica_has_raft_leader", c.Leader != "", "1 while the replica is connected to the Raft leader of its controllers.")
 	}
 	if r.Role != replica.Master {
 		return
 	}
-	s.count("replica_in_sync_replicas", int64(r.InSyncReplicas), "Size of the in-sync set, the master included.")
-	s.count("replica_min_in_sync", int64(r.MinInSync), "Size of the in-sync set below which the master rejects messages.")
+	s.Count("replica_in_sync_replicas", int64(r.InSyncReplicas), "Size of the in-sync set, the master included.")
+	s.Count("replica_min_in_sync", int64(r.MinInSync), "Size of the in-sync set below which the master rejects messages.")
 	for _, slave := range r.Slaves {
 		name := strconv.FormatInt(slave.ID, 10)
 		if slave.Apache {
 			name = slave.Address
 		}
 		of := s.with("slave", name)
-		of.flag("replica_slave_connected", slave.Connected, "1 while the slave is connected.")
-		of.flag("replica_slave_in_sync", slave.InSync, "1 while the slave is in the in-sync set.")
-		of.count("replica_slave_lag_bytes", slave.LagBytes, "Bytes of the log that the slave has not acknowledged.")
+		of.Flag("replica_slave_connected", slave.Connected, "1 while the slave is connected.")
+		of.Flag("replica_slave_in_sync", slave.InSync, "1 while the slave is in the in-sync set.")
+		of.Count("replica_slave_lag_bytes", slave.LagBytes, "Bytes of the log that the slave has not acknowledged.")
 	}
-}
-
-// MountReplica serves GET /metrics and GET /readyz for a replica that is not a sidecar. ready returns
-// why it accepts no messages, or nil.
-func MountReplica(mux *http.ServeMux, replication func() replica.Status, ready func() error) {
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerReady(w, ready()) })
-	mux.Handle("GET /metrics", metricsHandler(func() (collector, []Lane) {
-		return func(s series) {
-			s.flag("ready", ready() == nil, "1 while the broker accepts messages.")
-			s.replication(new(replication()))
-		}, nil
-	}))
 }

@@ -20,7 +20,7 @@ import (
 func scrape(t *testing.T, r *Report) []*dto.MetricFamily {
 	t.Helper()
 	var text bytes.Buffer
-	if err := writeMetrics(&text, r.collect, r.Lanes); err != nil {
+	if err := r.WriteMetrics(&text); err != nil {
 		t.Fatal(err)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -47,7 +47,7 @@ func TestStreamedReportEqualsTheMarshalledOne(t *testing.T) {
 		var streamed bytes.Buffer
 		marshalled, err := json.Marshal(&r)
 		var got, want any
-		if err != nil || writeReport(&streamed, &r) != nil || json.Unmarshal(streamed.Bytes(), &got) != nil || json.Unmarshal(marshalled, &want) != nil {
+		if err != nil || r.WriteJSON(&streamed, nil) != nil || json.Unmarshal(streamed.Bytes(), &got) != nil || json.Unmarshal(marshalled, &want) != nil {
 			t.Fatalf("%v: %s", err, &streamed)
 		}
 		if !reflect.DeepEqual(got, want) {

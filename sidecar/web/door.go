@@ -118,6 +118,7 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 		case err != nil:
 			err = invalid("%v", err)
 		case d.ownSite.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) != nil: // a GET may commit
+			d.ingest.CountDenial()
 			err = protocol.Errorf(protocol.NoPermission, "pages of other sites may neither send nor read messages")
 		case d.o.Unavailable != nil:
 			if err = d.ingest.Authenticate(clientOf(r)); err == nil {
@@ -150,7 +151,7 @@ func (d *Door) Run(ctx context.Context) error {
 	requests, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	defer interrupt()
 	server := httpguard.NewServer(requests, httpguard.Options{
-		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, Logger: d.o.Logger,
+		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, OnDenied: d.ingest.CountDenial, Logger: d.o.Logger,
 		Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: "sidecar.doors.http.allowed_hosts"},
 	})
 	group, ctx := errgroup.WithContext(ctx)

@@ -1,0 +1,88 @@
+package monitor
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/brokerstats"
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// slowDisk is the duration of a write or flush from which statistics do not read the log.
+const slowDisk = time.Second
+
+// Broker is the broker's section of a Report.
+type Broker struct {
+	Name   string         `json:"name"`
+	Status status.Verdict `json:"status"`
+	brokerstats.Totals
+	Spool  status.Spool      `json:"spool"`
+	Memory []membudget.Usage `json:"memory,omitempty"`
+}
+
+// An Engine is a broker.Broker or a broker.Standby.
+type Engine interface {
+	Statistics(brokerstats.Detail) *brokerstats.Reading
+}
+
+// A BrokerSource watches the broker role across role changes, which replace its engine and its spool.
+type BrokerSource struct {
+	name       string
+	replicated bool
+	store      *status.Monitor
+	serving    atomic.Bool
+
+	mu     sync.RWMutex // read-locked while engine or spool is in use; readers never wait for it
+	engine Engine       // nil between roles
+	spool  *spool.Spool
+}
+
+// NewBrokerSource returns a source without an engine. replication is nil unless the broker's store is replicated.
+func NewBrokerSource(name string, memory func() []membudget.Usage, replication func() replica.Status) *BrokerSource {
+	b := &BrokerSource{name: name, replicated: replication != nil}
+	b.store = status.NewStore(status.Sources{Memory: memory, Replication: replication}, b.spoolStats, func() bool {
+		return !b.replicated || b.serving.Load() && new(replication()).Ready()
+	})
+	return b
+}
+
+// Attach reports on an engine and its spool until Detach. serving is false for a standby.
+func (b *BrokerSource) Attach(engine Engine, sp *spool.Spool, serving bool) {
+	b.serving.Store(serving)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.engine, b.spool = engine, sp
+}
+
+// Detach returns when the engine and its spool are no longer in use.
+func (b *BrokerSource) Detach() { b.Attach(nil, nil, false) }
+
+// use calls f unless the broker is between roles.
+func (b *BrokerSource) use(f func()) {
+	if b.mu.TryRLock() {
+		defer b.mu.RUnlock()
+		if b.engine != nil {
+			f()
+		}
+	}
+}
+
+func (b *BrokerSource) spoolStats() spool.Stats {
+	stats := spool.Stats{DiskFree: -1}
+	b.use(func() { stats = b.spool.Stats() })
+	return stats
+}
+
+// read returns the report on the store, and the engine's statistics, which are zero between roles.
+func (b *BrokerSource) read(detail brokerstats.Detail) (*status.Report, *brokerstats.Reading) {
+	store, reading := b.store.Report(), new(brokerstats.Reading)
+	if store.Spool.Busy >= slowDisk {
+		detail &^= brokerstats.Ages
+	}
+	b.use(func() { reading = b.engine.Statistics(detail) })
+	return store, reading
+}

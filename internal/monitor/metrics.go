@@ -1,0 +1,70 @@
+package monitor
+
+import (
+	"io"
+	"net/http"
+
+	"github.com/sluicemq/sluice/internal/brokerstats"
+	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+func (m *Monitor) metricsHandler(from *Sources) http.Handler {
+	return metrics.Handler(func(w io.Writer) error {
+		return m.report(from, brokerstats.Lag|brokerstats.Ages|brokerstats.Traffic).writeMetrics(w, from.Collectors)
+	})
+}
+
+func (r *Report) writeMetrics(w io.Writer, collectors []func(metrics.Series)) error {
+	if r.Sidecar != nil {
+		sidecar := *r.Sidecar
+		if r.Status == status.Stuck { // its probe series stand for the process
+			sidecar.Status = status.Stuck
+		}
+		if err := sidecar.WriteMetrics(w); err != nil {
+			return err
+		}
+	}
+	return metrics.Write(w, func(s metrics.Series) {
+		r.collect(s)
+		for _, collect := range collectors {
+			collect(s)
+		}
+	})
+}
+
+// collect writes all series but the sidecar's.
+func (r *Report) collect(s metrics.Series) {
+	if r.Sidecar == nil {
+		s.Probes(r.Status != status.Stuck, r.ready(r.Roles[0]))
+	}
+	for _, role := range r.Roles {
+		s.With("role", role).Flag("role_ready", r.ready(role), "1 while /readyz?role= passes for the role.")
+	}
+	if r.Broker != nil {
+		const prefix = "broker_"
+		r.brokerStore.CollectStore(s, prefix)
+		r.brokerReading.Collect(s.Prefixed(prefix))
+	}
+	if r.Controller != nil {
+		collectController(s, r.Controller)
+	}
+	if n := r.Namesrv; n != nil {
+		s.Count("namesrv_brokers", int64(n.Brokers), "Registered brokers, masters and slaves.")
+		s.Count("namesrv_topics", int64(n.Topics), "Topics that have a route.")
+		s.Count("namesrv_connections", int64(n.Connections), "Open connections of clients and brokers.")
+	}
+}
+
+// ready reports whether one of the report's roles can do its job.
+func (r *Report) ready(role string) bool {
+	switch role {
+	case RoleSidecar:
+		return r.Sidecar.Status == status.OK || r.Sidecar.Status == status.Degraded
+	case RoleBroker:
+		return r.Broker.Status == status.OK || r.Broker.Status == status.Degraded
+	case RoleController:
+		return noLeader(r.Controller) == nil
+	}
+	return true
+}
