@@ -1,0 +1,177 @@
+# Prometheus alert rules for Sluice. Set the times to the outages that you expect. See docs/MONITORING.md.
+groups:
+  - name: sluice-process
+    rules:
+      - alert: SluiceIsDown
+        expr: up{job=~"sluice.*"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+      - alert: SluiceIsStuck
+        expr: sluice_progressing == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk hangs or a part is stuck. Check the disk and restart the process."
+      # The second part covers a sidecar's HTTP input, which has no sluice_role_ready.
+      - alert: SluiceRejectsMessages
+        expr: >-
+          sluice_role_ready{role=~"sidecar|broker"} == 0 unless ignoring (role) sluice_replica_master == 0
+          or (sluice_ready == 0 unless sluice_replica_master == 0 unless ignoring (role) sluice_role_ready)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store accepts no messages. 'sluice status' names the cause."
+  - name: sluice-sidecar
+    rules:
+      - alert: SluiceStreamIsFull
+        expr: sluice_stream_full == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Stream {{ $labels.stream }} is full and accepts no messages."
+      - alert: SluiceLostMessages
+        expr: increase(sluice_stream_dropped_messages_total{cause!="superseded"}[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Stream {{ $labels.stream }} dropped messages ({{ $labels.cause }}). See 'sluice gaps'."
+      - alert: SluiceUpstreamLostMessages
+        expr: sluice_upstream_unresolved_messages > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Upstream {{ $labels.upstream }} may have lost messages. See 'sluice status'."
+      - alert: SluiceBacklogIsOld
+        expr: max without (topic) (sluice_lane_oldest_age_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages have waited over an hour for upstream {{ $labels.upstream }}."
+      - alert: SluiceLinkIsStalled
+        expr: sluice_upstream_state{state="stalled"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Upstream {{ $labels.upstream }} is connected but acknowledges nothing."
+      - alert: SluiceStreamFillsWithinSixHours
+        expr: predict_linear(sluice_stream_bytes[1h], 6 * 3600) > (sluice_stream_limit_bytes > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Stream {{ $labels.stream }} will be full within six hours."
+      - alert: SluiceHasDeadLetters
+        expr: sluice_dead_letter_messages{state="refused"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Upstream {{ $labels.upstream }} rejected messages permanently. See 'sluice dlq list'."
+      - alert: SluiceHasUnroutedTopics
+        expr: sluice_unrouted_topics > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some topics have neither a lane nor a consumer. See 'sluice status'."
+      - alert: SluiceDownlinkIsDown
+        expr: sluice_downlink_state{state="online"} == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Downlink {{ $labels.downlink }} is not online."
+      - alert: SluiceDownlinkSkippedMessages
+        expr: increase(sluice_downlink_skipped_messages_total{cause=~"refused|missed"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Downlink {{ $labels.downlink }} skipped messages ({{ $labels.cause }})."
+  - name: sluice-broker
+    rules:
+      - alert: SluiceBrokerDiskFillsWithinSixHours
+        expr: predict_linear(sluice_broker_disk_free_bytes[1h], 6 * 3600) < 0 and sluice_broker_disk_free_bytes >= 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The broker's disk will be full within six hours; it then deletes the oldest messages."
+      - alert: SluiceBrokerStoreIsDamaged
+        expr: delta(sluice_broker_spool_losses[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker lost a part of its store to damage. See losses.json."
+      - alert: SluiceBrokerRejectsSends
+        expr: rate(sluice_broker_rejected_sends_total[5m]) > 0.01 * rate(sluice_broker_messages_in_total[5m])
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of sends fail."
+      - alert: SluiceBrokerSendsAreSlow
+        expr: histogram_quantile(0.99, rate(sluice_broker_send_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of messages take over 500 ms to commit."
+      - alert: SluiceGroupLagIsOld
+        expr: sluice_broker_group_lag_age_seconds > 900 unless ignoring (group) sluice_replica_master == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has unconsumed messages that are over 15 minutes old."
+      - alert: SluiceGroupHasNewDeadLetters
+        expr: >-
+          (delta(sluice_broker_group_dead_letter_messages[1h]) > 0
+          or (sluice_broker_group_dead_letter_messages > 0 unless sluice_broker_group_dead_letter_messages offset 1h)) unless ignoring (group) sluice_replica_master == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has new dead letters."
+      - alert: SluiceNameServerHasNoBrokers
+        expr: sluice_namesrv_brokers == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker is registered with the name server."
+  - name: sluice-replication
+    rules:
+      - alert: SluiceReplicaIsBehind
+        expr: sluice_replica_problem == 1 or sluice_replica_slave_connected == 0 or sluice_replica_lag_bytes > 64e6
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica is disconnected or behind. See 'sluice replica status'."
+      - alert: SluiceCannotFailOver
+        expr: sluice_replica_has_raft_leader == 0 or sluice_controller_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "There is no Raft leader, so a failed master is not replaced."
+      - alert: SluiceControllerIsDown
+        expr: sluice_replica_controllers_connected < sluice_replica_controllers or sluice_controller_voters_reachable < sluice_controller_voters
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A controller is not reachable. See 'sluice controller status'."
+      - alert: SluiceGroupHasNoMaster
+        expr: sluice_controller_groups_without_master > 0 and sluice_controller_is_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica group has no master. See 'sluice controller status'."
+  - name: sluice-fleet
+    rules:
+      - alert: SluiceEdgesAreQuiet
+        expr: sluice_fleet_edges{state="quiet"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some edges have stopped reporting. See 'sluice edge list'."
+      - alert: SluiceEdgeBacklogIsOld
+        expr: sluice_fleet_edge_oldest_age_seconds > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Edge {{ $labels.edge }} has messages that have waited over an hour."
+      - alert: SluiceEdgesLostMessages
+        expr: delta(sluice_fleet_gaps[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "An edge has reported new gaps. See 'sluice edge list'."
+      - alert: SluiceEdgesHaveDeadLetters
+        expr: sluice_fleet_dead_letters > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some edges have dead letters. See 'sluice edge list'."

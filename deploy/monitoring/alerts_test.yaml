@@ -1,0 +1,107 @@
+# Run with: promtool test rules alerts_test.yaml
+rule_files: [alerts.yaml]
+tests:
+  - name: a store that rejects messages alerts once, unless it is a slave
+    interval: 1m
+    input_series:
+      - {series: 'sluice_role_ready{instance="full",role="broker"}', values: '0x10'}
+      - {series: 'sluice_role_ready{instance="full",role="namesrv"}', values: '1x10'}
+      - {series: 'sluice_ready{instance="full"}', values: '0x10'}
+      - {series: 'sluice_role_ready{instance="slave",role="broker"}', values: '0x10'}
+      - {series: 'sluice_ready{instance="slave"}', values: '0x10'}
+      - {series: 'sluice_replica_master{instance="slave"}', values: '0x10'}
+      - {series: 'sluice_role_ready{instance="witness",role="controller"}', values: '0x10'}
+      - {series: 'sluice_ready{instance="witness"}', values: '0x10'}
+      - {series: 'sluice_ready{instance="input"}', values: '0x10'}
+    alert_rule_test:
+      - alertname: SluiceRejectsMessages
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {instance: full, role: broker, severity: critical}
+            exp_annotations: {summary: "The store accepts no messages. 'sluice status' names the cause."}
+          - exp_labels: {instance: input, severity: critical}
+            exp_annotations: {summary: "The store accepts no messages. 'sluice status' names the cause."}
+  - name: superseded messages are not lost
+    interval: 1m
+    input_series:
+      - {series: 'sluice_stream_dropped_messages_total{stream="a",cause="superseded"}', values: '0+5x10'}
+      - {series: 'sluice_stream_dropped_messages_total{stream="a",cause="expired"}', values: '0x5 3x5'}
+    alert_rule_test:
+      - alertname: SluiceLostMessages
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {stream: a, cause: expired, severity: critical}
+            exp_annotations: {summary: "Stream a dropped messages (expired). See 'sluice gaps'."}
+  - name: an old backlog alerts once per upstream
+    interval: 1m
+    input_series:
+      - {series: 'sluice_lane_oldest_age_seconds{upstream="core",topic="a"}', values: '4000x5'}
+      - {series: 'sluice_lane_oldest_age_seconds{upstream="core",topic="b"}', values: '5000x5'}
+    alert_rule_test:
+      - alertname: SluiceBacklogIsOld
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {upstream: core, severity: warning}
+            exp_annotations: {summary: "Messages have waited over an hour for upstream core."}
+  - name: only the master reports old lag
+    interval: 1m
+    input_series:
+      - {series: 'sluice_broker_group_lag_age_seconds{instance="master",group="g"}', values: '1000x10'}
+      - {series: 'sluice_replica_master{instance="master"}', values: '1x10'}
+      - {series: 'sluice_broker_group_lag_age_seconds{instance="slave",group="g"}', values: '1000x10'}
+      - {series: 'sluice_replica_master{instance="slave"}', values: '0x10'}
+    alert_rule_test:
+      - alertname: SluiceGroupLagIsOld
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: master, group: g, severity: warning}
+            exp_annotations: {summary: "Group g has unconsumed messages that are over 15 minutes old."}
+  - name: a group's first dead letter alerts, and old ones do not
+    interval: 1m
+    input_series:
+      - {series: 'sluice_broker_group_dead_letter_messages{group="old"}', values: '4x90'}
+      - {series: 'sluice_broker_group_dead_letter_messages{group="first"}', values: '_x80 1x10'}
+      - {series: 'sluice_broker_group_dead_letter_messages{group="more"}', values: '1x80 2x10'}
+    alert_rule_test:
+      - alertname: SluiceGroupHasNewDeadLetters
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {group: first, severity: warning}
+            exp_annotations: {summary: "Group first has new dead letters."}
+          - exp_labels: {group: more, severity: warning}
+            exp_annotations: {summary: "Group more has new dead letters."}
+  - name: a disk of unknown size does not alert
+    interval: 1m
+    input_series:
+      - {series: 'sluice_broker_disk_free_bytes{instance="unknown"}', values: '-1x60'}
+      - {series: 'sluice_broker_disk_free_bytes{instance="filling"}', values: '1000-10x60'}
+    alert_rule_test:
+      - alertname: SluiceBrokerDiskFillsWithinSixHours
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {instance: filling, severity: warning}
+            exp_annotations: {summary: "The broker's disk will be full within six hours; it then deletes the oldest messages."}
+  - name: the Raft leader reports a group without a master
+    interval: 1m
+    input_series:
+      - {series: 'sluice_controller_groups_without_master{instance="a"}', values: '1x5'}
+      - {series: 'sluice_controller_is_leader{instance="a"}', values: '1x5'}
+      - {series: 'sluice_controller_groups_without_master{instance="b"}', values: '1x5'}
+      - {series: 'sluice_controller_is_leader{instance="b"}', values: '0x5'}
+    alert_rule_test:
+      - alertname: SluiceGroupHasNoMaster
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations: {summary: "A replica group has no master. See 'sluice controller status'."}
+  - name: quiet edges alert
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_edges{state="online"}', values: '9x20'}
+      - {series: 'sluice_fleet_edges{state="quiet"}', values: '1x20'}
+    alert_rule_test:
+      - alertname: SluiceEdgesAreQuiet
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {state: quiet, severity: warning}
+            exp_annotations: {summary: "Some edges have stopped reporting. See 'sluice edge list'."}
