@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/brokerstats"
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -90,7 +91,7 @@ func (c *core) addLag(r *brokerstats.Reading, ages bool) {
 func (c *core) eachLag(group string, topics []string, f func(queueLag)) {
 	for _, name := range topics {
 		topic, ok := c.topics.Get(name)
-		if !ok || unsubscribed(c.clients, group, name) {
+		if !ok || query.Unsubscribed(c.clients, group, name) {
 			continue
 		}
 		key := []byte(name)
