@@ -179,3 +179,11 @@ func OriginalTopic(m *message.Message) string {
 	topic, _ := m.Property(message.PropertyRetryTopic)
 	return topic
 }
+
+// DeadLetterID returns the unique key of a dead letter, or its offset id if the producer set none.
+func DeadLetterID(m *message.Message) string {
+	if id := m.ID(); id != "" {
+		return id
+	}
+	return message.OffsetID(m.StoreHost, m.PhysicalOffset)
+}

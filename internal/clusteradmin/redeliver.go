@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/client"
@@ -37,7 +38,7 @@ func (a *Admin) Redeliver(ctx context.Context, group string, ids []string) ([]Re
 	var results []Redelivery
 	failures := []error{unreachable}
 	for _, b := range brokers {
-		r := &redeliverer{selected: found}
+		r := &redeliverer{selected: found, ends: map[string]int64{}}
 		err := r.run(ctx, b, group)
 		results = append(results, Redelivery{Broker: b.name, Redelivered: r.sent, Error: errorText(err)})
 		failures = append(failures, b.failed(err))
@@ -64,9 +65,10 @@ type redeliverer struct {
 	targets  *retryTargets
 
 	sent      int64
-	marksKept bool  // a redelivered message is after a cursor, so its mark is still needed
-	rejected  int   // messages that cannot be redelivered
-	rejection error // of the first of them
+	ends      map[string]int64 // offset after the last copy in each retry topic
+	marksKept bool             // a redelivered message is after a cursor, so its mark is still needed
+	rejected  int              // messages that cannot be redelivered
+	rejection error            // of the first of them
 }
 
 func (r *redeliverer) run(ctx context.Context, stale *snapshot, group string) (err error) {
@@ -90,7 +92,7 @@ func (r *redeliverer) run(ctx context.Context, stale *snapshot, group string) (e
 	if r.targets, err = newRetryTargets(ctx, b, group); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.targets.close(cleanup)) }()
+	defer func() { err = errors.Join(err, r.awaitCopies(cleanup), r.targets.close(cleanup)) }()
 	for _, q := range r.unread {
 		if err := r.redeliverQueue(ctx, q); err != nil {
 			return err
@@ -132,10 +134,10 @@ func (r *redeliverer) redeliver(ctx context.Context, m *message.Message) (done b
 		return true, nil
 	}
 	if len(r.selected) > 0 {
-		if _, ok := r.selected[m.ID()]; !ok {
+		if _, ok := r.selected[DeadLetterID(m)]; !ok {
 			return false, nil
 		}
-		r.selected[m.ID()] = true
+		r.selected[DeadLetterID(m)] = true
 	}
 	err = r.send(ctx, m)
 	switch {
@@ -143,7 +145,7 @@ func (r *redeliverer) redeliver(ctx context.Context, m *message.Message) (done b
 		r.sent++
 	case errors.Is(err, errNoOrigin) || hasCode(err, protocol.MessageIllegal): // the other messages can still be sent
 		if r.rejected++; r.rejection == nil {
-			r.rejection = fmt.Errorf("cannot redeliver %s: %w", m.ID(), err)
+			r.rejection = fmt.Errorf("cannot redeliver %s: %w", DeadLetterID(m), err)
 		}
 		return false, nil
 	}
@@ -173,9 +175,14 @@ func (r *redeliverer) send(ctx context.Context, m *message.Message) error {
 	if err != nil {
 		return err
 	}
-	if r.diverted(ctx, topic, resp) {
+	var result protocol.SendMessageResponse
+	if err := resp.DecodeHeader(&result); err != nil {
+		return err
+	}
+	if r.diverted(ctx, topic, result.MsgID) {
 		return errOrderly
 	}
+	r.ends[topic] = result.QueueOffset + 1
 	return nil
 }
 
@@ -195,12 +202,8 @@ func copyProperties(m *message.Message) []byte {
 
 // diverted reports whether the broker has stored a copy as a new dead letter, as it does while the group holds
 // a queue lock. The new dead letter replaces the old one, so nothing is lost if this cannot be determined.
-func (r *redeliverer) diverted(ctx context.Context, topic string, resp *protocol.Command) bool {
-	var result protocol.SendMessageResponse
-	if resp.DecodeHeader(&result) != nil {
-		return false
-	}
-	_, logOffset, err := message.ParseOffsetID(result.MsgID)
+func (r *redeliverer) diverted(ctx context.Context, topic, offsetID string) bool {
+	_, logOffset, err := message.ParseOffsetID(offsetID)
 	if err != nil {
 		return false
 	}
@@ -208,18 +211,37 @@ func (r *redeliverer) diverted(ctx context.Context, topic string, resp *protocol
 	return err == nil && stored.Topic == r.topic
 }
 
-// skipMarks moves the search for marks to the end of the retry topics, if no mark is needed any more.
+// skipMarks moves the search for marks past this run's copies, if no mark is needed any more.
 func (r *redeliverer) skipMarks(ctx context.Context) error {
 	if r.marksKept {
 		return nil
 	}
-	for topic := range r.targets.ready {
-		queues, err := r.currentQueues(ctx, topic)
-		if err == nil && len(queues) > 0 {
-			err = r.commit(ctx, redeliveryGroup, topic, 0, queues[0].max)
-		}
-		if err != nil {
+	for topic, end := range r.ends {
+		if err := r.commit(ctx, redeliveryGroup, topic, 0, end); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// awaitCopies waits until the copies are readable, so that the next run finds their marks. A broker
+// acknowledges a message before it adds it to its queue.
+func (r *redeliverer) awaitCopies(ctx context.Context) error {
+	const limit, pause = 10 * time.Second, 10 * time.Millisecond
+	deadline := time.Now().Add(limit)
+	for topic, end := range r.ends {
+		for {
+			readable, err := r.offset(ctx, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic})
+			if err != nil {
+				return err
+			}
+			if readable >= end {
+				break
+			}
+			if time.Now().After(deadline) {
+				return fmt.Errorf("the redelivered messages are stored, but not readable in %s after %s", topic, limit)
+			}
+			time.Sleep(pause)
 		}
 	}
 	return nil

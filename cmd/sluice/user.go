@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/internal/clusteradmin"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+func newUser(s streams) *cobra.Command {
+	cmd := group("user", "Manage the users of all masters",
+		"  sluice user create shop --password-file shop.key --access-key admin --secret-key-file admin.key\n  sluice user list")
+	cmd.AddCommand(newUserList(s), newUserCreate(s), newUserUpdate(s), newUserDelete(s))
+	return cmd
+}
+
+var userArgument = firstArgument(cobra.ExactArgs(1), clusteradmin.CheckName)
+
+func newUserList(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List the users, and the servers that have each",
+		Example: "  sluice user list\n  sluice user list --with-namesrv --json",
+		Args:    cobra.NoArgs,
+	}
+	scope := addAccessScope(cmd, s)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
+			users, err := a.Users(ctx)
+			return printResults(scope, users, err, renderUsers)
+		})
+	}
+	return cmd
+}
+
+func renderUsers(w io.Writer, users []clusteradmin.User) error {
+	rows := [][]any{{"USER", "SUPER", "ENABLED", "SERVERS"}}
+	for _, u := range users {
+		rows = append(rows, []any{u.Name, yesNo(u.Super), yesNo(u.Enabled), listCell(u.Servers)})
+	}
+	return table(w, rows)
+}
+
+func newUserCreate(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create USER",
+		Short: "Create a user on the servers that lack it",
+		Long: `Create a user on the servers that lack it. The password comes from --password-file, or else from a prompt
+or stdin. With authorization on, a new user can do nothing until "sluice acl grant" gives it a rule.`,
+		Example: "  sluice user create shop\n  sluice user create ops --super --password-file ops.key --with-namesrv",
+		Args:    userArgument,
+	}
+	scope := addAccessScope(cmd, s)
+	file := cmd.Flags().String("password-file", "-", "read the password from `FILE`; - is a prompt or stdin")
+	super := cmd.Flags().Bool("super", false, "allow the user everything")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		password, err := readPassword(cmd, s, *file)
+		if err != nil {
+			return err
+		}
+		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
+			changes, err := a.CreateUser(ctx, args[0], clusteradmin.UserSettings{Password: password, Super: protocol.Some(*super)})
+			return scope.printChanges(changes, err, "created", "already exists; not changed")
+		})
+	}
+	return cmd
+}
+
+func newUserUpdate(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "update USER",
+		Short: "Change a user's password, type or status",
+		Example: `  sluice user update shop --password-file -
+  sluice user update shop --enabled=false
+  sluice user update ops --super=false`,
+		Args: userArgument,
+	}
+	scope, ask := addAccessScope(cmd, s), addYesFlag(cmd, s)
+	var settings clusteradmin.UserSettings
+	file := cmd.Flags().String("password-file", "", "read a new password from `FILE`; - is a prompt or stdin")
+	cmd.Flags().BoolVar(&settings.Super.Value, "super", false, "allow the user everything; --super=false ends that")
+	cmd.Flags().BoolVar(&settings.Enabled.Value, "enabled", false, "accept the user's requests; --enabled=false rejects them")
+	cmd.MarkFlagsOneRequired("password-file", "super", "enabled")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		settings.Super.Present, settings.Enabled.Present = cmd.Flags().Changed("super"), cmd.Flags().Changed("enabled")
+		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
+			err := a.CheckUser(ctx, args[0])
+			if err == nil && !settings.Enabled.Or(true) {
+				err = ask.confirm(fmt.Sprintf("Disable user %s? Its clients will be rejected.", args[0]))
+			}
+			if err == nil && cmd.Flags().Changed("password-file") {
+				settings.Password, err = readPassword(cmd, s, *file)
+			}
+			if err != nil {
+				return err
+			}
+			changes, err := a.UpdateUser(ctx, args[0], settings)
+			return scope.printChanges(changes, err, "updated", "not changed")
+		})
+	}
+	return cmd
+}
+
+func newUserDelete(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "delete USER",
+		Short:   "Delete a user with its rules",
+		Example: "  sluice user delete shop",
+		Args:    userArgument,
+	}
+	scope, ask := addAccessScope(cmd, s), addYesFlag(cmd, s)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
+			if err := a.CheckUser(ctx, args[0]); err != nil {
+				return err
+			}
+			if err := ask.confirm(fmt.Sprintf("Delete user %s and its rules?", args[0])); err != nil {
+				return err
+			}
+			changes, err := a.DeleteUser(ctx, args[0])
+			return scope.printChanges(changes, err, "deleted", "no such user")
+		})
+	}
+	return cmd
+}
