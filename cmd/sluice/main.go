@@ -119,6 +119,7 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.SetErr(escapedIfTerminal(s.err))
 	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(), newSimulate(s), newConfig(s), newVersion())
 	root.AddCommand(newStatus(), newDLQ(), newReconcile(), newUpstream(), newReplica(), newController(), newDemo(s), newBench())
+	root.AddCommand(newGroup(s), newCluster(s), newUser(s), newACL(s))
 	return root
 }
 
