@@ -18,9 +18,9 @@ import (
 	"github.com/sluicemq/sluice/internal/console/source"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 // The values of STORE in a path, which are also the names of roles.
@@ -32,12 +32,13 @@ const (
 // Options configure a Console. Its functions are called concurrently, and must not wait for a peer.
 type Options struct {
 	Version, Host string
+	Cluster       string // the broker's
 	Roles         []string
 	Replicated    bool // a store is replicated, or the node is a controller
 	Access        *access.Control
 	// Input returns the sidecar's HTTP input, whose password list applies too, or nil.
 	Input    func() *ingest.Door
-	Report   func() *status.Report
+	Summary  func() *monitor.Report
 	Replicas func() Replicas
 	// Unavailable returns why the slot of a store is empty, or a standby has no list of edges.
 	Unavailable func(store string) error

@@ -1,6 +1,9 @@
 package console
 
 import (
+	"context"
+
+	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -8,8 +11,28 @@ func (c *Console) overview(r *request) (any, error) {
 	if err := r.requireStatus(); err != nil {
 		return nil, err
 	}
-	report := c.o.Report()
-	return Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: report.Problems, Sidecar: sidecarOverview(report)}, nil
+	report := c.o.Summary()
+	o := Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: head(report.Problems)}
+	if report.Sidecar != nil {
+		o.Sidecar = sidecarOverview(report.Sidecar)
+	}
+	if report.Broker != nil {
+		o.Broker = c.brokerOverview(r, report.Broker)
+	}
+	if n := report.Namesrv; n != nil {
+		o.Namesrv = &NamesrvOverview{Brokers: n.Brokers, Topics: n.Topics}
+	}
+	return o, nil
+}
+
+func (c *Console) brokerOverview(r *request, b *monitor.Broker) *BrokerOverview {
+	if open := c.Broker.use(r.Context(), func(context.Context, Broker) {}); !open {
+		return &BrokerOverview{Unavailable: c.o.Unavailable(brokerStore).Error()}
+	}
+	return &BrokerOverview{
+		Name: b.Name, Cluster: c.o.Cluster, Stored: b.MessagesIn, StoredBytes: b.BytesIn, Rejected: b.Rejected,
+		Pulled: b.MessagesOut, PulledBytes: b.BytesOut, Lag: b.Lag, Connections: b.Connections, Spool: spoolOf(&b.Spool),
+	}
 }
 
 func sidecarOverview(r *status.Report) *SidecarOverview {

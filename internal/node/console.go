@@ -25,12 +25,7 @@ func (n *Node) openConsole(c *configs.Config) {
 	n.console = console.New(console.Options{
 		Version: version.Get().Version, Host: host, Roles: c.Roles, Replicated: isReplicated || c.Has(configs.RoleController),
 		Access: n.auth.control, Input: n.httpInput, Logger: n.log.With("part", "console"),
-		Report: func() *status.Report {
-			if s := n.Sidecar(); s != nil {
-				return s.Status()
-			}
-			return new(status.Report)
-		},
+		Cluster: c.Broker.Cluster, Summary: n.monitor.Summary,
 		Replicas: func() console.Replicas { return n.replicas(replicated) },
 		Unavailable: func(store string) error {
 			if isReplicated && store == replicated {
