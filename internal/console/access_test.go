@@ -70,7 +70,7 @@ func TestThePasswordListOfTheHTTPInputApplies(t *testing.T) {
 // addUser creates a user with rules of the form "Topic:name Action", and returns the visitor signed in as that user.
 func (v visitor) addUser(name string, rules ...string) visitor {
 	v.t.Helper()
-	c, err := client.New(client.Options{Network: v.network, Credentials: client.Credentials{AccessKey: "root", SecretKey: "root-secret"}})
+	c, err := client.Connect(v.t.Context(), client.Options{Network: v.network, AccessKey: "root", SecretKey: "root-secret", NameServers: []string{v.node.Addr(node.Namesrv)}})
 	must(v.t, err)
 	defer func() { _ = c.Close() }()
 	policy := protocol.PolicyInfo{PolicyType: "Custom"}
