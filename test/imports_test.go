@@ -25,7 +25,7 @@ var rows = []struct {
 }{
 	{"wiring", []string{"examples/...", "cmd/sluice", "internal/demo", "internal/node", "reload", "configs"}},
 	{"console", []string{"internal/console"}},
-	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source"}},
+	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source", "internal/monitor"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/fleet", "upstream/...", "client/admin", "internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
