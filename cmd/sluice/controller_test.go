@@ -12,7 +12,6 @@ import (
 	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 func healthyController() *controller.Status {
@@ -34,7 +33,7 @@ func TestControllerStatus(t *testing.T) {
 		verdict, has string
 	}{
 		"healthy":   {func(*controller.Status) {}, "ok", "c1 a:9 a:8 yes yes - c2 b:9 - no yes - GROUP"},
-		"no groups": {func(s *controller.Status) { s.Groups = nil }, "ok", "No replica"},
+		"no groups": {func(s *controller.Status) { s.Groups = s.Groups[:0] }, "ok", "No replica"},
 		"no leader": {func(s *controller.Status) { s.Leader, s.Problem = "", fromPeer }, "refusing", "Raft leader: none"},
 		"voter down": {func(s *controller.Status) {
 			s.Voters[0] = controller.Voter{ID: fromPeer, Address: fromPeer, AdminAddress: fromPeer, Problem: fromPeer}
@@ -101,16 +100,11 @@ func TestStatusOfAnAutomaticReplica(t *testing.T) {
 	}
 	leaderless := healthyController()
 	leaderless.Leader, leaderless.Problem = "", "no quorum"
-	routes := map[string]func(*http.Request) (any, error){
-		"GET " + replica.StatusRoute: respondWith(slave), "GET " + controller.StatusRoute: respondWith(healthyController()),
-	}
-	sluice := serveControl(t, routes)
+	sluice := serveControl(t, map[string]func(*http.Request) (any, error){"GET " + replica.StatusRoute: respondWith(slave)})
 	sluice("replica status").want(t, exitOK, "slave (auto), following", "Promote automatic", "2 of 3 controllers connected; Raft leader: a:9")
-	sluice("status --check").want(t, exitOK, "Status standby (broker)", "Voter c2, follower")
 
-	routes["GET "+controller.StatusRoute] = respondWith(leaderless)
-	serveControl(t, routes)("status --check").want(t, exitFailure, "Status degraded (broker)", "Problem no quorum")
-	routes["GET /v1/status"] = respondWith(status.Report{Status: status.OK, Backlog: 7})
-	delete(routes, "GET "+replica.StatusRoute)
-	serveControl(t, routes)("status --check").want(t, exitFailure, "Backlog 7", "degraded: no quorum")
+	parts := monitor.Sources{Broker: brokerSource(slave), Controller: func() controller.Status { return *healthyController() }}
+	serveMonitor(t, parts)("status --check").want(t, exitOK, "Status standby (broker, controller)", "Voter c2, follower")
+	parts.Controller = func() controller.Status { return *leaderless }
+	serveMonitor(t, parts)("status --check").want(t, exitFailure, "Status degraded (broker, controller)", "degraded: controller: no quorum")
 }

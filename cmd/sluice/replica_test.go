@@ -79,7 +79,7 @@ func TestReplicaCommands(t *testing.T) {
 			return replica.Status{Role: replica.Slave, Configured: replica.Slave, State: replica.Seeding}, nil
 		},
 	})
-	sluice("replica status").want(t, exitOK, "master (configured as slave), serving, term 3", "1 (at least 1), lag 2", "apache c:1 yes yes", "1 a:1 no no")
+	sluice("replica status").want(t, exitOK, "master (configured as slave), serving, term 3", "1 (at least 1), lag 2", "apache c:1 yes yes", `1 a:1\x1b no no`)
 	var decoded replica.Status
 	if err := json.Unmarshal([]byte(sluice("replica status --json").out), &decoded); err != nil || !reflect.DeepEqual(decoded, degradedMaster) {
 		t.Errorf("%+v, %v", decoded, err)
@@ -112,7 +112,7 @@ func TestStatusOfAReplicatedBroker(t *testing.T) {
 		verdict, has string
 	}{
 		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, exitOK, "ok", "2 (at least 2), lag 0"},
-		{degradedMaster, exitFailure, "degraded", "1 a:1 no no"},
+		{degradedMaster, exitFailure, "degraded", `1 a:1\x1b no no`},
 		{replica.Status{Role: replica.Master, State: replica.Waiting, Problem: "no slave"}, exitFailure, "refusing", "Problem no slave"},
 		{following, exitOK, "standby", "Master a:1 In sync yes, lag 0"},
 		{replica.Status{Role: replica.Slave, State: replica.Searching}, exitFailure, "refusing", "slave"},
