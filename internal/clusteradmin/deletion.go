@@ -140,7 +140,8 @@ func (a *Admin) deleteRoutes(ctx context.Context, topics []string) error {
 		s := server{client: a.client, name: addr, addr: addr}
 		for _, topic := range topics {
 			header := protocol.DeleteTopicFromNameServerRequest{Topic: topic, ClusterName: a.selection.Cluster}
-			if err := s.do(ctx, protocol.DeleteTopicInNameServer, &header); err != nil {
+			err := s.do(ctx, protocol.DeleteTopicInNameServer, &header)
+			if err != nil && !hasCode(err, protocol.RequestCodeNotSupported) { // a sidecar stores no routes
 				return struct{}{}, s.failed(fmt.Errorf("cannot delete the route of %s: %w", topic, err))
 			}
 		}
