@@ -189,8 +189,12 @@ scale:
 
 # A deb and an rpm in $(PACKAGE_DIR) for each of $(PACKAGED), from the binaries there.
 packages: cross $(NFPM)
+	@mkdir -p $(PACKAGE_DIR)/completion && for shell in bash zsh fish; do \
+		$(GO) run ./cmd/sluice completion $$shell > $(PACKAGE_DIR)/completion/sluice.$$shell || exit 1; \
+	done
 	@for arch in $(PACKAGED); do for format in deb rpm; do \
 		PACKAGE_ARCH=$$(echo $$arch | sed 's/^arm$$/arm7/') PACKAGE_VERSION=$(VERSION) PACKAGE_BINARY=$(PACKAGE_DIR)/sluice-linux-$$arch \
+			PACKAGE_COMPLETION=$(PACKAGE_DIR)/completion \
 			$(NFPM) package --config systemd/package/nfpm.yaml --packager $$format --target $(PACKAGE_DIR) || exit 1; \
 	done; done
 

@@ -2,29 +2,32 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/bench"
 	"github.com/sluicemq/sluice/sockets"
 )
 
-func newBench() *cobra.Command {
+func newBench(s streams) *cobra.Command {
 	cmd := group("bench", "Measure the throughput and latency of a broker or a sidecar",
 		"  sluice bench send load --count 100000\n  sluice bench pull load")
 	cmd.Long = `Measure the throughput and latency of a Sluice broker, a sidecar's RocketMQ input or an Apache RocketMQ broker.
-The generator connects to one server directly, without TLS or authentication.`
-	cmd.AddCommand(newBenchSend(), newBenchPull(), newBenchNull())
+The generator connects to one server directly, without authentication. That server is --broker or, if -n or
+NAMESRV_ADDR is set, the master that has the topic.`
+	cmd.AddCommand(newBenchSend(s), newBenchPull(s), newBenchNull())
 	return cmd
 }
 
-func newBenchSend() *cobra.Command {
+func newBenchSend(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send TOPIC",
 		Short: "Send messages as fast as the server accepts them",
@@ -45,7 +48,7 @@ Exit codes: 0 all were acknowledged, 1 some were rejected or the run ended early
 	f.IntVar(&o.InFlight, "inflight", 256, "unacknowledged requests per connection")
 	f.IntVar(&o.Batch, "batch", 1, "messages per request")
 	f.IntVar(&o.Queues, "queues", 4, "queues of the topic, if it has to be created")
-	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) {
+	return withBenchRun(cmd, s, &o.Target, func(ctx context.Context) (bench.Result, error) {
 		parsed, err := configs.ParseSize(*size)
 		if err != nil {
 			return bench.Result{}, &bench.OptionError{Option: "--size", Problem: err.Error()}
@@ -55,7 +58,7 @@ Exit codes: 0 all were acknowledged, 1 some were rejected or the run ended early
 	})
 }
 
-func newBenchPull() *cobra.Command {
+func newBenchPull(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull TOPIC",
 		Short: "Read a topic as fast as the server returns it",
@@ -68,25 +71,32 @@ Exit codes: 0 success, 1 the topic has too few messages or the run ended early, 
 	var o bench.PullOptions
 	cmd.Flags().Int64Var(&o.Count, "count", 0, "stop once at least `N` messages have arrived; default: the whole topic")
 	cmd.Flags().IntVar(&o.Batch, "batch", 32, "messages to ask for per request")
-	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) { return bench.Pull(ctx, o) })
+	return withBenchRun(cmd, s, &o.Target, func(ctx context.Context) (bench.Result, error) { return bench.Pull(ctx, o) })
 }
 
 // withBenchRun adds the flags that fill in target, and makes cmd print the result of run.
-func withBenchRun(cmd *cobra.Command, target *bench.Target, run func(context.Context) (bench.Result, error)) *cobra.Command {
+func withBenchRun(cmd *cobra.Command, s streams, target *bench.Target, run func(context.Context) (bench.Result, error)) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&target.Addr, "broker", "127.0.0.1:10911", "`ADDR` (host:port or unix:/path) of a broker or a sidecar's RocketMQ input")
 	f.IntVar(&target.Conns, "conns", 4, "connections")
 	durationVar(cmd, &target.Timeout, "timeout", 10*time.Second, "fail if the server is silent for this long")
 	asJSON := f.Bool("json", false, "print the result as JSON")
+	r := addNameServerFlags(cmd, s)
+	f.Lookup("namesrv").Usage = "without --broker, ask the name server at `ADDR` for the broker; default: $" + nameServerVariable
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target.Topic = args[0]
+		if err := completeTarget(cmd, r, target); err != nil {
+			return err
+		}
 		result, err := run(cmd.Context())
 		switch _, invalid := errors.AsType[*bench.OptionError](err); {
 		case invalid:
 			return usageError{err}
 		case err != nil && cmd.Context().Err() != nil:
 			err = errors.New("interrupted before the run was complete")
+		case result.Messages == 0 && (errors.Is(err, bench.ErrServerClosed) || errors.Is(err, syscall.ECONNRESET)):
+			err = fmt.Errorf("%s: %w", target.Addr, r.tls.explainClosed(err))
 		case err != nil:
 			err = fmt.Errorf("%s: %w", target.Addr, err)
 		}
@@ -94,12 +104,47 @@ func withBenchRun(cmd *cobra.Command, target *bench.Target, run func(context.Con
 			return err
 		}
 		if *asJSON {
-			return errors.Join(err, json.NewEncoder(cmd.OutOrStdout()).Encode(result))
+			return errors.Join(err, printJSONLine(cmd.OutOrStdout(), result))
 		}
 		_, printErr := fmt.Fprintln(cmd.OutOrStdout(), result)
 		return errors.Join(err, printErr)
 	}
 	return cmd
+}
+
+// completeTarget sets the target's network and, if name servers were named instead of a broker, its address.
+func completeTarget(cmd *cobra.Command, r *reach, target *bench.Target) (err error) {
+	if target.Network, err = r.tls.network(); err != nil || cmd.Flags().Changed("broker") || !r.named() {
+		return err
+	}
+	r.timeout = target.Timeout
+	return r.with(cmd, func(ctx context.Context, c *client.Client) error {
+		masters, err := mastersFor(ctx, c, target.Topic)
+		if err != nil {
+			return err
+		}
+		if len(masters) != 1 {
+			return usagef("bench measures one broker, and the name server lists %d masters %v; choose one with --broker", len(masters), masters)
+		}
+		target.Addr = masters[0]
+		return printLine(cmd.ErrOrStderr(), "sluice: measuring the broker at %s", target.Addr)
+	})
+}
+
+// mastersFor returns the addresses of the masters that have a topic, or of all masters if it does not exist.
+func mastersFor(ctx context.Context, c *client.Client, topic string) (masters []string, err error) {
+	route, err := admin.Route(ctx, c, topic)
+	if errors.Is(err, client.ErrTopicNotFound) {
+		return admin.Masters(ctx, c, "")
+	} else if err != nil {
+		return nil, err
+	}
+	for _, b := range route.BrokerDatas {
+		if addr, ok := b.BrokerAddrs[0]; ok {
+			masters = append(masters, addr)
+		}
+	}
+	return masters, nil
 }
 
 func newBenchNull() *cobra.Command {
@@ -114,7 +159,7 @@ that the generator and the network set on this machine, and so the baseline for 
 	address := cmd.Flags().String("listen", "127.0.0.1:19700", "`ADDR` (host:port or unix:/path); port 0 selects a free port")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !strings.Contains(*address, ":") { // net.Listen would take "" for every interface
-			return usagef("--listen: want host:port or unix:/path, have %q", *address)
+			return usagef("--listen must be host:port or unix:/path, not %q", *address)
 		}
 		listener, err := new(sockets.Set).Listen(*address)
 		if err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -16,7 +17,7 @@ import (
 // they are parsed.
 func addConfigFlags(cmd *cobra.Command, s streams) func() configs.Loader {
 	file := cmd.Flags().StringP("config", "c", "", "configuration `FILE` (YAML, or a broker.conf); default: $"+configs.FileVariable)
-	set := cmd.Flags().StringArray("set", nil, "set one `key=value` over file and environment; repeatable")
+	set := cmd.Flags().StringArray("set", nil, "override one `key=value` of the file and the environment; repeatable")
 	return func() configs.Loader {
 		l := configs.Loader{File: *file, Environ: s.environ, Set: *set}
 		if l.File == "" {
@@ -46,44 +47,102 @@ func newConfig(s streams) *cobra.Command {
 func newConfigCheck(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check FILE",
-		Short: "Load a file as run would and report everything that is wrong with it",
-		Long: `Load a file as run would, under the SLUICE_… environment and --set flags of this call, and report
-everything that is wrong: every problem is a line on stdout that begins with its place.`,
+		Short: "Report every error in a configuration file",
+		Long: `Load a configuration file as 'sluice run' would, with this command's SLUICE_* variables and --set flags,
+and report every error with its location. You can also name the file with -c or $` + configs.FileVariable + ".",
 		Example: "  sluice config check /etc/sluice/sluice.yaml",
-		Args:    cobra.ExactArgs(1),
 	}
-	set := cmd.Flags().StringArray("set", nil, "set one `key=value` over file and environment; repeatable")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := configs.Loader{File: args[0], Environ: s.environ, Set: *set, Outside: true}.Load()
-		problems, wrong := errors.AsType[configs.Problems](err)
+	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case wrong && len(problems) > 1:
-			for _, p := range problems {
-				fmt.Fprintln(cmd.OutOrStdout(), p)
-			}
-			return usagef("%s: %d problems", args[0], len(problems))
-		case err != nil:
-			return usageError{err}
+		case len(args) > 0 && cmd.Flags().Changed("config"):
+			return usagef("name the file either as an argument or with -c, not both")
+		case len(args) == 0 && loader().File != "":
+			return nil
 		}
-		for _, note := range c.Notes() {
-			fmt.Fprintln(cmd.OutOrStdout(), note)
+		return cobra.ExactArgs(1)(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		l := loader()
+		if l.Outside = true; len(args) > 0 {
+			l.File = args[0]
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: ok (roles: %s)\n", args[0], strings.Join(c.Roles, ", "))
+		report, err := checkConfig(l)
+		if *asJSON {
+			return errors.Join(err, printJSON(cmd.OutOrStdout(), report))
+		}
+		report.print(cmd.OutOrStdout())
 		return err
 	}
 	return cmd
 }
 
+// A configReport is the result of checking a configuration file.
+type configReport struct {
+	File     string          `json:"file"`
+	OK       bool            `json:"ok"`
+	Roles    []string        `json:"roles"`
+	Notes    []string        `json:"notes"`
+	Problems []configProblem `json:"problems"`
+}
+
+type configProblem struct {
+	Key    string `json:"key,omitempty"`
+	Origin string `json:"origin"`
+	Text   string `json:"text"`
+	line   string
+}
+
+func checkConfig(l configs.Loader) (configReport, error) {
+	c, err := l.Load()
+	if err == nil {
+		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes()}, nil
+	}
+	r := configReport{File: l.File}
+	problems, _ := errors.AsType[configs.Problems](err)
+	for _, p := range problems {
+		r.Problems = append(r.Problems, configProblem{p.Key, p.Origin.String(), p.Text, p.String()})
+	}
+	if len(problems) == 0 {
+		r.Problems = []configProblem{{Origin: l.File, Text: err.Error()}}
+	} else if len(problems) > 1 {
+		err = fmt.Errorf("%s: %d problems", l.File, len(problems))
+	}
+	return r, usageError{err}
+}
+
+// print writes the report as text. A single problem is left out, because it is the command's error.
+func (r configReport) print(w io.Writer) {
+	if len(r.Problems) > 1 {
+		for _, p := range r.Problems {
+			fmt.Fprintln(w, p.line)
+		}
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintln(w, note)
+	}
+	if r.OK {
+		fmt.Fprintf(w, "%s: ok (roles: %s)\n", r.File, strings.Join(r.Roles, ", "))
+	}
+}
+
+// A shownSetting is one key in the JSON output of config show.
+type shownSetting struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"` // in YAML flow style, with secrets masked
+	Origin string `json:"origin"`
+}
+
 func newConfigShow(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show",
-		Short: "Print every key with its value and where the value comes from",
-		Long:  `Print every key with its value and where the value comes from. Secrets are masked.`,
+		Short: "Print every key with its value and its source",
+		Long:  `Print every key with its value and its source. Secrets are masked.`,
 		Example: `  sluice config show
   SLUICE_DATA=/srv/sluice sluice config show -c sluice.yaml --set log.level=debug`,
 		Args: cobra.NoArgs,
 	}
-	loader := addConfigFlags(cmd, s)
+	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		l := loader()
 		l.Outside = true
@@ -94,7 +153,14 @@ func newConfigShow(s streams) *cobra.Command {
 		for _, note := range c.Notes() {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		return c.Show(cmd.OutOrStdout())
+		if !*asJSON {
+			return c.Show(cmd.OutOrStdout())
+		}
+		var settings []shownSetting
+		for _, s := range c.Settings() {
+			settings = append(settings, shownSetting{s.Key, s.Value, s.Origin.String()})
+		}
+		return printJSON(cmd.OutOrStdout(), settings)
 	}
 	return cmd
 }
@@ -102,7 +168,7 @@ func newConfigShow(s streams) *cobra.Command {
 func newConfigDefault() *cobra.Command {
 	return &cobra.Command{
 		Use:     "default",
-		Short:   "Print the defaults as a file to start from",
+		Short:   "Print the default configuration as a YAML file",
 		Example: "  sluice config default > sluice.yaml",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

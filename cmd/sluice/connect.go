@@ -1,10 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,56 +14,81 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/remoting"
 )
 
-// reach are the flags of commands that talk to a cluster.
+// nameServerVariable is the environment variable that RocketMQ's tools read too.
+const nameServerVariable = "NAMESRV_ADDR"
+
+// reach holds the flags of commands that talk to a cluster.
 type reach struct {
-	nameServers []string
+	nameServers []string // from -n
+	fromEnviron string   // $NAMESRV_ADDR
+	local       locator
+	tls         *tlsFlags
 	timeout     time.Duration
 	accessKey   string
 	secretFile  string
 	verbose     bool
-	warn        bool // log warnings even so: for commands that would else wait in silence
+	established bool // a request has succeeded, so the connection flags are right
+
+	// onWarning, if set, makes the client log warnings without --verbose, and receives the error of each.
+	onWarning func(error)
 }
 
 func addReachFlags(cmd *cobra.Command, s streams) *reach {
-	r := &reach{}
-	fallback := cmp.Or(strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable("NAMESRV_ADDR")), "127.0.0.1:9876")
-	cmd.Flags().StringSliceVarP(&r.nameServers, "namesrv", "n", []string{fallback},
-		"name server `ADDR` (host:port or unix:/path), repeatable or separated by ',' or ';'; $NAMESRV_ADDR sets the default; a sidecar's RocketMQ door serves as one")
-	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "of one call")
-	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "`USER` that signs the requests, for servers that know their users")
-	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` with that user's secret key")
+	r := addNameServerFlags(cmd, s)
+	r.local = newLocator(addProcessFlags(cmd))
+	cmd.MarkFlagsMutuallyExclusive("namesrv", "data", "instance")
+	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
+	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`")
+	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` that contains the user's secret key")
 	cmd.MarkFlagsRequiredTogether("access-key", "secret-key-file")
-	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log what the client does on stderr")
+	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log the client's activity to stderr")
 	return r
 }
 
-// with runs f with a client, and returns when the client has said goodbye to its servers.
+// addNameServerFlags adds -n and the TLS flags.
+func addNameServerFlags(cmd *cobra.Command, s streams) *reach {
+	r := &reach{tls: addTLSFlags(cmd), fromEnviron: strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))}
+	cmd.Flags().VarP(nameServerFlag{r}, "namesrv", "n",
+		"`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; default: $"+nameServerVariable+", else this host")
+	return r
+}
+
+// nameServerFlag is the value of -n. Completion finds a command's other connection flags through it.
+type nameServerFlag struct{ *reach }
+
+func (f nameServerFlag) Type() string { return "strings" }
+
+func (f nameServerFlag) String() string { return strings.Join(f.nameServers, ";") }
+
+func (f nameServerFlag) Set(list string) error {
+	f.nameServers = append(f.nameServers, list)
+	return nil
+}
+
+// named reports whether the user has named the name servers. No other server is contacted then.
+func (r *reach) named() bool { return r.nameServers != nil || r.fromEnviron != "" }
+
+func (r *reach) addresses(ctx context.Context) ([]string, error) {
+	switch {
+	case r.nameServers != nil:
+		return splitAddresses(r.nameServers), nil
+	case r.fromEnviron != "" && !r.local.process.named():
+		return splitAddresses([]string{r.fromEnviron}), nil
+	}
+	address, err := r.local.find(ctx)
+	return []string{address}, err
+}
+
+// with runs f with a client, and returns when the client has shut down.
 func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.Client) error) error {
-	if r.timeout <= 0 {
-		return usagef("--timeout: want a positive duration, have %s", r.timeout)
-	}
-	log := slog.New(slog.DiscardHandler)
-	if r.verbose || r.warn {
-		level := slog.LevelWarn
-		if r.verbose {
-			level = slog.LevelDebug
-		}
-		log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
-	}
-	var secret string
-	if r.secretFile != "" {
-		var err error
-		if secret, err = configs.ReadSecret(r.secretFile); err != nil {
-			return usagef("--secret-key-file: %v", err)
-		}
-	}
-	signer := signature.NewSigner(signature.Credentials{AccessKey: r.accessKey, SecretKey: secret})
-	c, err := client.New(client.Options{NameServers: splitAddresses(r.nameServers), CallTimeout: r.timeout, Signer: signer, Logger: log})
+	c, err := r.newClient(cmd)
 	if err != nil {
-		return usageError{err}
+		return err
 	}
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
@@ -69,7 +96,81 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 	go func() { ended <- c.Run(ctx) }()
 	err = f(ctx, c)
 	stop()
-	return errors.Join(err, <-ended)
+	return errors.Join(r.explain(err, c.NameServers()), <-ended)
+}
+
+func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
+	if r.timeout <= 0 {
+		return nil, usagef("--timeout must be positive, not %s", r.timeout)
+	}
+	network, err := r.tls.network()
+	if err != nil {
+		return nil, err
+	}
+	credentials := signature.Credentials{AccessKey: r.accessKey}
+	if r.secretFile != "" {
+		if credentials.SecretKey, err = configs.ReadSecret(r.secretFile); err != nil {
+			return nil, usagef("--secret-key-file: %v", err)
+		}
+	}
+	addresses, err := r.addresses(cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	log := r.logger(cmd)
+	log.Debug("connecting", "namesrv", strings.Join(addresses, ";"))
+	c, err := client.New(client.Options{
+		NameServers: addresses, CallTimeout: r.timeout, Network: network, Signer: signature.NewSigner(credentials), Logger: log,
+	})
+	if err != nil {
+		return nil, usageError{err}
+	}
+	return c, nil
+}
+
+func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
+	o := &slog.HandlerOptions{Level: slog.LevelWarn}
+	if r.verbose {
+		o.Level = slog.LevelDebug
+	} else if r.onWarning == nil {
+		return slog.New(slog.DiscardHandler)
+	}
+	o.ReplaceAttr = func(_ []string, a slog.Attr) slog.Attr {
+		if err, ok := a.Value.Any().(error); ok && r.onWarning != nil {
+			r.onWarning(err)
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), o))
+}
+
+// explain adds the likely remedy to a connection error.
+func (r *reach) explain(err error, addresses []string) error {
+	switch {
+	case r.established:
+	case closedByServer(err):
+		return r.tls.explainClosed(err)
+	case errors.Is(err, remoting.ErrNotSent) && !isHandshakeError(err) && !r.named() && addresses[0] == r.local.nameServer:
+		return fmt.Errorf("%w; to use a server on another host, set -n or %s", err, nameServerVariable)
+	}
+	return err
+}
+
+// closedByServer reports whether a server accepted the connection and closed it without a response.
+func closedByServer(err error) bool {
+	call, ok := errors.AsType[*remoting.CallError](err)
+	if !ok || isHandshakeError(err) || slices.ContainsFunc([]error{remoting.ErrTimeout, context.Canceled, context.DeadlineExceeded, client.ErrClosed},
+		func(other error) bool { return errors.Is(err, other) }) {
+		return false
+	}
+	op, ok := errors.AsType[*net.OpError](call.Err)
+	return !ok || op.Op != "dial"
+}
+
+// respondedWith reports whether err is a server's response with the given code.
+func respondedWith(err error, code protocol.ResponseCode) bool {
+	e, ok := errors.AsType[*protocol.Error](err)
+	return ok && e.Code == code
 }
 
 // splitAddresses flattens lists such as "a:9876;b:9876" and drops empty entries.

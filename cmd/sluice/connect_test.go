@@ -49,3 +49,10 @@ func TestSecretKeyFileSavedOnWindows(t *testing.T) {
 		}
 	}
 }
+
+func TestConsumeEndsWhenAccessIsDenied(t *testing.T) {
+	t.Parallel()
+	addr := nodetest.Start(t, nil, t.TempDir(), "roles=namesrv", "namesrv.listen=127.0.0.1:0",
+		"access.authentication=true", "access.admin={user: admin, password: sesame}").Addr(node.Namesrv)
+	call(t, nil, "consume", "t", "-g", "g", "-n", addr).want(t, exitFailure, "NO_PERMISSION")
+}

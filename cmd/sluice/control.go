@@ -23,16 +23,28 @@ type controlFlags struct {
 	data, instance string
 }
 
-// addControlFlags gives a command --data, --instance and, unless it has that already, -c.
-func addControlFlags(cmd *cobra.Command) *controlFlags {
+// addProcessFlags gives a command --data and --instance.
+func addProcessFlags(cmd *cobra.Command) *controlFlags {
 	f := &controlFlags{cmd: cmd}
-	cmd.Flags().StringVar(&f.data, "data", "", "talk to the process with this data `DIR`; default: ./sluice-data, then the installed service")
-	cmd.Flags().StringVar(&f.instance, "instance", "", "talk to the service sluice@`NAME`")
-	if cmd.Flags().Lookup("config") == nil {
-		cmd.Flags().StringP("config", "c", "", "talk to the process that runs with this `FILE`; default: $"+configs.FileVariable)
-	}
+	cmd.Flags().StringVar(&f.data, "data", "", "use the local process with this data `DIR`; default: ./sluice-data, then the installed service")
+	cmd.Flags().StringVar(&f.instance, "instance", "", "use the local service sluice@`NAME`")
 	cmd.MarkFlagsMutuallyExclusive("data", "instance")
 	return f
+}
+
+// addControlFlags gives a command --data, --instance and, unless it has that already, -c.
+func addControlFlags(cmd *cobra.Command) *controlFlags {
+	if cmd.Flags().Lookup("config") == nil {
+		cmd.Flags().StringP("config", "c", "", "use the local process that runs with this configuration `FILE`; default: $"+configs.FileVariable)
+	}
+	return addProcessFlags(cmd)
+}
+
+// named reports whether --data or --instance selects the process. f may be nil.
+func (f *controlFlags) named() bool { return f != nil && (f.data != "" || f.instance != "") }
+
+func (f *controlFlags) namedByEnvironment() bool {
+	return os.Getenv("SLUICE_DATA") != "" || os.Getenv(configs.FileVariable) != ""
 }
 
 // call sends in as JSON and decodes the answer into out; either may be nil.
@@ -57,7 +69,7 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 
 // dataDirs are where the process may be. One that was named is never taken for another.
 func (f *controlFlags) dataDirs() ([]string, error) {
-	file := f.cmd.Flags().Lookup("config").Value.String()
+	file, _ := f.cmd.Flags().GetString("config") // not every command has the flag
 	switch {
 	case f.data != "":
 		return []string{f.data}, nil

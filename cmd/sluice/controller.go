@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,10 +17,10 @@ import (
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
-func newController() *cobra.Command {
+func newController(s streams) *cobra.Command {
 	cmd := group("controller", "Initialize, show and repair the controllers, which elect masters",
 		"  sluice controller init\n  sluice controller status")
-	cmd.AddCommand(newControllerInit(), newControllerStatus(), newControllerReplace())
+	cmd.AddCommand(newControllerInit(), newControllerStatus(), newControllerReplace(s))
 	return cmd
 }
 
@@ -32,8 +33,10 @@ It changes nothing if a cluster exists. A controller without peers initializes i
 		Example: "  sluice controller init",
 		Args:    cobra.NoArgs,
 	}
-	ctl := addControlFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return changeControllers(cmd, ctl, controller.InitRoute) }
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return changeControllers(cmd, ctl, *asJSON, controller.InitRoute)
+	}
 	return cmd
 }
 
@@ -48,14 +51,14 @@ running replicas but no master.`,
 		Example: "  sluice controller status\n  sluice controller status --json | jq .leader",
 		Args:    cobra.NoArgs,
 	}
-	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON")
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := callController(cmd, ctl, http.MethodGet, controller.StatusRoute)
 		if err != nil {
 			return err
 		}
 		if *asJSON {
-			err = printIndented(cmd.OutOrStdout(), s)
+			err = printJSON(cmd.OutOrStdout(), s)
 		} else {
 			_, err = io.WriteString(cmd.OutOrStdout(), renderController(s))
 		}
@@ -67,10 +70,10 @@ running replicas but no master.`,
 	return cmd
 }
 
-func newControllerReplace() *cobra.Command {
+func newControllerReplace(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replace ID [HOST:PORT]",
-		Short: "Give a lost voter's vote to a new controller with the same id",
+		Short: "Replace a lost voter with a new controller that has the same ID",
 		Long: `Give the vote of a controller that has lost its state to the one that now runs with the same controller.id.
 Start that one first, and run this command on any controller. A majority of the voters must be running.
 
@@ -79,7 +82,7 @@ correct controller.peers and replication.controllers on the other hosts.`,
 		Example: "  sluice controller replace c3\n  sluice controller replace c3 10.0.0.7:9879",
 		Args:    cobra.RangeArgs(1, 2),
 	}
-	ctl := addControlFlags(cmd)
+	ctl, asJSON, user := addControlFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query := url.Values{"id": args[:1], "address": args[1:]}
 		for _, address := range args[1:] {
@@ -87,16 +90,22 @@ correct controller.peers and replication.controllers on the other hosts.`,
 				return usagef("%q is not a peer address such as 10.0.0.7:9879", address)
 			}
 		}
-		return changeControllers(cmd, ctl, controller.ReplaceRoute+"?"+query.Encode())
+		if err := user.confirm(fmt.Sprintf("Replace voter %s in the controller cluster?", strings.Join(args, " at "))); err != nil {
+			return err
+		}
+		return changeControllers(cmd, ctl, *asJSON, controller.ReplaceRoute+"?"+query.Encode())
 	}
 	return cmd
 }
 
 // changeControllers posts to a route, and prints the voters afterwards.
-func changeControllers(cmd *cobra.Command, ctl *controlFlags, route string) error {
+func changeControllers(cmd *cobra.Command, ctl *controlFlags, asJSON bool, route string) error {
 	s, err := callController(cmd, ctl, http.MethodPost, route)
 	if err != nil {
 		return err
+	}
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), s)
 	}
 	_, err = io.WriteString(cmd.OutOrStdout(), renderVoters(s))
 	return err

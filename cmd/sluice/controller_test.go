@@ -86,7 +86,7 @@ func TestControllerInitAndReplace(t *testing.T) {
 		},
 	})
 	sluice("controller init").want(t, exitOK, "c2, follower; Raft leader: c1; 2 of 2 voters reachable")
-	sluice("controller replace c&3").want(t, exitFailure, "<c&3> <> !")
+	sluice("controller replace c&3").want(t, exitFailure, `<c&3> <>\x1b!`)
 	sluice("controller replace c3 [::1]:9879").want(t, exitFailure, "<c3> <[::1]:9879>")
 	sluice("controller replace c3 host").want(t, exitUsage, "not a peer address")
 	sluice("controller replace").want(t, exitUsage, "replace ID")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -19,10 +18,10 @@ import (
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
 
-func newDLQ() *cobra.Command {
-	cmd := group("dlq", "List, show, replay and drop the messages that upstreams refused for good",
+func newDLQ(s streams) *cobra.Command {
+	cmd := group("dlq", "Manage a sidecar's dead letters: messages that an upstream rejected permanently",
 		"  sluice dlq list\n  sluice dlq show 7\n  sluice dlq replay --topic orders\n  sluice dlq drop 7")
-	cmd.AddCommand(newDLQList(), newDLQShow(), newDLQReplay(), newDLQDrop())
+	cmd.AddCommand(newDLQList(), newDLQShow(), newDLQReplay(), newDLQDrop(s))
 	return cmd
 }
 
@@ -35,43 +34,48 @@ type letterFlags struct {
 
 func addLetterFlags(cmd *cobra.Command) *letterFlags {
 	f := &letterFlags{controlFlags: addControlFlags(cmd)}
-	cmd.Flags().StringVar(&f.chosen.Upstream, "upstream", "", "only the letters of the upstream with this `NAME`")
-	cmd.Flags().StringVar(&f.chosen.Topic, "topic", "", "only those of topics that match `PATTERN`")
-	cmd.Flags().StringVar(&f.chosen.Key, "key", "", "only those with this blocked ordering `KEY`")
-	cmd.Flags().StringVar(&f.chosen.Reason, "reason", "", "only those whose reason has this `TEXT` in it")
+	cmd.Flags().StringVar(&f.chosen.Upstream, "upstream", "", "only dead letters of the upstream `NAME`")
+	cmd.Flags().StringVar(&f.chosen.Topic, "topic", "", "only topics that match `PATTERN`")
+	cmd.Flags().StringVar(&f.chosen.Key, "key", "", "only messages with this blocked ordering `KEY`")
+	cmd.Flags().StringVar(&f.chosen.Reason, "reason", "", "only dead letters whose reason contains `TEXT`")
 	return f
 }
 
-// do has the sidecar list, replay or drop the letters that arguments and flags choose.
-func (f *letterFlags) do(ctx context.Context, verb string, args []string) (letters []deadletters.Letter, err error) {
+// choose adds the IDs in args to the selection, and checks that it is either narrowed or --all.
+func (f *letterFlags) choose(verb string, args []string) error {
 	for _, arg := range args {
 		id, err := strconv.ParseInt(arg, 10, 64)
 		if err != nil {
-			return nil, usagef("%q is not the number of a dead letter; see 'sluice dlq list'", arg)
+			return usagef("%q is not a dead letter ID; see 'sluice dlq list'", arg)
 		}
 		f.chosen.IDs = append(f.chosen.IDs, id)
 	}
 	c := f.chosen
-	if narrowed := len(args) > 0 || c.Upstream+c.Topic+c.Key+c.Reason != ""; verb != "list" && f.all == narrowed {
-		return nil, usagef("say which letters to %s: either by numbers and filters, or --all", verb)
+	if narrowed := len(args) > 0 || c.Upstream+c.Topic+c.Key+c.Reason != ""; f.all == narrowed {
+		return usagef("select the dead letters to %s either with IDs and filters or with --all", verb)
 	}
+	return nil
+}
+
+// do has the sidecar list, replay or drop the selected letters.
+func (f *letterFlags) do(ctx context.Context, verb string) (letters []deadletters.Letter, err error) {
 	err = f.call(ctx, http.MethodPost, "/v1/dlq/"+verb, f.chosen, &letters)
 	return letters, err
 }
 
 func newDLQList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List dead letters and the messages held behind them, oldest first", Args: cobra.NoArgs,
+		Use: "list", Short: "List dead letters and the messages that they block, oldest first", Args: cobra.NoArgs,
 		Example: "  sluice dlq list\n  sluice dlq list --topic 'orders*' --json",
 	}
-	f, asJSON := addLetterFlags(cmd), cmd.Flags().Bool("json", false, "print JSON")
+	f, asJSON := addLetterFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		letters, err := f.do(cmd.Context(), "list", nil)
+		letters, err := f.do(cmd.Context(), "list")
 		switch {
 		case err != nil:
 			return err
 		case *asJSON:
-			return printIndented(cmd.OutOrStdout(), letters)
+			return printJSON(cmd.OutOrStdout(), letters)
 		case len(letters) == 0:
 			cmd.Println("no dead letters")
 			return nil
@@ -93,15 +97,13 @@ func letterReason(l *deadletters.Letter) string {
 	return cmp.Or(l.Reason, "-")
 }
 
-func printIndented(w io.Writer, v any) error { return printJSON(w, v) }
-
 func newDLQShow() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "Show one dead letter: where it is from, why it was refused, and what it says", Args: cobra.ExactArgs(1),
-		Example: "  sluice dlq show 7\n  sluice dlq show 7 --body > refused.bin",
+		Use: "show ID", Short: "Show a dead letter's origin, rejection reason and content", Args: cobra.ExactArgs(1),
+		Example: "  sluice dlq show 7\n  sluice dlq show 7 --body > rejected.bin",
 	}
 	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON, with the body exactly as stored, in Base64")
-	bodyOnly := cmd.Flags().Bool("body", false, "print nothing but the whole body, decompressed")
+	bodyOnly := cmd.Flags().Bool("body", false, "print only the body, complete and decompressed")
 	cmd.MarkFlagsMutuallyExclusive("json", "body")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var c deadletters.Contents
@@ -109,12 +111,12 @@ func newDLQShow() *cobra.Command {
 			return err
 		}
 		if *asJSON {
-			return printIndented(cmd.OutOrStdout(), c)
+			return printJSON(cmd.OutOrStdout(), c)
 		}
 		if plain, err := message.Decompress(c.SysFlag, c.Body, 256<<20); err == nil {
 			c.Body = plain
 		} else {
-			cmd.PrintErrln("the body is shown as stored:", err)
+			cmd.PrintErrln("sluice: cannot decompress the body; showing it as stored:", err)
 		}
 		if *bodyOnly {
 			_, err := cmd.OutOrStdout().Write(c.Body)
@@ -145,76 +147,111 @@ func letterRows(c *deadletters.Contents) [][]any {
 
 func newDLQReplay() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "replay [ID...]", Short: "Send dead letters again, each to the upstream that refused it",
-		Long: `Send dead letters again, each to the upstream that refused it. Messages held behind them follow.
+		Use: "replay [ID...]", Short: "Send dead letters again, each to the upstream that rejected it",
+		Long: `Send dead letters again, each to the upstream that rejected it. The messages that they block follow.
 
-The sidecar goes on trying until the upstream answers, also across restarts. The command fails
-when a letter is refused again, or is not delivered within --wait.`,
+The sidecar retries until the upstream responds, even across restarts. The command fails if a
+message is rejected again, or is not delivered within --wait.`,
 		Example: "  sluice dlq replay 7 8\n  sluice dlq replay --upstream core --reason 'too large'\n  sluice dlq replay --all --wait 0",
 	}
-	f, wait := addLetterFlags(cmd), durationFlag(cmd, "wait", 30*time.Second, "how long to wait for the outcome; 0: not at all")
-	cmd.Flags().BoolVar(&f.all, "all", false, "every refused letter")
+	f, wait := addLetterFlags(cmd), durationFlag(cmd, "wait", 30*time.Second, "how long to wait for delivery; 0 returns at once")
+	asJSON := addJSONFlag(cmd)
+	cmd.Flags().BoolVar(&f.all, "all", false, "all dead letters")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		letters, err := f.do(cmd.Context(), "replay", args)
+		if err := f.choose("replay", args); err != nil {
+			return err
+		}
+		letters, err := f.do(cmd.Context(), "replay")
 		switch {
 		case err != nil:
 			return err
 		case len(letters) == 0 && !f.all:
-			return errors.New("no refused letter matches; a held one follows when the letter that blocks its key is replayed or dropped")
+			return errors.New("no dead letter matches; a blocked message is sent when the dead letter with its key is replayed or dropped")
 		case *wait <= 0:
-			cmd.Printf("%d to be replayed\n", len(letters))
-			return nil
+			return printOutcome(cmd, *asJSON, replayOutcome{Replayed: len(letters), Remaining: letters}, "%d to be replayed", len(letters))
 		}
-		return awaitReplay(cmd, f.controlFlags, letters, time.Now().Add(*wait))
+		left, err := awaitReplay(cmd.Context(), f.controlFlags, letters, time.Now().Add(*wait))
+		if err != nil {
+			return err
+		}
+		return reportReplay(cmd, *asJSON, replayOutcome{len(letters), len(letters) - len(left), left})
 	}
 	return cmd
 }
 
-func awaitReplay(cmd *cobra.Command, ctl *controlFlags, replayed []deadletters.Letter, until time.Time) error {
+type replayOutcome struct {
+	Replayed  int                  `json:"replayed"`
+	Delivered int                  `json:"delivered"`
+	Remaining []deadletters.Letter `json:"remaining"`
+}
+
+// awaitReplay waits until no replayed letter is in flight or the time is up, and returns those that remain.
+func awaitReplay(ctx context.Context, ctl *controlFlags, replayed []deadletters.Letter, until time.Time) ([]deadletters.Letter, error) {
 	ours := map[int64]bool{}
 	for _, l := range replayed {
 		ours[l.ID] = true
 	}
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		var left []deadletters.Letter
-		if err := ctl.call(cmd.Context(), http.MethodPost, "/v1/dlq/list", deadletters.Selection{}, &left); err != nil {
-			return err
+		if err := ctl.call(ctx, http.MethodPost, "/v1/dlq/list", deadletters.Selection{}, &left); err != nil {
+			return nil, err
 		}
 		left = slices.DeleteFunc(left, func(l deadletters.Letter) bool { return !ours[l.ID] })
-		if time.Now().Before(until) && slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Replaying }) {
-			time.Sleep(pause)
-			continue
+		if !time.Now().Before(until) || !slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Replaying }) {
+			return left, nil
 		}
-		cmd.Printf("%d of %d delivered\n", len(replayed)-len(left), len(replayed))
-		if i := slices.IndexFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Refused }); i >= 0 {
-			return fmt.Errorf("letter %d was refused again: %s", left[i].ID, left[i].Reason)
-		} else if len(left) > 0 && !slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State != deadletters.Delayed }) {
-			cmd.Printf("%d delayed, to be sent when due\n", len(left))
-		} else if len(left) > 0 {
-			return errors.New("the sidecar goes on trying; 'sluice status' says what it waits for")
-		}
-		return nil
+		time.Sleep(pause)
 	}
 }
 
-func newDLQDrop() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "drop [ID...]", Short: "Give up dead letters for good; messages held behind them go on",
-		Long:    "Give up dead letters for good. Each leaves a gap record. Messages held behind them are then sent,\nunless they are named by number or --held is given.",
-		Example: "  sluice dlq drop 7\n  sluice dlq drop --key pump-3 --held   # and all that waits behind it\n  sluice dlq drop --all",
+// reportReplay prints the outcome, and returns an error unless every letter is delivered or waits for its due time.
+func reportReplay(cmd *cobra.Command, asJSON bool, o replayOutcome) error {
+	if err := printOutcome(cmd, asJSON, o, "%d of %d delivered", o.Delivered, o.Replayed); err != nil {
+		return err
 	}
-	f := addLetterFlags(cmd)
-	cmd.Flags().BoolVar(&f.all, "all", false, "every refused letter")
-	held := cmd.Flags().Bool("held", false, "also messages that are held, delayed or being replayed")
+	left := o.Remaining
+	if i := slices.IndexFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Refused }); i >= 0 {
+		return fmt.Errorf("dead letter %d was refused again: %s", left[i].ID, left[i].Reason)
+	}
+	if slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State != deadletters.Delayed }) {
+		return errors.New("not delivered yet; the sidecar keeps retrying, and 'sluice status' shows why it waits")
+	}
+	if len(left) > 0 && !asJSON {
+		cmd.Printf("%d delayed, to be sent when due\n", len(left))
+	}
+	return nil
+}
+
+func newDLQDrop(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "drop [ID...]", Short: "Drop dead letters permanently",
+		Long:    "Drop dead letters permanently. Each leaves a gap record. The messages that they blocked are then\nsent, unless you name their IDs too or give --held.",
+		Example: "  sluice dlq drop 7\n  sluice dlq drop --key pump-3 --held   # also the messages that it blocks\n  sluice dlq drop --all",
+	}
+	f, asJSON, user := addLetterFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
+	cmd.Flags().BoolVar(&f.all, "all", false, "all dead letters")
+	held := cmd.Flags().Bool("held", false, "also drop messages that are blocked, delayed or being replayed")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 && !*held {
 			f.chosen.State = deadletters.Refused
 		}
-		letters, err := f.do(cmd.Context(), "drop", args)
-		if err == nil {
-			cmd.Printf("%d dropped\n", len(letters))
+		if err := f.choose("drop", args); err != nil {
+			return err
 		}
-		return err
+		if user.asks() {
+			matching, err := f.do(cmd.Context(), "list")
+			if err != nil {
+				return err
+			}
+			if err := user.confirm(fmt.Sprintf("Permanently drop the selected dead letters (now %s)?", messageCount(int64(len(matching))))); err != nil {
+				return err
+			}
+		}
+		letters, err := f.do(cmd.Context(), "drop")
+		if err != nil {
+			return err
+		}
+		return printOutcome(cmd, *asJSON, letters, "%d dropped", len(letters))
 	}
 	return cmd
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -23,16 +22,16 @@ func newGaps() *cobra.Command {
 	var stream, dir string
 	cmd := &cobra.Command{
 		Use:   "gaps",
-		Short: "Show which messages a sidecar has given up, and why",
-		Long: "Shows the newest gap records of a sidecar, and the sums of all since its store was made.\n" +
+		Short: "Show which messages a sidecar has dropped, and why",
+		Long: "Show a sidecar's newest gap records, and the totals since its store was created.\n" +
 			"Every record is also forwarded upstream, in the topic " + ledger.GapTopic + ".",
 		Example: "  sluice gaps\n  sluice gaps --stream telemetry --json\n  sluice gaps --dir /mnt/card/sluice/sidecar",
 		Args:    cobra.NoArgs,
 	}
 	ctl := addControlFlags(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with all fields")
-	cmd.Flags().StringVar(&stream, "stream", "", "only those of the stream `NAME`")
-	cmd.Flags().StringVar(&dir, "dir", "", "read the store in `DIR`, which needs no running sidecar")
+	cmd.Flags().StringVar(&stream, "stream", "", "only gaps of the stream `NAME`")
+	cmd.Flags().StringVar(&dir, "dir", "", "read the store in `DIR`, without a running sidecar")
 	cmd.MarkFlagsMutuallyExclusive("dir", "data", "instance")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		var report ledger.Gaps
@@ -49,7 +48,7 @@ func newGaps() *cobra.Command {
 			maps.DeleteFunc(report.Lost, func(name string, _ map[ledger.Cause]ledger.Loss) bool { return name != stream })
 		}
 		if asJSON {
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(report)
+			return printJSONLine(cmd.OutOrStdout(), report)
 		}
 		return printGaps(cmd.OutOrStdout(), report)
 	}
@@ -80,14 +79,14 @@ func printGaps(out io.Writer, report ledger.Gaps) error {
 		if g.Group != "" {
 			reader = "group " + g.Group
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", number, g.Time.Format(time.RFC3339), g.Stream, queue, offsets,
-			givenUp(g.Count, g.Arrived), countOrUnknown(g.Bytes), g.Cause, reader)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", number, g.Time.Format(time.RFC3339), printable(g.Stream), printable(queue), offsets,
+			givenUp(g.Count, g.Arrived), countOrUnknown(g.Bytes), printable(string(g.Cause)), printable(reader))
 	}
 	fmt.Fprintln(w, "\nIN ALL\tCAUSE\tMESSAGES\tBYTES")
 	for _, stream := range slices.Sorted(maps.Keys(report.Lost)) {
 		for _, cause := range slices.Sorted(maps.Keys(report.Lost[stream])) {
 			l := report.Lost[stream][cause]
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", stream, cause, givenUp(l.Messages, l.Arrived), countOrUnknown(l.Bytes))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", printable(stream), printable(string(cause)), givenUp(l.Messages, l.Arrived), countOrUnknown(l.Bytes))
 		}
 	}
 	return w.Flush()

@@ -51,6 +51,9 @@ func main() {
 func execute(ctx context.Context, args []string, s streams) int {
 	root := newRoot(s)
 	root.SetArgs(args)
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		eachCommand(root, addCompletions)
+	}
 	started := false
 	eachCommand(root, func(cmd *cobra.Command) {
 		run := cmd.RunE
@@ -104,22 +107,24 @@ func oneLine(text string) string {
 }
 
 func newRoot(s streams) *cobra.Command {
-	root := group("sluice", "An edge gateway with a local spool, and the broker and name server behind it",
+	root := group("sluice", "An edge gateway with an on-disk spool, and a RocketMQ-compatible broker and name server",
 		`  sluice run                          # everything on loopback, data under ./sluice-data
   sluice run -c /etc/sluice/sluice.yaml
   sluice config check sluice.yaml`)
-	root.Long = `Sluice takes messages from local producers into a spool on disk, says "stored", and forwards them
-in order to a RocketMQ cluster or to NATS JetStream, however long the link is down.
+	root.Long = `Sluice stores messages from local producers on disk, acknowledges them, and forwards them in order to
+RocketMQ or NATS JetStream when the connection allows. It also runs as a RocketMQ-compatible broker and name server.
 
 Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.SilenceUsage, root.SilenceErrors = true, true
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetIn(s.in)
 	root.SetOut(escapedIfTerminal(s.out))
 	root.SetErr(escapedIfTerminal(s.err))
-	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(), newSimulate(s), newConfig(s), newVersion())
-	root.AddCommand(newStatus(), newDLQ(), newReconcile(), newUpstream(), newReplica(), newController(), newDemo(s), newBench())
+	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(s), newSimulate(s), newConfig(s), newVersion())
+	root.AddCommand(newStatus(), newDLQ(s), newReconcile(), newUpstream(s), newReplica(s), newController(s), newDemo(s), newBench(s))
 	root.AddCommand(newGroup(s), newCluster(s), newUser(s), newACL(s))
+	root.AddCommand(newCompletion())
+	addVersionFlag(root)
+	arrangeHelp(root)
 	return root
 }
 

@@ -28,6 +28,15 @@ func table(w io.Writer, rows [][]any) error {
 	return t.Flush()
 }
 
+// furtherTable writes an empty line and a table, unless the table has only its header.
+func furtherTable(w io.Writer, rows [][]any) error {
+	if len(rows) < 2 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return table(w, rows)
+}
+
 // printLine writes one formatted line, with control characters escaped.
 func printLine(w io.Writer, format string, args ...any) error {
 	_, err := fmt.Fprintln(w, printable(fmt.Sprintf(format, args...)))
@@ -37,6 +46,11 @@ func printLine(w io.Writer, format string, args ...any) error {
 // addJSONFlag adds --json. A command that is given the flag writes nothing but JSON to stdout.
 func addJSONFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("json", false, "print JSON")
+}
+
+// acceptJSONFlag adds --json to a command that always prints JSON, so that scripts can pass it to any command.
+func acceptJSONFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("json", false, "no effect: the output is always JSON, one message per line")
 }
 
 // printJSON writes v as indented JSON. Nil slices and maps appear as [] and {}.
@@ -115,4 +129,12 @@ func filledCopy(v reflect.Value) reflect.Value {
 	c.Set(v)
 	fillEmpty(c)
 	return c
+}
+
+// printOutcome writes the result of a command: v with --json, and otherwise one formatted line.
+func printOutcome(cmd *cobra.Command, asJSON bool, v any, format string, args ...any) error {
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), v)
+	}
+	return printLine(cmd.OutOrStdout(), format, args...)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,9 +14,9 @@ import (
 func newQuery(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "query",
-		Short: "Find messages by key, unique key, tag or offset id",
-		Long: `Find messages by key, unique key, tag or offset id, and print them as JSON, one a line.
-The offset id is the one that the broker gave the message, 32 hexadecimal digits (40 for IPv6).`,
+		Short: "Find messages by key, unique key, tag or offset ID",
+		Long: `Find messages by key, unique key, tag or offset ID, and print them as JSON, one per line.
+The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 		Example: `  sluice query --topic orders --key 4711
   sluice query --topic orders --unique-key 7F00000100002A9F6D4A5B9E3D2C0000
   sluice query --topic orders --tag paid --since 1h
@@ -25,22 +24,22 @@ The offset id is the one that the broker gave the message, 32 hexadecimal digits
 		Args: cobra.NoArgs,
 	}
 	r := addReachFlags(cmd, s)
+	acceptJSONFlag(cmd)
 	var q admin.KeyQuery
 	cmd.Flags().StringVar(&q.Topic, "topic", "", "the messages' topic")
 	key := cmd.Flags().String("key", "", "one of the messages' keys, or the unique key")
 	unique := cmd.Flags().String("unique-key", "", "the message's unique key")
 	tag := cmd.Flags().String("tag", "", "the messages' tag")
-	id := cmd.Flags().String("id", "", "the message's offset id")
-	since := durationFlag(cmd, "since", 0, "only messages stored within that time; 0: all that are kept")
-	cmd.Flags().Int32Var(&q.Max, "count", 32, "at most `N` messages from each broker, the newest; at most 64")
+	id := cmd.Flags().String("id", "", "the message's offset ID")
+	since := durationFlag(cmd, "since", 0, "only messages stored within this time; 0 means no limit")
+	cmd.Flags().Int32Var(&q.Max, "count", 32, "print the newest `N` messages from each broker; at most 64")
 	cmd.MarkFlagsOneRequired("key", "unique-key", "tag", "id")
 	cmd.MarkFlagsMutuallyExclusive("key", "unique-key", "tag", "id")
 	cmd.MarkFlagsMutuallyExclusive("topic", "id")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		show := func(found []message.Message, err error) error {
-			out := json.NewEncoder(cmd.OutOrStdout())
 			for i := range found {
-				if err := out.Encode(shown(&found[i])); err != nil {
+				if err := printJSONLine(cmd.OutOrStdout(), shown(&found[i])); err != nil {
 					return err
 				}
 			}
@@ -59,7 +58,7 @@ The offset id is the one that the broker gave the message, 32 hexadecimal digits
 			return usageError{err}
 		}
 		if *since < 0 || q.Max < 1 {
-			return usagef("--since and --count: want a duration and at least 1")
+			return usagef("--since must not be negative, and --count must be at least 1")
 		}
 		q.End = time.Now().Add(time.Hour) // clocks differ
 		if *since > 0 {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -25,28 +24,28 @@ func newReconcile() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "reconcile", Short: "Compare what a sidecar has forwarded with what its upstreams have", Args: cobra.NoArgs,
-		Long: `Compares counts and hashes, range by range, of the forwarded messages that the spool still has with
-what Sluice brokers hold of them. Both sides read those topics; nothing is changed.
+		Long: `Compare the forwarded messages that are still in the spool with those stored by upstream Sluice brokers, using
+counts and hashes of ranges. Both sides read the topics; nothing is changed.
 
-Exit codes: 0 every message is upstream once or accounted for; 1 some are missing, doubled or different,
-or the sidecar does not answer; 2 wrong arguments; 3 no difference, but not all could be checked.`,
+Exit codes: 0 every message is upstream once or accounted for; 1 some are missing, duplicated or different,
+or the sidecar does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.`,
 		Example: "  sluice reconcile\n  sluice reconcile --upstream core --topic 'plant-*' --last 100000\n  sluice reconcile --json",
 	}
-	cmd.Flags().StringVar(&ask.Upstream, "upstream", "", "only the lanes to the upstream with this `NAME`")
+	cmd.Flags().StringVar(&ask.Upstream, "upstream", "", "only messages forwarded to the upstream `NAME`")
 	cmd.Flags().StringVar(&ask.Topic, "topic", "", "only local topics that match this `PATTERN`")
 	cmd.Flags().Int64Var(&ask.Last, "last", edge.MaxCompared, "at most the last `N` forwarded messages of each queue")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	ctl := addControlFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if ask.Last < 1 || ask.Last > edge.MaxCompared {
-			return usagef("--last: want 1 to %d, have %d", edge.MaxCompared, ask.Last)
+			return usagef("--last must be 1 to %d, not %d", edge.MaxCompared, ask.Last)
 		}
 		var r sidecar.Reconciliation
 		if err := ctl.call(cmd.Context(), http.MethodPost, "/v1/reconcile", ask, &r); err != nil {
 			return err
 		}
 		if asJSON {
-			return errors.Join(json.NewEncoder(cmd.OutOrStdout()).Encode(r), judgeComparisons(r.Queues))
+			return errors.Join(printJSONLine(cmd.OutOrStdout(), r), judgeComparisons(r.Queues))
 		}
 		return errors.Join(printReconciliation(cmd.OutOrStdout(), r), judgeComparisons(r.Queues))
 	}
@@ -71,7 +70,7 @@ func printReconciliation(out io.Writer, r sidecar.Reconciliation) error {
 			fmt.Fprintf(w, "%s %s/%d: offsets %d to %d: %s\n", c.Upstream, c.Topic, c.Queue, f.From, f.To-1, f.Verdict)
 		}
 		for _, problem := range c.Problems {
-			fmt.Fprintf(w, "%s %s/%d: %s\n", c.Upstream, c.Topic, c.Queue, oneLine(problem))
+			fmt.Fprintf(w, "%s %s/%d: %s\n", c.Upstream, c.Topic, c.Queue, printable(oneLine(problem)))
 		}
 	}
 	return w.Flush()
@@ -92,11 +91,11 @@ func judgeComparisons(all []edge.Comparison) error {
 	}
 	switch {
 	case wrong == 1:
-		return errors.New("1 message is missing, doubled or different upstream")
+		return errors.New("1 message is missing, duplicated or different upstream")
 	case wrong > 0:
-		return fmt.Errorf("%d messages are missing, doubled or different upstream", wrong)
+		return fmt.Errorf("%d messages are missing, duplicated or different upstream", wrong)
 	case open > 0:
-		return fmt.Errorf("%w: %d of %d messages were not", errUnchecked, open, compared)
+		return fmt.Errorf("%w: %d of %d messages were not compared", errUnchecked, open, compared)
 	case problems > 0:
 		return fmt.Errorf("%w: one side could not be read to its end", errUnchecked)
 	case compared == 0:

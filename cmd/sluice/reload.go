@@ -16,23 +16,23 @@ import (
 func newReload() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reload",
-		Short: "Have the running process read its configuration again, and say what came of it",
-		Long: `Have the running process read its configuration file again. It is applied whole or not at all. If it breaks
-something that worked, it is rolled back at the end of the health window, for which this command waits.
+		Short: "Reload the configuration of the running process, and report the result",
+		Long: `Make the running process read its configuration file again. The file is applied completely or not at all. If it
+breaks something that worked, it is rolled back at the end of the health window. The command waits for that window.
 
-Exit codes: 0 the file is in force, 1 rolled back or no process reached, 2 refused: nothing was changed.`,
+Exit codes: 0 applied, 1 rolled back or no process reached, 2 rejected without any change.`,
 		Example: `  sluice reload
   sluice reload --window 0s      # no roll-back: the new upstream is known to be down
   sluice reload --instance plant --no-wait`,
 		Args: cobra.NoArgs,
 	}
-	process := addControlFlags(cmd)
+	process, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	window := durationFlag(cmd, "window", 0, "length of the health window; default: reload.window")
-	noWait := cmd.Flags().Bool("no-wait", false, "return once it is applied; a roll-back is then only in the log")
+	noWait := cmd.Flags().Bool("no-wait", false, "return once the file is applied; a later rollback appears only in the log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		request, out := reload.Request{NoWait: *noWait}, cmd.OutOrStdout()
 		if *window < 0 {
-			return usagef("--window: want 0s or more, have %s", *window)
+			return usagef("--window must be 0s or more, not %s", *window)
 		}
 		if cmd.Flags().Changed("window") {
 			request.Window = window
@@ -44,10 +44,19 @@ Exit codes: 0 the file is in force, 1 rolled back or no process reached, 2 refus
 		if err := process.call(cmd.Context(), http.MethodPost, "/v1/reload", request, &result); err != nil {
 			return err
 		}
-		printPlan(out, result.Plan)
+		if *asJSON {
+			report := planReportOf(result.Plan)
+			report.Trial, report.Failed = result.Trial, result.Failed
+			if err := printJSON(out, report); err != nil {
+				return err
+			}
+		} else {
+			printPlan(out, result.Plan)
+		}
 		switch {
 		case result.Failed != "":
 			return errors.New(result.Failed)
+		case *asJSON:
 		case result.Trial != nil && *noWait:
 			fmt.Fprintf(out, "in force, on trial for %s\n", result.Trial.Left.Round(time.Second))
 		case result.Trial != nil:
@@ -66,14 +75,14 @@ func newConfigDiff() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff [FILE]",
 		Short: "Show what a reload would change, and which stored data it would touch",
-		Long: `Compare FILE, or else the file of the running process, with the configuration in force. The process checks it
+		Long: `Compare FILE, or else the file of the running process, with the active configuration. The process checks it
 as for a reload, with its own environment, flags and data. Nothing is changed. Secrets are masked.
 
-Exit codes: 0 a reload would be applied, 1 no process reached, 2 a reload would be refused.`,
+Exit codes: 0 a reload would be applied, 1 no process reached, 2 a reload would be rejected.`,
 		Example: "  sluice config diff new.yaml\n  sluice config diff --instance plant",
 		Args:    cobra.MaximumNArgs(1),
 	}
-	process := addControlFlags(cmd)
+	process, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var candidate reload.Candidate
 		if len(args) > 0 {
@@ -87,16 +96,33 @@ Exit codes: 0 a reload would be applied, 1 no process reached, 2 a reload would 
 		if err := process.call(cmd.Context(), http.MethodPost, "/v1/config/diff", candidate, &plan); err != nil {
 			return err
 		}
-		printPlan(cmd.OutOrStdout(), plan)
+		if !*asJSON {
+			printPlan(cmd.OutOrStdout(), plan)
+		} else if err := printJSON(cmd.OutOrStdout(), planReportOf(plan)); err != nil {
+			return err
+		}
 		if plan.Refused != "" {
 			return usagef("a reload would be refused: %s", plan.Refused)
 		}
-		if len(plan.Changes) == 0 {
+		if len(plan.Changes) == 0 && !*asJSON {
 			fmt.Fprintln(cmd.OutOrStdout(), "no changes")
 		}
 		return nil
 	}
 	return cmd
+}
+
+// A planReport is the JSON output of reload and config diff. Unlike the control API, it includes empty lists.
+type planReport struct {
+	Changes configs.Changes `json:"changes"`
+	Effects []string        `json:"effects"`
+	Refused string          `json:"refused,omitempty"`
+	Trial   *reload.Trial   `json:"trial,omitempty"`
+	Failed  string          `json:"failed,omitempty"`
+}
+
+func planReportOf(plan reload.Plan) planReport {
+	return planReport{Changes: plan.Changes, Effects: plan.Effects, Refused: plan.Refused}
 }
 
 func printPlan(w io.Writer, plan reload.Plan) {

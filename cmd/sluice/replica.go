@@ -13,10 +13,10 @@ import (
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
-func newReplica() *cobra.Command {
-	cmd := group("replica", "Show the replication of a running broker or sidecar, promote or resynchronize a slave",
+func newReplica(s streams) *cobra.Command {
+	cmd := group("replica", "Show replication state, and promote or resynchronize a slave",
 		"  sluice replica status\n  sluice replica promote")
-	cmd.AddCommand(newReplicaStatus(), newReplicaPromote(), newReplicaResync())
+	cmd.AddCommand(newReplicaStatus(), newReplicaPromote(s), newReplicaResync(s))
 	return cmd
 }
 
@@ -27,22 +27,18 @@ func newReplicaStatus() *cobra.Command {
 		Example: "  sluice replica status\n  sluice replica status --json | jq .lag_bytes",
 		Args:    cobra.NoArgs,
 	}
-	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON")
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := callReplica(cmd, ctl, http.MethodGet, replica.StatusRoute)
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return printIndented(cmd.OutOrStdout(), s)
-		}
-		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
-		return err
+		return printReplica(cmd, *asJSON, s)
 	}
 	return cmd
 }
 
-func newReplicaPromote() *cobra.Command {
+func newReplicaPromote(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote",
 		Short: "Make this slave the master of its group",
@@ -58,19 +54,21 @@ but only while the group has no master.`,
 		Example: "  sluice replica promote\n  sluice replica promote --force   # accept the loss of what only the old master has",
 		Args:    cobra.NoArgs,
 	}
-	ctl := addControlFlags(cmd)
+	ctl, asJSON, user := addControlFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	force := cmd.Flags().Bool("force", false, "promote even if this slave may lack acknowledged messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		route := replica.PromoteRoute
 		if *force {
+			if err := user.confirm("Force this slave to become the master? Acknowledged messages that it lacks will be lost."); err != nil {
+				return err
+			}
 			route += "?force=true"
 		}
 		s, err := callReplica(cmd, ctl, http.MethodPost, route)
 		if err != nil {
 			return err
 		}
-		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(awaitService(cmd, ctl, s)))
-		return err
+		return printReplica(cmd, *asJSON, awaitService(cmd, ctl, s))
 	}
 	return cmd
 }
@@ -90,29 +88,40 @@ func awaitService(cmd *cobra.Command, ctl *controlFlags, s *replica.Status) *rep
 	return s
 }
 
-func newReplicaResync() *cobra.Command {
+func newReplicaResync(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "resync --yes",
+		Use:   "resync",
 		Short: "Discard this slave's store and copy the master's",
 		Long: `Discard this slave's messages and state, and copy the master's. This cannot be undone: messages that only this
 node has are lost. To save them first, stop the process and run 'sluice spool export'. Without a reachable
-master nothing is discarded. The command returns once the copy has begun; 'sluice replica status' shows its progress.`,
+master nothing is discarded. The command returns once the copy has begun; 'sluice replica status' shows its progress.
+Without a terminal, --yes is required.`,
 		Example: "  sluice replica resync --yes",
 		Args:    cobra.NoArgs,
 	}
-	ctl, yes := addControlFlags(cmd), cmd.Flags().Bool("yes", false, "really discard the store")
+	ctl, asJSON, user := addControlFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !*yes {
+		if user.missing() {
 			return usagef("this permanently discards the slave's store, including messages that the master lacks; check 'sluice replica status', then add --yes")
+		}
+		if err := user.confirm("Permanently discard this slave's store, including messages that the master lacks?"); err != nil {
+			return err
 		}
 		s, err := callReplica(cmd, ctl, http.MethodPost, replica.ResyncRoute)
 		if err != nil {
 			return err
 		}
-		_, err = io.WriteString(cmd.OutOrStdout(), renderReplica(s))
-		return err
+		return printReplica(cmd, *asJSON, s)
 	}
 	return cmd
+}
+
+func printReplica(cmd *cobra.Command, asJSON bool, s *replica.Status) error {
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), s)
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), renderReplica(s))
+	return err
 }
 
 // callReplica calls one of the replica's control routes. The error is safe to print.

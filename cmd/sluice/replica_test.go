@@ -18,6 +18,13 @@ import (
 // serveControl serves routes on a control socket, and returns a function that runs a command line against it.
 func serveControl(t *testing.T, routes map[string]func(*http.Request) (any, error)) func(line string) result {
 	t.Helper()
+	dir := serveControlIn(t, routes)
+	return func(line string) result { return call(t, nil, append(strings.Fields(line), "--data", dir)...) }
+}
+
+// serveControlIn serves routes on a control socket, and returns its data directory.
+func serveControlIn(t *testing.T, routes map[string]func(*http.Request) (any, error)) string {
+	t.Helper()
 	dir, mux := t.TempDir(), http.NewServeMux()
 	for pattern, handler := range routes {
 		mux.Handle(pattern, control.Handle(handler))
@@ -35,7 +42,7 @@ func serveControl(t *testing.T, routes map[string]func(*http.Request) (any, erro
 			t.Error(err)
 		}
 	})
-	return func(line string) result { return call(t, nil, append(strings.Fields(line), "--data", dir)...) }
+	return dir
 }
 
 func respondWith[T any](body T) func(*http.Request) (any, error) {

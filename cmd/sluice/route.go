@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,12 +17,12 @@ import (
 func newRoute(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "route TOPIC",
-		Short:   "Print where a topic's queues are, as a name server answers it",
+		Short:   "Show which brokers have a topic's queues",
 		Example: "  sluice route orders\n  sluice route orders -n 127.0.0.1:9800 --json",
 		Args:    checkTopics(1),
 	}
 	r := addReachFlags(cmd, s)
-	asJSON := cmd.Flags().Bool("json", false, "print the whole answer")
+	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			route, err := admin.Route(ctx, c, args[0])
@@ -31,9 +30,7 @@ func newRoute(s streams) *cobra.Command {
 				return err
 			}
 			if *asJSON {
-				e := json.NewEncoder(cmd.OutOrStdout())
-				e.SetIndent("", "  ")
-				return e.Encode(route)
+				return printJSON(cmd.OutOrStdout(), route)
 			}
 			return table(cmd.OutOrStdout(), routeRows(route))
 		})

@@ -19,11 +19,11 @@ import (
 func newRun(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Run the roles that the configuration names",
-		Long: `Run the roles that the configuration names until SIGTERM or SIGINT, then stop cleanly within 10 s.
+		Short: "Run a sidecar, broker, name server or controller",
+		Long: `Run the configured roles until SIGTERM or SIGINT, then stop cleanly within 10 s.
 Without a file, everything runs on loopback: a sidecar, and as its upstream a name server and a broker.
 
-A change of the file, SIGHUP and 'sluice reload' each put a new configuration into force.`,
+To apply a new configuration, change the file, send SIGHUP or run 'sluice reload'.`,
 		Example: `  sluice run
   sluice run -c /etc/sluice/sluice.yaml --set log.level=debug
   SLUICE_ROLES=namesrv sluice run`,
@@ -31,7 +31,7 @@ A change of the file, SIGHUP and 'sluice reload' each put a new configuration in
 	}
 	loader := addConfigFlags(cmd, s)
 	profile := cmd.Flags().String("pprof", "", "serve profiles on the loopback `ADDR` (host:port)")
-	lastGood := cmd.Flags().String("last-good", "", "keep the last good configuration in `FILE`, and start with it when the file is wrong")
+	lastGood := cmd.Flags().String("last-good", "", "keep the last good configuration in `FILE`, and start with it if the current one is invalid")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o := node.Options{Loader: loader(), LastGood: *lastGood, Log: cmd.ErrOrStderr()}
 		if *profile != "" {

@@ -1,11 +1,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,139 +14,136 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// maxLine bounds one line of stdin, at what brokers take as a body by default.
-const maxLine = 4 << 20
-
-// sending is what the flags of send say.
+// sending holds the flags of send.
 type sending struct {
 	*reach
-	group, tag  string
-	orderingKey string
-	keys        []string
-	properties  map[string]string
-	quiet       bool
+	group, tag       string
+	orderingKey      string
+	keys, properties []string
+	quiet            bool
+	asJSON           *bool
 }
 
 func newSend(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send TOPIC [MESSAGE|-]",
-		Short: "Send a message, or every line of stdin as one",
-		Long: `Send one message, or every line of stdin as a message when MESSAGE is - or missing. Empty lines
-are skipped. For each message that is stored its id, queue and offset are printed, and the
-level that it has reached if a sidecar took it.`,
+		Short: "Send a message, or each line of stdin as a message",
+		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
+For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.`,
 		Example: `  sluice send orders hello
   sluice send orders --tag new --key 4711 --property shop=7 '{"total": 12}'
-  seq 1000 | sluice send -n 127.0.0.1:9800 readings -     # through a sidecar's door
+  seq 1000 | sluice send -n 10.0.0.11:9876 readings -
   sluice send -n unix:/run/sluice/rocketmq.sock --ordering-key pump-7 readings 21.5`,
 		Args: cobra.RangeArgs(1, 2),
 	}
-	o := &sending{reach: addReachFlags(cmd, s)}
+	o := &sending{reach: addReachFlags(cmd, s), asJSON: addJSONFlag(cmd)}
 	cmd.Flags().StringVar(&o.group, "group", "sluice-cli", "producer `GROUP`")
-	cmd.Flags().StringVar(&o.tag, "tag", "", "tag that consumers can filter by")
-	cmd.Flags().StringVar(&o.orderingKey, "ordering-key", "", "messages of one `KEY` share a queue and so keep their order")
-	cmd.Flags().StringArrayVar(&o.keys, "key", nil, "key that the message can be found by; repeatable")
-	cmd.Flags().StringToStringVar(&o.properties, "property", nil, "user property `NAME=VALUE`; repeatable")
-	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only how many messages were stored")
+	cmd.Flags().StringVar(&o.tag, "tag", "", "`TAG` that consumers can filter by")
+	cmd.Flags().StringVar(&o.orderingKey, "ordering-key", "", "messages with the same `KEY` go to one queue and keep their order")
+	cmd.Flags().StringArrayVar(&o.keys, "key", nil, "`KEY` for 'sluice query'; repeatable")
+	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "one user property as `NAME=VALUE`, stored exactly as typed; repeatable")
+	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the number of stored messages")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := message.ValidateTopic(args[0]); err != nil {
 			return usageError{err}
 		}
-		template, err := o.message(args[0])
+		template, err := o.message(args[0], cmd.ErrOrStderr())
 		if err != nil {
 			return usageError{err}
 		}
 		bodies := one(args[len(args)-1])
 		if len(args) == 1 || args[1] == "-" {
-			bodies = lines(s.in)
+			bodies = lines(s.in).until(cmd.Context())
 		}
 		return o.with(cmd, func(ctx context.Context, c *client.Client) error {
-			return o.send(ctx, c, template, bodies, cmd.OutOrStdout())
+			stored, err := o.send(ctx, c, template, bodies, cmd.OutOrStdout())
+			if o.quiet {
+				return errors.Join(err, printOutcome(cmd, *o.asJSON, map[string]int{"stored": stored}, "%d stored", stored))
+			}
+			return err
 		})
 	}
 	return cmd
 }
 
-// message is the message that the flags describe, still without a body.
-func (o *sending) message(topic string) (message.Message, error) {
+// propertySeparators delimit names and values in RocketMQ's encoding of properties.
+const propertySeparators = "\x01\x02"
+
+// message returns the message that the flags describe, without a body. It warns about values that RocketMQ changes.
+func (o *sending) message(topic string, warn io.Writer) (message.Message, error) {
 	m := message.Message{Topic: topic}
-	for name, value := range o.properties {
-		if message.IsSystemProperty(name) {
+	keys := strings.Join(o.keys, " ")
+	if strings.ContainsAny(o.tag+o.orderingKey+keys+strings.Join(o.properties, ""), propertySeparators) {
+		return m, errors.New(`tags, keys and properties must not contain the bytes \x01 and \x02`)
+	}
+	given := map[string]bool{}
+	for _, property := range slices.Backward(o.properties) { // the last value of a name wins
+		name, value, ok := strings.Cut(property, "=")
+		switch {
+		case !ok || name == "":
+			return m, fmt.Errorf("--property %q is not NAME=VALUE", property)
+		case message.IsSystemProperty(name):
 			return m, fmt.Errorf("--property %s: this name belongs to the system", name)
+		case given[name]:
+		case value == "":
+			fmt.Fprintf(warn, "sluice: leaving out property %q: RocketMQ does not store empty values\n", name)
+		default:
+			m.SetProperty(name, value)
 		}
-		if strings.ContainsAny(name+value, "\x01\x02") || name == "" {
-			return m, fmt.Errorf("--property %q: names and values must not hold the bytes 1 and 2, nor names be empty", name)
+		given[name] = true
+	}
+	for _, key := range o.keys {
+		if strings.Contains(key, " ") {
+			fmt.Fprintf(warn, "sluice: --key %q counts as several keys: RocketMQ separates keys with spaces\n", key)
 		}
-		m.SetProperty(name, value)
 	}
-	if o.tag != "" {
-		m.SetProperty(message.PropertyTags, o.tag)
-	}
+	m.SetProperty(message.PropertyTags, o.tag)
 	m.SetProperty(message.PropertyShardingKey, o.orderingKey)
-	if len(o.keys) > 0 {
-		m.SetProperty(message.PropertyKeys, strings.Join(o.keys, " "))
-	}
+	m.SetProperty(message.PropertyKeys, keys)
 	return m, nil
 }
 
-func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies func() ([]byte, error), out io.Writer) error {
+func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies bodySource, out io.Writer) (stored int, err error) {
 	producer, err := client.NewProducer(c, client.ProducerOptions{Group: o.group, Timeout: o.timeout})
 	if err != nil {
-		return usageError{err}
-	}
-	stored := 0
-	if o.quiet {
-		defer func() { fmt.Fprintf(out, "%d stored\n", stored) }()
+		return 0, usageError{err}
 	}
 	for {
-		body, err := bodies()
-		if errors.Is(err, io.EOF) {
-			return nil
+		if m.Body, err = bodies(); errors.Is(err, io.EOF) {
+			return stored, nil
+		} else if err != nil {
+			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
-		if err != nil {
-			return fmt.Errorf("after %d messages: %w", stored, err)
-		}
-		m.Body = body
 		result, err := producer.Send(ctx, &m)
 		if err != nil {
-			return fmt.Errorf("after %d messages: %w", stored, err)
+			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
 		stored++
-		if !o.quiet {
-			line := fmt.Sprintf("%s %s %s/%d offset %d %s", result.Status, result.MessageID, result.Queue.BrokerName,
-				result.Queue.QueueID, result.QueueOffset, result.Level)
-			fmt.Fprintln(out, strings.TrimSpace(line))
+		o.established = true
+		r := sendReceipt{fmt.Sprint(result.Status), result.MessageID, m.Topic, result.Queue.BrokerName, result.Queue.QueueID, result.QueueOffset, fmt.Sprint(result.Level)}
+		if err := o.print(out, r); err != nil {
+			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
 	}
 }
 
-// one yields a single body.
-func one(text string) func() ([]byte, error) {
-	given := false
-	return func() ([]byte, error) {
-		if given {
-			return nil, io.EOF
-		}
-		given = true
-		return []byte(text), nil
-	}
+// A sendReceipt says where a message was stored.
+type sendReceipt struct {
+	Status string `json:"status"`
+	ID     string `json:"id"`
+	Topic  string `json:"topic"`
+	Broker string `json:"broker"`
+	Queue  int32  `json:"queue"`
+	Offset int64  `json:"offset"`
+	Level  string `json:"level,omitempty"` // only from a sidecar
 }
 
-// lines yields every line that is not empty. A body is valid until the next call.
-func lines(in io.Reader) func() ([]byte, error) {
-	scanner := bufio.NewScanner(in)
-	scanner.Buffer(make([]byte, 0, 64<<10), maxLine)
-	return func() ([]byte, error) {
-		for scanner.Scan() {
-			if len(scanner.Bytes()) > 0 {
-				return scanner.Bytes(), nil
-			}
-		}
-		if errors.Is(scanner.Err(), bufio.ErrTooLong) {
-			return nil, fmt.Errorf("read stdin: the next line is longer than %d bytes", maxLine)
-		}
-		if err := scanner.Err(); err != nil {
-			return nil, fmt.Errorf("read stdin: %w", err)
-		}
-		return nil, io.EOF
+func (o *sending) print(out io.Writer, r sendReceipt) error {
+	switch {
+	case o.quiet:
+		return nil
+	case *o.asJSON:
+		return printJSONLine(out, r)
 	}
+	return printLine(out, "%s", strings.TrimSpace(fmt.Sprintf("%s %s %s/%d offset %d %s", r.Status, r.ID, r.Broker, r.Queue, r.Offset, r.Level)))
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -33,8 +32,8 @@ type simulateCommand struct {
 func newSimulate(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "simulate",
-		Short: "Work out what an outage of the upstreams would do",
-		Long: `Work out what an outage of all upstreams would do to a sidecar: when each stream fills, what is refused
+		Short: "Estimate the effect of an upstream outage on a sidecar",
+		Long: `Estimate the effect of an outage of all upstreams on a sidecar: when each stream fills, what is rejected
 or dropped, how long draining takes, and how much is written to flash. Nothing is changed.
 
 Limits come from the configuration. Traffic is given with --rate, or else measured at the running sidecar,
@@ -47,13 +46,13 @@ whose backlog and free disk then count as well.`,
 	c := &simulateCommand{loader: addConfigFlags(cmd, s), process: addControlFlags(cmd)}
 	f := cmd.Flags()
 	f.StringVar(&c.offline, "offline", "72h", "`DURATION` of the outage")
-	f.StringArrayVar(&c.rates, "rate", nil, "traffic as `STREAM=COUNT/UNIT:SIZE`; UNIT is s, m, h or d, SIZE that of a body; repeatable")
-	durationVar(cmd, &c.measure, "measure", 0, "watch the traffic for so long; default: its mean since the sidecar started")
-	f.StringVar(&c.link, "link", "1MiB", "`BYTES` a second that reach an upstream, unless its rate is lower")
+	f.StringArrayVar(&c.rates, "rate", nil, "traffic as `STREAM=COUNT/UNIT:SIZE`; UNIT is s, m, h or d, SIZE is the body size; repeatable")
+	durationVar(cmd, &c.measure, "measure", 0, "measure the traffic for this long; default: the average since the sidecar started")
+	f.StringVar(&c.link, "link", "1MiB", "link speed in `BYTES` per second; an upstream's lower rate limit still applies")
 	f.IntVar(&c.batch, "batch", 1, "messages that producers send together")
 	f.Float64Var(&c.ratio, "compression", 1, "`RATIO` by which streams with compression shrink on the link")
 	f.BoolVar(&c.json, "json", false, "print JSON")
-	f.BoolVar(&c.check, "check", false, "exit with 1 if a message would be refused or dropped, or the backlog never end")
+	f.BoolVar(&c.check, "check", false, "exit with 1 if a message would be rejected or dropped, or the backlog would never drain")
 	cmd.MarkFlagsMutuallyExclusive("rate", "measure")
 	cmd.MarkFlagsMutuallyExclusive("rate", "data")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), cmd.OutOrStdout()) }
@@ -82,7 +81,7 @@ func (c *simulateCommand) run(ctx context.Context, w io.Writer) error {
 		return usageError{err}
 	}
 	if c.json {
-		err = json.NewEncoder(w).Encode(p)
+		err = printJSONLine(w, p)
 	} else {
 		_, err = fmt.Fprintf(w, "%sassumed   limits of %s; traffic %s; links of at most %s/s\n", p, cmp.Or(loader.File, "the defaults"), traffic, c.link)
 	}
@@ -112,7 +111,7 @@ func (c *simulateCommand) scenario(config *configs.Sidecar) (*scenario, error) {
 		return nil, fmt.Errorf("--link: %w", err)
 	}
 	if possible := c.batch >= 1 && c.ratio >= 1 && c.ratio <= 1000 && c.measure >= 0; !possible {
-		return nil, errors.New("want --batch from 1 on, --compression from 1 to 1000, and no negative --measure")
+		return nil, errors.New("--batch must be at least 1, --compression from 1 to 1000, and --measure not negative")
 	}
 	s := newScenario(config, int64(link), c.ratio)
 	s.Offline, s.Store.Batch = time.Duration(offline), c.batch
@@ -143,7 +142,7 @@ func (c *simulateCommand) observe(ctx context.Context, s *scenario) (string, err
 		return "", err
 	}
 	if now.Uptime-before.Uptime < c.measure {
-		return "", errors.New("the sidecar was restarted meanwhile; measure again")
+		return "", errors.New("the sidecar restarted during the measurement; measure again")
 	}
 	return "of the last " + status.Span(now.Uptime-before.Uptime), s.addMeasured(&before, &now)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -23,22 +22,22 @@ const maxShownBody = 64 << 20
 func newSpoolDump() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dump DIR",
-		Short: "Print the messages of a store as JSON, one a line",
-		Long: `Print the messages of a store as JSON, one a line: all in the order of the log, or those of one queue.
-Flags narrow the choice; a message is printed when it meets all of them. Damage is passed with a warning on
-stderr.`,
+		Short: "Print the messages of a store as JSON, one per line",
+		Long: `Print the messages of a store as JSON, one per line, in log order. A message is printed if it matches all filters.
+Damaged records are skipped with a warning on stderr.`,
 		Example: `  sluice spool dump sluice-data/sidecar
   sluice spool dump sluice-data/sidecar --queue orders/0 --from 100 --count 10
   sluice spool dump sluice-data/broker --topic orders --tag late --since 2026-01-31T08:00:00Z --until 1h`,
 		Args: cobra.ExactArgs(1),
 	}
 	f := addFilterFlags(cmd)
+	acceptJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := f.parse(); err != nil {
 			return err
 		}
 		return withStore(args[0], func(s *offline.Store) error {
-			d := &dump{out: json.NewEncoder(cmd.OutOrStdout()), warn: cmd.ErrOrStderr(), filter: f, left: f.count, bounded: f.count > 0}
+			d := &dump{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), filter: f, left: f.count, bounded: f.count > 0}
 			if f.number < 0 {
 				return d.log(cmd, s)
 			}
@@ -63,20 +62,20 @@ func addFilterFlags(cmd *cobra.Command) *filter {
 	flags := cmd.Flags()
 	flags.StringVar(&f.queue, "queue", "", "only the queue `TOPIC/NUMBER`")
 	flags.StringVar(&f.topic, "topic", "", "only this topic")
-	flags.StringVar(&f.key, "key", "", "only messages that have this key, or it as unique key")
+	flags.StringVar(&f.key, "key", "", "only messages with this key or unique key")
 	flags.StringVar(&f.tag, "tag", "", "only messages with this tag")
 	flags.Int64Var(&f.from, "from", 0, "skip messages before this queue offset")
-	flags.Int64Var(&f.to, "to", 0, "skip messages from this queue offset on; 0: none")
-	flags.StringVar(&f.since, "since", "", "skip messages stored before `TIME`: RFC 3339, or how long ago, as 90m or 3d")
+	flags.Int64Var(&f.to, "to", 0, "skip messages at or after this queue offset; 0 means no limit")
+	flags.StringVar(&f.since, "since", "", "skip messages stored before `TIME`: RFC 3339, or a duration ago such as 90m or 3d")
 	flags.StringVar(&f.until, "until", "", "skip messages stored at `TIME` or later")
-	flags.Int64Var(&f.count, "count", 0, "stop after `N` messages; 0: never")
+	flags.Int64Var(&f.count, "count", 0, "stop after `N` messages; 0 means no limit")
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
 	return f
 }
 
 func (f *filter) parse() (err error) {
 	if f.from < 0 || f.to < 0 || f.count < 0 {
-		return usagef("--from, --to and --count: want 0 or more")
+		return usagef("--from, --to and --count must be 0 or more")
 	}
 	f.number = -1
 	if f.queue != "" {
@@ -124,7 +123,7 @@ func pointInTime(flag, text string, absent int64, now time.Time) (ms int64, err 
 	if d, err := timespan.Parse(text); err == nil && d >= 0 {
 		return now.Add(-d).UnixMilli(), nil
 	}
-	return 0, usagef("%s: %q is neither a time as 2026-01-31T08:00:00Z nor a span as 90m or 3d", flag, text)
+	return 0, usagef("%s: %q is neither a time such as 2026-01-31T08:00:00Z nor a duration such as 90m or 3d", flag, text)
 }
 
 func (f *filter) takes(v *message.View) bool {
@@ -159,7 +158,7 @@ func hasKey(v *message.View, key string) bool {
 
 // A dump prints messages until it has printed enough.
 type dump struct {
-	out     *json.Encoder
+	out     io.Writer
 	warn    io.Writer
 	filter  *filter
 	left    int64
@@ -184,7 +183,7 @@ func (d *dump) log(cmd *cobra.Command, s *offline.Store) error {
 
 func warnDamage(w io.Writer) func(offline.Damage) {
 	return func(d offline.Damage) {
-		fmt.Fprintf(w, "sluice: passed log offset %d to %d: %v\n", d.From, d.To, d.Cause)
+		fmt.Fprintf(w, "sluice: skipped log offset %d to %d: %s\n", d.From, d.To, printable(fmt.Sprint(d.Cause)))
 	}
 }
 
@@ -203,7 +202,7 @@ func (d *dump) queue(s *offline.Store) error {
 		}
 		v, err := s.Record(u.LogOffset)
 		if err != nil {
-			fmt.Fprintf(d.warn, "sluice: passed queue offset %d: %v\n", offset, err)
+			fmt.Fprintf(d.warn, "sluice: skipped queue offset %d: %s\n", offset, printable(err.Error()))
 			return true
 		}
 		if !d.filter.takes(&v) {
@@ -225,7 +224,7 @@ func (d *dump) print(v *message.View) (more bool, err error) {
 }
 
 // printRecord prints a record's message and where it is in the log.
-func printRecord(out *json.Encoder, v *message.View) error {
+func printRecord(out io.Writer, v *message.View) error {
 	var m message.Message
 	if err := message.Decode(v.Bytes(), &m); err != nil {
 		return fmt.Errorf("log offset %d: %w", v.PhysicalOffset(), err)
@@ -234,7 +233,7 @@ func printRecord(out *json.Encoder, v *message.View) error {
 	if plain, err := message.Decompress(m.SysFlag, m.Body, maxShownBody); err == nil {
 		m.Body = plain
 	}
-	return out.Encode(struct {
+	return printJSONLine(out, struct {
 		shownMessage
 		LogOffset int64 `json:"log_offset"`
 		Size      int   `json:"size"`

@@ -16,13 +16,12 @@ import (
 func newSpoolExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export DIR FILE",
-		Short: "Save messages of a store in one file, with checksums",
-		Long: `Save messages of a store in one file, with checksums, which "sluice spool import" brings into another store.
-The file is written as FILE.part and gets its name when it is whole and on disk. What was interrupted goes on
-with --resume. Damage in the store is passed with a warning on stderr.
+		Short: "Export the messages of a store to a file with checksums",
+		Long: `Export the messages of a store to a file with checksums, for 'sluice spool import'. The file is written as
+FILE.part and renamed when it is complete and on disk. Use --resume to continue an interrupted export.
+Damaged records are skipped with a warning on stderr.
 
-With --from-cursor, only messages that a reader has not passed yet: an upstream's name stands for what was
-not forwarded to it.`,
+--from-cursor exports only what a reader has not read yet. Give an upstream's name to export its backlog.`,
 		Example: `  sluice spool export sluice-data/sidecar messages.sluice
   sluice spool export sluice-data/sidecar messages.sluice --resume
   sluice spool export /media/card/store rescued.sluice --from-cursor core
@@ -31,9 +30,10 @@ not forwarded to it.`,
 	}
 	topic := cmd.Flags().String("topic", "", "only this topic")
 	queue := cmd.Flags().String("queue", "", "only the queue `TOPIC/NUMBER`")
-	since := cmd.Flags().String("since", "", "skip messages stored before `TIME`: RFC 3339, or how long ago, as 90m or 3d")
-	cursor := cmd.Flags().String("from-cursor", "", "only what the reader `NAME` has not passed")
-	resume := cmd.Flags().Bool("resume", false, "go on with a half-written export")
+	since := cmd.Flags().String("since", "", "skip messages stored before `TIME`: RFC 3339, or a duration ago such as 90m or 3d")
+	cursor := cmd.Flags().String("from-cursor", "", "only messages that the reader `NAME` has not read")
+	resume := cmd.Flags().Bool("resume", false, "continue an interrupted export")
+	asJSON := addJSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
 	withProgress(cmd, func(cmd *cobra.Command, args []string, progress func(done, total int64)) error {
 		selection, err := selected(*topic, *queue, *since, *cursor)
@@ -50,12 +50,21 @@ not forwarded to it.`,
 			if len(done.Unread) > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: left out, as %s does not read them: %s\n", *cursor, strings.Join(done.Unread, ", "))
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %d messages (%d of them before), export %s, %d damaged ranges passed\n",
-				args[1], done.Frames, done.Resumed, done.Header.Name(), done.Damaged)
-			return err
+			r := exportReport{args[1], done.Header.Name(), done.Frames, done.Resumed, int64(done.Damaged), done.Unread}
+			return printOutcome(cmd, *asJSON, r, "%s: %d messages (%d of them before), export %s, %d damaged ranges passed",
+				r.File, r.Messages, r.Resumed, r.ID, r.Damaged)
 		})
 	})
 	return cmd
+}
+
+type exportReport struct {
+	File     string   `json:"file"`
+	ID       string   `json:"id"`
+	Messages int64    `json:"messages"`
+	Resumed  int64    `json:"resumed"` // messages that an interrupted run had written
+	Damaged  int64    `json:"damaged_ranges"`
+	Omitted  []string `json:"omitted"` // what the reader of --from-cursor does not read
 }
 
 // selected is the selection that the flags describe.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,10 +15,10 @@ import (
 func newSpoolGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get DIR",
-		Short: "Print the messages with an id or a key as JSON, one a line",
-		Long: `Print the messages with an id, a log offset, a key or a unique key as JSON, one a line. Keys are searched
-for in the whole log, as a store may have no index; damage is passed with a warning on stderr. That there
-is no such message is an error.`,
+		Short: "Find messages in a store by ID or key, and print them as JSON",
+		Long: `Find messages by offset ID, log offset, key or unique key, and print them as JSON, one per line.
+A search by key reads the whole log, because a store may have no index. Damaged records are skipped with a warning
+on stderr. The exit code is 1 if no message matches.`,
 		Example: `  sluice spool get sluice-data/broker --id 0A00001500002A9F0000000000012C48
   sluice spool get sluice-data/broker --offset 76872
   sluice spool get sluice-data/sidecar --key orders/4711
@@ -27,8 +26,9 @@ is no such message is an error.`,
 		Args: cobra.ExactArgs(1),
 	}
 	w := &wanted{}
+	acceptJSONFlag(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&w.id, "id", "", "the offset message id `ID`, 32 or 56 hexadecimal digits")
+	flags.StringVar(&w.id, "id", "", "the offset `ID` of the message: 32 or 56 hexadecimal digits")
 	flags.Int64Var(&w.offset, "offset", -1, "the message that begins at this log `OFFSET`")
 	flags.StringVar(&w.key, "key", "", "messages of a topic with this key: `TOPIC/KEY`")
 	flags.StringVar(&w.uniqueKey, "unique-key", "", "messages with this unique `KEY`")
@@ -40,7 +40,7 @@ is no such message is an error.`,
 			return err
 		}
 		return withStore(args[0], func(s *offline.Store) error {
-			out := json.NewEncoder(cmd.OutOrStdout())
+			out := cmd.OutOrStdout()
 			if w.offset >= 0 {
 				return w.one(s, out)
 			}
@@ -63,7 +63,7 @@ func (w *wanted) parse() (err error) {
 		}
 	}
 	if (w.id != "" || w.key == "" && w.uniqueKey == "") && w.offset < 0 {
-		return usagef("--id, --offset: want a log offset of 0 or more")
+		return usagef("--id and --offset need a log offset of 0 or more")
 	}
 	if w.key != "" {
 		topic, key, found := strings.Cut(w.key, "/")
@@ -78,7 +78,7 @@ func (w *wanted) parse() (err error) {
 	return nil
 }
 
-func (w *wanted) one(s *offline.Store, out *json.Encoder) error {
+func (w *wanted) one(s *offline.Store, out io.Writer) error {
 	v, err := s.Record(w.offset)
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (w *wanted) one(s *offline.Store, out *json.Encoder) error {
 	return printRecord(out, &v)
 }
 
-func (w *wanted) search(cmd *cobra.Command, s *offline.Store, out *json.Encoder, warn io.Writer) error {
+func (w *wanted) search(cmd *cobra.Command, s *offline.Store, out, warn io.Writer) error {
 	found := 0
 	var failed error
 	_, err := s.Walk(cmd.Context(), offline.Walk{

@@ -18,21 +18,21 @@ import (
 func newSpoolImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE DIR",
-		Short: "Bring exported messages into a stopped store",
-		Long: `Bring the messages of an export into a stopped store, behind those that are in it. They get new offsets and
-store times and keep all that producers gave them: topic, queue, body, properties, keys, birth. A directory
-that is empty or missing becomes a new store.
+		Short: "Import exported messages into a stopped store",
+		Long: `Append the messages of an export to a stopped store. They get new offsets and store times, and keep their topic,
+queue, body, properties, keys and born time. An empty or missing directory becomes a new store.
 
-The whole file is checked first. Of one that is cut short or damaged nothing is taken, unless --partial takes
-what is whole before the damage. An import that was interrupted, by a power cut as well, goes on where it was
-when it is started again, and stores no message twice: how far it is, is noted in import-ID.json in DIR.`,
+The whole file is checked first. Nothing is imported from a truncated or damaged file, unless --partial is given.
+If an import is interrupted, even by a power cut, run it again: it continues where it stopped and stores no message
+twice. Its progress is kept in DIR/import-ID.json.`,
 		Example: `  sluice spool import messages.sluice sluice-data/sidecar
   sluice spool import rescued.sluice new-store --segment 64MiB
   sluice spool import cut-short.sluice sluice-data/broker --partial`,
 		Args: cobra.ExactArgs(2),
 	}
-	partial := cmd.Flags().Bool("partial", false, "take what is whole of a damaged export")
+	partial := cmd.Flags().Bool("partial", false, "import the intact beginning of a damaged export")
 	segmentSize := cmd.Flags().String("segment", "64MiB", "size of a commit log file, if DIR becomes a new store")
+	asJSON := addJSONFlag(cmd)
 	withProgress(cmd, func(cmd *cobra.Command, args []string, progress func(done, total int64)) error {
 		size, err := configs.ParseSize(*segmentSize)
 		if err != nil {
@@ -54,10 +54,14 @@ when it is started again, and stores no message twice: how far it is, is noted i
 			return err
 		}
 		if done.Left != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "sluice: the rest of the export was left: %v\n", done.Left)
+			fmt.Fprintf(cmd.ErrOrStderr(), "sluice: the rest of the export was not imported: %v\n", done.Left)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d messages are in %s, %d of them from before\n", done.Frames, args[1], done.Earlier)
-		return err
+		return printOutcome(cmd, *asJSON, struct {
+			Directory string `json:"directory"`
+			Messages  int64  `json:"messages"`
+			Resumed   int64  `json:"resumed"` // messages that an earlier run had imported
+			Partial   bool   `json:"partial"`
+		}{args[1], done.Frames, done.Earlier, done.Left != nil}, "%d messages are in %s, %d of them from before", done.Frames, args[1], done.Earlier)
 	})
 	return cmd
 }
@@ -80,7 +84,7 @@ func fillable(dir string, log io.Writer) (o spool.Options, err error) {
 	}
 	return o, withStore(dir, func(s *offline.Store) error {
 		if c := s.Checkpoint(); !c.Ours && s.Segments() > 0 {
-			return fmt.Errorf("%s is a store of Apache's broker: import goes into one of ours", dir)
+			return fmt.Errorf("%s is a store of Apache's broker; import needs a Sluice store", dir)
 		}
 		return nil
 	})

@@ -19,25 +19,38 @@ import (
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 )
 
-func newSpoolRepair() *cobra.Command {
+func newSpoolRepair(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
-		Short: "Show what recovery would do to a store, or do it",
-		Long: `Show what recovery would do to a store: the lines that it would log, and the files that it would change.
-Nothing is written, so a read-only medium will do; what would change is held in memory meanwhile. With
---apply it is done, and the store left as after a clean stop. Damaged bytes go to the directory quarantine.
+		Short: "Preview or apply the recovery of a store",
+		Long: `Show what recovery would log and which files it would change. The preview keeps its changes in memory, so it
+works on read-only media. --apply runs the recovery, moves damaged bytes to DIR/quarantine, and shuts the store down cleanly.
 
-Every start does the same by itself: the command is for looking first, and for stores that nobody starts.`,
+Every start runs the same recovery. Use this command to look first, or for a store that will not be started.`,
 		Example: `  sluice spool repair sluice-data/sidecar
   sluice spool repair sluice-data/sidecar --apply`,
 		Args: cobra.ExactArgs(1),
 	}
-	apply := cmd.Flags().Bool("apply", false, "do it")
+	apply, asJSON, user := cmd.Flags().Bool("apply", false, "change the store"), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *apply {
-			return repair(cmd, args[0])
+		log := cmd.OutOrStdout()
+		if *asJSON {
+			log = cmd.ErrOrStderr()
 		}
-		return rehearse(cmd, args[0])
+		if !*apply {
+			changes, err := rehearse(args[0], log)
+			if err != nil {
+				return err
+			}
+			return printRepairPreview(cmd, *asJSON, changes)
+		}
+		if err := user.confirm(fmt.Sprintf("Repair the store in %s? Damaged records will be moved to quarantine.", args[0])); err != nil {
+			return err
+		}
+		if err := repair(cmd.Context(), args[0], log); err != nil {
+			return err
+		}
+		return printOutcome(cmd, *asJSON, map[string]bool{"applied": true}, "recovered and stopped properly")
 	}
 	return cmd
 }
@@ -91,11 +104,18 @@ func indexOf(dir string) index.Geometry {
 	return index.Geometry{}
 }
 
-// rehearse runs recovery over an overlay.
-func rehearse(cmd *cobra.Command, dir string) error {
-	return withStore(dir, func(s *offline.Store) error { // it holds the lock meanwhile
-		out, over := cmd.OutOrStdout(), overlay.New()
-		o, err := keepAll(dir, out)
+// A fileChange is what recovery would do to one file.
+type fileChange struct {
+	Action string `json:"action"` // make, change or remove
+	Path   string `json:"path"`
+	Bytes  int64  `json:"bytes"`
+}
+
+// rehearse runs recovery over an overlay, and returns the changes.
+func rehearse(dir string, log io.Writer) (changes []fileChange, err error) {
+	err = withStore(dir, func(*offline.Store) error { // it holds the lock meanwhile
+		over := overlay.New()
+		o, err := keepAll(dir, log)
 		if err != nil {
 			return err
 		}
@@ -104,44 +124,50 @@ func rehearse(cmd *cobra.Command, dir string) error {
 		if err != nil {
 			return fmt.Errorf("recovery would fail: %w", err)
 		}
-		changes := over.Changes()
-		if err := store.Close(); err != nil {
-			return err
-		}
-		rows := [][]any{}
-		for _, c := range changes {
+		for _, c := range over.Changes() {
 			if name := filepath.Base(c.Path); name != "abort" && name != "lock" {
-				rows = append(rows, []any{change(c), c.Path, fmt.Sprintf("%d bytes", c.Bytes)})
+				changes = append(changes, fileChange{change(c), c.Path, c.Bytes})
 			}
 		}
-		if len(rows) == 0 {
-			_, err := fmt.Fprintln(out, "nothing to repair")
-			return err
-		}
-		if err := table(out, rows); err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(out, "nothing was changed; --apply does it")
-		return err
+		return store.Close()
 	})
+	return changes, err
 }
 
 func change(c overlay.Change) string {
 	switch {
 	case c.Removed:
-		return "would remove"
+		return "remove"
 	case c.Made:
-		return "would make"
+		return "make"
 	}
-	return "would change"
+	return "change"
 }
 
-// repair recovers the store and stops it properly.
-func repair(cmd *cobra.Command, dir string) error {
-	if err := detachReplica(dir, cmd.OutOrStdout()); err != nil {
+func printRepairPreview(cmd *cobra.Command, asJSON bool, changes []fileChange) error {
+	summary := "nothing to repair"
+	if len(changes) > 0 && !asJSON {
+		var rows [][]any
+		for _, c := range changes {
+			rows = append(rows, []any{"would " + c.Action, c.Path, fmt.Sprintf("%d bytes", c.Bytes)})
+		}
+		if err := table(cmd.OutOrStdout(), rows); err != nil {
+			return err
+		}
+		summary = "nothing was changed; --apply does it"
+	}
+	return printOutcome(cmd, asJSON, struct {
+		Applied bool         `json:"applied"`
+		Changes []fileChange `json:"changes"`
+	}{Changes: changes}, "%s", summary)
+}
+
+// repair recovers the store and shuts it down cleanly.
+func repair(ctx context.Context, dir string, log io.Writer) error {
+	if err := detachReplica(dir, log); err != nil {
 		return err
 	}
-	o, err := keepAll(dir, cmd.OutOrStdout())
+	o, err := keepAll(dir, log)
 	if err != nil {
 		return err
 	}
@@ -149,11 +175,7 @@ func repair(cmd *cobra.Command, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := stopStore(cmd.Context(), store); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), "recovered and stopped properly")
-	return err
+	return stopStore(ctx, store)
 }
 
 // stopStore stops a store properly that does not run: a Run whose context has

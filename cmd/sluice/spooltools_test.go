@@ -167,7 +167,7 @@ func TestSpoolDumpPassesDamage(t *testing.T) {
 	flip(t, dir, 3000) // message 2
 	for args, want := range map[string]int{"": 99, "--queue orders/0": 49, "--queue orders/1": 50} {
 		r := call(t, nil, append([]string{"spool", "dump", dir}, strings.Fields(args)...)...)
-		if got := found(t, r.out); r.code != exitOK || len(got) != want || (want != 50) != strings.Contains(r.err, "sluice: passed ") {
+		if got := found(t, r.out); r.code != exitOK || len(got) != want || (want != 50) != strings.Contains(r.err, "sluice: skipped ") {
 			t.Errorf("%q: exit %d, %d messages, %q", args, r.code, len(got), r.err)
 		}
 	}

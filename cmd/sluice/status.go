@@ -91,7 +91,7 @@ func (s *statusCommand) show(w io.Writer, r *monitor.Report, failure error) erro
 	case s.json && s.watch:
 		return json.NewEncoder(w).Encode(r)
 	case s.json:
-		return printIndented(w, r)
+		return printJSON(w, r)
 	case failure != nil:
 		text = failure.Error() + "\n"
 	default:

@@ -201,7 +201,7 @@ func TestSpoolRefuses(t *testing.T) {
 		{[]string{"dump", s.dir, "--queue", "orders"}, exitUsage, "is not TOPIC/NUMBER"},
 		{[]string{"dump", s.dir, "--queue", "../x/0"}, exitUsage, "is not TOPIC/NUMBER"},
 		{[]string{"dump", s.dir, "--queue", "orders/7"}, exitFailure, "no such queue"},
-		{[]string{"dump", s.dir, "--count", "-1"}, exitUsage, "want 0 or more"},
+		{[]string{"dump", s.dir, "--count", "-1"}, exitUsage, "must be 0 or more"},
 	} {
 		r := call(t, nil, append([]string{"spool"}, tt.args...)...)
 		if r.code != tt.code || !strings.Contains(r.err, tt.err) {

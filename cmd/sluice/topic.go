@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,8 +17,8 @@ import (
 )
 
 func newTopic(s streams) *cobra.Command {
-	cmd := group("topic", "List, create, delete and describe topics", "  sluice topic list\n  sluice topic create orders --queues 8")
-	cmd.AddCommand(newTopicList(s), newTopicCreate(s), newTopicDelete(s), newTopicDescribe(s))
+	cmd := group("topic", "List, describe, create, update and delete topics", "  sluice topic list\n  sluice topic create orders --queues 8")
+	cmd.AddCommand(newTopicList(s), newTopicCreate(s), newTopicUpdate(s), newTopicDelete(s), newTopicDescribe(s))
 	return cmd
 }
 
@@ -38,31 +40,44 @@ func checkTopics(n int) cobra.PositionalArgs {
 func newTopicList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "Print the topics that a name server knows",
+		Short:   "List the topics of a cluster or sidecar",
 		Example: "  sluice topic list\n  sluice topic list --system -n 10.0.0.11:9876",
 		Args:    cobra.NoArgs,
 	}
 	r := addReachFlags(cmd, s)
-	system := cmd.Flags().Bool("system", false, "also system, retry and dead-letter topics")
+	system := cmd.Flags().Bool("system", false, "include system, retry and dead-letter topics")
+	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			topics, err := admin.Topics(ctx, c)
+			topics, err := listTopics(ctx, c, *system)
 			if err != nil {
 				return err
 			}
-			info, err := admin.Cluster(ctx, c)
-			if err != nil {
-				return err
+			if *asJSON {
+				return printJSON(cmd.OutOrStdout(), topics)
 			}
 			for _, topic := range topics {
-				if *system || users(topic, info) {
-					fmt.Fprintln(cmd.OutOrStdout(), topic)
+				if err := printLine(cmd.OutOrStdout(), "%s", topic); err != nil {
+					return err
 				}
 			}
 			return nil
 		})
 	}
 	return cmd
+}
+
+// listTopics returns the sorted names of the users' topics, and of all others too if system is set.
+func listTopics(ctx context.Context, c *client.Client, system bool) ([]string, error) {
+	topics, err := admin.Topics(ctx, c)
+	if err != nil || system {
+		return topics, err
+	}
+	info, err := admin.Cluster(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(topics, func(topic string) bool { return !users(topic, info) }), nil
 }
 
 // users tells a user's topic from those that brokers make for themselves. Every cluster and
@@ -83,84 +98,63 @@ func users(topic string, info *protocol.ClusterInfo) bool {
 		!strings.HasPrefix(topic, message.DeadLetterPrefix)
 }
 
-func newTopicCreate(s streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "create TOPIC",
-		Short: "Create a topic, or change its queues and permission",
-		Example: `  sluice topic create orders --queues 8
-  sluice topic create orders --broker 10.0.0.21:10911 --perm r`,
-		Args: checkTopics(1),
-	}
-	r := addReachFlags(cmd, s)
-	queues := cmd.Flags().Int32("queues", 8, "queues on each broker")
-	perm := cmd.Flags().String("perm", "rw", "`rw|r|w`: what clients may do")
-	where := addWhereFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		bits, err := permission(*perm)
-		if err != nil {
-			return err
-		}
-		if *queues < 1 {
-			return usagef("--queues: want at least 1, have %d", *queues)
-		}
-		config := protocol.TopicConfig{
-			TopicName: args[0], ReadQueueNums: *queues, WriteQueueNums: *queues, Perm: bits, TopicFilterType: protocol.SingleTag,
-		}
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			return where.each(ctx, c, func(addr string) error {
-				if err := admin.CreateTopic(ctx, c, addr, config); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %d queues, %s\n", addr, *queues, *perm)
-				return err
-			})
-		})
-	}
-	return cmd
-}
-
-func permission(text string) (int32, error) {
-	switch text {
-	case "rw", "wr":
-		return protocol.PermRead | protocol.PermWrite, nil
-	case "r":
-		return protocol.PermRead, nil
-	case "w":
-		return protocol.PermWrite, nil
-	}
-	return 0, usagef("--perm: %q is none of rw, r, w", text)
-}
-
 func newTopicDelete(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "delete TOPIC",
-		Short:   "Delete a topic with its messages",
-		Long:    `Delete a topic with its messages on the master brokers, and its route on the name servers.`,
+		Use:   "delete TOPIC",
+		Short: "Delete a topic and its messages",
+		Long: `Delete a topic and its messages on the master brokers, and its route on the name servers.
+On a sidecar this also deletes the messages that have not been forwarded yet.`,
 		Example: "  sluice topic delete orders",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd, s)
-	where := addWhereFlags(cmd)
+	r, brokers, asJSON, user := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			if _, err := admin.Route(ctx, c, args[0]); err != nil {
 				return err
 			}
-			err := where.each(ctx, c, func(addr string) error {
-				if err := admin.DeleteTopic(ctx, c, addr, args[0]); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: deleted\n", addr)
-				return err
-			})
-			// With one broker picked out, the others still serve the topic.
-			if err != nil || where.broker != "" {
+			place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
+			if err := user.confirm(fmt.Sprintf("Delete topic %s and all its messages at %s?", args[0], place)); err != nil {
 				return err
 			}
-			return admin.DeleteTopicRoute(ctx, c, args[0])
+			deleted, err := deleteTopic(ctx, c, brokers, args[0])
+			if *asJSON {
+				return errors.Join(err, printJSON(cmd.OutOrStdout(), deleted))
+			}
+			for _, d := range deleted {
+				err = errors.Join(err, printLine(cmd.OutOrStdout(), "%s: deleted", d.Address))
+			}
+			return err
 		})
 	}
 	return cmd
+}
+
+// A deletedTopic names a broker on which a topic was deleted.
+type deletedTopic struct {
+	Topic   string `json:"topic"`
+	Address string `json:"address"`
+}
+
+func deleteTopic(ctx context.Context, c *client.Client, brokers *where, topic string) (deleted []deletedTopic, err error) {
+	err = brokers.each(ctx, c, func(addr string) error {
+		err := admin.DeleteTopic(ctx, c, addr, topic)
+		if err == nil {
+			deleted = append(deleted, deletedTopic{topic, addr})
+		}
+		return err
+	})
+	if err != nil || brokers.broker != "" { // the other brokers still serve the topic
+		return deleted, err
+	}
+	for _, addr := range c.NameServers() {
+		header := protocol.DeleteTopicFromNameServerRequest{Topic: topic, ClusterName: brokers.cluster}
+		_, failure := c.CallOK(ctx, addr, protocol.NewRequest(protocol.DeleteTopicInNameServer, &header, nil))
+		if failure != nil && !respondedWith(failure, protocol.RequestCodeNotSupported) { // a sidecar has no separate routes
+			err = errors.Join(err, fmt.Errorf("the topic is deleted, but its route may remain: %w", failure))
+		}
+	}
+	return deleted, err
 }
 
 // where says which brokers a change goes to: one, or all masters of a cluster or of all.
@@ -168,8 +162,8 @@ type where struct{ broker, cluster string }
 
 func addWhereFlags(cmd *cobra.Command) *where {
 	w := &where{}
-	cmd.Flags().StringVar(&w.broker, "broker", "", "only on the broker at `ADDR` (host:port)")
-	cmd.Flags().StringVar(&w.cluster, "cluster", "", "only on the masters of the cluster `NAME`; default: all masters")
+	cmd.Flags().StringVar(&w.broker, "broker", "", "only the broker at `ADDR` (host:port)")
+	cmd.Flags().StringVar(&w.cluster, "cluster", "", "only the masters of the cluster `NAME`; default: all masters")
 	cmd.MarkFlagsMutuallyExclusive("broker", "cluster")
 	return w
 }
@@ -193,31 +187,59 @@ func (w *where) each(ctx context.Context, c *client.Client, f func(addr string) 
 func newTopicDescribe(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC",
-		Short:   "Print a topic's queues with their offsets",
+		Short:   "Show a topic's queues and their offsets",
 		Example: "  sluice topic describe orders",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd, s)
+	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			route, err := c.Route(ctx, args[0])
+			queues, err := describeTopic(ctx, c, args[0])
 			if err != nil {
 				return err
 			}
+			if *asJSON {
+				return printJSON(cmd.OutOrStdout(), queues)
+			}
 			rows := [][]any{{"BROKER", "QUEUE", "MIN", "MAX", "MESSAGES"}}
-			for _, q := range route.Read {
-				low, err := c.MinOffset(ctx, q)
-				if err != nil {
-					return err
-				}
-				high, err := c.MaxOffset(ctx, q)
-				if err != nil {
-					return err
-				}
-				rows = append(rows, []any{q.BrokerName, q.QueueID, low, high, high - low})
+			for _, q := range queues {
+				rows = append(rows, []any{q.Broker, q.Queue, q.Min, q.Max, q.Messages})
 			}
 			return table(cmd.OutOrStdout(), rows)
 		})
 	}
 	return cmd
+}
+
+// A queueExtent is the range of offsets in one queue. Max is exclusive.
+type queueExtent struct {
+	Topic    string `json:"topic"`
+	Broker   string `json:"broker,omitempty"`
+	Queue    int32  `json:"queue"`
+	Min      int64  `json:"min_offset"`
+	Max      int64  `json:"max_offset"`
+	Messages int64  `json:"messages"`
+}
+
+func describeTopic(ctx context.Context, c *client.Client, topic string) (queues []queueExtent, err error) {
+	route, err := c.Route(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	readable := route.Read
+	if len(readable) == 0 { // a write-only topic has messages too
+		readable = route.Write
+	}
+	for _, q := range readable {
+		low, err := c.MinOffset(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		high, err := c.MaxOffset(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		queues = append(queues, queueExtent{topic, q.BrokerName, q.QueueID, low, high, high - low})
+	}
+	return queues, nil
 }

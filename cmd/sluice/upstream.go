@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,18 +15,18 @@ import (
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
-func newUpstream() *cobra.Command {
-	cmd := group("upstream", "Show a running sidecar's upstreams, switch link profiles, hand over backlogs",
+func newUpstream(s streams) *cobra.Command {
+	cmd := group("upstream", "Manage a running sidecar's upstreams and their backlogs",
 		"  sluice upstream list\n  sluice upstream profile core lte")
-	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard(),
-		newUpstreamReplay(), newUpstreamDismiss())
+	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard(s),
+		newUpstreamReplay(), newUpstreamDismiss(s))
 	return cmd
 }
 
 func newUpstreamList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List upstreams with state, profile and budget, and backlogs that no lane forwards",
+		Short:   "List upstreams with their state, backlog, profile and budget",
 		Example: "  sluice upstream list\n  sluice upstream list --json",
 		Args:    cobra.NoArgs,
 	}
@@ -39,7 +37,7 @@ func newUpstreamList() *cobra.Command {
 			return err
 		}
 		if *asJSON {
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(status)
+			return printJSONLine(cmd.OutOrStdout(), status)
 		}
 		return listUpstreams(cmd.OutOrStdout(), status)
 	}
@@ -62,7 +60,7 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 				u.Profiles[i] = "[" + name + "]"
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, cmp.Or(u.LastError, "-"))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, cell(u.LastError))
 	}
 	for _, u := range status.Upstreams {
 		if u.TransferTo != "" {
@@ -73,7 +71,7 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 		fmt.Fprintln(w, "\nKept, but forwarded by no lane; configure one, or use 'transfer' or 'discard --orphans':\nUPSTREAM\tTOPIC\tBACKLOG")
 	}
 	for _, o := range status.Orphans {
-		fmt.Fprintf(w, "%s\t%s\t%d\n", o.Upstream, o.Topic, o.Backlog)
+		fmt.Fprintf(w, "%s\t%s\t%d\n", o.Upstream, printable(o.Topic), o.Backlog)
 	}
 	return w.Flush()
 }
@@ -81,19 +79,18 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 func newUpstreamProfile() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "profile UPSTREAM PROFILE",
-		Short: "Put another rate limit and daily budget into force",
-		Long: `Put one of an upstream's link profiles into force, and end its back-off. The choice survives restarts and
-reloads, until the configuration's own 'profile' is changed.`,
+		Short: "Switch an upstream to another rate limit and daily budget",
+		Long: `Activate one of an upstream's link profiles, and retry the upstream at once. The choice survives restarts and
+reloads, until 'profile' changes in the configuration.`,
 		Example: "  sluice upstream profile core lte\n  sluice upstream profile core default",
 		Args:    cobra.ExactArgs(2),
 	}
-	ctl := addControlFlags(cmd)
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := orderLanes(cmd.Context(), ctl, "profile", lanes.Order{Upstream: args[0], Profile: args[1]}); err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s now uses profile %s\n", args[0], args[1])
-		return nil
+		return printOutcome(cmd, *asJSON, map[string]string{"upstream": args[0], "profile": args[1]}, "%s now uses profile %s", args[0], args[1])
 	}
 	return cmd
 }
@@ -101,13 +98,14 @@ reloads, until the configuration's own 'profile' is changed.`,
 func newUpstreamDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain UPSTREAM",
-		Short: "Try an upstream now, and wait until it has all that waits for it",
-		Long: `End an upstream's back-off, and wait until it has all that waits for it now. Rate limit and budget hold.
-For ten minutes afterwards a reload may remove the upstream.`,
+		Short: "Retry an upstream now, and wait until its backlog is forwarded",
+		Long: `Retry an upstream now, and wait until its current backlog is forwarded. Its rate limit and budget still apply.
+For ten minutes afterwards, a reload is allowed to remove the upstream.`,
 		Example: "  sluice upstream drain core --timeout 10m",
 		Args:    cobra.ExactArgs(1),
 	}
-	ctl, timeout := addControlFlags(cmd), durationFlag(cmd, "timeout", time.Hour, "stop waiting after this time; forwarding goes on")
+	ctl, timeout := addControlFlags(cmd), durationFlag(cmd, "timeout", time.Hour, "stop waiting after this time; forwarding continues")
+	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
@@ -117,8 +115,7 @@ For ten minutes afterwards a reload may remove the upstream.`,
 		} else if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s is drained: %s had been waiting\n", args[0], messageCount(n))
-		return nil
+		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "%s is drained: %s had been waiting", args[0], messageCount(n))
 	}
 	return cmd
 }
@@ -126,17 +123,22 @@ For ten minutes afterwards a reload may remove the upstream.`,
 func newUpstreamTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer FROM TO",
-		Short: "Hand an upstream's backlog and dead letters to another",
-		Long: `Hand an upstream's backlog and dead letters to another, which need not be configured yet: it continues
-where the first one is when a reload or restart removes that one's lanes. A new name for the same addresses
-needs no transfer.`,
+		Short: "Move an upstream's backlog and dead letters to another upstream",
+		Long: `Move the backlog and dead letters of FROM to TO, which need not be configured yet. TO continues at the position
+of FROM when a reload or restart removes the lanes (forwarding rules) of FROM. Renaming an upstream without changing
+its addresses needs no transfer.`,
 		Example: "  sluice upstream transfer old-core core",
 		Args:    cobra.ExactArgs(2),
 	}
-	ctl := addControlFlags(cmd)
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		n, err := orderLanes(cmd.Context(), ctl, "transfer", lanes.Order{Upstream: args[0], To: args[1]})
-		if err == nil {
+		if err == nil && *asJSON {
+			return printJSON(cmd.OutOrStdout(), struct {
+				upstreamOutcome
+				To string `json:"to"`
+			}{upstreamOutcome{args[0], n}, args[1]})
+		} else if err == nil {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s takes over from %s (backlog now: %s)\n"+
 				"%[2]s keeps forwarding each topic that still has a lane to it, until a reload or restart removes that lane\n", args[1], args[0], messageCount(n))
 		}
@@ -145,29 +147,43 @@ needs no transfer.`,
 	return cmd
 }
 
-func newUpstreamDiscard() *cobra.Command {
+func newUpstreamDiscard(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "discard UPSTREAM --yes",
-		Short: "Give up all that waits for an upstream, with gap records",
-		Long: `Give up an upstream's backlog and dead letters. This cannot be undone; gap records say what is missing. If a
-reload removes the upstream within ten minutes, what has come for it in between is given up as well.`,
-		Example: "  sluice upstream discard old-core --yes\n  sluice upstream discard core --orphans --yes",
+		Use:   "discard UPSTREAM",
+		Short: "Drop an upstream's backlog and dead letters",
+		Long: `Drop an upstream's backlog and dead letters. This cannot be undone; gap records list what was dropped. If a reload
+removes the upstream within ten minutes, messages that arrived in the meantime are dropped too.
+Without a terminal, --yes is required.`,
+		Example: "  sluice upstream discard old-core\n  sluice upstream discard core --orphans --yes",
 		Args:    cobra.ExactArgs(1),
 	}
-	ctl := addControlFlags(cmd)
-	yes := cmd.Flags().Bool("yes", false, "really give the messages up")
-	orphans := cmd.Flags().Bool("orphans", false, "only the topics that no lane leads to this upstream any more")
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
+	user := addYesFlag(cmd, s)
+	orphans := cmd.Flags().Bool("orphans", false, "only topics that are no longer forwarded to this upstream")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !*yes {
-			return usagef("this gives up messages for good; see how many with 'sluice upstream list', then add --yes")
+		if user.missing() {
+			return usagef("this drops messages permanently; check the backlog with 'sluice upstream list', then add --yes")
+		}
+		what := "the backlog and dead letters"
+		if *orphans {
+			what = "the backlog of the topics that are no longer forwarded"
+		}
+		if err := user.confirm(fmt.Sprintf("Upstream %s: permanently drop %s?", args[0], what)); err != nil {
+			return err
 		}
 		n, err := orderLanes(cmd.Context(), ctl, "discard", lanes.Order{Upstream: args[0], OrphansOnly: *orphans})
-		if err == nil {
-			fmt.Fprintf(cmd.OutOrStdout(), "discarded %s that waited for %s\n", messageCount(n), args[0])
+		if err != nil {
+			return err
 		}
-		return err
+		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "discarded %s that waited for %s", messageCount(n), args[0])
 	}
 	return cmd
+}
+
+// An upstreamOutcome says how many of an upstream's messages a command has affected.
+type upstreamOutcome struct {
+	Upstream string `json:"upstream"`
+	Messages int64  `json:"messages"`
 }
 
 func orderLanes(ctx context.Context, ctl *controlFlags, verb string, o lanes.Order) (messages int64, err error) {

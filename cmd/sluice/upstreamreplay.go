@@ -13,16 +13,15 @@ import (
 func newUpstreamReplay() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay UPSTREAM --since TIME",
-		Short: "Send messages that the spool still has to an upstream again",
-		Long: `Send the messages that were stored since a time to an upstream again, in order, as far as the spool still
-has them. The upstream gets duplicates of those that it has kept, with the same unique keys.
-New messages wait behind the replay, as behind any backlog.
-Only the lanes that prefer the upstream are replayed: for failover traffic, name the lane's preferred upstream.`,
+		Short: "Forward stored messages to an upstream again",
+		Long: `Forward the messages stored since TIME to an upstream again, in order, if the spool still has them. Messages that
+the upstream already has become duplicates with the same unique keys. New messages wait until the replay is done.
+To replay messages that went to a failover upstream, name the preferred upstream.`,
 		Example: "  sluice upstream replay core --since 2h\n  sluice upstream replay core --since 2026-03-01T08:00:00Z --topic 'orders*'",
 		Args:    cobra.ExactArgs(1),
 	}
-	ctl := addControlFlags(cmd)
-	since := cmd.Flags().String("since", "", "a time (RFC 3339, or local as '2006-01-02 15:04'), or how long ago, such as 90m or 2d")
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
+	since := cmd.Flags().String("since", "", "start at `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 2d")
 	topic := cmd.Flags().String("topic", "", "only the local topics that match this pattern")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		from, err := parseSince(*since, time.Now())
@@ -33,8 +32,8 @@ Only the lanes that prefer the upstream are replayed: for failover traffic, name
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them\n", messageCount(n), args[0])
-		return err
+		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n},
+			"%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them", messageCount(n), args[0])
 	}
 	return cmd
 }
@@ -42,7 +41,7 @@ Only the lanes that prefer the upstream are replayed: for failover traffic, name
 // parseSince returns the past time that text names.
 func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
-		return time.Time{}, usagef("say from when to replay, for example with --since 2h")
+		return time.Time{}, usagef("--since is required, for example --since 2h")
 	}
 	if ago, err := configs.ParseDuration(text); err == nil && ago > 0 {
 		return now.Add(-time.Duration(ago)), nil
@@ -55,10 +54,10 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, usagef("--since %q: want a time such as 2026-03-01T08:00:00Z, or a duration such as 2h", text)
+	return time.Time{}, usagef("--since %q is not a time such as 2026-03-01T08:00:00Z, or a duration such as 2h", text)
 }
 
-func newUpstreamDismiss() *cobra.Command {
+func newUpstreamDismiss(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dismiss UPSTREAM",
 		Short: "Accept the possible losses that the status reports for an upstream",
@@ -67,14 +66,16 @@ again. The ranges stay listed. If the spool still has the messages, 'sluice upst
 		Example: "  sluice upstream dismiss core",
 		Args:    cobra.ExactArgs(1),
 	}
-	ctl := addControlFlags(cmd)
+	ctl, asJSON, user := addControlFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := user.confirm(fmt.Sprintf("Accept the possible loss of messages at upstream %s without a replay?", args[0])); err != nil {
+			return err
+		}
 		n, err := orderLanes(cmd.Context(), ctl, "dismiss", lanes.Order{Upstream: args[0]})
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "dismissed the possible loss of %s at %s\n", messageCount(n), args[0])
-		return err
+		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "dismissed the possible loss of %s at %s", messageCount(n), args[0])
 	}
 	return cmd
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/sluicemq/sluice/sockets"
 )
 
+// ErrServerClosed is in the error of a run whose server closed a connection.
+var ErrServerClosed = errors.New("the server closed the connection")
+
 // A conn is a connection to the target whose reads time out.
 type conn struct {
 	net.Conn
@@ -46,7 +49,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("no response within %s", c.timeout)
 	case errors.Is(err, io.EOF):
-		err = errors.New("the server closed the connection")
+		err = ErrServerClosed
 	}
 	return n, err
 }

@@ -28,6 +28,17 @@ func ControlSockets(dataDir string) (paths []string) {
 	return paths
 }
 
+// ListenersRoute is the control route that returns the address of each listener by its name.
+const ListenersRoute = "/v1/listeners"
+
+func (n *Node) listenerAddresses(*http.Request) (any, error) {
+	addresses := map[ListenerName]string{}
+	for _, l := range n.listeners {
+		addresses[l.Name] = n.Addr(l.Name)
+	}
+	return addresses, nil
+}
+
 // ControlHandler returns the API that the control socket serves. It does not authenticate callers.
 func (n *Node) ControlHandler() http.Handler { return &n.routes }
 
@@ -38,6 +49,7 @@ func (n *Node) openControlSocket(c *configs.Config) {
 		n.log.Warn("no control socket: commands such as 'sluice status' will not reach this process", "err", err)
 		return
 	}
+	n.routes.Handle("GET "+ListenersRoute, control.Handle(n.listenerAddresses))
 	n.supervisor.add("control socket", func(ctx context.Context) error { return socket.Run(ctx, n.ControlHandler()) })
 }
 

@@ -7,8 +7,8 @@ maintainer: The Sluice authors <sluicemq@users.noreply.github.com>
 homepage: https://github.com/sluicemq/sluice
 description: |
   Edge gateway with a local spool
-  Takes messages from local producers into a spool on disk and forwards them in
-  order to RocketMQ or NATS JetStream, however long the link is down.
+  Stores messages from local producers on disk and forwards them in order to
+  RocketMQ or NATS JetStream when the connection allows.
 umask: 0o022
 # /var/lib/sluice is systemd's to make and no part of the package, so no removal takes it along.
 contents:
@@ -18,6 +18,10 @@ contents:
   - {src: systemd/sluice.sysusers, dst: /usr/lib/sysusers.d/sluice.conf}
   - {dst: /etc/sluice, type: dir, file_info: {mode: 0750, group: sluice}}
   - {src: systemd/sluice.yaml, dst: /etc/sluice/sluice.yaml, type: config|noreplace, file_info: {mode: 0640, group: sluice}}
+  - {src: "${PACKAGE_COMPLETION}/sluice.bash", dst: /usr/share/bash-completion/completions/sluice, expand: true, file_info: {mode: 0644}}
+  - {src: "${PACKAGE_COMPLETION}/sluice.zsh", dst: /usr/share/zsh/vendor-completions/_sluice, expand: true, file_info: {mode: 0644}, packager: deb}
+  - {src: "${PACKAGE_COMPLETION}/sluice.zsh", dst: /usr/share/zsh/site-functions/_sluice, expand: true, file_info: {mode: 0644}, packager: rpm}
+  - {src: "${PACKAGE_COMPLETION}/sluice.fish", dst: /usr/share/fish/vendor_completions.d/sluice.fish, expand: true, file_info: {mode: 0644}}
   - {src: README.md, dst: /usr/share/doc/sluice/README.md}
   - {src: systemd/README.md, dst: /usr/share/doc/sluice/systemd/README.md}
   - {src: docs/*.md, dst: /usr/share/doc/sluice/docs/}

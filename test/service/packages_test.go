@@ -21,7 +21,7 @@ func pack(t *testing.T, dir, binary, version string, archs ...string) {
 	output(t, "make", "-C", "../..", "-o", "cross", "packages", "PACKAGE_DIR="+dir, "VERSION="+version, "PACKAGED="+strings.Join(archs, " "))
 }
 
-func TestPackagesHaveTheNamesOfTheirArchitectures(t *testing.T) {
+func TestPackagesHaveTheirArchitecturesAndCompletions(t *testing.T) {
 	dir := t.TempDir()
 	pack(t, dir, "doc.go", "v1.2.3", "amd64", "arm64", "arm")
 	for _, name := range []string{
@@ -29,6 +29,16 @@ func TestPackagesHaveTheNamesOfTheirArchitectures(t *testing.T) {
 	} {
 		if _, err := os.Stat(filepath.Join(dir, "sluice"+name)); err != nil {
 			t.Error(err)
+		}
+	}
+	for zsh, listing := range map[string]string{
+		"vendor-completions": output(t, "dpkg-deb", "-c", filepath.Join(dir, "sluice_1.2.3_amd64.deb")),
+		"site-functions":     output(t, "rpm", "-qlp", filepath.Join(dir, "sluice-1.2.3-1.x86_64.rpm")),
+	} {
+		for _, file := range []string{"bash-completion/completions/sluice", "zsh/" + zsh + "/_sluice", "fish/vendor_completions.d/sluice.fish"} {
+			if !strings.Contains(listing, "/usr/share/"+file) {
+				t.Errorf("no %s in\n%s", file, listing)
+			}
 		}
 	}
 }

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// helpSections are the headings of the root help, each with its commands.
+var helpSections = []struct {
+	title    string
+	commands []string
+}{
+	{"Run and configure:", []string{"run", "status", "config", "reload", "demo"}},
+	{"Messages:", []string{"send", "consume", "query"}},
+	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "user", "acl"}},
+	{"Sidecar:", []string{"upstream", "dlq", "gaps", "reconcile", "simulate"}},
+	{"Replication:", []string{"replica", "controller"}},
+	{"Tools:", []string{"spool", "bench", "completion", "version"}},
+}
+
+func arrangeHelp(root *cobra.Command) {
+	for _, section := range helpSections {
+		root.AddGroup(&cobra.Group{ID: section.title, Title: section.title})
+		for _, cmd := range root.Commands() {
+			if slices.Contains(section.commands, cmd.Name()) {
+				cmd.GroupID = section.title
+			}
+		}
+	}
+	root.SetHelpCommandGroupID(helpSections[len(helpSections)-1].title)
+}

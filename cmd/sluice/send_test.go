@@ -1,0 +1,75 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/node/nodetest"
+)
+
+func TestSendStoresPropertiesAsTyped(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t)
+	want := map[string]string{"a": `pipe 12"`, "b": "CN=edge7,O=plant", "c": `{"q":"a=1"}`, "d": `"quoted"`, "e": " x,\ny "}
+	args := []string{"send", "t", "x", "--json", "--property", "a=replaced", "--property", "empty="}
+	for name, value := range want {
+		args = append(args, "--property", name+"="+value)
+	}
+	s.run(args...).want(t, exitOK, `"status":"SEND_OK"`, `leaving out property "empty"`)
+	var got shownMessage
+	r := s.run("consume", "t", "-g", "g", "--from", "first", "--count", "1", "--json")
+	if err := json.Unmarshal([]byte(r.out), &got); err != nil || !maps.Equal(got.Properties, want) {
+		t.Errorf("%+v, %v", r, err)
+	}
+	s.run("send", "t", "x", "--property", "p").want(t, exitUsage, "NAME=VALUE")
+	for _, flag := range []string{"--tag", "--key", "--ordering-key", "--property"} {
+		s.run("send", "t", "x", flag, "a=\x02DELAY\x013").want(t, exitUsage, "must not contain")
+	}
+}
+
+func allLines(text string) (bodies []string, err error) {
+	for next := lines(strings.NewReader(text)); ; {
+		body, err := next()
+		if errors.Is(err, io.EOF) {
+			return bodies, nil
+		} else if err != nil {
+			return bodies, err
+		}
+		bodies = append(bodies, string(body))
+	}
+}
+
+func TestLinesOfStdin(t *testing.T) {
+	for encoding, text := range nodetest.WindowsEncodings("é 🔧\n\n b \nc") {
+		if got, err := allLines(text); err != nil || !slices.Equal(got, []string{"é 🔧", " b ", "c"}) {
+			t.Errorf("%s: %q, %v", encoding, got, err)
+		}
+	}
+	if got, err := allLines("\xff\xfea\x00\n\x00b\x00c"); !errors.Is(err, errBadUTF16) || !slices.Equal(got, []string{"a"}) {
+		t.Errorf("truncated UTF-16: %q, %v", got, err)
+	}
+	if got, err := allLines("\xe9\x00\n"); err != nil || !slices.Equal(got, []string{"\xe9\x00"}) {
+		t.Errorf("binary: %q, %v", got, err)
+	}
+	if got, err := allLines(strings.Repeat("x", maxLine) + "\r\n" + strings.Repeat("x", maxLine+3)); err == nil || len(got) != 1 {
+		t.Errorf("long lines: %d, %v", len(got), err)
+	}
+}
+
+func FuzzLinesOfUTF16(f *testing.F) {
+	f.Add("a\x00\r\x00\n\x00\x3d\xd8\x27\xdd\x3d\xd8")
+	f.Fuzz(func(t *testing.T, text string) {
+		bodies, _ := allLines("\xff\xfe" + text)
+		for _, body := range bodies {
+			if body == "" || !utf8.ValidString(body) || strings.Contains(body, "\n") {
+				t.Errorf("%+q", body)
+			}
+		}
+	})
+}
