@@ -1,11 +1,11 @@
-# Say where your upstream is, then:  systemctl enable --now sluice.socket sluice.service
-# Every key is described in /usr/share/doc/sluice/docs/CONFIGURATION.md or a guide that it names.
+# Set your upstream's address below, then run: systemctl enable --now sluice.socket sluice.service
+# /usr/share/doc/sluice/docs/CONFIGURATION.md describes every key.
 roles: [sidecar]
 data: /var/lib/sluice
 
 sidecar:
   store: {max_bytes: 10GiB}
-  # sluice.socket has the same four addresses.
+  # The inputs. If you change one of these four addresses, change it in sluice.socket too.
   doors:
     rocketmq: {listen: 127.0.0.1:9800, unix: {path: /run/sluice/rocketmq.sock}}
     http: {listen: 127.0.0.1:9801, unix: {path: /run/sluice/http.sock}}

@@ -1,4 +1,4 @@
-# A broker of a core cluster, listening on every interface and known to two name servers.
+# A broker of a core cluster. It listens on every interface and registers with two name servers.
 roles: [broker]
 data: /var/lib/sluice
 
@@ -17,5 +17,5 @@ broker:
   store: {segment: 1GiB, max_bytes: 200GiB, max_age: 72h}
   auto_create_topic: false
 
-# To know your users, here and on every other server (see docs/ACCESS.md):
+# To require credentials, add this on every server. See docs/SECURITY.md.
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}

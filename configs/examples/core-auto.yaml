@@ -27,8 +27,8 @@ broker:
 
 controller:
   id: a # differs per host: a, b, c
-  # For mqadmin. Other hosts may change something only with access.authentication.
+  # For admin tools. Requests from other hosts must be signed; see docs/SECURITY.md.
   listen: 0.0.0.0:9878
   peer_listen: 0.0.0.0:9879
-  # The broker uses these controllers.
+  # All controllers. The broker in this process uses the same list.
   peers: [a=10.0.0.21:9879, b=10.0.0.22:9879, c=10.0.0.23:9879]

@@ -31,5 +31,5 @@ sidecar:
 controller:
   id: a # differs per host: a, b
   peer_listen: 0.0.0.0:9879
-  # The sidecar uses these controllers.
+  # All controllers. The sidecar in this process uses the same list.
   peers: [a=192.168.1.21:9879, b=192.168.1.22:9879, witness=192.168.1.23:9879]

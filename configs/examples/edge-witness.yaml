@@ -1,5 +1,5 @@
 # The third voter for the pair in edge-auto.yaml. It stores no messages, so a small device on the
-# same LAN will do. See docs/REPLICATION.md.
+# same LAN is enough. See docs/REPLICATION.md.
 roles: [controller]
 data: /var/lib/sluice
 

@@ -1,5 +1,5 @@
 # All three roles in one process on loopback: the defaults written out, plus the admin listener.
-# For a laptop, a test bench, or a site that keeps its own messages.
+# Use it for development, or for a site without a remote upstream.
 roles: [namesrv, broker, sidecar]
 data: ./sluice-data
 

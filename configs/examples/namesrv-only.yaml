@@ -1,4 +1,5 @@
-# A name server. It keeps nothing on disk; run two or more that know nothing of each other.
+# A name server. Its routes are in memory only. Run two or more, and list them all in each broker
+# and client; they do not talk to each other.
 roles: [namesrv]
 
 # Metrics, probes and the console. See docs/MONITORING.md.
@@ -7,5 +8,5 @@ admin: {listen: 0.0.0.0:9881}
 namesrv:
   listen: 0.0.0.0:9876
 
-# To know your users, here and on every other server (see docs/ACCESS.md):
+# To require credentials, add this on every server. See docs/SECURITY.md.
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}

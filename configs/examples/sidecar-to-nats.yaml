@@ -1,5 +1,5 @@
-# An edge host in front of NATS JetStream. The topic flights goes to the subject EDGE.flights
-# of the stream EDGE; the message's unique key goes along as Sluice-Unique-Key.
+# An edge host that forwards to NATS JetStream. A topic such as flights goes to the subject
+# EDGE.flights of the stream EDGE. The header Sluice-Unique-Key has each message's unique key.
 roles: [sidecar]
 data: /var/lib/sluice
 
@@ -16,6 +16,6 @@ sidecar:
       kind: nats
       url: nats://127.0.0.1:4222
       stream: EDGE
-      create_stream: true   # with the subjects EDGE.*, when it does not exist yet
+      create_stream: true # if it is missing, with the subjects EDGE.*
   lanes:
     - {topics: ["*"], upstream: jet}

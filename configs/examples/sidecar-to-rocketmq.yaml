@@ -1,5 +1,5 @@
-# An edge host in front of an existing RocketMQ cluster. Local producers send to 127.0.0.1:9800
-# as if it were their name server; the spool keeps up to 10 GiB while the link is down.
+# An edge host that forwards to an existing RocketMQ cluster. Local producers use 127.0.0.1:9800
+# as their name server. The spool keeps up to 10 GiB while the link is down.
 roles: [sidecar]
 data: /var/lib/sluice
 
@@ -8,7 +8,7 @@ admin: {listen: 127.0.0.1:9880}
 
 sidecar:
   flush: sync
-  # What has not been forwarded is kept however old it is, up to max_bytes.
+  # max_age never deletes a message that has not been forwarded.
   store: {segment: 64MiB, max_bytes: 10GiB, max_age: 24h}
   doors:
     rocketmq: {listen: 127.0.0.1:9800}

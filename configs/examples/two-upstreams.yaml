@@ -1,5 +1,5 @@
-# Two ways out of one spool: alarms and orders to a RocketMQ cluster, and every topic, those
-# two included, to JetStream. A topic goes to each upstream whose lane matches it.
+# An edge host with two upstreams. A topic goes to every upstream whose lane matches it: here,
+# alarms and orders go to a RocketMQ cluster, and all topics, including those, go to JetStream.
 roles: [sidecar]
 data: /var/lib/sluice
 
