@@ -10,3 +10,13 @@ import (
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+func TestTutorial(t *testing.T) {
+	t.Parallel()
+	startShell(t).follow(readSteps(t, "../../docs/TUTORIAL.md"))
+}
+
+func TestSecurityExample(t *testing.T) {
+	t.Parallel()
+	startShell(t).follow(readSteps(t, "../../docs/SECURITY.md"))
+}
