@@ -35,12 +35,13 @@ func TestReplicasOfMasterAndSlave(t *testing.T) {
 func TestReplicasOfElectedBroker(t *testing.T) {
 	t.Parallel()
 	core := newCore(t).start(t, "roles=namesrv,broker,controller", "controller={listen: '127.0.0.1:0', peer_listen: '127.0.0.1:0'}",
-		"broker.replication={role: auto, id: 1, listen: '127.0.0.1:0', min_in_sync: 1}")
+		"broker.replication={role: auto, id: 1, listen: '127.0.0.1:0'}")
+	newCore(t).start(t, "broker.replication={role: auto, id: 2, listen: '127.0.0.1:0', controllers: ['"+core.Addr(node.ControllerPeer)+"']}")
 	b := newBrowser(t)
 	b.open(core.console() + "#/replicas")
-	b.seeFigure("Role", "master")
+	b.seeFigure("Term", "1")
 	b.seeFigure("Controllers", "1 of 1")
 	b.see(`section[aria-label="Controllers"] tbody`, `\(this node\) leader `)
-	b.see(`section[aria-label^="Group "] tbody`, "^1 master in sync ")
+	b.see(`section[aria-label^="Group "] tbody`, "^1 (master in sync .* 2 slave|slave in sync .* 2 master) in sync ")
 	b.checkLayout("controllers")
 }

@@ -44,9 +44,10 @@ export const textColumn = (title, cell) => ({ title, cell, class: "text" });
 export function table(rows, columns, empty = "None.") {
   if (!rows?.length) return note("", muted(empty));
   columns = columns.filter(Boolean);
-  return el("div", { class: "table" }, el("table", {},
+  const cell = (row, c) => el("td", { class: c.class, "data-label": c.title }, c.cell(row));
+  return el("div", { class: columns.length > 3 ? "table wide" : "table" }, el("table", {},
     el("thead", {}, el("tr", {}, columns.map((c) => el("th", { class: c.class, scope: "col" }, c.title)))),
-    el("tbody", {}, rows.map((row) => el("tr", {}, columns.map((c) => el("td", { class: c.class }, c.cell(row))))))));
+    el("tbody", {}, rows.map((row) => el("tr", {}, columns.map((c) => cell(row, c)))))));
 }
 
 // listParameters returns the API's parameters for the page of a list that the address selects.
