@@ -5,7 +5,7 @@ import { decimal, duration } from "./format.js";
 
 export const WINDOW_MS = 300_000;
 const MIN_WINDOW_MS = 30_000;
-const MAX_STEP_MS = 5_000; // samples further apart are not joined
+const MAX_STEP_MS = 10_000; // samples further apart are not joined
 const WIDTH = 600;
 const HEIGHT = 100;
 

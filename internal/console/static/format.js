@@ -6,6 +6,9 @@ const grouped = new Intl.NumberFormat("en-US");
 
 export const count = (n) => (known(n) ? grouped.format(Math.round(n)) : UNKNOWN);
 
+// statistic shows a count of a topic or group, unless the user may only list it.
+export const statistic = (row, name) => count(row.restricted ? null : row[name]);
+
 // decimal keeps one decimal place below 100.
 export const decimal = (n) => (known(n) ? grouped.format(n >= 100 ? Math.round(n) : Math.round(n * 10) / 10) : UNKNOWN);
 

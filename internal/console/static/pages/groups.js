@@ -1,12 +1,12 @@
 import { get } from "../api.js";
 import { el } from "../dom.js";
-import { count, time, visible } from "../format.js";
+import { count, statistic, time, visible } from "../format.js";
 import {
   bar, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, storeSwitch, systemToggle, table, textColumn,
   tiles,
 } from "../widgets.js";
 
-const deadLetters = (store, g) => (g.dead_letters > 0 ? link(count(g.dead_letters), "topic", { store, name: `%DLQ%${g.name}` }) : "0");
+const deadLetters = (store, { name, dead_letters: n }) => (n > 0 ? link(count(n), "topic", { store, name: `%DLQ%${name}` }) : count(n));
 
 export async function groups(view) {
   const { store, parameters } = view;
@@ -15,9 +15,9 @@ export async function groups(view) {
     heading("Consumer groups", storeSwitch(view), filter(parameters, "Filter by name"), systemToggle(parameters, "System groups")),
     list(page, parameters, [
       textColumn("Group", (g) => link(g.name, "group", { store, name: g.name })),
-      numberColumn("Lag", (g) => count(g.lag)),
-      numberColumn("Members", (g) => count(g.members)),
-      numberColumn("Topics", (g) => count(g.topics)),
+      numberColumn("Lag", (g) => statistic(g, "lag")),
+      numberColumn("Members", (g) => statistic(g, "members")),
+      numberColumn("Topics", (g) => statistic(g, "topics")),
       numberColumn("Dead letters", (g) => deadLetters(store, g)),
     ], "There are no consumer groups yet."),
   ];
@@ -29,12 +29,12 @@ export async function group({ store, parameters }) {
   return [
     heading(g.name, muted(`consumer group in the ${store}`)),
     tiles(["Lag", count(g.lag)], ["Members", count(g.members)], ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
-    el("section", { hidden: g.dead_letters === 0 },
+    el("section", { hidden: !g.dead_letters },
       note("", "To deliver the dead letters to this group again, run ", code(`sluice group dlq redeliver ${g.name}`), ".")),
     section("Members", table(g.clients, [
       textColumn("Client id", (c) => visible(c.id)),
       column("Address", (c) => c.address),
-      column("Client", (c) => `${c.language} ${c.version}`),
+      column("Language", (c) => c.language),
     ], "No consumer is connected.")),
     section("Topics", table(g.by_topic, [topicColumn, numberColumn("Lag", (t) => count(t.lag))], "The group has no offsets.")),
     bar(el("h2", {}, "Queues"), filter(parameters, "Filter by topic")),

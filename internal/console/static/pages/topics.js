@@ -1,6 +1,6 @@
 import { get } from "../api.js";
 import { el } from "../dom.js";
-import { count, size, time, visible } from "../format.js";
+import { count, size, statistic, time, visible } from "../format.js";
 import { changed } from "../route.js";
 import {
   PAGE_SIZE, bar, code, column, filter, heading, link, list, listParameters, muted, numberColumn, section, storeSwitch, systemToggle, table,
@@ -17,9 +17,9 @@ export async function topics(view) {
     heading("Topics", storeSwitch(view), filter(parameters, "Filter by name"), systemToggle(parameters, "System topics")),
     list(page, parameters, [
       textColumn("Topic", (t) => link(t.name, "topic", { store, name: t.name })),
-      numberColumn("Messages", (t) => count(t.messages)),
+      numberColumn("Messages", (t) => statistic(t, "messages")),
       store === "sidecar" && numberColumn("Backlog", (t) => count(t.backlog)),
-      numberColumn("Queues", (t) => count(t.queues)),
+      numberColumn("Queues", (t) => statistic(t, "queues")),
       numberColumn("Last message", (t) => time(t.last_write)),
     ], "There are no topics yet."),
   ];
