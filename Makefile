@@ -41,7 +41,7 @@ PACKAGES = $(shell $(GO) list -tags system ./...)
 SYNCTEST_FILES = $(shell grep -rlE --include='*_test.go' 'synctest\.Test|natstest\.Bubble' .)
 SYNCTEST_PACKAGES = $(shell $(GO) list -tags system $(sort $(dir $(SYNCTEST_FILES))))
 
-.PHONY: build test system console release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build test system console release-check race vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -182,6 +182,12 @@ simulate:
 # Removes one safety mechanism at a time, and demands that the simulation notices.
 mutations:
 	$(GO) test ./internal/replica/simulation -tags mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
+
+# $(FLEET_EDGES) edges reconnect to one broker and drain at once, as a table. Needs 16,000 open files for each process.
+FLEET_EDGES ?= 5000
+FLEET_BACKLOG ?= 1000
+bench-fleet:
+	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags system -count=1 -timeout 30m -v -run FleetDrains
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:

@@ -32,6 +32,9 @@ const (
 	slaveOffsetsFile = "slaveOffsets.json"
 )
 
+// maxBrokerConns allows for 8,000 edges: each has one connection for messages, and one for heartbeats and reports.
+const maxBrokerConns = 2 * remoting.DefaultMaxConns
+
 func (o *Options) tablePath(file string) string { return filepath.Join(o.Dir, "config", file) }
 
 // offsetsFiles returns the file of the consumer offsets, and the one for the other value of LightQueues.
@@ -153,10 +156,13 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 			onDenied()
 		}
 	}
-	vip := vipChannel(o)
+	vip, maxConns := vipChannel(o), maxBrokerConns
+	if o.ForwardDelayed { // a sidecar
+		maxConns = remoting.DefaultMaxConns
+	}
 	c.server, err = remoting.NewServer(remoting.ServerOptions{
 		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: c.access.CountingGuard(denied), SecondGuard: o.Guard,
-		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, Logger: o.Logger,
+		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, MaxConns: maxConns, Logger: o.Logger,
 		OnRejected: newDropReporter(o, c.topics).rejected,
 		OnClose:    func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },
 	}, table)

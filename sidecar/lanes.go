@@ -22,6 +22,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Streams: s.streams, Letters: s.letters, Defer: s.letters.Defer, GaveUp: s.streams.GaveUp,
 		Policy:   func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
 		Accepted: func() int64 { return s.engine.Totals().Stored },
+		Losses:   func() (gaps, deadLetters int64) { return s.streams.Status().Gaps, int64(s.letters.Status().Messages) },
 		Barrier:  s.topics.barrier,
 		Ledger:   s.edge.Ledger,
 		Logger:   o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,

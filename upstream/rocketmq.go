@@ -74,6 +74,7 @@ type RocketMQ struct {
 	frames  sync.Pool // of *frame
 	plain   plainState
 	replies replyRelay
+	reports reportState
 
 	mu    sync.Mutex
 	conns map[string]*brokerConn // by address

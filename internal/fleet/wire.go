@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -84,7 +85,7 @@ func (call Caller) decode(ctx context.Context, code protocol.RequestCode, field,
 	case resp.Err() != nil:
 		return resp.Err()
 	}
-	if err := protocol.Unmarshal(resp.Body, body); err != nil {
+	if err := json.Unmarshal(resp.Body, body); err != nil {
 		return fmt.Errorf("cannot decode the response to %v: %w", code, err)
 	}
 	return nil

@@ -6,11 +6,17 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/internal/monitor"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func (n *Node) openBroker(c *configs.Config) error {
+	n.addCollector(func(s metrics.Series) {
+		if b := n.Broker(); b != nil {
+			b.Edges().Collect(s)
+		}
+	})
 	if replicates(c, configs.RoleBroker) {
 		return n.openReplicatedBroker(c)
 	}

@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -25,14 +26,15 @@ const (
 
 // health is what a scheduler knows about the failures of its upstream.
 type health struct {
-	outage       *outage             // nil while the upstream acknowledges
-	resting      map[*entry]struct{} // entries in a back-off of their own
-	quietUntil   time.Time           // as the upstream has asked
-	onlineSince  time.Time
-	lastAccepted time.Time
-	successes    int64
-	reroutes     int64 // fail-overs of the receiver
-	healings     map[string]int64
+	outage        *outage             // nil while the upstream acknowledges
+	resting       map[*entry]struct{} // entries in a back-off of their own
+	quietUntil    time.Time           // as the upstream has asked
+	onlineSince   time.Time
+	lastAccepted  time.Time
+	acceptedTopic string // of the first acknowledged batch
+	successes     int64
+	reroutes      int64 // fail-overs of the receiver
+	healings      map[string]int64
 }
 
 func newHealth() health {
@@ -157,6 +159,7 @@ func (e *entry) failures() int {
 
 func (s *scheduler) succeededLocked(e *entry) {
 	s.successes, s.lastAccepted, e.retry = s.successes+1, time.Now(), nil
+	s.acceptedTopic = cmp.Or(s.acceptedTopic, e.topic)
 	if o := s.outage; o != nil {
 		s.log.Info("upstream takes messages again", "after", time.Since(o.since).Round(time.Millisecond))
 		s.outage, s.onlineSince = nil, time.Now()

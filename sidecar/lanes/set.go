@@ -63,6 +63,8 @@ type Options struct {
 	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
 	// called for each batch, and again shortly while it holds messages back.
 	Barrier func(upstream string, q *spool.Queue) int64
+	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
+	Losses func() (gaps, deadLetters int64)
 }
 
 // A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its
@@ -131,6 +133,7 @@ func (s *Set) Run(ctx context.Context) error {
 				sender.running = true
 				group.Go(func() error { return sender.run(sched.name) })
 				group.Go(func() error { sched.followReroutes(sender); return nil })
+				group.Go(func() error { s.sendReports(sched, sender); return nil })
 			}
 			if !sched.running {
 				sched.running = true

@@ -1,0 +1,64 @@
+package broker
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+func (p *peer) edges() []fleet.Edge {
+	p.t.Helper()
+	var page fleet.Page
+	if err := json.Unmarshal(p.must(protocol.ListEdges, nil, nil).Body, &page); err != nil {
+		p.t.Fatal(err)
+	}
+	return page.Edges
+}
+
+func requestWith(code protocol.RequestCode, field, value string, body []byte) *protocol.Command {
+	req := protocol.NewRequest(code, nil, body)
+	req.AddField(field, value)
+	return req
+}
+
+func TestForgettingAnEdgeKeepsItsCursor(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		h := e.openLanding("t")
+		e.must(protocol.LandMessages, h, landEntry(0, "", "a"))
+		time.Sleep(time.Minute)
+		h.After = 1
+		e.must(protocol.LandMessages, h, landEntry(1, "", "b"))
+		if got := e.edges(); len(got) != 1 || got[0].ID != "site-7" || got[0].State != fleet.Unreported || got[0].Figures != nil || got[0].Silent > time.Second {
+			t.Fatalf("an edge without reports is listed as %+v", got)
+		}
+		e.want(e.ask(requestWith(protocol.ForgetEdge, fleet.FieldEdge, "site-7", nil)), protocol.Success)
+		e = start(t, e.crashCopy(t), nil)
+		if got := e.edges(); len(got) != 0 {
+			t.Errorf("still listed: %+v", got)
+		}
+		if next := e.openLanding("t").After; next != 2 || len(e.edges()) != 1 {
+			t.Errorf("cursor at %d; listed: %+v", next, e.edges())
+		}
+	})
+}
+
+func TestInvalidEdgeReportsAreRejected(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		valid := (&fleet.Report{Edge: "site-7"}).Append(nil)
+		for _, req := range []*protocol.Command{
+			requestWith(protocol.ReportEdge, fleet.FieldTopic, "../t", valid),
+			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", valid[:len(valid)-1]),
+			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", (&fleet.Report{Edge: "\x1b[2J"}).Append(nil)),
+		} {
+			e.want(e.ask(req), protocol.InvalidParameter)
+		}
+		if got := e.edges(); len(got) != 0 {
+			t.Errorf("listed: %+v", got)
+		}
+	})
+}

@@ -1,0 +1,212 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, sidecars and older Sluice brokers have none; " +
+	"point --namesrv at a Sluice core, or run 'sluice status' on each edge")
+
+func newEdge(s streams) *cobra.Command {
+	cmd := group("edge", "List the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
+	cmd.AddCommand(newEdgeList(s), newEdgeForget(s))
+	return cmd
+}
+
+// eachFleet calls f for every chosen master that keeps a list of edges, and returns for how many it succeeded.
+func eachFleet(ctx context.Context, c *client.Client, brokers *where, f func(fleet.Caller) error) (succeeded int, err error) {
+	err = brokers.each(ctx, c, func(addr string) error {
+		err := f(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+			return c.Call(ctx, addr, req)
+		})
+		if err == nil {
+			succeeded++
+		} else if !errors.Is(err, fleet.ErrUnsupported) {
+			return fmt.Errorf("broker %s: %w", addr, err)
+		}
+		return nil
+	})
+	if succeeded == 0 && err == nil {
+		err = errNoFleet
+	}
+	return succeeded, err
+}
+
+func newEdgeList(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list [PATTERN]",
+		Short: "List edges with their last contact, backlog and losses",
+		Long: `List the edges that the master brokers know, quiet ones first. PATTERN selects ids; * matches any characters.
+
+An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
+unreported when it is in contact without a recent report. The figures are those of its last report.
+If a broker fails, the edges of the others are printed and the exit code is 1.`,
+		Example: "  sluice edge list\n  sluice edge list --state quiet\n  sluice edge list 'plant7-*' --json",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
+	state := cmd.Flags().String("state", "", "list only edges in this `STATE`: online, unreported or quiet")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
+		if err != nil {
+			return err
+		}
+		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
+			var lists [][]fleet.Edge
+			succeeded, err := eachFleet(ctx, c, brokers, func(broker fleet.Caller) error {
+				edges, err := broker.List(ctx)
+				lists = append(lists, edges)
+				return err
+			})
+			if succeeded == 0 {
+				return err
+			}
+			edges := slices.DeleteFunc(fleet.Merge(lists...), unwanted)
+			if *asJSON {
+				return errors.Join(printJSON(cmd.OutOrStdout(), edges), err)
+			}
+			return errors.Join(printEdges(cmd.OutOrStdout(), edges), err)
+		})
+	}
+	return cmd
+}
+
+// edgeFilter returns a function that reports whether an edge is left out.
+func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error) {
+	if state != "" && !slices.Contains(fleet.States(), state) {
+		return nil, usagef("--state: %q is not online, unreported or quiet", state)
+	}
+	if _, err := path.Match(pattern, ""); err != nil {
+		return nil, usagef("invalid pattern %q: %v", pattern, err)
+	}
+	return func(e fleet.Edge) bool {
+		matches, _ := path.Match(pattern, e.ID)
+		return !matches || state != "" && e.State != state
+	}, nil
+}
+
+func printEdges(w io.Writer, edges []fleet.Edge) error {
+	if len(edges) == 0 {
+		return printLine(w, "no edges")
+	}
+	states := fleet.States()
+	slices.SortStableFunc(edges, func(a, b fleet.Edge) int { return slices.Index(states, b.State) - slices.Index(states, a.State) })
+	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "BACKLOG", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED"}}
+	count := map[fleet.State]int{}
+	for _, e := range edges {
+		count[e.State]++
+		rows = append(rows, append([]any{e.ID, e.State, edgeAge(e.Silent) + " ago", e.Address}, figureCells(e)...))
+	}
+	if err := table(w, rows); err != nil {
+		return err
+	}
+	return printLine(w, "%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet])
+}
+
+func figureCells(e fleet.Edge) []any {
+	if e.Figures == nil {
+		return []any{"-", "-", "-", "-", "-", "-", "never"}
+	}
+	forwarding := e.Forwarding
+	if e.BudgetLow {
+		forwarding += ", budget low"
+	}
+	return []any{cmp.Or(e.Version, "-"), forwarding, e.Backlog, edgeAge(e.OldestAge), e.Gaps, e.DeadLetters, edgeAge(e.ReportAge) + " ago"}
+}
+
+// edgeAge returns a duration in its two largest units.
+func edgeAge(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= day:
+		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
+	case d >= time.Hour:
+		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+	}
+	return d.Truncate(time.Second).String()
+}
+
+// A forgottenEdge is the outcome of 'edge forget' for one id.
+type forgottenEdge struct {
+	ID      string `json:"id"`
+	Brokers int    `json:"brokers"` // that listed it
+}
+
+func newEdgeForget(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "forget ID...",
+		Short: "Remove decommissioned edges from the list",
+		Long: `Remove edges from the list of every master broker. Their messages and their deduplication state stay,
+and an edge that is still running is listed again at its next request.`,
+		Example: "  sluice edge forget plant7-k2m4qx5a",
+		Args:    cobra.MinimumNArgs(1),
+	}
+	r, brokers, asJSON, yes := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
+	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
+		var outcomes []forgottenEdge
+		for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+			if err := cargo.CheckEdge(id); err != nil {
+				return usagef("%q: %v", id, err)
+			}
+			outcomes = append(outcomes, forgottenEdge{ID: id})
+		}
+		question := fmt.Sprintf("Forget %d edges?", len(outcomes))
+		if len(outcomes) == 1 {
+			question = fmt.Sprintf("Forget edge %s?", ids[0])
+		}
+		if err := yes.confirm(question); err != nil {
+			return err
+		}
+		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
+			_, err := eachFleet(ctx, c, brokers, func(broker fleet.Caller) error { return forgetEdges(ctx, broker, outcomes) })
+			if err != nil {
+				return err
+			}
+			return printForgottenEdges(cmd.OutOrStdout(), outcomes, *asJSON)
+		})
+	}
+	return cmd
+}
+
+func forgetEdges(ctx context.Context, broker fleet.Caller, outcomes []forgottenEdge) error {
+	for i := range outcomes {
+		found, err := broker.Forget(ctx, outcomes[i].ID)
+		if err != nil {
+			return err
+		}
+		if found {
+			outcomes[i].Brokers++
+		}
+	}
+	return nil
+}
+
+// printForgottenEdges returns an error that names the ids which no broker listed.
+func printForgottenEdges(w io.Writer, outcomes []forgottenEdge, asJSON bool) error {
+	var errs []error
+	for _, o := range outcomes {
+		if o.Brokers == 0 {
+			errs = append(errs, fmt.Errorf("no broker lists edge %s", o.ID))
+		} else if !asJSON {
+			errs = append(errs, printLine(w, "%s: forgotten", o.ID))
+		}
+	}
+	if asJSON {
+		errs = append(errs, printJSON(w, outcomes))
+	}
+	return errors.Join(errs...)
+}

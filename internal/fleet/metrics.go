@@ -1,0 +1,77 @@
+package fleet
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/sluicemq/sluice/internal/metrics"
+)
+
+// worstEdges is the number of edges that get a series of their own in each per-edge metric.
+const worstEdges = 20
+
+// A gauge is one reported figure, exported for the whole fleet and for its worst edges.
+type gauge struct {
+	name, what string
+	value      func(*Figures) float64
+	largest    bool // the fleet's value is the maximum instead of the sum
+}
+
+var gauges = [...]gauge{
+	{"backlog_messages", "Unforwarded messages", func(f *Figures) float64 { return float64(f.Backlog) }, false},
+	{"oldest_age_seconds", "Age of the oldest unforwarded message", func(f *Figures) float64 { return f.OldestAge.Seconds() }, true},
+	{"gaps", "Gap records", func(f *Figures) float64 { return float64(f.Gaps) }, false},
+	{"dead_letters", "Dead letters", func(f *Figures) float64 { return float64(f.DeadLetters) }, false},
+}
+
+// A sample is the value of one edge.
+type sample struct {
+	edge  string
+	value float64
+}
+
+// Collect writes the table's metrics. Their number does not depend on the size of the fleet.
+func (t *Table) Collect(s metrics.Series) {
+	edges, byState := t.List(), map[State]int64{}
+	var silent []sample
+	for _, e := range edges {
+		if byState[e.State]++; e.State == Quiet {
+			silent = append(silent, sample{e.ID, e.Silent.Seconds()})
+		}
+	}
+	for _, state := range States() {
+		s.With("state", string(state)).Count("fleet_edges", byState[state], "Edges that this broker knows.")
+	}
+	s.Count("fleet_unlisted_requests_total", t.Unlisted(), "Requests of edges that are not listed because the list is full.")
+	putWorst(s, "fleet_edge_silent_seconds", "Time since the last request of the edges that have been quiet longest.", silent)
+	for _, g := range gauges {
+		g.collect(s, edges)
+	}
+}
+
+// collect leaves out unreported edges: their figures are old, and may be counted by another broker now.
+func (g gauge) collect(s metrics.Series, edges []Edge) {
+	var samples []sample
+	var total float64
+	for _, e := range edges {
+		if e.Figures == nil || e.State == Unreported || g.value(e.Figures) == 0 {
+			continue
+		}
+		value := g.value(e.Figures)
+		samples = append(samples, sample{e.ID, value})
+		if g.largest {
+			total = max(total, value)
+		} else {
+			total += value
+		}
+	}
+	s.Put("fleet_"+g.name, total, g.what+" of all edges, by their last reports.")
+	putWorst(s, "fleet_edge_"+g.name, g.what+" of the worst edges, by their last reports.", samples)
+}
+
+func putWorst(s metrics.Series, name, help string, samples []sample) {
+	slices.SortStableFunc(samples, func(a, b sample) int { return cmp.Compare(b.value, a.value) })
+	for _, worst := range samples[:min(len(samples), worstEdges)] {
+		s.With("edge", worst.edge).Put(name, worst.value, help)
+	}
+}

@@ -1,0 +1,69 @@
+package fleet
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+)
+
+var plant7 = Report{Edge: "plant7", Figures: Figures{
+	Version: "1.2.3", Forwarding: "throttled", BudgetLow: true, Backlog: 1200, OldestAge: time.Hour, Gaps: 2, DeadLetters: 3, Interval: time.Minute,
+}}
+
+func TestReportsSurviveTheWire(t *testing.T) {
+	if got, err := ParseReport(append(plant7.Append(nil), "a later field"...)); err != nil || got != plant7 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	extreme := Report{Edge: "e", Figures: Figures{Version: "my build\x1b" + strings.Repeat("9", 300), Backlog: math.MaxInt64, OldestAge: -time.Hour}}
+	got, err := ParseReport(extreme.Append(nil))
+	if err != nil || len(got.Version) != maxVersionBytes || !strings.HasPrefix(got.Version, "my_build_9") || got.Backlog != maxCount || got.OldestAge != 0 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestInvalidReportsNameTheCause(t *testing.T) {
+	for body, cause := range map[string]string{
+		"":                                      "truncated",
+		"\x01e\x00\x01\x00\x00":                 "truncated",
+		strings.Repeat("\x01", 513):             "limit is 512",
+		"\x01/\x00\x01\x00\x00\x00\x00\x00":     "edge id",
+		"\x01e\x01\x1b\x01\x00\x00\x00\x00\x00": "printable",
+		"\x01e\x00\x01\xff\xff\xff\xff\x7f\x00\x00\x00\x00": "exceeds",
+	} {
+		if _, err := ParseReport([]byte(body)); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%.40q: got %v, want %q", body, err, cause)
+		}
+	}
+}
+
+func FuzzParseReport(f *testing.F) {
+	f.Add(plant7.Append(nil))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		r, err := ParseReport(body)
+		if err != nil {
+			return
+		}
+		if strings.ContainsFunc(r.Edge+r.Version, unprintable) || min(r.Backlog, r.Gaps, r.DeadLetters, int64(r.OldestAge), int64(r.Interval)) < 0 {
+			t.Errorf("accepted %+v", r)
+		}
+		if again, err := ParseReport(r.Append(nil)); err != nil || again != r {
+			t.Errorf("%+v became %+v, %v", r, again, err)
+		}
+	})
+}
+
+func TestIntervalsKeepReportsWithinTheirShare(t *testing.T) {
+	for _, tt := range []struct {
+		link  Link
+		bytes int
+		want  time.Duration
+	}{
+		{Link{}, 0, time.Minute}, {Link{}, 190, time.Minute}, {Link{}, 401, 121 * time.Second},
+		{Link{Rate: 70}, 150, 215 * time.Second}, {Link{DailyBudget: 700_000}, 150, 1852 * time.Second}, {Link{DailyBudget: 1}, 150, maxInterval},
+	} {
+		if got := tt.link.Interval(tt.bytes); got != tt.want {
+			t.Errorf("%+v, %d bytes: got %s, want %s", tt.link, tt.bytes, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,188 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
+)
+
+var site = netip.MustParseAddr("192.0.2.7")
+
+func options(dir string) Options {
+	return Options{FS: segment.OS(), Path: filepath.Join(dir, "edges.json"), Logger: slog.New(slog.DiscardHandler)}
+}
+
+func states(edges []Edge) string {
+	var words []string
+	for _, e := range edges {
+		words = append(words, e.ID+":"+string(e.State))
+	}
+	return strings.Join(words, " ")
+}
+
+func wantStates(t *testing.T, table *Table, want string) {
+	t.Helper()
+	if got := states(table.List()); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestStatesFollowContactsAndReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := Open(options(t.TempDir()))
+		table.Touch("old", site)
+		table.Report(plant7, site)
+		table.Report(Report{Edge: "satellite", Figures: Figures{Interval: time.Hour}}, site)
+		time.Sleep(3 * time.Minute)
+		wantStates(t, table, "old:unreported plant7:online satellite:online")
+		time.Sleep(time.Second)
+		wantStates(t, table, "old:unreported plant7:quiet satellite:online")
+		time.Sleep(2 * time.Minute)
+		table.Touch("plant7", site)
+		wantStates(t, table, "old:quiet plant7:unreported satellite:online")
+	})
+}
+
+func TestACrashKeepsQuietEdgesAndGivesOthersTimeToReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		table := Open(options(dir))
+		go table.Run(t.Context())
+		table.Touch("gone", site)
+		for range 30 {
+			table.Report(plant7, site)
+			time.Sleep(time.Minute)
+		}
+		after := Open(options(dir))
+		wantStates(t, after, "gone:quiet plant7:unreported")
+		if e := after.List(); e[0].Silent != 30*time.Minute || e[0].Address != site.String() || *e[1].Figures != plant7.Figures {
+			t.Errorf("got %+v", e)
+		}
+		time.Sleep(4 * time.Minute)
+		wantStates(t, after, "gone:quiet plant7:quiet")
+	})
+}
+
+func TestAPowerCutLeavesTheOldOrTheNewList(t *testing.T) {
+	dir, random := t.TempDir(), rand.New(rand.NewPCG(1, 2))
+	fsys, err := faultfs.New(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := options(dir)
+	o.FS = fsys
+	table := Open(o)
+	table.Touch("a", site)
+	table.Touch("b", site)
+	if err := table.save(); err != nil {
+		t.Fatal(err)
+	}
+	afterCut := func() *Table {
+		image := filepath.Join(t.TempDir(), "image")
+		if err := fsys.Crash(random, image); err != nil {
+			t.Fatal(err)
+		}
+		return Open(options(image))
+	}
+	fsys.SetHook(func(op faultfs.Op) *faultfs.Fault {
+		if got := states(afterCut().List()); got != "a:unreported b:unreported" && got != "a:unreported" {
+			t.Errorf("before %+v: %q", op, got)
+		}
+		return nil
+	})
+	if found, err := table.Forget("b"); !found || err != nil {
+		t.Fatal(found, err)
+	}
+	wantStates(t, afterCut(), "a:unreported")
+}
+
+func TestADamagedFileStartsAnEmptyList(t *testing.T) {
+	o := options(t.TempDir())
+	if err := os.WriteFile(o.Path, []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	table := Open(o)
+	table.Touch("a", site)
+	if err := table.save(); err != nil {
+		t.Fatal(err)
+	}
+	wantStates(t, Open(o), "a:unreported")
+}
+
+func TestAFullTableKeepsItsEdges(t *testing.T) {
+	o := options(t.TempDir())
+	o.MaxEdges = 1
+	table := Open(o)
+	connection := table.Tracker(site)
+	connection.Touch("a", time.Now())
+	if table.Report(plant7, site) || table.Unlisted() != 1 {
+		t.Errorf("a second edge was added; %d unlisted", table.Unlisted())
+	}
+	if _, err := table.Forget("a"); err != nil {
+		t.Fatal(err)
+	}
+	connection.Touch("a", time.Now())
+	wantStates(t, table, "a:unreported")
+}
+
+func largeTable(t *testing.T) *Table {
+	table := Open(options(t.TempDir()))
+	for i := range 2500 {
+		table.Report(Report{Edge: fmt.Sprintf("e%04d", i), Figures: Figures{Backlog: int64(i), OldestAge: time.Duration(i) * time.Second}}, site)
+	}
+	return table
+}
+
+func TestListingFetchesAllPages(t *testing.T) {
+	table, pages := largeTable(t), 0
+	edges, err := Caller(func(_ context.Context, req *protocol.Command) (*protocol.Command, error) {
+		after, _ := req.Fields.Get(FieldAfter)
+		pages++
+		return protocol.NewJSONResponse(nil, new(PageAfter(table.List(), string(after))))
+	}).List(t.Context())
+	if err != nil || pages != 3 || states(edges) != states(table.List()) {
+		t.Errorf("%d edges in %d pages, %v", len(edges), pages, err)
+	}
+}
+
+func TestMetricsNameOnlyTheWorstEdges(t *testing.T) {
+	var text strings.Builder
+	if err := metrics.Write(&text, largeTable(t).Collect); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{
+		`sluice_fleet_edges{state="online"} 2500`, `sluice_fleet_oldest_age_seconds 2499`, `sluice_fleet_backlog_messages 3.12375e+06`,
+		`sluice_fleet_edge_backlog_messages{edge="e2480"} 2480`, `sluice_fleet_gaps 0`,
+	} {
+		if !strings.Contains(text.String(), line+"\n") {
+			t.Errorf("no %s in\n%s", line, &text)
+		}
+	}
+	if n := strings.Count(text.String(), "{edge="); n != 2*worstEdges {
+		t.Errorf("%d series name an edge", n)
+	}
+}
+
+func TestMergeTakesTheLatestOfEachBroker(t *testing.T) {
+	got := Merge(
+		[]Edge{{ID: "a", State: Quiet, Silent: time.Hour, Figures: &Figures{Backlog: 9}, ReportAge: time.Hour}, {ID: "c", State: Quiet}},
+		[]Edge{{ID: "a", State: Online, Silent: time.Minute, Figures: &Figures{Backlog: 1}, ReportAge: time.Minute}},
+		[]Edge{{ID: "a", State: Unreported, Silent: time.Second}, {ID: "b", State: Unreported}},
+	)
+	if states(got) != "a:online b:unreported c:quiet" || got[0].Silent != time.Second || got[0].Backlog != 1 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -1,0 +1,241 @@
+package sidecar
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A tap is a network that counts what its connections carry.
+type tap struct {
+	sockets.Network
+	dials, bytes, reports atomic.Int64
+}
+
+func (n *tap) Dial(ctx context.Context, address string) (net.Conn, error) {
+	c, err := n.Network.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	n.dials.Add(1)
+	return &tappedConn{Conn: c, tap: n}, nil
+}
+
+type tappedConn struct {
+	net.Conn
+	tap *tap
+
+	mu      sync.Mutex
+	partial []byte // of a written frame
+}
+
+func (c *tappedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.tap.bytes.Add(int64(n))
+	return n, err
+}
+
+func (c *tappedConn) Write(p []byte) (int, error) {
+	c.tap.bytes.Add(int64(len(p)))
+	c.mu.Lock()
+	for c.partial = append(c.partial, p...); len(c.partial) >= 4; {
+		end := 4 + int(binary.BigEndian.Uint32(c.partial))
+		if end > len(c.partial) {
+			break
+		}
+		var req protocol.Command
+		if req.Decode(c.partial[4:end]) == nil && req.RequestCode() == protocol.ReportEdge {
+			c.tap.reports.Add(1)
+		}
+		c.partial = c.partial[end:]
+	}
+	c.mu.Unlock()
+	return c.Conn.Write(p)
+}
+
+// startReporting runs a sidecar that signs its requests and forwards everything to the cluster.
+func startReporting(t *testing.T, namesrv, id string, limits lanes.Profile) (*instance, *tap) {
+	t.Helper()
+	link := &tap{Network: network}
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{
+		NameServers: []string{namesrv}, Network: link, Signer: signature.NewSigner(signature.Credentials{AccessKey: "plant-gateways", SecretKey: "sesame"}),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, func(s *setup) {
+		u := s.Upstreams["core"]
+		u.Profiles, u.Backoff = map[string]lanes.Profile{lanes.DefaultProfile: limits}, upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+		s.EdgeID, s.Upstreams["core"] = id, u
+	}), link
+}
+
+// noise returns a body that does not compress.
+func noise(size int) string {
+	body := make([]byte, size)
+	for i := range body {
+		body[i] = byte(noiseSource.Uint32())
+	}
+	return string(body)
+}
+
+var noiseSource = rand.New(rand.NewPCG(1, 2))
+
+func (i *instance) usedToday() int64 { return i.sidecar.lanes.Status().Upstreams[0].UsedToday }
+
+func (c *cluster) caller() fleet.Caller {
+	reader := newClient(c.t, c.namesrv)
+	return func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+		return reader.Call(ctx, c.address.String(), req)
+	}
+}
+
+func (c *cluster) onlyEdge() fleet.Edge {
+	c.t.Helper()
+	edges, err := c.caller().List(deadline(c.t))
+	if err != nil || len(edges) != 1 {
+		c.t.Fatalf("edges: %+v, %v", edges, err)
+	}
+	return edges[0]
+}
+
+func TestAnIdleEdgeReportsWithin200BytesAMinute(t *testing.T) {
+	for _, id := range []string{"plant7-k2m4qx5a", strings.Repeat("x", 64)} {
+		bubble(t, func(t *testing.T) {
+			core := startCluster(t)
+			edge, link := startReporting(t, core.namesrv, id, lanes.Profile{})
+			time.Sleep(time.Minute) // the first report, and its lookup
+			bytes, dials, reports, used := link.bytes.Load(), link.dials.Load(), link.reports.Load(), edge.usedToday()
+			const minutes = 20
+			time.Sleep(minutes * time.Minute)
+			bytes, reports = link.bytes.Load()-bytes, link.reports.Load()-reports
+			t.Logf("an id of %d bytes: %d reports of %d bytes in %d minutes", len(id), reports, bytes/max(reports, 1), minutes)
+			e := core.onlyEdge()
+			if e.ID != id || e.State != fleet.Online || e.Version == "" || e.Forwarding != "online" || e.Address != "127.0.0.1" {
+				t.Fatalf("listed as %+v %+v", e, e.Figures)
+			}
+			if reports < minutes*2/3 || reports > int64(minutes*time.Minute/e.Interval)+1 || float64(bytes/reports)/e.Interval.Minutes() > 200 {
+				t.Errorf("%d reports took %d bytes, one every %s", reports, bytes, e.Interval)
+			}
+			if charged := edge.usedToday() - used; charged != bytes || link.dials.Load() != dials {
+				t.Errorf("%d of %d bytes were charged, with %d new connections", charged, bytes, link.dials.Load()-dials)
+			}
+		})
+	}
+}
+
+func TestTheCoreSeesBacklogAndDeadLettersAndThenSilence(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{Rate: 400})
+		edge.must("orders", strings.Repeat("x", 100<<10)) // above the broker's limit
+		edge.parked("core", 1)
+		for range 200 {
+			edge.must("orders", noise(500))
+		}
+		time.Sleep(70 * time.Second)
+		e := core.onlyEdge()
+		if e.State != fleet.Online || e.Backlog == 0 || e.Backlog > 200 || e.OldestAge < 50*time.Second || e.DeadLetters != 1 || e.Forwarding != "throttled" {
+			t.Errorf("listed as %+v %+v", e, e.Figures)
+		}
+		edge.stop()
+		time.Sleep(4 * time.Minute)
+		core.stop()
+		core.start()
+		if after := core.onlyEdge(); after.State != fleet.Quiet || after.Silent < 4*time.Minute || after.DeadLetters != 1 {
+			t.Errorf("after the core's restart: %+v %+v", after, after.Figures)
+		}
+	})
+}
+
+func TestReportsTakeAHundredthOfTheBudgetAndEndWithIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const budget = 8 << 20
+		core := startCluster(t)
+		edge, link := startReporting(t, core.namesrv, "plant7", lanes.Profile{DailyBudget: budget})
+		time.Sleep(time.Minute)
+		e := core.onlyEdge()
+		if perDay := edge.usedToday() * int64(24*time.Hour/e.Interval); perDay == 0 || perDay > budget/100 {
+			t.Fatalf("a report every %s takes %d bytes a day", e.Interval, perDay)
+		}
+		for range budget/(60<<10) + 2 {
+			edge.must("orders", noise(60<<10))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if used := edge.usedToday(); used < budget {
+			t.Fatalf("only %d bytes were used", used)
+		}
+		reports := link.reports.Load()
+		time.Sleep(4 * e.Interval)
+		if e = core.onlyEdge(); link.reports.Load() != reports || e.State != fleet.Unreported {
+			t.Errorf("%d reports without a budget; listed as %+v", link.reports.Load()-reports, e)
+		}
+	})
+}
+
+// serveForeignCluster runs a name server whose only broker is itself, and which rejects all other requests.
+func serveForeignCluster(t *testing.T, language protocol.Language) (addr string) {
+	listener, err := network.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	addr = listener.Addr().String()
+	route, err := protocol.Marshal(&protocol.TopicRouteData{BrokerDatas: []protocol.BrokerData{{BrokerName: "a", BrokerAddrs: map[int64]string{0: addr}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	serve := func(c net.Conn) {
+		var size uint32
+		for binary.Read(c, binary.BigEndian, &size) == nil {
+			var req protocol.Command
+			frame := make([]byte, size)
+			if _, err := io.ReadFull(c, frame); err != nil || req.Decode(frame) != nil {
+				return
+			}
+			resp := protocol.NewResponse(protocol.RequestCodeNotSupported, "", nil, nil)
+			if req.RequestCode() == protocol.GetRouteInfoByTopic {
+				resp = protocol.NewResponse(protocol.Success, "", nil, route)
+			}
+			resp.Opaque, resp.Language = req.Opaque, language
+			_, _ = c.Write(resp.AppendTo(nil)) // the next read fails too
+		}
+	}
+	go func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			go serve(c)
+		}
+	}()
+	return addr
+}
+
+func TestOtherBrokersGetNoReportsOrFew(t *testing.T) {
+	for _, tt := range []struct {
+		language    protocol.Language
+		least, most int64
+	}{{protocol.LanguageJava, 0, 0}, {protocol.ServerLanguage, 1, 5}} {
+		bubble(t, func(t *testing.T) {
+			addr := serveForeignCluster(t, tt.language)
+			edge, link := startReporting(t, addr, "plant7", lanes.Profile{})
+			time.Sleep(20 * time.Minute)
+			status := edge.sidecar.lanes.Status().Upstreams[0]
+			if n := link.reports.Load(); n < tt.least || n > tt.most || status.State != lanes.Online || status.Failures != 0 {
+				t.Errorf("language %v: %d reports; upstream %+v", tt.language, n, status)
+			}
+		})
+	}
+}
