@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,7 +61,9 @@ func TestACrashKeepsQuietEdgesAndGivesOthersTimeToReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		table := Open(options(dir))
-		go table.Run(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { table.Run(t.Context()) })
+		t.Cleanup(running.Wait)
 		table.Touch("gone", site)
 		for range 30 {
 			table.Report(plant7, site)
