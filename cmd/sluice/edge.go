@@ -59,7 +59,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
-	state := cmd.Flags().String("state", "", "list only edges in this `STATE`: online, unreported or quiet")
+	state := cmd.Flags().String("state", "", "list only edges in this state: `online|unreported|quiet`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
 		if err != nil {
