@@ -22,7 +22,8 @@ import (
 const fleetTopic = "telemetry"
 
 // TestFleetDrainsAtOnce lets FLEET_EDGES edges connect at the same moment, each with FLEET_BACKLOG messages.
-// The defaults are small; make bench-fleet runs it with 5,000 edges.
+// The defaults are small; make bench-fleet runs it with 5,000 edges. FLEET_TIMEOUT replaces the 10 s
+// of a sidecar, to measure memory on a machine that is too busy to simulate the edges in time.
 func TestFleetDrainsAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the binary")

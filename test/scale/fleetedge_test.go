@@ -40,7 +40,8 @@ type simulatedEdge struct {
 }
 
 func newSimulatedEdge(t *testing.T, number int, namesrv string, backlog int) *simulatedEdge {
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}})
+	timeout := time.Duration(fleetSetting(t, "FLEET_TIMEOUT", 10)) * time.Second
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Timeout: timeout})
 	if err != nil {
 		t.Fatal(err)
 	}
