@@ -40,6 +40,7 @@ func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	if s == nil {
 		return
 	}
+	n.monitor.Stopping()
 	n.log.Info("draining before the stop", "within", limit)
 	if backlog, err := s.Drain(ctx); err != nil {
 		n.log.Warn("drain incomplete; the backlog stays in the spool", "backlog", backlog, "reason", context.Cause(ctx))
