@@ -16,6 +16,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
@@ -154,6 +155,7 @@ func (c *container) expectMessages(group string, want ...string) {
 	if !slices.Equal(got, want) {
 		c.t.Fatalf("consumed %q, want %q", got, want)
 	}
+	c.t.Logf("%s: %s has %q", time.Now().Format(time.TimeOnly), c.name, got)
 }
 
 // request returns an error unless the response has the wanted status.
