@@ -17,17 +17,17 @@ import (
 	"github.com/sluicemq/sluice/sockets"
 )
 
-func newBench(s streams) *cobra.Command {
+func newBench() *cobra.Command {
 	cmd := group("bench", "Measure the throughput and latency of a broker or a sidecar",
 		"  sluice bench send load --count 100000\n  sluice bench pull load")
 	cmd.Long = `Measure the throughput and latency of a Sluice broker, a sidecar's RocketMQ input or an Apache RocketMQ broker.
-The generator connects to one server directly, without authentication. That server is --broker or, if -n or
-NAMESRV_ADDR is set, the master that has the topic.`
-	cmd.AddCommand(newBenchSend(s), newBenchPull(s), newBenchNull())
+The generator connects to one server directly, without authentication. That server is --broker or, with -n, the master
+that has the topic. NAMESRV_ADDR is ignored, so that it cannot direct the load at a production cluster.`
+	cmd.AddCommand(newBenchSend(), newBenchPull(), newBenchNull())
 	return cmd
 }
 
-func newBenchSend(s streams) *cobra.Command {
+func newBenchSend() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send TOPIC",
 		Short: "Send messages as fast as the server accepts them",
@@ -48,7 +48,7 @@ Exit codes: 0 all were acknowledged, 1 some were rejected or the run ended early
 	f.IntVar(&o.InFlight, "inflight", 256, "unacknowledged requests per connection")
 	f.IntVar(&o.Batch, "batch", 1, "messages per request")
 	f.IntVar(&o.Queues, "queues", 4, "queues of the topic, if it has to be created")
-	return withBenchRun(cmd, s, &o.Target, func(ctx context.Context) (bench.Result, error) {
+	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) {
 		parsed, err := configs.ParseSize(*size)
 		if err != nil {
 			return bench.Result{}, &bench.OptionError{Option: "--size", Problem: err.Error()}
@@ -58,7 +58,7 @@ Exit codes: 0 all were acknowledged, 1 some were rejected or the run ended early
 	})
 }
 
-func newBenchPull(s streams) *cobra.Command {
+func newBenchPull() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull TOPIC",
 		Short: "Read a topic as fast as the server returns it",
@@ -71,18 +71,17 @@ Exit codes: 0 success, 1 the topic has too few messages or the run ended early, 
 	var o bench.PullOptions
 	cmd.Flags().Int64Var(&o.Count, "count", 0, "stop once at least `N` messages have arrived; default: the whole topic")
 	cmd.Flags().IntVar(&o.Batch, "batch", 32, "messages to ask for per request")
-	return withBenchRun(cmd, s, &o.Target, func(ctx context.Context) (bench.Result, error) { return bench.Pull(ctx, o) })
+	return withBenchRun(cmd, &o.Target, func(ctx context.Context) (bench.Result, error) { return bench.Pull(ctx, o) })
 }
 
 // withBenchRun adds the flags that fill in target, and makes cmd print the result of run.
-func withBenchRun(cmd *cobra.Command, s streams, target *bench.Target, run func(context.Context) (bench.Result, error)) *cobra.Command {
+func withBenchRun(cmd *cobra.Command, target *bench.Target, run func(context.Context) (bench.Result, error)) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&target.Addr, "broker", "127.0.0.1:10911", "`ADDR` (host:port or unix:/path) of a broker or a sidecar's RocketMQ input")
 	f.IntVar(&target.Conns, "conns", 4, "connections")
 	durationVar(cmd, &target.Timeout, "timeout", 10*time.Second, "fail if the server is silent for this long")
 	asJSON := f.Bool("json", false, "print the result as JSON")
-	r := addNameServerFlags(cmd, s)
-	f.Lookup("namesrv").Usage = "without --broker, ask the name server at `ADDR` for the broker; default: $" + nameServerVariable
+	r := addNameServerFlags(cmd, "without --broker, ask the name server at `ADDR` for the broker")
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target.Topic = args[0]

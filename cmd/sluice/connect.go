@@ -38,8 +38,11 @@ type reach struct {
 	onWarning func(error)
 }
 
+// addReachFlags adds the connection flags of an administrative command, which uses a sidecar only if the user names it.
 func addReachFlags(cmd *cobra.Command, s streams) *reach {
-	r := addNameServerFlags(cmd, s)
+	r := addNameServerFlags(cmd, "`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; default: $"+
+		nameServerVariable+", else this host")
+	r.fromEnviron = strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))
 	r.local = newLocator(addProcessFlags(cmd))
 	cmd.MarkFlagsMutuallyExclusive("namesrv", "data", "instance")
 	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
@@ -50,11 +53,17 @@ func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	return r
 }
 
-// addNameServerFlags adds -n and the TLS flags.
-func addNameServerFlags(cmd *cobra.Command, s streams) *reach {
-	r := &reach{tls: addTLSFlags(cmd), fromEnviron: strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))}
-	cmd.Flags().VarP(nameServerFlag{r}, "namesrv", "n",
-		"`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; default: $"+nameServerVariable+", else this host")
+// addClientFlags is addReachFlags for a command that sends or reads. Without a name server, it uses this host's sidecar.
+func addClientFlags(cmd *cobra.Command, s streams) *reach {
+	r := addReachFlags(cmd, s)
+	r.local.orSidecar = true
+	return r
+}
+
+// addNameServerFlags adds the TLS flags, and -n with the given help.
+func addNameServerFlags(cmd *cobra.Command, usage string) *reach {
+	r := &reach{tls: addTLSFlags(cmd)}
+	cmd.Flags().VarP(nameServerFlag{r}, "namesrv", "n", usage)
 	return r
 }
 
@@ -151,7 +160,7 @@ func (r *reach) explain(err error, addresses []string) error {
 	case closedByServer(err):
 		return r.tls.explainClosed(err)
 	case errors.Is(err, remoting.ErrNotSent) && !isHandshakeError(err) && !r.named() && addresses[0] == r.local.nameServer:
-		return fmt.Errorf("%w; to use a server on another host, set -n or %s", err, nameServerVariable)
+		return fmt.Errorf("%w; to use a sidecar or a server on another host, set -n or %s", err, nameServerVariable)
 	}
 	return err
 }

@@ -44,7 +44,7 @@ a duration before now (15m).`,
   sluice consume orders --group local -n unix:/run/sluice/rocketmq.sock`,
 		Args: cobra.ExactArgs(1),
 	}
-	o := &consuming{reach: addReachFlags(cmd, s)}
+	o := &consuming{reach: addClientFlags(cmd, s)}
 	cmd.Flags().StringVarP(&o.group, "group", "g", "", "consumer `GROUP` (required)")
 	cmd.Flags().StringVar(&o.from, "from", "last", "where a new group starts: `first|last|TIME`")
 	cmd.Flags().StringVar(&o.expression, "tag", "*", "only messages with one of these `TAGS`, separated by ||")

@@ -20,6 +20,10 @@ const locateTimeout = 10 * time.Second
 type locator struct {
 	nameServer, sidecar string // default addresses
 	process             *controlFlags
+
+	// orSidecar allows a sidecar that the user has not named. A host may have both roles, so a command that changes
+	// topics, groups or users must not take the sidecar for a name server that is down.
+	orSidecar bool
 }
 
 func newLocator(process *controlFlags) locator {
@@ -28,28 +32,28 @@ func newLocator(process *controlFlags) locator {
 
 // find returns the address of the process that --data or --instance names. Without these flags it returns the first
 // that accepts connections of: the default name server, the process that 'sluice status' finds, the default sidecar.
-// If there is none, it returns the default name server, which may start later.
+// Sidecars count only with orSidecar. If there is none, it returns the default name server, which may start later.
 func (l locator) find(ctx context.Context) (string, error) {
 	if l.process.named() {
-		return l.askProcess(ctx)
+		return l.askProcess(ctx, true)
 	}
 	if accepts(ctx, l.nameServer) {
 		return l.nameServer, nil
 	}
-	address, err := l.askProcess(ctx)
+	address, err := l.askProcess(ctx, l.orSidecar)
 	switch {
 	case err == nil:
 		return address, nil
 	case errors.Is(err, control.ErrNobody) && l.process.namedByEnvironment():
 		return l.nameServer, nil // a sidecar on the default port is not the one that was named
-	case accepts(ctx, l.sidecar):
+	case l.orSidecar && accepts(ctx, l.sidecar):
 		return l.sidecar, nil
 	}
 	return l.nameServer, nil
 }
 
-// askProcess returns the address of the process's name server or, without one, of its sidecar.
-func (l locator) askProcess(ctx context.Context) (string, error) {
+// askProcess returns the address of the process's name server or, without one and with orSidecar, of its sidecar.
+func (l locator) askProcess(ctx context.Context, orSidecar bool) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	var listeners map[node.ListenerName]string
@@ -57,7 +61,7 @@ func (l locator) askProcess(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot find the local server: %w", err)
 	}
 	for _, name := range []node.ListenerName{node.Namesrv, node.SidecarRocketMQ, node.SidecarRocketMQUnix} {
-		if address, ok := listeners[name]; ok {
+		if address, ok := listeners[name]; ok && (orSidecar || name == node.Namesrv) {
 			return loopbackIfWildcard(address), nil
 		}
 	}

@@ -2,6 +2,8 @@ package main
 
 import (
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -24,8 +26,15 @@ func TestLocateTheLocalServer(t *testing.T) {
 		"named process is not here": {down, up, t.TempDir(), down},
 	} {
 		t.Setenv("SLUICE_DATA", tt.data)
-		if got, err := (locator{tt.nameServer, tt.sidecar, addProcessFlags(new(cobra.Command))}).find(t.Context()); got != tt.want || err != nil {
+		if got, err := (locator{tt.nameServer, tt.sidecar, addProcessFlags(new(cobra.Command)), true}).find(t.Context()); got != tt.want || err != nil {
 			t.Errorf("%s: %s, %v; want %s", name, got, err, tt.want)
+		}
+	}
+
+	for data, want := range map[string]string{s.data: down, serveControlIn(t, nil): down, wildcard: "127.0.0.1:7"} {
+		t.Setenv("SLUICE_DATA", data)
+		if got, err := (locator{down, up, addProcessFlags(new(cobra.Command)), false}).find(t.Context()); got != want || err != nil {
+			t.Errorf("an administrative command found %s, %v; want %s", got, err, want)
 		}
 	}
 
@@ -35,4 +44,25 @@ func TestLocateTheLocalServer(t *testing.T) {
 	call(t, nil, "send", "t", "x", "-n", down).want(t, exitFailure, down)
 	call(t, environ, "send", "t", "x", "--data", s.data, "--timeout", "1m").want(t, exitOK, "SEND_OK")
 	call(t, environ, "send", "t", "x", "--data", t.TempDir()).want(t, exitFailure, "no running process")
+	call(t, environ, "topic", "delete", "t", "--data", s.data, "--timeout", "1m").want(t, exitOK, "deleted")
+}
+
+func TestWhichCommandsChooseAServerImplicitly(t *testing.T) {
+	var withSidecar []string
+	eachCommand(newRoot(streams{environ: []string{"NAMESRV_ADDR=127.0.0.1:7"}}), func(cmd *cobra.Command) {
+		flag := cmd.Flags().Lookup("namesrv")
+		if flag == nil {
+			return
+		}
+		r, name := flag.Value.(nameServerFlag), strings.TrimPrefix(cmd.CommandPath(), "sluice ")
+		if r.named() == strings.HasPrefix(name, "bench") {
+			t.Errorf("%s follows NAMESRV_ADDR: %t", name, r.named())
+		}
+		if r.local.orSidecar {
+			withSidecar = append(withSidecar, name)
+		}
+	})
+	if want := []string{"consume", "query", "route", "send", "topic describe", "topic list"}; !slices.Equal(withSidecar, want) {
+		t.Errorf("commands that fall back to a sidecar: %q, want %q", withSidecar, want)
+	}
 }

@@ -23,7 +23,7 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
   sluice query --id 7F00000100002A9F00000000000003E8`,
 		Args: cobra.NoArgs,
 	}
-	r := addReachFlags(cmd, s)
+	r := addClientFlags(cmd, s)
 	acceptJSONFlag(cmd)
 	var q admin.KeyQuery
 	cmd.Flags().StringVar(&q.Topic, "topic", "", "the messages' topic")

@@ -21,7 +21,7 @@ func newRoute(s streams) *cobra.Command {
 		Example: "  sluice route orders\n  sluice route orders -n 127.0.0.1:9800 --json",
 		Args:    checkTopics(1),
 	}
-	r := addReachFlags(cmd, s)
+	r := addClientFlags(cmd, s)
 	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {

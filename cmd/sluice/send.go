@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -29,19 +31,22 @@ func newSend(s streams) *cobra.Command {
 		Use:   "send TOPIC [MESSAGE|-]",
 		Short: "Send a message, or each line of stdin as a message",
 		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
-For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.`,
+For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.
+
+A property's value is stored as typed, except that --property a=1,b=2 sets two properties. To store such a value
+in one property, put the pair in double quotes: --property '"a=1,b=2"'.`,
 		Example: `  sluice send orders hello
   sluice send orders --tag new --key 4711 --property shop=7 '{"total": 12}'
   seq 1000 | sluice send -n 10.0.0.11:9876 readings -
   sluice send -n unix:/run/sluice/rocketmq.sock --ordering-key pump-7 readings 21.5`,
 		Args: cobra.RangeArgs(1, 2),
 	}
-	o := &sending{reach: addReachFlags(cmd, s), asJSON: addJSONFlag(cmd)}
+	o := &sending{reach: addClientFlags(cmd, s), asJSON: addJSONFlag(cmd)}
 	cmd.Flags().StringVar(&o.group, "group", "sluice-cli", "producer `GROUP`")
 	cmd.Flags().StringVar(&o.tag, "tag", "", "`TAG` that consumers can filter by")
 	cmd.Flags().StringVar(&o.orderingKey, "ordering-key", "", "messages with the same `KEY` go to one queue and keep their order")
 	cmd.Flags().StringArrayVar(&o.keys, "key", nil, "`KEY` for 'sluice query'; repeatable")
-	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "one user property as `NAME=VALUE`, stored exactly as typed; repeatable")
+	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "user property `NAME=VALUE`; repeatable")
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the number of stored messages")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := message.ValidateTopic(args[0]); err != nil {
@@ -76,8 +81,16 @@ func (o *sending) message(topic string, warn io.Writer) (message.Message, error)
 	if strings.ContainsAny(o.tag+o.orderingKey+keys+strings.Join(o.properties, ""), propertySeparators) {
 		return m, errors.New(`tags, keys and properties must not contain the bytes \x01 and \x02`)
 	}
+	var properties []string
+	for _, flag := range o.properties {
+		pairs := splitProperties(flag)
+		if len(pairs) > 1 {
+			fmt.Fprintf(warn, "sluice: --property %q sets %d properties; see 'sluice send --help' to store it as one\n", flag, len(pairs))
+		}
+		properties = append(properties, pairs...)
+	}
 	given := map[string]bool{}
-	for _, property := range slices.Backward(o.properties) { // the last value of a name wins
+	for _, property := range slices.Backward(properties) { // the last value of a name wins
 		name, value, ok := strings.Cut(property, "=")
 		switch {
 		case !ok || name == "":
@@ -101,6 +114,32 @@ func (o *sending) message(topic string, warn io.Writer) (message.Message, error)
 	m.SetProperty(message.PropertyShardingKey, o.orderingKey)
 	m.SetProperty(message.PropertyKeys, keys)
 	return m, nil
+}
+
+// splitProperties returns the NAME=VALUE pairs in one --property flag. The flag is a list only if it is one CSV record
+// of pairs with plain names, such as a=1,b=2 or "a=x,y",b=2. Anything else is one pair, and so is p=CN=edge,O=plant,
+// whose first value continues as a list of its own.
+func splitProperties(flag string) []string {
+	records, err := csv.NewReader(strings.NewReader(flag)).ReadAll()
+	if err != nil || len(records) != 1 {
+		return []string{flag}
+	}
+	pairs := records[0]
+	if !strings.HasPrefix(flag, `"`) && (len(pairs) == 1 || strings.Count(strings.TrimRight(pairs[0], "="), "=") > 1) {
+		return []string{flag}
+	}
+	for _, pair := range pairs {
+		if name, _, ok := strings.Cut(pair, "="); !ok || !isPlainName(name) {
+			return []string{flag}
+		}
+	}
+	return pairs
+}
+
+func isPlainName(name string) bool {
+	return name != "" && !strings.ContainsFunc(name, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-.", r)
+	})
 }
 
 func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies bodySource, out io.Writer) (stored int, err error) {

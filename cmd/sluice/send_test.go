@@ -17,11 +17,12 @@ func TestSendStoresPropertiesAsTyped(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t)
 	want := map[string]string{"a": `pipe 12"`, "b": "CN=edge7,O=plant", "c": `{"q":"a=1"}`, "d": `"quoted"`, "e": " x,\ny "}
-	args := []string{"send", "t", "x", "--json", "--property", "a=replaced", "--property", "empty="}
+	args := []string{"send", "t", "x", "--json", "--property", "a=replaced", "--property", "empty=", "--property", "f=1,g=2"}
 	for name, value := range want {
 		args = append(args, "--property", name+"="+value)
 	}
-	s.run(args...).want(t, exitOK, `"status":"SEND_OK"`, `leaving out property "empty"`)
+	want["f"], want["g"] = "1", "2"
+	s.run(args...).want(t, exitOK, `"status":"SEND_OK"`, `leaving out property "empty"`, "sets 2 properties")
 	var got shownMessage
 	r := s.run("consume", "t", "-g", "g", "--from", "first", "--count", "1", "--json")
 	if err := json.Unmarshal([]byte(r.out), &got); err != nil || !maps.Equal(got.Properties, want) {
@@ -31,6 +32,35 @@ func TestSendStoresPropertiesAsTyped(t *testing.T) {
 	for _, flag := range []string{"--tag", "--key", "--ordering-key", "--property"} {
 		s.run("send", "t", "x", flag, "a=\x02DELAY\x013").want(t, exitUsage, "must not contain")
 	}
+}
+
+func TestPropertyLists(t *testing.T) {
+	for flag, want := range map[string][]string{
+		"a=1,b=2":         {"a=1", "b=2"},
+		"a=eA==,größe=y=": {"a=eA==", "größe=y="},
+		`"a=x,y",b=2`:     {"a=x,y", "b=2"},
+		`"a=1,b=2"`:       {"a=1,b=2"},
+	} {
+		if got := splitProperties(flag); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", flag, got, want)
+		}
+	}
+	for _, flag := range []string{
+		"p=1,2,3", "p=CN=edge7,O=plant", "p=http://h/?a=1,b=2", "p=slow, limit=5", `p={"a":"1,b=2"}`, "p=1,b=2,", "p=1,b=2\nc=3,d=4", "p=x\r\n", "",
+	} {
+		if got := splitProperties(flag); !slices.Equal(got, []string{flag}) {
+			t.Errorf("%q was changed to %q", flag, got)
+		}
+	}
+}
+
+func FuzzSplitProperties(f *testing.F) {
+	f.Add("a=1,b=2")
+	f.Fuzz(func(t *testing.T, flag string) {
+		if got := splitProperties(flag); len(got) == 0 || !strings.ContainsAny(flag, "\"\r\n") && strings.Join(got, ",") != flag {
+			t.Errorf("%q: %q", flag, got)
+		}
+	})
 }
 
 func allLines(text string) (bodies []string, err error) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -87,9 +86,9 @@ func (s *statusCommand) show(w io.Writer, r *monitor.Report, failure error) erro
 	var text string
 	switch {
 	case s.json && failure != nil:
-		return json.NewEncoder(w).Encode(map[string]string{"status": "unreachable", "reason": failure.Error()})
+		return printJSONLine(w, map[string]string{"status": "unreachable", "reason": failure.Error()})
 	case s.json && s.watch:
-		return json.NewEncoder(w).Encode(r)
+		return printJSONLine(w, r)
 	case s.json:
 		return printJSON(w, r)
 	case failure != nil:

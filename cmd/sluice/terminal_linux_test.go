@@ -95,6 +95,33 @@ func TestDestructiveCommandsAskOnATerminal(t *testing.T) {
 	onTerminal(t, "y\n", "spool", "repair", store, "--apply").want(t, exitOK, "recovered")
 }
 
+func TestGroupResetAndDeleteAskOnATerminal(t *testing.T) {
+	c := newGroupCluster(t, 1)
+	c.expect("group create billing", exitOK)
+	c.expect("group reset billing --topic orders --to earliest", exitOK)
+	c.send(3)
+	typing := func(typed, line string) result {
+		return onTerminal(t, typed, append(strings.Fields(line), "-n", c.namesrv, "--timeout", "1m")...)
+	}
+	const reset, remove = "group reset billing --to latest", "group delete billing"
+	for _, no := range []string{"n\n", "\n", "\x04"} {
+		typing(no, reset).want(t, exitFailure, "would skip 3", "Reset group billing? [y/N]", "nothing was changed")
+		typing(no, remove).want(t, exitFailure, "DEAD LETTERS", "Delete group billing and all of the above? [y/N]", "nothing was changed")
+	}
+	for _, line := range []string{reset, remove} {
+		if r := typing("y\n", line+" --dry-run"); r.code != exitOK || strings.Contains(r.out, "[y/N]") {
+			t.Errorf("%s --dry-run: %+v", line, r)
+		}
+	}
+	c.expect("group lag billing", exitOK, "Lag: 3,")
+
+	typing("y\n", reset).want(t, exitOK, "[y/N]", "skips 3")
+	c.expect("group lag billing", exitOK, "Lag: 0,")
+	typing("n\n", "group reset billing --to earliest --yes").want(t, exitOK, "repeats 3")
+	typing("y\n", remove).want(t, exitOK, "[y/N]")
+	c.expect("group lag billing", exitFailure, "does not exist")
+}
+
 func TestInterruptDeclinesAQuestion(t *testing.T) {
 	t.Parallel()
 	_, program := newPseudoTerminal(t)

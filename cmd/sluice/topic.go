@@ -44,7 +44,7 @@ func newTopicList(s streams) *cobra.Command {
 		Example: "  sluice topic list\n  sluice topic list --system -n 10.0.0.11:9876",
 		Args:    cobra.NoArgs,
 	}
-	r := addReachFlags(cmd, s)
+	r := addClientFlags(cmd, s)
 	system := cmd.Flags().Bool("system", false, "include system, retry and dead-letter topics")
 	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -191,7 +191,7 @@ func newTopicDescribe(s streams) *cobra.Command {
 		Example: "  sluice topic describe orders",
 		Args:    checkTopics(1),
 	}
-	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
+	r, asJSON := addClientFlags(cmd, s), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			queues, err := describeTopic(ctx, c, args[0])

@@ -98,7 +98,7 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 	s.line("topic update t --write-queues 1").want(t, exitOK, "2 read and 1 write")
 	s.line("consume t -g billing --from first --count 2").want(t, exitOK, "a", "b")
 	s.line("topic update t --read-queues 1").want(t, exitOK, "1 queues")
-	call(t, []string{"NAMESRV_ADDR=" + r.namesrv}, "bench", "pull", "t", "--timeout", "1m").want(t, exitOK, "measuring the broker at "+r.broker)
+	s.line("bench pull t --timeout 1m").want(t, exitOK, "measuring the broker at "+r.broker)
 }
 
 func TestTopicDeleteAtASidecar(t *testing.T) {

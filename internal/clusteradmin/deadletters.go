@@ -52,13 +52,14 @@ type deadLetters struct {
 	redelivered  map[mark]bool
 }
 
-func (b *snapshot) deadLetters(ctx context.Context, group string) (*deadLetters, error) {
+// deadLetters finds a group's dead letters. It renews lock, which may be nil, while it searches for marks.
+func (b *snapshot) deadLetters(ctx context.Context, group string, lock *redeliveryLock) (*deadLetters, error) {
 	d := &deadLetters{snapshot: b, group: group, topic: message.DeadLetterTopic(group), redelivered: map[mark]bool{}}
 	var err error
 	if d.unread, err = b.unreadQueues(ctx, d.topic); err != nil || len(d.unread) == 0 {
 		return d, err
 	}
-	return d, d.findMarks(ctx)
+	return d, d.findMarks(ctx, lock)
 }
 
 // unreadQueues returns the non-empty parts of a topic's queues from the offsets of redeliveryGroup on.
@@ -87,10 +88,18 @@ func (d *deadLetters) markedTopics() (topics []string) {
 }
 
 // findMarks fills d.redelivered. It also searches the dead letters, for copies that the broker has diverted there.
-func (d *deadLetters) findMarks(ctx context.Context) error {
+func (d *deadLetters) findMarks(ctx context.Context, lock *redeliveryLock) error {
 	topics := d.markedTopics()
 	if len(topics) == 0 {
 		return nil
+	}
+	note := func(m *message.Message) error {
+		if lock != nil {
+			if err := lock.hold(ctx); err != nil {
+				return err
+			}
+		}
+		return d.noteMark(m)
 	}
 	for _, topic := range append(topics, d.topic) {
 		queues, err := d.unreadQueues(ctx, topic)
@@ -98,7 +107,7 @@ func (d *deadLetters) findMarks(ctx context.Context) error {
 			return err
 		}
 		for _, q := range queues {
-			if err := d.scan(ctx, topic, q, d.noteMark); err != nil {
+			if err := d.scan(ctx, topic, q, note); err != nil {
 				return err
 			}
 		}
@@ -136,7 +145,7 @@ func (d *deadLetters) eachWaiting(ctx context.Context, f func(*message.Message) 
 }
 
 func (b *snapshot) countDeadLetters(ctx context.Context, group string) (count int64, err error) {
-	d, err := b.deadLetters(ctx, group)
+	d, err := b.deadLetters(ctx, group, nil)
 	if err != nil {
 		return 0, err
 	}
@@ -157,7 +166,7 @@ func (a *Admin) EachDeadLetter(ctx context.Context, group string, f func(broker 
 	failures := []error{unreachable}
 	stop := errors.New("stopped by the caller")
 	for _, b := range brokers {
-		d, err := b.deadLetters(ctx, group)
+		d, err := b.deadLetters(ctx, group, nil)
 		if err == nil {
 			err = d.eachWaiting(ctx, func(m *message.Message) error {
 				if !f(b.name, m) {

@@ -1,6 +1,7 @@
 package clusteradmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,7 @@ func (r *redeliverer) run(ctx context.Context, stale *snapshot, group string) (e
 	if err != nil {
 		return err
 	}
-	if r.deadLetters, err = b.deadLetters(ctx, group); err != nil {
+	if r.deadLetters, err = b.deadLetters(ctx, group, r.lock); err != nil {
 		return err
 	}
 	if r.targets, err = newRetryTargets(ctx, b, group); err != nil {
@@ -108,6 +109,9 @@ func (r *redeliverer) run(ctx context.Context, stale *snapshot, group string) (e
 func (r *redeliverer) redeliverQueue(ctx context.Context, q queueRange) error {
 	cursor, blocked := q.min, false
 	err := r.scan(ctx, r.topic, q, func(m *message.Message) error {
+		if err := r.lock.hold(ctx); err != nil {
+			return err
+		}
 		done, err := r.redeliver(ctx, m)
 		switch {
 		case !done:
@@ -117,7 +121,7 @@ func (r *redeliverer) redeliverQueue(ctx context.Context, q queueRange) error {
 		default:
 			cursor = m.QueueOffset + 1
 			if err == nil && cursor%readBatch == 0 {
-				err = r.commit(ctx, redeliveryGroup, r.topic, q.id, cursor)
+				err = r.commitLocked(ctx, r.topic, q.id, cursor)
 			}
 		}
 		return err
@@ -125,7 +129,15 @@ func (r *redeliverer) redeliverQueue(ctx context.Context, q queueRange) error {
 	if cursor == q.min {
 		return err
 	}
-	return errors.Join(err, r.commit(context.WithoutCancel(ctx), redeliveryGroup, r.topic, q.id, cursor))
+	return errors.Join(err, r.commitLocked(context.WithoutCancel(ctx), r.topic, q.id, cursor))
+}
+
+// commitLocked stores a cursor or a search start. Without the lock, it could undo the progress of a later run.
+func (r *redeliverer) commitLocked(ctx context.Context, topic string, queue int32, offset int64) error {
+	if err := r.lock.hold(ctx); err != nil {
+		return err
+	}
+	return r.commit(ctx, redeliveryGroup, topic, queue, offset)
 }
 
 // redeliver sends a dead letter if it is selected. It reports whether a copy exists, also from an earlier run.
@@ -156,14 +168,11 @@ func (r *redeliverer) send(ctx context.Context, m *message.Message) error {
 	if OriginalTopic(m) == "" {
 		return errNoOrigin
 	}
-	if err := r.lock.hold(ctx); err != nil {
-		return err
-	}
 	topic, err := r.targets.prepare(ctx, m)
 	if err != nil {
 		return err
 	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), r.lock.hold(ctx)); err != nil {
 		return err
 	}
 	// A send is not cancelled: the next run must not start while its outcome is open.
@@ -217,7 +226,7 @@ func (r *redeliverer) skipMarks(ctx context.Context) error {
 		return nil
 	}
 	for topic, end := range r.ends {
-		if err := r.commit(ctx, redeliveryGroup, topic, 0, end); err != nil {
+		if err := r.commitLocked(ctx, topic, 0, end); err != nil {
 			return err
 		}
 	}

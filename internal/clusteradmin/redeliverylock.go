@@ -9,10 +9,16 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// lockRenewal is the age at which a lock is renewed. Brokers keep it for 60 s.
-const lockRenewal = 20 * time.Second
+// Brokers keep a lock for 60 s.
+const (
+	lockRenewal = 20 * time.Second // age at which a lock is renewed
+	lockExpiry  = 50 * time.Second // age from which it counts as lost
+)
 
-var errRedeliveryRuns = errors.New("another redelivery of this group is running; if it was killed, try again in a minute")
+var (
+	errRedeliveryRuns = errors.New("another redelivery of this group is running; if it was killed, try again in a minute")
+	errLockExpired    = errors.New("the redelivery was paused for too long and has lost its lock; run it again")
+)
 
 // A redeliveryLock is the broker's queue lock on a dead-letter topic. It keeps two runs from sending the same message.
 type redeliveryLock struct {
@@ -28,10 +34,16 @@ func newRedeliveryLock(s server, topic string) *redeliveryLock {
 	}}
 }
 
-// hold acquires the lock, or renews it when that is due.
+// hold acquires the lock, or renews it when that is due. It never acquires an expired lock again, because another run
+// may have redelivered the same messages in the meantime.
 func (l *redeliveryLock) hold(ctx context.Context) error {
 	now := time.Now()
-	if now.Sub(l.renewed) < lockRenewal {
+	// The monotonic clock stops while the host sleeps, and the wall clock can be set back.
+	switch age := max(now.Sub(l.renewed), now.Round(0).Sub(l.renewed)); {
+	case l.renewed.IsZero():
+	case age >= lockExpiry:
+		return errLockExpired
+	case age < lockRenewal:
 		return nil
 	}
 	body, err := protocol.Marshal(&l.request)

@@ -53,7 +53,7 @@ func (o operator) await(line, text string) {
 	}
 }
 
-// TestOperatorCommandsAtApache runs the group, cluster, user and acl commands against Apache's servers, with Java consumers.
+// TestOperatorCommandsAtApache runs the topic, group, cluster, user and acl commands against Apache's servers, with Java consumers.
 func TestOperatorCommandsAtApache(t *testing.T) {
 	dir := t.TempDir()
 	c := startApacheWith(t, []string{"SERVERS=apache540", "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1"}, dir,
@@ -66,6 +66,7 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 	o.run("cluster list", 0, "DefaultCluster broker-a 0 master 127.0.0.1:", " 5.4.0 ")
 	o.run("topic create orders --queues 1", 0)
 	o.await("route orders", "broker-a")
+	changeTopic(o)
 
 	o.run("user create shop --password-file "+writeConfig(t, dir, "shop.key", "old-secret\n"), 0, "created")
 	o.run("user update shop --password-file "+writeConfig(t, dir, "shop.key", "shop-secret\n"), 0, "updated")
@@ -92,6 +93,26 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 	o.run("user list", 0, "shop no no broker-a")
 	o.run("user delete shop", 0, "deleted")
 	o.run("user delete shop", 1, "does not exist")
+}
+
+// changeTopic checks that a change keeps the settings that it does not name, and hides no unread message.
+func changeTopic(o operator) {
+	o.run("topic update stock --queues 2", 1, "does not exist")
+	o.run("topic create stock --queues 16", 0, "16 queues, rw")
+	o.run("topic create stock --perm r", 0, "16 queues, r")
+	o.run("topic create stock --json", 0, `"read_queues": 16, "write_queues": 16, "perm": "r", "created": false`)
+	o.run("topic update stock --queues 2 --perm rw", 0, "2 queues, rw")
+	o.await("topic list", "stock")
+	o.await("route stock", " 2 2 rw")
+	java540.produce(o.t, "--namesrv", o.namesrv, "--topic", "stock", "--access-key", "admin", "--secret-key", "admin-secret", "--count", "4")
+	o.run("group create audit", 0, "created")
+	o.run("group reset audit --topic stock --to earliest", 0, "Reset 2 of 2 queues")
+	o.await("group lag audit", "Lag: 4,")
+	o.run("topic update stock --queues 1", 1, "would hide 2 messages", "nothing was changed")
+	o.run("topic update stock --write-queues 1", 0, "2 read and 1 write queues, rw")
+	o.run("group reset audit --to latest", 0, "skips 4")
+	o.run("topic update stock --read-queues 1", 0, "1 queues, rw")
+	o.await("route stock", " 1 1 rw")
 }
 
 // operateJavaGroup redelivers dead letters to a running Java consumer, and resets its group online and offline.
