@@ -48,7 +48,6 @@ func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
 	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`")
 	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` that contains the user's secret key")
-	cmd.MarkFlagsRequiredTogether("access-key", "secret-key-file")
 	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log the client's activity to stderr")
 	return r
 }
@@ -111,6 +110,9 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	if r.timeout <= 0 {
 		return nil, usagef("--timeout must be positive, not %s", r.timeout)
+	}
+	if cmd.Flags().Changed("access-key") != cmd.Flags().Changed("secret-key-file") {
+		return nil, usagef("give --access-key and --secret-key-file together")
 	}
 	network, err := r.tls.network()
 	if err != nil {

@@ -34,6 +34,12 @@ func TestNameServersFromFlagAndEnvironment(t *testing.T) {
 	}
 }
 
+func TestAccessKeyNeedsItsSecret(t *testing.T) {
+	for _, flag := range []string{"--access-key", "--secret-key-file"} {
+		call(t, nil, "cluster", "list", "-n", harness.FreeAddr(t), flag, "x").want(t, exitUsage, "together")
+	}
+}
+
 func TestSecretKeyFileSavedOnWindows(t *testing.T) {
 	t.Parallel()
 	addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=[]",

@@ -155,6 +155,6 @@ func TestMessagesCannotControlATerminal(t *testing.T) {
 			t.Errorf("%q: %+q", line, r.out)
 		}
 	}
-	onTerminal(t, "n\n", append([]string{"topic", "delete", "t"}, s.flags...)...).want(t, exitFailure, "Delete topic t")
+	onTerminal(t, "n\n", append([]string{"topic", "delete", "t"}, s.flags...)...).want(t, exitFailure, "Delete topic t", "not forwarded")
 	s.run("topic", "list").want(t, exitOK, "t u")
 }

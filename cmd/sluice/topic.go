@@ -110,11 +110,14 @@ On a sidecar this also deletes the messages that have not been forwarded yet.`,
 	r, brokers, asJSON, user := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			if _, err := admin.Route(ctx, c, args[0]); err != nil {
+			if _, err := admin.Route(ctx, c, args[0]); errors.Is(err, client.ErrTopicNotFound) {
+				return fmt.Errorf("topic %q does not exist", args[0])
+			} else if err != nil {
 				return err
 			}
 			place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
-			if err := user.confirm(fmt.Sprintf("Delete topic %s and all its messages at %s?", args[0], place)); err != nil {
+			question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
+			if err := user.confirm(question); err != nil {
 				return err
 			}
 			deleted, err := deleteTopic(ctx, c, brokers, args[0])

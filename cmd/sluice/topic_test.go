@@ -94,7 +94,9 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 	}
 	s.line("topic update t --queues 1").want(t, exitFailure, "would hide 1 message", "nothing was changed")
 	s.line("topic create t --queues 1").want(t, exitFailure, "would hide 1 message")
-	s.line("topic update forced --queues 1 --force").want(t, exitOK, "1 queues")
+	s.line("topic update forced --queues 1 --force").want(t, exitOK, "1 queues", "would hide 1 message")
+	s.line("topic delete nope").want(t, exitFailure, `topic "nope" does not exist`)
+	call(t, nil, "group", "list", "-n", r.broker, "--timeout", "1m").want(t, exitFailure, "not a name server")
 	s.line("topic update t --write-queues 1").want(t, exitOK, "2 read and 1 write")
 	s.line("consume t -g billing --from first --count 2").want(t, exitOK, "a", "b")
 	s.line("topic update t --read-queues 1").want(t, exitOK, "1 queues")

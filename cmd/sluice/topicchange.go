@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -61,7 +62,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 			return err
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			plans, err := change.planAll(ctx, c, brokers, args[0])
+			plans, err := change.planAll(ctx, c, brokers, args[0], cmd.ErrOrStderr())
 			if len(plans) == 0 {
 				return err
 			}
@@ -107,8 +108,8 @@ type topicPlan struct {
 }
 
 // planAll returns the plans for the brokers that can be reached, and the errors of the others. It returns no plan at
-// all if the change would hide messages on any broker.
-func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *where, topic string) (plans []topicPlan, err error) {
+// all if the change would hide messages on any broker; with --force it writes a warning instead.
+func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *where, topic string, warn io.Writer) (plans []topicPlan, err error) {
 	var unsafe error
 	err = brokers.each(ctx, cl, func(addr string) error {
 		t := brokerTopic{cl, addr, topic}
@@ -121,8 +122,10 @@ func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *w
 			old = protocol.TopicConfig{ReadQueueNums: queues, WriteQueueNums: queues, Perm: permReadWrite}
 		}
 		p := topicPlan{t, c.applyTo(old), !exists}
-		if !c.force {
-			unsafe = errors.Join(unsafe, p.check(ctx, old))
+		if err := p.check(ctx, old); !c.force {
+			unsafe = errors.Join(unsafe, err)
+		} else if err != nil {
+			fmt.Fprintf(warn, "sluice: --force overrides this check: %s\n", printable(err.Error()))
 		}
 		plans = append(plans, p)
 		return nil

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -76,7 +77,9 @@ func Connect(ctx context.Context, c *client.Client, selection Selection) (*Admin
 // registeredBrokers returns the broker names of one cluster, or of all, in order. It returns at least one.
 func registeredBrokers(ctx context.Context, c *client.Client, cluster string) ([]protocol.BrokerData, error) {
 	info, err := admin.Cluster(ctx, c)
-	if err != nil {
+	if hasCode(err, protocol.RequestCodeNotSupported) {
+		return nil, fmt.Errorf("%s is not a name server; it may be a broker", strings.Join(c.NameServers(), " or "))
+	} else if err != nil {
 		return nil, err
 	}
 	brokers := slices.DeleteFunc(slices.Collect(maps.Values(info.BrokerAddrTable)), func(b protocol.BrokerData) bool {
