@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // Statistics reads the broker's statistics. It waits for no sync, but brokerstats.Ages reads the log.
@@ -63,18 +63,15 @@ func (s *spread) histogram() brokerstats.Histogram {
 // agedQueues is how many queues of a group, those with the most lag, are read to find its oldest message.
 const agedQueues = 16
 
-// A queueLag is the unconsumed part of a queue.
-type queueLag struct {
-	queue          *spool.Queue
-	next, messages int64
-}
-
 func (c *core) addLag(r *brokerstats.Reading, ages bool) {
-	lag, topics := map[string]int64{}, c.offsets.TopicsByGroup()
-	for group := range topics {
-		if !message.IsSystemGroup(group) {
-			lag[group] = 0
-			c.eachLag(group, topics[group], func(l queueLag) { lag[group] += l.messages })
+	store, lag, list := c.Queries(), map[string]int64{}, map[string][]*topics.Topic{}
+	for group, names := range c.offsets.TopicsByGroup() {
+		if message.IsSystemGroup(group) {
+			continue
+		}
+		lag[group], list[group] = 0, store.Consumed(group, names)
+		for _, topic := range list[group] {
+			lag[group] += store.Lag(group, topic)
 		}
 	}
 	r.GroupLag = brokerstats.Rank(lag)
@@ -82,37 +79,25 @@ func (c *core) addLag(r *brokerstats.Reading, ages bool) {
 	r.Consumers, r.LagAge = map[string]int{}, map[string]time.Duration{}
 	for _, g := range r.GroupLag.Top {
 		if r.Consumers[g.Name] = len(c.clients.Members(g.Name)); ages {
-			r.LagAge[g.Name] = c.lagAge(g.Name, topics[g.Name])
-		}
-	}
-}
-
-// eachLag calls f for each queue of the topics that still has messages for a group.
-func (c *core) eachLag(group string, topics []string, f func(queueLag)) {
-	for _, name := range topics {
-		topic, ok := c.topics.Get(name)
-		if !ok || query.Unsubscribed(c.clients, group, name) {
-			continue
-		}
-		key := []byte(name)
-		for id := range topic.ReadQueueNums {
-			if q := c.spool.LookupQueue(key, id); q != nil {
-				committed, _ := c.offsets.Query(name, group, id)
-				if next, end := max(committed, q.Min()), q.Max(); end > next {
-					f(queueLag{q, next, end - next})
-				}
-			}
+			r.LagAge[g.Name] = c.lagAge(g.Name, list[g.Name])
 		}
 	}
 }
 
 // lagAge returns the age of a group's oldest unconsumed message.
-func (c *core) lagAge(group string, topics []string) (age time.Duration) {
-	var queues []queueLag
-	c.eachLag(group, topics, func(l queueLag) { queues = append(queues, l) })
-	slices.SortFunc(queues, func(a, b queueLag) int { return cmp.Compare(b.messages, a.messages) })
-	for _, l := range queues[:min(len(queues), agedQueues)] {
-		if stored := c.spool.StoreTime(l.queue, l.next); stored >= 0 {
+func (c *core) lagAge(group string, consumed []*topics.Topic) (age time.Duration) {
+	var queues []query.Unconsumed
+	store := c.Queries()
+	for _, topic := range consumed {
+		for id := range topic.ReadQueueNums {
+			if lag := store.QueueLag(group, topic.Name, id); lag.Messages > 0 {
+				queues = append(queues, lag)
+			}
+		}
+	}
+	slices.SortFunc(queues, func(a, b query.Unconsumed) int { return cmp.Compare(b.Messages, a.Messages) })
+	for _, lag := range queues[:min(len(queues), agedQueues)] {
+		if stored := c.spool.StoreTime(lag.Queue, lag.From); stored >= 0 {
 			age = max(age, c.rates.now().Sub(time.UnixMilli(stored)))
 		}
 	}
@@ -120,17 +105,10 @@ func (c *core) lagAge(group string, topics []string) (age time.Duration) {
 }
 
 func (c *core) addDeadLetters(r *brokerstats.Reading) {
-	letters := map[string]int64{}
+	store, letters := c.Queries(), map[string]int64{}
 	for name, topic := range c.topics.View().All() {
-		group, ok := strings.CutPrefix(name, message.DeadLetterPrefix)
-		if !ok {
-			continue
-		}
-		letters[group] = 0
-		for id := range max(topic.ReadQueueNums, topic.WriteQueueNums) {
-			if q := c.spool.LookupQueue([]byte(name), id); q != nil {
-				letters[group] += max(q.Max()-q.Min(), 0)
-			}
+		if group, ok := strings.CutPrefix(name, message.DeadLetterPrefix); ok {
+			letters[group] = store.DeadLetters(topic)
 		}
 	}
 	r.GroupDeadLetters = brokerstats.Rank(letters)

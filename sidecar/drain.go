@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/wake"
@@ -9,15 +10,18 @@ import (
 
 const (
 	drainPoll  = 50 * time.Millisecond
+	drainIdle  = 4               // pause between polls as a multiple of their duration, which grows with the number of topics
 	drainRetry = 2 * time.Second // a back-off may be longer than the whole drain
 )
 
 // Drain waits until no accepted message awaits forwarding, and ends the upstreams' back-offs meanwhile. If ctx
-// ends first, it returns the backlog and the context's error. The inputs stay open, and their messages are
-// waited for too. Dead letters, messages that are not due and backlogs without a lane are not.
+// ends first, it returns the backlog and the context's error; if the sidecar stops first, another error.
+// The inputs stay open, and their messages are waited for too. Dead letters, messages that are not due and
+// backlogs without a lane are not.
 func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 	var retried time.Time
-	for {
+	for !s.stopping.Load() {
+		began := time.Now()
 		stats := s.spool.Stats() // first: a message that is dispatched in between must not be missed
 		backlog = s.backlog()
 		if backlog == 0 && stats.DispatchedOffset >= stats.MaxOffset {
@@ -27,10 +31,11 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 			s.lanes.RetryNow()
 			retried = time.Now()
 		}
-		if !wake.Sleep(ctx, drainPoll) {
+		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
 			return backlog, ctx.Err()
 		}
 	}
+	return backlog, errors.New("the sidecar has stopped or is no longer the master")
 }
 
 func (s *Sidecar) backlog() (messages int64) {

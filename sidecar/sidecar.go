@@ -102,6 +102,7 @@ type Sidecar struct {
 	log       *slog.Logger
 
 	settings atomic.Pointer[Settings]
+	stopping atomic.Bool
 }
 
 func (o *Options) setDefaults() {
@@ -207,6 +208,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error {
 		defer stop()
+		defer s.stopping.Store(true)
 		return s.runHTTP(open)
 	})
 	group.Go(func() error { return s.engine.Run(ctx) })

@@ -39,7 +39,7 @@ var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir",
 var neighbours = map[string][]string{
 	"cmd/sluice":                {"configs", "internal/demo", "internal/node", "reload"},
 	"internal/demo":             {"internal/node"},
-	"internal/clusteradmin":     {"broker/retry", "client/admin"},
+	"internal/clusteradmin":     {"broker/retry", "client/admin", "internal/query"},
 	"internal/node":             {"configs", "reload"},
 	"internal/httpguard":        {"broker/access"},
 	"internal/metrics":          {"internal/version"},

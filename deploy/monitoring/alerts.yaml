@@ -113,7 +113,7 @@ groups:
           summary: "Group {{ $labels.group }} has unconsumed messages that are over 15 minutes old."
       - alert: SluiceGroupHasNewDeadLetters
         expr: >-
-          (delta(sluice_broker_group_dead_letter_messages[1h]) > 0
+          (sluice_broker_group_dead_letter_messages > min_over_time(sluice_broker_group_dead_letter_messages[1h])
           or (sluice_broker_group_dead_letter_messages > 0 unless sluice_broker_group_dead_letter_messages offset 1h)) unless ignoring (group) sluice_replica_master == 0
         labels: {severity: warning}
         annotations:

@@ -56,12 +56,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: master, group: g, severity: warning}
             exp_annotations: {summary: "Group g has unconsumed messages that are over 15 minutes old."}
-  - name: a group's first dead letter alerts, and old ones do not
+  - name: a group's first dead letter alerts, and old or redelivered ones do not
     interval: 1m
     input_series:
       - {series: 'sluice_broker_group_dead_letter_messages{group="old"}', values: '4x90'}
       - {series: 'sluice_broker_group_dead_letter_messages{group="first"}', values: '_x80 1x10'}
       - {series: 'sluice_broker_group_dead_letter_messages{group="more"}', values: '1x80 2x10'}
+      - {series: 'sluice_broker_group_dead_letter_messages{group="redelivered"}', values: '0x70 3x10 0x10'}
+      - {series: 'sluice_broker_group_dead_letter_messages{group="again"}', values: '5x70 0x10 2x10'}
     alert_rule_test:
       - alertname: SluiceGroupHasNewDeadLetters
         eval_time: 90m
@@ -70,6 +72,8 @@ tests:
             exp_annotations: {summary: "Group first has new dead letters."}
           - exp_labels: {group: more, severity: warning}
             exp_annotations: {summary: "Group more has new dead letters."}
+          - exp_labels: {group: again, severity: warning}
+            exp_annotations: {summary: "Group again has new dead letters."}
   - name: a disk of unknown size does not alert
     interval: 1m
     input_series:

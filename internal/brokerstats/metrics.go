@@ -23,7 +23,7 @@ func (r *Reading) Collect(s metrics.Series) {
 	r.TopicMessagesOut.collect(s, "topic", "topic_messages_out_total", "Messages delivered from the topic, to all groups.")
 	r.GroupMessagesOut.collect(s, "group", "group_messages_out_total", "Messages delivered to the group.")
 	r.GroupLag.collect(s, "group", "group_lag_messages", "Stored messages after the group's committed offsets.")
-	r.GroupDeadLetters.collect(s, "group", "group_dead_letter_messages", "Messages in the group's dead-letter topic.")
+	r.GroupDeadLetters.collect(s, "group", "group_dead_letter_messages", "Messages in the group's dead-letter topic, from the first that has not been redelivered.")
 	for group, n := range r.Consumers {
 		s.With("group", group).Count("group_consumers", int64(n), "Connected consumers of the group.")
 	}

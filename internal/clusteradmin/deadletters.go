@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -15,8 +16,7 @@ import (
 //     that are therefore one step. The offset of redeliveryGroup in a retry topic is where the search for marks
 //     starts; without one, the topic has no marks.
 const (
-	// redeliveryGroup is a system group, which brokers create on first use even if they create no other groups.
-	redeliveryGroup = message.SystemGroupPrefix + "REDELIVERY"
+	redeliveryGroup = query.RedeliveryGroup
 	markProperty    = "DLQ_REDELIVERY"
 	// maxMarks bounds the redelivered messages after the cursor, which are held in memory.
 	maxMarks = 1_000_000

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/console"
@@ -14,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
 
 func startBroker(t *testing.T, settings ...string) visitor {
@@ -159,4 +161,30 @@ func TestDeadLettersGapsAndEdges(t *testing.T) {
 	v.expect(api+"dead-letters/drop", `{"all":true}`, http.StatusOK, `"count":2`)
 	v.expect(api+"dead-letters", "", http.StatusOK, `"items":[]`)
 	await(v, "gaps?q=dead-letter", func(p console.Gaps) bool { return p.Total > 0 })
+}
+
+func TestDropAllSparesDelayedMessages(t *testing.T) {
+	t.Parallel()
+	v := start(t, "roles=sidecar")
+	letters, m := v.node.Sidecar().ConsoleSource().Letters, &message.Message{Topic: "demo", Body: []byte("x")}
+	must(t, letters.Defer(t.Context(), "core", m, time.Now().Add(time.Hour)))
+	m.QueueOffset++
+	must(t, letters.Park(t.Context(), "core", m, nil, "rejected"))
+	v.expect(api+"dead-letters", "", http.StatusOK, `"total":1,`)
+	v.expect(api+"dead-letters/drop", `{"all":true}`, http.StatusOK, `"count":1`)
+	if left, err := letters.List(deadletters.Selection{}); err != nil || len(left) != 1 || left[0].State != deadletters.Delayed {
+		t.Errorf("left %+v, %v", left, err)
+	}
+}
+
+func TestRedeliveredDeadLettersAreNotCounted(t *testing.T) {
+	t.Parallel()
+	v, topic := startBroker(t), message.DeadLetterTopic("g")
+	v.put(topic, textIn(0, "1"), textIn(0, "2"), textIn(0, "3"))
+	v.commit("g", topic, 0)
+	for _, c := range []struct{ offset, want int64 }{{0, 3}, {2, 1}, {3, 0}, {4, 3}} { // the last is from a deleted topic
+		v.commit(query.RedeliveryGroup, topic, c.offset)
+		v.expect(api+"broker/groups/g", "", http.StatusOK, fmt.Sprintf(`"dead_letters":%d`, c.want))
+		v.expect("/metrics", "", http.StatusOK, fmt.Sprintf(`sluice_broker_group_dead_letter_messages{group="g"} %d`, c.want))
+	}
 }

@@ -23,7 +23,7 @@ func listGroups(r *request, s store) (any, error) {
 		switch {
 		case !p.system && message.IsSystemGroup(name) || !p.matches(name):
 		case r.may(protocol.GetConsumeStats, "", name):
-			all = append(all, sumLag(name, s.lagByTopic(name, s.topicsOf(name, consumed[name]))))
+			all = append(all, sumLag(name, s.lagByTopic(name, s.Consumed(name, consumed[name]))))
 		default:
 			all = append(all, Group{Name: name, Restricted: true})
 		}
@@ -36,16 +36,6 @@ func listGroups(r *request, s store) (any, error) {
 		}
 	}
 	return page, nil
-}
-
-// topicsOf returns those of the consumed topics that exist and that the group still subscribes to, sorted by name.
-func (s store) topicsOf(group string, consumed []string) (list []*topics.Topic) {
-	for _, name := range s.Subscribed(group, consumed) {
-		if topic, ok := s.Topics.Get(name); ok {
-			list = append(list, topic)
-		}
-	}
-	return list
 }
 
 func (s store) lagByTopic(group string, list []*topics.Topic) []GroupTopic {
@@ -64,14 +54,14 @@ func sumLag(group string, lags []GroupTopic) Group {
 	return g
 }
 
-// deadLetterCount returns the number of messages in a group's dead-letter topic, or nil if the user may not see it.
+// deadLetterCount returns the number of a group's dead letters that await redelivery, or nil if the user may not see it.
 func (s store) deadLetterCount(r *request, group string) *int64 {
 	name := message.DeadLetterTopic(group)
 	if !r.may(protocol.GetTopicStatsInfo, name, "") {
 		return nil
 	}
 	if topic, ok := s.Topics.Get(name); ok {
-		return new(summarizeTopic(topic, s.Ranges(topic), nil).Messages)
+		return new(s.DeadLetters(topic))
 	}
 	return new(int64)
 }
@@ -85,7 +75,7 @@ func showGroup(r *request, s store) (any, error) {
 	if _, ok := s.Groups.Get(name); !ok {
 		return nil, errorf(http.StatusNotFound, "there is no group %.255q", name)
 	}
-	list := s.topicsOf(name, s.Offsets.Topics(name))
+	list := s.Consumed(name, s.Offsets.Topics(name))
 	lags := s.lagByTopic(name, list)
 	slices.SortStableFunc(lags, func(a, b GroupTopic) int { return cmp.Compare(b.Lag, a.Lag) })
 	d := GroupDetail{Group: sumLag(name, lags), Clients: s.members(name), ByTopic: head(lags), Queues: s.groupQueues(name, list, p)}
@@ -113,7 +103,7 @@ func (s store) groupQueues(group string, list []*topics.Topic, p listParams) Pag
 			at := s.Position(group, topic.Name, int32(id))
 			page.Items = append(page.Items, GroupQueue{
 				Topic: topic.Name, Queue: int32(id), Max: at.BrokerOffset, Committed: at.ConsumerOffset,
-				Lag: s.QueueLag(group, topic.Name, int32(id)), LastConsumed: timeOf(at.LastTimestamp),
+				Lag: s.QueueLag(group, topic.Name, int32(id)).Messages, LastConsumed: timeOf(at.LastTimestamp),
 			})
 		}
 		page.Total += int(topic.ReadQueueNums)

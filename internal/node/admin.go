@@ -86,7 +86,11 @@ func (n *Node) mayWatch(v httpguard.Visitor) *protocol.Error {
 	if v.Near {
 		return nil
 	}
-	return n.auth.control.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr())
+	if err := n.auth.control.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()); err != nil {
+		return err
+	}
+	// Metrics name topics, groups and edges, so they need the right that the console's overview needs.
+	return n.auth.control.MayRequest(v.User, v.Addr.Addr(), protocol.GetBrokerRuntimeInfo, "", "")
 }
 
 func (n *Node) watchersOnly(h http.Handler) http.HandlerFunc {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -43,7 +44,7 @@ func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	n.monitor.Stopping()
 	n.log.Info("draining before the stop", "within", limit)
 	if backlog, err := s.Drain(ctx); err != nil {
-		n.log.Warn("drain incomplete; the backlog stays in the spool", "backlog", backlog, "reason", context.Cause(ctx))
+		n.log.Warn("drain incomplete; the backlog stays in the spool", "backlog", backlog, "reason", cmp.Or(context.Cause(ctx), err))
 		return
 	}
 	n.log.Info("drained")

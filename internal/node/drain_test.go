@@ -102,3 +102,17 @@ func TestDrainExtendsSystemdsTimeoutAndEndsAtASecondSignal(t *testing.T) {
 	must(t, <-done)
 	log.Wait(t, `backlog=1 reason="terminated signal received"`)
 }
+
+func TestDrainEndsWhenTheMasterIsReplaced(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, memnet.New(), "sidecar")
+	p.master.set("sidecar.drain_on_stop=1h")
+	p.start()
+	p.master.post("demo", "stays")
+	stopped := make(chan struct{})
+	go func() { p.master.Stop(); close(stopped) }()
+	p.master.Log.Wait(t, "draining before the stop")
+	handOver(t, p.master, p.slave)
+	<-stopped
+	p.master.Log.Wait(t, "no longer the master")
+}

@@ -73,8 +73,7 @@ type Node struct {
 	listeners   []Listener
 	console     *console.Console
 
-	broker        atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
-	brokerStandby atomic.Pointer[broker.Standby] // nil unless a replica runs it
+	broker atomic.Pointer[broker.Broker] // nil without that role, and while a replica does not serve
 
 	admin   http.ServeMux    // the routes of the admin listener; each checks its own callers
 	opened  atomic.Bool      // set once all roles are open; until then the admin listener serves only probes

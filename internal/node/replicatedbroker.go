@@ -87,8 +87,6 @@ type brokerStandby struct {
 }
 
 func (s brokerStandby) Run(ctx context.Context) error {
-	s.role.node.brokerStandby.Store(s.Standby)
-	defer s.role.node.brokerStandby.Store(nil)
 	s.role.source.Attach(s.Standby, s.spool, false)
 	defer s.role.source.Detach()
 	return s.run(ctx)

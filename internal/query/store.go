@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -91,20 +92,55 @@ func (s *Store) Position(group, topic string, queue int32) protocol.OffsetWrappe
 	return at
 }
 
-// Lag returns the sum of QueueLag over a topic's readable queues.
+// Consumed returns those of the candidates that exist and that the group still subscribes to, sorted by name.
+// It reuses the slice.
+func (s *Store) Consumed(group string, candidates []string) (list []*topics.Topic) {
+	for _, name := range s.Subscribed(group, candidates) {
+		if topic, ok := s.Topics.Get(name); ok {
+			list = append(list, topic)
+		}
+	}
+	return list
+}
+
+// Lag returns the number of a group's unconsumed messages in a topic's readable queues.
 func (s *Store) Lag(group string, topic *topics.Topic) (messages int64) {
 	for queue := range topic.ReadQueueNums {
-		messages += s.QueueLag(group, topic.Name, queue)
+		messages += s.QueueLag(group, topic.Name, queue).Messages
 	}
 	return messages
 }
 
-// QueueLag returns the number of messages that a queue still has from a group's committed offset on. It reads no record.
-func (s *Store) QueueLag(group, topic string, queue int32) int64 {
+// Unconsumed is the part of a queue that a group has yet to consume. It is zero if the queue does not exist.
+type Unconsumed struct {
+	Queue          *spool.Queue
+	From, Messages int64
+}
+
+// QueueLag returns the messages that a queue still has from a group's committed offset on. It reads no record.
+func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 	q := s.Spool.LookupQueue([]byte(topic), queue)
 	if q == nil {
-		return 0
+		return Unconsumed{}
 	}
 	committed, _ := s.Offsets.Query(topic, group, queue)
-	return max(q.Max()-max(committed, q.Min()), 0)
+	from := max(committed, q.Min())
+	return Unconsumed{q, from, max(q.Max()-from, 0)}
+}
+
+// RedeliveryGroup's offset in a dead-letter topic is the first message that has not been redelivered.
+// It is a system group, which brokers create on first use even if they create no other groups.
+const RedeliveryGroup = message.SystemGroupPrefix + "REDELIVERY"
+
+// DeadLetters returns the number of messages in a dead-letter topic from the first that has not been redelivered.
+// It reads no record, so it also counts later ones that were redelivered by id.
+func (s *Store) DeadLetters(topic *topics.Topic) (messages int64) {
+	for queue := range QueueCount(topic) {
+		lag := s.QueueLag(RedeliveryGroup, topic.Name, queue)
+		if q := lag.Queue; q != nil && lag.From > q.Max() { // the offset is from a deleted topic
+			lag.Messages = max(q.Max()-q.Min(), 0)
+		}
+		messages += lag.Messages
+	}
+	return messages
 }
