@@ -44,7 +44,8 @@ func checkLoopback(l Listener, r *http.Request, v httpguard.Visitor) error {
 		}
 	}
 	// The server does not check the host on a wildcard address, which DNS rebinding also reaches from loopback.
-	if err := l.Hosts.Check(r); err != nil && v.Peer == nil {
+	// A request without a host is not from a browser.
+	if err := l.Hosts.Check(r); err != nil && v.Peer == nil && r.Host != "" {
 		return errorf(http.StatusForbidden, "%s", err.Remark)
 	}
 	return nil

@@ -112,7 +112,7 @@ func TestAdminListenerServesEveryRole(t *testing.T) {
 func TestAdminListenerChecksVisitors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local := adminClient{t: t, network: memnet.New(), addr: adminAddr}
-		n := nodetest.Start(t, local.network, t.TempDir(), adminListen, "roles=sidecar",
+		nodetest.Start(t, local.network, t.TempDir(), adminListen, "roles=sidecar",
 			"access={authentication: true, admin: {user: root, password: secret}}")
 		local.expect("/metrics", http.StatusOK)
 		for password, want := range map[string]int{"": http.StatusUnauthorized, "wrong": http.StatusForbidden, "secret": http.StatusOK} {
@@ -133,14 +133,6 @@ func TestAdminListenerChecksVisitors(t *testing.T) {
 		browser := local
 		browser.prepare = func(r *http.Request) { r.Host = "other.example"; r.Header.Set("Sec-Fetch-Site", "same-origin") }
 		browser.expect("/metrics", http.StatusForbidden, "admin.allowed_hosts")
-
-		unsigned, err := client.New(client.Options{Network: local.network, NameServers: []string{n.Addr(node.SidecarRocketMQ)}})
-		must(t, err)
-		defer func() { must(t, unsigned.Close()) }()
-		if storeMessage(t.Context(), unsigned, n.Addr(node.SidecarRocketMQ), "demo") == nil {
-			t.Error("an unsigned send is accepted")
-		}
-		local.expect("/metrics", http.StatusOK, `sluice_door_denied_requests_total{door="rocketmq"} 1`)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -21,9 +22,16 @@ import (
 
 const withRules = "access={authentication: true, authorization: true, admin: {user: root, password: secret}}"
 
-// signedClient returns a client for calls to addr. An empty user does not sign.
+// signedClient returns a client for calls to addr that, unlike connect, sends no request of its own. An empty user does not sign.
 func signedClient(t *testing.T, network *memnet.Network, addr, user, password string) *client.Client {
-	return connect(t, client.Options{Network: network, NameServers: []string{addr}, AccessKey: user, SecretKey: password})
+	c, err := client.New(client.Options{
+		Network: network, NameServers: []string{addr}, AccessKey: user, SecretKey: password, CallTimeout: longWait, Logger: slog.New(slog.DiscardHandler),
+	})
+	must(t, err)
+	done := make(chan error, 1)
+	go func() { done <- c.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	return c
 }
 
 // addUser creates a user with the password "secret", who may do one action on one resource.
