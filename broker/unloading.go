@@ -58,9 +58,11 @@ func (u *unloading) run() (err error) {
 // store appends entries in pieces that fit into a segment. A piece is stored whole or not at all,
 // so no message is stored after one that failed.
 func (u *unloading) store(entries []byte) error {
-	u.staged = u.borrow(len(entries))
+	// Records are larger than entries. A staging that outgrew its size class would be recycled to another pool, and never reused.
+	piece := pieceFootprint(countEntries(entries), len(entries))
+	u.staged = u.borrow(piece.records)
 	defer u.staged.recycle()
-	u.staged.grow(footprint{1, len(entries) + recordFrame})
+	u.staged.grow(piece)
 	s, after, most := u.staged, u.header.After, maxLandPiece
 	for len(entries) > 0 {
 		s.reset()
