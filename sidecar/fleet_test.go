@@ -187,6 +187,44 @@ func TestReportsTakeAHundredthOfTheBudgetAndEndWithIt(t *testing.T) {
 	})
 }
 
+// serveSilence accepts connections and never responds.
+func serveSilence(t *testing.T) (addr string) {
+	listener, err := network.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			go func() { _, _ = io.Copy(io.Discard, c) }() // until the peer closes
+		}
+	}()
+	return listener.Addr().String()
+}
+
+func TestFailedReportsAreNoMoreFrequentThanTheBudgetAllows(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const budget = 1 << 20
+		edge, link := startReporting(t, serveSilence(t), "plant7", lanes.Profile{DailyBudget: budget})
+		time.Sleep(2 * time.Hour)
+		if perDay := link.bytes.Load() * 12; perDay == 0 || perDay > budget/50 || edge.usedToday() != 0 {
+			t.Errorf("failed reports take %d bytes a day; %d were charged", perDay, edge.usedToday())
+		}
+	})
+}
+
+func TestAReportInFlightDoesNotDelayAStop(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		edge, link := startReporting(t, serveSilence(t), "plant7", lanes.Profile{})
+		time.Sleep(2100 * time.Millisecond)
+		began := time.Now()
+		edge.stop()
+		if took := time.Since(began); link.bytes.Load() == 0 || took > time.Second {
+			t.Errorf("the stop took %s, after %d bytes", took, link.bytes.Load())
+		}
+	})
+}
+
 // serveForeignCluster runs a name server whose only broker is itself, and which rejects all other requests.
 func serveForeignCluster(t *testing.T, language protocol.Language) (addr string) {
 	listener, err := network.Listen("127.0.0.1:0")

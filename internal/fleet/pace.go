@@ -10,6 +10,8 @@ const (
 	MinInterval = time.Minute
 	// BytesPerMinute bounds the request and response frames of the reports to one upstream.
 	BytesPerMinute = 200
+	// UsualBytes is about the size of those frames for one report.
+	UsualBytes = 180
 	// linkShare is the part of a rate limit or a daily budget that reports may use.
 	linkShare = 0.01
 )

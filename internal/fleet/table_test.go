@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,6 +111,35 @@ func TestAPowerCutLeavesTheOldOrTheNewList(t *testing.T) {
 		t.Fatal(found, err)
 	}
 	wantStates(t, afterCut(), "a:unreported")
+}
+
+func TestAFailedSaveIsLoggedOnceAndRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		fsys, err := faultfs.New(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		o := options(dir)
+		o.FS, o.Logger = fsys, slog.New(slog.NewTextHandler(&log, nil))
+		table := Open(o)
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go table.Run(ctx)
+		fsys.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: syscall.ENOSPC} })
+		table.Touch("a", site)
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		wantStates(t, table, "a:quiet")
+		if n := strings.Count(log.String(), "cannot save the list of edges;"); n != 1 {
+			t.Errorf("%d warnings: %s", n, &log)
+		}
+		fsys.SetHook(nil)
+		time.Sleep(saveInterval)
+		synctest.Wait()
+		wantStates(t, Open(options(dir)), "a:quiet")
+	})
 }
 
 func TestADamagedFileStartsAnEmptyList(t *testing.T) {

@@ -40,9 +40,10 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, to fleet.Sender) time
 	figures := s.figures()
 	figures.BudgetLow = left < link.DailyBudget/10
 	bytes := to.SendReport(sender.life, figures, link, topics)
-	if bytes > 0 {
-		sched.chargeReport(profile, link.DailyBudget, int64(bytes))
+	if bytes == 0 { // the lookups of a failed attempt use the link too
+		return link.Interval(fleet.UsualBytes)
 	}
+	sched.chargeReport(profile, link.DailyBudget, int64(bytes))
 	return link.Interval(bytes)
 }
 
