@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"sync"
@@ -29,7 +30,8 @@ func TestFleetDrainsAtOnce(t *testing.T) {
 		t.Skip("needs the binary")
 	}
 	size, backlog := fleetSetting(t, "FLEET_EDGES", 40), fleetSetting(t, "FLEET_BACKLOG", 300)/edgeQueues
-	namesrv, addr, broker := startFleetCore(t)
+	namesrv, addr := harness.FreeAddr(t), harness.FreeAddr(t)
+	names, broker := startFleetCore(t, namesrv, addr)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -43,6 +45,7 @@ func TestFleetDrainsAtOnce(t *testing.T) {
 	}
 	peak, files := drainFleet(ctx, t, edges, broker.PID())
 	noteFleet(t, edges, peak, files)
+	note(t, "name server's anonymous memory at the end", "", "%d MB with %d open files", anonymous(t, names.PID())/1e6, openFiles(t, names.PID()))
 	if limit := int64(256e6); peak > limit && !harness.Race {
 		t.Errorf("the broker took %d bytes, more than %d", peak, limit)
 	}
@@ -63,12 +66,18 @@ func fleetSetting(t *testing.T, name string, fallback int) int {
 	return n
 }
 
-// startFleetCore starts a name server, and a broker with default settings in a process of its own.
-func startFleetCore(t *testing.T) (namesrv, addr string, broker *harness.Child) {
-	namesrv, addr = harness.StartNamesrv(t), harness.FreeAddr(t)
-	broker = harness.Launch(t, "broker", harness.WriteConfig(t, "broker", "{roles: [broker], data: %q, broker: {listen: %q, namesrv: [%q]}}", t.TempDir(), addr, namesrv))
+// startFleetCore starts a name server and a broker with default settings, each in a process of its own.
+// The broker serves profiles on FLEET_PPROF, if that is set.
+func startFleetCore(t *testing.T, namesrv, addr string) (names, broker *harness.Child) {
+	names = harness.Launch(t, "namesrv", harness.WriteConfig(t, "namesrv", "{roles: [namesrv], data: %q, namesrv: {listen: %q}}", t.TempDir(), namesrv))
+	names.Ready(func(ctx context.Context) error {
+		_, err := harness.Ask(ctx, namesrv, protocol.GetBrokerClusterInfo, nil)
+		return err
+	})
+	config := harness.WriteConfig(t, "broker", "{roles: [broker], data: %q, broker: {listen: %q, namesrv: [%q]}}", t.TempDir(), addr, namesrv)
+	broker = harness.Spawn(t, "broker", exec.Command(harness.Binary(), "run", "-c", config, "--pprof="+os.Getenv("FLEET_PPROF")))
 	broker.Ready(harness.BrokerAnswers(addr))
-	return namesrv, addr, broker
+	return names, broker
 }
 
 func createFleetTopic(ctx context.Context, t *testing.T, running *sync.WaitGroup, namesrv, addr string) *client.Client {
