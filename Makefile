@@ -185,7 +185,7 @@ mutations:
 
 # $(FLEET_EDGES) edges reconnect to one broker and drain at once, as a table. Needs 16,000 open files for each process.
 FLEET_EDGES ?= 5000
-FLEET_BACKLOG ?= 1000
+FLEET_BACKLOG ?= 400
 bench-fleet:
 	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags system -count=1 -timeout 30m -v -run FleetDrains
 
