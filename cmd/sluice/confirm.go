@@ -42,7 +42,7 @@ func (c *confirmer) confirm(question string) error {
 	if tty, ok := c.in.(io.Writer); ok && !terminal(prompt) {
 		prompt = io.MultiWriter(prompt, tty) // otherwise the command would seem to hang
 	}
-	fmt.Fprintf(prompt, "%s [y/N] ", printable(question))
+	_, _ = fmt.Fprintf(prompt, "%s [y/N] ", printable(question))
 	reply := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(c.in).ReadString('\n') // a failed read declines
@@ -54,7 +54,7 @@ func (c *confirmer) confirm(question string) error {
 	case <-c.cmd.Context().Done():
 	}
 	if !strings.HasSuffix(line, "\n") {
-		fmt.Fprintln(prompt)
+		_, _ = fmt.Fprintln(prompt)
 	}
 	if line = strings.ToLower(strings.TrimSpace(line)); line != "y" && line != "yes" {
 		return errDeclined

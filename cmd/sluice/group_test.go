@@ -54,7 +54,7 @@ func (c *groupCluster) connect() {
 	c.must(err)
 	ended := make(chan error, 1)
 	go func() { ended <- c.client.Run(c.t.Context()) }()
-	c.t.Cleanup(func() { <-ended })
+	c.t.Cleanup(func() { c.must(<-ended) })
 	c.producer, err = c.client.NewProducer(client.ProducerOptions{Group: "shop", Timeout: time.Minute})
 	c.must(err)
 }

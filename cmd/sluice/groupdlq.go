@@ -60,7 +60,7 @@ With --json, each is one line that includes its properties and body.`,
 			out.flush()
 			switch {
 			case out.more:
-				fmt.Fprintf(cmd.ErrOrStderr(), "There are more than %d dead letters; --limit 0 lists all.\n", *limit)
+				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "There are more than %d dead letters; --limit 0 lists all.\n", *limit)
 			case out.count == 0 && err == nil && !out.json:
 				return printLine(out.w, "Group %s has no dead letters.", args[0])
 			}

@@ -19,11 +19,11 @@ func table(w io.Writer, rows [][]any) error {
 	for _, row := range rows {
 		for i, cell := range row {
 			if i > 0 {
-				fmt.Fprint(t, "\t")
+				_, _ = fmt.Fprint(t, "\t")
 			}
-			fmt.Fprint(t, printable(fmt.Sprint(cell)))
+			_, _ = fmt.Fprint(t, printable(fmt.Sprint(cell)))
 		}
-		fmt.Fprintln(t)
+		_, _ = fmt.Fprintln(t)
 	}
 	return t.Flush()
 }
@@ -33,7 +33,7 @@ func furtherTable(w io.Writer, rows [][]any) error {
 	if len(rows) < 2 {
 		return nil
 	}
-	fmt.Fprintln(w)
+	_, _ = fmt.Fprintln(w)
 	return table(w, rows)
 }
 

@@ -66,7 +66,7 @@ func verifyStore(ctx context.Context, s *offline.Store, found io.Writer, progres
 		if len(findings) < maxListedFindings {
 			findings = append(findings, f.String())
 		}
-		fmt.Fprintln(found, printable(oneLine(f.String())))
+		_, _ = fmt.Fprintln(found, printable(oneLine(f.String())))
 	}, progress)
 	if err != nil {
 		return nil, err

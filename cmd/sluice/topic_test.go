@@ -46,7 +46,12 @@ func TestTopicChangesKeepWhatIsNotNamed(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- c.Run(ctx) }()
-	defer func() { stop(); <-ended }()
+	defer func() {
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}()
 	_, err = c.CallOK(ctx, addr, protocol.NewRequest(protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{
 		Topic: "t", DefaultTopic: client.DefaultTopic, ReadQueueNums: 16, WriteQueueNums: 12, Perm: 7, TopicFilterType: "MULTI_TAG",
 		TopicSysFlag: protocol.Some[int32](1), Order: true, Attributes: "+message.type=FIFO",

@@ -125,7 +125,7 @@ func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *w
 		if err := p.check(ctx, old); !c.force {
 			unsafe = errors.Join(unsafe, err)
 		} else if err != nil {
-			fmt.Fprintf(warn, "sluice: --force overrides this check: %s\n", printable(err.Error()))
+			_, _ = fmt.Fprintf(warn, "sluice: --force overrides this check: %s\n", printable(err.Error()))
 		}
 		plans = append(plans, p)
 		return nil

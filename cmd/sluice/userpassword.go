@@ -69,8 +69,8 @@ func readHidden(ctx context.Context, tty *os.File, prompt io.Writer, label strin
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprint(prompt, label)
-	defer fmt.Fprintln(prompt)
+	_, _ = fmt.Fprint(prompt, label)
+	defer func() { _, _ = fmt.Fprintln(prompt) }()
 	var line []byte
 	done := make(chan error, 1)
 	go func() {

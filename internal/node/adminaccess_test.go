@@ -30,7 +30,7 @@ func signedClient(t *testing.T, network *memnet.Network, addr, user, password st
 	must(t, err)
 	done := make(chan error, 1)
 	go func() { done <- c.Run(t.Context()) }()
-	t.Cleanup(func() { <-done })
+	t.Cleanup(func() { must(t, <-done) })
 	return c
 }
 
