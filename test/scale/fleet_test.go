@@ -23,8 +23,7 @@ import (
 const fleetTopic = "telemetry"
 
 // TestFleetDrainsAtOnce lets FLEET_EDGES edges connect at the same moment, each with FLEET_BACKLOG messages.
-// The defaults are small; make bench-fleet runs it with 5,000 edges. FLEET_TIMEOUT replaces the 10 s
-// of a sidecar, to measure memory on a machine that is too busy to simulate the edges in time.
+// The defaults are small; make bench-fleet runs it with 5,000 edges.
 func TestFleetDrainsAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the binary")
@@ -137,7 +136,7 @@ func noteFleet(t *testing.T, edges []*simulatedEdge, peak int64, files int) {
 	note(t, "fleet", "", "%d edges, %d messages, %.0f a second", len(edges), messages, float64(messages)/slices.Max(finished).Seconds())
 	note(t, "broker's peak anonymous memory", "256 MB", "%d MB with %d open files", peak/1e6, files)
 	note(t, "first acknowledgement, median (range)", "", "%s", spread(across(func(e *simulatedEdge) time.Duration { return e.firstAck })))
-	note(t, "longest gap between acknowledgements", "below the timeout of 10 s", "%s", spread(across(func(e *simulatedEdge) time.Duration { return e.longestGap })))
+	note(t, "longest gap between acknowledgements", "", "%s", spread(across(func(e *simulatedEdge) time.Duration { return e.longestGap })))
 	note(t, "backlog drained", "", "%s", spread(finished))
 	note(t, "failed attempts", "0", "%d", failures)
 	if lastFailure != nil {

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	edgeQueues = 2
+	edgeQueues  = 2
+	edgeTimeout = 10 * time.Second // a sidecar's default
 	// Together these are about the 64 KiB window with which a sidecar begins.
 	edgeBatchMessages = 50
 	edgeBatches       = 4 // in flight
@@ -40,8 +41,7 @@ type simulatedEdge struct {
 }
 
 func newSimulatedEdge(t *testing.T, number int, namesrv string, backlog int) *simulatedEdge {
-	timeout := time.Duration(fleetSetting(t, "FLEET_TIMEOUT", 10)) * time.Second
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Timeout: timeout})
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Timeout: edgeTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
