@@ -112,7 +112,8 @@ func TestTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		committed, err := p.SendTransaction(ctx, textMessage("orders", "yes"), func(_ context.Context, m *client.Message) client.TransactionState {
 			id = m.ID()
-			time.Sleep(3 * time.Second)
+			// The commit falls between two check-backs. One that was sent at the same instant could arrive after it.
+			time.Sleep(3500 * time.Millisecond)
 			site.expectIDs()
 			cancel()
 			return client.Commit
