@@ -63,7 +63,7 @@ type core struct {
 	registrar *registrar
 	rates     *rates
 	counters  *Counters
-	traffic   brokerstats.TrafficTable
+	traffic   *brokerstats.TrafficTable
 	live      live
 	address   netip.AddrPort
 }
@@ -72,6 +72,7 @@ type core struct {
 func (c *core) init(o *Options, sp *spool.Spool) error {
 	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
 	c.rates = &rates{counters: c.counters, now: o.Now}
+	c.traffic = new(brokerstats.TrafficTable)
 	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})
 	if o.LightQueues {
 		c.light = &lightQueues{spool: sp, max: maxLightQueues}

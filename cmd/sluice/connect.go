@@ -40,10 +40,11 @@ type reach struct {
 
 // addReachFlags adds the connection flags of an administrative command, which uses a sidecar only if the user names it.
 func addReachFlags(cmd *cobra.Command, s streams) *reach {
-	r := addNameServerFlags(cmd, "`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; default: $"+
-		nameServerVariable+", else this host")
+	r := addNameServerFlags(cmd, "`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; $"+
+		nameServerVariable+" or a process on this host replaces the default")
 	r.fromEnviron = strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))
 	r.local = newLocator(addProcessFlags(cmd))
+	cmd.Flags().Lookup("namesrv").DefValue = "[" + r.local.nameServer + "]"
 	cmd.MarkFlagsMutuallyExclusive("namesrv", "data", "instance")
 	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
 	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`")
@@ -69,7 +70,7 @@ func addNameServerFlags(cmd *cobra.Command, usage string) *reach {
 // nameServerFlag is the value of -n. Completion finds a command's other connection flags through it.
 type nameServerFlag struct{ *reach }
 
-func (f nameServerFlag) Type() string { return "strings" }
+func (f nameServerFlag) Type() string { return "stringSlice" }
 
 func (f nameServerFlag) String() string { return strings.Join(f.nameServers, ";") }
 

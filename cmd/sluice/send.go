@@ -46,7 +46,7 @@ in one property, put the pair in double quotes: --property '"a=1,b=2"'.`,
 	cmd.Flags().StringVar(&o.tag, "tag", "", "`TAG` that consumers can filter by")
 	cmd.Flags().StringVar(&o.orderingKey, "ordering-key", "", "messages with the same `KEY` go to one queue and keep their order")
 	cmd.Flags().StringArrayVar(&o.keys, "key", nil, "`KEY` for 'sluice query'; repeatable")
-	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "user property `NAME=VALUE`; repeatable")
+	cmd.Flags().Var((*propertyFlag)(&o.properties), "property", "user property `NAME=VALUE`; repeatable")
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the number of stored messages")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := message.ValidateTopic(args[0]); err != nil {
@@ -69,6 +69,17 @@ in one property, put the pair in double quotes: --property '"a=1,b=2"'.`,
 		})
 	}
 	return cmd
+}
+
+// A propertyFlag collects NAME=VALUE arguments as typed. pflag's own type for them parses CSV, which corrupts values.
+type propertyFlag []string
+
+func (f *propertyFlag) Type() string   { return "stringToString" }
+func (f *propertyFlag) String() string { return "[" + strings.Join(*f, ",") + "]" }
+
+func (f *propertyFlag) Set(argument string) error {
+	*f = append(*f, argument)
+	return nil
 }
 
 // propertySeparators delimit names and values in RocketMQ's encoding of properties.

@@ -51,11 +51,15 @@ type topicChange struct {
 
 func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.Command {
 	r, brokers, asJSON, f := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), cmd.Flags()
-	f.Int32Var(&change.queues, "queues", 0, "`N` read and write queues on each broker")
+	queues, permission := int32(0), "" // the defaults apply to a new topic only
+	if change.create {
+		queues, permission = defaultQueues, "rw"
+	}
+	f.Int32Var(&change.queues, "queues", queues, "`N` read and write queues on each broker")
 	f.Int32Var(&change.read, "read-queues", 0, "`N` queues on each broker that consumers read from")
 	f.Int32Var(&change.write, "write-queues", 0, "`N` queues on each broker that producers write to")
 	f.BoolVar(&change.force, "force", false, "apply the change even if it hides messages from consumers")
-	perm := f.String("perm", "", "permission of clients: `rw|r|w`")
+	perm := f.String("perm", permission, "permission of clients: `rw|r|w`")
 	cmd.Args = checkTopics(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := change.parse(cmd, *perm); err != nil {
@@ -79,7 +83,9 @@ func (c *topicChange) parse(cmd *cobra.Command, perm string) (err error) {
 			return usagef("--%s must be at least 1, not %d", name, n)
 		}
 	}
-	c.read, c.write = cmp.Or(c.read, c.queues), cmp.Or(c.write, c.queues)
+	if cmd.Flags().Changed("queues") {
+		c.read, c.write = cmp.Or(c.read, c.queues), cmp.Or(c.write, c.queues)
+	}
 	if cmd.Flags().Changed("perm") {
 		c.perm, err = permission(perm)
 	} else if !c.create && c.read == 0 && c.write == 0 {
