@@ -15,13 +15,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/textfile"
 )
 
@@ -64,7 +64,7 @@ type Reloader struct {
 	renamed chan struct{} // wakes the watch: there may be other files
 	trouble atomic.Pointer[error]
 
-	mu      sync.Mutex // one step at a time; the process is called under it
+	mu      longlock.Mutex // one step at a time; the process is called under it
 	running version
 	tried   []byte // the text that was read last
 	trial   *trial // nil: what runs is good

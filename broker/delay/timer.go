@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -25,7 +25,7 @@ type timer struct {
 	dir      string
 
 	// mu is held for a step, and by whoever asks or saves.
-	mu      sync.Mutex
+	mu      longlock.Mutex
 	log     *timerlog.Log
 	soon    soon
 	passed  passed
@@ -48,7 +48,7 @@ type timer struct {
 	props    []byte
 	senders  senders
 
-	saving  sync.Mutex // held over a save; taken before mu
+	saving  longlock.Mutex // held over a save; taken before mu
 	check   *checkpoint
 	foreign atomic.Pointer[foreign] // read without a lock, because a save may wait for slaves
 	synced  time.Time

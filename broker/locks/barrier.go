@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 var errNoConfirmation = errors.New("the slaves have not responded in time")
@@ -12,8 +14,8 @@ var errNoConfirmation = errors.New("the slaves have not responded in time")
 // A sharedBarrier lets many requests wait for one call of a barrier, which may block for long. It runs at
 // most two goroutines: one in the barrier, and one for the next call.
 type sharedBarrier struct {
-	barrier func() error // nil: nothing to wait for
-	calling sync.Mutex   // held during a call
+	barrier func() error   // nil: nothing to wait for
+	calling longlock.Mutex // held during a call
 
 	mu   sync.Mutex
 	next *barrierCall // has not begun

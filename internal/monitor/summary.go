@@ -1,8 +1,9 @@
 package monitor
 
 import (
-	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // A summary is reused for twenty times as long as it took to read, within these bounds.
@@ -13,7 +14,7 @@ const (
 )
 
 type summaryCache struct {
-	mu      sync.Mutex // held during a read, which concurrent callers share
+	mu      longlock.Mutex // held during a read, which concurrent callers share
 	report  *Report
 	expires time.Time
 }

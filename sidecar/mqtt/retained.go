@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -31,7 +32,7 @@ type retained struct {
 	limit int // bytes
 	wake  wake.Signal
 
-	saving sync.Mutex // before mu
+	saving longlock.Mutex // before mu
 	file   *statefile.File[retainedFile]
 
 	mu      sync.Mutex

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // ErrRetired tells that a segment left the log.
@@ -34,9 +36,9 @@ type Segment struct {
 	file   File // nil when closed
 	sealed bool // closed because it is full and synced
 
-	syncMu       sync.Mutex // one sync at a time
-	failed       error      // of a sync, for good
-	unsyncedDirs []string   // those that a power cut may find without the file's name
+	syncMu       longlock.Mutex // one sync at a time
+	failed       error          // of a sync, for good
+	unsyncedDirs []string       // those that a power cut may find without the file's name
 
 	fill      filler
 	allocated atomic.Int64 // see Allocated

@@ -8,6 +8,7 @@ import (
 	"time"
 	"unique"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/positions"
 )
@@ -91,7 +92,7 @@ type CursorSet struct {
 	savedAt  atomic.Pointer[time.Time] // when the last attempt to save ended
 	lost     atomic.Int64              // messages deleted before a cursor read them
 
-	saveMu     sync.Mutex // taken before mu
+	saveMu     longlock.Mutex // taken before mu
 	file       *positions.File
 	beforeSave func() // may be nil
 	minSince   int64  // see loadSince
