@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -87,7 +86,7 @@ func (s store) members(group string) []Member {
 	consumers, _ := s.Clients.Consumers(group)
 	members := []Member{}
 	for _, c := range head(consumers.ConnectionSet) {
-		members = append(members, Member{ID: shorten(c.ClientID), Address: c.ClientAddr, Language: c.Language, Version: strconv.Itoa(int(c.Version))})
+		members = append(members, Member{ID: shorten(c.ClientID), Address: c.ClientAddr, Language: c.Language})
 	}
 	return members
 }

@@ -61,7 +61,7 @@ func (c *Console) listEdges(r *request, b Broker) (any, error) {
 		return nil, c.unavailable(r, brokerStore)
 	}
 	edges := b.Edges.List()
-	totals := sumEdges(edges)
+	totals := fleet.Sum(edges)
 	edges = slices.DeleteFunc(edges, func(e fleet.Edge) bool { return !p.matches(e.ID, e.Address) })
 	slices.SortStableFunc(edges, quietFirst)
 	return Edges{pageOf(p, edges), totals}, nil
@@ -76,17 +76,4 @@ func quietFirst(a, b fleet.Edge) int {
 		return int64(e.Silent)
 	}
 	return cmp.Compare(silence(&b), silence(&a))
-}
-
-func sumEdges(edges []fleet.Edge) EdgeTotals {
-	t := EdgeTotals{Edges: len(edges)}
-	for _, e := range edges {
-		if e.State == fleet.Quiet {
-			t.Quiet++
-		}
-		if e.Figures != nil {
-			t.Backlog, t.Gaps, t.DeadLetters = t.Backlog+e.Backlog, t.Gaps+e.Gaps, t.DeadLetters+e.DeadLetters
-		}
-	}
-	return t
 }

@@ -221,7 +221,6 @@ type Member struct {
 	ID       string `json:"id"`
 	Address  string `json:"address"`
 	Language string `json:"language"`
-	Version  string `json:"version"` // RocketMQ's number of the client's release
 }
 
 // A GroupTopic is a group's lag in one topic.
@@ -278,14 +277,5 @@ type Replicas struct {
 // Edges is the response to GET edges: the quiet ones first, the others by id. q matches the id or address.
 type Edges struct {
 	Page[fleet.Edge]
-	Totals EdgeTotals `json:"totals"`
-}
-
-// EdgeTotals are sums over all edges, whatever q is.
-type EdgeTotals struct {
-	Edges       int   `json:"edges"`
-	Quiet       int   `json:"quiet"`
-	Backlog     int64 `json:"backlog"`
-	Gaps        int64 `json:"gaps"`
-	DeadLetters int64 `json:"dead_letters"`
+	Totals fleet.Totals `json:"totals"` // of all edges, whatever q is
 }

@@ -49,12 +49,11 @@ func (t *Table) Collect(s metrics.Series) {
 	}
 }
 
-// collect leaves out unreported edges: their figures are old, and may be counted by another broker now.
 func (g gauge) collect(s metrics.Series, edges []Edge) {
 	var samples []sample
 	var total float64
 	for _, e := range edges {
-		if e.Figures == nil || e.State == Unreported || g.value(e.Figures) == 0 {
+		if !e.isSummed() || g.value(e.Figures) == 0 {
 			continue
 		}
 		value := g.value(e.Figures)
