@@ -41,10 +41,3 @@ func VisitorOf(r *http.Request) Visitor {
 	v.User, v.Password, _ = r.BasicAuth()
 	return v
 }
-
-// WithoutBody returns a writer that sends the status code and headers, and discards the body.
-func WithoutBody(w http.ResponseWriter) http.ResponseWriter { return bodiless{w} }
-
-type bodiless struct{ http.ResponseWriter }
-
-func (bodiless) Write(p []byte) (int, error) { return len(p), nil }

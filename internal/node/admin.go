@@ -59,10 +59,11 @@ func (n *Node) openAdmin(c *configs.Config) error {
 
 // mountAdmin adds the monitoring routes of the control API, and none of its operator calls.
 func (n *Node) mountAdmin() {
-	n.admin.Handle("GET /healthz", n.bodyForWatchers(&n.routes))
-	n.admin.Handle("GET /readyz", n.bodyForWatchers(&n.routes))
-	n.admin.Handle("GET /v1/status", n.watchersOnly(&n.routes))
-	n.admin.Handle("GET /metrics", n.watchersOnly(&n.routes))
+	gate := httpguard.Gate{Check: n.mayWatch, WantsCredentials: func() bool { return n.auth.control.Authenticates() }, Refuse: refuseWatcher}
+	n.admin.Handle("GET /healthz", gate.Probe(&n.routes))
+	n.admin.Handle("GET /readyz", gate.Probe(&n.routes))
+	n.admin.Handle("GET /v1/status", gate.Private(&n.routes))
+	n.admin.Handle("GET /metrics", gate.Private(&n.routes))
 	n.admin.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
 }
 
@@ -82,7 +83,8 @@ func (n *Node) serveAdmin(w http.ResponseWriter, r *http.Request) {
 }
 
 // mayWatch returns why a visitor may not read status and metrics, or nil. This host needs no password.
-func (n *Node) mayWatch(v httpguard.Visitor) *protocol.Error {
+func (n *Node) mayWatch(r *http.Request) error {
+	v := httpguard.VisitorOf(r)
 	if v.Near {
 		return nil
 	}
@@ -90,31 +92,18 @@ func (n *Node) mayWatch(v httpguard.Visitor) *protocol.Error {
 		return err
 	}
 	// Metrics name topics, groups and edges, so they need the right that the console's overview needs.
-	return n.auth.control.MayRequest(v.User, v.Addr.Addr(), protocol.GetBrokerRuntimeInfo, "", "")
+	if err := n.auth.control.MayRequest(v.User, v.Addr.Addr(), protocol.GetBrokerRuntimeInfo, "", ""); err != nil {
+		return err
+	}
+	return nil
 }
 
-func (n *Node) watchersOnly(h http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		v := httpguard.VisitorOf(r)
-		switch err := n.mayWatch(v); {
-		case err == nil:
-			h.ServeHTTP(w, r)
-		case v.User == "":
-			httpguard.Reject(w, http.StatusUnauthorized, err)
-		default:
-			httpguard.Reject(w, http.StatusForbidden, err)
-		}
+func refuseWatcher(w http.ResponseWriter, r *http.Request, err error) {
+	status := http.StatusForbidden
+	if httpguard.VisitorOf(r).User == "" {
+		status = http.StatusUnauthorized
 	}
-}
-
-// bodyForWatchers gives other visitors only the status code. A probe without credentials is not logged as denied.
-func (n *Node) bodyForWatchers(h http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if v := httpguard.VisitorOf(r); !v.Near && v.User == "" && n.auth.control.Authenticates() || n.mayWatch(v) != nil {
-			w = httpguard.WithoutBody(w)
-		}
-		h.ServeHTTP(w, r)
-	}
+	httpguard.Reject(w, status, protocol.AsError(err))
 }
 
 // addCollector adds series to the node's metrics. Call it while the node opens. collect runs for each

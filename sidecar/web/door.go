@@ -99,10 +99,11 @@ func New(o Options) *Door {
 			d.mux.Handle(pattern, guard(h))
 		}
 	}
-	mount("GET /healthz", d.probe, o.Health)
-	mount("GET /readyz", d.probe, o.Ready)
-	mount("GET /v1/status", d.private, o.Status)
-	mount("GET /metrics", d.private, o.Metrics)
+	gate := httpguard.Gate{Check: d.mayWatch, WantsCredentials: d.ingest.WantsCredentials, Refuse: refuse}
+	mount("GET /healthz", gate.Probe, o.Health)
+	mount("GET /readyz", gate.Probe, o.Ready)
+	mount("GET /v1/status", gate.Private, o.Status)
+	mount("GET /metrics", gate.Private, o.Metrics)
 	if o.Console != nil {
 		d.mux.Handle("/console/", o.Console)
 	}

@@ -20,25 +20,3 @@ func (d *Door) mayWatch(r *http.Request) error {
 	c.Trusted = httpguard.VisitorOf(r).Near
 	return d.ingest.Authenticate(c)
 }
-
-// private serves those who may watch.
-func (d *Door) private(h http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if err := d.mayWatch(r); err != nil {
-			refuse(w, r, err)
-			return
-		}
-		h.ServeHTTP(w, r)
-	}
-}
-
-// probe tells everybody the status code, which is all that a load balancer needs. Such a one is
-// not counted or logged as refused.
-func (d *Door) probe(h http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if v := httpguard.VisitorOf(r); !v.Near && v.User == "" && d.ingest.WantsCredentials() || d.mayWatch(r) != nil {
-			w = httpguard.WithoutBody(w)
-		}
-		h.ServeHTTP(w, r)
-	}
-}
