@@ -139,22 +139,12 @@ func (g *guard) authorize(req *protocol.Command) *protocol.Error {
 	if g.user.super || g.of.Authentication && !g.of.Authorization {
 		return nil
 	}
-	var group []byte // the first that is named, on whose behalf the rest is done
-	for i := range g.needs.Needs {
-		n := &g.needs.Needs[i]
-		name := g.control.cluster
-		if n.On != rights.Cluster {
-			name, _ = req.Fields.Get(n.Field)
-		}
-		if len(name) == 0 && n.Optional {
-			continue
-		}
-		if group == nil && n.On == rights.Group {
-			group = name
-		}
-		if err := g.demand(n.On, name, n.Actions, group); err != nil {
-			return err
-		}
+	group, denied := g.demandAll(g.needs.Needs, func(n *rights.Need) []byte {
+		name, _ := req.Fields.Get(n.Field)
+		return name
+	})
+	if denied != nil {
+		return denied
 	}
 	if g.needs.Named == nil {
 		return nil
@@ -177,6 +167,28 @@ func (g *guard) authorize(req *protocol.Command) *protocol.Error {
 	}
 	g.body = sum
 	return nil
+}
+
+// demandAll checks the needs of a request. nameOf returns the topic or group that one is about. group is the first
+// that is named; the rest is done on its behalf, so its retry topics need no further right.
+func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte) (group []byte, denied *protocol.Error) {
+	for i := range needs {
+		n := &needs[i]
+		name := g.control.cluster
+		if n.On != rights.Cluster {
+			name = nameOf(n)
+		}
+		if len(name) == 0 && n.Optional {
+			continue
+		}
+		if group == nil && n.On == rights.Group {
+			group = name
+		}
+		if err := g.demand(n.On, name, n.Actions, group); err != nil {
+			return nil, err
+		}
+	}
+	return group, nil
 }
 
 var seed = maphash.MakeSeed()

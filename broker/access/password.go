@@ -67,21 +67,13 @@ func (c *Control) MayRequest(user string, from netip.Addr, code protocol.Request
 	if needs.Named != nil {
 		return protocol.Errorf(protocol.NoPermission, "cannot check %s without its body", code)
 	}
-	names := [...][]byte{rights.Cluster: c.cluster, rights.Topic: []byte(topic), rights.Group: []byte(group)}
-	var owner []byte // the group that has been checked, whose retry topics need no further right
-	for _, n := range needs.Needs {
-		name := names[n.On]
-		if len(name) == 0 && n.Optional {
-			continue
-		}
+	_, denied := g.demandAll(needs.Needs, func(n *rights.Need) []byte {
 		if n.On == rights.Group {
-			owner = name
+			return []byte(group)
 		}
-		if err := g.demand(n.On, name, n.Actions, owner); err != nil {
-			return err
-		}
-	}
-	return nil
+		return []byte(topic)
+	})
+	return denied
 }
 
 // guardOf makes a guard for one decision.
