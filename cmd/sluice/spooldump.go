@@ -66,7 +66,7 @@ func addFilterFlags(cmd *cobra.Command) *filter {
 	flags.StringVar(&f.tag, "tag", "", "only messages with this tag")
 	flags.Int64Var(&f.from, "from", 0, "skip messages before this queue offset")
 	flags.Int64Var(&f.to, "to", 0, "skip messages at or after this queue offset; 0 means no limit")
-	flags.StringVar(&f.since, "since", "", "skip messages stored before `TIME`: RFC 3339, or a duration ago such as 90m or 3d")
+	flags.StringVar(&f.since, "since", "", "skip messages stored before `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 3d")
 	flags.StringVar(&f.until, "until", "", "skip messages stored at `TIME` or later")
 	flags.Int64Var(&f.count, "count", 0, "stop after `N` messages; 0 means no limit")
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
@@ -112,16 +112,8 @@ func pointInTime(flag, text string, absent int64, now time.Time) (ms int64, err 
 	if text == "" {
 		return absent, nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
+	if t, ok := timespan.ParseTimeOrAge(text, now); ok {
 		return t.UnixMilli(), nil
-	}
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.Atoi(days); err == nil && n >= 0 {
-			return now.AddDate(0, 0, -n).UnixMilli(), nil
-		}
-	}
-	if d, err := timespan.Parse(text); err == nil && d >= 0 {
-		return now.Add(-d).UnixMilli(), nil
 	}
 	return 0, usagef("%s: %q is neither a time such as 2026-01-31T08:00:00Z nor a duration such as 90m or 3d", flag, text)
 }

@@ -30,7 +30,7 @@ Damaged records are skipped with a warning on stderr.
 	}
 	topic := cmd.Flags().String("topic", "", "only this topic")
 	queue := cmd.Flags().String("queue", "", "only the queue `TOPIC/NUMBER`")
-	since := cmd.Flags().String("since", "", "skip messages stored before `TIME`: RFC 3339, or a duration ago such as 90m or 3d")
+	since := cmd.Flags().String("since", "", "skip messages stored before `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 3d")
 	cursor := cmd.Flags().String("from-cursor", "", "only messages that the reader `NAME` has not read")
 	resume := cmd.Flags().Bool("resume", false, "continue an interrupted export")
 	asJSON := addJSONFlag(cmd)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -43,18 +43,14 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, usagef("--since is required, for example --since 2h")
 	}
-	if ago, err := configs.ParseDuration(text); err == nil && ago > 0 {
-		return now.Add(-time.Duration(ago)), nil
+	at, ok := timespan.ParseTimeOrAge(text, now)
+	switch {
+	case !ok:
+		return time.Time{}, usagef("--since %q is not a time such as 2026-03-01T08:00:00Z, or a duration such as 2h", text)
+	case !at.Before(now):
+		return time.Time{}, usagef("--since %s is not in the past", at.Format(time.RFC3339))
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07:00", time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", time.DateOnly} {
-		if at, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			if at.After(now) {
-				return time.Time{}, usagef("--since %s is in the future", at.Format(time.RFC3339))
-			}
-			return at, nil
-		}
-	}
-	return time.Time{}, usagef("--since %q is not a time such as 2026-03-01T08:00:00Z, or a duration such as 2h", text)
+	return at, nil
 }
 
 func newUpstreamDismiss(s streams) *cobra.Command {

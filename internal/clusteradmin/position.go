@@ -56,13 +56,7 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 		ago, err := timespan.Parse(rest)
 		return now.Add(-ago), err == nil && ago >= 0
 	}
-	text = strings.Replace(text, " ", "T", 1)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
+	return timespan.ParseTime(text, now.Location())
 }
 
 // IsOffset reports whether the position is an offset, which has a meaning only within one topic.

@@ -1,4 +1,4 @@
-// Package timespan parses the durations that users type, in configuration files, flags and requests.
+// Package timespan parses the durations and times that users type, in configuration files, flags and requests.
 package timespan
 
 import (
