@@ -35,7 +35,7 @@ func (r *Route) unwritable() error {
 	if r.lacksMaster() {
 		return fmt.Errorf("send to %s: %w: %w", r.Topic, errNoWritableQueue, errNoMaster)
 	}
-	return fmt.Errorf("send to %s: %w", r.Topic, errNoWritableQueue)
+	return fmt.Errorf("send to %s: %w: the topic or its brokers are read-only", r.Topic, errNoWritableQueue)
 }
 
 // A placement is the queue chosen for a request.
