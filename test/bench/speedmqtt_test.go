@@ -86,8 +86,18 @@ func (l load) runMQTTClient(address string, number, count int) error {
 			return fmt.Errorf("unexpected MQTT packet %#x", first)
 		}
 	}
+	return c.disconnect()
+}
+
+// disconnect waits until the server closes the connection. It has then read all acknowledgements, so the
+// next run in a persistent session gets no redeliveries.
+func (c *mqttClient) disconnect() error {
 	c.send(0xe0, nil)
-	return c.flush()
+	if err := c.flush(); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, c.in)
+	return err
 }
 
 // connect starts a session whose client id is topic. In a load with subscribers it subscribes to topic.
