@@ -112,6 +112,11 @@ func pointInTime(flag, text string, absent int64, now time.Time) (ms int64, err 
 	if text == "" {
 		return absent, nil
 	}
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		if n, err := strconv.Atoi(days); err == nil && n >= 0 {
+			return now.AddDate(0, 0, -n).UnixMilli(), nil
+		}
+	}
 	if t, ok := timespan.ParseTimeOrAge(text, now); ok {
 		return t.UnixMilli(), nil
 	}

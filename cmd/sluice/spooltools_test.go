@@ -146,6 +146,8 @@ func TestSpoolDumpFilters(t *testing.T) {
 		{"--key U18", 1, 18},
 		{"--key k1 --queue orders/1", 1, 1},
 		{"--since 1h", 100, 0},
+		{"--since 99999d", 100, 0},
+		{"--since 2020-01-02", 100, 0},
 		{"--until 1h", 0, 0},
 		{"--since 2020-01-02T03:04:05Z --until 2020-01-02T03:04:06Z", 0, 0},
 	} {
