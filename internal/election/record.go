@@ -94,6 +94,9 @@ type Report struct {
 	// last, and a failing master is replaced.
 	Failing bool `json:"failing,omitempty"`
 	Damaged bool `json:"damaged,omitempty"`
+	// Lacks names committed data that the replica has lost and a peer may have. It is then elected only if all
+	// of the in-sync set have reported, and none can do better.
+	Lacks string `json:"lacks,omitempty"`
 
 	// These fields decide the first election. Led is true if the replica wrote the last epoch of its log, and
 	// Adopted if its store was used without replication before. Peers are the ids of the replicas that it knows.

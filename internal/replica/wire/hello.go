@@ -9,6 +9,9 @@ import (
 // Version is the version of the protocol. Replicas of different versions reject each other.
 const Version = 1
 
+// Revision counts the compatible additions to the protocol. A replica sends a peer only the frames of that peer's revision.
+const Revision = 1
+
 // Limits of a Hello.
 const (
 	MaxEpochs    = 1024
@@ -31,8 +34,9 @@ type Peer struct {
 
 // A Hello describes its sender.
 type Hello struct {
-	Version int    `json:"version"`
-	Group   string `json:"group"`
+	Version  int    `json:"version"`
+	Revision int    `json:"revision,omitempty"`
+	Group    string `json:"group"`
 	Peer
 	// Store is a random id of the sender's copy. It tells a reconnecting slave from another one with the same ID.
 	Store string `json:"store"`
@@ -59,9 +63,9 @@ type Hello struct {
 	InSync []int64 `json:"in_sync,omitempty"`
 }
 
-// SendHello sends h with this Version.
+// SendHello sends h with this Version and Revision.
 func (c *Conn) SendHello(h Hello) error {
-	h.Version = Version
+	h.Version, h.Revision = Version, Revision
 	return SendJSON(c, Greeting, h)
 }
 
