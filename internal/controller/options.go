@@ -37,6 +37,9 @@ type Options struct {
 	Listen, Advertise string
 	// Peers are all voters, including this one. Without any, the controller is the only voter and initializes itself.
 	Peers []Peer
+	// Bootstrap makes Init and Replace automatic. The Peers form a cluster once all of them respond and none has
+	// state, and the Raft leader takes back a voter that has lost its state.
+	Bootstrap bool
 	// AdminAddress is the advertised address of the admin port. The other controllers learn it.
 	AdminAddress string
 	// Secrets protect the peer port. Without one, it serves loopback only.
