@@ -224,10 +224,11 @@ func (c *Client) Await(ctx context.Context, done func(View) bool) (View, error) 
 
 // Contact describes a Client's connections.
 type Contact struct {
+	// Connected counts the controllers that respond and report no fault.
 	Connected int
 	// Leader is the address of the Raft leader, if that is connected.
 	Leader string
-	// Problems has the address and the error of each controller that is not connected.
+	// Problems describes each of the other controllers.
 	Problems []string
 }
 
@@ -236,10 +237,14 @@ func (c *Client) Contact() (contact Contact) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.links {
-		if l.view != nil {
+		switch {
+		case l.problem != "":
+			contact.Problems = append(contact.Problems, "no connection to the controller at "+l.address+": "+l.problem)
+		case l.view == nil:
+		case l.view.Fault != "":
+			contact.Problems = append(contact.Problems, "the controller at "+l.address+" may be unable to vote: "+l.view.Fault)
+		default:
 			contact.Connected++
-		} else if l.problem != "" {
-			contact.Problems = append(contact.Problems, l.address+": "+l.problem)
 		}
 	}
 	if l := c.leader(); l != nil {

@@ -24,6 +24,8 @@ type Options struct {
 	// Cluster returns the number of voters, and whether this controller leads them and has applied all earlier
 	// entries. It must not block.
 	Cluster func() (voters int, leader bool)
+	// Fault, if not nil, returns View.Fault. It must not block.
+	Fault func() string
 	// Timeout is the silence after which a replica counts as down.
 	Timeout time.Duration
 	Logger  *slog.Logger // nil discards the log
@@ -120,6 +122,9 @@ func (e *Elector) review(g *group) {
 		return
 	}
 	view := View{Record: e.o.Table.Get(g.name)}
+	if e.o.Fault != nil {
+		view.Fault = e.o.Fault()
+	}
 	var d decision
 	var s *situation
 	if view.Voters, view.Leader = e.o.Cluster(); view.Leader {

@@ -127,6 +127,8 @@ type View struct {
 	// Voters is the size of the controller's Raft cluster, and Leader whether it leads that cluster.
 	Voters int  `json:"voters"`
 	Leader bool `json:"leader,omitempty"`
+	// Fault says why an election cannot rely on this controller's vote, if so.
+	Fault string `json:"fault,omitempty"`
 
 	// Only the Raft leader sets these fields.
 	// HandOver asks the master of the record's term to drain and step down.

@@ -35,12 +35,12 @@ type viewKey struct {
 	offered, leader, handOver bool
 	voters                    int
 	version, refused          int64
-	problem, refusal          string
+	problem, refusal, fault   string
 }
 
 // offer queues a view if it is new. If it returns true, the caller must call flush.
 func (c *session) offer(v View) bool {
-	key := viewKey{true, v.Leader, v.HandOver, v.Voters, v.Record.Version, v.Refused, v.Problem, v.Refusal}
+	key := viewKey{true, v.Leader, v.HandOver, v.Voters, v.Record.Version, v.Refused, v.Problem, v.Refusal, v.Fault}
 	if key == c.told {
 		return false
 	}

@@ -92,7 +92,5 @@ func (e *elections) describe(st *Status, suspension error) {
 	if !view.Leader {
 		st.Warnings = append(st.Warnings, "no fail-over is possible: the controllers have no reachable Raft leader; see 'sluice controller status'")
 	}
-	for _, problem := range contact.Problems {
-		st.Warnings = append(st.Warnings, "no connection to the controller at "+problem)
-	}
+	st.Warnings = append(st.Warnings, contact.Problems...)
 }
