@@ -45,12 +45,14 @@ type Client struct {
 	changed chan struct{} // closed and replaced whenever a link's view changes
 }
 
-// A link is the connection to one controller. The Client's mutex guards view and problem.
+// A link is the connection to one controller. The Client's mutex guards the fields after due.
 type link struct {
 	address string
 	due     wake.Signal
 	view    *View // nil while it is not connected
 	problem string
+	// revision is that of the last view, and stays when the connection ends.
+	revision int
 }
 
 // NewClient returns a Client that Run connects.
@@ -171,6 +173,9 @@ func (c *Client) publish(l *link, view *View, err error) {
 	} else if newer(&view.Record, &c.newest) {
 		c.newest = view.Record
 	}
+	if view != nil {
+		l.revision = view.Revision
+	}
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
@@ -220,6 +225,17 @@ func (c *Client) Await(ctx context.Context, done func(View) bool) (View, error) 
 			return view, ctx.Err()
 		}
 	}
+}
+
+// Revision returns the lowest revision of the controllers. One that has never responded counts as 0.
+func (c *Client) Revision() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	lowest := Revision
+	for _, l := range c.links {
+		lowest = min(lowest, l.revision)
+	}
+	return lowest
 }
 
 // Contact describes a Client's connections.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // A situation is what a controller knows about a group.
@@ -15,8 +14,12 @@ type situation struct {
 	alive []Report
 	// young is true while the controller has not run long enough to know who is down.
 	young bool
-	// overdue is true once the elected replica has had enough time to become the master.
+	// gathering is true for a while after a replica has connected. Others may be starting with it.
+	gathering bool
+	// overdue is true once the replicas have had enough time to act on the record's term or fence.
 	overdue bool
+	// progressDue is true once the record may be changed just to store the members' progress.
+	progressDue bool
 	// wanted is the replica that an operator wants as master, or nil.
 	wanted *wish
 }
@@ -28,7 +31,7 @@ type wish struct {
 
 // A decision is what follows from a situation.
 type decision struct {
-	// next is the record to commit, or nil. cause says why it has a new master.
+	// next is the record to commit, or nil. cause says why the group gets a new master, now or soon.
 	next  *Record
 	cause string
 
@@ -39,42 +42,79 @@ type decision struct {
 
 const forceAdvice = "run 'sluice replica promote --force' on the replica whose data is to be kept"
 
-func (s *situation) decide() decision {
+func (s *situation) decide() (d decision) {
 	var refusal string
 	if s.wanted != nil {
-		var d decision
-		if d, refusal = s.grant(); d.next != nil {
-			return d
-		} else if d.handOver {
-			d.next = s.accept()
-			return d
-		}
+		d, refusal = s.grant()
 	}
-	d := s.supervise()
+	switch {
+	case d.handOver:
+		d.next = s.accept()
+	case d.cause == "":
+		d = s.supervise()
+	}
+	if d.next == nil && !s.unfounded() {
+		d.next = s.noteProgress()
+	}
 	d.refusal = refusal
 	return d
 }
 
-// supervise replaces a lost master, or else lets it change the in-sync set.
+// supervise replaces a lost or unfit master, or else lets it change the in-sync set.
 func (s *situation) supervise() decision {
 	if s.unfounded() {
 		return s.found()
 	}
-	candidates := s.candidates()
 	cause := s.loss()
-	switch {
-	case cause == "":
-		if next, cause := s.relieve(candidates); next != nil {
-			return decision{next: s.elect(next), cause: cause}
+	if cause == "" {
+		if d := s.relieve(); d.next != nil {
+			return d
 		}
 		return decision{next: s.accept()}
-	case s.young && slices.ContainsFunc(s.record.InSync.Copies, func(c Copy) bool { return s.byID(c.ID) == nil }):
-		return decision{problem: cause + "; waiting for the other in-sync replicas to report"}
-	case len(candidates) == 0:
-		return decision{problem: fmt.Sprintf("%s, and no replica with all acknowledged messages is available; start replica %s, or accept a loss and %s",
-			cause, strings.Join(ids(s.record.InSync.Copies), " or "), forceAdvice)}
 	}
-	return decision{next: s.elect(&candidates[0]), cause: cause}
+	candidates := s.candidates(anyReport)
+	switch {
+	case s.young && !s.allPresent():
+		return decision{problem: cause + waitingForMembers}
+	case len(candidates) == 0:
+		return decision{problem: fmt.Sprintf("%s, and no replica can show that it has all acknowledged messages%s; start replica %s, or accept a loss and %s",
+			cause, s.doubts(), s.missing(), forceAdvice)}
+	}
+	return s.succeed(&candidates[0], cause)
+}
+
+const waitingForMembers = "; waiting for the other in-sync replicas to report"
+
+// succeed takes the next step towards the election of a candidate.
+func (s *situation) succeed(next *Report, cause string) decision {
+	d := decision{cause: cause}
+	switch {
+	case s.proves(next, func(r *Report) bool { return s.fenced(r) && !r.Restarted }) && !next.Restarted:
+		d.next = s.elect(next)
+	case s.gathering && !s.allPresent() && !s.provedWithoutRestart(next):
+		d.problem = cause + waitingForMembers
+	case s.proves(next, s.fenced) && (s.allFenced() || s.overdueFence()):
+		d.next = s.elect(next)
+	default:
+		return s.fence(cause)
+	}
+	return d
+}
+
+func (s *situation) overdueFence() bool { return s.record.Fence != 0 && s.overdue }
+
+// fence opens an election, or waits for the members to notice it.
+func (s *situation) fence(cause string) decision {
+	d := decision{cause: cause}
+	switch {
+	case s.record.Fence == 0:
+		next := s.record
+		next.Fence = s.latestTerm() + 1
+		d.next = s.finish(next)
+	case s.overdue:
+		d.problem = cause + ", and too few in-sync replicas have saved the new term; check their disks and logs"
+	}
+	return d
 }
 
 func ids(copies []Copy) (texts []string) {
@@ -94,11 +134,11 @@ func (s *situation) byID(id int64) *Report {
 // unfounded is true without a record, and for one that a replica has outlived: the controllers have lost
 // their state, or the group has been run without them.
 func (s *situation) unfounded() bool {
-	return s.record.Term == 0 || s.latestTerm() > s.record.Term
+	return s.record.Term == 0 || s.latestTerm() > s.record.LatestTerm()
 }
 
 func (s *situation) latestTerm() int64 {
-	term := s.record.Term
+	term := s.record.LatestTerm()
 	for _, r := range s.alive {
 		term = max(term, r.LatestTerm)
 	}
@@ -109,7 +149,7 @@ func (s *situation) latestTerm() int64 {
 func (s *situation) loss() string {
 	master, name := s.byID(s.record.Master.ID), fmt.Sprintf("master %d", s.record.Master.ID)
 	switch {
-	case master == nil && s.masterServes():
+	case master == nil && s.masterServes() && s.record.Fence == 0:
 		return "" // it has only lost this controller
 	case master == nil:
 		return name + " is down or cut off"
@@ -117,57 +157,63 @@ func (s *situation) loss() string {
 		return name + " has lost data"
 	case master.Unfit != "":
 		return name + " " + master.Unfit
-	case master.Term == s.record.Term && !master.Master:
+	case master.Term == s.record.Term && !master.Master,
+		master.Term < s.record.Term && master.Incarnation != s.record.Incarnation && s.record.Incarnation != "":
 		return name + " has stepped down or restarted"
+	case s.record.Fence != 0:
+		return name + " is being replaced"
 	}
 	return ""
 }
 
 // masterServes reports whether a master has the slaves that it needs, judging by their reports.
 func (s *situation) masterServes() bool {
-	if candidates := s.candidates(); len(candidates) > 0 {
-		return !slices.ContainsFunc(candidates, func(r Report) bool { return !r.Served })
+	if members := s.members(); len(members) > 0 {
+		return !slices.ContainsFunc(members, func(r Report) bool { return !r.Served })
 	}
 	return slices.ContainsFunc(s.alive, func(r Report) bool { return r.Served })
 }
 
-// candidates returns the replicas that can be elected without loss, the best first. Each has everything
-// committed, unless its disk has dropped flushed data unnoticed; the longest log guards against that.
-func (s *situation) candidates() []Report {
-	list := slices.DeleteFunc(slices.Clone(s.alive), func(r Report) bool { return r.Unfit != "" || !s.record.InSync.Has(r.Copy) })
-	slices.SortStableFunc(list, func(a, b Report) int {
-		return cmp.Or(falseFirst(a.Failing, b.Failing), falseFirst(a.Damaged, b.Damaged), cmp.Compare(b.Term, a.Term), cmp.Compare(b.End, a.End))
-	})
-	return list
-}
-
-func falseFirst(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case b:
-		return -1
-	}
-	return 1
-}
-
-// relieve returns a successor for a master that is alive but cannot work, and the reason. A master with a rival,
+// relieve replaces a master that is alive but cannot work, if another member can. A master with a rival,
 // whom earlier controllers elected for the same term, succeeds itself: the new term deposes the rival.
-func (s *situation) relieve(candidates []Report) (*Report, string) {
+func (s *situation) relieve() decision {
 	master := s.byID(s.record.Master.ID)
-	i := slices.IndexFunc(candidates, func(r Report) bool { return r.Copy != s.record.Master && !r.Failing })
-	rival := func(r Report) bool { return r.Master && r.Term == s.record.Term && r.Copy != s.record.Master }
-	switch {
-	case master == nil:
-	case slices.ContainsFunc(s.alive, rival):
-		return master, "another replica is a master of the same term"
-	case i < 0:
-	case master.Failing:
-		return &candidates[i], fmt.Sprintf("the disk of master %d fails", master.ID)
-	case master.Term < s.record.Term && s.overdue:
-		return &candidates[i], fmt.Sprintf("replica %d has not taken up the master's role", master.ID)
+	if master == nil {
+		return decision{}
 	}
-	return nil, ""
+	if slices.ContainsFunc(s.alive, func(r Report) bool { return r.Master && r.Term == s.record.Term && r.Copy != s.record.Master }) {
+		return decision{next: s.elect(master), cause: "another replica is a master of the same term"}
+	}
+	var cause string
+	switch {
+	case master.Failing:
+		cause = fmt.Sprintf("the disk of master %d fails", master.ID)
+	case master.Term < s.record.Term && s.overdue:
+		cause = fmt.Sprintf("replica %d has not taken up the master's role", master.ID)
+	case master.Stranded:
+		cause = fmt.Sprintf("master %d is cut off from its slaves", master.ID)
+	default:
+		return decision{}
+	}
+	// A fence deposes the master, so it is not set in the hope that a failing member saves it.
+	for _, next := range s.candidates(func(r *Report) bool { return !r.Failing }) {
+		if next.Copy != master.Copy && !next.Failing && next.Lacks == "" && (next.Stranded || !master.Stranded || master.Failing) {
+			return s.succeed(&next, cause)
+		}
+	}
+	return decision{}
+}
+
+// noteProgress returns the record with the members' progress, or nil if that can wait.
+func (s *situation) noteProgress() *Record {
+	for _, r := range s.alive {
+		known := s.record.Member(r.Copy).Saved
+		urgent := r.Saved.Term > known.Term || r.Unfit != ""
+		if s.record.InSync.Has(r.Copy) && r.Saved.Compare(known) > 0 && (urgent || s.progressDue) {
+			return s.finish(s.record)
+		}
+	}
+	return nil
 }
 
 // accept returns the record with the master's proposal, or nil if there is none.
@@ -191,6 +237,7 @@ func (s *situation) grant() (d decision, refusal string) {
 	inOffice := !s.unfounded() && s.loss() == ""
 	// The controllers may have forgotten a master that is still running.
 	unrecorded := s.unfounded() && chosen != nil && chosen.Master && chosen.Term == s.latestTerm()
+	member := !s.unfounded() && chosen != nil && s.counts(chosen)
 	switch {
 	case chosen == nil:
 		return d, fmt.Sprintf("replica %d is not connected to the controllers", s.wanted.id)
@@ -200,11 +247,14 @@ func (s *situation) grant() (d decision, refusal string) {
 		return d, fmt.Sprintf("the disk of replica %d fails", chosen.ID)
 	case inOffice && chosen.Copy == s.record.Master:
 		return d, ""
-	case !s.unfounded() && s.record.InSync.Has(chosen.Copy):
-		if inOffice && master != nil {
-			return decision{handOver: true}, ""
-		}
-		return decision{next: s.elect(chosen), cause: cause}, ""
+	case inOffice && chosen.Lacks != "":
+		return d, fmt.Sprintf("replica %d has lost data: %s", chosen.ID, chosen.Lacks)
+	case member && inOffice && master != nil:
+		return decision{handOver: true}, ""
+	case member && s.asGoodAsAny(chosen):
+		return s.succeed(chosen, cause), ""
+	case member && !s.allFenced() && !s.overdueFence() && len(s.candidates(anyReport)) > 0: // its report may be out of date
+		return s.fence(cause), ""
 	case inOffice || !unrecorded && slices.ContainsFunc(s.alive, func(r Report) bool { return r.Master || r.Served }):
 		return d, fmt.Sprintf("replica %d is not in sync with the running master; wait until it is, or stop the master first", chosen.ID)
 	case !s.wanted.force:
@@ -244,7 +294,11 @@ func (r *Report) hasData() bool { return r.End > 0 || r.Adopted }
 // until the new master commits without them.
 func (s *situation) elect(master *Report) *Record {
 	next := s.record
-	next.Term, next.Master, next.Cluster = s.latestTerm()+1, master.Copy, master.Cluster
+	next.Term, next.Fence = s.latestTerm()+1, 0
+	if s.record.Fence == s.latestTerm() && s.record.Fence != 0 {
+		next.Term = s.record.Fence
+	}
+	next.Master, next.Incarnation, next.Cluster = master.Copy, master.Incarnation, master.Cluster
 	next.Absent = slices.DeleteFunc(slices.Clone(next.InSync.Copies), func(c Copy) bool {
 		r := s.byID(c.ID)
 		return r != nil && r.Copy == c && r.Unfit == "" && !r.Failing || c == master.Copy
@@ -264,6 +318,9 @@ func (s *situation) finish(next Record) *Record {
 	next.Version++
 	next.Members = nil
 	for _, r := range s.alive {
+		if known := s.record.Member(r.Copy).Saved; s.wentBack(&r) {
+			r.Saved = known
+		}
 		next.Members = append(next.Members, r.Member)
 	}
 	for _, c := range next.InSync.Copies {

@@ -16,6 +16,9 @@ import (
 // leadershipInterval is the pause between two looks at the Raft cluster.
 const leadershipInterval = 100 * time.Millisecond
 
+// progressInterval is the shortest time between two versions of a record that differ only in the progress within a term.
+const progressInterval = 10 * time.Second
+
 // Options configure an Elector.
 type Options struct {
 	Table *Table
@@ -49,9 +52,12 @@ type Elector struct {
 type group struct {
 	name     string
 	sessions []*session // sorted by id
-	// term is the record's, which this controller has known since termSince.
-	term       int64
-	termSince  time.Time
+	// term and fence are the record's, which this controller has known since termSince.
+	term, fence int64
+	termSince   time.Time
+	// lastJoin is when a replica last connected, and lastCommit when this controller last changed the record.
+	lastJoin, lastCommit time.Time
+
 	committing bool
 	request    *request
 	problem    string // the last one logged
@@ -100,9 +106,10 @@ func (e *Elector) Changed(name string) {
 func (e *Elector) situation(g *group) *situation {
 	now := time.Now()
 	s := &situation{record: e.o.Table.Get(g.name), young: now.Sub(e.created) < e.o.Timeout}
-	if g.term != s.record.Term {
-		g.term, g.termSince = s.record.Term, now
+	if g.term != s.record.Term || g.fence != s.record.Fence {
+		g.term, g.fence, g.termSince = s.record.Term, s.record.Fence, now
 	}
+	s.gathering, s.progressDue = now.Sub(g.lastJoin) < e.o.Timeout, now.Sub(g.lastCommit) >= progressInterval
 	s.overdue = now.Sub(g.termSince) > 2*e.o.Timeout
 	for _, c := range g.sessions {
 		s.alive = append(s.alive, c.report)
@@ -121,7 +128,7 @@ func (e *Elector) review(g *group) {
 	if e.stopped {
 		return
 	}
-	view := View{Record: e.o.Table.Get(g.name)}
+	view := View{Revision: Revision, Record: e.o.Table.Get(g.name)}
 	if e.o.Fault != nil {
 		view.Fault = e.o.Fault()
 	}
@@ -155,15 +162,18 @@ func (e *Elector) execute(g *group, d decision) {
 	if d.next == nil || g.committing {
 		return
 	}
-	g.committing = true
+	g.committing, g.lastCommit = true, time.Now()
+	old := e.o.Table.Get(g.name)
 	e.background.Go(func() {
 		err := e.o.Commit(*d.next)
 		switch {
 		case err != nil:
 			e.o.Logger.Debug("cannot commit a group's record", "group", g.name, "err", err)
-		case d.cause != "":
+		case d.next.Fence > old.Fence:
+			e.o.Logger.Info("opened an election", "group", g.name, "term", d.next.Fence, "reason", d.cause)
+		case d.next.Term > old.Term:
 			e.o.Logger.Info("elected a master", "group", g.name, "master", d.next.Master.ID, "term", d.next.Term, "reason", d.cause)
-		default:
+		case d.next.InSync.Version > old.InSync.Version:
 			e.o.Logger.Info("in-sync set changed", "group", g.name, "in_sync", ids(d.next.InSync.Copies))
 		}
 		e.mu.Lock()
@@ -226,7 +236,7 @@ func (e *Elector) submit(name string, req *request) (*group, error) {
 		return nil, errors.New("another election of this group is in progress")
 	case req.id < 0:
 		s := e.situation(g)
-		slaves := slices.DeleteFunc(s.candidates(), func(r Report) bool { return r.Copy == s.record.Master })
+		slaves := slices.DeleteFunc(s.ranked(s.members()), func(r Report) bool { return r.Copy == s.record.Master })
 		if len(slaves) == 0 {
 			return nil, fmt.Errorf("the group %q has no slave that is alive and in sync", name)
 		}

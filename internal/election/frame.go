@@ -74,7 +74,7 @@ func decode[T message](text []byte) (*T, error) {
 
 // check returns an error if the report could not be stored or compared.
 func (r *Report) check() error {
-	texts := []string{r.Group, r.Cluster, r.Store, r.Address, r.Client, r.Unfit}
+	texts := []string{r.Group, r.Cluster, r.Store, r.Address, r.Client, r.Unfit, r.Incarnation}
 	switch {
 	case r.Group == "" || r.Store == "" || r.ID < 0:
 		return errors.New("the report lacks the group, the id or the store")
@@ -85,6 +85,7 @@ func (r *Report) check() error {
 	case r.Proposal == nil:
 		return nil
 	case !r.Proposal.Has(r.Copy) || len(r.Proposal.Copies) > 2*maxReplicas || r.Proposal.Version > maxCounter,
+		r.Proposal.Quorum < 0 || r.Proposal.Quorum > len(r.Proposal.Copies),
 		slices.ContainsFunc(r.Proposal.Copies, func(c Copy) bool { return tooLong(c.Store) }):
 		return errors.New("the proposed in-sync set is impossible")
 	}

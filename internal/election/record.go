@@ -4,13 +4,35 @@
 // its Report on it, and gets the record back. Each controller runs an Elector, so each knows who is alive,
 // but only the Raft leader changes records.
 //
-// Safety rests on three rules, and on no clock:
+// # Safety
 //
-//  1. A master commits nothing without all replicas in the record's in-sync set.
-//  2. Only the master of the record's term changes that set.
-//  3. A new master is a member of that set, and stops following before it leads.
+// A new master has everything committed, and the previous one can commit nothing more. No clock is involved.
 //
-// A deposed master therefore needs either its successor's acknowledgement or a change of the set, and gets neither.
+//  1. A master commits a record once a quorum of the in-sync set, itself included, has flushed it. It commits
+//     a change of a state file once the whole set has it.
+//  2. A master commits nothing until each member of the set has made its log a prefix of the master's. So no
+//     member's log contradicts what is committed, and lengths alone compare them.
+//  3. Only the master of the record's term changes the set. It proposes only a set of which a quorum has everything
+//     committed, and obeys both the old and the new set until it knows which one the record has.
+//  4. An election hears members that intersect every quorum: any len(set)-quorum+1 of them, or the master.
+//  5. It hears only fenced members, which never again acknowledge to that master. A slave is fenced once it has saved
+//     a later term and disconnected; the master, once it has stepped down. If the quorum is the whole set, the winner
+//     alone is enough, and fences itself by taking office.
+//  6. The winner's log is at least as long as those of the members heard, and it takes office only with that log.
+//
+// Whatever was or will be committed in the old term is on a member that was heard (1, 3, 4), was there when that member
+// reported (5), and is therefore on the winner (2, 6).
+//
+// # A member that went back in time
+//
+// The argument assumes that a disk keeps what it has flushed. One that was restored from a backup does not, so:
+//
+//  7. The record keeps each member's Progress. A member that reports less does not count until it has caught up.
+//  8. That check misses the last seconds. An election therefore prefers members that have not restarted since they
+//     had a master. If it needs others, it gives absent members time to report, and takes the longest log of all.
+//
+// One such member thus loses nothing while the others can be heard. If it is elected without them, they keep the
+// committed records that it lacks, and stop.
 package election
 
 import (
@@ -36,12 +58,32 @@ type Member struct {
 	// Address is that of the replication port. Client is where a broker's clients connect; a sidecar has none.
 	Address string `json:"address"`
 	Client  string `json:"client,omitempty"`
+	// Saved is the copy's durable progress. A record has the highest one reported.
+	Saved Progress `json:"saved,omitzero"`
+}
+
+// A Progress says how far a copy has got. It never falls, unless the copy's files are replaced by older ones.
+type Progress struct {
+	// Term and Epoch are those of the last master whose state files the copy has, and Changes counts that
+	// epoch's changes of them.
+	Term    int64 `json:"term"`
+	Epoch   int64 `json:"epoch"`
+	Changes int64 `json:"changes"`
+	// Committed is the log offset before which the copy knows its records to be committed.
+	Committed int64 `json:"committed"`
+}
+
+// Compare orders progress by time.
+func (p Progress) Compare(o Progress) int {
+	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Epoch, o.Epoch), cmp.Compare(p.Changes, o.Changes), cmp.Compare(p.Committed, o.Committed))
 }
 
 // A Set is a version of a group's in-sync set. It includes the master.
 type Set struct {
 	Version int64  `json:"version"`
 	Copies  []Copy `json:"copies"`
+	// Quorum is the number of copies that have each committed record. 0 means all.
+	Quorum int `json:"quorum,omitempty"`
 }
 
 // Has reports whether c is in the set.
@@ -57,7 +99,11 @@ type Record struct {
 	// Term rises with each election. Master won the last one, and may have failed since.
 	Term   int64 `json:"term"`
 	Master Copy  `json:"master"`
-	// InSync has the copies that hold everything committed.
+	// Incarnation is the one with which Master won.
+	Incarnation string `json:"incarnation,omitempty"`
+	// Fence is the next term while its election is open, and otherwise 0. Replicas that see it leave the master of Term.
+	Fence int64 `json:"fence,omitempty"`
+	// InSync has the copies that count towards a commit, and can be elected.
 	InSync Set `json:"in_sync"`
 	// Absent are the copies in InSync that were down at the election. The master does not wait for them to connect.
 	Absent []Copy `json:"absent,omitempty"`
@@ -65,8 +111,11 @@ type Record struct {
 	Members []Member `json:"members"`
 }
 
+// LatestTerm returns the term of the open election, or else of the last one.
+func (r Record) LatestTerm() int64 { return max(r.Term, r.Fence) }
+
 // Member returns the addresses of a copy. They are empty if it is unknown.
-func (r *Record) Member(c Copy) Member {
+func (r Record) Member(c Copy) Member {
 	if i := slices.IndexFunc(r.Members, func(m Member) bool { return m.Copy == c }); i >= 0 {
 		return r.Members[i]
 	}
@@ -83,11 +132,21 @@ type Report struct {
 	LatestTerm int64 `json:"latest_term"`
 	// End is the end of its log.
 	End int64 `json:"end"`
+	// Incarnation is a random id that changes whenever the log may have become shorter, as by a restart.
+	// It is empty for a replica of revision 0, which reports neither progress nor fences.
+	Incarnation string `json:"incarnation,omitempty"`
+	// Restarted is true until the process has led, or has caught up with a master.
+	Restarted bool `json:"restarted,omitempty"`
+	// Fenced is true if the replica has a whole log, and neither leads nor follows in a term below LatestTerm.
+	Fenced bool `json:"fenced,omitempty"`
 
 	// Master is true while the replica is the master of Term.
 	Master bool `json:"master,omitempty"`
 	// Served is true while it follows a master that is not stalled.
 	Served bool `json:"served,omitempty"`
+	// Stranded is true for a master that has lacked the slaves that it needs for some seconds, and for a slave that
+	// has not reached the master for as long.
+	Stranded bool `json:"stranded,omitempty"`
 	// Unfit says why it cannot be elected, if so.
 	Unfit string `json:"unfit,omitempty"`
 	// Failing is true while its disk fails, and Damaged if its log has holes. Such replicas are elected
@@ -120,8 +179,13 @@ type Claim struct {
 	Force bool `json:"force,omitempty"`
 }
 
+// Revision counts the compatible additions to the protocol. Controllers of revision 0 know neither quorums nor fences.
+const Revision = 1
+
 // A View is what a controller tells a replica.
 type View struct {
+	// Revision is that of the controller.
+	Revision int `json:"revision,omitempty"`
 	// Record has been committed, but may be out of date.
 	Record Record `json:"record"`
 	// Voters is the size of the controller's Raft cluster, and Leader whether it leads that cluster.
@@ -150,6 +214,8 @@ type GroupStatus struct {
 	Term    int64  `json:"term"`
 	// SetVersion rises with each change of the in-sync set.
 	SetVersion int64 `json:"set_version"`
+	// Quorum is the number of replicas in the in-sync set that a commit needs. 0 means all.
+	Quorum int `json:"quorum,omitempty"`
 	// Replicas are sorted by id.
 	Replicas []ReplicaStatus `json:"replicas"`
 	// Problem says why the group has no master, and what to do.

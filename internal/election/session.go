@@ -162,6 +162,7 @@ func (e *Elector) join(c *session, report *Report) error {
 		e.sessions++
 	}
 	c.group, c.report, e.groups[g.name] = g, *report, g
+	g.lastJoin = time.Now()
 	return nil
 }
 

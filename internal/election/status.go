@@ -36,11 +36,12 @@ func (e *Elector) Group(name string) (GroupStatus, bool) {
 
 func (s *situation) describe() GroupStatus {
 	r, d := &s.record, s.supervise()
-	st := GroupStatus{Group: r.Group, Cluster: r.Cluster, Term: r.Term, SetVersion: r.InSync.Version, Problem: d.problem}
-	if d.cause != "" {
+	st := GroupStatus{Group: r.Group, Cluster: r.Cluster, Term: r.Term, SetVersion: r.InSync.Version, Quorum: r.InSync.Quorum, Problem: d.problem}
+	if d.cause != "" && d.problem == "" {
 		st.Problem = d.cause + "; an election is due, which needs a majority of the controllers"
 	}
 	for _, m := range s.finish(*r).Members {
+		m.Saved = r.Member(m.Copy).Saved
 		replica := ReplicaStatus{Member: m, Master: st.Problem == "" && m.Copy == r.Master, InSync: r.InSync.Has(m.Copy)}
 		if report := s.byID(m.ID); report != nil && report.Copy == m.Copy {
 			replica.Alive, replica.End = true, report.End

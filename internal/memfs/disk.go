@@ -5,6 +5,7 @@
 package memfs
 
 import (
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -75,6 +76,31 @@ func (d *Disk) CutPower(rng *rand.Rand) {
 	for _, s := range survivors {
 		d.model.SyncDir(filepath.Dir(s.Name))
 	}
+}
+
+// Clone returns a new disk with the files that a process would see now, all of them durable.
+func (d *Disk) Clone() *Disk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	clone := New()
+	maps.Copy(clone.lockTexts, d.lockTexts)
+	names := d.model.Under(root)
+	for _, name := range names {
+		original := d.inodes[d.model.File(name)]
+		if original == nil {
+			clone.model.Made(name)
+			continue
+		}
+		clone.model.Made(filepath.Dir(name))
+		n := clone.create(name)
+		_ = n.truncate(original.size) // memory does not fail
+		_, _ = n.WriteAt(original.data, 0)
+		n.model.Sync()
+	}
+	for _, name := range names {
+		clone.model.SyncDir(filepath.Dir(name))
+	}
+	return clone
 }
 
 func (d *Disk) create(name string) *inode {

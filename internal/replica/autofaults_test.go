@@ -23,6 +23,7 @@ func TestRunningMasterIsForcedAfterTheControllersLostTheirState(t *testing.T) {
 		time.Sleep(time.Second)
 		a.table.Restore(nil)
 		a.noQuorum.Store(false)
+		go func() { _ = master.saveTable("needs the slave's removal") }()
 		master.awaitState(Suspended)
 		wantError(g.t, master.Promote(g.t.Context(), false), "promote --force")
 		must(g.t, master.Promote(g.t.Context(), true))
@@ -47,6 +48,7 @@ func TestForgottenMasterOfTheSameTermStepsDown(t *testing.T) {
 		h[2].start()
 		master, slaves := a.settle(slaves[0], h[2])
 		slaves[0].stop() // the set gets the version that the old master has proposed
+		master.sendMany("b", 1)
 		a.settle(master)
 		g.heal()
 		for range 10 {
@@ -63,11 +65,13 @@ func TestSlaveThatFindsDamageWhileItFollowsStaysElectable(t *testing.T) {
 	withElectedGroup(t, 3, 1, func(a *arbiter, g *group, h []*host) {
 		g.startAll()
 		old, slaves := a.settle(h...)
-		g.isolate(slaves[1]) // delays the commit, and so the first read of the record
+		g.isolate(slaves[1])
+		resume := old.hang(faultfs.Sync) // delays the commit, and so the first read of the record
 		done := make(chan error)
 		go func() { done <- old.send("t", "rotten") }()
 		time.Sleep(time.Second)
 		slaves[0].damageFirstRecord()
+		resume()
 		must(g.t, <-done)
 		old.sendMany("a", 3)
 		g.await("the slave finds the damage", func() bool { return slaves[0].elections.report().Damaged })
@@ -111,6 +115,7 @@ func TestLoneMasterReopensItsStoreAfterAFailedFlush(t *testing.T) {
 		g.startAll()
 		master, slaves := a.settle(h...)
 		slaves[0].stop()
+		master.sendMany("alone", 1)
 		a.settle(master)
 		var failed atomic.Bool
 		master.fs.SetHook(func(op faultfs.Op) *faultfs.Fault {

@@ -31,6 +31,8 @@ type elections struct {
 	// elected is notified after each election.
 	elected  wake.Signal
 	stopping atomic.Bool
+	// steadySince is when the controllers last gained or lost their leader, or began an election.
+	steadySince atomic.Pointer[time.Time]
 
 	// set belongs to the last term that this replica won.
 	set atomic.Pointer[controllerSet]
@@ -46,6 +48,7 @@ func newElections(r *Replica) (*elections, error) {
 	}
 	hasState, err := mirror.HasState(r.o.Store.FS, r.o.Store.Dir)
 	e := &elections{r: r, adopted: hasState && r.meta.get().Term == 0, elected: wake.NewSignal()}
+	e.steadySince.Store(new(time.Now()))
 	e.client = election.NewClient(election.ClientOptions{Controllers: r.o.Controllers, Dial: e.dial, Report: e.report, Logger: r.log})
 	return e, err
 }
@@ -70,10 +73,14 @@ func (e *elections) run(ctx, running context.Context) {
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	reports.Go(func() { e.client.Run(ctx) })
-	var known int64
+	var known election.View
 	_, _ = e.client.Await(ctx, func(v election.View) bool {
-		if v.Record.Term > known {
-			known = v.Record.Term
+		news := v.Record.Term > known.Record.Term || v.Record.Fence > known.Record.Fence
+		if news || v.Leader != known.Leader {
+			e.steadySince.Store(new(time.Now()))
+		}
+		known = v
+		if news {
 			e.learn(&v.Record)
 		}
 		e.passHandOver()
@@ -90,7 +97,7 @@ func (e *elections) passHandOver() {
 
 // learn acts on an election.
 func (e *elections) learn(record *election.Record) {
-	e.r.advanceTerm(record.Term, nil, "another election has been held", nil)
+	e.r.advanceTerm(record.LatestTerm(), nil, "another election is held", nil)
 	e.elected.Notify()
 	e.client.Notify()
 }
@@ -102,7 +109,13 @@ func (e *elections) takeOffice() bool {
 	won := func(m *meta) bool {
 		return record.Master == election.Copy{ID: r.o.ID, Store: m.Store} && record.Term > m.Term && record.Term >= m.LatestTerm && !m.Incomplete
 	}
-	if saved := r.meta.get(); !won(&saved) {
+	store := r.store.Load()
+	// A log that has lost its end since the report may lack records that other members had flushed.
+	if saved := r.meta.get(); !won(&saved) || record.Incarnation != "" && record.Incarnation != store.incarnation {
+		return false
+	}
+	if _, err := store.spool.FlushLocal(context.Background()); err != nil {
+		r.log.Error("elected, but cannot flush the log", "err", err)
 		return false
 	}
 	set := newControllerSet(r, e.client, &record)
@@ -111,7 +124,7 @@ func (e *elections) takeOffice() bool {
 		if !won(m) {
 			return
 		}
-		m.Role, m.Term, m.LatestTerm, m.InSync = Master, record.Term, record.Term, idsOf(set.listed)
+		m.Role, m.Term, m.LatestTerm, m.InSync = Master, record.Term, record.Term, idsOf(set.rosters[0].slaves)
 		for _, member := range record.Members {
 			if member.ID != r.o.ID && member.Address != "" {
 				m.addPeer(wire.Peer{ID: member.ID, Address: member.Address})

@@ -21,14 +21,23 @@ func (s *store) hung() bool {
 // report describes the replica to the controllers. It does not wait for the disk.
 func (e *elections) report() election.Report {
 	r := e.r
-	saved, store := r.meta.get(), r.store.Load()
+	saved := r.meta.get()
+	// The log's end is read after the fence, so that it covers all that was acknowledged to an earlier master.
+	stopped := e.stopping.Load() && r.master.Load() == nil // a master drains first
+	var l link
+	if s := r.slave.Load(); s != nil {
+		_, l, _ = s.view()
+	}
+	fenced := (saved.Role != Master || stopped) && r.master.Load() == nil && (l.conn == nil || l.term >= saved.LatestTerm) && !saved.Incomplete
+	store := r.store.Load()
 	sp := store.spool
 	start, end, _ := sp.Extent()
 	refusal := sp.Writable()
 	report := election.Report{
 		Group: r.o.Group, Cluster: r.o.Cluster,
-		Member: election.Member{Copy: election.Copy{ID: r.o.ID, Store: saved.Store}, Address: r.address, Client: r.o.Client},
+		Member: election.Member{Copy: election.Copy{ID: r.o.ID, Store: saved.Store}, Address: r.address, Client: r.o.Client, Saved: *r.progress.synced.Load()},
 		Term:   saved.Term, LatestTerm: saved.LatestTerm, End: end,
+		Incarnation: store.incarnation, Restarted: !r.caughtUp.Load(), Fenced: fenced, Served: l.served(), Stranded: e.stranded(),
 		Master: saved.Role == Master, Led: saved.Led, Adopted: e.adopted, Claim: e.claim.Load(),
 		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
 		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
@@ -39,17 +48,25 @@ func (e *elections) report() election.Report {
 	if set := e.set.Load(); set != nil && set.term == saved.Term && set.self == report.Copy {
 		report.Proposal = set.pending()
 	}
-	if s := r.slave.Load(); s != nil {
-		_, l, _ := s.view()
-		report.Served = l.served()
-	}
 	switch {
-	case e.stopping.Load() && r.master.Load() == nil: // a master drains first
+	case stopped:
 		report.Master, report.Unfit = false, "is stopping"
 	case saved.Incomplete:
 		report.Unfit = "has only a part of the store"
 	}
 	return report
+}
+
+// stranded reports whether a master has had too few slaves, or a slave no master, for longer than a new
+// connection takes.
+func (e *elections) stranded() bool {
+	var lasted time.Duration
+	if m, s := e.r.master.Load(), e.r.slave.Load(); m != nil {
+		lasted = m.set.shortFor()
+	} else if s != nil {
+		lasted = s.unserved()
+	}
+	return min(lasted, time.Since(*e.steadySince.Load())) > e.r.silenceTimeout()
 }
 
 // disownLosses makes this replica a new copy if its log has lost records. The in-sync set then no longer

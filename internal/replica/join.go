@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -55,7 +56,7 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 	if err != nil {
 		return err
 	}
-	committed := sp.Committed()
+	committed := max(sp.Committed(), r.progress.get().Committed)
 	if saved.Led && len(saved.InSync) == 0 {
 		committed = ours.End // it was a master that waited for nobody
 	}
@@ -122,6 +123,9 @@ func (s *slave) discard(open func(spool.Options) (*spool.Spool, error)) error {
 		m.Seeding, m.Incomplete, m.Promotable, m.Epochs = true, true, false, nil
 		m.Led, m.InSync, m.Drained = false, nil, nil
 	})
+	if err == nil {
+		err = s.r.progress.replace(election.Progress{})
+	}
 	if err != nil {
 		return err
 	}

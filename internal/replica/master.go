@@ -79,7 +79,7 @@ func (r *Replica) lead(ctx context.Context) error {
 		m.setStore = r.elections.set.Load()
 	}
 	r.mu.Lock()
-	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, m.setStore.start())
+	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, m.setStore)
 	s.source.Gate(s.spool.End, m.set.waitSequence)
 	r.master.Store(m)
 	r.mu.Unlock()
@@ -101,6 +101,7 @@ func (r *Replica) lead(ctx context.Context) error {
 	err = m.stopService(served)
 	drained := m.drain(max(time.Until(drainEnd), minDrainTimeout))
 	m.set.halt()
+	r.noteProgress(s, s.source.Sequence())
 	demotion.finish(r, drained)
 	r.master.Store(nil)
 	r.reportChange()
@@ -294,6 +295,7 @@ func (m *master) watchLog() {
 	for end := m.store.spool.End(); ; {
 		m.sessions.notify()
 		m.set.appended()
+		m.r.noteProgress(m.store, m.store.source.Sequence())
 		if m.store.spool.WaitAppended(m.ctx, end) != nil {
 			return
 		}
@@ -306,6 +308,7 @@ func (m *master) reviewSet() {
 	lastContact := time.Now()
 	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
 		m.set.reviewAll()
+		m.r.noteProgress(m.store, m.store.source.Sequence())
 		count, suspension := m.set.health()
 		// Without a successor, only the next epoch's reopening gets the store past a failed flush.
 		if m.r.elections != nil && count == 1 && errors.Is(m.store.spool.Writable(), spool.ErrBroken) {
@@ -347,7 +350,7 @@ func (m *master) saveSet() {
 	for failing := false; m.set.changed.Wait(m.ctx); {
 		m.sessions.notify() // their slaves' flags may have changed
 		began := time.Now()
-		err := m.set.save(m.ctx, m.setStore)
+		err := m.set.save(m.ctx)
 		if err != nil && !failing && m.ctx.Err() == nil {
 			m.r.log.Error("cannot save the in-sync set; retrying", "err", err)
 		}

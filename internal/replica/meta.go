@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/apachestore"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/replica/mirror"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/internal/state"
@@ -88,7 +88,7 @@ func (m *meta) addPeer(peer wire.Peer) {
 
 // A metaFile is replica.json. Reading it never waits for the disk.
 type metaFile struct {
-	mu      sync.Mutex // held during a save
+	mu      longlock.Mutex // held during a save
 	file    *state.File
 	current atomic.Pointer[meta]
 	failing atomic.Bool // the last save failed

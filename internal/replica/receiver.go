@@ -82,8 +82,8 @@ func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
 	switch f.Type {
 	case wire.Log:
 		_, err := sp.AppendRaw(f.A, f.Payload)
-		c.ackDue.Notify()
 		commitErr := sp.Commit(min(f.B, sp.End())) // a full store can delete only what is committed
+		c.ackDue.Notify()
 		if err != nil {
 			return fmt.Errorf("cannot store its records: %w", err)
 		}
@@ -131,7 +131,7 @@ func (c *receiver) heartbeat(f wire.Frame) error {
 	c.slave.update(state, func(l *link) {
 		l.end, l.inSync, l.stalled = f.B, flags&wire.InSync != 0, flags&wire.Stalled != 0
 	})
-	c.ackDue.Notify()
+	defer c.ackDue.Notify()
 	return sp.Commit(min(f.A, sp.End()))
 }
 
@@ -201,6 +201,7 @@ func (c *receiver) acknowledge(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		c.slave.r.noteProgress(c.store, c.sequence.Load())
 	}
 	return ctx.Err()
 }

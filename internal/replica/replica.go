@@ -28,6 +28,7 @@ type Replica struct {
 	listener net.Listener
 	address  string // advertised
 	meta     *metaFile
+	progress *progressFile
 	// elections is nil unless the configured role is Auto.
 	elections *elections
 
@@ -36,6 +37,8 @@ type Replica struct {
 	slave  atomic.Pointer[slave]  // set while it follows
 	// delisted overrides meta.Promotable, which a slave whose disk has failed cannot change.
 	delisted atomic.Bool
+	// caughtUp is true once this process has led, or has had all that a master had.
+	caughtUp atomic.Bool
 
 	// requests are executed by the goroutine of Run, so that role changes never overlap.
 	requests chan request
@@ -115,7 +118,13 @@ func (r *Replica) open() (err error) {
 	if _, err := r.openStore(m.Role, spool.Open); err != nil {
 		return err
 	}
+	if r.progress, err = openProgress(fsys, dir); err != nil {
+		return err
+	}
 	if err := r.meta.update(func(saved *meta) { *saved = m }); err != nil {
+		return err
+	}
+	if err := r.checkLogEnd(); err != nil {
 		return err
 	}
 	return r.disownLosses()
@@ -144,6 +153,10 @@ func (r *Replica) Close() (err error) {
 	if s := r.store.Load(); s != nil {
 		err = s.close()
 	}
+	if r.progress != nil {
+		err = errors.Join(err, r.progress.file.Close())
+		r.progress = nil
+	}
 	if r.listener != nil {
 		_ = r.listener.Close()
 	}
@@ -164,6 +177,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	listenCtx, stopListening := context.WithCancel(context.WithoutCancel(ctx))
 	var background sync.WaitGroup
 	background.Go(func() { r.listen(listenCtx) })
+	background.Go(func() { r.saveProgress(listenCtx) })
 	if r.meta.get().Configured != r.o.Role {
 		background.Go(func() { r.promoteAtStart(runCtx) })
 	}

@@ -84,6 +84,7 @@ func (s *sender) admit(ours, theirs *wire.Hello) (int64, error) {
 	if err := checkSettings(theirs, ours); err != nil {
 		return 0, err
 	}
+	s.m.set.setRevision(s.session.member, theirs.Revision)
 	// The slave is recorded before it can get anything, so that a restart of this master asks it for its term.
 	if err := s.m.r.meta.update(func(m *meta) { m.addPeer(theirs.Peer) }); err != nil {
 		return 0, err

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -40,6 +39,8 @@ type member struct {
 	copy  election.Copy // the id is apacheID for an Apache slave
 	state membership
 	acked position
+	// fences is true for a slave whose revision can take part in the election of a quorum.
+	fences bool
 	// goal is the end of the stream at goalTime. It is renewed whenever the slave reaches it.
 	goal     position
 	goalTime time.Time
@@ -59,14 +60,14 @@ type commitTarget interface {
 // errHalted fails the waits of a replica that has stopped being the master.
 var errHalted = errors.New("this master has stopped or stepped down")
 
-// A syncSet decides what is committed: everything that all of its members have acknowledged, provided
-// that there are enough of them.
+// A syncSet decides what is committed, by rules 1 to 3 of package election: the records that a quorum of its
+// members have acknowledged, and the changes of state files that all of them have.
 //
-// A setStore lists the slaves that have everything committed. Nothing is committed without a listed
-// slave, so a slave's removal is saved before the master continues. Below min_in_sync nothing is
-// committed at all, and absent slaves therefore stay listed and promotable.
+// A setStore lists the slaves. A change of the list is saved before the master relies on it. Below min_in_sync
+// nothing is committed at all, and absent slaves therefore stay listed and promotable.
 type syncSet struct {
 	target commitTarget
+	store  setStore
 	end    func() position
 	async  bool
 	maxLag time.Duration
@@ -77,14 +78,20 @@ type syncSet struct {
 	mu        sync.Mutex
 	minInSync int
 	members   []*member
-	// saved is the list in the setStore, and saving the one that is being written. Both bind.
-	saved, saving []election.Copy
-	saveErr       error
+	// rosters has the one in the setStore, and then those that may have replaced it. All of them bind.
+	rosters []roster
+	saveErr error
+	// postponed is true while the wanted roster waits for acknowledgements.
+	postponed bool
 	// A starting master waits until graceEnd for the listed slaves. awaited are those that have not joined yet.
 	awaited  []election.Copy
 	graceEnd time.Time
 	// opened is false until the peers have been asked for a newer master.
 	opened, halted bool
+	// aligned is true once all listed slaves have joined this epoch, and so dropped any records of their own.
+	aligned bool
+	// shortSince is when the set fell below min_in_sync, and zero while it is large enough.
+	shortSince time.Time
 	// inherited is the log's end at the start. An earlier run may have committed all of it.
 	inherited  int64
 	committed  position
@@ -92,10 +99,14 @@ type syncSet struct {
 	advanced   chan struct{} // closed when committed.sequence grows or the set halts; nil without waiters
 }
 
-func newSyncSet(target commitTarget, end func() position, o *Options, minInSync int, start startingSet) *syncSet {
+func newSyncSet(target commitTarget, end func() position, o *Options, minInSync int, store setStore) *syncSet {
+	start := store.start()
 	s := &syncSet{
-		target: target, end: end, async: o.Async, maxLag: o.MaxLag, log: o.Logger, changed: wake.NewSignal(),
-		minInSync: minInSync, saved: start.listed, saveErr: start.doubt, inherited: end().log,
+		target: target, store: store, end: end, async: o.Async, maxLag: o.MaxLag, log: o.Logger, changed: wake.NewSignal(),
+		minInSync: minInSync, rosters: start.rosters, inherited: end().log,
+	}
+	if len(s.rosters) > 1 {
+		s.saveErr = errUnconfirmed
 	}
 	if !o.Async {
 		s.awaited, s.graceEnd = slices.Clone(start.awaited), time.Now().Add(o.MaxLag)
@@ -110,6 +121,11 @@ func (s *syncSet) change(f func()) {
 	defer s.mu.Unlock()
 	f()
 	s.commit()
+	if s.count() >= s.minInSync {
+		s.shortSince = time.Time{}
+	} else if s.shortSince.IsZero() {
+		s.shortSince = time.Now()
+	}
 	var reason error
 	switch count := s.count(); {
 	case s.halted:
@@ -148,41 +164,48 @@ func (s *syncSet) count() int {
 	return n
 }
 
-func (s *syncSet) waitsFor(c election.Copy) bool {
-	return slices.ContainsFunc(s.members, func(m *member) bool { return m.copy == c && m.state != outside })
+// active returns the connected slave with a copy, unless it is outside the set.
+func (s *syncSet) active(c election.Copy) *member {
+	if i := slices.IndexFunc(s.members, func(m *member) bool { return m.copy == c && m.state != outside }); i >= 0 {
+		return s.members[i]
+	}
+	return nil
 }
 
 func (s *syncSet) waitsForListed() bool {
-	absent := func(c election.Copy) bool { return !s.waitsFor(c) }
-	return !slices.ContainsFunc(s.saved, absent) && !slices.ContainsFunc(s.saving, absent)
+	return !slices.ContainsFunc(s.rosters, func(r roster) bool {
+		return slices.ContainsFunc(r.slaves, func(c election.Copy) bool { return s.active(c) == nil })
+	})
 }
 
 // commit advances the committed position as far as possible.
 func (s *syncSet) commit() {
-	if !s.opened || s.halted || s.count() < s.minInSync || !s.waitsForListed() {
+	complete := s.waitsForListed()
+	s.aligned = s.aligned || complete
+	if !s.opened || s.halted || s.count() < s.minInSync || !s.aligned {
 		return
 	}
 	limit := s.end()
-	var slowest *member
-	for _, m := range s.members {
-		if m.state == outside {
-			continue
-		}
-		if m.acked.log < limit.log {
-			limit.log, slowest = m.acked.log, m
-		}
-		limit.sequence = min(limit.sequence, m.acked.sequence)
+	if !complete && !s.committed.covers(limit) {
+		s.changed.Notify() // the absent slaves must go
 	}
-	if limit.log > s.committed.log {
-		if err := s.target.Commit(limit.log); err != nil {
-			if slowest != nil {
-				slowest.disconnect(fmt.Errorf("impossible acknowledgement: %w", err))
+	if offset := min(limit.log, s.committable()); offset > s.committed.log {
+		if err := s.target.Commit(offset); err != nil {
+			for _, m := range s.members {
+				if m.acked.log == offset {
+					m.disconnect(fmt.Errorf("impossible acknowledgement: %w", err))
+				}
 			}
 			return
 		}
-		s.committed.log = limit.log
+		s.committed.log = offset
 	}
-	if limit.sequence > s.committed.sequence {
+	for _, m := range s.members {
+		if m.state != outside {
+			limit.sequence = min(limit.sequence, m.acked.sequence)
+		}
+	}
+	if complete && limit.sequence > s.committed.sequence {
 		s.committed.sequence = limit.sequence
 		s.wakeWaiters()
 	}
@@ -233,6 +256,8 @@ func (s *syncSet) halt() {
 	})
 }
 
+func (s *syncSet) setRevision(m *member, revision int) { s.change(func() { m.fences = revision > 0 }) }
+
 func (s *syncSet) setMinInSync(n int) { s.change(func() { s.minInSync = n }) }
 
 // add registers a connected slave, outside the in-sync set.
@@ -250,7 +275,7 @@ func (s *syncSet) remove(m *member) {
 func (s *syncSet) acknowledge(m *member, acked position) {
 	s.mu.Lock()
 	m.acked = acked
-	changed := s.review(m, time.Now())
+	changed := s.review(m, time.Now()) || s.postponed
 	s.commit()
 	s.mu.Unlock()
 	if changed {
@@ -276,69 +301,18 @@ func (s *syncSet) review(m *member, now time.Time) bool {
 		if m.state == outside && !s.async && (age <= s.maxLag/3 || m.acked.covers(m.goal)) {
 			m.state = joining
 		}
-	case age > s.maxLag && m.state != outside:
+	case m.state != outside && (age > s.maxLag || age >= s.maxLag/6 && s.holdsUpSave(m)):
 		m.state = outside
-		s.log.Warn("slave left the in-sync set: it has not acknowledged in time", "slave", m.copy.ID, "max_lag", s.maxLag)
+		s.log.Warn("slave left the in-sync set: it has not acknowledged in time", "slave", m.copy.ID, "waited", age.Round(time.Millisecond))
 	}
-	if m.state == joining && m.acked.covers(s.committed) && m.acked.log >= s.inherited {
+	// A slave that a quorum leaves behind may never reach the committed offset.
+	if m.state == joining && m.acked.sequence >= s.committed.sequence && m.acked.log >= s.inherited &&
+		(m.acked.log >= s.committed.log || s.activeQuorum() > 0) {
 		m.state = inSync
 		s.awaited = slices.DeleteFunc(s.awaited, func(c election.Copy) bool { return c == m.copy })
 		s.log.Info("slave joined the in-sync set", "slave", m.copy.ID)
 	}
 	return m.state != before
-}
-
-// wanted returns the list that should be saved.
-func (s *syncSet) wanted() (list []election.Copy) {
-	tooFew, starting := s.count() < s.minInSync, time.Now().Before(s.graceEnd)
-	for _, c := range s.saved {
-		if tooFew || s.waitsFor(c) || starting && slices.Contains(s.awaited, c) {
-			list = append(list, c)
-		}
-	}
-	for _, m := range s.members {
-		if m.state == inSync && m.copy.ID != apacheID {
-			list = append(list, m.copy)
-		}
-	}
-	return union(list)
-}
-
-// union returns the copies of all lists, sorted and once each.
-func union(lists ...[]election.Copy) []election.Copy {
-	all := slices.Concat(lists...)
-	slices.SortFunc(all, election.Copy.Compare)
-	return slices.Compact(all)
-}
-
-// save writes the wanted list, unless it is saved already. One goroutine calls it.
-func (s *syncSet) save(ctx context.Context, store setStore) error {
-	s.mu.Lock()
-	wanted := s.wanted()
-	if !s.halted && slices.ContainsFunc(s.saved, func(c election.Copy) bool { return !slices.Contains(wanted, c) }) {
-		s.mu.Unlock()
-		store.beforeRemoval(ctx)
-		s.mu.Lock()
-		wanted = s.wanted()
-	}
-	if s.halted || !s.opened || (slices.Equal(wanted, s.saved) && s.saveErr == nil) {
-		s.mu.Unlock()
-		return nil
-	}
-	before := s.saving
-	s.saving = union(before, wanted)
-	s.mu.Unlock()
-
-	err := store.write(ctx, wanted)
-	s.change(func() {
-		// After any other error the store may have either list, so both continue to bind.
-		if s.saveErr = err; err == nil {
-			s.saved, s.saving = wanted, nil
-		} else if errors.Is(err, errNoQuorum) {
-			s.saving = before
-		}
-	})
-	return err
 }
 
 // A memberView is a copy of a member's state.
@@ -354,7 +328,7 @@ func (s *syncSet) view(m *member) memberView {
 	if m.state == inSync {
 		v.flags |= wire.InSync
 	}
-	if slices.Contains(s.saved, m.copy) && m.acked.log >= s.committed.log {
+	if saved := s.rosters[0]; slices.Contains(saved.slaves, m.copy) && (m.acked.log >= s.committed.log || saved.quorum > 0) {
 		v.flags |= wire.Listed
 	}
 	if s.minInSync > 1 {
@@ -371,4 +345,14 @@ func (s *syncSet) health() (count int, suspension error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.count(), s.suspension
+}
+
+// shortFor returns how long the set has been below min_in_sync.
+func (s *syncSet) shortFor() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.shortSince.IsZero() {
+		return 0
+	}
+	return time.Since(s.shortSince)
 }

@@ -15,18 +15,39 @@ type setStore interface {
 	// copyOf returns the name under which a slave is listed.
 	copyOf(id int64, store string) election.Copy
 	start() startingSet
-	// beforeRemoval is called before a write that removes a slave.
-	beforeRemoval(ctx context.Context)
-	// write saves a sorted list. After errNoQuorum the store is unchanged; after other errors it may have the list.
-	write(ctx context.Context, slaves []election.Copy) error
+	// elects reports whether controllers that can be reached elect from the list, and quorums whether all of them
+	// know quorums. Neither blocks.
+	elects() bool
+	quorums() bool
+	// prepare is called before a write. After an error there is none.
+	prepare(ctx context.Context, removal bool) error
+	// write saves a roster. After an error the store may have it.
+	write(ctx context.Context, next roster) error
+}
+
+// A roster is an in-sync set without its master.
+type roster struct {
+	slaves []election.Copy // sorted
+	// quorum is the number of copies that a commit needs, the master included. 0 means all.
+	quorum int
+}
+
+func (r roster) equal(o roster) bool { return r.quorum == o.quorum && slices.Equal(r.slaves, o.slaves) }
+
+// addTo returns a list that has the roster, without changing the given one.
+func (r roster) addTo(list []roster) []roster {
+	if slices.ContainsFunc(list, r.equal) {
+		return list
+	}
+	return append(slices.Clip(list), r)
 }
 
 // A startingSet is the list with which an epoch begins.
 type startingSet struct {
-	// listed are the slaves that the store may have, and awaited those of them that are expected to connect.
-	listed, awaited []election.Copy
-	// doubt is not nil if the store may have fewer.
-	doubt error
+	// rosters has the saved one, and then those that may have replaced it.
+	rosters []roster
+	// awaited are the saved slaves that are expected to connect.
+	awaited []election.Copy
 }
 
 func idsOf(copies []election.Copy) (ids []int64) {
@@ -46,16 +67,23 @@ func (s localSet) start() startingSet {
 	for _, id := range s.m.r.meta.get().InSync {
 		listed = append(listed, election.Copy{ID: id})
 	}
-	return startingSet{listed: listed, awaited: listed}
+	return startingSet{rosters: []roster{{slaves: listed}}, awaited: listed}
 }
 
-// beforeRemoval looks for a successor: the slave may have been promoted while this process was paused.
-func (s localSet) beforeRemoval(ctx context.Context) {
-	s.m.r.probe(ctx, s.m.absentPeers(), probeTimeout)
+// A promotion by hand asks a single slave, so each must have everything committed.
+func (localSet) elects() bool  { return false }
+func (localSet) quorums() bool { return false }
+
+// prepare looks for a successor: a missing slave may have been promoted while this process was paused.
+func (s localSet) prepare(ctx context.Context, removal bool) error {
+	if removal {
+		s.m.r.probe(ctx, s.m.absentPeers(), probeTimeout)
+	}
+	return nil
 }
 
-func (s localSet) write(_ context.Context, slaves []election.Copy) error {
-	return s.m.r.meta.update(func(saved *meta) { saved.InSync = idsOf(slaves) })
+func (s localSet) write(_ context.Context, next roster) error {
+	return s.m.r.meta.update(func(saved *meta) { saved.InSync = idsOf(next.slaves) })
 }
 
 var (
@@ -73,8 +101,8 @@ type controllerSet struct {
 	absent []election.Copy // at the election
 
 	mu sync.Mutex
-	// listed has the slaves of the last confirmed set, and of all proposals since.
-	listed   []election.Copy
+	// rosters has the last confirmed set, and all proposed since. It is never changed in place.
+	rosters  []roster
 	version  int64
 	proposal *election.Set // nil once it is confirmed
 }
@@ -83,7 +111,7 @@ func newControllerSet(r *Replica, client *election.Client, elected *election.Rec
 	slaves := slices.DeleteFunc(union(elected.InSync.Copies), func(c election.Copy) bool { return c == elected.Master })
 	return &controllerSet{
 		r: r, client: client, term: elected.Term, self: elected.Master, absent: elected.Absent,
-		listed: slaves, version: elected.InSync.Version,
+		rosters: []roster{{slaves, elected.InSync.Quorum}}, version: elected.InSync.Version,
 	}
 }
 
@@ -91,18 +119,27 @@ func (*controllerSet) copyOf(id int64, store string) election.Copy {
 	return election.Copy{ID: id, Store: store}
 }
 
-// beforeRemoval waits while this master's own disk holds up the stream. Its slaves must stay electable then.
-func (s *controllerSet) beforeRemoval(context.Context) { s.r.store.Load().source.AwaitChange() }
+func (s *controllerSet) elects() bool  { return s.client.View().Leader }
+func (s *controllerSet) quorums() bool { return s.client.Revision() > 0 }
+
+// prepare waits for a Raft leader, because a proposal binds the master even if it cannot be confirmed. Before a
+// removal it also waits while this master's own disk holds up the stream. Its slaves must stay electable then.
+func (s *controllerSet) prepare(ctx context.Context, removal bool) error {
+	if removal {
+		s.r.store.Load().source.AwaitChange()
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.r.silenceTimeout())
+	defer cancel()
+	if _, err := s.client.Await(ctx, func(v election.View) bool { return v.Leader }); err != nil {
+		return errNoQuorum
+	}
+	return nil
+}
 
 func (s *controllerSet) start() startingSet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	start := startingSet{listed: s.listed}
-	start.awaited = slices.DeleteFunc(slices.Clone(s.listed), func(c election.Copy) bool { return slices.Contains(s.absent, c) })
-	if s.proposal != nil {
-		start.doubt = errUnconfirmed
-	}
-	return start
+	return startingSet{s.rosters, slices.DeleteFunc(slices.Clone(s.rosters[0].slaves), func(c election.Copy) bool { return slices.Contains(s.absent, c) })}
 }
 
 func (s *controllerSet) pending() *election.Set {
@@ -116,42 +153,41 @@ func (s *controllerSet) pending() *election.Set {
 //
 // replica.json follows, so that this replica can tell after a crash whether it committed alone. It gains a
 // slave before the controllers can, and loses it after them.
-func (s *controllerSet) write(ctx context.Context, slaves []election.Copy) error {
+func (s *controllerSet) write(ctx context.Context, next roster) error {
 	ctx, cancel := context.WithTimeout(ctx, s.r.silenceTimeout())
 	defer cancel()
-	// A proposal binds the master to new members, so none is made that cannot be confirmed.
-	if _, err := s.client.Await(ctx, func(v election.View) bool { return v.Leader }); err != nil {
-		return errNoQuorum
-	}
 	err := s.r.meta.update(func(m *meta) {
-		m.InSync = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.InSync, idsOf(slaves)))))
+		m.InSync = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.InSync, idsOf(next.slaves)))))
 	})
 	if err != nil {
 		return err
 	}
-	version := s.propose(slaves)
+	version := s.propose(next)
 	s.client.Notify()
 	_, err = s.client.Await(ctx, func(v election.View) bool {
-		return v.Record.Term == s.term && v.Record.Master == s.self && v.Record.InSync.Version == version
+		// A controller that has been downgraded drops the quorum.
+		return v.Record.Term == s.term && v.Record.Master == s.self && v.Record.InSync.Version == version && v.Record.InSync.Quorum == next.quorum
 	})
 	if err != nil {
 		return fmt.Errorf("%w within %s", errUnconfirmed, s.r.silenceTimeout())
 	}
 	s.mu.Lock()
-	s.listed, s.proposal = slaves, nil
+	s.rosters, s.proposal = []roster{next}, nil
 	s.mu.Unlock()
-	_ = s.r.meta.update(func(m *meta) { m.InSync = idsOf(slaves) }) // a longer list only matters after a forced promotion
+	_ = s.r.meta.update(func(m *meta) { m.InSync = idsOf(next.slaves) }) // a longer list only matters after a forced promotion
 	return nil
 }
 
-// propose returns the version under which slaves are proposed. It is above that of any other proposal, so
+// propose returns the version under which a roster is proposed. It is above that of any other proposal, so
 // that a delayed one cannot replace it.
-func (s *controllerSet) propose(slaves []election.Copy) int64 {
+func (s *controllerSet) propose(next roster) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if copies := union(slaves, []election.Copy{s.self}); s.proposal == nil || !slices.Equal(copies, s.proposal.Copies) {
+	copies := union(next.slaves, []election.Copy{s.self})
+	if s.proposal == nil || !slices.Equal(copies, s.proposal.Copies) || next.quorum != s.proposal.Quorum {
 		s.version++
-		s.proposal, s.listed = &election.Set{Version: s.version, Copies: copies}, union(s.listed, slaves)
+		s.proposal = &election.Set{Version: s.version, Copies: copies, Quorum: next.quorum}
+		s.rosters = next.addTo(s.rosters)
 	}
 	return s.version
 }

@@ -33,6 +33,8 @@ type slave struct {
 	// joinedLast is true if the last attempt failed after it had joined a master. Its problem may recur, and
 	// is reported until the slave follows again. Any other problem is solved once the slave joins.
 	joinedLast bool
+	// lostMaster is when the slave was last served, or began.
+	lostMaster time.Time
 }
 
 // A link is a slave's view of its current master.
@@ -50,7 +52,7 @@ func (l *link) served() bool { return l.conn != nil && !l.stalled }
 
 // follow follows masters until ctx ends or the replica is promoted.
 func (r *Replica) follow(ctx context.Context) error {
-	s := &slave{r: r, state: Searching}
+	s := &slave{r: r, state: Searching, lostMaster: time.Now()}
 	r.slave.Store(s)
 	defer r.slave.Store(nil)
 	defer s.failResync(errors.New("this replica has been elected or is stopping"))
@@ -103,7 +105,7 @@ func (s *slave) supervise(ctx context.Context, pause time.Duration) error {
 		case <-retry:
 			return nil
 		case <-elected:
-			if _, l, _ := s.view(); l.conn == nil || l.term < r.elections.client.View().Record.Term {
+			if _, l, _ := s.view(); l.conn == nil || l.term < r.elections.client.View().Record.LatestTerm() {
 				return nil
 			}
 		case <-ctx.Done():
@@ -203,6 +205,9 @@ func (s *slave) disconnected(ctx context.Context, err error) {
 	defer s.mu.Unlock()
 	s.joinedLast = s.link.address != ""
 	if s.link.served() {
+		s.lostMaster = time.Now()
+	}
+	if s.link.conn != nil {
 		defer s.r.reportChange()
 	}
 	s.link, s.state = link{end: s.link.end}, Searching
@@ -228,6 +233,7 @@ func (s *slave) update(state State, change func(*link)) {
 	defer s.mu.Unlock()
 	served := s.link.served()
 	if change(&s.link); s.link.served() != served {
+		s.lostMaster = time.Now()
 		s.r.reportChange()
 	}
 	if !s.joinedLast {
@@ -244,6 +250,16 @@ func (s *slave) view() (State, link, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state, s.link, s.problem
+}
+
+// unserved returns how long the slave has had no master that can commit.
+func (s *slave) unserved() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.link.served() {
+		return 0
+	}
+	return time.Since(s.lostMaster)
 }
 
 // leaveOlderMaster ends the connection to a master whose term is below the given one.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -47,6 +48,8 @@ type store struct {
 	spool   *spool.Spool
 	source  *mirror.Source // nil on a slave
 	standby Standby
+	// incarnation is that of the previous opening, unless the log has become shorter.
+	incarnation string
 
 	spoolTask, standbyTask *task // nil until run
 	closed                 atomic.Bool
@@ -67,6 +70,10 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 	var err error
 	if s.spool, err = open(o); err != nil {
 		return nil, err
+	}
+	s.incarnation = rand.Text()
+	if previous := r.store.Load(); previous != nil && previous.spool.End() <= s.spool.End() {
+		s.incarnation = previous.incarnation
 	}
 	saved := r.meta.get()
 	s.standby, err = r.o.NewStandby(Store{

@@ -116,6 +116,7 @@ var specs = []Spec{
 	{Name: "import-*.json", Policy: Refuse, Effect: "the import continues from an earlier position"},
 	{Name: "replica.json", Policy: Refuse},
 	{Name: "replica.lock"},
+	{Name: "replica.progress"},
 	{Name: "replica.staging/"},
 	{Name: "config/slaveOffsets.json", Policy: Report, Effect: "groups that read from this slave may read messages again", Fix: duplicates},
 	{Name: "config/tailPositions.json", Policy: Report, Private: true, Effect: "lines of log files may be read again", Fix: duplicates},

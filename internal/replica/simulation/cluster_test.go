@@ -51,7 +51,7 @@ type layout struct {
 
 func newLayout(rng *rand.Rand) layout {
 	l := layout{
-		Replicas: 2 + rng.IntN(2), MinInSync: 1 + rng.IntN(2), Scope: anyNode,
+		Replicas: oneOf(rng, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5), MinInSync: 1 + rng.IntN(2), Scope: anyNode,
 		Timeout: oneOf(rng, 2*time.Second, 3*time.Second), MaxLag: oneOf(rng, time.Second, 3*time.Second),
 		Latency: oneOf(rng, time.Millisecond, 5*time.Millisecond, 25*time.Millisecond),
 	}
@@ -150,7 +150,7 @@ func (s *simulation) noteRecord(c *controller.Controller) {
 	g, _ := c.Elector().Group(groupName)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g.Term > s.newest.Term || g.Term == s.newest.Term && g.SetVersion > s.newest.SetVersion {
+	if g.Term > s.newest.Term || g.Term == s.newest.Term && g.SetVersion >= s.newest.SetVersion {
 		s.newest = g
 	}
 }
@@ -187,7 +187,7 @@ func (s *simulation) record() election.GroupStatus {
 // inSync returns the replicas whose present disks are in the record's in-sync set.
 func (s *simulation) inSync(record election.GroupStatus) (members []*node) {
 	for _, r := range record.Replicas {
-		if n := s.replicas[r.ID-1]; r.InSync && n.hasCopy(r.Copy) {
+		if n := s.replicas[r.ID-1]; r.InSync && n.hasCopy(r.Copy) && !n.isRestored() {
 			members = append(members, n)
 		}
 	}

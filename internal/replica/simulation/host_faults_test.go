@@ -119,6 +119,43 @@ func (f *fault) failDisk() {
 	}
 }
 
+// slowDisk delays each flush of a replica's log, or lets one hang.
+func (f *fault) slowDisk() {
+	delay := oneOf(f.rng, 100*time.Millisecond, time.Second, f.lasts)
+	ctx, end := context.WithCancel(f.ctx)
+	f.logf("flushes take %s", delay)
+	f.endAfter(end, f.victim.hookDisk(func(op memfs.Op) error {
+		if op.Kind == memfs.Sync && strings.Contains(op.Name, "commitlog/") {
+			wake.Sleep(ctx, delay)
+		}
+		return nil
+	}))
+}
+
+// loseMasterWhileSlaveLags lets the other slaves commit without one, and then takes the master from some of them, or
+// from the controllers. One of those that were ahead may fail too.
+func (f *fault) loseMasterWhileSlaveLags() {
+	s := f.sim
+	master, lagging := f.choose(theMaster), f.choose(aSlave)
+	heal := f.block([]*node{master}, []*node{lagging})
+	wake.Sleep(f.ctx, 300*time.Millisecond+upTo(f.rng, 700*time.Millisecond))
+	if f.rng.IntN(2) == 0 {
+		heal = append(heal, master.kill())
+	} else {
+		heal = append(heal, f.block([]*node{master}, s.controllers)...)
+	}
+	if ahead := without(s.replicas, master, lagging); len(ahead) > 0 {
+		wake.Sleep(f.ctx, upTo(f.rng, oneOf(f.rng, time.Millisecond, 20*s.Latency)))
+		switch f.rng.IntN(3) {
+		case 0:
+			heal = append(heal, f.powerOff(ahead[:1])...)
+		case 1:
+			heal = append(heal, f.block(s.controllers, ahead[:1])...)
+		}
+	}
+	f.endAfter(heal...)
+}
+
 func (f *fault) wipe() {
 	switch s := f.sim; {
 	case !s.Amnesia && slices.Contains(s.replicas, f.victim):

@@ -20,22 +20,33 @@ const anyLoss = "two masters|two messages|data is lost|the in-sync set is wrong"
 
 var mutations = []mutation{
 	{
-		"the master shrinks the set without consent", "replica/set.go",
-		"err := store.write(ctx, wanted)", "_ = store.write(ctx, wanted); var err error", anyLoss,
+		"the master commits on less than a quorum", "replica/quorum.go",
+		"len(offsets)-(quorum-1))]", "len(offsets)-1)] + 0*int64(quorum)", anyLoss,
+	},
+	{"the master commits before all logs are aligned", "replica/set.go", " || !s.aligned {", " {", anyLoss},
+	{"the master proposes a set that lags", "replica/quorum.go", "!s.proven(next)", "false", anyLoss},
+	{"an election hears too few", "election/candidates.go", "set.Quorum + 1", "set.Quorum", anyLoss},
+	{"an election fences nobody", "election/candidates.go", "r.Fenced && (r.LatestTerm > s.record.Term || s.led(r))", "true", anyLoss},
+	{"an election ignores the length of the log", "election/candidates.go", "cmp.Compare(b.End, a.End), ", "", anyLoss},
+	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss},
+	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss},
+	{
+		"the master shrinks the set without consent", "replica/quorum.go",
+		"err := s.store.write(ctx, next)", "_ = s.store.write(ctx, next); var err error", anyLoss,
 	},
 	{
 		"the controller accepts a stale term's proposal", "election/decide.go",
 		"func (s *situation) accept() *Record {", `func (s *situation) accept() *Record {
 			for _, r := range s.alive {
 				if next := s.record; r.Proposal != nil && r.Term < next.Term && !slices.Equal(r.Proposal.Copies, next.InSync.Copies) {
-					next.InSync = Set{next.InSync.Version + 1, r.Proposal.Copies}
+					next.InSync = Set{next.InSync.Version + 1, r.Proposal.Copies, 0}
 					return s.finish(next)
 				}
 			}`, anyLoss,
 	},
 	{
-		"the controller elects outside the set", "election/decide.go",
-		` || !s.record.InSync.Has(r.Copy)`, "", anyLoss,
+		"the controller elects outside the set", "election/candidates.go",
+		`s.record.InSync.Has(r.Copy) && !s.wentBack(r)`, "!s.wentBack(r)", anyLoss,
 	},
 	{
 		"a slave keeps a diverged tail", "replica/wire/hello.go",

@@ -39,6 +39,8 @@ type node struct {
 	process *process
 	disk    *memfs.Disk
 	raft    *controller.MemoryState // nil for a replica
+	// restored is true from the restore of a backup until the replica is in sync.
+	restored bool
 	// diskHook is the current fault of the disk, or nil.
 	diskHook func(memfs.Op) error
 }

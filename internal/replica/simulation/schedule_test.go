@@ -32,6 +32,10 @@ var kinds = []kind{
 	{"stop", 2, true, (*fault).stop},
 	{"wipe", 3, true, (*fault).wipe},
 	{"fail disk", 2, true, (*fault).failDisk},
+	{"slow disk", 2, true, (*fault).slowDisk},
+	{"restore an old backup", 1, false, (*fault).restoreOldBackup},
+	{"restore a recent backup", 1, false, (*fault).restoreRecentBackup},
+	{"lose the master while a slave lags", 3, false, (*fault).loseMasterWhileSlaveLags},
 	{"cut power in a write", 1, true, (*fault).cutPowerInWrite},
 	{"split the network", 2, false, (*fault).split},
 	{"cut all power", 1, false, (*fault).blackout},
@@ -111,9 +115,7 @@ func (faults schedule) String() string {
 
 func (s *simulation) inject(ctx context.Context, f *fault) {
 	defer s.finished.Add(1)
-	if !wake.Sleep(ctx, f.start) {
-		return
-	}
+	wake.Sleep(ctx, f.start)
 	limit := time.After(s.Timeout)
 	for left := f.lines; left > 0; left-- {
 		select {
@@ -122,7 +124,13 @@ func (s *simulation) inject(ctx context.Context, f *fault) {
 			left = 0
 		}
 	}
+	for s.exclusive.Load() && wake.Sleep(ctx, checkInterval) {
+		continue
+	}
 	s.started.Add(1)
+	if ctx.Err() != nil {
+		return
+	}
 	f.sim, f.ctx = s, ctx
 	f.victim = f.choose(f.target)
 	f.logf("begins")

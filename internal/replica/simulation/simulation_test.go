@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -55,8 +57,13 @@ type simulation struct {
 	serial, acknowledged, failedCalls atomic.Int64
 	// idle stops the clients' writes.
 	idle atomic.Bool
-	// started and finished count faults.
-	started, finished atomic.Int64
+	// started and finished count faults. Of those in between, waiting have not done anything yet.
+	started, finished, waiting atomic.Int64
+	// exclusive postpones further faults.
+	exclusive atomic.Bool
+	// stranded is true once a master has had too few slaves for seconds, and may therefore be replaced.
+	stranded       bool
+	suspendedSince time.Time
 	// replacing is true while a wiped controller has not been replaced.
 	replacing atomic.Bool
 	// wiping is held between the decision to wipe a replica and its execution.
@@ -154,7 +161,7 @@ func (s *simulation) endure(ctx context.Context, faults schedule) bool {
 	}
 	s.log.Info("the faults have ended")
 	defer func(start time.Time) { s.recovery = time.Since(start) }(time.Now())
-	return s.await("the group has recovered", s.healthy) && (s.Scope == anyNode || s.expectTerm(1))
+	return s.await("the group has recovered", s.healthy) && (s.Scope == anyNode || s.stranded || s.expectTerm(1))
 }
 
 // converge checks that the group comes to rest, accepts messages, and has equal replicas.
@@ -212,21 +219,39 @@ func (s *simulation) pass(d time.Duration) bool {
 		time.Sleep(checkInterval)
 		synctest.Wait()
 		s.checkInSyncSet()
+		s.watchMaster()
 	}
 	return !s.failed()
 }
 
-// checkInSyncSet checks that each member has all that is committed on its disk, whether it runs or not.
+// checkInSyncSet checks that a quorum of the members has all committed messages on its disks, and each member the
+// committed state, whether they run or not. A member whose disk was replaced may have been one of the quorum.
 func (s *simulation) checkInSyncSet() {
 	all, last := s.history.total()
-	for _, n := range s.inSync(s.record()) {
+	record := s.record()
+	var lacking []*node
+	for _, n := range s.inSync(record) {
 		if all.messages > 0 && !n.hasFlushed(last) {
-			s.failf("the in-sync set is wrong: %s lacks the committed message %s", n, last)
+			lacking = append(lacking, n)
 		}
 		if version := n.stateVersion(); version < all.version {
 			s.failf("the in-sync set is wrong: %s has version %d of the state file, but %d was saved", n, version, all.version)
 		}
 	}
+	size := len(slices.DeleteFunc(slices.Clone(record.Replicas), func(r election.ReplicaStatus) bool { return !r.InSync }))
+	if len(lacking) > size-cmp.Or(record.Quorum, size) {
+		s.failf("the in-sync set is wrong: %v of %d lack the committed message %s; the quorum is %d", lacking, size, last, record.Quorum)
+	}
+}
+
+func (s *simulation) watchMaster() {
+	if s.Scope != onlySlaves || s.history.lastMaster() == nil {
+		return
+	}
+	if r := s.history.lastMaster().running().replica; r == nil || r.Status().InSyncReplicas >= s.MinInSync {
+		s.suspendedSince = time.Now()
+	}
+	s.stranded = s.stranded || time.Since(s.suspendedSince) >= 2*time.Second
 }
 
 func (s *simulation) failf(format string, args ...any) {
