@@ -21,7 +21,7 @@ const anyLoss = "two masters|two messages|data is lost|the in-sync set is wrong"
 var mutations = []mutation{
 	{
 		"the master commits on less than a quorum", "replica/quorum.go",
-		"len(offsets)-(quorum-1))]", "len(offsets)-1)] + 0*int64(quorum)", anyLoss,
+		"|| quorum == 1:", "|| quorum >= 1:", anyLoss,
 	},
 	{"the master commits before all logs are aligned", "replica/set.go", " || !s.aligned {", " {", anyLoss},
 	{"the master proposes a set that lags", "replica/quorum.go", "!s.proven(next)", "false", anyLoss},
