@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"time"
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
-
-	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // The snapshot has a bucket of its own, because bbolt rewrites the neighbours of a value that changes.
@@ -19,35 +16,14 @@ var logBucket, stableBucket, snapshotBucket = []byte("log"), []byte("stable"), [
 
 var buckets = [][]byte{logBucket, stableBucket, snapshotBucket}
 
-// A boltStore is a storage in one bbolt file. bbolt has no checksums for data, so each value begins with one.
-type boltStore struct{ db *bolt.DB }
-
-// openBolt needs an exclusive lock on the directory. bbolt derives the free pages from the tree, so no stored list of
-// them can be damaged.
-func openBolt(path string) (*boltStore, error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Nanosecond, NoFreelistSync: true})
-	if err != nil {
-		return nil, err
-	}
-	db.AllocSize = 1 << 20
-	return &boltStore{db}, nil
+// A boltStore has Raft's stores in one bbolt file. bbolt has no checksums for data, so each value begins with one.
+type boltStore struct {
+	// transact runs f in a transaction. After an error, f may still be running.
+	transact func(writable bool, f func(*bolt.Tx) error) error
 }
-
-// catchDamage returns the panics and memory faults with which bbolt responds to a failing disk as errors.
-func catchDamage(f func() error) (err error) {
-	defer segment.PanicOnFault()()
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("invalid page: %v", p)
-		}
-	}()
-	return f()
-}
-
-func (s *boltStore) Close() error { return s.db.Close() }
 
 func (s *boltStore) createBuckets() error {
-	return s.db.Update(func(tx *bolt.Tx) error {
+	return s.transact(true, func(tx *bolt.Tx) error {
 		for _, name := range buckets {
 			if _, err := tx.CreateBucket(name); err != nil {
 				return err
@@ -57,36 +33,27 @@ func (s *boltStore) createBuckets() error {
 	})
 }
 
-// update is bolt.DB.Update, except after a panic. Update would then walk the damaged tree on a goroutine of its own,
-// where catchDamage cannot keep a second panic from ending the process. Rollback reads no page.
-func (s *boltStore) update(f func(*bolt.Tx) error) error {
-	tx, err := s.db.Begin(true)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // fails only if Commit has ended the transaction
-	if err := f(tx); err != nil {
-		return err
-	}
-	return tx.Commit()
+func (s *boltStore) view(bucket []byte, f func(*bolt.Bucket) error) error {
+	return s.transact(false, inBucket(bucket, f))
 }
 
-// inBucket runs f in a transaction that begin starts: the database's View, or update.
-func inBucket(begin func(func(*bolt.Tx) error) error, name []byte, f func(*bolt.Bucket) error) error {
-	return catchDamage(func() error {
-		return begin(func(tx *bolt.Tx) error {
-			b := tx.Bucket(name)
-			if b == nil {
-				return fmt.Errorf("bucket %s is missing", name)
-			}
-			return f(b)
-		})
-	})
+func (s *boltStore) update(bucket []byte, f func(*bolt.Bucket) error) error {
+	return s.transact(true, inBucket(bucket, f))
+}
+
+func inBucket(name []byte, f func(*bolt.Bucket) error) func(*bolt.Tx) error {
+	return func(tx *bolt.Tx) error {
+		b := tx.Bucket(name)
+		if b == nil {
+			return fmt.Errorf("bucket %s is missing", name)
+		}
+		return f(b)
+	}
 }
 
 func (s *boltStore) verifyChecksums() error {
 	for _, name := range buckets {
-		err := inBucket(s.db.View, name, func(b *bolt.Bucket) error {
+		err := s.view(name, func(b *bolt.Bucket) error {
 			return b.ForEach(func(key, _ []byte) error {
 				_, err := checked(key, b.Get(key)) // a search also tests the keys of the branch pages
 				return err
@@ -116,17 +83,24 @@ func checked(key, stored []byte) ([]byte, error) {
 }
 
 // get returns a copy of a value, or the error missing.
-func (s *boltStore) get(bucket, key []byte, missing error) (value []byte, err error) {
-	err = inBucket(s.db.View, bucket, func(b *bolt.Bucket) error {
+func (s *boltStore) get(bucket, key []byte, missing error) ([]byte, error) {
+	var value []byte
+	err := s.view(bucket, func(b *bolt.Bucket) error {
 		stored := b.Get(key)
 		if stored == nil {
-			return missing
+			return nil
 		}
 		mapped, err := checked(key, stored)
 		value = bytes.Clone(mapped)
 		return err
 	})
-	return value, err
+	switch {
+	case err != nil:
+		return nil, err
+	case value == nil:
+		return nil, missing
+	}
+	return value, nil
 }
 
 func bucketOf(key []byte) []byte {
@@ -139,7 +113,7 @@ func bucketOf(key []byte) []byte {
 func (s *boltStore) Get(key []byte) ([]byte, error) { return s.get(bucketOf(key), key, errNotFound) }
 
 func (s *boltStore) Set(key, value []byte) error {
-	return inBucket(s.update, bucketOf(key), func(b *bolt.Bucket) error { return put(b, key, value) })
+	return s.update(bucketOf(key), func(b *bolt.Bucket) error { return put(b, key, value) })
 }
 
 // GetUint64 returns 0 for a missing key.
@@ -160,14 +134,18 @@ func (s *boltStore) FirstIndex() (uint64, error) { return s.index((*bolt.Cursor)
 func (s *boltStore) LastIndex() (uint64, error) { return s.index((*bolt.Cursor).Last) }
 
 // index returns the index of the entry that move finds, or 0 if the log is empty.
-func (s *boltStore) index(move func(*bolt.Cursor) (key, value []byte)) (index uint64, err error) {
-	err = inBucket(s.db.View, logBucket, func(b *bolt.Bucket) (err error) {
+func (s *boltStore) index(move func(*bolt.Cursor) (key, value []byte)) (uint64, error) {
+	var index uint64
+	err := s.view(logBucket, func(b *bolt.Bucket) (err error) {
 		if key, _ := move(b.Cursor()); key != nil {
 			index, err = decodeNumber(key)
 		}
 		return err
 	})
-	return index, err
+	if err != nil {
+		return 0, err
+	}
+	return index, nil
 }
 
 func (s *boltStore) GetLog(index uint64, entry *raft.Log) error {
@@ -181,7 +159,7 @@ func (s *boltStore) GetLog(index uint64, entry *raft.Log) error {
 func (s *boltStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
 func (s *boltStore) StoreLogs(entries []*raft.Log) error {
-	return inBucket(s.update, logBucket, func(b *bolt.Bucket) error {
+	return s.update(logBucket, func(b *bolt.Bucket) error {
 		b.FillPercent = 1 // the log grows at its end only
 		for _, entry := range entries {
 			if err := put(b, encodeNumber(entry.Index), encodeEntry(entry)); err != nil {
@@ -194,7 +172,7 @@ func (s *boltStore) StoreLogs(entries []*raft.Log) error {
 
 // DeleteRange deletes the entries from first to last, inclusive.
 func (s *boltStore) DeleteRange(first, last uint64) error {
-	return inBucket(s.update, logBucket, func(b *bolt.Bucket) error {
+	return s.update(logBucket, func(b *bolt.Bucket) error {
 		var keys [][]byte // a cursor skips keys if they are deleted under it
 		c, end := b.Cursor(), encodeNumber(last)
 		for key, _ := c.Seek(encodeNumber(first)); key != nil && bytes.Compare(key, end) <= 0; key, _ = c.Next() {

@@ -87,6 +87,11 @@ func (c *Controller) probeAll(ctx context.Context, peers []Peer) []probe {
 }
 
 func (c *Controller) dialRaft(ctx context.Context, store, address string) (net.Conn, error) {
+	for _, s := range c.configuration() {
+		if s.Store == store {
+			address = c.addressOf(s)
+		}
+	}
 	conn, err := c.dial(ctx, address)
 	if err == nil {
 		_, err = exchange(ctx, conn, request{Operation: opRaft, Cluster: c.clusterID(), Store: store})

@@ -1,12 +1,13 @@
 // Package controller runs one voter of the Raft cluster that stores the records of package election.
 //
 // One peer port serves replicas, Raft, and requests between controllers. Consensus is hashicorp/raft's.
-// A controller without state takes no part in it until Init or Replace admits it.
+// A controller without state takes no part in it until Init or Replace admits it; see also Options.Bootstrap.
 package controller
 
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/election"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -24,6 +26,7 @@ import (
 type Controller struct {
 	o        Options
 	self     server
+	instance string // random; tells this process from one with a copy of its state
 	security wire.Security
 	listener net.Listener
 	storage  storage
@@ -34,18 +37,20 @@ type Controller struct {
 	close    func() error
 
 	member    atomic.Pointer[member] // nil while Raft does not run
-	failure   atomic.Pointer[error]  // why Raft does not run, if the controller has been admitted
+	failure   atomic.Pointer[string] // see diskFault
+	exclusion atomic.Pointer[string] // the monitor's last exclusionProblem
 	voters    atomic.Int32
-	replacing atomic.Bool
+	replacing longlock.Mutex
 
-	mu       sync.Mutex
-	identity identity
-	admitted chan struct{} // closed once identity.Cluster is set
+	identity  atomic.Pointer[identity]
+	admitting longlock.Mutex
+	admitted  chan struct{} // closed once identity.Cluster is set
 }
 
 // Open locks and verifies the state, and binds the peer port. Nothing is served until Run.
 func Open(o Options) (*Controller, error) {
-	c := &Controller{o: o.withDefaults(), admitted: make(chan struct{}), monitor: newMonitor()}
+	c := &Controller{o: o.withDefaults(), instance: rand.Text(), admitted: make(chan struct{}), monitor: newMonitor()}
+	c.exclusion.Store(new(""))
 	err := c.o.check()
 	if err != nil {
 		return nil, err
@@ -53,9 +58,11 @@ func Open(o Options) (*Controller, error) {
 	if c.security, err = wire.NewSecurity(o.Secrets); err != nil {
 		return nil, err
 	}
-	if c.storage, c.identity, err = openState(&c.o); err != nil {
+	var stored identity
+	if c.storage, stored, err = openState(&c.o); err != nil {
 		return nil, err
 	}
+	c.identity.Store(&stored)
 	if c.listener, err = c.o.Network.Listen(o.Listen); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot bind the controller's peer port: %w", err), c.storage.Close())
 	}
@@ -63,17 +70,14 @@ func Open(o Options) (*Controller, error) {
 		_ = c.listener.Close() // Run may have closed it
 		return c.storage.Close()
 	})
-	c.self = server{ID: o.ID, Store: c.identity.Store, Address: cmp.Or(c.o.peerAddress(o.ID), o.Advertise, c.Addr())}
+	c.self = server{ID: o.ID, Store: stored.Store, Address: cmp.Or(c.o.peerAddress(o.ID), o.Advertise, c.Addr())}
 	c.quiet = newQuietLog(c.o.Logger)
 	c.voters.Store(int32(max(len(o.Peers), 1)))
-	c.elector = election.NewElector(election.Options{Table: &c.table, Commit: c.commit, Cluster: c.cluster, Timeout: c.o.Timeout, Logger: c.o.Logger})
-	if c.identity.Cluster != "" {
+	c.elector = election.NewElector(election.Options{Table: &c.table, Commit: c.commit, Cluster: c.cluster, Fault: c.fault, Timeout: c.o.Timeout, Logger: c.o.Logger})
+	if stored.Cluster != "" {
 		close(c.admitted)
-	} else if alone := (configuration{c.self}); len(o.Peers) == 0 {
-		if err := c.admit(alone.clusterID(), alone); err != nil {
-			return nil, errors.Join(err, c.Close())
-		}
 	}
+	c.setFailure(c.foundAlone())
 	return c, nil
 }
 
@@ -96,17 +100,28 @@ func (c *Controller) Run(ctx context.Context) error {
 	running.Go(func() { c.listen(serving) })
 	running.Go(func() { c.elector.Run(serving) })
 	running.Go(func() { c.watchPeers(ctx) })
-	select {
-	case <-c.admitted:
-	case <-ctx.Done():
-	}
+	running.Go(func() { c.reconcile(ctx) })
 	for ctx.Err() == nil {
-		if err := c.runMember(ctx); err != nil {
-			c.failure.Store(&err)
+		if err := c.participate(ctx); err != nil {
+			c.setFailure(err)
 			wake.Sleep(ctx, c.o.Timeout)
 		}
 	}
 	return nil
+}
+
+// participate waits for the admission and then runs Raft, until ctx ends or the disk fails.
+func (c *Controller) participate(ctx context.Context) error {
+	if err := c.storage.reopen(); err != nil {
+		return err
+	}
+	if err := c.foundAlone(); err != nil {
+		return err
+	}
+	if err := c.watchDisk(ctx, c.admitted); err != nil || ctx.Err() != nil {
+		return err
+	}
+	return c.runMember(ctx)
 }
 
 // runMember runs Raft until ctx ends or the disk fails.
@@ -116,15 +131,13 @@ func (c *Controller) runMember(ctx context.Context) error {
 		return err
 	}
 	c.member.Store(m)
-	c.failure.Store(nil)
 	c.countVoters()
 	var watching sync.WaitGroup
 	watching.Go(func() { c.watchLeadership(m) })
-	select {
-	case <-ctx.Done():
+	if err = cmp.Or(c.watchDisk(ctx, m.ctx.Done()), context.Cause(m.ctx)); err == nil {
 		c.handOver(m)
-	case <-m.ctx.Done():
-		err = context.Cause(m.ctx)
+	} else {
+		c.setFailure(err) // stopping may have to wait for the disk
 	}
 	c.member.Store(nil)
 	m.stop()
@@ -144,7 +157,7 @@ func (c *Controller) watchLeadership(m *member) {
 	}
 }
 
-// handOver passes the Raft leadership to the first voter that responds. Raft's own choice may be one that is down.
+// handOver passes the Raft leadership to the first healthy voter that responds. Raft's own choice may be one that is down.
 func (c *Controller) handOver(m *member) {
 	if !m.leads() {
 		return
@@ -159,7 +172,7 @@ func (c *Controller) handOver(m *member) {
 			continue
 		}
 		asking.Go(func() {
-			if d, err := c.describe(ctx, s.Address); err != nil || d.Store != s.Store || d.Leader != c.o.ID || chosen.Swap(true) {
+			if d, err := c.describe(ctx, c.addressOf(s)); err != nil || d.Store != s.Store || d.Leader != c.o.ID || d.Fault != "" || chosen.Swap(true) {
 				return
 			}
 			m.raft.LeadershipTransferToServer(s.raftID(), s.raftAddress())
@@ -212,8 +225,7 @@ func (c *Controller) configuration() configuration {
 	return nil
 }
 
-func (c *Controller) clusterID() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.identity.Cluster
-}
+func (c *Controller) clusterID() string { return c.identity.Load().Cluster }
+
+// fault tells the replicas why an election cannot rely on this controller, or returns "".
+func (c *Controller) fault() string { return cmp.Or(c.diskFault(), *c.exclusion.Load()) }

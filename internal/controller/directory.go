@@ -6,130 +6,206 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"time"
 
-	"github.com/hashicorp/raft"
+	bolt "go.etcd.io/bbolt"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // The files of the state directory.
 const (
-	stateFile = "raft.db"
-	lockFile  = "lock"
+	stateFile   = "raft.db"
+	damagedFile = "raft.db.damaged"
+	lockFile    = "lock"
 )
 
-var errFormat = errors.New("this version of Sluice cannot read the controller's state")
+const (
+	// diskTimeout is how long an operation may last before the disk counts as failing.
+	diskTimeout = 5 * time.Second
+	// minFreeBytes is the free space below which the next entry of the log may not fit.
+	minFreeBytes = 128 << 10
+)
 
-// A directory is a locked state directory.
+var errHung = fmt.Errorf("the disk has not responded for %v", diskTimeout)
+
+// A directory is the storage in a locked state directory. No method waits for a hanging disk. After an operation
+// has failed, the content of the file is uncertain, so all fail until reopen has succeeded.
 type directory struct {
-	*boltStore
+	boltStore
+	path    string
+	failure atomic.Pointer[error]
+
+	busy chan struct{} // a semaphore that guards the fields below
 	lock segment.Lock
+	file *boltFile // nil while it is closed
+	// identity is the one that was read at the start, or the one to store while missing is true.
+	identity identity
+	missing  bool
 }
 
-func (d directory) Close() error { return errors.Join(d.boltStore.Close(), d.lock.Close()) }
+// openDirectory locks o.Dir, creates the state if there is none, and verifies it. If the disk is too full for new
+// state, reopen creates it later: the other roles of the process may be what frees space.
+func openDirectory(o *Options) (storage, identity, error) {
+	d := &directory{path: filepath.Join(o.Dir, stateFile), busy: make(chan struct{}, 1)}
+	d.transact = func(writable bool, f func(*bolt.Tx) error) error {
+		return d.use(func() error { return d.file.transact(writable, f) })
+	}
+	_, err := os.Stat(d.path)
+	if d.missing = errors.Is(err, fs.ErrNotExist); d.missing {
+		d.identity = newIdentity(o.ID)
+	}
+	err = d.open()
+	if errors.Is(err, errDamaged) && o.Bootstrap {
+		o.Logger.Error("the controller's state is damaged; starting without it", "kept_as", damagedFile, "err", err)
+		// A power cut leaves the damaged file, none, or a new one. Each start continues from there.
+		if err = os.Rename(d.path, filepath.Join(o.Dir, damagedFile)); err == nil {
+			d.identity, d.missing = newIdentity(o.ID), true
+			err = d.open()
+		}
+	}
+	switch {
+	case err == nil:
+	case d.missing && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)):
+		d.failure.Store(&err)
+	default:
+		return nil, identity{}, errors.Join(err, d.Close())
+	}
+	return d, d.identity, nil
+}
 
-// openDirectory locks dir, creates the state of voter id if there is none, and verifies the state.
-func openDirectory(dir, id string) (storage, error) {
+func (d *directory) open() error {
+	if err := d.lockOnce(); err != nil {
+		return err
+	}
+	if _, err := os.Stat(d.path); d.missing && errors.Is(err, fs.ErrNotExist) {
+		if err := createStateFile(d.path, d.identity); err != nil {
+			return err
+		}
+	}
+	file, stored, err := openStateFile(d.path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s has been removed; restart the process", d.path)
+	case err != nil:
+		return err
+	case d.identity.Store == "":
+		d.identity = stored
+	case d.identity.Store != stored.Store:
+		return errors.Join(fmt.Errorf("%s has been replaced by other state; restart the process", d.path), file.close())
+	}
+	d.file, d.missing = file, false
+	return nil
+}
+
+func (d *directory) lockOnce() error {
+	if d.lock != nil {
+		return nil
+	}
+	dir := filepath.Dir(d.path)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return nil, fmt.Errorf("cannot create the controller's state directory: %w", err)
+		return fmt.Errorf("cannot create the controller's state directory: %w", err)
 	}
 	lock, err := segment.OS().Lock(filepath.Join(dir, lockFile))
 	if err != nil {
-		return nil, fmt.Errorf("cannot use the controller's state directory %s: %w", dir, err)
+		return fmt.Errorf("cannot use the controller's state directory %s: %w", dir, err)
 	}
-	path := filepath.Join(dir, stateFile)
-	var s *boltStore
-	if _, err = os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		err = createStateFile(path, id)
-	}
-	if err == nil {
-		s, err = openStateFile(path)
-	}
-	if err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return directory{s, lock}, nil
+	d.lock = lock
+	return nil
 }
 
-// createStateFile gives the file its name only once it is complete. A file without an identity is therefore damaged.
-func createStateFile(path, id string) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("cannot create %s: %w", path, err)
-		}
+// exclusively runs f while it holds the semaphore. After errHung, f may still be running.
+func (d *directory) exclusively(f func() error) error {
+	timeout := time.NewTimer(diskTimeout)
+	defer timeout.Stop()
+	select {
+	case d.busy <- struct{}{}:
+	case <-timeout.C:
+		return errHung
+	}
+	timeout.Reset(diskTimeout)
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-d.busy }()
+		done <- f()
 	}()
-	temporary, dir := path+".tmp", filepath.Dir(path)
-	if err := os.RemoveAll(temporary); err != nil {
+	select {
+	case err := <-done:
 		return err
+	case <-timeout.C:
+		return errHung
 	}
-	s, err := openBolt(temporary)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(s.createBuckets(), newIdentity(id).save(s), s.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(temporary, path); err != nil {
-		return err
-	}
-	return errors.Join(segment.OS().SyncDir(dir), segment.OS().SyncDir(filepath.Dir(dir)))
 }
 
-func openStateFile(path string) (s *boltStore, err error) {
-	if err = verifyPages(path); err == nil {
-		if s, err = openBolt(path); err != nil {
-			return nil, fmt.Errorf("cannot open %s: %w", path, err)
-		}
-		if err = verify(s); err == nil {
-			return s, nil
-		}
-		_ = s.Close()
+// use runs f on the open file, unless an operation has failed.
+func (d *directory) use(f func() error) error {
+	if err := d.failure.Load(); err != nil {
+		return *err
 	}
-	if _, system := errors.AsType[*fs.PathError](err); system || errors.Is(err, errFormat) {
-		return nil, fmt.Errorf("cannot open %s: %w", path, err)
-	}
-	return nil, fmt.Errorf("%s is damaged (%w); remove %s and start again, then run 'sluice controller replace' for this voter unless it is the only one",
-		path, err, filepath.Dir(path))
+	return d.record(d.exclusively(func() error {
+		if err := d.failure.Load(); err != nil {
+			return *err
+		}
+		return d.record(f()) // before the next operation begins
+	}))
 }
 
-// verify reads all state, because Raft panics if a part of it is missing.
-func verify(s *boltStore) error {
-	i, err := loadIdentity(s)
+// record keeps the first failure, and returns err.
+func (d *directory) record(err error) error {
 	if err != nil {
-		return err
-	}
-	if i.Format != stateFormat {
-		return fmt.Errorf("%w: it has format %d, not %d; run the version that wrote it", errFormat, i.Format, stateFormat)
-	}
-	if err := s.verifyChecksums(); err != nil {
-		return err
-	}
-	snapshots, err := (&snapshotStore{stable: s}).List()
-	if err != nil {
-		return err
-	}
-	next := uint64(1)
-	if len(snapshots) > 0 {
-		next = snapshots[0].Index + 1
-	}
-	return verifyLog(s, next)
-}
-
-// verifyLog checks that the log has every entry from next on, and none from a term that the voter has not seen.
-func verifyLog(s storage, next uint64) error {
-	term, err := s.GetUint64([]byte(termKey))
-	if err != nil {
-		return err
-	}
-	last, err := s.LastIndex()
-	for ; err == nil && next <= last; next++ {
-		var entry raft.Log
-		if err := s.GetLog(next, &entry); err != nil {
-			return fmt.Errorf("entry %d: %w", next, err)
-		}
-		if entry.Term > term {
-			return fmt.Errorf("entry %d has term %d, but the current term is %d", next, entry.Term, term)
-		}
+		d.failure.CompareAndSwap(nil, &err)
 	}
 	return err
+}
+
+func (d *directory) probe() error {
+	var full bool
+	err := d.use(func() error {
+		free, total, err := segment.OS().Space(filepath.Dir(d.path))
+		full = err == nil && total > 0 && free < minFreeBytes
+		return d.file.probe()
+	})
+	if err == nil && full {
+		return errFull
+	}
+	return err
+}
+
+// reopen ends with a write. That tests the disk, and makes a transaction durable whose last sync had failed.
+func (d *directory) reopen() error {
+	if d.failure.Load() == nil {
+		return nil
+	}
+	err := d.exclusively(func() error {
+		_ = d.closeFile() // it has failed before
+		if err := d.open(); err != nil {
+			return err
+		}
+		return d.file.probe()
+	})
+	if err == nil {
+		d.failure.Store(nil)
+	}
+	return err
+}
+
+func (d *directory) closeFile() error {
+	file := d.file
+	if d.file = nil; file == nil {
+		return nil
+	}
+	return file.close()
+}
+
+func (d *directory) Close() error {
+	_ = d.record(fs.ErrClosed)
+	return d.exclusively(func() error {
+		err := d.closeFile()
+		if d.lock != nil {
+			err = errors.Join(err, d.lock.Close())
+		}
+		return err
+	})
 }

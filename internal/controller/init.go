@@ -9,8 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// startOver is the remedy for a cluster that cannot be repaired. The replicas then elect as a new group does.
-const startOver = "stop all controllers, remove their state directories, start them and run 'sluice controller init'"
+// startOver returns the remedy for a cluster that cannot be repaired. The replicas then elect as a new group does.
+func (c *Controller) startOver() string {
+	if c.o.Bootstrap {
+		return "stop all controllers, remove their state directories and start them"
+	}
+	return "stop all controllers, remove their state directories, start them and run 'sluice controller init'"
+}
 
 // Init forms a cluster of Options.Peers, and returns once it has a Raft leader. All must be reachable and without
 // state. It completes an earlier Init that failed half-way, and may run on several voters at once.
@@ -20,15 +25,12 @@ func (c *Controller) Init(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.changeTimeout())
 	defer cancel()
-	founders, err := c.findFounders(ctx)
+	founders, err := c.findFounders(c.probeAll(ctx, c.o.Peers))
 	if err != nil {
 		return err
 	}
-	// Every Init takes the voters in the same order, so the first one decides between two that differ.
-	for _, s := range founders {
-		if _, err := c.call(ctx, s.Address, request{Operation: opAdmit, Cluster: founders.clusterID(), Store: s.Store, Founders: founders}); err != nil {
-			return fmt.Errorf("cannot initialize %q at %s: %w; run 'sluice controller init' again", s.ID, s.Address, err)
-		}
+	if err := c.found(ctx, founders); err != nil {
+		return fmt.Errorf("%w; run 'sluice controller init' again", err)
 	}
 	if !c.poll(ctx, func() bool { return c.description().Leader != "" }) {
 		return errors.New("all voters are initialized, but they have no Raft leader yet; see 'sluice controller status'")
@@ -37,9 +39,28 @@ func (c *Controller) Init(ctx context.Context) error {
 	return nil
 }
 
-// findFounders returns the first configuration, if the peers can form a new cluster.
-func (c *Controller) findFounders(ctx context.Context) (configuration, error) {
-	probes := c.probeAll(ctx, c.o.Peers)
+// found admits the founders. Every caller takes them in the same order, so the first one decides between two that differ.
+func (c *Controller) found(ctx context.Context, founders configuration) error {
+	for _, s := range founders {
+		if _, err := c.call(ctx, s.Address, request{Operation: opAdmit, Cluster: founders.clusterID(), Store: s.Store, Founders: founders}); err != nil {
+			return fmt.Errorf("cannot initialize %q at %s: %w", s.ID, s.Address, err)
+		}
+	}
+	return nil
+}
+
+// foundAlone initializes a controller that has no peers, if that has not been done.
+func (c *Controller) foundAlone() error {
+	if len(c.o.Peers) > 0 || c.clusterID() != "" {
+		return nil
+	}
+	alone := configuration{c.self}
+	return c.admit(alone.clusterID(), alone)
+}
+
+// findFounders returns the first configuration, if the probes of Options.Peers show that they can form a new cluster.
+// That needs all of them: any one that is silent, or has the state of another cluster, may be the last with the records.
+func (c *Controller) findFounders(probes []probe) (configuration, error) {
 	var founders configuration
 	for i, p := range c.o.Peers {
 		if err := probes[i].failure(p.ID); err != nil {
@@ -58,25 +79,25 @@ func (c *Controller) findFounders(ctx context.Context) (configuration, error) {
 	case other < 0:
 		return founders, nil
 	case len(probes[other].Servers) > 0 && len(probes[other].Servers.withID(probes[empty].ID)) == 0:
-		return nil, fmt.Errorf("a cluster of %q exists already; to change the set of voters, %s", probes[other].Servers.peers(), startOver)
+		return nil, fmt.Errorf("a cluster of %q exists already; to change the set of voters, %s", probes[other].Servers.peers(), c.startOver())
 	}
 	return nil, fmt.Errorf("a cluster exists already on %q; run 'sluice controller replace' for %q, which has no state. If a majority of the voters have lost their state, %s",
-		probes[other].ID, probes[empty].ID, startOver)
+		probes[other].ID, probes[empty].ID, c.startOver())
 }
 
 // admit makes this controller a member of a cluster, durably. Without founders, it waits for the Raft leader's log.
 func (c *Controller) admit(cluster string, founders configuration) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.admitting.Lock()
+	defer c.admitting.Unlock()
+	admitted := *c.identity.Load()
 	switch {
 	case cluster == "":
 		return errors.New("the request names no cluster")
-	case c.identity.Cluster == cluster:
+	case admitted.Cluster == cluster:
 		return nil
-	case c.identity.Cluster != "":
+	case admitted.Cluster != "":
 		return fmt.Errorf("controller %q belongs to another cluster", c.o.ID)
 	}
-	admitted := c.identity
 	admitted.Cluster = cluster
 	err := c.bootstrap(founders)
 	if err == nil {
@@ -85,7 +106,7 @@ func (c *Controller) admit(cluster string, founders configuration) error {
 	if err != nil {
 		return fmt.Errorf("cannot write the state of controller %q: %w", c.o.ID, err)
 	}
-	c.identity = admitted
+	c.identity.Store(&admitted)
 	close(c.admitted)
 	c.monitor.refresh.Notify()
 	return nil

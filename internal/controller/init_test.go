@@ -133,10 +133,10 @@ func TestLostMajorityNeedsAllVotersWiped(t *testing.T) {
 		b.put("g")
 		b.hosts[1].wipe()
 		b.hosts[2].wipe()
-		b.hosts[0].awaitProblem(startOver)
+		b.hosts[0].awaitProblem(b.hosts[0].startOver())
 		for _, h := range b.hosts {
-			wantError(b.t, h.Init(b.t.Context()), "exists already", startOver)
-			wantError(b.t, h.Replace(b.t.Context(), "b", ""), "no quorum", startOver)
+			wantError(b.t, h.Init(b.t.Context()), "exists already", h.startOver())
+			wantError(b.t, h.Replace(b.t.Context(), "b", ""), "no quorum", h.startOver())
 		}
 		b.hosts[0].wipe()
 		b.must(b.hosts[0].Init(b.t.Context()))

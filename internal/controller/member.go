@@ -25,6 +25,7 @@ type member struct {
 	started   chan struct{} // closed once raft is set
 	transport *transport
 	streams   *streams
+	since     time.Time
 
 	// ctx ends when the member stops. Its cause is the failure of the disk, if there was one.
 	ctx    context.Context
@@ -53,11 +54,12 @@ func (c *Controller) raftConfig() *raft.Config {
 
 // startMember starts Raft. The member outlives ctx, until its stop method is called.
 func (c *Controller) startMember(ctx context.Context) (*member, error) {
-	m := &member{o: &c.o, started: make(chan struct{})}
+	m := &member{o: &c.o, started: make(chan struct{}), since: time.Now()}
 	m.ctx, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	config := c.raftConfig()
 	m.streams = &streams{ctx: m.ctx, local: c.self.raftAddress(), dial: c.dialRaft, accepted: make(chan net.Conn)}
 	m.transport = &transport{ctx: m.ctx, pause: c.o.Timeout / 15, replicates: m.replicates,
+		supports: func(candidate position) bool { return c.supports(m, candidate) }, screened: make(chan raft.RPC),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: m.streams, Logger: config.Logger, Timeout: c.o.callTimeout(), MaxPool: pooledConnections,
 			MaxRPCsInFlight: 1, MsgpackUseNewTimeFormat: true,
@@ -75,6 +77,7 @@ func (c *Controller) startMember(ctx context.Context) (*member, error) {
 		_ = m.transport.Close()
 		return nil, context.Cause(m.ctx)
 	}
+	m.pending.Go(m.transport.screen)
 	if len(m.configuration()) == 1 {
 		m.campaign()
 	}

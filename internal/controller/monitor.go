@@ -13,15 +13,17 @@ import (
 
 var errNotAsked = errors.New("no response yet")
 
-// A monitor has the last descriptions of the other controllers, so that Status never waits for the network.
-// It has no influence on Raft.
+// A monitor has the last descriptions of the controllers, so that no reader waits for the network.
 type monitor struct {
-	refresh wake.Signal
+	refresh wake.Signal // asks for a pass
+	updated wake.Signal // follows each pass
 	mu      sync.Mutex
 	probes  map[string]probe // by address
 }
 
-func newMonitor() monitor { return monitor{refresh: wake.NewSignal(), probes: map[string]probe{}} }
+func newMonitor() monitor {
+	return monitor{refresh: wake.NewSignal(), updated: wake.NewSignal(), probes: map[string]probe{}}
+}
 
 func (m *monitor) get(address string) probe {
 	m.mu.Lock()
@@ -40,9 +42,20 @@ func (m *monitor) set(address string, p probe) {
 
 // otherPeers returns the other voters at their stored and configured addresses.
 func (c *Controller) otherPeers() []Peer {
-	var peers []Peer
-	for _, p := range append(c.configuration().peers(), c.o.Peers...) {
-		if p.ID != c.o.ID && !slices.ContainsFunc(peers, func(q Peer) bool { return q.Address == p.Address }) {
+	return distinctAddresses(slices.DeleteFunc(append(c.configuration().peers(), c.o.Peers...), func(p Peer) bool { return p.ID == c.o.ID }))
+}
+
+// watchedPeers adds this voter's own addresses to otherPeers, if it has configured ones.
+func (c *Controller) watchedPeers() []Peer {
+	if len(c.o.Peers) == 0 {
+		return c.otherPeers()
+	}
+	return distinctAddresses(append(c.configuration().peers(), c.o.Peers...))
+}
+
+func distinctAddresses(all []Peer) (peers []Peer) {
+	for _, p := range all {
+		if !slices.ContainsFunc(peers, func(q Peer) bool { return q.Address == p.Address }) {
 			peers = append(peers, p)
 		}
 	}
@@ -67,6 +80,8 @@ func (c *Controller) watchPeers(ctx context.Context) {
 	for {
 		conns = c.askPeers(ctx, conns)
 		c.countVoters()
+		c.exclusion.Store(new(c.exclusionProblem(new(c.description()))))
+		c.monitor.updated.Notify()
 		select {
 		case <-tick.C:
 		case <-c.monitor.refresh:
@@ -83,7 +98,7 @@ func (c *Controller) watchPeers(ctx context.Context) {
 func (c *Controller) askPeers(ctx context.Context, last map[string]net.Conn) map[string]net.Conn {
 	ctx, cancel := context.WithTimeout(ctx, c.o.callTimeout())
 	defer cancel()
-	peers := c.otherPeers()
+	peers := c.watchedPeers()
 	conns := make([]net.Conn, len(peers))
 	var asking sync.WaitGroup
 	for i, p := range peers {

@@ -51,6 +51,10 @@ type description struct {
 	// Peers are the configured voters, and Servers the stored ones.
 	Peers   []Peer        `json:"peers,omitempty"`
 	Servers configuration `json:"servers,omitempty"`
+	// Instance differs for each start. Log is set while Raft runs. Fault says why it cannot rely on its disk.
+	Instance string   `json:"instance,omitempty"`
+	Log      position `json:"log,omitzero"`
+	Fault    string   `json:"fault,omitempty"`
 }
 
 func (d *description) leads() bool { return d.Leader != "" && d.Leader == d.ID }

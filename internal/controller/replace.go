@@ -15,7 +15,7 @@ import (
 )
 
 // Replace gives the vote of the lost voter id to the controller that now runs under that id, and returns once
-// that one has caught up. An empty address means the stored one. For a voter that has moved with its state, it
+// that one has caught up. An empty address means the known one. For a voter that has moved with its state, it
 // only stores the new address. It may run on any controller. A failed call may have taken effect, so a repeat
 // succeeds and changes nothing if the controller is that voter already.
 func (c *Controller) Replace(ctx context.Context, id, address string) error {
@@ -55,30 +55,31 @@ func (c *Controller) findLeader(ctx context.Context) (address string, err error)
 		return i >= 0
 	})
 	if !found {
-		return "", fmt.Errorf("no quorum: replace needs a Raft leader. Start a majority of the voters; if their state is lost, %s", startOver)
+		return "", fmt.Errorf("no quorum: replace needs a Raft leader. Start a majority of the voters; if their state is lost, %s", c.startOver())
 	}
 	return address, nil
 }
 
 func (c *Controller) replaceAsLeader(ctx context.Context, voter Peer) error {
+	ctx, cancel := context.WithTimeout(ctx, c.o.changeTimeout())
+	defer cancel()
+	c.replacing.Lock()
+	defer c.replacing.Unlock()
 	m := c.member.Load()
 	if m == nil || !m.leads() {
 		return election.ErrNotLeader
 	}
-	if c.replacing.Swap(true) {
-		return errors.New("another replacement is in progress")
-	}
-	defer c.replacing.Store(false)
-	ctx, cancel := context.WithTimeout(ctx, c.o.changeTimeout())
-	defer cancel()
 	old := m.configuration().withID(voter.ID)
 	if len(old) == 0 {
-		return fmt.Errorf("the voters are %q; to change the set of voters, %s", m.configuration().peers(), startOver)
+		return fmt.Errorf("the voters are %q; to change the set of voters, %s", m.configuration().peers(), c.startOver())
 	}
-	voter.Address = cmp.Or(voter.Address, old[len(old)-1].Address)
+	voter.Address = cmp.Or(voter.Address, c.addressOf(old[len(old)-1]))
 	successor, err := c.findSuccessor(ctx, voter, old)
 	if err != nil {
 		return err
+	}
+	if slices.Equal(old, configuration{successor}) && c.hasJoined(ctx, successor) {
+		return nil
 	}
 	if err := c.swap(ctx, m, old, successor); err != nil {
 		return fmt.Errorf("%w; run the command again", err)
@@ -100,10 +101,15 @@ func (c *Controller) findSuccessor(ctx context.Context, voter Peer, old configur
 	}
 	successor := server{ID: voter.ID, Store: p.Store, Address: voter.Address}
 	for _, s := range old {
-		if s.Joining || s.Store == successor.Store {
+		if s.Joining || s == successor {
 			continue
 		}
-		if d, err := c.describe(ctx, s.Address); s.Store == c.self.Store || err == nil && d.Store == s.Store {
+		// A voter that has moved may still respond at its old address. A copy of it is another instance.
+		d, err := c.describe(ctx, s.Address)
+		if s.Store == c.self.Store {
+			d, err = c.description(), nil
+		}
+		if err == nil && d.Store == s.Store && (d.Store != p.Store || d.Instance != p.Instance) {
 			return server{}, fmt.Errorf("it is alive with its state at %s; stop it first", s.Address)
 		}
 	}
@@ -131,12 +137,14 @@ func (c *Controller) swap(ctx context.Context, m *member, old configuration, suc
 	if err := m.await(func(t time.Duration) raft.Future { return m.raft.AddVoter(id, address, 0, t) }); err != nil {
 		return err
 	}
-	caughtUp := c.poll(ctx, func() bool {
-		d, err := c.describe(ctx, successor.Address)
-		return err == nil && slices.Contains(d.Servers, successor)
-	})
-	if !caughtUp {
+	if !c.poll(ctx, func() bool { return c.hasJoined(ctx, successor) }) {
 		return errors.New("the new voter has not received the log yet")
 	}
 	return nil
+}
+
+// hasJoined reports whether a voter has the entry that gives it its vote.
+func (c *Controller) hasJoined(ctx context.Context, voter server) bool {
+	d, err := c.describe(ctx, voter.Address)
+	return err == nil && slices.Contains(d.Servers, voter)
 }

@@ -61,9 +61,9 @@ func (c *Controller) execute(ctx context.Context, r request) error {
 }
 
 func (c *Controller) description() description {
-	d := description{ID: c.o.ID, Store: c.self.Store, Cluster: c.clusterID(), Admin: c.o.AdminAddress, Peers: c.o.Peers}
+	d := description{ID: c.o.ID, Store: c.self.Store, Cluster: c.clusterID(), Admin: c.o.AdminAddress, Peers: c.o.Peers, Instance: c.instance, Fault: c.diskFault()}
 	if m := c.member.Load(); m != nil {
-		d.Leader, d.Servers = m.leader(), m.configuration()
+		d.Leader, d.Servers, d.Log = m.leader(), m.configuration(), m.position()
 	}
 	return d
 }

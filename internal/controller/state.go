@@ -24,11 +24,18 @@ const stateFormat = 1
 // errNotFound has the text by which Raft recognises a missing key.
 var errNotFound = errors.New("not found")
 
+// errFull is a warning: writes into blocks that the state already owns still succeed.
+var errFull = errors.New("its disk is full")
+
 // A storage holds all state of a voter. Each write is atomic and durable.
 type storage interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
+	// probe tests with a small write whether the storage works. It may return errFull.
+	probe() error
+	// reopen makes the storage usable again after a failure. Raft must not be running.
+	reopen() error
 }
 
 // An identity says whose state a storage holds.
@@ -45,7 +52,7 @@ func newIdentity(id string) identity {
 	return identity{Format: stateFormat, ID: id, Store: rand.Text()[:16]}
 }
 
-func loadIdentity(s storage) (identity, error) {
+func loadIdentity(s raft.StableStore) (identity, error) {
 	var i identity
 	text, err := s.Get([]byte(identityKey))
 	if err == nil {
@@ -57,7 +64,7 @@ func loadIdentity(s storage) (identity, error) {
 	return i, nil
 }
 
-func (i identity) save(s storage) error {
+func (i identity) save(s raft.StableStore) error {
 	text, err := json.Marshal(i)
 	if err != nil {
 		return err
@@ -68,17 +75,15 @@ func (i identity) save(s storage) error {
 // openState opens the state of a voter, and creates it if there is none.
 func openState(o *Options) (s storage, i identity, err error) {
 	if o.Memory != nil {
-		s, err = o.Memory.open(o.ID)
+		s, i, err = o.Memory.open(o.ID)
 	} else {
-		s, err = openDirectory(o.Dir, o.ID)
+		s, i, err = openDirectory(o)
 	}
 	if err != nil {
 		return nil, i, err
 	}
-	if i, err = loadIdentity(s); err == nil && i.ID != o.ID {
+	if i.ID != o.ID {
 		err = fmt.Errorf("controller.id is %q, but the state in %s belongs to %q; restore the id, or remove that directory to start without state", o.ID, o.Dir, i.ID)
-	}
-	if err != nil {
 		return nil, i, errors.Join(err, s.Close())
 	}
 	return s, i, nil
@@ -91,22 +96,26 @@ type MemoryState struct {
 	store *raft.InmemStore
 }
 
-func (m *MemoryState) open(id string) (storage, error) {
+func (m *MemoryState) open(id string) (storage, identity, error) {
 	if m.inUse.Swap(true) {
-		return nil, errors.New("another controller uses the state in memory")
+		return nil, identity{}, errors.New("another controller uses the state in memory")
 	}
 	if m.store != nil {
-		return memoryStorage{m.store, m}, nil
+		i, err := loadIdentity(m.store)
+		return memoryStorage{m.store, m}, i, err
 	}
 	m.store = raft.NewInmemStore()
-	s := memoryStorage{m.store, m}
-	return s, newIdentity(id).save(s)
+	i := newIdentity(id)
+	return memoryStorage{m.store, m}, i, i.save(m.store)
 }
 
 type memoryStorage struct {
 	*raft.InmemStore
 	state *MemoryState
 }
+
+func (memoryStorage) probe() error  { return nil }
+func (memoryStorage) reopen() error { return nil }
 
 func (s memoryStorage) Close() error {
 	s.state.inUse.Store(false)

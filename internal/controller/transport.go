@@ -23,6 +23,9 @@ type transport struct {
 	pause time.Duration
 	// replicates reports whether this voter still leads in the term, and the server still belongs to the cluster.
 	replicates func(term uint64, id raft.ServerID, address raft.ServerAddress) bool
+	// supports reports whether this voter may vote for a log. Requests that pass that check go to screened.
+	supports func(candidate position) bool
+	screened chan raft.RPC
 }
 
 // AppendEntries repeats a request until the voter responds. Raft would back off for up to 10 s, and a voter
@@ -38,10 +41,16 @@ func (t *transport) AppendEntries(id raft.ServerID, address raft.ServerAddress, 
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, request *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse) error {
+	if t.denial(request) != nil {
+		return nil // not granted
+	}
 	return pastClosedConnections(func() error { return t.NetworkTransport.RequestPreVote(id, address, request, response) })
 }
 
 func (t *transport) RequestVote(id raft.ServerID, address raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
+	if t.denial(request) != nil {
+		return nil // not granted
+	}
 	return pastClosedConnections(func() error { return t.NetworkTransport.RequestVote(id, address, request, response) })
 }
 
