@@ -185,19 +185,20 @@ func (s *situation) relieve() decision {
 		return decision{next: s.elect(master), cause: "another replica is a master of the same term"}
 	}
 	var cause string
+	var cutOff bool
 	switch {
 	case master.Failing:
 		cause = fmt.Sprintf("the disk of master %d fails", master.ID)
 	case master.Term < s.record.Term && s.overdue:
 		cause = fmt.Sprintf("replica %d has not taken up the master's role", master.ID)
-	case master.Stranded:
-		cause = fmt.Sprintf("master %d is cut off from its slaves", master.ID)
+	case master.Stranded && s.led(master):
+		cause, cutOff = fmt.Sprintf("master %d is cut off from its slaves", master.ID), true
 	default:
 		return decision{}
 	}
 	// A fence deposes the master, so it is not set in the hope that a failing member saves it.
 	for _, next := range s.candidates(func(r *Report) bool { return !r.Failing }) {
-		if next.Copy != master.Copy && !next.Failing && next.Lacks == "" && (next.Stranded || !master.Stranded || master.Failing) {
+		if next.Copy != master.Copy && !next.Failing && next.Lacks == "" && (!cutOff || next.Stranded && next.LatestTerm == s.record.Term) {
 			return s.succeed(&next, cause)
 		}
 	}

@@ -44,7 +44,9 @@ func running(inSync ...int64) Record {
 
 func (d decision) String() string {
 	var parts []string
-	if d.next != nil {
+	if d.next != nil && d.next.Fence != 0 {
+		parts = append(parts, fmt.Sprint("fence ", d.next.Fence))
+	} else if d.next != nil {
 		parts = append(parts, fmt.Sprintf("term %d master %d set %v absent %v", d.next.Term, d.next.Master.ID, ids(d.next.InSync.Copies), ids(d.next.Absent)))
 	}
 	if d.handOver {

@@ -114,6 +114,11 @@ type Record struct {
 // LatestTerm returns the term of the open election, or else of the last one.
 func (r Record) LatestTerm() int64 { return max(r.Term, r.Fence) }
 
+// Vouches reports whether a replica is in the in-sync set, and has not fallen below the progress that it had.
+func (r Record) Vouches(m Member) bool {
+	return r.InSync.Has(m.Copy) && m.Saved.Compare(r.Member(m.Copy).Saved) >= 0
+}
+
 // Member returns the addresses of a copy. They are empty if it is unknown.
 func (r Record) Member(c Copy) Member {
 	if i := slices.IndexFunc(r.Members, func(m Member) bool { return m.Copy == c }); i >= 0 {

@@ -98,7 +98,7 @@ func (e *elections) describe(st *Status, suspension error) {
 	view, contact, saved := e.client.View(), e.client.Contact(), e.r.meta.get()
 	st.Controllers = &ControllerStatus{Configured: len(e.r.o.Controllers), Connected: contact.Connected, Leader: contact.Leader}
 	if st.Role == Slave {
-		st.Promotable = !saved.Incomplete && view.Record.InSync.Has(election.Copy{ID: st.ID, Store: saved.Store})
+		st.Promotable = !saved.Incomplete && view.Record.Vouches(election.Member{Copy: election.Copy{ID: st.ID, Store: saved.Store}, Saved: e.r.progress.get()})
 	}
 	switch {
 	case st.State == Searching && view.Problem != "":

@@ -154,8 +154,7 @@ func (r *Replica) Close() (err error) {
 		err = s.close()
 	}
 	if r.progress != nil {
-		err = errors.Join(err, r.progress.file.Close())
-		r.progress = nil
+		_ = r.progress.file.Close() // what matters has been synced
 	}
 	if r.listener != nil {
 		_ = r.listener.Close()

@@ -40,6 +40,8 @@ const (
 	checkInterval = 100 * time.Millisecond
 	// recoveryLimit is how long a group without faults may take to have a master and all replicas in sync.
 	recoveryLimit = 30 * time.Second
+	// maxElectionsPerFault tells a loop of elections from those that a fault needs.
+	maxElectionsPerFault = 5
 )
 
 // A simulation is the run of one seed.
@@ -158,6 +160,9 @@ func (s *simulation) endure(ctx context.Context, faults schedule) bool {
 	}
 	if failed := s.failedCalls.Load(); s.Scope == onlyControllers && failed > 0 {
 		s.failf("%d sends or saves have failed, although only controllers had faults", failed)
+	}
+	if term := s.record().Term; term > maxElectionsPerFault*int64(len(faults)) {
+		s.failf("too many elections: %d for %d faults", term, len(faults))
 	}
 	s.log.Info("the faults have ended")
 	defer func(start time.Time) { s.recovery = time.Since(start) }(time.Now())

@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
+)
+
+func TestStalledSlaveDelaysNoSendAndSavesBriefly(t *testing.T) {
+	for _, minInSync := range []int{1, 2} {
+		withElectedGroup(t, 3, minInSync, func(a *arbiter, g *group, h []*host) {
+			g.startAll()
+			master, slaves := a.settle(h...)
+			resume := slaves[0].hang(faultfs.Sync)
+			var sent []string
+			within(g.t, 0, func() { sent = master.sendMany("a", 5) })
+			within(g.t, time.Second, func() { must(g.t, master.saveTable("saved")) })
+			resume()
+			a.settle(h...)
+			slaves[0].wantMessages(sent)
+		})
+	}
+}
+
+func TestLaggingSlaveIsNotElectedAlone(t *testing.T) {
+	withElectedGroup(t, 3, 2, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		lagging, ahead := slaves[0], slaves[1]
+		g.block(lagging, old)
+		sent := old.sendMany("a", 5)
+		g.isolate(old)
+		ahead.cutPower()
+		old.cutPower()
+		time.Sleep(time.Minute)
+		wantError(g.t, lagging.Promote(g.t.Context(), false), "may lack acknowledged messages")
+		ahead.start()
+		if master, _ := a.settle(slaves...); master != ahead {
+			g.t.Error("the shorter log has won")
+		}
+		lagging.wantMessages(sent)
+	})
+}
+
+// backUp returns a function that restores the host's present files.
+func (h *host) backUp() (restore func()) {
+	synctest.Wait()
+	backup := h.g.t.TempDir()
+	must(h.g.t, os.CopyFS(backup, os.DirFS(h.dir)))
+	return func() { h.dir = backup }
+}
+
+func TestRestoredMemberWaitsForItsPeer(t *testing.T) {
+	for name, change := range map[string]func(*host) []string{
+		"messages": func(master *host) []string { return master.sendMany("b", 3) },
+		"state":    func(*host) []string { return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+				g.startAll()
+				old, slaves := a.settle(h...)
+				sent := old.sendMany("a", 3)
+				restore := old.backUp()
+				sent = append(sent, change(old)...)
+				must(g.t, old.saveTable("new"))
+				time.Sleep(15 * time.Second)
+				slaves[0].cutPower()
+				old.cutPower()
+				restore()
+				old.start()
+				time.Sleep(time.Minute)
+				if st := old.Status(); st.Role != Slave || st.Promotable || !strings.Contains(st.Problem, "older data than it had") {
+					g.t.Fatalf("%+v", st)
+				}
+				slaves[0].start()
+				a.settle(h...)
+				slaves[0].stop()
+				old.awaitState(Serving)
+				if old.wantMessages(sent); old.table() != "new" {
+					g.t.Errorf("table %q", old.table())
+				}
+			})
+		})
+	}
+}
+
+// The controllers have not yet stored the progress since the backup, so they elect the restored host.
+func TestSlaveKeepsWhatARestoredMasterLacks(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		sent := old.sendMany("a", 3)
+		time.Sleep(2 * time.Second)
+		restore := old.backUp()
+		sent = append(sent, old.sendMany("b", 3)...)
+		time.Sleep(2 * time.Second)
+		slaves[0].cutPower()
+		old.cutPower()
+		restore()
+		old.start()
+		a.settle(old)
+		slaves[0].start()
+		slaves[0].awaitState(Stopped)
+		if st := slaves[0].Status(); st.End <= old.Status().End || !strings.Contains(st.Problem, "committed messages") {
+			g.t.Errorf("after %d messages: %+v", len(sent), st)
+		}
+	})
+}
+
+func TestSlaveThatStoppedWithEverythingIsElected(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		sent := old.sendMany("a", 3)
+		slaves[0].stop()
+		time.Sleep(time.Minute)
+		old.cutPower()
+		slaves[0].start()
+		a.settle(slaves[0])
+		slaves[0].wantMessages(sent)
+	})
+}
+
+func TestMasterThatNoSlaveReachesHandsOver(t *testing.T) {
+	for _, n := range []int{2, 3} {
+		withElectedGroup(t, n, 2, func(a *arbiter, g *group, h []*host) {
+			g.startAll()
+			old, slaves := a.settle(h...)
+			sent := old.sendMany("a", 3)
+			for _, slave := range slaves {
+				g.block(slave, old)
+			}
+			go func() { _ = old.send("t", "uncommitted") }()
+			within(g.t, 8*time.Second, func() {
+				g.await("there is an election", func() bool { return a.term() == 2 })
+				a.settle(h...)
+			})
+			old.wantMessages(sent)
+		})
+	}
+}
+
+func TestReturningSlaveCausesNoElection(t *testing.T) {
+	withElectedGroup(t, 2, 2, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		_, slaves := a.settle(h...)
+		g.isolate(slaves[0])
+		time.Sleep(time.Minute)
+		g.heal()
+		if a.settle(h...); a.term() != 1 {
+			g.t.Errorf("term %d", a.term())
+		}
+	})
+}
