@@ -110,6 +110,9 @@ func (s *slave) apacheProgress(master masterHint, masterEnd int64, complete bool
 		m.Incomplete = m.Incomplete && !complete
 		m.Promotable = complete || m.Promotable && !behind
 	})
+	if err == nil && complete && s.r.lacks() != "" {
+		err = s.r.stateRestored()
+	}
 	if err != nil {
 		s.r.log.Error("cannot save the slave's progress; retrying", "err", err)
 	}

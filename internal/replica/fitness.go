@@ -42,6 +42,9 @@ func (e *elections) report() election.Report {
 		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
 		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
 	}
+	if report.Lacks = r.lacks(); report.Lacks != "" && report.Master { // no slave can join it
+		report.Failing = true
+	}
 	for _, peer := range saved.Peers {
 		report.Peers = append(report.Peers, peer.ID)
 	}

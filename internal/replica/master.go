@@ -54,6 +54,9 @@ type master struct {
 
 // lead runs one epoch: until ctx ends, or the replica steps down.
 func (r *Replica) lead(ctx context.Context) error {
+	if err := r.yieldLostState(); err != nil || r.meta.get().Role != Master {
+		return err
+	}
 	s, err := r.runningStore(Master)
 	if err != nil {
 		return err
@@ -71,6 +74,7 @@ func (r *Replica) lead(ctx context.Context) error {
 		return fmt.Errorf("cannot open an epoch: %w", err)
 	}
 
+	accepted := r.leadWithState(s)
 	m := &master{r: r, store: s, takeOver: wake.NewSignal(), commits: map[int64][]byte{}}
 	var endEpoch context.CancelFunc
 	m.ctx, endEpoch = context.WithCancel(context.Background())
@@ -93,6 +97,7 @@ func (r *Replica) lead(ctx context.Context) error {
 	for _, run := range []func(){m.watchLog, m.reviewSet, m.saveSet, m.watchPeers} {
 		background.Go(run)
 	}
+	background.Go(func() { m.watchState(accepted) })
 	served := make(chan error, 1)
 	go func() { served <- m.runService() }()
 

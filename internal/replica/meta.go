@@ -57,6 +57,10 @@ type meta struct {
 
 	// LossAt is the time of the last loss of records that has given this copy a new Store id.
 	LossAt int64 `json:"loss_at,omitempty"`
+
+	// Lacks names the state files that this copy has lost. Anchored says that their manifest durably exists.
+	Lacks    string `json:"lacks,omitempty"`
+	Anchored bool   `json:"anchored,omitempty"`
 }
 
 // openEpoch records that this replica writes the log from offset end on. The first epoch also covers older records.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
@@ -67,6 +68,8 @@ type Options struct {
 
 	// Store configures the spool. The replica sets its Role and wraps its FS.
 	Store spool.Options
+	// Verifiers prove the state files that are not JSON.
+	Verifiers state.Verifiers
 	// NewService builds the broker or sidecar of a master, and NewStandby the read-only part that runs
 	// at all other times. The previous part has stopped before either is called. The first call of
 	// NewStandby is made by Open; later calls come from Run, which ends with their error.

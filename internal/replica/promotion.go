@@ -48,6 +48,7 @@ func (r *Replica) checkPromotion(peers []wire.Hello, force bool) error {
 	case force:
 		return nil
 	}
+	r.proveState()
 	if risk := r.promotionRisk(&ours, saved.Peers, peers); risk != "" {
 		return fmt.Errorf("%s; 'sluice replica promote --force' promotes this replica anyway", risk)
 	}
@@ -62,6 +63,9 @@ func (r *Replica) promotionRisk(ours *wire.Hello, asked []wire.Peer, peers []wir
 	}
 	if ours.LatestTerm > ours.Term {
 		return "another replica was promoted later and may have newer messages"
+	}
+	if lacks := r.lacks(); lacks != "" {
+		return "this replica has lost " + lacks + ", which a peer may have"
 	}
 	promotable, risk := r.promotable(), ""
 	switch {

@@ -50,7 +50,7 @@ func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) 
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var parts sync.WaitGroup
-	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits, c.watchLosses} {
+	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits, c.watchLosses, c.watchState} {
 		parts.Go(func() { end(run(ctx)) })
 	}
 	<-ctx.Done()
@@ -151,10 +151,8 @@ func (c *receiver) savePeers(f wire.Frame) error {
 // applyState applies state frames in order, each once the log before it is flushed.
 func (c *receiver) applyState(ctx context.Context) (err error) {
 	r, sp := c.slave.r, c.store.spool
-	if err := sp.State().Follow(); err != nil {
-		return err
-	}
 	target := mirror.NewTarget(r.o.Store.FS, r.o.Store.Dir, c.store.standby.StateChanged)
+	target.KeepManifest(sp.State())
 	defer func() { err = errors.Join(err, target.Close()) }()
 	for flushed := int64(0); ; {
 		var f wire.Frame
@@ -174,13 +172,16 @@ func (c *receiver) applyState(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		if err := target.Apply(f.Payload); err != nil {
+		if err := r.applyChunk(target.Apply, f.Payload); err != nil {
 			return fmt.Errorf("cannot store its state files: %w", err)
 		}
 		if uint64(f.B) <= c.sequence.Load() {
 			continue
 		}
 		if c.sequence.Load() == 0 {
+			if err := r.stateRestored(); err != nil {
+				return err
+			}
 			if err := r.meta.update(func(m *meta) { m.Incomplete = false }); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
@@ -39,6 +40,9 @@ type Replica struct {
 	delisted atomic.Bool
 	// caughtUp is true once this process has led, or has had all that a master had.
 	caughtUp atomic.Bool
+	// unsavedLacks overrides meta.Lacks likewise. applying is held while a slave changes its state files.
+	unsavedLacks atomic.Pointer[string]
+	applying     longlock.Mutex
 
 	// requests are executed by the goroutine of Run, so that role changes never overlap.
 	requests chan request
@@ -93,6 +97,7 @@ func (r *Replica) open() (err error) {
 		return err
 	}
 	r.address = advertised(r.o.Advertise, r.Addr())
+	r.proveStoredState()
 
 	// A slave that is now configured as master stays a slave until Run has checked the promotion.
 	m := r.meta.get()

@@ -35,6 +35,7 @@ func (r *Replica) Status() Status {
 			st.Master, st.InSync, st.LagBytes = l.address, l.inSync && st.Promotable, max(0, l.end-st.End)
 		}
 	}
+	r.describeLacks(&st)
 	if r.elections != nil {
 		r.elections.describe(&st, suspension)
 	} else if st.Role != st.Configured {

@@ -144,6 +144,8 @@ func (s *slave) requestHandOver(ctx context.Context, ended <-chan struct{}, forc
 	switch {
 	case l.conn == nil:
 		return s.r.checkApacheStopped(ctx, force)
+	case !force && s.r.proveState() != "":
+		return s.r.checkPromotion(nil, false)
 	case state != Following && !force:
 		return fmt.Errorf("this slave is still catching up with the master at %s; promote it once it is following", l.address)
 	case state != Following:

@@ -30,10 +30,11 @@ const (
 
 // A sender streams the store to one slave, and receives its acknowledgements.
 type sender struct {
-	m       *master
-	spool   *spool.Spool
-	session *session
-	conn    *wire.Conn
+	m        *master
+	spool    *spool.Spool
+	session  *session
+	conn     *wire.Conn
+	revision int // of the slave's protocol
 
 	// sentLog and sentSequence are raised before the write, and bound what the slave may acknowledge.
 	sentLog      atomic.Int64
@@ -63,7 +64,7 @@ func (m *master) serveSlave(conn *wire.Conn, ours, theirs *wire.Hello) {
 		defer context.AfterFunc(ctx, conn.Close)()
 		conn.SetTimeout(m.r.silenceTimeout())
 		parts.Go(func() { conn.KeepAlive(ctx, m.r.heartbeatInterval()) })
-		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn}
+		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn, revision: theirs.Revision}
 		offset, err := s.admit(ours, theirs)
 		if err == nil {
 			parts.Go(func() { session.end(s.receive()) })
@@ -223,6 +224,9 @@ func (s *sender) sendPass() (busy bool, err error) {
 	caughtUp := s.sentLog.Load() >= end
 	if caughtUp && s.feed == nil {
 		s.feed, stateBusy = s.m.store.source.Attach(s.session.more.Notify), true
+		if s.revision >= 1 {
+			s.feed.SendManifest()
+		}
 	}
 	return stateBusy || !caughtUp || s.waiting != nil, s.sendHeartbeat(now)
 }

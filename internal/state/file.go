@@ -62,7 +62,10 @@ func (f *File) Backup() error { return f.backup }
 // Read passes the verified file to parse, or its backup if that fails. It changes and reports nothing.
 // If there are files but none may be used, the error wraps segment.ErrStateLost.
 func (f *File) Read(parse func(data []byte) error) (found bool, err error) {
-	noted := f.tracker.Noted() // first, because another File may be saving to this path
+	return f.read(parse, f.tracker.Noted()) // noted first, because another File may be saving to this path
+}
+
+func (f *File) read(parse func(data []byte) error, noted int64) (found bool, err error) {
 	f.generation, f.loss = 0, nil
 	found, f.backup, err = f.file.Load(func(data []byte) error {
 		err := segment.VerifyState(data)

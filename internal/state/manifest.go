@@ -35,6 +35,7 @@ type manifest struct {
 	file    segment.File // nil until the first write
 	dirty   bool         // written since the last sync
 	closed  bool
+	watcher func(name string, generation int64) // see Store.Watch
 }
 
 type entry struct{ generation, offset int64 }
@@ -101,6 +102,7 @@ func (m *manifest) raise(name string, generation int64) {
 	defer m.mu.Unlock()
 	if generation > m.entries[name].generation {
 		_ = m.set(name, generation)
+		m.changed(name, generation)
 	}
 }
 
@@ -123,6 +125,7 @@ func (m *manifest) lower(generation int64, names ...string) error {
 		return fmt.Errorf("cannot update %s: %w", m.path, err)
 	}
 	for name, e := range before {
+		m.changed(name, generation)
 		if generation == 0 {
 			delete(m.entries, name)
 			m.free[len(name)] = append(m.free[len(name)], e.offset)

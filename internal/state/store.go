@@ -108,12 +108,7 @@ func (s *Store) Forget(matches func(rel string) bool) error {
 }
 
 // Follow durably stops expecting the Replicated files, which a master's are about to replace.
-func (s *Store) Follow() error {
-	return s.Forget(func(rel string) bool {
-		spec, _ := Lookup(rel)
-		return spec.Class == Replicated
-	})
-}
+func (s *Store) Follow() error { return s.Forget(isReplicated) }
 
 // Problems returns the losses that have not been dismissed, oldest first, and the failed saves. It never waits for the disk.
 func (s *Store) Problems() []health.Problem {

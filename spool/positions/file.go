@@ -137,7 +137,11 @@ func Files() []string { return []string{listFile, listFile + ".bak", MovesFile} 
 
 // Read returns the positions in dir by means of a function that reads files.
 func Read(readFile func(path string) ([]byte, error), dir string) ([]Position, error) {
-	f := &File{dir: dir}
+	return (&File{dir: dir}).read(readFile)
+}
+
+func (f *File) read(readFile func(path string) ([]byte, error)) ([]Position, error) {
+	dir := f.dir
 	text, err := readFile(filepath.Join(dir, listFile))
 	if errors.Is(err, fs.ErrNotExist) { // as a power cut in the middle of replacing it leaves it
 		text, err = readFile(filepath.Join(dir, listFile+".bak"))

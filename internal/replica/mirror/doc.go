@@ -7,5 +7,6 @@
 // The target repeats the master's writes, renames and syncs in their order, and installs a snapshot
 // atomically. So after any prefix of the stream, and a power cut at any point of it, the slave's files are
 // its previous ones, or ones that a power cut could have left on the master. The owners of the files
-// already recover from that, and need no knowledge of replication.
+// already recover from that, and need no knowledge of replication. The same goes for the store's manifest, by which
+// each replica notices files that it has lost.
 package mirror

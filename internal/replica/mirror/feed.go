@@ -26,8 +26,9 @@ type Chunk struct {
 
 // A Feed produces the stream for one slave: a snapshot of the Replicated files, then their changes.
 type Feed struct {
-	source *Source
-	ready  func()
+	source   *Source
+	ready    func()
+	verified bool // only Next uses it
 
 	// Source.mu guards the rest.
 	snapshot *snapshot // nil once it is complete
@@ -35,6 +36,7 @@ type Feed struct {
 	sent     int // bytes of the write queue[0] that are in earlier chunks
 	chunk    Chunk
 	err      error
+	manifest bool // the slave accepts opNote
 }
 
 // Attach starts a feed. ready is called whenever Next may have more to return. It runs with the
@@ -53,6 +55,18 @@ func (s *Source) Attach(ready func()) *Feed {
 // Next returns the next chunk, or false if the slave has been given everything. It never waits for changes.
 // An error, such as ErrOverflow, ends the feed.
 func (f *Feed) Next() (c Chunk, ok bool, err error) {
+	c, ok, err = f.next()
+	if err == nil && c.Sequence > 0 && !f.verified { // the chunk commits the snapshot
+		if err := f.source.checkSnapshot(); err != nil {
+			f.Close()
+			return Chunk{}, false, err
+		}
+		f.verified = true
+	}
+	return c, ok, err
+}
+
+func (f *Feed) next() (c Chunk, ok bool, err error) {
 	s := f.source
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +107,7 @@ func (f *Feed) fill() error {
 	if f.snapshot == nil {
 		return nil
 	}
-	complete, err := f.snapshot.copyTo(&f.chunk)
+	complete, err := f.snapshot.copyTo(&f.chunk, f.source.expected)
 	if complete {
 		f.snapshot = nil
 		f.chunk.Sequence, f.chunk.LogEnd = f.source.Sequence(), f.source.logEnd()
@@ -110,7 +124,7 @@ func (f *Feed) addChange(c *change) error {
 		f.chunk.LogEnd = max(f.chunk.LogEnd, c.logEnd)
 	}
 	switch {
-	case !needed:
+	case !needed, o.kind == opNote && !f.manifest:
 	case o.kind == opWrite:
 		p := f.chunk.addWrite(o.name, o.offset+int64(f.sent), int64(c.size-f.sent))
 		if err := c.read(p, f.sent); err != nil {

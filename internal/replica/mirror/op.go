@@ -22,11 +22,12 @@ const (
 	opRename                     // name; data is the new name
 	opRemove                     // name
 	opSyncDir                    // name of a directory
+	opNote                       // name; data is its generation in the manifest
 )
 
 var opNames = [...]string{
 	opBegin: "begin snapshot", opCommit: "commit snapshot", opBarrier: "barrier", opCreate: "create", opWrite: "write",
-	opTruncate: "truncate", opSync: "sync", opRename: "rename", opRemove: "remove", opSyncDir: "sync directory",
+	opTruncate: "truncate", opSync: "sync", opRename: "rename", opRemove: "remove", opSyncDir: "sync directory", opNote: "note",
 }
 
 func (k opKind) String() string { return opNames[k] }
@@ -86,6 +87,8 @@ func (o op) validate() error {
 		return validateName(o.name)
 	case opRename:
 		return errors.Join(validateName(o.name), validateName(o.newName()))
+	case opNote:
+		return o.validateNote()
 	case opSyncDir:
 		if !slices.Contains(replicatedDirs, o.name) {
 			return fmt.Errorf("%.100q is not a directory with replicated files", o.name)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -19,6 +20,7 @@ type snapshot struct {
 	begun   bool
 	pending map[string]bool // files whose copy has not begun, by their current names
 	order   []string        // the pending names, and names that no longer are
+	notes   []string        // files whose line of the manifest has not been sent
 
 	// The file being copied, if file is not nil.
 	file   segment.File
@@ -44,6 +46,8 @@ func (s *snapshot) translate(o op) (_ op, needed bool) {
 	switch o.kind {
 	case opCreate, opRemove:
 		s.forget(o.name)
+		return o, true
+	case opNote:
 		return o, true
 	case opWrite, opTruncate:
 		return o, !pending
@@ -79,13 +83,16 @@ func (s *snapshot) closeFile() {
 }
 
 // copyTo adds the next part of the snapshot to c, and reports whether that includes the commit.
-func (s *snapshot) copyTo(c *Chunk) (complete bool, err error) {
+func (s *snapshot) copyTo(c *Chunk, expected state.Generations) (complete bool, err error) {
 	for steps := 0; !c.full() && (steps < maxCopySteps || len(c.Data) == 0); steps++ {
 		switch {
 		case s.file != nil:
 			err = s.copyData(c)
 		case len(s.order) > 0:
 			err = s.openNext(c)
+		case len(s.notes) > 0:
+			c.add(noteOp(s.notes[0], expected[s.notes[0]]))
+			s.notes = s.notes[1:]
 		default:
 			c.add(op{kind: opCommit})
 			return true, nil

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -16,18 +17,20 @@ import (
 // directory's sync covers all earlier changes. So saving a segment.StateFile costs one round trip.
 type Source struct {
 	view
-	store store
+	store     store
+	verifiers state.Verifiers
 
 	sequence  atomic.Uint64
 	confirmed atomic.Uint64 // a sequence for which confirm has succeeded
 
 	// mu makes a change of a file and its recording one step. It is not held during a sync.
-	mu      timedLock
-	logEnd  func() int64
-	confirm func(seq uint64) error
-	inodes  map[string]*inode // open files by their current names
-	dirs    map[string]*dirState
-	buffer  buffer
+	mu       timedLock
+	logEnd   func() int64
+	confirm  func(seq uint64) error
+	inodes   map[string]*inode // open files by their current names
+	dirs     map[string]*dirState
+	buffer   buffer
+	expected state.Generations
 }
 
 // dirState tracks the changes of names in one directory.
@@ -40,11 +43,12 @@ type dirState struct {
 // NewSource wraps inner for the store in dir. All changes of Replicated files must go through the result.
 func NewSource(inner segment.FS, dir string) *Source {
 	s := &Source{
-		store:  store{inner, dir},
-		mu:     timedLock{start: time.Now()},
-		logEnd: func() int64 { return 0 },
-		inodes: map[string]*inode{},
-		dirs:   map[string]*dirState{},
+		store:    store{inner, dir},
+		mu:       timedLock{start: time.Now()},
+		logEnd:   func() int64 { return 0 },
+		inodes:   map[string]*inode{},
+		dirs:     map[string]*dirState{},
+		expected: state.Generations{},
 	}
 	s.view = view{FS: inner, source: s, waits: true}
 	for _, dir := range replicatedDirs {

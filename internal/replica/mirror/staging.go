@@ -9,17 +9,20 @@ import (
 	"path"
 	"slices"
 	"strconv"
+
+	"github.com/sluicemq/sluice/internal/state"
 )
 
 // staging builds a snapshot on the slave without changing the store's files. As long as a file's data equals that of
 // the store's file with the same name, it is only compared. So unchanged files need neither space nor writes.
 type staging struct {
-	store   store
-	entries map[string]*stagedFile
-	copies  int       // number of files created in stagingDir
-	staged  fileCache // for the files in stagingDir
-	current fileCache // for the store's files
-	scratch []byte
+	store    store
+	entries  map[string]*stagedFile
+	copies   int       // number of files created in stagingDir
+	staged   fileCache // for the files in stagingDir
+	current  fileCache // for the store's files
+	scratch  []byte
+	expected state.Generations // the master's manifest
 }
 
 type stagedFile struct {
@@ -37,7 +40,9 @@ func newStaging(s store) (*staging, error) {
 	if err := s.makeDir(stagingDir); err != nil {
 		return nil, err
 	}
-	return &staging{store: s, entries: map[string]*stagedFile{}, staged: fileCache{store: s}, current: fileCache{store: s}}, nil
+	return &staging{
+		store: s, entries: map[string]*stagedFile{}, staged: fileCache{store: s}, current: fileCache{store: s}, expected: state.Generations{},
+	}, nil
 }
 
 func (s *staging) close() error { return errors.Join(s.staged.close(), s.current.close()) }
@@ -48,6 +53,9 @@ func (s *staging) apply(o op) error {
 		return s.create(o.name)
 	case opRemove:
 		return s.remove(o.name)
+	case opNote:
+		s.expected[o.name] = o.generation()
+		return nil
 	case opWrite, opTruncate, opSync, opRename:
 	default:
 		return errors.New("not allowed within a snapshot")

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -19,6 +20,7 @@ var errTargetClosed = errors.New("the mirror's target is closed")
 type Target struct {
 	store    store
 	changed  func(rel string)
+	manifest *state.Store // nil unless it is kept
 	files    fileCache
 	staging  *staging                   // the snapshot being received
 	live     bool                       // the snapshot is installed
@@ -70,7 +72,7 @@ func (t *Target) apply(o op) (err error) {
 	case o.kind != opCommit:
 		return t.staging.apply(o)
 	}
-	names, err := t.staging.commit()
+	names, err := t.install()
 	if err != nil {
 		return err
 	}
@@ -86,6 +88,8 @@ func (t *Target) applyLive(o op) error {
 	switch o.kind {
 	case opBarrier:
 		return nil
+	case opNote:
+		return t.note(o.name, o.generation())
 	case opCreate:
 		return t.create(o.name)
 	case opWrite, opTruncate:

@@ -71,7 +71,7 @@ func FuzzApply(f *testing.F) {
 	changes := encode(
 		op{kind: opCreate, name: "edge.json"}, op{kind: opWrite, name: "edge.json", data: []byte("ol")},
 		op{kind: opTruncate, name: "edge.json", offset: 9}, op{kind: opSync, name: "edge.json"},
-		op{kind: opRename, name: "edge.json", data: []byte("lanes/a")}, op{kind: opRemove, name: "cursors.at"},
+		op{kind: opRename, name: "edge.json", data: []byte("lanes/a")}, op{kind: opRemove, name: "cursors.at"}, noteOp("edge.json", 3),
 	)
 	f.Add(changes, changes)
 	f.Add([]byte{}, encode(op{kind: opSyncDir, name: "."}, op{kind: opBarrier}))

@@ -1,0 +1,17 @@
+package node
+
+import (
+	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/spool/positions"
+)
+
+// stateVerifiers let a replica prove the state files that are not JSON.
+var stateVerifiers = state.Verifiers{
+	positions.MovesFile:   positions.VerifyMoves,
+	"config/timercheck":   delay.VerifyCheckpoint,
+	"config/mqttSessions": mqttstate.Verify,
+	"dead-letters/*":      deadletters.VerifyLetter,
+}
