@@ -61,6 +61,9 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 		committed = ours.End // it was a master that waited for nobody
 	}
 	offset, err := resumeOffset(ours, theirs, committed)
+	if err == nil {
+		offset, err = adoptSegmentSize(offset, sp, theirs)
+	}
 	if saved.Seeding || s.resync.Load() != nil {
 		offset, err = wire.WantSeed, nil
 	}

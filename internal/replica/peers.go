@@ -17,7 +17,10 @@ import (
 // hello describes this replica.
 func (r *Replica) hello() wire.Hello {
 	m, sp := r.meta.get(), r.store.Load().spool
-	match := map[string]string{"store.segment": strconv.FormatInt(sp.SegmentBytes(), 10), "replication.role": "master or slave"}
+	match := map[string]string{"replication.role": "master or slave"}
+	if m.Role == Master { // a slave adopts it, and a master rejects a slave that names another
+		match[segmentSetting] = strconv.FormatInt(sp.SegmentBytes(), 10)
+	}
 	if r.elections != nil {
 		match["replication.role"] = string(Auto)
 	}

@@ -38,15 +38,6 @@ func TestMismatchStopsTheSlave(t *testing.T) {
 	}
 }
 
-func TestSegmentSizesMustMatch(t *testing.T) {
-	withGroup(t, 2, 1, func(g *group, h []*host) {
-		h[1].o.Store.SegmentBytes = 128 << 10
-		g.startAll()
-		h[1].awaitState(Stopped)
-		wantError(g.t, errors.New(h[1].Status().Problem), "store.segment", "131072", "65536")
-	})
-}
-
 func TestSecrets(t *testing.T) {
 	old, next := []byte(strings.Repeat("o", 32)), []byte(strings.Repeat("n", 32))
 	for name, c := range map[string]struct {
