@@ -7,6 +7,8 @@ type Config struct {
 	Roles []string `koanf:"roles" default:"namesrv,broker,sidecar" oneof:"namesrv,broker,sidecar,controller"`
 	// Data directory. Each role has a subdirectory.
 	Data string `koanf:"data" default:"./sluice-data" format:"path"`
+	// A replicated group, declared in one file for all its hosts. See docs/replicate.md.
+	Cluster Cluster `koanf:"cluster"`
 	// Logs go to stderr.
 	Log Log `koanf:"log"`
 	// How a running process applies a new configuration. See docs/operate.md#reload.

@@ -21,7 +21,7 @@ type Controller struct {
 	// Listen address for the other controllers and for replicas.
 	PeerListen string `koanf:"peer_listen" default:"127.0.0.1:9879"`
 	// All voters, including this one, each as `id=host:port` of its peer port: 1, 3 or 5 entries, the same on every
-	// controller. Without any, this controller is the only voter and needs no `sluice controller init`.
+	// controller. Without any, this controller is the only voter. With them and without `cluster`, run `sluice controller init` once.
 	Peers []string `koanf:"peers"`
 	// Time after which a silent replica counts as failed. At least 1500ms.
 	Timeout Duration `koanf:"timeout" default:"3s"`

@@ -138,11 +138,6 @@ func TestWeakFailOverHasNotes(t *testing.T) {
 			t.Errorf("%q: want %q, have %q", set, want, notes)
 		}
 	}
-	for _, example := range []string{"core-auto", "edge-auto", "edge-witness"} {
-		if notes := load(t, Loader{File: "examples/" + example + ".yaml"}).Notes(); len(notes) > 0 {
-			t.Errorf("%s: %q", example, notes)
-		}
-	}
 }
 
 func TestAutoReloadRules(t *testing.T) {

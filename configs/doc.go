@@ -101,6 +101,24 @@
 //
 // `access.peer_secret_file`, `protocol`, `classic_allow` and `role: auto` have no property; set them by variable or flag.
 //
+// # Declared clusters
+//
+// `cluster.members` changes the defaults below, and a key that you set still wins. `sluice config show` prints the result.
+//
+//   - `roles`: `sidecar` if `sidecar.upstreams` is set, and otherwise `namesrv` and `broker`. Every host also runs a controller,
+//     and the witness nothing else. The controllers need no `sluice controller init` or `replace`.
+//   - `controller.id` is the member's name. An entry that is only a host name is named by its first label.
+//   - `replication.id` is the number that ends the name (`core-2`), or a single letter's place in the alphabet (`b`), or else a
+//     hash of the name. `NAME/ID=HOST` sets it. Addresses and the order of the list may change; names and IDs must not.
+//   - `replication.role` is `auto`, and `min_in_sync` is half the members, rounded up.
+//   - `controller.peers`, `broker.namesrv` and the advertised addresses have the entries' hosts.
+//   - Listeners keep their usual ports, and `controller.listen` is off. With `HOST:PORT`, the name server or RocketMQ input has
+//     PORT, the broker or HTTP input PORT+1, replication PORT+2 and the controller PORT+3; `vip_channel` is off.
+//   - Listeners use every interface, unless HOST is loopback. If HOST is an IP address of the machine, a sidecar's inputs use only that.
+//
+// A host finds its entry by its IP addresses, then by its host name, then through DNS. Behind NAT, in a container or with several
+// members on one machine, set `SLUICE_CLUSTER_SELF=NAME`. On other machines, `config check` and `config show` assume the first member.
+//
 // # Checks for automatic fail-over
 //
 // With `replication.role: auto`, these settings are rejected:

@@ -270,7 +270,7 @@ sidecar.streams: [{name: default}]
 sidecar.doors: {mqtt: {listen: "[::1]:1", routes: []}, tail.files: [{paths: ["/a,b"], topic: t}]}
 sidecar.upstreams.core: {kind: nats, url: nats://a, stream: S, timeout: 5m, profiles: [{name: lte}]}
 `)) {
-		c := load(t, Loader{File: file})
+		c := load(t, Loader{File: file, Outside: true})
 		var printed strings.Builder
 		must(t, c.Show(&printed))
 		if changes := Diff(c, load(t, Loader{File: write(t, printed.String())})); len(changes) > 0 {

@@ -24,6 +24,8 @@ type Loader struct {
 	Environ []string // as os.Environ gives it; nil: no environment
 	Set     []string // key=value, in the order of the command line
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
+
+	machine *machine // nil: the one that runs the process
 }
 
 // Load reads and checks everything anew. The error is Problems unless the file cannot be read.
@@ -121,6 +123,9 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	}
 	if b.ha != nil {
 		c.completeBrokerConf(b.ha)
+	}
+	if err := c.applyCluster(l.machine, l.Outside); err != nil {
+		return nil, err
 	}
 	c.warnOfLoopback(isBrokerConf(l.File))
 	c.warnOfReplication()

@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"sort"
 	"strings"
@@ -9,7 +10,7 @@ import (
 // An Origin is the place a value came from.
 type Origin struct {
 	Source Source
-	Name   string // the file's path, the variable's name; empty for the defaults
+	Name   string // the file's path, the variable's name; empty for the fixed defaults
 	Line   int    // in the file, from 1; 0 when no single line is meant
 }
 
@@ -38,7 +39,7 @@ func (o Origin) String() string {
 	case FromSet:
 		return "--set"
 	}
-	return "default"
+	return cmp.Or(o.Name, "default")
 }
 
 // A Problem is one thing wrong with a configuration.

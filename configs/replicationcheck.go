@@ -180,7 +180,7 @@ func (c *Config) warnOfReplication() {
 	if r.Role == ReplicationMaster && r.Ack == AckSync && r.MinInSync == 1 {
 		note("min_in_sync", "is 1, so without an in-sync slave this master acknowledges messages that have no second copy; 2 rejects them instead")
 	}
-	if role == RoleSidecar && r.Role != ReplicationMaster && !c.given(at+"id") {
+	if role == RoleSidecar && r.Role != ReplicationMaster && r.ID == 0 && !c.given(at+"id") {
 		note("id", "is 0 by default, as on every other node; give each node of the group its own")
 	}
 	if time.Duration(r.MaxLag) < time.Second {

@@ -144,7 +144,7 @@ func TestExamplesLoad(t *testing.T) {
 		t.Fatalf("%d examples, %v", len(files), err)
 	}
 	for _, file := range files {
-		c, err := Loader{File: file}.Load()
+		c, err := Loader{File: file, Outside: true}.Load()
 		if err != nil {
 			t.Errorf("%v", err)
 			continue

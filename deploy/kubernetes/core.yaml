@@ -3,14 +3,15 @@
 #
 #   kubectl create secret generic sluice-core --from-literal=peer.key="$(openssl rand -hex 32)"
 #   kubectl apply -f core.yaml
-#   kubectl exec sluice-core-1 -- sluice controller init    # once, when all three pods run
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: sluice-core
 data:
   sluice.yaml: |
-    roles: [namesrv, broker, controller]
+    cluster:
+      members: [sluice-core-1.sluice-core, sluice-core-2.sluice-core, sluice-core-3.sluice-core]
+      self: ${POD_NAME}
     data: /var/lib/sluice
     log:
       level: info
@@ -18,34 +19,11 @@ data:
       listen: 0.0.0.0:9880
     access:
       peer_secret_file: /etc/sluice-secret/peer.key
-    namesrv:
-      listen: 0.0.0.0:9876
     broker:
-      name: broker-a
-      listen: 0.0.0.0:10911
       # Message IDs hold an IP address, so a name would only be resolved at the start. The brackets are for IPv6.
       advertise: "[${POD_IP}]:10911"
-      namesrv:
-        - sluice-core-1.sluice-core:9876
-        - sluice-core-2.sluice-core:9876
-        - sluice-core-3.sluice-core:9876
       # Less than the volume, which also holds queues and indexes.
       store: {max_bytes: 40GiB}
-      replication:
-        role: auto
-        id: ${POD_INDEX}
-        listen: 0.0.0.0:10912
-        advertise: ${POD_NAME}.sluice-core:10912
-        # Every acknowledged message is on at least two volumes.
-        min_in_sync: 2
-    controller:
-      id: ${POD_NAME}
-      listen: 0.0.0.0:9878
-      peer_listen: 0.0.0.0:9879
-      peers:
-        - sluice-core-1=sluice-core-1.sluice-core:9879
-        - sluice-core-2=sluice-core-2.sluice-core:9879
-        - sluice-core-3=sluice-core-3.sluice-core:9879
 ---
 apiVersion: v1
 kind: Service
@@ -111,18 +89,15 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_INDEX
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
           ports:
             - {name: namesrv, containerPort: 9876}
-            - {name: controller, containerPort: 9878}
             - {name: controller-peer, containerPort: 9879}
             - {name: admin, containerPort: 9880}
             - {name: broker, containerPort: 10911}
             - {name: replication, containerPort: 10912}
-          # Also passes during recovery and before `controller init`, so there is no startup probe.
+          # Also passes during recovery and before the first election, so there is no startup probe.
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 10

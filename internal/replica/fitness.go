@@ -45,6 +45,7 @@ func (e *elections) report() election.Report {
 	if report.Lacks = r.lacks(); report.Lacks != "" && report.Master { // no slave can join it
 		report.Failing = true
 	}
+	report.Peers = slices.Clone(r.o.Declared)
 	for _, peer := range saved.Peers {
 		report.Peers = append(report.Peers, peer.ID)
 	}

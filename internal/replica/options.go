@@ -51,12 +51,13 @@ type Options struct {
 	Async bool
 	// MaxLag is how long a slave may leave data unacknowledged before it leaves the in-sync set.
 	MaxLag time.Duration
-	// Match has the settings that must be equal on all replicas, by configuration key. The replica adds
-	// the segment size.
+	// Match has the settings that must be equal on all replicas, by configuration key.
 	Match map[string]string
 
 	// Controllers are the peer addresses of all controllers. The role Auto needs them.
 	Controllers []string
+	// Declared are the IDs of all replicas, if the configuration lists them. The first election waits for them.
+	Declared []int64
 	// Cluster and Client are a broker's cluster name and advertised address, for the controllers' admin tools.
 	Cluster, Client string
 

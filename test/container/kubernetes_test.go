@@ -31,9 +31,7 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 	k.start(core...)
 	for _, p := range core {
 		p.awaitStatus(k.host, p.url(p.sluice.Liveness), http.StatusOK)
-		p.awaitStatus(k.host, p.url(p.sluice.Readiness), http.StatusServiceUnavailable)
 	}
-	core[0].exec("sluice", "controller", "init")
 	awaitCore(core)
 	core[0].expectMessages("initialized", sent...)
 

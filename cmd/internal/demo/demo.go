@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"sync"
 	"text/tabwriter"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -118,13 +116,10 @@ func (c *cluster) reportReturn(ctx context.Context, m *member) {
 	}
 }
 
-// form initializes the controllers, and returns the master once all nodes are in sync.
+// form returns the master once all nodes are in sync.
 func (c *cluster) form(ctx context.Context) (master *member, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := poll(ctx, func() error { return c.nodes[0].call(ctx, http.MethodPost, controller.InitRoute, nil) }); err != nil {
-		return nil, fmt.Errorf("cannot initialize the controllers within %s: %w", startTimeout, err)
-	}
 	err = poll(ctx, func() error {
 		master = nil
 		for _, m := range c.nodes {
@@ -170,9 +165,9 @@ func (c *cluster) nameServers() (addresses []string) {
 
 func (c *cluster) printIntroduction(master *member) {
 	w := new(strings.Builder)
-	fmt.Fprint(w, "\nNODE\tPID\tNAME SERVER\tBROKER\tCONTROLLER\tLOG\n")
+	fmt.Fprint(w, "\nNODE\tPID\tNAME SERVER\tBROKER\tLOG\n")
 	for _, m := range c.nodes {
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", m.id, m.pid.Load(), m.address(namesrvPort), m.address(brokerPort), m.address(adminPort), m.logFile())
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\n", m.id, m.pid.Load(), m.address(namesrvPort), m.address(brokerPort), m.logFile())
 	}
 	slave := c.nodes[master.id%nodeCount]
 	fmt.Fprintf(w, "\nNode %d is the master. A producer sends to the topic %s, and a consumer reads it. Try, in another terminal:\n\n", master.id, topic)

@@ -34,33 +34,17 @@ func (m *member) address(digit int) string { return loopback(m.firstPort + digit
 func (m *member) configFile() string       { return m.dir + ".yaml" }
 func (m *member) logFile() string          { return m.dir + ".log" }
 
-const configTemplate = `roles: [namesrv, broker, controller]
+const configTemplate = `cluster: {members: [%s], self: node%d}
 data: %q
-namesrv: {listen: %s}
-controller:
-  id: node%d
-  listen: %s
-  peer_listen: %s
-  peers: [%s]
-broker:
-  listen: %s
-  vip_channel: false
-  namesrv: [%s]
-  flush: sync
-  store: {segment: 16MiB, max_bytes: 256MiB}
-  replication: {role: auto, id: %d, listen: %s, min_in_sync: 2}
+broker.store: {segment: 16MiB, max_bytes: 256MiB}
 `
 
 func (m *member) configure(all []*member) error {
-	var peers, nameServers []string
+	var members []string
 	for _, other := range all {
-		peers = append(peers, fmt.Sprintf("node%d=%s", other.id, other.address(peerPort)))
-		nameServers = append(nameServers, other.address(namesrvPort))
+		members = append(members, fmt.Sprintf("node%d=%s", other.id, other.address(namesrvPort)))
 	}
-	text := fmt.Appendf(nil, configTemplate, m.dir, m.address(namesrvPort),
-		m.id, m.address(adminPort), m.address(peerPort), strings.Join(peers, ", "),
-		m.address(brokerPort), strings.Join(nameServers, ", "), m.id, m.address(replicationPort))
-	return os.WriteFile(m.configFile(), text, 0o600)
+	return os.WriteFile(m.configFile(), fmt.Appendf(nil, configTemplate, strings.Join(members, ", "), m.id, m.dir), 0o600)
 }
 
 // run runs the node's process until it ends, or kills it when ctx ends. It returns how the process ended.

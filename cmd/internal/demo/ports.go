@@ -13,13 +13,12 @@ const (
 	blockCount = 30
 )
 
-// The last digits of a node's ports.
+// The last digits of a node's ports, in the order of a declared cluster.
 const (
-	brokerPort      = 1
-	replicationPort = 2
-	namesrvPort     = 6
-	adminPort       = 8
-	peerPort        = 9
+	namesrvPort = iota
+	brokerPort
+	replicationPort
+	peerPort
 )
 
 // A portBlock is reserved by listening on its first port, so that two demos never select the same one.
@@ -44,7 +43,7 @@ func reserveBlock(first int) (portBlock, error) {
 		return portBlock{}, err
 	}
 	for id := 1; id <= nodeCount; id++ {
-		for _, digit := range []int{brokerPort, replicationPort, namesrvPort, adminPort, peerPort} {
+		for _, digit := range []int{brokerPort, replicationPort, namesrvPort, peerPort} {
 			probe, err := net.Listen("tcp", loopback(first+10*id+digit))
 			if err != nil {
 				_ = claim.Close()

@@ -26,7 +26,7 @@ func (n *Node) openController(c *configs.Config) error {
 	section, self := &c.Controller, c.Controller.Self()
 	o := controller.Options{
 		ID: self.ID, Dir: filepath.Join(c.Data, configs.RoleController), Listen: section.PeerListen, Advertise: self.Address, AdminAddress: adminAddress,
-		Secrets: secrets, Timeout: time.Duration(section.Timeout),
+		Bootstrap: c.Cluster.Declared(), Secrets: secrets, Timeout: time.Duration(section.Timeout),
 		Network: n.options.Network, Logger: n.log.With("role", configs.RoleController),
 	}
 	for _, peer := range section.Voters() {

@@ -80,7 +80,7 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 		Settings: replicaSettings(c), Group: section.Group, ID: section.ID, Listen: section.Listen, Advertise: section.Advertise,
 		Secrets: secrets, Async: section.Ack == configs.AckAsync, MaxLag: time.Duration(section.MaxLag), Match: matchedSettings(c, name),
 		FollowApache: section.Protocol == configs.ProtocolRocketMQ, Signer: n.auth.signer, ApacheSlaves: section.ClassicPrefixes(),
-		Controllers: n.controllersOf(c, section), Cluster: cluster, Client: client,
+		Controllers: n.controllersOf(c, section), Declared: c.DeclaredReplicas(), Cluster: cluster, Client: client,
 		Store: store, Verifiers: stateVerifiers,
 		NewService: func(s replica.Store) (replica.Service, error) { return r.newService(role, s) },
 		NewStandby: func(s replica.Store) (replica.Standby, error) { return r.newStandby(role, s) },
