@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/protocol"
@@ -26,6 +28,9 @@ type Replication struct {
 	// OnMaster receives the master's addresses whenever a Standby learns them from a name server or from
 	// request 906. It must not block.
 	OnMaster func(brokerAddr, haAddr string)
+	// DialMaster returns a connection to the serving master, which treats it as one from client. A Standby
+	// relays the writes of Apache's clients through it. It may wait briefly for a master.
+	DialMaster func(ctx context.Context, client netip.AddrPort) (net.Conn, error)
 	// RegisterAsMaster makes a Standby register as broker 0, the only one whose Address name servers pass
 	// on. It is for a master that waits for slaves that do not know it yet.
 	RegisterAsMaster bool

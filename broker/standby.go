@@ -56,7 +56,7 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 	if parts.puller.advisor != nil {
 		parts.puller.advisor.standby = true
 	}
-	if err := s.open(&o, standbyTable(parts, o.Routes)); err != nil {
+	if err := s.open(&o, standbyTable(parts, relayRoutes(&o), o.Routes)); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -162,21 +162,26 @@ var standbyCodes = []protocol.RequestCode{
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthGetACL, protocol.AuthListACL,
 }
 
-// standbyTable returns the routes of a Standby. It rejects every other request that a Broker serves.
-func standbyTable(p *parts, more remoting.Table) remoting.Table {
+// standbyTable returns the routes of a Standby. It relays or rejects every other request that a Broker serves.
+func standbyTable(p *parts, relayed, more remoting.Table) remoting.Table {
 	table := p.table(nil)
 	for _, code := range Codes() {
 		if !slices.Contains(standbyCodes, code) {
-			table[code] = remoting.Route{Handler: rejectOnSlave(code), Inline: true}
+			table[code] = remoting.Route{Handler: rejectOnSlave, Inline: true}
 		}
 	}
+	maps.Copy(table, relayed)
 	maps.Copy(table, more)
 	return table
 }
 
-// rejectOnSlave returns a handler that rejects a request with the code of Apache's slave. Sends get the code
+func rejectOnSlave(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	return slaveRejection(req.RequestCode()), nil
+}
+
+// slaveRejection returns the response with the code of Apache's slave. Sends get the code
 // of its store, 14, which every client retries on another broker.
-func rejectOnSlave(request protocol.RequestCode) remoting.Handler {
+func slaveRejection(request protocol.RequestCode) *protocol.Command {
 	code := protocol.SystemError
 	switch request {
 	case protocol.SendMessage, protocol.SendMessageV2, protocol.SendBatchMessage, protocol.SendReplyMessage, protocol.SendReplyMessageV2,
@@ -186,9 +191,7 @@ func rejectOnSlave(request protocol.RequestCode) remoting.Handler {
 		code = protocol.SlaveNotAvailable
 	}
 	remark := fmt.Sprintf("cannot serve %v: this broker is a read-only slave, or a master that waits for its slaves; send it to the serving master", request)
-	return func(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
-		response := protocol.NewResponse(code, remark, nil, nil)
-		response.AddField("MSG_REGION", defaultRegion) // see appendSendRefusal
-		return response, nil
-	}
+	response := protocol.NewResponse(code, remark, nil, nil)
+	response.AddField("MSG_REGION", defaultRegion) // see appendSendRefusal
+	return response
 }

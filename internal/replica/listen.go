@@ -56,6 +56,7 @@ func (r *Replica) accept(raw net.Conn) (serve func(), err error) {
 	if _, err := io.ReadFull(raw, first); err != nil {
 		return nil, nil // a port check
 	}
+	socket := raw
 	raw = &prefixedConn{raw, io.MultiReader(bytes.NewReader(first), raw)}
 	if first[0] == 0 {
 		return r.acceptApache(raw)
@@ -83,7 +84,13 @@ func (r *Replica) accept(raw net.Conn) (serve func(), err error) {
 	}
 	m := r.master.Load() // before the hello, which then has its epoch
 	ours = r.hello()
-	if err := conn.SendHello(ours); err != nil || !theirs.Follow || !ours.Master || m == nil {
+	if err := conn.SendHello(ours); err != nil || !ours.Master || m == nil {
+		return nil, nil
+	}
+	if theirs.RelayFor.IsValid() {
+		return func() { m.serveRelayed(conn, socket, theirs.RelayFor) }, nil
+	}
+	if !theirs.Follow {
 		return nil, nil
 	}
 	return func() { m.serveSlave(conn, &ours, &theirs) }, nil

@@ -36,6 +36,7 @@ type master struct {
 	set      *syncSet
 	setStore setStore
 	sessions sessions
+	relayed  *relayListener
 
 	// ctx ends with the epoch. endService ends the service alone.
 	ctx        context.Context
@@ -76,6 +77,7 @@ func (r *Replica) lead(ctx context.Context) error {
 
 	accepted := r.leadWithState(s)
 	m := &master{r: r, store: s, takeOver: wake.NewSignal(), commits: map[int64][]byte{}}
+	m.relayed = newRelayListener(r.listener.Addr())
 	var endEpoch context.CancelFunc
 	m.ctx, endEpoch = context.WithCancel(context.Background())
 	m.serviceCtx, m.endService = context.WithCancel(ctx)
@@ -232,7 +234,7 @@ func (m *master) buildService() (Service, error) {
 	if err := s.standbyTask.stop(); err != nil {
 		return nil, err
 	}
-	return m.r.o.NewService(Store{Spool: s.spool, FS: s.spool.State().On(s.source), Term: m.r.meta.get().Term, Address: m.r.address, Barrier: s.source.Barrier})
+	return m.r.o.NewService(Store{Spool: s.spool, FS: s.spool.State().On(s.source), Term: m.r.meta.get().Term, Address: m.r.address, Barrier: s.source.Barrier, Relayed: m.relayed})
 }
 
 // mergeCommits gives the service the consumer offsets that a slave accepted, now or when it starts.

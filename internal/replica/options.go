@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/netip"
 	"time"
 
@@ -96,6 +97,8 @@ type Store struct {
 	// Barrier returns nil once the in-sync slaves have confirmed that this replica was their master
 	// after the call began. It is nil for a standby.
 	Barrier func() error
+	// Relayed accepts the clients that slaves relay with DialMaster. It is nil for a standby.
+	Relayed net.Listener
 }
 
 // A Service is the writable broker or sidecar of a master.

@@ -25,6 +25,7 @@ type slave struct {
 	r *Replica
 	// resync is an operator's pending request to discard the store. The next join takes it.
 	resync atomic.Pointer[request]
+	relay  atomic.Pointer[relayTarget]
 
 	mu      sync.Mutex
 	state   State
@@ -152,6 +153,7 @@ func (s *slave) attempt(ctx context.Context) error {
 	parts.Go(func() { conn.KeepAlive(ctx, s.r.heartbeatInterval()) })
 
 	if err = s.join(conn, &ours, &theirs); err == nil {
+		s.relayTo(ctx, &theirs)
 		err = s.receive(ctx, conn, theirs.Peer)
 	}
 	if ctx.Err() == nil {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -105,20 +109,18 @@ func (p *probe) report(since time.Time) {
 	}
 }
 
-// BenchmarkStockClientsInAFailOver prints what Apache's clients see when the master of three nodes is killed or
-// stopped. The master stays down until all have recovered. Each round begins at another point of their 30 s cycle.
+// BenchmarkStockClientsInAFailOver prints what Apache's clients see when the master of three nodes is killed, is stopped or
+// hands over. An ended master stays down until all have recovered. Each round begins at another point of their 30 s cycle.
 func BenchmarkStockClientsInAFailOver(b *testing.B) {
 	c := startCore(b)
 	probes := startProbes(b, c)
 	for b.Loop() {
 		for _, wait := range []time.Duration{2 * time.Second, 10 * time.Second, 20 * time.Second} {
-			for _, how := range []string{"kill -9", "SIGTERM"} {
+			for _, how := range []string{"kill -9", "SIGTERM", "hand-over"} {
 				time.Sleep(wait)
 				master, leader, _ := c.settle(b)
 				began := time.Now()
-				if how == "kill -9" {
-					master.process.kill()
-				} else if err := master.process.stop(); err != nil {
+				if err := c.replaceMaster(b.Context(), master, how); err != nil {
 					b.Fatal(err)
 				}
 				ended := time.Now()
@@ -129,10 +131,24 @@ func BenchmarkStockClientsInAFailOver(b *testing.B) {
 				for _, p := range probes {
 					p.report(began)
 				}
-				master.start(b)
+				if how != "hand-over" {
+					master.start(b)
+				}
 			}
 		}
 	}
+}
+
+func (c core) replaceMaster(ctx context.Context, master *coreNode, how string) error {
+	switch how {
+	case "kill -9":
+		master.process.kill()
+		return nil
+	case "SIGTERM":
+		return master.process.stop()
+	}
+	promotion := control.Client{Sockets: nodetest.ControlSockets(c.after(master).data)}
+	return promotion.Call(ctx, http.MethodPost, replica.PromoteRoute, struct{}{}, nil)
 }
 
 func startProbes(b *testing.B, c core) []*probe {

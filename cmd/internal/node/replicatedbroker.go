@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"net"
+	"net/netip"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
@@ -46,6 +48,9 @@ func (b *replicatedBroker) options(c *configs.Config, store replica.Store) (brok
 		Address: store.Address, StateVersion: store.Term, Barrier: store.Barrier, RegisterAsMaster: store.SeeksSlaves, Elected: elected(c),
 		Status:   b.brokerStatus,
 		OnMaster: func(brokerAddr, haAddr string) { b.replica.SetMaster(brokerAddr, haAddr) },
+		DialMaster: func(ctx context.Context, client netip.AddrPort) (net.Conn, error) {
+			return b.replica.DialMaster(ctx, client)
+		},
 	}
 	return o, err
 }
@@ -55,7 +60,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 	if err != nil {
 		return nil, err
 	}
-	o.ID = 0
+	o.ID, o.Listeners = 0, []net.Listener{store.Relayed}
 	engine, err := broker.New(o, store.Spool)
 	if err != nil {
 		return nil, err

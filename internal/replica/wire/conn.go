@@ -57,6 +57,9 @@ func (r *silenceReader) Read(p []byte) (int, error) {
 // Close ends the connection and all blocked calls.
 func (c *Conn) Close() { _ = c.stream.Close() }
 
+// Stream returns the connection beneath the frames. The peer must not have sent more than was received.
+func (c *Conn) Stream() net.Conn { return c.stream }
+
 // SetTimeout makes Receive fail after that much silence. Only the receiving goroutine may call it.
 func (c *Conn) SetTimeout(d time.Duration) { c.reader.timeout = d }
 

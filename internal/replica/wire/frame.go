@@ -60,6 +60,9 @@ const (
 	Peers
 )
 
+// Relaying is a master's consent to Hello.RelayFor. It is the last frame: the client's own protocol follows.
+const Relaying Type = 60
+
 // WantSeed is the offset with which a slave asks for a seed.
 const WantSeed = -1
 

@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 )
 
@@ -46,6 +47,8 @@ type Hello struct {
 	// Master is true if the sender is a master, and Follow if it asks for the stream.
 	Master bool `json:"master,omitempty"`
 	Follow bool `json:"follow,omitempty"`
+	// RelayFor is the address of a client whose requests the sender asks to relay; see Relaying.
+	RelayFor netip.AddrPort `json:"relay_for,omitzero"`
 	// Connected is true while the sender is a slave that gets a master's stream.
 	Connected bool `json:"connected,omitempty"`
 
