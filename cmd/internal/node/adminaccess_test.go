@@ -19,12 +19,13 @@ import (
 	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 const withRules = "access={authentication: true, authorization: true, admin: {user: root, password: secret}}"
 
 // signedClient returns a client for calls to addr that, unlike connect, sends no request of its own. An empty user does not sign.
-func signedClient(t *testing.T, network *memnet.Network, addr, user, password string) *client.Client {
+func signedClient(t *testing.T, network sockets.Network, addr, user, password string) *client.Client {
 	c, err := client.New(client.Options{
 		Network: network, NameServers: []string{addr}, AccessKey: user, SecretKey: password, CallTimeout: longWait, Logger: slog.New(slog.DiscardHandler),
 	})

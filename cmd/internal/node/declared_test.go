@@ -1,0 +1,126 @@
+package node_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// declaredHosts returns the hosts a, b and c, not started, with the same settings.
+func declaredHosts(t *testing.T, network sockets.Network, settings ...string) (hosts []*member) {
+	t.Helper()
+	for _, name := range []string{"a", "b", "c"} {
+		m := &member{t: t, options: nodetest.Options(network, t.TempDir(), settings...)}
+		m.set("cluster.self=" + name)
+		hosts = append(hosts, m)
+	}
+	return hosts
+}
+
+func startDeclared(hosts ...*member) {
+	for _, m := range hosts {
+		m.Node = nodetest.StartWith(m.t, m.options)
+	}
+}
+
+// startAlone runs a host's store without the cluster, and with smaller segments.
+func startAlone(m *member, roles, store string) {
+	alone := m.options
+	alone.Loader.Set = append([]string{}, alone.Loader.Set...)
+	alone.Loader.Set = append(alone.Loader.Set, "cluster={members: [], witness: '', self: ''}", "roles="+roles, store+".store.segment=256KiB")
+	m.Node = nodetest.StartWith(m.t, alone)
+}
+
+func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		hosts := declaredHosts(t, network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
+		old := hosts[2]
+		startAlone(old, "namesrv,broker", "broker")
+		c := connect(t, client.Options{Network: network})
+		must(t, admin.CreateTopic(t.Context(), c, old.Addr(node.Broker), oneQueue("orders")))
+		_, err := c.CallOK(t.Context(), old.Addr(node.Broker), javaSend("1"))
+		must(t, err)
+		old.Stop()
+
+		// The controllers form without the store's broker, and must not elect an empty one.
+		voter := old.options
+		voter.Loader.Set = append([]string{}, voter.Loader.Set...)
+		voter.Loader.Set = append(voter.Loader.Set, "broker.replication.role=none", "broker.namesrv=[]", "broker.store.dir="+t.TempDir())
+		old.Node = nodetest.StartWith(t, voter)
+		startDeclared(hosts[:2]...)
+		hosts[0].awaitControl(replica.StatusRoute, "the first election waits for replica 3")
+		old.Stop()
+		startDeclared(old)
+		if master, _ := awaitElected(t, hosts...); master != old {
+			t.Fatal("an empty replica was elected")
+		}
+
+		for _, m := range hosts {
+			m.Stop()
+			m.set("cluster.members=c=127.0.0.1:8000,a=127.0.0.1:8010,b=127.0.0.1:8020")
+		}
+		startDeclared(hosts...)
+		master, slaves := awaitElected(t, hosts...)
+		master.Stop()
+		master, _ = awaitElected(t, slaves...)
+		_, err = c.CallOK(t.Context(), master.Addr(node.Broker), javaSend("2"))
+		must(t, err)
+		awaitBodies(t, connect(t, client.Options{Network: network, NameServers: []string{master.Addr(node.Namesrv)}}), "orders", "1", "2")
+	})
+}
+
+func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, coreDir := memnet.New(), t.TempDir()
+		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
+		hosts := declaredHosts(t, network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}", upstreamKey+"namesrv="+namesrvAddr)
+		old := hosts[1]
+		startAlone(old, "sidecar", "sidecar")
+		old.post("demo", "forwarded")
+		awaitDrained(t, old.Node)
+		core.Stop()
+		old.post("demo", "backlog")
+		old.Stop()
+
+		startDeclared(hosts...)
+		awaitElected(t, hosts[:2]...)
+		old.Stop()
+		master, _ := awaitElected(t, hosts[0])
+		master.post("demo", "new")
+		nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
+		awaitDrained(t, master.Node)
+		awaitBodies(t, connect(t, client.Options{Network: network}), "demo", "forwarded", "backlog", "new")
+	})
+}
+
+func TestGroupMovesToTheDeclarationHostByHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		var hosts []*member
+		for i, name := range []string{"east", "west", "north"} {
+			hosts = append(hosts, &member{t: t, options: nodetest.Options(network, t.TempDir(), "roles=broker,controller", "broker.namesrv=[]",
+				fmt.Sprintf("broker={listen: '127.0.0.1:70%d1', vip_channel: false, replication: {role: auto, id: %d, listen: '127.0.0.1:70%[1]d2'}}", i, i+5),
+				fmt.Sprintf("controller={id: %s, listen: '', peer_listen: '127.0.0.1:70%d3'}", name, i),
+				"controller.peers=east=127.0.0.1:7003,west=127.0.0.1:7013,north=127.0.0.1:7023")})
+		}
+		startDeclared(hosts...)
+		initControllers(hosts[0])
+		for _, m := range hosts {
+			awaitElected(t, hosts...)
+			m.Stop()
+			m.options = nodetest.Options(network, m.Config().Data, "cluster.self="+m.Config().Controller.ID,
+				"cluster.members=east/5=127.0.0.1:7000,west/6=127.0.0.1:7010,north/7=127.0.0.1:7020")
+			startDeclared(m)
+		}
+		awaitElected(t, hosts...)
+	})
+}
