@@ -29,7 +29,7 @@ func startRelay(t *testing.T, routes remoting.Table) (slave *testSlave, stopMast
 	}), stopMaster
 }
 
-func javaRequest(code protocol.RequestCode, body string) *protocol.Command {
+func apacheRequest(code protocol.RequestCode, body string) *protocol.Command {
 	req := protocol.NewRequest(code, nil, []byte(body))
 	req.Language = protocol.LanguageJava
 	return req
@@ -47,7 +47,7 @@ func TestStandbyRelaysOnlyWhatNeedsIt(t *testing.T) {
 		}
 		slave, stopMaster := startRelay(t, routes)
 		for i, code := range relayedCodes {
-			req := javaRequest(code, strings.Repeat("x", i*smallFrame/4))
+			req := apacheRequest(code, strings.Repeat("x", i*smallFrame/4))
 			req.Coding = protocol.Coding(i % 2)
 			if resp := slave.ask(req); resp.Err() != nil || len(resp.Body) != len(req.Body) {
 				t.Errorf("%v: %v with %d bytes", code, resp.Err(), len(resp.Body))
@@ -56,11 +56,11 @@ func TestStandbyRelaysOnlyWhatNeedsIt(t *testing.T) {
 				t.Errorf("%v is for operators, whose rights depend on the host that they ask", code)
 			}
 		}
-		slave.want(slave.ask(javaRequest(protocol.LandMessages, "")), protocol.ServiceNotAvailable)
+		slave.want(slave.ask(apacheRequest(protocol.LandMessages, "")), protocol.ServiceNotAvailable)
 		slave.want(slave.send("t", 0, "", "from the SDK"), protocol.ServiceNotAvailable)
 		stopMaster()
 		synctest.Wait()
-		slave.want(slave.ask(javaRequest(protocol.SendMessageV2, "")), protocol.ServiceNotAvailable)
+		slave.want(slave.ask(apacheRequest(protocol.SendMessageV2, "")), protocol.ServiceNotAvailable)
 	})
 }
 
@@ -74,7 +74,7 @@ func TestRelayedRequestWithoutAResponseIsNeitherRejectedNorRepeated(t *testing.T
 				return nil, remoting.ErrClosed
 			},
 		}})
-		_, err := slave.client.Call(t.Context(), slave.addr, javaRequest(protocol.SendMessageV2, ""))
+		_, err := slave.client.Call(t.Context(), slave.addr, apacheRequest(protocol.SendMessageV2, ""))
 		if !errors.Is(err, remoting.ErrUnknown) || errors.Is(err, remoting.ErrTimeout) || len(received) != 1 {
 			t.Errorf("the master got %d requests, and the client: %v", len(received), err)
 		}
@@ -89,7 +89,7 @@ func TestMasterReachesARelayedClient(t *testing.T) {
 			},
 		}})
 		client := connect(t, slave.addr, remoting.Table{protocol.PushReplyMessageToClient: {Handler: echoBody}})
-		if resp := client.ask(javaRequest(protocol.SendMessageV2, "")); string(resp.Body) != "reply" {
+		if resp := client.ask(apacheRequest(protocol.SendMessageV2, "")); string(resp.Body) != "reply" {
 			t.Errorf("%v: %q", resp.Err(), resp.Body)
 		}
 	})

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -27,24 +28,25 @@ func declaredHosts(t *testing.T, network sockets.Network, settings ...string) (h
 
 func startDeclared(hosts ...*member) {
 	for _, m := range hosts {
-		m.Node = nodetest.StartWith(m.t, m.options)
+		m.startWith()
 	}
 }
 
-// startAlone runs a host's store without the cluster, and with smaller segments.
-func startAlone(m *member, roles, store string) {
-	alone := m.options
-	alone.Loader.Set = append([]string{}, alone.Loader.Set...)
-	alone.Loader.Set = append(alone.Loader.Set, "cluster={members: [], witness: '', self: ''}", "roles="+roles, store+".store.segment=256KiB")
-	m.Node = nodetest.StartWith(m.t, alone)
+// startWith starts a host with further settings, for this run only.
+func (m *member) startWith(settings ...string) {
+	o := m.options
+	o.Loader.Set = slices.Concat(o.Loader.Set, settings)
+	m.Node = nodetest.StartWith(m.t, o)
 }
+
+const noCluster = "cluster={members: [], witness: '', self: ''}"
 
 func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		hosts := declaredHosts(t, network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
 		old := hosts[2]
-		startAlone(old, "namesrv,broker", "broker")
+		old.startWith(noCluster, "roles=namesrv,broker", "broker.store.segment=256KiB")
 		c := connect(t, client.Options{Network: network})
 		must(t, admin.CreateTopic(t.Context(), c, old.Addr(node.Broker), oneQueue("orders")))
 		_, err := c.CallOK(t.Context(), old.Addr(node.Broker), javaSend("1"))
@@ -52,10 +54,7 @@ func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
 		old.Stop()
 
 		// The controllers form without the store's broker, and must not elect an empty one.
-		voter := old.options
-		voter.Loader.Set = append([]string{}, voter.Loader.Set...)
-		voter.Loader.Set = append(voter.Loader.Set, "broker.replication.role=none", "broker.namesrv=[]", "broker.store.dir="+t.TempDir())
-		old.Node = nodetest.StartWith(t, voter)
+		old.startWith("broker.replication.role=none", "broker.namesrv=[]", "broker.store.dir="+t.TempDir())
 		startDeclared(hosts[:2]...)
 		hosts[0].awaitControl(replica.StatusRoute, "the first election waits for replica 3")
 		old.Stop()
@@ -84,7 +83,7 @@ func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
 		hosts := declaredHosts(t, network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}", upstreamKey+"namesrv="+namesrvAddr)
 		old := hosts[1]
-		startAlone(old, "sidecar", "sidecar")
+		old.startWith(noCluster, "roles=sidecar", "sidecar.store.segment=256KiB")
 		old.post("demo", "forwarded")
 		awaitDrained(t, old.Node)
 		core.Stop()

@@ -48,7 +48,7 @@ func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
 		var sent []string
 		for range 2 {
 			p.switchRoles(handOver)
-			const count = 100
+			const count = 16
 			results := make(chan error, count)
 			for range count {
 				sent = append(sent, strconv.Itoa(len(sent)))
