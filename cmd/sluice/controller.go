@@ -29,7 +29,7 @@ func newControllerInit() *cobra.Command {
 		Use:   "init",
 		Short: "Form a new cluster of the controllers in controller.peers",
 		Long: `Form a new cluster of the controllers in controller.peers. Run it once, on any of them, when all are running.
-It changes nothing if a cluster exists. A controller without peers initializes itself.`,
+It changes nothing if a cluster exists. A declared cluster, and a controller without peers, initialize themselves.`,
 		Example: "  sluice controller init",
 		Args:    cobra.NoArgs,
 	}
@@ -78,8 +78,10 @@ func newControllerReplace(s streams) *cobra.Command {
 		Long: `Give the vote of a controller that has lost its state to the one that now runs with the same controller.id.
 Start that one first, and run this command on any controller. A majority of the voters must be running.
 
-Add the new peer address if it has changed, also for a voter that has moved with its state. Then
-correct controller.peers and replication.controllers on the other hosts.`,
+A declared cluster does this by itself.
+
+Add the peer address if it is not yet in controller.peers. Then correct that key and
+replication.controllers on all hosts. A voter that has moved with its state needs only that correction.`,
 		Example: "  sluice controller replace c3\n  sluice controller replace c3 10.0.0.7:9879",
 		Args:    cobra.RangeArgs(1, 2),
 	}

@@ -54,8 +54,8 @@ func openDirectory(o *Options) (storage, identity, error) {
 		return d.use(func() error { return d.file.transact(writable, f) })
 	}
 	_, err := os.Stat(d.path)
-	if d.missing = errors.Is(err, fs.ErrNotExist); d.missing {
-		d.identity = newIdentity(o.ID)
+	if errors.Is(err, fs.ErrNotExist) {
+		d.identity, d.missing = newIdentity(o.ID), true
 	}
 	err = d.open()
 	if errors.Is(err, errDamaged) && o.Bootstrap {
@@ -193,9 +193,10 @@ func (d *directory) reopen() error {
 
 func (d *directory) closeFile() error {
 	file := d.file
-	if d.file = nil; file == nil {
+	if file == nil {
 		return nil
 	}
+	d.file = nil
 	return file.close()
 }
 

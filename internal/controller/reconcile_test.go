@@ -39,7 +39,8 @@ func TestBootstrapWaitsForAllVoters(t *testing.T) {
 		b.hosts[1].start()
 		time.Sleep(10 * time.Second)
 		for _, h := range b.running() {
-			if h.awaitProblem(`cannot reach "c"`); h.clusterID() != "" {
+			h.awaitProblem(`cannot reach "c"`)
+			if h.clusterID() != "" {
 				b.t.Fatal("two of three voters formed a cluster")
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/controller"
@@ -47,6 +48,8 @@ type layout struct {
 	Scope           scope
 	// Amnesia makes a wipe hit all controllers at once, and no replica.
 	Amnesia bool
+	// Bootstrap lets the controllers form and repair their cluster without an operator.
+	Bootstrap bool
 }
 
 func newLayout(rng *rand.Rand) layout {
@@ -115,7 +118,7 @@ func (n *node) openReplica(p *process) (func(context.Context) error, error) {
 func (n *node) openController(p *process) (func(context.Context) error, error) {
 	s := n.sim
 	o := controller.Options{
-		ID: n.name, Listen: n.address(), Timeout: s.Timeout, Memory: p.raft, Network: p.network, Logger: s.log.With("node", n.name),
+		ID: n.name, Listen: n.address(), Timeout: s.Timeout, Bootstrap: s.Bootstrap, Memory: p.raft, Network: p.network, Logger: s.log.With("node", n.name),
 	}
 	for _, c := range s.controllers {
 		o.Peers = append(o.Peers, controller.Peer{ID: c.name, Address: c.address()})
@@ -161,15 +164,31 @@ func (s *simulation) forgetRecord() {
 	s.newest = election.GroupStatus{}
 }
 
-// initialize runs the operator's command, and reports whether all controllers belong to a cluster afterwards.
+// initialize runs the operator's command if one is needed, and reports whether all controllers belong to a cluster afterwards.
 func (s *simulation) initialize() bool {
-	if c := s.controllers[0].running().controller; c != nil {
+	if c := s.controllers[0].running().controller; c != nil && !s.Bootstrap {
 		s.log.Info("initializing the controllers", "err", c.Init(context.Background()))
 	}
 	return !slices.ContainsFunc(s.controllers, func(n *node) bool {
 		c := n.running().controller
 		return c == nil || c.Status().State == controller.Uninitialized
 	})
+}
+
+// allVote reports whether each controller knows a Raft leader, and sees that all have their votes.
+func (s *simulation) allVote() bool {
+	all := true
+	for _, n := range s.controllers {
+		var st controller.Status
+		if c := n.running().controller; c != nil {
+			st = c.Status()
+		}
+		if slices.ContainsFunc(st.Voters, func(v controller.Voter) bool { return strings.Contains(v.Problem, "another cluster") }) {
+			s.failf("two clusters: %s sees the voters %+v", n, st.Voters)
+		}
+		all = all && st.Leader != "" && st.ReachableVoters() == voters
+	}
+	return all
 }
 
 // record returns the newest record that any controller has applied. That may be one that has been killed since.

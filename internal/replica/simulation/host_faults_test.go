@@ -220,6 +220,9 @@ func (f *fault) replaceController() {
 	f.victim.wipe()
 	f.endAfter(restore...)
 	f.insist("replace "+f.victim.name, func() bool {
+		if s.Bootstrap {
+			return s.allVote()
+		}
 		leader := s.raftLeader()
 		if leader == nil {
 			return false

@@ -49,6 +49,10 @@ var mutations = []mutation{
 		`s.record.InSync.Has(r.Copy) && !s.wentBack(r)`, "!s.wentBack(r)", anyLoss,
 	},
 	{
+		"a wiped controller founds a cluster although its peers have one", "controller/init.go",
+		"case other < 0:", "case other < 0, true:", "two clusters",
+	},
+	{
 		"a slave keeps a diverged tail", "replica/wire/hello.go",
 		"min(h.Epochs[i+1].Start, h.End)", "h.End", anyLoss + "|no progress",
 	},

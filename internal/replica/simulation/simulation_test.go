@@ -116,6 +116,7 @@ func (sum *summary) add(s *simulation) {
 func simulate(t *testing.T, seed uint64) *simulation {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s := &simulation{layout: newLayout(rng), logged: make(chan struct{})}
+	s.Bootstrap = seed%2 == 0
 	s.site, s.history, s.log = memnet.NewSite(s.Latency), newHistory(s.failf), s.newLogger()
 	s.addNodes()
 	schedule := newSchedule(rng, s.layout)
