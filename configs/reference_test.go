@@ -174,7 +174,7 @@ func keyReference(t *testing.T) string {
 
 func TestKeyReferenceIsCurrent(t *testing.T) {
 	syntax := fixture.DocSections(t, "doc.go",
-		"Sources", "Values", "YAML", "Placeholders", "Secrets", "Apache's broker.conf", "Checks for automatic fail-over")
+		"Sources", "Values", "YAML", "Placeholders", "Secrets", "Apache's broker.conf", "Declared clusters", "Checks for automatic fail-over")
 	fixture.Page{
 		Path: "../docs/reference/configuration.md", Title: "Configuration", Source: "the comments and tags in `configs/`",
 		Body: "The syntax comes first, then [every key](#keys).\n\n" + syntax + keysIntroduction + keyReference(t),
