@@ -33,7 +33,14 @@ type checkpointer struct {
 
 	mu      sync.Mutex // one save at a time
 	offset  atomic.Int64
-	rebuild bool // checkpoints ask the next Open to rebuild the queues; set only while the spool is not running
+	rebuild bool // checkpoints ask the next Open to rebuild the queues; guarded by mu
+}
+
+// requestRebuild makes all further checkpoints ask for a rebuild of the queues.
+func (c *checkpointer) requestRebuild() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rebuild = true
 }
 
 // Offset returns the dispatched offset of the last checkpoint.

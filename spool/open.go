@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/sluicemq/sluice/internal/apachestore"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
@@ -43,7 +44,7 @@ func (s *Spool) lockDir() (err error) {
 		return err
 	}
 	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Now, s.o.Logger); err == nil {
-		s.parts = append(s.parts, s.dir)
+		s.parts, s.dir.HasPeers = append(s.parts, s.dir), s.o.Peers != nil
 	}
 	return err
 }
@@ -54,6 +55,9 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	file, st, err := s.startRun()
 	if err != nil {
 		return err
+	}
+	if seeded != nil {
+		s.dir.RemoveRepairs(0, math.MaxInt64)
 	}
 	if s.log, err = commitlog.Open(s.dir, file, st, o.logOptions()); err != nil {
 		return err

@@ -1,8 +1,10 @@
 package spool
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -105,6 +107,9 @@ type Options struct {
 	MaxOpenFiles int
 	// Role says how the spool takes part in replication (Standalone).
 	Role Role
+	// Peers yields a Fetch for each other replica. With it, Run scrubs the log and repairs damage in place, and
+	// damage counts as a Loss only once every peer has denied the records. Nil means that nothing is repaired.
+	Peers func(context.Context) iter.Seq[Fetch]
 	// FS is the file system; nil means the operating system's.
 	FS segment.FS
 	// Now is the wall clock, for store times; nil means time.Now.

@@ -49,6 +49,7 @@ func (s *Spool) WaitAppended(ctx context.Context, offset int64) error {
 // The blank record at a segment's end comes as its 8-byte header and ends the data; next is then the
 // start of the next segment. Damage comes as hole records, which no queue gets. The error wraps
 // segment.ErrRetired if the offset has been deleted, and ErrNoBoundary if it is not a record boundary.
+// With Options.Peers it first waits for a repair of the damage, and may return nothing meanwhile.
 func (s *Spool) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next int64, err error) {
 	return s.log.ReadRaw(dst, offset, maxBytes)
 }

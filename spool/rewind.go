@@ -69,7 +69,7 @@ func (s *Spool) checkRewind(end int64, leader []Tombstone, leaderStart int64) er
 //	tombstones dropped              every Open rebuilds the queues, until one has saved a checkpoint
 func (s *Spool) undoDeletions(topics []string) error {
 	s.o.Logger.Warn("restoring topics that the leader has not deleted; rebuilding the queues", "topics", topics)
-	s.checkpoints.rebuild = true
+	s.checkpoints.requestRebuild()
 	// Both slots, because the older one counts if the newer one is damaged.
 	if err := errors.Join(s.checkpoints.save(), s.checkpoints.save()); err != nil {
 		return err

@@ -48,6 +48,10 @@ func (s *Spool) Run(ctx context.Context) error {
 	wg.Go(func() { s.index.Run(ctx) })
 	wg.Go(func() { s.retention.Run(ctx) })
 	wg.Go(func() { s.checkpoints.run(ctx) })
+	if s.o.Peers != nil {
+		wg.Go(func() { s.runRepairs(ctx) })
+		wg.Go(func() { s.runScrub(ctx) })
+	}
 	wg.Wait()
 	return s.stop()
 }

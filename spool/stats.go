@@ -2,6 +2,8 @@ package spool
 
 import (
 	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 )
 
 // Stats describe a spool at one moment. Offsets are in bytes of the log,
@@ -101,6 +103,9 @@ type Loss struct {
 	At    int64  `json:"at"`             // time of detection, ms since 1970
 	File  string `json:"file,omitempty"` // quarantined copy, relative to the store's directory
 }
+
+// AtEnd reports whether the loss has made the log shorter.
+func (l Loss) AtEnd() bool { return l.Cause == storedir.CauseLostEnd }
 
 // Losses returns the detected losses since the store was created, oldest first.
 func (s *Spool) Losses() (losses []Loss) {

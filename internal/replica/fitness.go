@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ func (e *elections) report() election.Report {
 	if report.Lacks = r.lacks(); report.Lacks != "" && report.Master { // no slave can join it
 		report.Failing = true
 	}
+	report.Lacks = cmp.Or(report.Lacks, sp.Lacks())
 	report.Peers = slices.Clone(r.o.Declared)
 	for _, peer := range saved.Peers {
 		report.Peers = append(report.Peers, peer.ID)
@@ -73,18 +75,18 @@ func (e *elections) stranded() bool {
 	return min(lasted, time.Since(*e.steadySince.Load())) > e.r.silenceTimeout()
 }
 
-// disownLosses makes this replica a new copy if its log has lost records. The in-sync set then no longer
+// disownLosses makes this replica a new copy if its log has lost its end. The in-sync set then no longer
 // vouches for it, and it is not elected until it has joined a master again.
 func (r *Replica) disownLosses() error {
 	if r.elections == nil {
 		return nil
 	}
 	for _, loss := range slices.Backward(r.store.Load().spool.Losses()) {
-		if loss.Topic != "" {
-			continue
-		}
-		if loss.At == r.meta.get().LossAt {
+		if loss.Topic == "" && loss.At == r.meta.get().LossAt {
 			return nil
+		}
+		if !loss.AtEnd() {
+			continue
 		}
 		r.log.Error("the log has lost records; this replica is not elected until it has joined a master",
 			"from", loss.From, "to", loss.To, "cause", loss.Cause)

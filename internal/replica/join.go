@@ -64,7 +64,7 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 	if err == nil {
 		offset, err = adoptSegmentSize(offset, sp, theirs)
 	}
-	if saved.Seeding || s.resync.Load() != nil {
+	if saved.Seeding || s.resync.Load() != nil || err == nil && sp.NeedsSeed() {
 		offset, err = wire.WantSeed, nil
 	}
 	if err != nil {

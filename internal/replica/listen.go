@@ -50,7 +50,7 @@ func (r *Replica) listen(ctx context.Context) {
 	})
 }
 
-// accept runs the handshake. If the peer is a slave of this master, it returns the function that serves it.
+// accept runs the handshake. If the peer is a slave of this master or asks for records, it returns the function that serves it.
 func (r *Replica) accept(raw net.Conn) (serve func(), err error) {
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(raw, first); err != nil {
@@ -83,8 +83,13 @@ func (r *Replica) accept(raw net.Conn) (serve func(), err error) {
 		r.retry.Notify()
 	}
 	m := r.master.Load() // before the hello, which then has its epoch
+	s := r.store.Load()
 	ours = r.hello()
-	if err := conn.SendHello(ours); err != nil || !ours.Master || m == nil {
+	err = conn.SendHello(ours)
+	if err == nil && theirs.Repair {
+		return func() { r.serveRepairs(conn, s, &ours, &theirs) }, nil
+	}
+	if err != nil || !ours.Master || m == nil {
 		return nil, nil
 	}
 	if theirs.RelayFor.IsValid() {

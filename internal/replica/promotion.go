@@ -64,7 +64,7 @@ func (r *Replica) promotionRisk(ours *wire.Hello, asked []wire.Peer, peers []wir
 	if ours.LatestTerm > ours.Term {
 		return "another replica was promoted later and may have newer messages"
 	}
-	if lacks := r.lacks(); lacks != "" {
+	if lacks := r.unfetchable(); lacks != "" {
 		return "this replica has lost " + lacks + ", which a peer may have"
 	}
 	promotable, risk := r.promotable(), ""

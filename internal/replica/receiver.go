@@ -80,8 +80,8 @@ func (c *receiver) read(ctx context.Context) error {
 func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
 	sp := c.store.spool
 	switch f.Type {
-	case wire.Log:
-		_, err := sp.AppendRaw(f.A, f.Payload)
+	case wire.Log, wire.LogToDamage:
+		err := c.appendLog(f)
 		commitErr := sp.Commit(min(f.B, sp.End())) // a full store can delete only what is committed
 		c.ackDue.Notify()
 		if err != nil {
@@ -216,12 +216,11 @@ func (c *receiver) forwardCommits(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// watchLosses makes a slave that finds damage join as a new copy now. Otherwise it would become one when its
-// master fails, and could not be elected.
+// watchLosses makes a slave join again once it needs a seed.
 func (c *receiver) watchLosses(ctx context.Context) error {
 	for wake.Sleep(ctx, lossInterval) {
-		if err := c.slave.checkCopy(); err != nil {
-			return err
+		if sp := c.store.spool; sp.NeedsSeed() {
+			return fmt.Errorf("this store lacks %s, and joins again for a new copy", sp.Lacks())
 		}
 	}
 	return ctx.Err()

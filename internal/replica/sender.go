@@ -246,7 +246,7 @@ func (s *sender) sendLog() error {
 	}
 	s.sentLog.Store(next)
 	s.toldCommitted = s.spool.Committed()
-	return s.conn.SendInPlace(wire.Log, offset, s.toldCommitted, data)
+	return s.conn.SendInPlace(s.logFrameType(offset, next, len(data)-wire.HeaderSize), offset, s.toldCommitted, data)
 }
 
 // sendTombstones sends the new topic deletions. It is called after reading and before sending anything

@@ -140,14 +140,14 @@ func (r *Replica) applyChunk(apply func([]byte) error, chunk []byte) error {
 	return apply(chunk)
 }
 
-// yieldLostState makes a master that has lost state files a slave before its next epoch, if a slave had them.
+// yieldLostState makes a master that has lost files a slave before its next epoch, if a slave had them.
 // It does nothing to one that has just been elected or promoted in spite of the loss.
 func (r *Replica) yieldLostState() error {
 	saved, appointed := r.meta.get(), r.store.Load().source == nil
-	if appointed || r.lacks() == "" || len(saved.InSync)+len(saved.Drained) == 0 {
+	if appointed || r.unfetchable() == "" || len(saved.InSync)+len(saved.Drained) == 0 {
 		return nil
 	}
-	r.log.Error("stepping down as master: it has lost state files that a slave has", "lost", r.lacks())
+	r.log.Error("stepping down as master: it has lost files that a slave has", "lost", r.unfetchable())
 	defer r.reportChange()
 	return r.meta.update(func(m *meta) { m.Role = Slave })
 }

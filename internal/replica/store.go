@@ -63,6 +63,9 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 	}
 	o.Role = spool.Follower
 	o.PlainRecords = o.PlainRecords || role == Slave && r.followsApache() // Apache writes no record CRCs
+	if role == Master || !r.followsApache() {
+		o.Peers = r.repairSources
+	}
 	if role == Master {
 		s.source = mirror.NewSource(o.FS, o.Dir)
 		o.Role, o.FS = spool.Leader, s.source.NoWait()

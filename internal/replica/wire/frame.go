@@ -60,6 +60,19 @@ const (
 	Peers
 )
 
+// Frames of revision 1 that repair a log.
+const (
+	// Fetch asks for the log offsets [A, B). It follows a Hello with Repair, from any replica.
+	Fetch Type = 24
+	// Fetched has the first intact raw records of that range, from offset A on. Without any, B may be NotYet.
+	Fetched Type = 40
+	// LogToDamage is a Log whose final blank record stands for lost records.
+	LogToDamage Type = 41
+)
+
+// NotYet says that the sender of a Fetched frame may get the records later.
+const NotYet = 1
+
 // Relaying is a master's consent to Hello.RelayFor. It is the last frame: the client's own protocol follows.
 const Relaying Type = 60
 

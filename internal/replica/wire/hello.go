@@ -49,6 +49,8 @@ type Hello struct {
 	Follow bool `json:"follow,omitempty"`
 	// RelayFor is the address of a client whose requests the sender asks to relay; see Relaying.
 	RelayFor netip.AddrPort `json:"relay_for,omitzero"`
+	// Repair is true if the sender is about to send Fetch frames.
+	Repair bool `json:"repair,omitempty"`
 	// Connected is true while the sender is a slave that gets a master's stream.
 	Connected bool `json:"connected,omitempty"`
 

@@ -17,8 +17,8 @@ import (
 // reportMissing records a loss for what the checkpoint lists and the store lacks.
 func (l *Log) reportMissing(want checkpoint.Extent) {
 	report := func(from, to int64, cause string) {
-		l.logger.Error("messages are lost", "cause", cause, "from", from, "to", to)
-		l.dir.RecordLoss(storedir.Loss{From: from, To: to, Cause: cause})
+		l.logger.Error("messages are missing", "cause", cause, "from", from, "to", to)
+		l.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: cause, Seed: true})
 	}
 	if want.Known && want.Start < l.Base() {
 		report(want.Start, l.Base(), "the oldest log files were missing")

@@ -24,7 +24,7 @@ func segmentName(base int64) string { return filepath.Join(DirName, segment.File
 
 // loadSegments opens the segment files, after quarantining those that cannot belong to this log.
 // saved is nil without a checkpoint.
-func (l *Log) loadSegments(saved *checkpoint.Slot) error {
+func (l *Log) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) error {
 	bases, err := segment.Bases(l.dir.FS, l.dir.Path(DirName))
 	if err != nil {
 		return err
@@ -41,12 +41,19 @@ func (l *Log) loadSegments(saved *checkpoint.Slot) error {
 	if err := l.shortenOversized(bases); err != nil {
 		return err
 	}
+	recreated, err := l.recreateOldest(want, bases)
+	if err != nil {
+		return err
+	}
 	var report segment.Loaded
 	l.segments, report, err = segment.Load(segment.Options{
 		FS: l.dir.FS, Dir: l.dir.Path(DirName), SpareDir: l.dir.Path(SpareDir), Size: l.o.SegmentBytes,
 	})
 	if err != nil {
 		return err
+	}
+	if recreated {
+		report.Missing, report.Extended = append(report.Missing, want.Start), report.Extended[1:]
 	}
 	l.findings = findings{fresh: len(bases) == 0, damaged: make(map[int64]string)}
 	for _, base := range report.Extended {
@@ -55,7 +62,7 @@ func (l *Log) loadSegments(saved *checkpoint.Slot) error {
 	}
 	for _, base := range report.Missing {
 		l.findings.damaged[base] = "log file was missing"
-		l.logger.Error("log file is missing, its messages are lost", "segment", segment.FileName(base))
+		l.logger.Error("log file is missing", "segment", segment.FileName(base))
 	}
 	return nil
 }

@@ -103,7 +103,8 @@ type Log struct {
 	failure atomic.Pointer[error] // set once: the log is broken or closed
 	stall   stallWatch
 
-	verifier verifier
+	verifier  verifier
+	repairing atomic.Bool // see SetRepairing
 
 	committedSignal, prepareSignal wake.Signal
 
@@ -128,7 +129,7 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 			return nil, err
 		}
 	}
-	if err := l.loadSegments(st.Slot); err != nil {
+	if err := l.loadSegments(st.Slot, st.Extent); err != nil {
 		return nil, err
 	}
 	if err := l.loadRetained(st.Extent); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/record"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -21,6 +22,7 @@ const maxRawWrite = 4 << 20
 // ReadRaw appends raw data from offset on to dst, and returns the offset after it. It reads up to End,
 // committed or not, and stays inside one segment. It returns at most maxBytes unless the first
 // record is larger. Damage is returned as hole records, so that a follower can get past it.
+// While a peer may supply the records instead, it waits, and may return nothing.
 func (l *Log) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next int64, err error) {
 	seg, end := l.segments.Find(offset), l.End()
 	switch {
@@ -30,6 +32,10 @@ func (l *Log) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next
 		return dst, offset, fmt.Errorf("cannot read the log at %d, it starts at %d: %w", offset, l.Base(), segment.ErrRetired)
 	case offset > end || seg == nil:
 		return dst, offset, fmt.Errorf("cannot read the log at %d, it ends at %d: %w", offset, end, ErrNoBoundary)
+	}
+	l.waitAt(offset, maxRawWait)
+	if end = min(end, l.RepairLimit(offset)); end == offset {
+		return dst, offset, nil
 	}
 	if offset < l.CachedFrom() {
 		l.Prefetch(offset, offset+min(int64(maxBytes), maxRawWrite))
@@ -42,7 +48,7 @@ func (l *Log) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next
 	if err == nil && r.err == nil && r.next < scanned && scanned == seg.End() {
 		r.data, r.next = message.BlankRecord(r.data, int32(scanned-r.next)), scanned
 	}
-	if err = errors.Join(err, r.err); err != nil && r.next == offset {
+	if err = errors.Join(err, r.err); err != nil && r.next == offset && !errors.Is(err, ErrRepairing) {
 		return dst, offset, fmt.Errorf("cannot read the log at %d: %w", offset, err)
 	}
 	return r.data, r.next, nil
@@ -126,6 +132,12 @@ func (r *rawReader) replace(d Damage) error {
 	if r.next > r.start {
 		return errRawEnds
 	}
+	if r.log.dir.HasPeers {
+		r.log.dir.RecordDamage(storedir.Repair{From: d.From, To: d.To, Cause: CauseRot})
+	}
+	if r.log.RepairLimit(d.From) == d.From {
+		return ErrRepairing
+	}
 	data, next, err := appendHole(r.data, d.From, d.To, r.segment.End(), FirstStoreTime(r.segment))
 	if err != nil {
 		return err
@@ -165,6 +177,9 @@ func (l *Log) AppendRaw(offset int64, data []byte) (end int64, err error) {
 			l.unlockAfterAppend()
 			l.notifyAppended()
 		}
+		if err == nil && runs[i].holes {
+			l.recordHoles(runs[i].data)
+		}
 	}
 	return l.End(), err
 }
@@ -174,6 +189,7 @@ type rawRun struct {
 	offset              int64
 	data                []byte // nil for a blank record
 	firstTime, lastTime int64  // store times of its first and last message; 0 if it has only holes
+	holes               bool
 }
 
 // splitRaw verifies raw data and appends its runs to runs.
@@ -200,10 +216,10 @@ func (l *Log) splitRaw(runs []rawRun, offset int64, data []byte) ([]rawRun, erro
 		}
 		run := &runs[len(runs)-1]
 		run.data = run.data[:len(run.data)+size]
-		if !record.IsHole(&v) {
-			if run.lastTime = v.StoreTimestamp(); run.firstTime == 0 {
-				run.firstTime = run.lastTime
-			}
+		if record.IsHole(&v) {
+			run.holes = true
+		} else if run.lastTime = v.StoreTimestamp(); run.firstTime == 0 {
+			run.firstTime = run.lastTime
 		}
 		data, offset = data[size:], offset+int64(size)
 	}

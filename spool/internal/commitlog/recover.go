@@ -51,8 +51,9 @@ func (l *Log) Recover(st checkpoint.State, last storedir.LastRun, queues Replaye
 		return Recovered{}, err
 	}
 	if w.pos < w.flushed {
-		l.dir.RecordLoss(storedir.Loss{From: w.pos, To: w.flushed, Cause: "the log ends before what was durable"})
+		l.dir.RecordLoss(storedir.Loss{From: w.pos, To: w.flushed, Cause: storedir.CauseLostEnd})
 	}
+	l.dir.RemoveRepairs(max(w.pos, l.Base()), math.MaxInt64)
 	if w.pos < w.from && st.Truncation == nil {
 		l.logger.Error("the log ends before the offset that was durable", "end", w.pos, "was", w.from)
 	}

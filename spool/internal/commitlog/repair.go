@@ -33,7 +33,7 @@ func (w *walk) repair(next int64) error {
 		} else if cause == "" {
 			cause = "damaged bytes"
 		}
-		l.dir.RecordLoss(storedir.Loss{From: from, To: to, Cause: cause, File: file})
+		l.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: cause, File: file})
 		if err != nil {
 			continue // readers skip the damage until a start has space for the copy
 		}
@@ -54,7 +54,7 @@ func (w *walk) abandonSegment(seg *segment.Segment) error {
 	w.pos = seg.End()
 	w.holes++
 	w.log.logger.Error("the log's end is damaged; leaving it in place, because there is no space for a copy", "offset", from)
-	w.log.dir.RecordLoss(storedir.Loss{From: from, To: seg.End(), Cause: "damaged, and left in the log for lack of room"})
+	w.log.dir.RecordDamage(storedir.Repair{From: from, To: seg.End(), Cause: "damaged, and left in the log for lack of room"})
 	return w.writeHoles(seg, from, seg.End())
 }
 

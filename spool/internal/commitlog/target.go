@@ -49,6 +49,18 @@ func (t *Target) Reset(next int64) {
 	t.next, t.tail = next, Tail{Next: next}
 }
 
+// Advance makes the offset of the next message at least next.
+func (t *Target) Advance(next int64) {
+	if t.Tail().Next >= next {
+		return
+	}
+	t.log.PauseAppends(func() {
+		if t.next < next {
+			t.Reset(next)
+		}
+	})
+}
+
 // advanceTails updates the tails after the entries [from, to) were written. Adjacent entries of one
 // queue share one lock operation.
 func (b *Batch) advanceTails(from, to int) {

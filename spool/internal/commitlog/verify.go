@@ -179,7 +179,7 @@ func (l *Log) checkSegment(seg *segment.Segment) error {
 		}
 		full.modified = info.ModTime()
 		if err = l.verifyRecords(seg, full.blank); errors.Is(err, errChanged) { // a start does not read old segments
-			l.dir.RecordLoss(storedir.Loss{From: seg.Base(), To: seg.End(), Cause: "log file was overwritten"})
+			l.dir.RecordDamage(storedir.Repair{From: seg.Base(), To: seg.End(), Cause: "log file was overwritten"})
 			l.dir.SaveLosses()
 		}
 		return err

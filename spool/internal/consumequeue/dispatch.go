@@ -93,7 +93,7 @@ func (s *Store) Dispatch() (more bool, err error) {
 	}
 	s.packIfLargeLocked()
 	from, to := max(s.Dispatched(), s.log.Base()), s.log.Committed()
-	if from >= to {
+	if to = min(to, s.log.RepairLimit(from)); from >= to {
 		return false, nil
 	}
 	next := s.collectSummaries(from, to)
@@ -138,16 +138,22 @@ func (s *Store) collectRecords(from, to int64) (next int64, err error) {
 			return addErr == nil
 		},
 		Damage: func(d commitlog.Damage) error {
-			cause := "damaged after it was written"
+			cause := commitlog.CauseRot
 			if d.Fault != nil {
 				cause = "the device cannot read it"
 			}
+			s.dir.RecordDamage(storedir.Repair{From: d.From, To: d.To, Cause: cause})
+			if s.log.RepairLimit(d.From) == d.From {
+				return commitlog.ErrRepairing
+			}
 			s.badRecords.Add(1)
 			s.logger.Error("record skipped", "offset", d.From, "bytes", d.To-d.From, "cause", cause)
-			s.dir.RecordLoss(storedir.Loss{From: d.From, To: d.To, Cause: cause})
 			return nil
 		},
 	})
+	if errors.Is(err, commitlog.ErrRepairing) {
+		err = nil
+	}
 	return next, errors.Join(err, addErr)
 }
 

@@ -167,9 +167,12 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 	if errors.Is(err, segment.ErrFault) && s.log.FaultIsPermanent(e.LogOffset) {
 		err = commitlog.ErrNoRecord
 	}
+	if errors.Is(err, commitlog.ErrNoRecord) {
+		v, err = s.repairedRecord(q, r.at, e, into)
+	}
 	if errors.Is(err, commitlog.ErrNoRecord) && r.at >= q.StoredMin() { // otherwise retention deleted it just now
 		s.unreadable.Add(1)
-		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: "damaged after it was written"})
+		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: commitlog.CauseRot})
 	}
 	if err == nil && r.filter != nil {
 		err = match(r.filter, &v)

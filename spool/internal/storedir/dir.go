@@ -31,6 +31,10 @@ type Dir struct {
 	HasBallast atomic.Bool
 	// RanFull is set when a write fails for lack of space, and cleared by retention.
 	RanFull atomic.Bool
+	// HasPeers says that damage can be repaired from other replicas. It is set before LoadLosses.
+	HasPeers bool
+	// RepairDue is notified when there may be a new Repair.
+	RepairDue wake.Signal
 
 	counted     *countedFS
 	lock        segment.Lock
@@ -41,7 +45,7 @@ type Dir struct {
 // Open creates root if necessary, locks it and checks its format version.
 func Open(fsys segment.FS, root string, now func() time.Time, logger *slog.Logger) (*Dir, error) {
 	counted := &countedFS{FS: fsys}
-	d := &Dir{FS: counted, Root: root, Now: now, Logger: logger, SpaceCheck: wake.NewSignal(), counted: counted}
+	d := &Dir{FS: counted, Root: root, Now: now, Logger: logger, SpaceCheck: wake.NewSignal(), RepairDue: wake.NewSignal(), counted: counted}
 	if err := d.FS.MkdirAll(root); err != nil {
 		return nil, err
 	}

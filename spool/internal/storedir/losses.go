@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/state"
@@ -21,6 +22,9 @@ type Loss struct {
 	File  string `json:"file,omitempty"` // quarantined copy, relative to the store's directory
 }
 
+// CauseLostEnd is the Cause of a loss at the log's end.
+const CauseLostEnd = "the log ends before what was durable"
+
 // LossFile is the name of the loss log.
 const LossFile = "losses.json"
 
@@ -32,10 +36,13 @@ type lossLog struct {
 	file  *state.File
 	list  []Loss
 	dirty bool
+
+	repairs atomic.Pointer[[]Repair] // replaced under mu
 }
 
 type lossDocument struct {
-	Losses []Loss `json:"losses"`
+	Losses  []Loss   `json:"losses"`
+	Repairs []Repair `json:"repairs,omitempty"`
 }
 
 // DecodeLosses decodes the content of LossFile.
@@ -54,6 +61,7 @@ func (d *Dir) LoadLosses() error {
 	loaded, err := state.LoadJSON[lossDocument](l.file, nil)
 	if loaded != nil {
 		l.list = loaded.Losses
+		d.loadRepairs(loaded.Repairs)
 	}
 	return err
 }
@@ -114,7 +122,7 @@ func (d *Dir) SaveLosses() {
 	if !d.State.Save() || !l.dirty {
 		return
 	}
-	if err := l.file.Save(state.JSON(lossDocument{l.list})); err != nil {
+	if err := l.file.Save(state.JSON(lossDocument{l.list, d.Repairs()})); err != nil {
 		d.Logger.Error("cannot save the loss log", "err", err)
 		return
 	}
