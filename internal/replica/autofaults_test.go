@@ -74,7 +74,7 @@ func TestSlaveThatFindsDamageWhileItFollowsStaysElectable(t *testing.T) {
 		resume()
 		must(g.t, <-done)
 		old.sendMany("a", 3)
-		g.await("the slave finds the damage", func() bool { return slaves[0].elections.report().Damaged })
+		g.await("the slave has repaired the damage", func() bool { _, got := slaves[0].messages("t"); return len(got) == 4 })
 		time.Sleep(10 * time.Second)
 		old.cutPower()
 		a.settle(slaves[0])
