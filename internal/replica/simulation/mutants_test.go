@@ -48,6 +48,7 @@ var mutations = []mutation{
 		"the controller elects outside the set", "election/candidates.go",
 		`s.record.InSync.Has(r.Copy) && !s.wentBack(r)`, "!s.wentBack(r)", anyLoss,
 	},
+	{"a replica asks no peer for damaged records", "replica/repair.go", "addresses := r.addresses()", "addresses := r.addresses()[:0]", anyLoss + "|replica. returns offset"},
 	{
 		"a wiped controller founds a cluster although its peers have one", "controller/init.go",
 		"case other < 0:", "case other < 0, true:", "two clusters",

@@ -36,6 +36,8 @@ var kinds = []kind{
 	{"restore an old backup", 1, false, (*fault).restoreOldBackup},
 	{"restore a recent backup", 1, false, (*fault).restoreRecentBackup},
 	{"lose the master while a slave lags", 3, false, (*fault).loseMasterWhileSlaveLags},
+	{"damage a record", 1, false, (*fault).damageRecord},
+	{"delete a segment", 1, false, (*fault).deleteSegment},
 	{"cut power in a write", 1, true, (*fault).cutPowerInWrite},
 	{"split the network", 2, false, (*fault).split},
 	{"cut all power", 1, false, (*fault).blackout},
