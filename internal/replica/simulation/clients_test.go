@@ -42,6 +42,9 @@ func (r *reader) read() error {
 	for q := r.spool.LookupQueue([]byte(topic), 0); q != nil && r.next < q.Max(); {
 		var records spool.Records
 		result := r.spool.Read(q, r.next, spool.Limit{Messages: 100}, nil, &records)
+		if r.node.running().spool != r.spool {
+			records.Release() // the process was killed while it waited for a repair
+		}
 		before, err := r.next, result.Err
 		records.Each(func(record []byte) bool {
 			var v message.View
