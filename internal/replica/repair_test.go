@@ -222,7 +222,7 @@ func TestLostRetainedRecordsComeWithASeed(t *testing.T) {
 		h[0].stop()
 		must(g.t, os.RemoveAll(filepath.Join(h[0].dir, "held")))
 		h[0].start()
-		wantError(g.t, h[0].Promote(g.t.Context(), false), "lacks", "held/")
+		wantError(g.t, h[0].Promote(g.t.Context(), false), "has lost", "held/")
 		must(g.t, h[1].Promote(g.t.Context(), false))
 		wantBacklog(h[1], h[0])
 	})
