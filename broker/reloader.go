@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/settings"
+	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -93,6 +94,7 @@ func (r *reloader) reload() {
 // A settingsCopy applies the settings that operators have changed on the master to a Standby.
 type settingsCopy struct {
 	configured Options
+	retention  spool.Retention // as configured
 	core       *core
 	current    atomic.Pointer[settings.Table]
 }
@@ -104,7 +106,10 @@ func (s *settingsCopy) load(path string) error {
 	if err != nil {
 		return err
 	}
-	kept := c.applySettings(t, &o)
+	kept := c.applySettings(t, &o, s.retention)
+	if err := c.spool.SetRetention(kept); err != nil { // the master deletes only what its slaves would
+		return err
+	}
 	c.groups.SetAutoCreate(o.autoCreateGroups)
 	c.registrar.setPermission(c.live.permission.Load())
 	t.Serve(

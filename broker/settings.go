@@ -53,11 +53,11 @@ func (b *Broker) resume(o *Options, sp *spool.Spool) (err error) {
 	if err != nil {
 		return err
 	}
-	return sp.SetRetention(b.applySettings(b.settings, o))
+	return sp.SetRetention(b.applySettings(b.settings, o, sp.Retention()))
 }
 
-// applySettings replaces the configured values in o and c.live by those in t, and returns the retention that t asks for.
-func (c *core) applySettings(t *settings.Table, o *Options) spool.Retention {
+// applySettings replaces the configured values in o and c.live by those in t, and returns what t makes of the configured retention.
+func (c *core) applySettings(t *settings.Table, o *Options, kept spool.Retention) spool.Retention {
 	o.AutoCreateTopics = autoCreateTopics.At(t, o.AutoCreateTopics)
 	o.DefaultQueues = int(defaultQueues.At(t, int64(o.DefaultQueues)))
 	o.autoCreateGroups = autoCreateGroups.At(t, true)
@@ -71,7 +71,6 @@ func (c *core) applySettings(t *settings.Table, o *Options) spool.Retention {
 	asked.CheckInterval = time.Duration(transactionInterval.At(t, asked.CheckInterval.Milliseconds())) * time.Millisecond
 	asked.MaxChecks = int(transactionChecks.At(t, int64(asked.MaxChecks)))
 
-	kept := c.spool.Retention()
 	configured := int64(kept.MaxAge / time.Hour) // there may be minutes beside
 	if hours := reservedHours.At(t, configured); hours != configured {
 		kept.MaxAge = time.Duration(hours) * time.Hour

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -27,6 +28,8 @@ type Standby struct {
 	core
 	commits  *offsets.Copy
 	reloader *reloader
+	// retention is the configured one. Run restores it, because a Broker on the same spool starts from it.
+	retention spool.Retention
 }
 
 // NewStandby opens a Standby on a spool, which the caller runs for longer. Options.ID must be above 0.
@@ -47,7 +50,8 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 		return nil, err
 	}
 	s.registrar.asSlave(o.Replication)
-	settings := &settingsCopy{configured: o, core: &s.core}
+	settings := &settingsCopy{configured: o, retention: sp.Retention(), core: &s.core}
+	s.retention = settings.retention
 	if err := s.openCopies(&o, settings); err != nil {
 		return nil, err
 	}
@@ -120,7 +124,7 @@ func (s *Standby) Run(ctx context.Context) error {
 		defer stopServing()
 		return s.registrar.run(ctx)
 	})
-	return group.Wait()
+	return errors.Join(group.Wait(), s.spool.SetRetention(s.retention))
 }
 
 // Close releases the port of a Standby that will not be run.

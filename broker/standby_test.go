@@ -61,6 +61,8 @@ func TestStandbyFollowsTheMastersTables(t *testing.T) {
 	m, slave := startReadPair(t)
 	m.set("maxTransferCountOnMessageInMemory=2")
 	eventually(t, "the setting applies", func() bool { return len(slave.pull(pullHeader("t", 0, 0, "*", 0)).messages) == 2 })
+	m.set("fileReservedTime=1")
+	eventually(t, "the slave's retention agrees", func() bool { return slave.spool.Retention().MaxAge == time.Hour })
 	m.want(m.setMode("t", protocol.ModePop, 0), protocol.Success)
 	eventually(t, "the mode is known", func() bool { return strings.Contains(slave.text(protocol.GetAllMessageRequestMode, nil), "POP") })
 	m.must(protocol.UpdateAndGetGroupForbidden, &protocol.UpdateGroupForbiddenRequest{Group: "g", Topic: "t", Readable: protocol.Some(false)}, nil)

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
@@ -24,6 +25,8 @@ type Replication struct {
 	// Barrier returns nil once the in-sync slaves have confirmed that this sidecar is still their
 	// master. A Standby does not need it.
 	Barrier func() error
+	// PeerStreams (may be nil) is streams.Options.Peers.
+	PeerStreams func() (peers []streams.Settings, waiting bool)
 }
 
 // ofEngine returns the engine's options, or nil if r is nil.
@@ -107,13 +110,13 @@ func (s *Standby) ListenHTTP() (serve func(context.Context) error, err error) {
 // anyway; this is for the sockets that stay open, such as those inherited from systemd.
 func (s *Standby) DiscardInput(ctx context.Context) error {
 	o := &s.o
-	var streams []string
+	var addresses []string
 	for _, address := range append([]string{o.RocketMQ.Listen, o.RocketMQ.VIPListen, sockets.UnixPrefix + o.RocketMQ.Unix.Path, o.MQTT.Listen}, o.Syslog.Streams...) {
 		if address != "" && address != sockets.UnixPrefix {
-			streams = append(streams, address)
+			addresses = append(addresses, address)
 		}
 	}
-	return o.Sockets.Discard(ctx, streams, o.Syslog.Datagrams)
+	return o.Sockets.Discard(ctx, addresses, o.Syslog.Datagrams)
 }
 
 // Mount adds status, metrics and probes to a control API, and rejects the other calls of a Sidecar.

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
@@ -110,6 +111,9 @@ type Options struct {
 	// Peers yields a Fetch for each other replica. With it, Run scrubs the log and repairs damage in place, and
 	// damage counts as a Loss only once every peer has denied the records. Nil means that nothing is repaired.
 	Peers func(context.Context) iter.Seq[Fetch]
+	// PeerLimits (may be nil) returns the Limits of the other replicas, or that they are still awaited. Limits
+	// of age, size and disk then delete only what a majority would. It must not block.
+	PeerLimits func() (limits []deletion.Limits, waiting bool)
 	// FS is the file system; nil means the operating system's.
 	FS segment.FS
 	// Now is the wall clock, for store times; nil means time.Now.
@@ -182,5 +186,6 @@ func (o *Options) retentionOptions() retention.Options {
 	return retention.Options{
 		Policy:   retention.Policy{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
 		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, AsyncFlush: o.Flush == FlushAsync, TopicMaxAge: o.TopicMaxAge,
+		PeerLimits: o.PeerLimits,
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -35,6 +36,13 @@ func (s *Spool) Retain(ctx context.Context) error { return s.retention.RunNow(ct
 // from being rejected. It is 0 while there is space or the spool can free some itself. Each pass of
 // retention updates it, and so does an append that the limit rejects.
 func (s *Spool) Shortage() int64 { return s.retention.Shortage() }
+
+// Limits returns what the other replicas need for Options.PeerLimits, apart from the ages of topics. It does not wait for the disk.
+func (s *Spool) Limits() deletion.Limits { return s.retention.Limits() }
+
+// DiskFull reports whether the disk lacks space, other than by holding a log as large as the replicas agree
+// to keep. It may be true briefly before a deletion. It does not wait for the disk.
+func (s *Spool) DiskFull() bool { return s.retention.DiskFull() }
 
 // A Holder (retention hook) is asked before the records before a log offset are deleted. An error keeps
 // them and says why. The question is repeated within seconds, so the Holder can meanwhile append copies

@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/fleet", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"spool/...", "client", "client/...", "remoting/...", "control", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/duetime", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}

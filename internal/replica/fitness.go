@@ -40,7 +40,8 @@ func (e *elections) report() election.Report {
 		Term:   saved.Term, LatestTerm: saved.LatestTerm, End: end,
 		Incarnation: store.incarnation, Restarted: !r.caughtUp.Load(), Fenced: fenced, Served: l.served(), Stranded: e.stranded(),
 		Master: saved.Role == Master, Led: saved.Led, Adopted: e.adopted, Claim: e.claim.Load(),
-		Failing: errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
+		Failing: r.diskFull(store) || r.clockBehind() ||
+			errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
 		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
 	}
 	if report.Lacks = r.lacks(); report.Lacks != "" && report.Master { // no slave can join it

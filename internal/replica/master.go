@@ -160,7 +160,7 @@ func (d demotion) finish(r *Replica, drained bool) {
 		d.request.done <- r.meta.update(func(m *meta) { m.Role = Slave; d.request.record(m) })
 	case d.takeOver && (drained || r.elections != nil): // any copy that the controllers elect has what was committed
 		r.log.Info("handing the master's role to a slave")
-		if err := r.meta.update(func(m *meta) { m.Role = Slave }); err != nil {
+		if err := r.meta.update(func(m *meta) { m.Role = Slave }); err != nil && r.meta.get().Role == Master {
 			r.log.Error("cannot hand over; continuing as master", "err", err)
 		}
 	case d.takeOver:
@@ -231,6 +231,7 @@ func (m *master) buildService() (Service, error) {
 	if err := s.spool.AwaitDispatch(m.serviceCtx); err != nil {
 		return nil, err
 	}
+	s.led.Store(true)
 	if err := s.standbyTask.stop(); err != nil {
 		return nil, err
 	}

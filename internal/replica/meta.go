@@ -117,7 +117,8 @@ func loadMeta(fsys segment.FS, dir string) (*metaFile, error) {
 
 func (f *metaFile) get() meta { return *f.current.Load() }
 
-// update durably applies a change. After an error the content in memory is unchanged.
+// update durably applies a change. After an error the content in memory is unchanged, except that an
+// elected master has stepped down.
 func (f *metaFile) update(change func(*meta)) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,6 +129,11 @@ func (f *metaFile) update(change func(*meta)) error {
 	}
 	err := f.file.Save(state.JSON(next))
 	if f.failing.Store(err != nil); err != nil {
+		// An elected master can step down without its disk, because each start makes it a slave anyway.
+		if kept := f.get(); kept.Configured == Auto && next.Role == Slave {
+			kept.Role = Slave
+			f.current.Store(&kept)
+		}
 		return err
 	}
 	f.current.Store(&next)

@@ -54,6 +54,9 @@ type Options struct {
 	MaxLag time.Duration
 	// Match has the settings that must be equal on all replicas, by configuration key.
 	Match map[string]string
+	// Profile (may be nil) returns the current settings that should be equal, but need not be. It returns
+	// the same pointer until they change, and must not block.
+	Profile func() *Profile
 
 	// Controllers are the peer addresses of all controllers. The role Auto needs them.
 	Controllers []string

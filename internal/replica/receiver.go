@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type receiver struct {
 	store  *store
 	conn   *wire.Conn
 	master wire.Peer
+	limits *limitsExchange
 
 	state    chan wire.Frame
 	ackDue   wake.Signal
@@ -37,20 +39,21 @@ type receiver struct {
 }
 
 // receive follows the master until the connection ends.
-func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer) error {
+func (s *slave) receive(ctx context.Context, conn *wire.Conn, master wire.Peer, limits *limitsExchange) error {
 	c := &receiver{
-		slave: s, store: s.r.store.Load(), conn: conn, master: master,
+		slave: s, store: s.r.store.Load(), conn: conn, master: master, limits: limits,
 		state: make(chan wire.Frame, pendingStateFrames), ackDue: wake.NewSignal(),
 	}
-	// The master's service starts once this slave is in sync, and must have these offsets by then.
-	if err := c.sendCommits(); err != nil {
+	defer limits.close()
+	// The master's service starts once this slave is in sync, and must have these offsets and limits by then.
+	if err := cmp.Or(c.sendCommits(), limits.sendIfDue(time.Now())); err != nil {
 		return err
 	}
 	attempt := ctx
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var parts sync.WaitGroup
-	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits, c.watchLosses, c.watchState} {
+	for _, run := range []func(context.Context) error{c.read, c.applyState, c.acknowledge, c.forwardCommits, c.watchLosses, c.watchState, limits.run} {
 		parts.Go(func() { end(run(ctx)) })
 	}
 	<-ctx.Done()
@@ -109,6 +112,8 @@ func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
 		return c.heartbeat(f)
 	case wire.Peers:
 		return c.savePeers(f)
+	case wire.Limits, wire.Profile:
+		return c.limits.receive(f)
 	}
 	return f.Unexpected()
 }

@@ -44,6 +44,10 @@ type Replica struct {
 	unsavedLacks atomic.Pointer[string]
 	applying     longlock.Mutex
 
+	// peers has the limits and profiles of the other replicas, and outlives role changes.
+	peers     peerTable
+	fullSince atomic.Pointer[time.Time] // nil while the disk has space
+
 	// requests are executed by the goroutine of Run, so that role changes never overlap.
 	requests chan request
 	// retry ends a slave's pause between two searches for its master.
@@ -194,7 +198,9 @@ func (r *Replica) Run(ctx context.Context) error {
 		if r.meta.get().Role == Master {
 			run = r.lead
 		}
-		if err := run(runCtx); err != nil {
+		if err := run(runCtx); segment.NoSpace(err) || errors.Is(err, spool.ErrFull) {
+			r.awaitSpace(runCtx, err)
+		} else if err != nil {
 			fail(fmt.Errorf("replication: %w", err))
 		}
 	}

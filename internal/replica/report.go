@@ -41,6 +41,10 @@ func (r *Replica) Status() Status {
 	} else if st.Role != st.Configured {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("this replica is a %s, but is configured as %s", st.Role, st.Configured))
 	}
+	if r.store.Load().outOfSpace.Load() {
+		st.Problem = "cannot open the store, because its disk is full; free some space"
+	}
+	st.Differences = r.differences()
 	return st
 }
 

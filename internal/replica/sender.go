@@ -35,6 +35,7 @@ type sender struct {
 	session  *session
 	conn     *wire.Conn
 	revision int // of the slave's protocol
+	limits   *limitsExchange
 
 	// sentLog and sentSequence are raised before the write, and bound what the slave may acknowledge.
 	sentLog      atomic.Int64
@@ -50,6 +51,7 @@ type sender struct {
 	retained         []byte
 	retainedUnsent   bool
 	retainedAt       time.Time
+	retainedStart    int64
 	lastLog          time.Time
 	lastHeartbeat    time.Time
 	toldCommitted    int64
@@ -64,7 +66,8 @@ func (m *master) serveSlave(conn *wire.Conn, ours, theirs *wire.Hello) {
 		defer context.AfterFunc(ctx, conn.Close)()
 		conn.SetTimeout(m.r.silenceTimeout())
 		parts.Go(func() { conn.KeepAlive(ctx, m.r.heartbeatInterval()) })
-		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn, revision: theirs.Revision}
+		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn, revision: theirs.Revision, limits: m.r.exchangeLimits(conn, theirs)}
+		defer s.limits.close()
 		offset, err := s.admit(ours, theirs)
 		if err == nil {
 			parts.Go(func() { session.end(s.receive()) })
@@ -130,6 +133,10 @@ func (s *sender) receive() error {
 		case wire.TakeOver:
 			s.session.wantsRole.Store(true)
 			s.m.takeOver.Notify()
+		case wire.Limits, wire.Profile:
+			if err := s.limits.receive(f); err != nil {
+				return err
+			}
 		default:
 			return f.Unexpected()
 		}
@@ -199,10 +206,15 @@ func (w seedWriter) Write(p []byte) (int, error) {
 // sendPass sends some of everything that is due, and reports whether more is.
 func (s *sender) sendPass() (busy bool, err error) {
 	now := time.Now()
-	if now.Sub(s.retainedAt) >= retainedInterval {
+	if err := s.limits.sendIfDue(now); err != nil {
+		return false, err
+	}
+	// A slave whose disk is as full as the master's needs the space of a deleted segment at once.
+	start, _, _ := s.spool.Extent()
+	if now.Sub(s.retainedAt) >= retainedInterval || start != s.retainedStart {
 		retained := s.spool.Retained()
 		s.retainedUnsent = s.retainedUnsent || !bytes.Equal(retained, s.retained)
-		s.retained, s.retainedAt = retained, now
+		s.retained, s.retainedAt, s.retainedStart = retained, now, start
 	}
 	// The bounds follow the cursors that permit them. A slave that is catching up gets them at once,
 	// because it may need the space.

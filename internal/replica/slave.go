@@ -154,7 +154,7 @@ func (s *slave) attempt(ctx context.Context) error {
 
 	if err = s.join(conn, &ours, &theirs); err == nil {
 		s.relayTo(ctx, &theirs)
-		err = s.receive(ctx, conn, theirs.Peer)
+		err = s.receive(ctx, conn, theirs.Peer, s.r.exchangeLimits(conn, &theirs))
 	}
 	if ctx.Err() == nil {
 		conn.Reject(err)

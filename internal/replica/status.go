@@ -64,10 +64,23 @@ type Status struct {
 	// Controllers is set with the configured role Auto.
 	Controllers *ControllerStatus `json:"controllers,omitempty"`
 
+	// Differences lists the connected replicas whose settings or clock differ from this one's, sorted by id.
+	Differences []Difference `json:"differences,omitempty"`
+
 	// Problem says what keeps the replica from serving or following, and what to do about it.
 	Problem string `json:"problem,omitempty"`
 	// Warnings name risks that do not stop the replica.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// A Difference says how another replica differs from this one.
+type Difference struct {
+	ID      int64  `json:"id"`
+	Address string `json:"address"`
+	// Keys are the configuration keys with other values, sorted.
+	Keys []string `json:"keys,omitempty"`
+	// ClockAheadSeconds is how far its clock is ahead, or behind if negative. It is 0 below a minute.
+	ClockAheadSeconds int64 `json:"clock_ahead_seconds,omitempty"`
 }
 
 // ControllerStatus is a replica's view of its controllers.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/replica/mirror"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -53,6 +54,8 @@ type store struct {
 
 	spoolTask, standbyTask *task // nil until run
 	closed                 atomic.Bool
+	outOfSpace             atomic.Bool // it is closed, and its successor waits for disk space
+	led                    atomic.Bool // its master has stopped waiting for the slaves
 }
 
 // openStore opens the spool with open, for the role in force, and builds a standby on it.
@@ -61,7 +64,7 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 	if err := mirror.Recover(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
-	o.Role = spool.Follower
+	o.Role, o.PeerLimits = spool.Follower, func() ([]deletion.Limits, bool) { return r.peerLimits(s) }
 	o.PlainRecords = o.PlainRecords || role == Slave && r.followsApache() // Apache writes no record CRCs
 	if role == Master || !r.followsApache() {
 		o.Peers = r.repairSources

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/replica"
@@ -21,6 +22,9 @@ var (
 	slaveBehind       = health.Kind{Code: "slave-behind", Severity: health.Degraded, Fix: "If the lag does not shrink, check the slave's disk and link."}
 	replicationAtRisk = health.Kind{Code: "replication-at-risk", Severity: health.Degraded,
 		Fix: "Start the replica or controller, or correct the setting, that the text names."}
+	settingsDiffer = health.Kind{Code: "settings-differ", Severity: health.Degraded,
+		Fix: "Give the keys the same values on all replicas, and reload or restart."}
+	clocksDiffer = health.Kind{Code: "clocks-differ", Severity: health.Degraded, Fix: "Synchronize the clocks of the replicas."}
 )
 
 // NewStandby returns the Monitor of a replicated sidecar that accepts no messages. It needs no Run.
@@ -92,6 +96,14 @@ func (r *Report) noteReplication() {
 	}
 	for _, warning := range s.Warnings {
 		r.Health.Addf(risk, "", "replication: %s", warning)
+	}
+	for _, d := range s.Differences {
+		if len(d.Keys) > 0 {
+			r.Health.Addf(settingsDiffer, d.Address, "replica %d at %s has other values for %s", d.ID, d.Address, strings.Join(d.Keys, ", "))
+		}
+		if d.ClockAheadSeconds != 0 {
+			r.Health.Addf(clocksDiffer, d.Address, "the clock of replica %d at %s differs from this host's by %+d s", d.ID, d.Address, d.ClockAheadSeconds)
+		}
 	}
 }
 

@@ -38,6 +38,7 @@ type setup struct {
 	store   spool.Options
 	readers []string        // of all topics but "local"; core
 	network sockets.Network // if set, the engine listens on it and runs
+	peers   []Settings      // of the other replicas
 	paused  bool            // the Table does not run
 }
 
@@ -66,7 +67,8 @@ func start(t testing.TB, u setup) *site {
 	sp, err := spool.Open(u.store)
 	must(t, err)
 	s := &site{t: t, setup: u}
-	s.Table, err = New(Options{Settings: u.Settings, Spool: sp, Dir: u.store.Dir, FS: u.store.FS, Now: u.store.Now, Readers: func(topic string) []string {
+	peers := func() ([]Settings, bool) { return u.peers, false }
+	s.Table, err = New(Options{Settings: u.Settings, Peers: peers, Spool: sp, Dir: u.store.Dir, FS: u.store.FS, Now: u.store.Now, Readers: func(topic string) []string {
 		if topic == "local" || isLocal(topic) {
 			return nil
 		}

@@ -141,7 +141,7 @@ func (t *Table) expire(s *Stream) error {
 	if lifetime == 0 || oldest < lifetime {
 		return nil
 	}
-	before := t.timeline.before(lifetime)
+	before := t.timeline.before(t.agreed(s).lifetime)
 	c, err := t.oldest(s.is, func(next int64, _ amount) bool { return next < before })
 	return cmp.Or(t.giveUp(c, cause), err)
 }
@@ -161,6 +161,10 @@ func (t *Table) trim(s *Stream) error {
 		}
 	}
 	t.mu.Unlock()
+	if p.fits(sure) {
+		return nil
+	}
+	p = t.agreed(s).limits()
 	if p.fits(sure) {
 		return nil
 	}

@@ -10,18 +10,22 @@ import (
 // futilePart: streams that hold less than this part of what the store lacks would give it up in vain.
 const futilePart = 8
 
-// expendable returns the bytes that streams hold which drop their oldest, and the lowest
-// priority among them.
-func (t *Table) expendable() (bytes int64, lowest int) {
+// expendable returns the bytes that streams hold which drop their oldest, and those of them that have
+// the lowest priority.
+func (t *Table) expendable() (bytes int64, first func(*Stream) bool) {
+	drops := map[*Stream]bool{}
+	for _, s := range t.layout.Load().streams {
+		drops[s] = s.Policy().WhenFull == DropOldest && t.agreed(s).sheds
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	lowest = math.MaxInt
+	lowest := math.MaxInt
 	for _, a := range t.list {
-		if p := a.stream.Policy(); p.WhenFull == DropOldest && a.first != unplaced {
+		if p := a.stream.Policy(); drops[a.stream] && a.first != unplaced {
 			bytes, lowest = bytes+a.held.bytes, min(lowest, p.Priority)
 		}
 	}
-	return bytes, lowest
+	return bytes, func(s *Stream) bool { return drops[s] && s.Policy().Priority == lowest }
 }
 
 // makeRoom is for a send that found the store full at a time, and says whether to try again. The
@@ -72,12 +76,11 @@ func (t *Table) giveUpFor(lack, part int64) bool {
 	t.work.Lock()
 	defer t.work.Unlock()
 	_ = t.takeStock() // the keeper reports it
-	bytes, lowest := t.expendable()
+	bytes, first := t.expendable()
 	if bytes < lack/part {
 		return false
 	}
 	c, _ := t.oldest( // what can be read of the queues will do
-		func(s *Stream) bool { return s.Policy().WhenFull == DropOldest && s.Policy().Priority == lowest },
-		func(_ int64, sofar amount) bool { return sofar.bytes < lack })
+		first, func(_ int64, sofar amount) bool { return sofar.bytes < lack })
 	return len(c) > 0 && t.giveUp(c, StoreFull) == nil
 }

@@ -28,9 +28,12 @@ type Options struct {
 	// Delayed (may be nil) sums up the messages of matching topics that wait in the engine's timer.
 	// It must not wait for the disk or for a caller of the Table.
 	Delayed func(match func(topic string) bool) delay.Pending
-	FS      segment.FS       // segment.OS
-	Now     func() time.Time // the wall clock, which is only for show; time.Now
-	Logger  *slog.Logger
+	// Peers (may be nil) returns the settings of the other replicas, or that they are still awaited.
+	// Policies then drop only what a majority would. It must not block.
+	Peers  func() (peers []Settings, waiting bool)
+	FS     segment.FS       // segment.OS
+	Now    func() time.Time // the wall clock, which is only for show; time.Now
+	Logger *slog.Logger
 }
 
 // An Engine is the broker whose Gate the Table is.

@@ -150,7 +150,7 @@ func (s *replicatedSidecar) options(c *configs.Config, barrier func() error) (si
 	}
 	o, err := s.node.sidecarOptions(&fixed, s.sockets)
 	o.RocketMQ.VIPListen = s.vip
-	o.Replication = &sidecar.Replication{Status: s.status, Barrier: barrier}
+	o.Replication = &sidecar.Replication{Status: s.status, Barrier: barrier, PeerStreams: s.peerStreams}
 	return o, err
 }
 

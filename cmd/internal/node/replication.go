@@ -31,6 +31,8 @@ type replication struct {
 	// config is what the next service is built from. Node.Config cannot be used for that: it waits for
 	// a reload, which may wait for a role change.
 	config atomic.Pointer[configs.Config]
+	// lastProfile caches what profile has made of config.
+	lastProfile atomic.Pointer[configProfile]
 
 	// changing is held while a service is built, reconfigured or released. Its holder may wait for slaves.
 	changing longlock.Mutex
@@ -80,7 +82,7 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 		Settings: replicaSettings(c), Group: section.Group, ID: section.ID, Listen: section.Listen, Advertise: section.Advertise,
 		Secrets: secrets, Async: section.Ack == configs.AckAsync, MaxLag: time.Duration(section.MaxLag), Match: matchedSettings(c, name),
 		FollowApache: section.Protocol == configs.ProtocolRocketMQ, Signer: n.auth.signer, ApacheSlaves: section.ClassicPrefixes(),
-		Controllers: n.controllersOf(c, section), Declared: c.DeclaredReplicas(), Cluster: cluster, Client: client,
+		Controllers: n.controllersOf(c, section), Declared: c.DeclaredReplicas(), Cluster: cluster, Client: client, Profile: r.profile,
 		Store: store, Verifiers: stateVerifiers,
 		NewService: func(s replica.Store) (replica.Service, error) { return r.newService(role, s) },
 		NewStandby: func(s replica.Store) (replica.Standby, error) { return r.newStandby(role, s) },

@@ -3,11 +3,11 @@ package node
 import (
 	"cmp"
 	"math"
-	"path"
 	"path/filepath"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -103,18 +103,19 @@ func storeOptions(dir, flush string, interval, window configs.Duration, s config
 // topicAges returns a lookup of a topic's maximum age; the first matching pattern wins. The topics of
 // delayed messages and transactions never match, because their messages are pending whatever their age.
 func topicAges(rules []configs.TopicAge) func(topic string) (time.Duration, bool) {
+	ages := topicAgeRules(rules)
 	return func(topic string) (time.Duration, bool) {
 		switch topic {
 		case message.TopicSchedule, message.TopicWheelTimer, message.TopicTransactionHalf, message.TopicTransactionOp:
 			return 0, false
 		}
-		for _, rule := range rules {
-			for _, pattern := range rule.Topics {
-				if ok, _ := path.Match(pattern, topic); ok {
-					return time.Duration(rule.MaxAge), true
-				}
-			}
-		}
-		return 0, false
+		return ages.Of(topic)
 	}
+}
+
+func topicAgeRules(rules []configs.TopicAge) (ages deletion.TopicAges) {
+	for _, rule := range rules {
+		ages = append(ages, deletion.TopicAge{Topics: rule.Topics, MaxAge: time.Duration(rule.MaxAge)})
+	}
+	return ages
 }

@@ -60,6 +60,14 @@ const (
 	Peers
 )
 
+// Frames of both sides from revision 1 on. They follow Join.
+const (
+	// Limits has the sender's deletion.Limits as JSON.
+	Limits Type = iota + 20
+	// Profile has the settings that the replicas should share, as JSON. It precedes the first Limits.
+	Profile
+)
+
 // Frames of revision 1 that repair a log.
 const (
 	// Fetch asks for the log offsets [A, B). It follows a Hello with Repair, from any replica.

@@ -50,7 +50,8 @@ func (m *Manager) retireExpired() {
 
 // expired returns the segments at the log's start that are too old. The caller holds mu.
 func (m *Manager) expired() []*segment.Segment {
-	now, maxAge := m.clock.now(m.dir.Now()), m.Policy().MaxAge.Milliseconds()
+	now := m.clock.now(m.dir.Now())
+	maxAge := m.maxAge(now)
 	segs, n := m.segments.Segments(), 0
 	for i, next := range segs[1:] {
 		// The next segment's first message is newer than all of this one, unless the clock went back.
@@ -101,13 +102,13 @@ func (m *Manager) hideExpiredByTopic() {
 	if m.o.KeepUnread {
 		floors = m.queues.Cursors().Floors()
 	}
-	now := m.clock.now(m.dir.Now())
+	expiry := m.topicExpiry()
 	for _, q := range m.queues.All() {
 		age, ok := m.o.TopicMaxAge(q.Topic())
 		if !ok || q.Min() >= q.Max() {
 			continue
 		}
-		to, err := m.queues.OffsetByTime(q, now-age.Milliseconds(), false)
+		to, err := m.queues.OffsetByTime(q, expiry(q.Topic(), age), false)
 		if err != nil {
 			continue // the next pass tries again
 		}

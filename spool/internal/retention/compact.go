@@ -48,21 +48,22 @@ func (h headroom) shortage() int64 {
 }
 
 func (m *Manager) limitHeadroom() headroom {
-	if m.o.MaxBytes == 0 {
+	maxBytes := m.maxBytes()
+	if maxBytes == 0 {
 		return headroom{}
 	}
 	quota, active := m.segments.Quota(), m.segments.Last().Base()
-	left := m.limit() - m.retained.Bytes() - m.log.RecordBytes(0, active)
+	left := m.limit(maxBytes) - m.retained.Bytes() - m.log.RecordBytes(0, active)
 	left -= (left%quota + quota) % quota // only whole segments can be used
-	return headroom{left - m.log.RecordBytes(active, m.log.End()), max(m.o.MaxBytes/8, quota)}
+	return headroom{left - m.log.RecordBytes(active, m.log.End()), max(maxBytes/8, quota)}
 }
 
-func (m *Manager) diskHeadroom() (h headroom, overUsed bool) {
+func (m *Manager) diskHeadroom() (h headroom, overUsed, accommodated bool) {
 	d, err := m.statDisk()
 	if err != nil {
-		return headroom{}, false
+		return headroom{}, false, false
 	}
-	return headroom{d.free - d.reserve, max(m.Bytes()/8, min(m.segments.Quota(), d.reserve))}, m.overUsed(d)
+	return headroom{d.free - d.reserve, max(m.Bytes()/8, min(m.segments.Quota(), d.reserve))}, m.overUsed(d), m.accommodated(d)
 }
 
 // compactionSteps bounds the files that one pass or one append copies.
@@ -87,10 +88,13 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	if !m.keepsUnread() {
 		return false
 	}
-	limit := m.limitHeadroom()
-	disk, overUsed := m.diskHeadroom()
-	deficit, shortage := max(limit.deficit(), disk.deficit()), max(limit.shortage(), disk.shortage())
-	if urgent = urgent || overUsed || shortage > 0; urgent {
+	limit, group := m.limitHeadroom(), m.groupHeadroom()
+	disk, overUsed, accommodated := m.diskHeadroom()
+	deficit, shortage := max(limit.deficit(), group.deficit(), disk.deficit()), max(limit.shortage(), group.shortage())
+	if accommodated {
+		shortage = max(shortage, disk.shortage())
+	}
+	if urgent = urgent || overUsed || shortage > 0 || disk.shortage() > 0; urgent {
 		deficit = max(deficit, 1)
 	}
 	if m.follower() {

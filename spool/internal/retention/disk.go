@@ -24,11 +24,14 @@ const CopyBallast = "ballast.held"
 const copyOverhead = 4 * checkpoint.PageSize
 
 // A disk is the state of the file system at one moment.
-type disk struct{ free, total, reserve int64 }
+type disk struct {
+	free, total, reserve int64
+	allocated            int64 // by the log
+}
 
 func (m *Manager) statDisk() (disk, error) {
 	free, total, err := m.space()
-	return disk{free, total, m.reserveFor(free, total, m.segments.Quota())}, err
+	return disk{free, total, m.reserveFor(free, total, m.segments.Quota()), m.allocated()}, err
 }
 
 // reserveFor returns the reserve of a disk for segments of quota bytes.
@@ -61,6 +64,7 @@ func (m *Manager) MayFill(next bool) bool {
 // checkDisk rejects appends while the disk is nearly full. Then, and above MaxUsed, it deletes the oldest segment if it may.
 func (m *Manager) checkDisk() {
 	ahead := max(m.segments.Quota()-m.segments.Last().Allocated(), 0)
+	m.freeForGroup(ahead)
 	if !m.dir.HasBallast.Load() { // otherwise deletable messages would occupy its space permanently
 		ahead = max(ahead, 2*storedir.BallastBytes)
 	}
@@ -77,7 +81,7 @@ func (m *Manager) checkDisk() {
 	m.gate.Set(rankReserveSpent, spent)
 	if d.free < d.reserve {
 		m.gate.Report(rankDisk, m.reserveError(d))
-		m.freeReserve()
+		m.freeReserve(d)
 		return
 	}
 	m.gate.Report(rankDisk, m.diskSpaceForCopies(d))
@@ -88,7 +92,7 @@ func (m *Manager) checkDisk() {
 		m.dir.EnsureZeros(CopyBallast, size)
 	}
 	if m.overUsed(d) {
-		m.freeOldest()
+		m.freeOldest(d)
 	}
 }
 
@@ -133,19 +137,19 @@ func (m *Manager) diskSpaceForCopies(d disk) error {
 }
 
 // freeReserve deletes the files without messages that a full disk can do without, and calls freeOldest.
-func (m *Manager) freeReserve() {
+func (m *Manager) freeReserve(d disk) {
 	m.Pause(m.deletePrepared)
 	m.dir.DeleteQuarantinedIndexes()
 	if len(m.segments.Segments()) == 1 && m.retained.Bytes() == 0 {
 		_ = m.dir.FS.Remove(m.dir.Path(CopyBallast)) // there is nothing to copy; it is usually gone already
 	}
-	m.freeOldest()
+	m.freeOldest(d)
 }
 
 // freeOldest drops the spare file and, if it may, the oldest segment. The pass deletes them afterwards.
-func (m *Manager) freeOldest() {
+func (m *Manager) freeOldest(d disk) {
 	m.segments.DropSpare()
-	if !m.keepsAll() && m.RetireOldest() == nil {
+	if !m.keepsAll() && m.mayDeleteFor(d) && m.RetireOldest() == nil {
 		m.segments.DropSpare()
 	}
 }

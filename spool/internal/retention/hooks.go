@@ -81,11 +81,12 @@ const maxHookLead = 256 << 20
 // stops at the first objection, so the hooks copy one segment at a time.
 func (m *Manager) askHooksAhead() {
 	quota, segs := m.segments.Quota(), m.segments.Segments()
-	lead := min(m.o.MaxBytes/4, maxHookLead)
+	maxBytes := m.maxBytes()
+	lead := min(maxBytes/4, maxHookLead)
 	if !m.o.AsyncFlush || lead < 2*quota {
 		return
 	}
-	excess := m.countedBytes() + lead - m.limit()
+	excess := m.countedBytes() + lead - m.limit(maxBytes)
 	for _, seg := range segs[:len(segs)-1] {
 		if excess <= 0 || m.hooks.object(seg.End()) != nil {
 			return

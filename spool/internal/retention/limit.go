@@ -19,7 +19,7 @@ func (e limitError) Unwrap() error { return e.error }
 
 func (m *Manager) fullError(why string) error {
 	return fmt.Errorf("%w: limit of %d bytes reached for %s (%d used) and %s", commitlog.ErrFull,
-		m.o.MaxBytes, m.dir.Path(commitlog.DirName), m.Bytes(), why)
+		m.maxBytes(), m.dir.Path(commitlog.DirName), m.Bytes(), why)
 }
 
 // Usage implements commitlog.Space.
@@ -90,11 +90,12 @@ func (m *Manager) pastHalf() bool {
 
 // overLimit reports whether the log with `more` further files would exceed MaxBytes.
 func (m *Manager) overLimit(more int) bool {
-	return m.o.MaxBytes > 0 && m.countedBytes()+int64(more)*m.segments.Quota() > m.limit()
+	maxBytes := m.maxBytes()
+	return maxBytes > 0 && m.countedBytes()+int64(more)*m.segments.Quota() > m.limit(maxBytes)
 }
 
-// limit returns MaxBytes, or two segments if that is more. It can be without sparse files.
-func (m *Manager) limit() int64 { return max(m.o.MaxBytes, 2*m.segments.Quota()) }
+// limit returns maxBytes, or two segments if that is more. It can be without sparse files.
+func (m *Manager) limit(maxBytes int64) int64 { return max(maxBytes, 2*m.segments.Quota()) }
 
 // countedBytes returns Bytes without the files that must not cause a rejection or a deletion.
 func (m *Manager) countedBytes() int64 {
@@ -149,6 +150,7 @@ func (m *Manager) PrepareSegment() error {
 // NextSegment implements commitlog.Space. At the limit it closes the gate, even if this batch continues into a reserve.
 func (m *Manager) NextSegment(r commitlog.Reserve, groupBytes int64) error {
 	m.updateQuota()
+	m.freeForGroup(max(m.segments.Quota(), groupBytes))
 	if (m.o.KeepUnread || m.shortSegments()) && r == commitlog.NoReserve {
 		m.freeAhead(max(m.segments.Quota(), groupBytes))
 		if err := m.checkDiskReserve(groupBytes); err != nil {
@@ -176,7 +178,7 @@ func (m *Manager) reserveFiles(r commitlog.Reserve) int {
 	case commitlog.OneSegment:
 		return 1
 	case commitlog.HalfLimit:
-		return int(max(m.o.MaxBytes/m.segments.Quota()/2, 2))
+		return int(max(m.maxBytes()/m.segments.Quota()/2, 2))
 	}
 	return 0
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -41,6 +42,7 @@ type Options struct {
 	KeepUnread  bool
 	AsyncFlush  bool
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
+	PeerLimits  func() (limits []deletion.Limits, waiting bool)
 	// TrimDerived, if not nil, frees the queue and index space of deleted messages. Each pass calls it.
 	TrimDerived func()
 }
@@ -72,6 +74,7 @@ type Manager struct {
 	runNow chan chan<- struct{}
 
 	capacity capacity
+	sample   atomic.Pointer[diskSample]
 
 	// Guarded by the log's append lock.
 	fillable *segment.Segment // the last segment whose second half no hook needed
@@ -89,6 +92,7 @@ type Manager struct {
 	// Only Pass uses these.
 	topicAgesAt time.Time
 	hookBlocked bool // a hook keeps expired segments
+	failedWrite failedWrite
 
 	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
 	shortage        atomic.Int64
@@ -116,6 +120,8 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 	}
 	m.policy.Store(&o.Policy)
 	m.updateQuota()
+	m.sample.Store(new(diskSample))
+	m.sampleDisk()
 	log.SetSpace(m)
 	return m
 }
@@ -195,6 +201,7 @@ func (m *Manager) Pass(ctx context.Context) {
 	}
 	m.updateCapacity()
 	m.enforceQuota()
+	m.sampleDisk()
 	m.retireExpired()
 	m.shrinkToLimit()
 	m.compact(ctx)

@@ -72,7 +72,7 @@ func (m *Manager) deletePrepared() {
 func (m *Manager) freeAhead(n int64) {
 	lacking := func() bool {
 		d, err := m.statDisk()
-		return err == nil && d.free+m.segments.Usage().Pinned < d.reserve+n // a read delays a deletion briefly
+		return err == nil && d.free+m.segments.Usage().Pinned < d.reserve+n && m.mayDeleteFor(d) // a read delays a deletion briefly
 	}
 	if !m.o.KeepUnread && !m.shortSegments() || !lacking() {
 		return

@@ -1,0 +1,131 @@
+package retention
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/internal/deletion"
+)
+
+// A replicated log is kept by the limits of its group. This file measures the replica's own, and applies
+// the group's. It only decides whether retireOldest is called, so a power cut leaves what it does without peers.
+
+// A diskSample is what a pass found out about the disk, for callers that must not wait for it.
+type diskSample struct {
+	disk
+	unwritable bool // the log has not grown since a recent write found no space
+}
+
+// A failedWrite is a write that found no space, which a quota can cause on a disk that reports some.
+type failedWrite struct {
+	at     time.Time
+	logEnd int64
+}
+
+// sampleDisk updates the sample. If the disk cannot be read, the previous one stays; checkDisk reports that.
+func (m *Manager) sampleDisk() {
+	if d, err := m.statDisk(); err == nil {
+		m.sample.Store(&diskSample{d, m.failedWrite.logEnd == m.log.End() && time.Since(m.failedWrite.at) < capacityLifetime})
+	}
+}
+
+// Limits returns the replica's own limits, without those of topics. It does not wait for the disk.
+func (m *Manager) Limits() deletion.Limits { return m.limitsOn(m.sample.Load().disk) }
+
+func (m *Manager) limitsOn(d disk) deletion.Limits {
+	policy := m.Policy()
+	limits := deletion.Limits{Clock: m.dir.Now().UnixMilli(), MaxAge: policy.MaxAge, MaxBytes: m.o.MaxBytes}
+	if d.total == unlimitedBytes || m.capacity.bytes.Load() > 0 { // it reports no size
+		return limits
+	}
+	available := d.free - d.reserve
+	if policy.MaxUsed > 0 && !m.o.KeepUnread { // MaxUsed never costs unread messages
+		available = min(available, d.total/100*int64(policy.MaxUsed)-(d.total-d.free))
+	}
+	limits.Capacity, limits.Disk = max(d.allocated+available, 0), d.total
+	return limits
+}
+
+func (m *Manager) group() *deletion.Group {
+	g := &deletion.Group{Own: m.Limits()}
+	g.Peers, g.Waiting = m.o.PeerLimits()
+	return g
+}
+
+// DiskFull reports whether the disk lacks space, other than by holding a log as large as the group keeps.
+// It does not wait for the disk.
+func (m *Manager) DiskFull() bool {
+	s := m.sample.Load()
+	return s.unwritable || s.free < s.reserve/2 || s.free < s.reserve && !m.accommodated(s.disk)
+}
+
+// accommodated reports whether the group lets a lack of space cost messages. d must be the state that shows
+// the lack: an older one may be from before another program filled the disk.
+func (m *Manager) accommodated(d disk) bool {
+	if m.o.PeerLimits == nil {
+		return true
+	}
+	g := m.group()
+	g.Own = m.limitsOn(d)
+	return g.Accommodates(&g.Own)
+}
+
+// mayDeleteFor reports whether the oldest segment may be deleted because d lacks space. With KeepUnread
+// that needs no consent, because only delivered messages go.
+func (m *Manager) mayDeleteFor(d disk) bool { return m.o.KeepUnread || m.accommodated(d) }
+
+// maxBytes returns the size limit in force, or 0 for none.
+func (m *Manager) maxBytes() int64 {
+	if m.o.PeerLimits == nil {
+		return m.o.MaxBytes
+	}
+	g := m.group()
+	g.Waiting = g.Waiting && !m.follower() // a follower's limit deletes nothing, and its leader may never report one
+	return g.MaxBytes()
+}
+
+// maxAge returns the age limit in ms that is in force at a time of the retention's clock.
+func (m *Manager) maxAge(now int64) int64 {
+	own := m.Policy().MaxAge.Milliseconds()
+	if m.o.PeerLimits == nil {
+		return own
+	}
+	return now - min(now-own, max(m.group().ExpiredAt(), 0))
+}
+
+// topicExpiry returns a function that gives the store time in ms before which a topic's messages are hidden.
+func (m *Manager) topicExpiry() func(topic string, age time.Duration) int64 {
+	now := m.clock.now(m.dir.Now())
+	if m.o.PeerLimits == nil {
+		return func(_ string, age time.Duration) int64 { return now - age.Milliseconds() }
+	}
+	g := m.group()
+	return func(topic string, age time.Duration) int64 {
+		return min(now-age.Milliseconds(), max(g.TopicExpiredAt(topic, age), 0))
+	}
+}
+
+// groupHeadroom returns how much a leader's log may grow until it fills the disk of a replica.
+func (m *Manager) groupHeadroom() headroom {
+	if m.o.PeerLimits == nil || m.follower() {
+		return headroom{available: deletion.Unlimited}
+	}
+	capacity := m.group().Capacity()
+	if capacity == deletion.Unlimited {
+		return headroom{available: deletion.Unlimited}
+	}
+	stored := m.retained.Bytes() + m.log.RecordBytes(0, m.log.End())
+	return headroom{capacity - stored, max(stored/8, min(m.segments.Quota(), minReserveBytes))}
+}
+
+// freeForGroup deletes the oldest segments until n more bytes fit on all replicas. Followers cannot
+// delete by themselves.
+func (m *Manager) freeForGroup(n int64) {
+	if m.groupHeadroom().available >= n {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for m.groupHeadroom().available < n && !m.keepsAll() && m.retireOldest() == nil {
+		continue
+	}
+}
