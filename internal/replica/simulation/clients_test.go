@@ -39,7 +39,8 @@ type reader struct {
 
 // read passes all new messages to the history.
 func (r *reader) read() error {
-	for q := r.spool.LookupQueue([]byte(topic), 0); q != nil && r.next < q.Max(); {
+	q := r.spool.LookupQueue([]byte(topic), 0)
+	for r.skipDeleted(q); q != nil && r.next < q.Max(); {
 		var records spool.Records
 		result := r.spool.Read(q, r.next, spool.Limit{Messages: 100}, nil, &records)
 		if r.node.running().spool != r.spool {
@@ -130,6 +131,7 @@ func (s *service) send(context.Context) error {
 	if _, err := b.Add(s.spool.Queue(topic, 0), &message.Message{Topic: topic, Body: []byte(body)}); err != nil {
 		return err
 	}
+	sentAt := time.Now()
 	if err := s.spool.Append(&b); err != nil {
 		return err
 	}
@@ -140,6 +142,7 @@ func (s *service) send(context.Context) error {
 	}
 	result := b.Result(0)
 	s.node.sim.history.observe(s.node, "acknowledges", result.QueueOffset, entry{body, result.PhysicalOffset})
+	s.node.sim.retention.noteSend(result.QueueOffset, sentAt)
 	s.node.sim.acknowledged.Add(1)
 	return nil
 }

@@ -107,6 +107,7 @@ func (n *node) openReplica(p *process) (func(context.Context) error, error) {
 	for _, c := range s.controllers {
 		o.Controllers = append(o.Controllers, c.address())
 	}
+	s.retention.limit(n, p, &o.Store)
 	r, err := replica.Open(o)
 	if err != nil {
 		return nil, err

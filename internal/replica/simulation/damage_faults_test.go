@@ -68,7 +68,7 @@ func (f *fault) damage(unit int64, destroy func(fsys segment.FS, e entry, conten
 		fsys = disk.Mount(func(memfs.Op) error { return nil })
 	}
 	f.logf("hitting %s", e)
-	if err := destroy(fsys, e, content); err != nil {
+	if err := destroy(fsys, e, content); err != nil && !s.expired(e) {
 		s.failf("cannot damage %s: %v", e, err)
 	}
 	await := f.trap(f.victim, "losses.json", oneOf(f.rng, 20, 1<<30))
@@ -76,7 +76,10 @@ func (f *fault) damage(unit int64, destroy func(fsys segment.FS, e entry, conten
 	await(time.Second)
 	record := content[e.logOffset%segmentBytes:]
 	record = record[:bytes.Index(record, []byte(e.body))+len(e.body)]
-	if !f.waitFor(scrubLimit, func() bool { return bytes.Equal(disk.ReadDurable(path, e.logOffset%segmentBytes, len(record)), record) }) && f.ctx.Err() == nil {
+	settled := func() bool {
+		return bytes.Equal(disk.ReadDurable(path, e.logOffset%segmentBytes, len(record)), record) || s.expired(e)
+	}
+	if !f.waitFor(scrubLimit, settled) && f.ctx.Err() == nil {
 		s.failf("data is lost: %s has not repaired %s", f.victim, e)
 	}
 	f.insist("finish a repair", func() bool { return s.healthy() && f.victim.running().spool.Lacks() == "" })

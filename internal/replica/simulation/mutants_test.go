@@ -54,6 +54,10 @@ var mutations = []mutation{
 		"case other < 0:", "case other < 0, true:", "two clusters",
 	},
 	{
+		"one replica's limits delete", "deletion/deletion.go",
+		"return limits[len(limits)/2]", "return limits[0]", "deleted too early",
+	},
+	{
 		"a slave keeps a diverged tail", "replica/wire/hello.go",
 		"min(h.Epochs[i+1].Start, h.End)", "h.End", anyLoss + "|no progress",
 	},

@@ -50,6 +50,7 @@ type simulation struct {
 	site                         *memnet.Site
 	nodes, replicas, controllers []*node
 	history                      *history
+	retention                    retention
 	log                          *slog.Logger
 	background                   sync.WaitGroup
 	// recovery is the time from the end of the last fault until the group was healthy.
@@ -120,6 +121,7 @@ func simulate(t *testing.T, seed uint64) *simulation {
 	s.site, s.history, s.log = memnet.NewSite(s.Latency), newHistory(s.failf), s.newLogger()
 	s.addNodes()
 	schedule := newSchedule(rng, s.layout)
+	s.addRetention(seed, schedule)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	for _, n := range s.nodes {
@@ -237,7 +239,7 @@ func (s *simulation) checkInSyncSet() {
 	record := s.record()
 	var lacking []*node
 	for _, n := range s.inSync(record) {
-		if all.messages > 0 && !n.hasFlushed(last) {
+		if all.messages > 0 && !n.hasFlushed(last) && !s.retention.mayDelete(all.messages) {
 			lacking = append(lacking, n)
 		}
 		if version := n.stateVersion(); version < all.version {
