@@ -42,6 +42,7 @@ type Broker struct {
 
 	locks           *locks.Table
 	replicatedLocks *locks.Replicated // nil without replication
+	slaveOffsets    string            // the path of slaveOffsetsFile
 
 	produce  *producePath
 	delays   *delay.Scheduler
@@ -108,12 +109,16 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	offsetsFile, otherOffsets := o.offsetsFiles()
 	options := b.offsetOptions(o)
 	options.Other, options.First = path(otherOffsets), b.savePopped
+	if o.Replication != nil {
+		options.Replicated, options.Term = true, o.Replication.StateVersion
+	}
+	b.slaveOffsets = path(slaveOffsetsFile)
 	b.offsets, err = offsets.Open(o.FS, path(offsetsFile), options)
 	if err == nil && sp.Crashed() {
 		err = b.boundOffsets(o.Logger)
 	}
 	if err == nil {
-		err = b.offsets.MergeFile(o.FS, path(slaveOffsetsFile), b.offsetStore())
+		err = b.offsets.MergeFile(o.FS, b.slaveOffsets, b.offsetStore())
 	}
 	if err != nil {
 		return err
@@ -264,7 +269,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	defer stopKeeping()
 	serving, stopServing := context.WithCancel(keeping)
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return b.offsets.Run(keeping) })
+	group.Go(func() error { return b.runOffsets(keeping) })
 	group.Go(func() error { return b.clients.Run(keeping) })
 	group.Go(func() error { return b.filters.Run(keeping) })
 	group.Go(func() error { return b.landed.Run(keeping) })

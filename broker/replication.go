@@ -87,6 +87,18 @@ func (b *Broker) MergeCommits(data []byte) error {
 	return b.offsets.Merge(data, b.offsetStore())
 }
 
+// runOffsets saves the offsets until ctx ends. A master then keeps those that its slaves have not confirmed.
+func (b *Broker) runOffsets(ctx context.Context) error {
+	err := b.offsets.Run(ctx)
+	if err == nil || !b.produce.replicated {
+		return err
+	}
+	if err := b.offsets.KeepUnsaved(b.spool.State().FS(), b.slaveOffsets, b.offsetStore()); err != nil {
+		b.produce.log.Error("consumer offsets may be lost", "err", err)
+	}
+	return err
+}
+
 func (c *core) offsetStore() offsets.Store {
 	return offsets.Store{Log: c.spool, Term: c.registrar.term, QueueEnd: c.queueEnd}
 }

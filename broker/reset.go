@@ -146,6 +146,12 @@ func (r *resetter) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64,
 	if err != nil {
 		return err
 	}
+	for id := range targets {
+		r.offsets.Fence(h.Topic, h.Group, id)
+	}
+	if err := r.offsets.Save(); err != nil {
+		return err
+	}
 	push := protocol.NewRequest(protocol.ResetConsumerClientOffset, &protocol.ResetOffsetRequest{Group: h.Group, Topic: h.Topic, Timestamp: h.Timestamp}, body)
 	for _, m := range members {
 		if err := m.Conn.OneWay(push); err != nil {

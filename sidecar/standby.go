@@ -27,6 +27,8 @@ type Replication struct {
 	Barrier func() error
 	// PeerStreams (may be nil) is streams.Options.Peers.
 	PeerStreams func() (peers []streams.Settings, waiting bool)
+	// Term counts the promotions of the group.
+	Term int64
 }
 
 // ofEngine returns the engine's options, or nil if r is nil.
@@ -34,8 +36,11 @@ func (r *Replication) ofEngine() *broker.Replication {
 	if r == nil {
 		return nil
 	}
-	return &broker.Replication{Barrier: r.Barrier}
+	return &broker.Replication{Barrier: r.Barrier, StateVersion: r.Term}
 }
+
+// MergeCommits takes over the consumer offsets that a former master has kept; see broker.KeptOffsets.
+func (s *Sidecar) MergeCommits(data []byte) error { return s.engine.MergeCommits(data) }
 
 // A Standby serves status, metrics and probes while a replicated store has no Sidecar: on a slave, and
 // on a master that waits for its slaves. It changes no file, and outlives the spools that the replica

@@ -52,6 +52,7 @@ func NewCopy(fsys segment.FS, path string, store Store, o Options) (*Copy, error
 func (c *Copy) Table() *Table { return c.table }
 
 // Reload replaces the master's offsets by those at path, and drops the commits that they supersede.
+// The first call reads what this replica has left, perhaps as a master, so it keeps the commits that it finds there.
 // Only one goroutine may call it at a time.
 func (c *Copy) Reload(path string) error {
 	loaded, err := statefile.ReadCopy(c.fs, path, (*offsetsFile).check)
@@ -69,15 +70,17 @@ func (c *Copy) Reload(path string) error {
 	next.fill(loaded, path, false)
 	for k, commit := range c.commits {
 		master := next.current(k)
-		superseded := commit.superseded(master, next.ResetWaits(k.Topic, k.Group, k.Queue), c.store.DeletedBefore(k.Topic))
-		if superseded || next.Commit(k.Topic, k.Group, k.Queue, commit.Offset) != nil {
+		switch applied := next.merge(&commit, c.store); {
+		case !c.loaded && (applied || master == commit.Offset):
+		case !applied:
 			delete(c.commits, k)
 			c.dirty = true
-		} else if master != commit.Base {
+		case master != commit.Base:
 			commit.Base = master
 			c.commits[k], c.dirty = commit, true
 		}
 	}
+	c.table.fences.load(loaded.Fences)
 	c.table.replaceBy(next)
 	c.loaded = true
 	return nil
@@ -120,8 +123,8 @@ func (c *Copy) commit(k queueKey, offset int64) error {
 	if err := c.table.move(k.Topic, k.Group, k.Queue, offset, false); err != nil {
 		return err
 	}
-	commit.Offset, commit.LogOffset = offset, c.store.Committed()
-	commit.QueueEnd, commit.Term = c.store.QueueEnd(k.Topic, k.Queue), c.store.Term
+	commit.Offset, commit.Fence = offset, c.table.fences.of(k)
+	commit.stamp(c.store)
 	c.commits[commit.queueKey], c.dirty = commit, true
 	if offset == commit.Base {
 		delete(c.commits, k)
@@ -166,11 +169,16 @@ func (c *Copy) save() error {
 	if c.dirty {
 		data, c.dirty = encodeSlaveCommits(c.commits, math.MaxInt), false
 	}
+	empty := len(c.commits) == 0
 	c.mu.Unlock()
-	if data == nil {
-		return nil
+	var err error
+	switch {
+	case data == nil:
+	case empty: // so that its loss is not reported
+		err = c.file.Remove()
+	default:
+		err = c.file.Save(state.Bytes(data))
 	}
-	err := c.file.Save(state.Bytes(data))
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -48,14 +48,23 @@ type slaveCommit struct {
 	LogOffset int64 `json:"logOffset"`
 	QueueEnd  int64 `json:"queueEnd"`
 	Term      int64 `json:"term"`
+	// Fence is the queue's in the slave's table at that time.
+	Fence int64 `json:"fence,omitempty"`
+	// From is the offset that a former master has lowered to Offset, or 0. The commit replaces any up to that one.
+	From int64 `json:"from,omitempty"`
+}
+
+// stamp records the state of the store that has accepted the commit.
+func (c *slaveCommit) stamp(store Store) {
+	c.LogOffset, c.QueueEnd, c.Term = store.Committed(), store.QueueEnd(c.Topic, c.Queue), store.Term
 }
 
 // superseded reports whether the commit must not replace the master's offset, which is -1 if there is
 // none. deleted is the topic's Log.DeletedBefore. Dropping a commit can only repeat messages, but
 // applying a wrong one skips them.
-func (c *slaveCommit) superseded(master int64, resetWaits bool, deleted int64) bool {
-	return master >= c.Offset ||
-		resetWaits || master < c.Base || // an operator has reset the group or deleted its offsets
+func (c *slaveCommit) superseded(master, fence int64, resetWaits bool, deleted int64) bool {
+	return master == c.Offset || master > max(c.Offset, c.From) || c.Fence < fence ||
+		resetWaits && fence == 0 || master < c.Base || // a reset or deletion by a release without fences
 		deleted > 0 && deleted >= c.LogOffset // the offset belongs to an earlier topic of that name
 }
 
@@ -108,7 +117,7 @@ func loadSlaveCommits(file *state.File) (commits []slaveCommit, found bool, err 
 }
 
 // Merge raises offsets to those in the result of a slave's Copy.Commits. It skips those that an operator's
-// reset or a topic's deletion supersedes, and those beyond the end of their queue. It
+// reset or a deletion supersedes, and those beyond the end of their queue. It
 // does not wait for a save.
 func (t *Table) Merge(data []byte, store Store) error {
 	commits, err := decodeSlaveCommits(data)
@@ -140,12 +149,13 @@ func (t *Table) merge(c *slaveCommit, log Log) bool {
 			master, resetWaits = offset, p.resets[c.Queue]
 		}
 	}
-	if c.superseded(master, resetWaits, deleted) {
+	if c.superseded(master, t.fences.of(c.queueKey), resetWaits, deleted) {
 		return false
 	}
 	p := t.progressLocked(s, k)
 	if p != nil {
-		s.setLocked(p, c.Queue, c.Offset)
+		t.reach(s, p, c.Queue) // the slave has accepted the commit only after a member had read from the reset offset
+		t.setLocked(s, p, c.Queue, c.Offset, false)
 	}
 	return p != nil
 }

@@ -47,11 +47,13 @@ func (t *Table) Save() error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	change := newFile(t.Version())
+	saved, last := t.fences.bounds()
 	var taken [shards][]*progress
 	for i := range t.shards {
 		taken[i] = t.take(&t.shards[i], change)
 	}
-	if len(change.OffsetTable)+len(change.LightOffsetTable) == 0 {
+	change.Fences = t.fences.between(saved, last)
+	if len(change.OffsetTable)+len(change.LightOffsetTable)+len(change.Fences) == 0 {
 		return nil
 	}
 	var err error
@@ -67,6 +69,7 @@ func (t *Table) Save() error {
 		}
 		return fmt.Errorf("offsets: %w", err)
 	}
+	t.fences.markSaved(last)
 	return nil
 }
 
@@ -142,6 +145,8 @@ func (t *Table) saveAfterFirst(save func(whole func() *offsetsFile) error) error
 
 func (t *Table) whole() *offsetsFile {
 	file := newFile(t.Version())
+	_, last := t.fences.bounds()
+	file.Fences = t.fences.between(0, last)
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()

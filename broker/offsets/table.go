@@ -18,7 +18,6 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -44,9 +43,13 @@ type Options struct {
 	Exists func(topic string) bool
 	// First (may be nil) makes durable what must be so before the offsets that are
 	// about to be saved. An error keeps them from being saved.
-	First  func() error
-	Logger *slog.Logger
-	Now    func() time.Time // wall clock for data versions; time.Now
+	First func() error
+	// Replicated is set for a master's table, which keeps its slaves' commits from undoing resets
+	// and deletions. Term is the master's.
+	Replicated bool
+	Term       int64
+	Logger     *slog.Logger
+	Now        func() time.Time // wall clock for data versions; time.Now
 }
 
 // A Table holds the committed offsets and keeps them in consumerOffset.json.
@@ -56,6 +59,8 @@ type Table struct {
 	o      Options
 	seed   maphash.Seed
 	shards [shards]shard
+
+	fences fences
 
 	overlay *Copy // set in a slave's table, whose commits go through it
 
@@ -86,8 +91,9 @@ type progress struct {
 	queues map[int32]int64 // queue id → next offset to read; none when removed
 	// resets has the queues whose offset was set for the group, until it reads from there.
 	// It is nil as long as there never was one.
-	resets  map[int32]bool
-	changed bool // it is in its shard's list
+	resets   map[int32]bool
+	changed  bool // it is in its shard's list
+	advanced bool // Advance has moved an offset on
 }
 
 // touch notes that p must be saved.
@@ -105,50 +111,6 @@ type versionCell struct {
 
 func (k key) String() string { return k.topic + "@" + k.group }
 
-// offsetsFile is the text of consumerOffset.json and lmqConsumerOffset.json; keys are
-// "topic@group". One without queues is as good as none. Readers of light queues are in a
-// table of their own, which knows queue 0 alone.
-type offsetsFile struct {
-	DataVersion      protocol.DataVersion       `json:"dataVersion"`
-	LightOffsetTable map[string]*int64          `json:"lmqOffsetTable,omitempty"`
-	OffsetTable      map[string]map[int32]int64 `json:"offsetTable"`
-	// PendingResets is ours: queues whose offset waits for the group. Apache's broker
-	// forgets them when it stops.
-	PendingResets map[string][]int32 `json:"pendingResets,omitempty"`
-}
-
-// set puts in what a group has read of a topic.
-func (t *Table) set(f *offsetsFile, k key, queues map[int32]int64) {
-	if !t.o.Light || !message.IsLightQueue(k.group) {
-		f.OffsetTable[k.String()] = queues
-		return
-	}
-	if f.LightOffsetTable == nil {
-		f.LightOffsetTable = map[string]*int64{}
-	}
-	f.LightOffsetTable[k.String()] = nil
-	if offset, ok := queues[0]; ok {
-		f.LightOffsetTable[k.String()] = &offset
-	}
-}
-
-// all are the offsets of both tables by queue.
-func (f *offsetsFile) all() map[string]map[int32]int64 {
-	for name, offset := range f.LightOffsetTable {
-		if offset != nil {
-			f.OffsetTable[name] = map[int32]int64{0: *offset}
-		}
-	}
-	return f.OffsetTable
-}
-
-func (f *offsetsFile) check() error {
-	if f.OffsetTable == nil {
-		return errors.New("has no offsetTable")
-	}
-	return nil
-}
-
 func newTable(o Options) *Table {
 	if o.SaveInterval <= 0 {
 		o.SaveInterval = 5 * time.Second
@@ -160,6 +122,7 @@ func newTable(o Options) *Table {
 		o.Now = time.Now
 	}
 	t := &Table{o: o, seed: maphash.MakeSeed()}
+	t.fences.load(nil)
 	t.saveSoon = make(chan struct{}, 1)
 	for i := range t.shards {
 		t.shards[i].offsets = map[key]*progress{}
@@ -196,6 +159,7 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 // fill puts a loaded file into a new table. moved says that all of it must be saved again.
 func (t *Table) fill(loaded *offsetsFile, path string, moved bool) {
 	t.version.v = loaded.DataVersion
+	t.fences.load(loaded.Fences)
 	for name, queues := range loaded.all() {
 		if len(queues) == 0 {
 			continue
@@ -300,7 +264,7 @@ func (t *Table) move(topic, group string, queue int32, offset int64, reset bool)
 		s.touch(p)
 	}
 	if reset || !p.resets[queue] {
-		s.setLocked(p, queue, offset)
+		t.setLocked(s, p, queue, offset, reset)
 	}
 	s.mu.Unlock()
 	t.countCommit()
@@ -324,8 +288,8 @@ func (t *Table) Advance(topic, group string, queue int32, from, to int64) bool {
 	if now == from {
 		if p := t.progressLocked(s, k); p != nil {
 			t.reach(s, p, queue)
-			s.setLocked(p, queue, to)
-			moved = true
+			t.setLocked(s, p, queue, to, false)
+			p.advanced, moved = p.advanced || from >= 0, true
 		}
 	}
 	s.mu.Unlock()
@@ -350,8 +314,12 @@ func (t *Table) progressLocked(s *shard, k key) *progress {
 	return p
 }
 
-func (s *shard) setLocked(p *progress, queue int32, offset int64) {
-	if old, known := p.queues[queue]; !known || old != offset {
+func (t *Table) setLocked(s *shard, p *progress, queue int32, offset int64, reset bool) {
+	old, known := p.queues[queue]
+	if reset || offset < old {
+		t.addFence(queueKey{p.topic, p.group, queue}.scope(), old)
+	}
+	if !known || old != offset {
 		p.queues[queue] = offset
 		s.touch(p)
 	}
@@ -464,16 +432,18 @@ func (s *shard) each(f func(key)) {
 // is saved: a topic made again under the name must not begin in the middle.
 func (t *Table) RemoveTopic(topic string) error {
 	at := t.place(topic)
-	return t.remove(t.shards[at:at+1], func(k key) bool { return k.topic == topic })
+	return t.remove(topicScope(topic), t.shards[at:at+1], func(k key) bool { return k.topic == topic })
 }
 
 // RemoveGroup forgets all that group has read, and returns when that is saved.
 func (t *Table) RemoveGroup(group string) error {
-	return t.remove(t.shards[:], func(k key) bool { return k.group == group })
+	return t.remove(groupScope(group), t.shards[:], func(k key) bool { return k.group == group })
 }
 
-func (t *Table) remove(from []shard, match func(key) bool) error {
-	removed := false
+func (t *Table) remove(scope string, from []shard, match func(key) bool) error {
+	t.saving.Lock() // so that no save has the fence without the removal
+	t.addFence(scope, 0)
+	removed, unsaved := false, false
 	for i := range from {
 		s := &from[i]
 		s.mu.Lock()
@@ -486,13 +456,18 @@ func (t *Table) remove(from []shard, match func(key) bool) error {
 				removed = true
 			}
 		}
+		unsaved = unsaved || len(s.changed) > 0
 		s.mu.Unlock()
 	}
+	t.saving.Unlock()
 	if removed {
 		t.nextVersion()
 	}
 	// Also when nothing is there: an earlier removal may not have been saved.
-	return t.Save()
+	if err := t.Save(); unsaved || !segment.NoSpace(err) {
+		return err
+	}
+	return nil // the fence alone must not keep a deletion from freeing space
 }
 
 // Lost tells whether Open found that the committed offsets are lost. A group that

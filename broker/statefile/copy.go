@@ -28,7 +28,7 @@ func ReadCopy[T any](fsys segment.FS, path string, check func(*T) error) (*T, er
 		state, err := f.Load()
 		switch {
 		case stampsOf(fsys, path) != before:
-		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fs.ErrNotExist) && !f.Lost():
 			return nil, nil
 		default:
 			return state, err

@@ -101,6 +101,9 @@ func (s *Store) On(fsys segment.FS) segment.FS {
 	return storeFS{fsys, s}
 }
 
+// FS returns the marked file system on which the store was opened. Its syncs wait for no slave.
+func (s *Store) FS() segment.FS { return s.On(s.fs) }
+
 // Forget durably stops expecting the files whose relative path matches. Call it before they are removed or
 // replaced by other means than their File.
 func (s *Store) Forget(matches func(rel string) bool) error {

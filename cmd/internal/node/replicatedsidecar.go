@@ -2,11 +2,11 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -196,7 +196,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	if err != nil {
 		return nil, err
 	}
-	o.FS = store.FS
+	o.FS, o.Replication.Term = store.FS, store.Term
 	s.closeHTTP()
 	built, err := sidecar.New(o, store.Spool)
 	if err != nil {
@@ -206,7 +206,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	built.Mount(mux)
 	s.node.sidecar.Store(built)
 	unmount := s.routes.use(mux)
-	return sidecarService{s.node.showSidecar(built), sync.OnceFunc(func() {
+	return sidecarService{s.node.showSidecar(built), built.MergeCommits, sync.OnceFunc(func() {
 		s.node.sidecar.Store(nil)
 		unmount()
 	})}, nil
@@ -215,6 +215,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 // A sidecarService is the sidecar of a master.
 type sidecarService struct {
 	run      func(context.Context) error
+	merge    func(commits []byte) error
 	withdraw func() // hides the sidecar from the node, and waits for its control calls
 }
 
@@ -224,29 +225,32 @@ func (s sidecarService) Run(ctx context.Context) error {
 	return s.run(ctx)
 }
 
-// MergeCommits is never called with data, because a sidecar's standby accepts no offsets.
-func (sidecarService) MergeCommits(commits []byte) error {
-	if len(commits) > 0 {
-		return errors.New("a sidecar accepts no consumer offsets from its slaves")
-	}
-	return nil
-}
+func (s sidecarService) MergeCommits(commits []byte) error { return s.merge(commits) }
 
-func (s *replicatedSidecar) newStandby(_ *configs.Config, store replica.Store) (replica.Standby, error) {
+func (s *replicatedSidecar) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {
+	kept, err := broker.OpenKeptOffsets(broker.Options{Dir: StoreDir(c, configs.RoleSidecar), FS: store.FS, Logger: s.node.log}, store.Spool)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.openHTTP(); err != nil {
 		return nil, err
 	}
 	s.standby.SetSpool(store.Spool)
-	return sidecarStandby{s}, nil
+	return sidecarStandby{kept, s}, nil
 }
 
-// A sidecarStandby ties the standby to one spool. It loads no state files.
-type sidecarStandby struct{ role *replicatedSidecar }
-
-func (sidecarStandby) StateChanged(string) {}
-func (sidecarStandby) Commits() []byte     { return nil }
+// A sidecarStandby ties the standby to one spool.
+type sidecarStandby struct {
+	*broker.KeptOffsets
+	role *replicatedSidecar
+}
 
 func (s sidecarStandby) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	defer cancel()
+	keeping.Go(func() { s.KeptOffsets.Run(ctx) })
 	defer s.role.standby.SetSpool(nil)
 	select {
 	case <-s.role.running:
