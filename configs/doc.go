@@ -97,7 +97,8 @@
 //   - `slaveTimeout` is `max_lag`. `haMasterAddress` is `master`; without it, a slave asks its name servers.
 //   - `haListenPort` is the port of `listen`, by default the broker's plus 1. `brokerIP2` is the host of `advertise`,
 //     by default `brokerIP1`.
-//   - `totalReplicas` and `allAckInSyncStateSet` have no effect: a synchronous master waits for every in-sync slave.
+//   - `totalReplicas` and `allAckInSyncStateSet` have no effect: a synchronous master waits for every in-sync slave,
+//     or with `role: auto` for a majority.
 //
 // `access.peer_secret_file`, `protocol`, `classic_allow` and `role: auto` have no property; set them by variable or flag.
 //

@@ -6,7 +6,7 @@
 //
 // These invariants hold; docs/replicate.md says what they mean for operators.
 //
-//  1. Every member of the in-sync set durably holds everything committed.
+//  1. A quorum of the in-sync set durably holds each committed record, and all of it each committed state change.
 //  2. Nothing uncommitted is acknowledged, read or forwarded.
 //  3. Equal epoch and log offset mean equal records.
 //  4. A slave creates no records, and its mirrored files are never ahead of its log.

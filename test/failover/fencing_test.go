@@ -3,6 +3,7 @@
 package failover
 
 import (
+	"slices"
 	"errors"
 	"fmt"
 	"testing"
@@ -85,23 +86,25 @@ func (s *trial) isRecordedInSync(n *cluster.Node) bool {
 	return false
 }
 
-func TestAcknowledgementsWaitForTheRemovalOfALostSlave(t *testing.T) {
+// Without its slaves the master is no quorum of the recorded set, although min_in_sync lets it run alone.
+func TestAcknowledgementsWaitForTheRemovalOfLostSlaves(t *testing.T) {
 	forBothLayouts(t, func(t *testing.T, l layout) {
-		s, master := newLoadedTrial(t, l, cluster.Options{SeparateControllers: true})
-		for _, c := range s.Controllers {
-			c.Kill()
+		s, master := newLoadedTrial(t, l, cluster.Options{SeparateControllers: true, Replication: "min_in_sync: 1"})
+		slaves := cluster.Without(s.Replicas, master)
+		for _, n := range slices.Concat(s.Controllers, slaves) {
+			n.Kill()
 		}
-		slave := cluster.Without(s.Replicas, master)[0]
-		slave.Kill()
 		mark := s.ledger.Mark()
 		master.Await("a stopped service", func(s replica.Status) bool { return s.State == replica.Waiting })
-		s.wantNoAcks(master, mark, "while a member of the in-sync set was down")
+		s.wantNoAcks(master, mark, "while the rest of the in-sync set was down")
 		cluster.Start(s.Controllers...)
 		s.awaitAcks()
-		if s.isRecordedInSync(slave) {
-			t.Fatalf("messages are acknowledged without %s, which is still in the in-sync set", slave)
+		for _, slave := range slaves {
+			if s.isRecordedInSync(slave) {
+				t.Fatalf("messages are acknowledged without %s, which is still in the in-sync set", slave)
+			}
 		}
-		slave.Start()
+		cluster.Start(slaves...)
 		s.verify()
 	})
 }

@@ -22,11 +22,18 @@ func TestAcknowledgementOfUnsentDataIsNotCounted(t *testing.T) {
 		for _, c := range s.Controllers {
 			c.Kill() // so that the slave stays in the set
 		}
-		slave := cluster.Without(s.Replicas, master)[0]
-		s.network.Cut(cluster.Hosts(master), cluster.Hosts(slave))
+		slaves := cluster.Without(s.Replicas, master)
+		s.network.Cut(cluster.Hosts(master), cluster.Hosts(slaves...))
 		mark := s.ledger.Mark()
 		s.awaitTail(master)
-		_, identity := s.greet(slave, wire.Hello{Group: s.status(slave).Group, Peer: wire.Peer{ID: 99}, Store: "probe"})
+		var slave *cluster.Node
+		var identity wire.Hello
+		for _, n := range slaves { // the one with the longest log
+			_, hello := s.greet(n, wire.Hello{Group: s.status(n).Group, Peer: wire.Peer{ID: 99}, Store: "probe"})
+			if hello.End >= identity.End {
+				slave, identity = n, hello
+			}
+		}
 		slave.Kill()
 
 		s.acknowledgeTooMuch(master, identity)
@@ -38,7 +45,7 @@ func TestAcknowledgementOfUnsentDataIsNotCounted(t *testing.T) {
 		if status.Committed > identity.End {
 			t.Fatalf("the master has committed up to %d, and the slave's log ends at %d", status.Committed, identity.End)
 		}
-		s.wantNoAcks(master, mark, "after its slave was cut off")
+		s.wantNoAcks(master, mark, "after its slaves were cut off")
 		s.network.Heal()
 		cluster.Start(append(slices.Clone(s.Controllers), slave)...)
 		s.verify()
