@@ -68,6 +68,9 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 		return err
 	}
 	s.parts = append(s.parts, s.queues)
+	if recovered.Rebuilt {
+		s.markUnqueued(0)
+	}
 	if s.index, err = keyindex.Open(s.dir, s.log, s.queues, st, s.lastRun, o.Index); err != nil {
 		return err
 	}

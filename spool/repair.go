@@ -54,6 +54,23 @@ func (s *Spool) NeedsSeed() bool {
 	return slices.ContainsFunc(s.openRepairs(), func(r storedir.Repair) bool { return r.Seed })
 }
 
+// LacksQueueOffsets reports whether a peer may still supply records whose queue offsets are unknown here. A Leader
+// must not append until that has ended: it could use those offsets again, and each replica would hide another message.
+func (s *Spool) LacksQueueOffsets() bool {
+	return slices.ContainsFunc(s.dir.Repairs(), func(r storedir.Repair) bool {
+		return r.Fetchable() && (r.Unqueued || r.To > s.Dispatched())
+	})
+}
+
+// markUnqueued marks the listed ranges that end after a log offset, up to which the queues are complete.
+func (s *Spool) markUnqueued(complete int64) {
+	for _, r := range s.dir.Repairs() {
+		if r.To > complete {
+			s.dir.UpdateRepair(r.From, func(r *storedir.Repair) { r.Unqueued = true })
+		}
+	}
+}
+
 // Missing reports whether the spool knows that the bytes at a log offset are not the original ones.
 func (s *Spool) Missing(offset int64) bool { return s.log.Lacks(offset) }
 
@@ -202,6 +219,8 @@ func (s *Spool) abandon(r storedir.Repair) error {
 // postponeRepairs lets readers skip the ranges that are overdue, and returns the pause before the next attempt.
 func (s *Spool) postponeRepairs() time.Duration {
 	pause := repairPause
+	s.markUnqueued(s.Dispatched())
+	s.dir.SaveLosses() // before the dispatcher, and so a checkpoint, can pass those ranges
 	for _, r := range s.dir.Repairs() {
 		switch {
 		case !r.Awaited():

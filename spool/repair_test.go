@@ -100,8 +100,11 @@ func TestRepairRestoresQueueEntries(t *testing.T) {
 		if commitAll(t, follower); follower.Dispatched() != offsets[lost] {
 			t.Fatalf("dispatched up to %d, want %d", follower.Dispatched(), offsets[lost])
 		}
-		follower.dir.UpdateRepair(offsets[lost], func(r *storedir.Repair) { r.Overdue = true })
-		drain(t, follower)
+		follower.dir.UpdateRepair(offsets[lost], func(r *storedir.Repair) { r.Found = r.Found.Add(-repairPatience) })
+		follower.postponeRepairs()
+		if drain(t, follower); !follower.LacksQueueOffsets() {
+			t.Error("the skipped record's queue offset counts as known")
+		}
 		if must(t, follower.repair(t.Context())); lost > 0 {
 			wantRepaired(t, follower, n)
 		}

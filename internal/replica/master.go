@@ -231,6 +231,11 @@ func (m *master) buildService() (Service, error) {
 	if err := s.spool.AwaitDispatch(m.serviceCtx); err != nil {
 		return nil, err
 	}
+	for s.spool.LacksQueueOffsets() {
+		if !wake.Sleep(m.serviceCtx, m.r.heartbeatInterval()) {
+			return nil, m.serviceCtx.Err()
+		}
+	}
 	s.led.Store(true)
 	if err := s.standbyTask.stop(); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,6 +131,33 @@ func TestHolesAreRepairedWhenTheOnlyGoodCopyReturns(t *testing.T) {
 		h[0].awaitWhole(sent)
 		g.await("the new slave is repaired", func() bool { return h[2].spool().Lacks() == "" })
 		h[2].wantMessages(sent)
+	})
+}
+
+// The damaged record is the last of its queue, so a new message would get its offset.
+func TestMasterWaitsForRecordsWithUnknownQueueOffsets(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		sent := h[0].sendMany("a", 5)
+		must(g.t, h[0].send("other", "intact"))
+		h[1].stop()
+		h[0].stop()
+		h[0].flip(sent[4], 0)
+		must(g.t, os.RemoveAll(filepath.Join(h[0].dir, "queues")))
+		for range 2 { // the second start finds queues
+			h[0].start()
+			time.Sleep(time.Minute)
+			if st := h[0].Status(); st.State != Waiting || !strings.Contains(st.Problem, "queue offsets are unknown") {
+				g.t.Fatalf("the master is %s: %s", st.State, st.Problem)
+			}
+			h[0].stop()
+		}
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		sent = append(sent, h[0].sendMany("b", 2)...)
+		h[0].awaitWhole(sent)
+		h[1].awaitWhole(sent)
 	})
 }
 

@@ -3,9 +3,9 @@
 package failover
 
 import (
-	"slices"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/replica"

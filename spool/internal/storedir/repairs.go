@@ -16,6 +16,8 @@ type Repair struct {
 	File  string `json:"file,omitempty"` // quarantined copy
 	// Seed says that the range precedes the segments, so only a new seed can restore it.
 	Seed bool `json:"seed,omitempty"`
+	// Unqueued says that the queues have not seen the range's records, so their queue offsets are unknown.
+	Unqueued bool `json:"unqueued,omitempty"`
 	// Abandoned says that no peer has the range. It stays listed, so that it is not requested again.
 	Abandoned bool `json:"abandoned,omitempty"`
 
