@@ -219,7 +219,7 @@ auto-failover-long:
 simulate:
 	$(GO) test ./internal/replica/simulation -count=1 -timeout 3h -v -run '^TestSimulation$$' -seeds $(SEEDS)
 
-# Removes one safety mechanism at a time, and demands that the simulation notices.
+# Removes one safety mechanism at a time, and demands that the simulation or a named test notices.
 mutations:
 	$(GO) test ./internal/replica/simulation -tags mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
 

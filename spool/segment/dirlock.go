@@ -48,6 +48,8 @@ func (l *osLock) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
+	// Closing alone would leave the lock to a child process that is between its fork and its exec.
+	_ = unlockFile(l.File)
 	return l.File.Close()
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -50,5 +51,22 @@ func TestLockRecognizesItsFileByContent(t *testing.T) {
 	}
 	if text, err := lock.Text(); errors.Join(err, lock.Close()) != nil || text != "owner" {
 		t.Errorf("the lock's text is %q: %v", text, err)
+	}
+}
+
+// A duplicate of the descriptor stands for that of a forked child.
+func TestCloseReleasesALockThatAChildHasInherited(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "lock")
+	for range 2 {
+		lock, err := OS().Lock(path)
+		l, ok := lock.(*osLock)
+		if !ok {
+			t.Fatal(err)
+		}
+		inherited, err := syscall.Dup(int(l.Fd()))
+		if err := errors.Join(err, l.Close()); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = syscall.Close(inherited) })
 	}
 }

@@ -79,6 +79,28 @@ var mutations = []mutation{
 	},
 }
 
+// A serviceMutation is in code that the simulation replaces by its own clients. The tests of a package notice it.
+type serviceMutation struct {
+	mutation
+	// dir is relative to internal/, and the mutation's violation names the test.
+	dir string
+}
+
+var serviceMutations = []serviceMutation{
+	{mutation{
+		"an offset reset leaves no fence", "../broker/offsets/fence.go",
+		"if t.o.Replicated {", "if false {", "TestOlderCommitOfASlaveUndoesNothing",
+	}, "../broker/offsets"},
+	{mutation{
+		"a replica does not verify its state files", "replica/stateproof.go",
+		"return r.o.Verifiers.Lost(r.o.Store.FS, r.o.Store.Dir, expected)", "return nil", "TestStoppedSlaveNoticesLostState",
+	}, "replica"},
+	{mutation{
+		"a former master relays nothing", "../broker/masterrelay.go",
+		"if findsMaster(req) || ", "if true || ", "TestFormerMasterRelaysSendsInOrder",
+	}, "../cmd/internal/node"},
+}
+
 // apply returns the path of the file and its mutated source.
 func (m mutation) apply(t *testing.T) (path, source string) {
 	t.Helper()
@@ -99,6 +121,9 @@ func (m mutation) apply(t *testing.T) (path, source string) {
 // TestMutantsMatchTheSource notices a change of the product that outdates a mutation.
 func TestMutantsMatchTheSource(t *testing.T) {
 	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) { m.apply(t) })
+	}
+	for _, m := range serviceMutations {
 		t.Run(m.name, func(t *testing.T) { m.apply(t) })
 	}
 }

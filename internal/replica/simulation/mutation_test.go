@@ -14,20 +14,29 @@ import (
 // mutationSeeds bounds the search for a seed that notices a mutation.
 const mutationSeeds = "2000"
 
-// TestMutations builds the simulation with one safeguard removed at a time, and expects it to fail.
+// TestMutations removes one safeguard at a time, and expects a test to fail.
 func TestMutations(t *testing.T) {
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
-			run := exec.CommandContext(t.Context(), "go", "test", "-overlay", m.overlay(t), "-vet=off", "-count=1", "-failfast",
-				"-run", "^TestSimulation$", ".", "-seeds", mutationSeeds)
-			output, err := run.CombinedOutput()
-			found := regexp.MustCompile(`seed \d+ violates an invariant: (` + m.violation + `).*`).Find(output)
-			if err == nil || found == nil {
-				t.Fatalf("the simulation has not reported %q: %v\n%.3000s", m.violation, err, output)
-			}
-			t.Logf("%s", found)
+			m.wantFailure(t, `seed \d+ violates an invariant: (`+m.violation+`).*`, "-run", "^TestSimulation$", ".", "-seeds", mutationSeeds)
 		})
 	}
+	for _, m := range serviceMutations {
+		t.Run(m.name, func(t *testing.T) {
+			m.wantFailure(t, "FAIL: "+m.violation+".*", "-run", "^"+m.violation+"$", filepath.Join("..", "..", m.dir))
+		})
+	}
+}
+
+// wantFailure runs go test with the mutation, and expects it to fail with output that matches a pattern.
+func (m mutation) wantFailure(t *testing.T, pattern string, args ...string) {
+	args = append([]string{"test", "-overlay", m.overlay(t), "-vet=off", "-count=1", "-failfast"}, args...)
+	output, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
+	found := regexp.MustCompile(pattern).Find(output)
+	if err == nil || found == nil {
+		t.Fatalf("no test has reported %q: %v\n%.3000s", m.violation, err, output)
+	}
+	t.Logf("%s", found)
 }
 
 // overlay writes the mutated file, and returns the argument of go test -overlay.
