@@ -11,6 +11,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -41,8 +42,20 @@ var relayedCodes = []protocol.RequestCode{
 	protocol.PeekMessage, protocol.Notification, protocol.PollingInfo,
 }
 
-// A masterRelay passes a Standby's relayedCodes on to the master, for clients whose routes are out of date. Each
-// client connection gets a tunnel of its own, so requests keep their order, numbers and signatures. None is repeated.
+// lookupCodes are the name server's requests that a sidecar serves.
+var lookupCodes = []protocol.RequestCode{protocol.GetRouteInfoByTopic, protocol.GetBrokerClusterInfo, protocol.GetAllTopicListFromNameServer}
+
+// NewRelay returns a server on Options.Listeners that serves nothing itself, for a sidecar that is no longer the
+// master. It passes requests on through Replication.DialMaster, and the master checks the clients' rights.
+func NewRelay(o Options) (*remoting.Server, error) {
+	o.setDefaults()
+	return remoting.NewServer(
+		remoting.ServerOptions{Listeners: o.Listeners, TLS: o.TLS, Budget: o.Budget, Logger: o.Logger},
+		relayRoutes(&o, slices.Concat(Codes(), lookupCodes)))
+}
+
+// A masterRelay passes requests on to the master, for clients whose routes are out of date. Each client
+// connection gets a tunnel of its own, so requests keep their order, numbers and signatures. None is repeated.
 type masterRelay struct {
 	dial    func(context.Context, netip.AddrPort) (net.Conn, error)
 	tunnels *semaphore.Weighted
@@ -50,8 +63,8 @@ type masterRelay struct {
 	log     *slog.Logger
 }
 
-// relayRoutes returns the routes of the relayedCodes, or nil if there is no way to the master.
-func relayRoutes(o *Options) remoting.Table {
+// relayRoutes returns the routes that relay some requests, or nil if there is no way to the master.
+func relayRoutes(o *Options, codes []protocol.RequestCode) remoting.Table {
 	if o.Replication.DialMaster == nil {
 		return nil
 	}
@@ -60,7 +73,7 @@ func relayRoutes(o *Options) remoting.Table {
 	}
 	streams := &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream { return &relayStream{masterRelay: relay, client: c} }}
 	table := remoting.Table{}
-	for _, code := range relayedCodes {
+	for _, code := range codes {
 		table[code] = remoting.Route{Stream: streams}
 	}
 	return table
@@ -82,7 +95,11 @@ type relayStream struct {
 
 // Request passes req on, or rejects it if it has certainly not reached a master.
 func (s *relayStream) Request(req *protocol.Command, w *remoting.Writer) {
-	if findsMaster(req) || !s.tunnel.Load().send(req) && !s.open().send(req) {
+	switch {
+	case !findsMaster(req) && (s.tunnel.Load().send(req) || s.open().send(req)):
+	case slices.Contains(lookupCodes, req.RequestCode()): // only a lost connection makes clients try another name server
+		s.client.Close()
+	default:
 		w.Buf = remoting.AppendResponse(w.Buf, req, slaveRejection(req.RequestCode()))
 	}
 }

@@ -60,7 +60,7 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 	if parts.puller.advisor != nil {
 		parts.puller.advisor.standby = true
 	}
-	if err := s.open(&o, standbyTable(parts, relayRoutes(&o), o.Routes)); err != nil {
+	if err := s.open(&o, standbyTable(parts, relayRoutes(&o, relayedCodes), o.Routes)); err != nil {
 		s.Close()
 		return nil, err
 	}

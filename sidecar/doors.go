@@ -39,6 +39,9 @@ func (l *listeners) open(o *Options) (err error) {
 		return fmt.Errorf("open the HTTP door: %w", err)
 	}
 	l.openVIP(o)
+	if r := o.Replication; r != nil && r.Relayed != nil && o.RocketMQ.Listen != "" {
+		l.rocket = append(l.rocket, r.Relayed)
+	}
 	return nil
 }
 

@@ -3,8 +3,13 @@ package sidecar
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
+	"net/netip"
+	"slices"
 	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/control"
@@ -29,6 +34,8 @@ type Replication struct {
 	PeerStreams func() (peers []streams.Settings, waiting bool)
 	// Term counts the promotions of the group.
 	Term int64
+	// Relayed (may be nil) has the RocketMQ clients that a former master passes on.
+	Relayed net.Listener
 }
 
 // ofEngine returns the engine's options, or nil if r is nil.
@@ -114,9 +121,34 @@ func (s *Standby) ListenHTTP() (serve func(context.Context) error, err error) {
 // DiscardInput turns away the clients of all other inputs until ctx ends. Most of their ports are closed
 // anyway; this is for the sockets that stay open, such as those inherited from systemd.
 func (s *Standby) DiscardInput(ctx context.Context) error {
+	return s.discard(ctx, s.o.RocketMQ.Listen, s.o.RocketMQ.VIPListen)
+}
+
+// RelayInput is DiscardInput, except that it passes the RocketMQ input's TCP clients on to the master.
+func (s *Standby) RelayInput(ctx context.Context, dialMaster func(context.Context, netip.AddrPort) (net.Conn, error)) (err error) {
+	var l listeners
+	if l.rocket, err = listen(s.o.Sockets, s.o.RocketMQ.Listen, UnixSocket{}); err != nil || len(l.rocket) == 0 {
+		return err
+	}
+	l.openVIP(&s.o)
+	relay, err := broker.NewRelay(broker.Options{
+		Listeners: l.rocket, TLS: s.o.RocketMQ.TLS, Budget: s.o.Budget, Logger: s.o.Logger, Replication: &broker.Replication{DialMaster: dialMaster},
+	})
+	if err != nil {
+		l.close()
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return relay.Run(ctx) })
+	group.Go(func() error { return s.discard(ctx) })
+	return group.Wait()
+}
+
+// discard turns away the clients of some RocketMQ ports, and of the inputs that are never relayed.
+func (s *Standby) discard(ctx context.Context, ports ...string) error {
 	o := &s.o
 	var addresses []string
-	for _, address := range append([]string{o.RocketMQ.Listen, o.RocketMQ.VIPListen, sockets.UnixPrefix + o.RocketMQ.Unix.Path, o.MQTT.Listen}, o.Syslog.Streams...) {
+	for _, address := range slices.Concat(ports, []string{sockets.UnixPrefix + o.RocketMQ.Unix.Path, o.MQTT.Listen}, o.Syslog.Streams) {
 		if address != "" && address != sockets.UnixPrefix {
 			addresses = append(addresses, address)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
@@ -82,6 +83,40 @@ func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
 		resp, err := c.Call(t.Context(), p.slave.Addr(node.Broker), javaSend("rejected"))
 		if err != nil || resp.ResponseCode() != protocol.ServiceNotAvailable {
 			t.Errorf("without a master: %+v, %v", resp, err)
+		}
+	})
+}
+
+func TestFormerSidecarMasterRelaysUntilRoutesAreRefreshed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		p := newPair(t, network, "sidecar").start()
+		for i := range 2 {
+			p.switchRoles(handOver)
+			synctest.Wait()
+			former := p.slave.Addr(node.SidecarRocketMQ)
+			c := connect(t, client.Options{Network: network, NameServers: []string{former, p.master.Addr(node.SidecarRocketMQ)}})
+			_, err := c.CallOK(t.Context(), former, javaSend(strconv.Itoa(i)))
+			must(t, err)
+			awaitBodies(t, c, "orders", []string{"0", "1"}[:i+1]...)
+
+			lookup := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "orders"}, nil)
+			lookup.Language = protocol.LanguageJava
+			route, err := c.CallOK(t.Context(), former, lookup)
+			if must(t, err); !strings.Contains(string(route.Body), p.master.Addr(node.SidecarRocketMQ)) {
+				t.Errorf("the route does not lead to the master: %s", route.Body)
+			}
+
+			own := javaSend("from the SDK")
+			own.Language = protocol.LanguageGo
+			if resp, err := c.Call(t.Context(), former, own); err != nil || resp.ResponseCode() != protocol.ServiceNotAvailable {
+				t.Errorf("a send of the SDK: %+v, %v", resp, err)
+			}
+		}
+		time.Sleep(time.Minute)
+		if conn, err := network.Dial(t.Context(), p.slave.Addr(node.SidecarRocketMQ)); err == nil {
+			_ = conn.Close()
+			t.Error("the slave's port is still open")
 		}
 	})
 }

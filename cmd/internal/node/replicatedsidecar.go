@@ -19,6 +19,9 @@ const (
 	// electionGrace bounds how long a starting node leaves clients in systemd's sockets because it may be elected.
 	electionGrace = 10 * time.Second
 	electionPoll  = 20 * time.Millisecond
+	// relayPeriod is how long a former master keeps its RocketMQ port open. Apache's clients refresh their routes
+	// every 30 s. After that the port is closed, so that clients with a list of hosts skip this one.
+	relayPeriod = 40 * time.Second
 )
 
 // replicatedSidecar is the replicatedRole of a sidecar. The replica calls its methods one at a time.
@@ -34,6 +37,7 @@ type replicatedSidecar struct {
 
 	running  chan struct{} // closed once the node has taken up its first role
 	stopHTTP func()        // stops the standby's HTTP input; nil while that is not bound
+	relayEnd time.Time     // relayPeriod after the end of the last service
 }
 
 // openReplicatedSidecar takes over inputs.
@@ -196,7 +200,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	if err != nil {
 		return nil, err
 	}
-	o.FS, o.Replication.Term = store.FS, store.Term
+	o.FS, o.Replication.Term, o.Replication.Relayed = store.FS, store.Term, store.Relayed
 	s.closeHTTP()
 	built, err := sidecar.New(o, store.Spool)
 	if err != nil {
@@ -209,6 +213,7 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	return sidecarService{s.node.showSidecar(built), built.MergeCommits, sync.OnceFunc(func() {
 		s.node.sidecar.Store(nil)
 		unmount()
+		s.relayEnd = time.Now().Add(relayPeriod)
 	})}, nil
 }
 
@@ -236,13 +241,14 @@ func (s *replicatedSidecar) newStandby(c *configs.Config, store replica.Store) (
 		return nil, err
 	}
 	s.standby.SetSpool(store.Spool)
-	return sidecarStandby{kept, s}, nil
+	return sidecarStandby{kept, s, s.relayEnd}, nil
 }
 
 // A sidecarStandby ties the standby to one spool.
 type sidecarStandby struct {
 	*broker.KeptOffsets
-	role *replicatedSidecar
+	role     *replicatedSidecar
+	relayEnd time.Time
 }
 
 func (s sidecarStandby) Run(ctx context.Context) error {
@@ -255,10 +261,23 @@ func (s sidecarStandby) Run(ctx context.Context) error {
 	select {
 	case <-s.role.running:
 		if s.role.status().Role == replica.Slave { // the clients of a waiting master stay queued
+			s.relay(ctx)
 			return s.role.standby.DiscardInput(ctx)
 		}
 	case <-ctx.Done():
 	}
 	<-ctx.Done()
 	return nil
+}
+
+// relay passes the clients of a former master on to the new one, until relayEnd.
+func (s sidecarStandby) relay(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, s.relayEnd)
+	defer cancel()
+	if ctx.Err() != nil {
+		return
+	}
+	if err := s.role.standby.RelayInput(ctx, s.role.replica.DialMaster); err != nil {
+		s.role.node.log.Warn("cannot relay RocketMQ clients to the master; they fail until they refresh their routes", "err", err)
+	}
 }

@@ -97,7 +97,7 @@ var serviceMutations = []serviceMutation{
 	}, "replica"},
 	{mutation{
 		"a former master relays nothing", "../broker/masterrelay.go",
-		"if findsMaster(req) || ", "if true || ", "TestFormerMasterRelaysSendsInOrder",
+		"case !findsMaster(req) && ", "case false && ", "TestFormerMasterRelaysSendsInOrder",
 	}, "../cmd/internal/node"},
 }
 
