@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// hostKeys are the keys below a role that may differ between replicas, with all keys below them.
+// hostKeys are the keys below a role or access that may differ between replicas, with all keys below them.
 var hostKeys = []string{
 	"listen", "advertise", "id", "namesrv", "vip_channel", "tls", "flush_interval", "flush_window", "store.dir", "store.segment",
 	"doors.*.listen", "doors.*.advertise", "doors.*.vip_channel", "doors.*.tls", "doors.*.unix", "doors.*.udp", "doors.*.tcp",
@@ -18,10 +18,11 @@ var hostKeys = []string{
 	"replication.role", "replication.group", "replication.id", "replication.listen", "replication.advertise", "replication.master",
 	"replication.protocol", "replication.classic_allow", "replication.controllers",
 	"replication.ack", // a slave's broker.conf cannot set it
+	"inner", "peer_secret_file",
 }
 
 // SharedDigests returns a digest of each value that should be equal on all replicas of the replicated store,
-// by key. That is the role's whole section, apart from what belongs to one host. A list or table has a digest
+// by key. That is the role's whole section and access, apart from what belongs to one host. A list or table has a digest
 // of its own, which covers only its length or its names, so keys that another release lacks can be ignored.
 func (c *Config) SharedDigests() map[string]string {
 	digests := map[string]string{}
@@ -31,6 +32,7 @@ func (c *Config) SharedDigests() map[string]string {
 	case RoleSidecar:
 		c.addDigests(digests, newSchema().key(role), role, reflect.ValueOf(c.Sidecar))
 	}
+	c.addDigests(digests, newSchema().key("access"), "access", reflect.ValueOf(c.Access))
 	return digests
 }
 

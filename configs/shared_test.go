@@ -22,6 +22,7 @@ func TestSharedDigests(t *testing.T) {
 	const core = "sidecar.upstreams.core."
 	file := write(t, `
 roles: [sidecar]
+access: {admin: {user: root, password: first}}
 sidecar:
   upstreams: {core: {kind: rocketmq, namesrv: ["a:1", "b:1"], access_key: u, secret_key_file: `+write(t, "first")+`}}
   replication: {role: master, id: 1}
@@ -37,6 +38,8 @@ sidecar:
 		core + "secret_key_file=" + write(t, "first"):                                            "",
 		core + "secret_key_file=" + write(t, "second"):                                           core + "secret_key_file",
 		core + "namesrv=a:1":                                                                     core + "namesrv",
+		"access.admin.password=second":                                                           "access.admin.password",
+		"access.inner={user: own, password: own}":                                                "",
 		"sidecar.store.max_age=3s":                                                               "sidecar.store.max_age",
 		"sidecar.replication.min_in_sync=2":                                                      "sidecar.replication.min_in_sync",
 		"sidecar.lanes=[{topics: [orders], upstream: core}]":                                     "sidecar.lanes[0].topics",
@@ -52,7 +55,7 @@ sidecar:
 func TestHostKeysExist(t *testing.T) {
 	for _, pattern := range hostKeys {
 		found := false
-		for _, role := range storeRoles {
+		for _, role := range append([]string{"access"}, storeRoles[:]...) {
 			newSchema().key(role).walk("", func(key string, _ *node) { found = found || matchesKey(pattern, key) })
 		}
 		if !found {

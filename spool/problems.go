@@ -27,3 +27,8 @@ func (s *Spool) DismissProblems(subject string) (dismissed int, err error) {
 	})
 	return dismissed, err
 }
+
+// ForgetLoss withdraws the report of a loss whose records a leader has, unless the log has had other losses.
+func (s *Spool) ForgetLoss(loss Loss) error {
+	return s.whileOpen(func() error { return s.dir.ForgetSoleLoss(storedir.Loss(loss)) })
+}

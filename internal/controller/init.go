@@ -11,10 +11,11 @@ import (
 
 // startOver returns the remedy for a cluster that cannot be repaired. The replicas then elect as a new group does.
 func (c *Controller) startOver() string {
+	const risk = " (that forgets which replicas are in sync, and loses messages if only an outdated one has data)"
 	if c.o.Bootstrap {
-		return "stop all controllers, remove their state directories and start them"
+		return "stop all controllers, remove their state directories and start them" + risk
 	}
-	return "stop all controllers, remove their state directories, start them and run 'sluice controller init'"
+	return "stop all controllers, remove their state directories, start them and run 'sluice controller init'" + risk
 }
 
 // Init forms a cluster of Options.Peers, and returns once it has a Raft leader. All must be reachable and without

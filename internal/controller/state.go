@@ -83,7 +83,7 @@ func openState(o *Options) (s storage, i identity, err error) {
 		return nil, i, err
 	}
 	if i.ID != o.ID {
-		err = fmt.Errorf("controller.id is %q, but the state in %s belongs to %q; restore the id, or remove that directory to start without state", o.ID, o.Dir, i.ID)
+		err = fmt.Errorf("controller.id is %q, but the state in %s belongs to %q; restore the id or, on a cloned host, remove that directory to start without state", o.ID, o.Dir, i.ID)
 		return nil, i, errors.Join(err, s.Close())
 	}
 	return s, i, nil

@@ -200,7 +200,7 @@ func (c *Controller) quorumProblem(s *Status) string {
 	if 2*len(missing) < len(s.Voters) {
 		return "no quorum yet: the voters are electing a Raft leader"
 	}
-	return fmt.Sprintf("no quorum: voters %s are missing, so no master can be elected. Start them; if a majority has lost its state, %s", strings.Join(missing, ", "), c.startOver())
+	return fmt.Sprintf("no quorum: voters %s are missing, so no master can be elected. Start them, and check the links and the shared secret; if a majority has lost its state, %s", strings.Join(missing, ", "), c.startOver())
 }
 
 // peersProblem says how controller.peers differs from the stored voters. A difference of addresses lasts

@@ -121,14 +121,18 @@ func (s *situation) doubts() string {
 	return text.String()
 }
 
-// missing names the members of the in-sync set that an election waits for.
-func (s *situation) missing() string {
+// adviseStart names the members of the in-sync set that an election waits for, as the start of a list of remedies.
+func (s *situation) adviseStart() string {
 	all, members := s.record.InSync.Copies, s.members()
 	absent := slices.DeleteFunc(slices.Clone(all), func(c Copy) bool {
 		return s.byID(c.ID) != nil && s.wentBack(s.byID(c.ID)) || slices.ContainsFunc(members, func(r Report) bool { return r.Copy == c })
 	})
-	if len(absent) == 0 {
-		absent = all
+	var names []string
+	for _, c := range absent {
+		names = append(names, fmt.Sprintf("%d at %s", c.ID, s.record.Member(c).Address))
 	}
-	return strings.Join(ids(absent), " or ")
+	if len(names) == 0 {
+		return ""
+	}
+	return "start replica " + strings.Join(slices.Compact(names), " or ") + ", or "
 }

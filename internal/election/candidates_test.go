@@ -59,7 +59,7 @@ func TestDecisionsWithQuorumsAndRestores(t *testing.T) {
 
 		"a restored member": {
 			situation{record: remembering, alive: []Report{current(1, savedAt(8))}},
-			"problem: master 1 has stepped down or restarted, and no replica can show that it has all acknowledged messages (replica 1 has older data than it had, as after a restore); start replica 2,",
+			"problem: master 1 has stepped down or restarted, and no replica can show that it has all acknowledged messages (replica 1 has older data than it had, as after a restore); start replica 2 at",
 		},
 		"can be forced":                 {situation{record: remembering, wanted: &wish{1, true}, alive: []Report{current(1, savedAt(8))}}, "term 6 master 1 set [1] "},
 		"a restarted member waits":      {situation{record: pair, gathering: true, alive: []Report{current(1, restarted)}}, "problem: master 1 has stepped down or restarted; waiting"},

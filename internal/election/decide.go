@@ -20,6 +20,8 @@ type situation struct {
 	overdue bool
 	// progressDue is true once the record may be changed just to store the members' progress.
 	progressDue bool
+	// split says which member of the group's declared cluster uses another group, if one does.
+	split string
 	// wanted is the replica that an operator wants as master, or nil.
 	wanted *wish
 }
@@ -77,8 +79,8 @@ func (s *situation) supervise() decision {
 	case s.young && !s.allPresent():
 		return decision{problem: cause + waitingForMembers}
 	case len(candidates) == 0:
-		return decision{problem: fmt.Sprintf("%s, and no replica can show that it has all acknowledged messages%s; start replica %s, or accept a loss and %s",
-			cause, s.doubts(), s.missing(), forceAdvice)}
+		return decision{problem: fmt.Sprintf("%s, and no replica can show that it has all acknowledged messages%s; %saccept a loss and %s",
+			cause, s.doubts(), s.adviseStart(), forceAdvice)}
 	}
 	return s.succeed(&candidates[0], cause)
 }
@@ -242,6 +244,8 @@ func (s *situation) grant() (d decision, refusal string) {
 	switch {
 	case chosen == nil:
 		return d, fmt.Sprintf("replica %d is not connected to the controllers", s.wanted.id)
+	case s.split != "" && s.unfounded():
+		return d, s.split
 	case chosen.Unfit != "":
 		return d, fmt.Sprintf("replica %d %s", chosen.ID, chosen.Unfit)
 	case inOffice && chosen.Failing: // it would be relieved at once
@@ -266,6 +270,9 @@ func (s *situation) grant() (d decision, refusal string) {
 
 // found holds the first election. Without an in-sync set, it needs all replicas that may have data.
 func (s *situation) found() decision {
+	if s.split != "" {
+		return decision{problem: s.split}
+	}
 	for _, r := range s.alive {
 		if i := slices.IndexFunc(r.Peers, func(id int64) bool { return s.byID(id) == nil }); i >= 0 {
 			return decision{problem: fmt.Sprintf("the first election waits for replica %d, which may have the newest data; if it is gone, %s", r.Peers[i], forceAdvice)}

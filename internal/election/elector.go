@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -120,7 +121,24 @@ func (e *Elector) situation(g *group) *situation {
 	if g.request != nil {
 		s.wanted = &wish{id: g.request.id}
 	}
+	if s.unfounded() && slices.ContainsFunc(s.alive, func(r Report) bool { return r.Declared }) {
+		s.split = e.findSplit(g)
+	}
 	return s
+}
+
+// findSplit describes a member of the declared cluster that uses another group, or returns "". A second group would
+// get a second master. The caller holds the mutex.
+func (e *Elector) findSplit(g *group) string {
+	for _, name := range slices.Sorted(maps.Keys(e.groups)) {
+		for _, c := range e.groups[name].sessions {
+			if name != g.name && c.report.Declared {
+				return fmt.Sprintf("replica %d at %s is in the group %q instead of %q; give all members the same edge_id, broker.name and replication.group",
+					c.report.ID, c.report.Address, name, g.name)
+			}
+		}
+	}
+	return ""
 }
 
 // review acts on a group's situation, and tells its replicas what has changed. The caller holds the mutex.

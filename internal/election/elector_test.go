@@ -207,6 +207,21 @@ func TestMisconfiguredReplicasAreToldWhy(t *testing.T) {
 	})
 }
 
+func TestDeclaredClusterGetsNoSecondGroup(t *testing.T) {
+	withSite(t, func(s *site) {
+		declared := func(r *Report) { r.Declared = true }
+		master := s.connect(report(1, declared))
+		s.connect(report(2, declared))
+		s.wantMaster(master, 1, 6)
+		stray := s.connect(report(3, func(r *Report) { r.Declared, r.Group, r.Claim = true, "typo", &Claim{Number: 1, Force: true} }))
+		synctest.Wait()
+		if v := stray.View(); v.Record.Term != 0 || !strings.Contains(v.Refusal, "same edge_id") || v.Problem != v.Refusal {
+			t.Errorf("the view is %+v", v)
+		}
+		s.wantMaster(master, 1, 6)
+	})
+}
+
 func FuzzReport(f *testing.F) {
 	f.Add(encode(report(1, leading, proposing(8, 1, 2))))
 	f.Add(encode(report(2, func(r *Report) { r.Claim = &Claim{Number: 1, Term: 5, Force: true} })))

@@ -167,6 +167,8 @@ type Report struct {
 	Led     bool    `json:"led,omitempty"`
 	Adopted bool    `json:"adopted,omitempty"`
 	Peers   []int64 `json:"peers,omitempty"`
+	// Declared is true for a member of a declared cluster, which has only one group.
+	Declared bool `json:"declared,omitempty"`
 
 	// Proposal is the in-sync set that a master asks for. It replaces a set with a lower version.
 	Proposal *Set `json:"proposal,omitempty"`

@@ -48,7 +48,7 @@ func (e *elections) report() election.Report {
 		report.Failing = true
 	}
 	report.Lacks = cmp.Or(report.Lacks, sp.Lacks())
-	report.Peers = slices.Clone(r.o.Declared)
+	report.Peers, report.Declared = slices.Clone(r.o.Declared), len(r.o.Declared) > 0
 	for _, peer := range saved.Peers {
 		report.Peers = append(report.Peers, peer.ID)
 	}

@@ -71,6 +71,8 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 		return err
 	}
 
+	s.forgetLostEnd(*ours, theirs)
+
 	connected := func(l *link) { *l = link{conn: conn, address: theirs.Address, term: theirs.Term, end: theirs.End} }
 	if offset != wire.WantSeed && (offset < ours.End || len(sp.ExtraTombstones(tombstones, theirs.Start)) > 0) {
 		r.log.Warn("removing what the master never committed; a copy of the records stays in quarantine/", "from", offset, "to", ours.End)
@@ -103,6 +105,25 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 		return nil
 	}
 	return conn.Send(wire.Frame{Type: wire.Join, A: offset})
+}
+
+// forgetLostEnd withdraws the report that the log has lost its end, if the master has those very records.
+func (s *slave) forgetLostEnd(ours wire.Hello, theirs *wire.Hello) {
+	sp, end := s.r.store.Load().spool, ours.End
+	// An epoch that starts at the log's end may have been opened after the loss, and then has other records.
+	if n := len(ours.Epochs); n > 1 && ours.Epochs[n-1].Start == end {
+		return
+	}
+	for _, loss := range sp.Losses() {
+		ours.End = loss.To
+		if shared, _ := wire.SharedEnd(&ours, theirs); !loss.AtEnd() || loss.From != end || shared < loss.To {
+			continue
+		}
+		s.r.log.Info("the master has the records that this log has lost", "from", loss.From, "to", loss.To)
+		if err := sp.ForgetLoss(loss); err != nil {
+			s.r.log.Warn("cannot withdraw the report of the loss", "err", err)
+		}
+	}
 }
 
 // seed replaces the log by the start of the master's.

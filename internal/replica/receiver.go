@@ -88,7 +88,7 @@ func (c *receiver) handle(ctx context.Context, f wire.Frame) error {
 		commitErr := sp.Commit(min(f.B, sp.End())) // a full store can delete only what is committed
 		c.ackDue.Notify()
 		if err != nil {
-			return fmt.Errorf("cannot store its records: %w", err)
+			return fmt.Errorf("this slave cannot store records; check its disk and free space: %w", err)
 		}
 		return commitErr
 	case wire.State, wire.Retained:
@@ -178,7 +178,7 @@ func (c *receiver) applyState(ctx context.Context) (err error) {
 			}
 		}
 		if err := r.applyChunk(target.Apply, f.Payload); err != nil {
-			return fmt.Errorf("cannot store its state files: %w", err)
+			return fmt.Errorf("this slave cannot store state files; check its disk and free space: %w", err)
 		}
 		if uint64(f.B) <= c.sequence.Load() {
 			continue

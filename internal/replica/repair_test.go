@@ -206,6 +206,20 @@ func TestLostSegmentsAreFetchedAgain(t *testing.T) {
 	}
 }
 
+func TestLostEndIsNoLossIfTheMasterHasIt(t *testing.T) {
+	withElectedGroup(t, 2, 2, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, _ := a.settle(h...)
+		sent := old.sendMany("a", 20)
+		time.Sleep(2 * time.Second)
+		old.stop()
+		must(g.t, os.Truncate(old.logFiles()[0], 5000))
+		old.start()
+		a.settle(h...)
+		old.awaitWhole(sent)
+	})
+}
+
 func TestRunningMasterThatLosesItsFirstSegmentGetsItBack(t *testing.T) {
 	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
 		g.startAll()

@@ -33,7 +33,7 @@ func ControllerProblems(s *controller.Status) (found health.List) {
 	}
 	for _, v := range s.Voters {
 		if !v.Reachable && (s.Problem == "" || v.Problem != s.Problem) {
-			found.Addf(voterUnreachable, v.ID, "the voter %s is not reachable", v.ID)
+			found.Addf(voterUnreachable, v.ID, "the voter %s %s", v.ID, describeAbsence(&v))
 		}
 	}
 	for _, g := range s.Groups {
@@ -57,4 +57,11 @@ func collectController(s metrics.Series, c *controller.Status) {
 	s.Count("controller_voters_reachable", int64(c.ReachableVoters()), "Voters that respond to this controller, itself included.")
 	s.Count("controller_groups", int64(len(c.Groups)), "Replica groups that the controller knows.")
 	s.Count("controller_groups_without_master", masterless, "Replica groups whose master is lost or not yet elected.")
+}
+
+func describeAbsence(v *controller.Voter) string {
+	if v.Problem == "" {
+		return "is not reachable"
+	}
+	return "is not reachable, or cannot vote: " + v.Problem
 }

@@ -102,6 +102,24 @@ func (d *Dir) RecordLoss(loss Loss) {
 	d.State.Report(p)
 }
 
+// ForgetSoleLoss durably removes a loss of the log and its problem, unless the log has had others.
+func (d *Dir) ForgetSoleLoss(loss Loss) error {
+	l := &d.losses
+	l.mu.Lock()
+	i := slices.Index(l.list, loss)
+	sole := i >= 0 && loss.Topic == "" && l.count("") == 1
+	if sole {
+		l.list, l.dirty = slices.Delete(l.list, i, i+1), true
+	}
+	l.mu.Unlock()
+	if !sole {
+		return nil
+	}
+	d.SaveLosses() // a power cut now leaves only the problem
+	_, err := d.State.DismissProblems(loss.problem().Subject)
+	return err
+}
+
 // count returns the number of losses of a topic, or of the log if topic is empty.
 func (l *lossLog) count(topic string) (n int) {
 	for _, loss := range l.list {
