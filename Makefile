@@ -170,7 +170,7 @@ bench-speed:
 
 # A synchronous pair beside a single broker, replicated JetStream and, with a JDK and Maven, Apache's pair; then the catch-up of a
 # slave beside a file copy; $(ROUNDS) rounds. Needs an idle machine. Apache's HA port listens on every interface, so the servers run in a
-# network namespace, after the downloads. SPEED='-previous FILE' adds another sluice binary without replication.
+# network namespace, after the downloads. SPEED='-previous FILE' adds another sluice binary, here and in bench-failover.
 bench-replication:
 	$(GO) build -o /dev/null github.com/nats-io/nats-server/v2
 	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
@@ -180,7 +180,7 @@ bench-replication:
 # The time until a group is writable after its master has failed, beside a JetStream stream; $(ROUNDS) rounds.
 # Needs root, iproute2 and an idle machine.
 bench-failover:
-	$(GO) test -tags failover -run '^$$' -bench Failover -benchtime $(ROUNDS)x -timeout 2h ./test/bench
+	$(GO) test -tags failover -run '^$$' -bench Failover -benchtime $(ROUNDS)x -timeout 2h ./test/bench $(SPEED)
 
 # Fails if a healthy group has an election while all cores are saturated for $(SATURATION). Needs root and iproute2.
 bench-elections:

@@ -60,14 +60,14 @@ var masterFailures = []masterFailure{
 // BenchmarkFailover measures the longest time without an acknowledgement when a master fails. Each iteration is a round.
 func BenchmarkFailover(b *testing.B) {
 	p := buildPrograms(b, testbin.NATSServer)
-	harness.UseBinary(filepath.Join(string(p), "sluice"))
-	for _, system := range []struct {
-		name  string
-		start func(*testing.B) replicated
-	}{{"brokers", startBrokerGroup}, {"sidecars", startSidecarGroup}, {"jetstream", p.startStreamGroup}} {
-		for _, failure := range masterFailures {
-			b.Run(system.name+"/"+failure.name, func(b *testing.B) { failure.measure(b, system.start(b)) })
+	builds := p.builds(b)
+	for _, failure := range masterFailures {
+		for _, each := range builds {
+			harness.UseBinary(filepath.Join(string(each.programs), "sluice"))
+			b.Run(each.name+"-brokers/"+failure.name, func(b *testing.B) { failure.measure(b, startBrokerGroup(b)) })
+			b.Run(each.name+"-sidecars/"+failure.name, func(b *testing.B) { failure.measure(b, startSidecarGroup(b)) })
 		}
+		b.Run("jetstream/"+failure.name, func(b *testing.B) { failure.measure(b, p.startStreamGroup(b)) })
 	}
 }
 

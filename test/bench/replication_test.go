@@ -26,7 +26,7 @@ var (
 // catchUpLoad fills the master before a slave starts. Its rates are those of the copy.
 var catchUpLoad = load{"catch-up", sends, 4, 256, 1, 2}
 
-// BenchmarkReplication measures sends to a synchronous pair beside a single flushed broker and two other replicated
+// BenchmarkReplication measures sends to a synchronous pair and to three brokers with a quorum, beside a single flushed broker and two other replicated
 // servers, and the catch-up of an empty slave beside a file copy. All nodes share this machine and its disk, and CPU
 // time is that of all nodes of a group. The order is reversed in every second round.
 func BenchmarkReplication(b *testing.B) {
@@ -54,8 +54,10 @@ func replicationBaselines(server string) []string {
 	switch {
 	case server == "sluice-sync":
 		return []string{"previous-sync"}
+	case server == "sluice-trio":
+		return []string{"sluice-sync", "previous-trio"}
 	case strings.HasPrefix(server, "sluice-pair"):
-		return []string{"sluice-sync", "apache-pair", jetStreamName(), "file-copy"}
+		return []string{"sluice-sync", "previous-pair", "apache-pair", jetStreamName(), "file-copy"}
 	}
 	return nil
 }

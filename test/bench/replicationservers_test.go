@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -24,14 +25,14 @@ import (
 func replicationServers(b *testing.B, p programs, loads []load) []speedServer {
 	secret := filepath.Join(b.TempDir(), "peer.key")
 	must(b, os.WriteFile(secret, []byte(rand.Text()+rand.Text()+"\n"), 0o600))
-	servers := []speedServer{singleBroker("sluice", filepath.Join(string(p), "sluice"), "sync", syncBroker)}
-	if *speedPrevious != "" {
-		previous, err := filepath.Abs(*speedPrevious)
-		must(b, err)
-		servers = append(servers, singleBroker("previous", previous, "sync", syncBroker))
+	var servers []speedServer
+	for _, each := range p.builds(b) {
+		servers = append(servers,
+			singleBroker(each.name, filepath.Join(string(each.programs), "sluice"), "sync", syncBroker),
+			speedServer{each.name + "-pair", syncBroker, 1, pairStarter(each.programs, "")},
+			speedServer{each.name + "-trio", syncBroker, 1, each.startTrio})
 	}
 	servers = append(servers,
-		speedServer{"sluice-pair", syncBroker, 1, pairStarter(p, "")},
 		speedServer{"sluice-pair-tls", syncBroker, 1, pairStarter(p, secret)},
 		speedServer{jetStreamName(), jetStream, 0.25, p.startJetStream})
 	if !*speedApache {
@@ -93,6 +94,27 @@ func pairStarter(p programs, secret string) func(*testing.B) runningServer {
 		master.replicas = []process{slave.process}
 		return master.runningServer
 	}
+}
+
+// startTrio starts three brokers with min_in_sync: 2 and their controller, and returns the elected master.
+func (p programs) startTrio(b *testing.B) runningServer {
+	controller := freeAddress(b)
+	p.startSluice(b, controller, fmt.Sprintf("roles: [controller]\ncontroller: {listen: %q, peer_listen: %q, timeout: 1m}", freeAddress(b), controller))
+	var all []runningReplica
+	for id := range 3 {
+		all = append(all, startReplica(b, p, "", fmt.Sprintf("role: auto, id: %d, min_in_sync: 2, controllers: [%q]", id+1, controller)))
+	}
+	var elected int
+	await(b, "an election", func() bool {
+		elected = slices.IndexFunc(all, func(r runningReplica) bool { return r.status(b).Role == replica.Master })
+		return elected >= 0
+	})
+	master := all[elected]
+	master.awaitServing(b, len(all))
+	for _, slave := range slices.Delete(all, elected, elected+1) {
+		master.replicas = append(master.replicas, slave.process)
+	}
+	return master.runningServer
 }
 
 // startApachePair starts a SYNC_MASTER and its slave, which finds the master through a Sluice name server.

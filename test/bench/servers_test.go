@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -18,6 +19,8 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
+var speedPrevious = flag.String("previous", "", "path of another sluice binary to measure too")
+
 // programs is a directory with executables.
 type programs string
 
@@ -31,6 +34,24 @@ func buildPrograms(b *testing.B, others ...testbin.Program) programs {
 		must(b, err)
 	}
 	return programs(filepath.Dir(path))
+}
+
+// A build is a sluice binary under the name that its results get.
+type build struct {
+	name string
+	programs
+}
+
+// builds returns the sluice in p, and that of the flag -previous.
+func (p programs) builds(b *testing.B) []build {
+	if *speedPrevious == "" {
+		return []build{{"sluice", p}}
+	}
+	dir := b.TempDir()
+	previous, err := filepath.Abs(*speedPrevious)
+	must(b, err)
+	must(b, os.Symlink(previous, filepath.Join(dir, "sluice")))
+	return []build{{"sluice", p}, {"previous", programs(dir)}}
 }
 
 // start runs a program with a configuration file until the benchmark ends, and waits until it listens.

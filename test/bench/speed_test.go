@@ -16,9 +16,8 @@ import (
 )
 
 var (
-	speedLoads    = flag.String("loads", "", "loads of BenchmarkSpeed and BenchmarkReplication, separated by commas; empty: all")
-	speedApache   = flag.Bool("apache", true, "measure Apache's broker too, if Java and Maven are installed")
-	speedPrevious = flag.String("previous", "", "path of another sluice binary to measure too")
+	speedLoads  = flag.String("loads", "", "loads of BenchmarkSpeed and BenchmarkReplication, separated by commas; empty: all")
+	speedApache = flag.Bool("apache", true, "measure Apache's broker too, if Java and Maven are installed")
 )
 
 // Units of a result of BenchmarkSpeed.
