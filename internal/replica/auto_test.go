@@ -29,6 +29,8 @@ type arbiter struct {
 	g        *group
 	table    election.Table
 	noQuorum atomic.Bool
+	// keepSet delays the changes of the in-sync set, as a slow link from the master would.
+	keepSet atomic.Bool
 }
 
 // withElectedGroup is withGroup for hosts with the role Auto.
@@ -42,7 +44,7 @@ func withElectedGroup(t *testing.T, n, minInSync int, test func(a *arbiter, g *g
 		elector := election.NewElector(election.Options{
 			Table: &a.table, Timeout: 3 * time.Second, Cluster: func() (int, bool) { return 1, !a.noQuorum.Load() },
 			Commit: func(r election.Record) error {
-				if !a.table.Put(r) {
+				if a.keepSet.Load() && r.InSync.Version != a.table.Get(r.Group).InSync.Version || !a.table.Put(r) {
 					return errors.New("conflict")
 				}
 				return nil

@@ -46,6 +46,30 @@ func TestLaggingSlaveIsNotElectedAlone(t *testing.T) {
 	})
 }
 
+// The absent member may have other records at those offsets, and could win the next election with a longer log.
+func TestNewMasterCommitsNothingWhileAListedLogIsUnchecked(t *testing.T) {
+	withElectedGroup(t, 3, 2, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		resume := old.hang(faultfs.Sync)
+		go func() { _ = old.send("t", "inherited") }()
+		synctest.Wait()
+		a.keepSet.Store(true)
+		g.isolate(old)
+		resume()
+		old.cutPower()
+		time.Sleep(10 * time.Second)
+		for _, slave := range slaves {
+			if st := slave.Status(); st.Term != 2 || st.End == 0 || st.Committed != 0 {
+				g.t.Errorf("replica %d has committed %d of %d bytes in term %d", st.ID, st.Committed, st.End, st.Term)
+			}
+		}
+		a.keepSet.Store(false)
+		master, _ := a.settle(slaves...)
+		master.wantMessages([]string{"inherited"})
+	})
+}
+
 // backUp returns a function that restores the host's present files.
 func (h *host) backUp() (restore func()) {
 	synctest.Wait()

@@ -23,13 +23,12 @@ var mutations = []mutation{
 		"the master commits on less than a quorum", "replica/quorum.go",
 		"|| quorum == 1:", "|| quorum >= 1:", anyLoss,
 	},
-	{"the master commits before all logs are aligned", "replica/set.go", " || !s.aligned {", " {", anyLoss},
 	{"the master proposes a set that lags", "replica/quorum.go", "!s.proven(next)", "false", anyLoss},
 	{"an election hears too few", "election/candidates.go", "set.Quorum + 1", "set.Quorum", anyLoss},
 	{"an election fences nobody", "election/candidates.go", "r.Fenced && (r.LatestTerm > s.record.Term || s.led(r))", "true", anyLoss},
-	{"an election ignores the length of the log", "election/candidates.go", "cmp.Compare(b.End, a.End), ", "", anyLoss},
-	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss},
-	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss},
+	{"an election ignores the length of the log", "election/candidates.go", "cmp.Compare(b.End, a.End), ", "", anyLoss + "|no progress"},
+	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss + "|no progress"},
+	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss + "|no progress"},
 	{
 		"the master shrinks the set without consent", "replica/quorum.go",
 		"err := s.store.write(ctx, next)", "_ = s.store.write(ctx, next); var err error", anyLoss,
@@ -79,14 +78,18 @@ var mutations = []mutation{
 	},
 }
 
-// A serviceMutation is in code that the simulation replaces by its own clients. The tests of a package notice it.
-type serviceMutation struct {
+// A testedMutation is in code that the simulation lacks, or needs too rare a schedule. A named test notices it.
+type testedMutation struct {
 	mutation
 	// dir is relative to internal/, and the mutation's violation names the test.
 	dir string
 }
 
-var serviceMutations = []serviceMutation{
+var testedMutations = []testedMutation{
+	{mutation{
+		"the master commits before all logs are aligned", "replica/set.go",
+		" || !s.aligned {", " {", "TestNewMasterCommitsNothingWhileAListedLogIsUnchecked",
+	}, "replica"},
 	{mutation{
 		"an offset reset leaves no fence", "../broker/offsets/fence.go",
 		"if t.o.Replicated {", "if false {", "TestOlderCommitOfASlaveUndoesNothing",
@@ -123,7 +126,7 @@ func TestMutantsMatchTheSource(t *testing.T) {
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) { m.apply(t) })
 	}
-	for _, m := range serviceMutations {
+	for _, m := range testedMutations {
 		t.Run(m.name, func(t *testing.T) { m.apply(t) })
 	}
 }

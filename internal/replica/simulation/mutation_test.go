@@ -21,7 +21,7 @@ func TestMutations(t *testing.T) {
 			m.wantFailure(t, `seed \d+ violates an invariant: (`+m.violation+`).*`, "-run", "^TestSimulation$", ".", "-seeds", mutationSeeds)
 		})
 	}
-	for _, m := range serviceMutations {
+	for _, m := range testedMutations {
 		t.Run(m.name, func(t *testing.T) {
 			m.wantFailure(t, "FAIL: "+m.violation+".*", "-run", "^"+m.violation+"$", filepath.Join("..", "..", m.dir))
 		})

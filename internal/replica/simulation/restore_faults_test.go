@@ -28,6 +28,7 @@ func (f *fault) awaitCalm(limit time.Duration, holds func() bool) bool {
 // restore replaces the victim's disk while some nodes have no power, and returns what switches them on.
 func (f *fault) restore(image *memfs.Disk, off []*node) (switchOn []func()) {
 	switchOn = f.powerOff(off)
+	wake.Sleep(f.ctx, oneOf(f.rng, 0, f.sim.Timeout+time.Second, f.sim.Timeout+time.Second)) // the controllers may notice the outage first
 	f.logf("restoring the backup")
 	f.victim.locked(func() { f.victim.disk, f.victim.restored = image, true })
 	return switchOn
@@ -49,6 +50,7 @@ func (f *fault) restoreOldBackup() {
 	}
 	switchOn := f.restore(image, append([]*node{f.victim}, without(oneOf(f.rng, s.replicas, nil), f.victim)...))
 	switchOn[0]()
+	wake.Sleep(f.ctx, s.Timeout) // in which an election waits for the others
 	f.endAfter(switchOn[1:]...)
 }
 
