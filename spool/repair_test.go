@@ -113,6 +113,20 @@ func TestRepairRestoresQueueEntries(t *testing.T) {
 	}
 }
 
+func TestDispatcherWaitsForARecordWithADamagedQueueOffset(t *testing.T) {
+	const queueOffsetField = 20
+	source, offsets, o := repairFixture(t, 3)
+	follower := openRole(t, o, Follower)
+	ship(t, source, follower, 1<<20)
+	must(t, follower.stop())
+	follower = openRole(t, o, Follower)
+	overwrite(t, globSorted(t, o.Dir, "commitlog", "*")[0], int(offsets[1])+queueOffsetField, []byte{0x40})
+	if commitAll(t, follower); follower.Dispatched() != offsets[1] {
+		t.Fatalf("dispatched up to %d, want %d", follower.Dispatched(), offsets[1])
+	}
+	wantRepaired(t, follower, 3)
+}
+
 func TestLeaderDoesNotReuseTheOffsetOfARepairedRecord(t *testing.T) {
 	source, offsets, o := repairFixture(t, 3)
 	follower := openRole(t, o, Follower)

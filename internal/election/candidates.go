@@ -123,13 +123,11 @@ func (s *situation) doubts() string {
 
 // adviseStart names the members of the in-sync set that an election waits for, as the start of a list of remedies.
 func (s *situation) adviseStart() string {
-	all, members := s.record.InSync.Copies, s.members()
-	absent := slices.DeleteFunc(slices.Clone(all), func(c Copy) bool {
-		return s.byID(c.ID) != nil && s.wentBack(s.byID(c.ID)) || slices.ContainsFunc(members, func(r Report) bool { return r.Copy == c })
-	})
 	var names []string
-	for _, c := range absent {
-		names = append(names, fmt.Sprintf("%d at %s", c.ID, s.record.Member(c).Address))
+	for _, c := range s.record.InSync.Copies {
+		if r := s.byID(c.ID); r == nil || r.Copy == c && r.Unfit != "" {
+			names = append(names, fmt.Sprintf("%d at %s", c.ID, s.record.Member(c).Address))
+		}
 	}
 	if len(names) == 0 {
 		return ""

@@ -43,12 +43,13 @@ func (f *fault) restoreOldBackup() {
 		return slices.ContainsFunc(s.record().Replicas, func(r election.ReplicaStatus) bool { return r.ID == f.victim.id && r.Saved.Committed > end })
 	}
 	s.waiting.Add(1)
-	ready := image != nil && f.awaitCalm(20*time.Second, outdated)
+	ready := image != nil && f.awaitCalm(20*time.Second, func() bool { return outdated() && s.exclusive.CompareAndSwap(false, true) })
 	s.waiting.Add(-1)
 	if !ready {
 		return
 	}
 	switchOn := f.restore(image, append([]*node{f.victim}, without(oneOf(f.rng, s.replicas, nil), f.victim)...))
+	s.exclusive.Store(false)
 	switchOn[0]()
 	wake.Sleep(f.ctx, s.Timeout) // in which an election waits for the others
 	f.endAfter(switchOn[1:]...)
