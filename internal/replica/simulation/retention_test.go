@@ -37,6 +37,12 @@ func (s *simulation) addRetention(seed uint64, faults schedule) {
 	if !r.enabled {
 		return
 	}
+	for _, f := range faults {
+		// A deletion waits for a flush on a sync.Mutex, during which virtual time stands still.
+		if f.name == "slow disk" {
+			f.name, f.apply = "delay", (*fault).delay
+		}
+	}
 	switch seed / retentionSeeds % 4 {
 	case 0:
 		return
