@@ -38,6 +38,17 @@ func halfSynced(t *testing.T, m *Mount) segment.File {
 	return f
 }
 
+func TestCloneKeepsTheFilesOfItsMoment(t *testing.T) {
+	d := New()
+	f := halfSynced(t, d.Mount(healthy))
+	want, clone := string(d.ReadFile("/d/a")), d.Clone()
+	write(t, f, "later", 0)
+	clone.CutPower(rand.New(rand.NewPCG(1, 0)))
+	if got := string(clone.ReadFile("/d/a")); got != want {
+		t.Errorf("the clone has %q, want %q", got, want)
+	}
+}
+
 func TestPowerCutMayLoseOnlyWhatWasNotSynced(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(60) {

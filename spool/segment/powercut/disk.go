@@ -72,7 +72,7 @@ func (d *Disk) Exists(name string) bool {
 func (d *Disk) Under(name string) []string {
 	var names []string
 	for n := range d.names {
-		if n == name || strings.HasPrefix(n, name+string(filepath.Separator)) {
+		if n == name || strings.HasPrefix(n, strings.TrimSuffix(name, "/")+"/") {
 			names = append(names, n)
 		}
 	}
