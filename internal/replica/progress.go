@@ -34,7 +34,7 @@ const (
 )
 
 // A progressFile keeps how far this copy has got. After a crash it tells the replica which records are committed, and
-// the controllers whether the store is older than it was. Nothing waits for it, so it may be too low, but never too high.
+// the controllers whether the store is older than it was. Only a joining slave waits for it, so it may be too low, but never too high.
 //
 // Writes go to the slot that was not synced last. A power cut therefore leaves at least the last synced progress.
 type progressFile struct {

@@ -199,15 +199,21 @@ func (c *receiver) applyState(ctx context.Context) (err error) {
 
 // acknowledge flushes the log and reports the position, whenever something has arrived.
 func (c *receiver) acknowledge(ctx context.Context) error {
-	for c.ackDue.Wait(ctx) {
+	for r, joined := c.slave.r, false; c.ackDue.Wait(ctx); {
 		flushed, err := c.store.spool.FlushLocal(ctx)
-		if err == nil {
-			err = c.conn.Send(wire.Frame{Type: wire.Ack, A: flushed, B: int64(c.sequence.Load())})
-		}
 		if err != nil {
 			return err
 		}
-		c.slave.r.noteProgress(c.store, c.sequence.Load())
+		sequence := c.sequence.Load()
+		r.noteProgress(c.store, sequence)
+		if !joined && sequence > 0 { // a restored slave must not look restored after it has counted towards a commit
+			joined = true
+			_ = r.progress.save(true) // a failure only leaves the progress too low
+			r.reportChange()
+		}
+		if err := c.conn.Send(wire.Frame{Type: wire.Ack, A: flushed, B: int64(sequence)}); err != nil {
+			return err
+		}
 	}
 	return ctx.Err()
 }

@@ -26,9 +26,8 @@ var mutations = []mutation{
 	{"the master proposes a set that lags", "replica/quorum.go", "!s.proven(next)", "false", anyLoss},
 	{"an election hears too few", "election/candidates.go", "set.Quorum + 1", "set.Quorum", anyLoss},
 	{"an election fences nobody", "election/candidates.go", "r.Fenced && (r.LatestTerm > s.record.Term || s.led(r))", "true", anyLoss},
-	{"an election ignores the length of the log", "election/candidates.go", "cmp.Compare(b.End, a.End), ", "", anyLoss + "|no progress"},
-	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss + "|no progress"},
-	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss + "|no progress"},
+	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss},
+	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss},
 	{
 		"the master shrinks the set without consent", "replica/quorum.go",
 		"err := s.store.write(ctx, next)", "_ = s.store.write(ctx, next); var err error", anyLoss,
@@ -86,6 +85,14 @@ type testedMutation struct {
 }
 
 var testedMutations = []testedMutation{
+	{mutation{
+		"an election among restarted members ignores the length of the log", "election/candidates.go",
+		"cmp.Compare(b.End, a.End), ", "", "TestDecisionsWithQuorumsAndRestores",
+	}, "election"},
+	{mutation{
+		"the dispatcher does not verify records", "../spool/internal/consumequeue/dispatch.go",
+		"Verify: s.dir.HasPeers,", "", "TestDispatcherWaitsForARecordWithADamagedQueueOffset",
+	}, "../spool"},
 	{mutation{
 		"the master commits before all logs are aligned", "replica/set.go",
 		" || !s.aligned {", " {", "TestNewMasterCommitsNothingWhileAListedLogIsUnchecked",
