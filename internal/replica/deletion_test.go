@@ -101,6 +101,29 @@ func TestFullMasterHandsOverAndRejoins(t *testing.T) {
 	})
 }
 
+func TestSlaveCanBePromotedOnceItsWritesSucceedAgain(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		master, slaves := a.settle(h...)
+		slaves[0].fs.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if op.Kind == faultfs.Write && strings.Contains(op.Name, "commitlog") {
+				return &faultfs.Fault{Err: syscall.ENOSPC}
+			}
+			return nil
+		})
+		sent := master.sendMany("a", 1)
+		time.Sleep(2 * time.Second)
+		if !slaves[0].elections.report().Failing {
+			g.t.Error("the slave does not report its full disk")
+		}
+		slaves[0].fs.SetHook(nil)
+		a.settle(h...)
+		must(g.t, slaves[0].Promote(g.t.Context(), false))
+		a.settle(h...)
+		slaves[0].wantMessages(sent)
+	})
+}
+
 func TestFullGroupDeletesAndKeepsItsMaster(t *testing.T) {
 	withElectedGroup(t, 2, 2, func(a *arbiter, g *group, h []*host) {
 		g.startAll()

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -96,10 +97,20 @@ func (l *Log) WriteError(err error) error {
 	return l.BackgroundWriteError(err)
 }
 
+// A FailedWrite is a write that found no space, which a quota can cause on a disk that reports some.
+type FailedWrite struct {
+	At     time.Time
+	LogEnd int64
+}
+
+// LastFailedWrite returns the log's last FailedWrite, or nil.
+func (l *Log) LastFailedWrite() *FailedWrite { return l.failedWrite.Load() }
+
 // BackgroundWriteError is WriteError without a request for a pass of retention. It is for writes that
 // such a pass causes, which would otherwise repeat without a pause.
 func (l *Log) BackgroundWriteError(err error) error {
 	if segment.NoSpace(err) {
+		l.failedWrite.Store(&FailedWrite{time.Now(), l.End()})
 		l.dir.RanFull.Store(true)
 		return fmt.Errorf("%w: no space left for %s (%s)", ErrFull, l.dir.Path(DirName), l.space.Usage())
 	}

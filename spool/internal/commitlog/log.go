@@ -86,6 +86,8 @@ type Log struct {
 	findings findings
 	crcFrom  int64 // records from this offset on have a record CRC; set by Recover
 
+	failedWrite atomic.Pointer[FailedWrite]
+
 	appendMu sync.Mutex // taken before the locks of Space, and never under flusher.mu
 	writer   writer     // guarded by appendMu
 	group    writeGroup

@@ -37,7 +37,7 @@ func (m *Manager) allocated() int64 { return m.segments.Usage().Allocated + m.re
 func (m *Manager) updateCapacity() {
 	c := &m.capacity
 	if m.dir.RanFull.Swap(false) {
-		m.failedWrite = failedWrite{time.Now(), m.log.End()}
+		m.noteFailedWrite()
 		if _, total, err := m.dir.Space(); err == nil && total == 0 {
 			c.bytes.Store(max(m.allocated(), minQuota))
 			c.expires = time.Now().Add(capacityLifetime)

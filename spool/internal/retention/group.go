@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
 // A replicated log is kept by the limits of its group. This file measures the replica's own, and applies
@@ -12,19 +13,21 @@ import (
 // A diskSample is what a pass found out about the disk, for callers that must not wait for it.
 type diskSample struct {
 	disk
-	unwritable bool // the log has not grown since a recent write found no space
+	failedWrite commitlog.FailedWrite
 }
 
-// A failedWrite is a write that found no space, which a quota can cause on a disk that reports some.
-type failedWrite struct {
-	at     time.Time
-	logEnd int64
+// noteFailedWrite records that a write has found no space. The log's own record is exact: it may have grown since.
+func (m *Manager) noteFailedWrite() {
+	m.failedWrite = commitlog.FailedWrite{At: time.Now(), LogEnd: m.log.End()}
+	if own := m.log.LastFailedWrite(); own != nil && time.Since(own.At) < capacityLifetime {
+		m.failedWrite = *own
+	}
 }
 
 // sampleDisk updates the sample. If the disk cannot be read, the previous one stays; checkDisk reports that.
 func (m *Manager) sampleDisk() {
 	if d, err := m.statDisk(); err == nil {
-		m.sample.Store(&diskSample{d, m.failedWrite.logEnd == m.log.End() && time.Since(m.failedWrite.at) < capacityLifetime})
+		m.sample.Store(&diskSample{d, m.failedWrite})
 	}
 }
 
@@ -55,7 +58,8 @@ func (m *Manager) group() *deletion.Group {
 // It does not wait for the disk.
 func (m *Manager) DiskFull() bool {
 	s := m.sample.Load()
-	return s.unwritable || s.free < s.reserve/2 || s.free < s.reserve && !m.accommodated(s.disk)
+	unwritable := s.failedWrite.LogEnd == m.log.End() && time.Since(s.failedWrite.At) < capacityLifetime
+	return unwritable || s.free < s.reserve/2 || s.free < s.reserve && !m.accommodated(s.disk)
 }
 
 // accommodated reports whether the group lets a lack of space cost messages. d must be the state that shows

@@ -92,7 +92,7 @@ type Manager struct {
 	// Only Pass uses these.
 	topicAgesAt time.Time
 	hookBlocked bool // a hook keeps expired segments
-	failedWrite failedWrite
+	failedWrite commitlog.FailedWrite
 
 	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
 	shortage        atomic.Int64
