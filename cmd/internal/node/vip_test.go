@@ -83,21 +83,27 @@ func TestSidecarVIPPort(t *testing.T) {
 }
 
 func TestVIPPortFollowsTheMaster(t *testing.T) {
-	t.Parallel()
-	network := memnet.New()
-	p := newPair(t, network, "sidecar")
-	p.master.set("sidecar.doors.rocketmq.listen=127.0.0.1:9800")
-	p.slave.set("sidecar.doors.rocketmq.listen=127.0.0.1:9810")
-	p.start()
-	master, slave := sidecarVIP, "127.0.0.1:9808"
-	for range 3 {
-		eventually(t, func() error { return sendAt(t, network, master) })
-		if err := sendAt(t, network, slave); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Fatalf("a send to the slave: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		p := newPair(t, network, "sidecar")
+		p.master.set("sidecar.doors.rocketmq.listen=127.0.0.1:9800")
+		p.slave.set("sidecar.doors.rocketmq.listen=127.0.0.1:9810")
+		p.start()
+		master, slave := sidecarVIP, "127.0.0.1:9808"
+		for range 3 {
+			eventually(t, func() error { return sendAt(t, network, master) })
+			if err := sendAt(t, network, slave); !errors.Is(err, syscall.ECONNREFUSED) {
+				t.Fatalf("a send to the slave: %v", err)
+			}
+			p.switchRoles(handOver)
+			master, slave = slave, master
+			synctest.Wait()
+			if err := sendAt(t, network, slave); err == nil || errors.Is(err, syscall.ECONNREFUSED) {
+				t.Fatalf("a send of the SDK to the former master, which relays only Apache's clients: %v", err)
+			}
+			time.Sleep(time.Minute)
 		}
-		p.switchRoles(handOver)
-		master, slave = slave, master
-	}
+	})
 }
 
 func TestReplicaLeavesThePortBelowToOthers(t *testing.T) {
