@@ -20,7 +20,7 @@ type situation struct {
 	overdue bool
 	// progressDue is true once the record may be changed just to store the members' progress.
 	progressDue bool
-	// split says which member of the group's declared cluster uses another group, if one does.
+	// split says which member of the group's declared cluster uses another group. Only an unfounded group has it.
 	split string
 	// wanted is the replica that an operator wants as master, or nil.
 	wanted *wish
@@ -244,7 +244,7 @@ func (s *situation) grant() (d decision, refusal string) {
 	switch {
 	case chosen == nil:
 		return d, fmt.Sprintf("replica %d is not connected to the controllers", s.wanted.id)
-	case s.split != "" && s.unfounded():
+	case s.split != "":
 		return d, s.split
 	case chosen.Unfit != "":
 		return d, fmt.Sprintf("replica %d %s", chosen.ID, chosen.Unfit)

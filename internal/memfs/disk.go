@@ -94,7 +94,7 @@ func (d *Disk) Clone() *Disk {
 		clone.model.Made(filepath.Dir(name))
 		n := clone.create(name)
 		_ = n.truncate(original.size) // memory does not fail
-		_, _ = n.WriteAt(original.data[:min(int64(len(original.data)), original.size)], 0)
+		_, _ = n.WriteAt(original.content(), 0)
 		n.model.Sync()
 	}
 	for _, name := range names {

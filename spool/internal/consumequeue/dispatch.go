@@ -130,7 +130,7 @@ func (s *Store) collectSummaries(from, to int64) (next int64) {
 func (s *Store) collectRecords(from, to int64) (next int64, err error) {
 	var addErr error
 	next, err = s.log.Scan(from, to, commitlog.Visitor{
-		Verify: s.dir.HasPeers, // a damaged header would put the record elsewhere for good, although a peer has it
+		Verify: s.dir.HasPeers, // a damaged header would misplace the record permanently, although a peer has it
 		Record: func(v *message.View) bool {
 			if v.PhysicalOffset() >= from+passBytes {
 				return false
