@@ -12,6 +12,8 @@ const (
 	drainPoll  = 50 * time.Millisecond
 	drainIdle  = 4               // pause between polls as a multiple of their duration, which grows with the number of topics
 	drainRetry = 2 * time.Second // a back-off may be longer than the whole drain
+
+	drainDispatchWait = time.Second
 )
 
 // Drain waits until no accepted message awaits forwarding, and ends the upstreams' back-offs meanwhile. If ctx
@@ -32,7 +34,11 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 			retried = time.Now()
 		}
 		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
-			return backlog, ctx.Err()
+			// An accepted message joins the backlog when it is dispatched. The wait is short, because the disk may hang.
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainDispatchWait)
+			_ = s.spool.AwaitDispatch(last)
+			cancel()
+			return s.backlog(), ctx.Err()
 		}
 	}
 	return backlog, errors.New("the sidecar has stopped or is no longer the master")

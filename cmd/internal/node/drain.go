@@ -6,7 +6,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/wake"
 )
+
+// drainGrace is the time that a drain has to count the backlog after its context has ended.
+const drainGrace = 2 * time.Second
 
 // A drainScope returns the context of a drain that may take up to limit. It may end that context earlier.
 type drainScope func(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc)
@@ -26,7 +30,11 @@ func (n *Node) delayStop(stopRequest context.Context) (context.Context, context.
 		case <-stopRequest.Done():
 			draining, cancel := n.drainScope(ctx, limit)
 			defer cancel()
-			context.AfterFunc(draining, stop) // also if the drain hangs on the disk
+			go func() { // in case the drain hangs on the disk
+				<-draining.Done()
+				wake.Sleep(running, drainGrace)
+				stop()
+			}()
 			n.drain(draining, limit)
 			stop()
 		}
