@@ -97,7 +97,8 @@ func (x *Index) Recover() error {
 		return commitlog.ErrClosed
 	}
 	base := x.log.Base()
-	last, err := x.files.Recover(x.start.clean, base, x.start.logEnd, x.start.sealed)
+	// The files of deleted records go last, because the checkpoint may count their entries.
+	last, err := x.files.Recover(x.start.clean, 0, x.start.logEnd, x.start.sealed)
 	if err != nil {
 		return errors.Join(err, x.files.Abandon())
 	}
@@ -110,6 +111,7 @@ func (x *Index) Recover() error {
 			return err
 		}
 	}
+	x.files.RemoveBefore(base)
 	x.indexed.Store(max(next, base))
 	x.recovered = true
 	return nil
@@ -125,7 +127,7 @@ func (x *Index) resumeOffset(last int64) (next int64, known bool) {
 		}
 		next = min(mark.Indexed, x.start.logEnd)
 	}
-	if last < next {
+	if last < max(next, x.log.Base()) {
 		return next, mark != nil
 	}
 	_, err := x.log.Scan(last, x.start.logEnd, commitlog.Visitor{
