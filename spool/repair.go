@@ -71,12 +71,15 @@ func (s *Spool) markUnqueued(complete int64) {
 	}
 }
 
-// Missing reports whether the spool knows that the bytes at a log offset are not the original ones.
-func (s *Spool) Missing(offset int64) bool { return s.log.Lacks(offset) }
+// EndsSegment reports whether the blank record that ReadRaw has returned for a log offset is the original one.
+// Otherwise it stands for lost records, and a Follower must store it with AppendToDamage.
+func (s *Spool) EndsSegment(offset int64) bool { return s.log.EndsSegment(offset) }
 
-// RecordMissing makes a Follower ask its peers for [from, to), where the leader's ReadRaw returned a blank
-// record that is Missing. Call it before those offsets are committed. AppendRaw notices hole records by itself.
-func (s *Spool) RecordMissing(from, to int64) { s.log.RecordMissing(from, to) }
+// AppendToDamage is AppendRaw for data whose final blank record stands for lost records, which the Follower
+// then asks its peers for. Both notice hole records by themselves.
+func (s *Spool) AppendToDamage(offset int64, data []byte) (end int64, err error) {
+	return s.log.AppendToDamage(offset, data)
+}
 
 func (s *Spool) openRepairs() []storedir.Repair {
 	return slices.DeleteFunc(slices.Clone(s.dir.Repairs()), func(r storedir.Repair) bool { return r.Abandoned })
@@ -116,7 +119,8 @@ func (s *Spool) repair(ctx context.Context) (err error) {
 	}
 	s.reviewRepairs()
 	s.dir.SaveLosses()
-	asked := s.dir.Repairs()
+	end := s.log.End() // a Follower lists a range just before it appends the substitute
+	asked := slices.DeleteFunc(slices.Clone(s.dir.Repairs()), func(r storedir.Repair) bool { return r.To > end })
 	if !slices.ContainsFunc(asked, storedir.Repair.Fetchable) {
 		return nil
 	}

@@ -90,6 +90,90 @@ func TestRepairSurvivesAPowerCutAtEachStep(t *testing.T) {
 	}
 }
 
+func TestSubstituteNeverPassesForTheOriginal(t *testing.T) {
+	const n = 250
+	source, offsets, o := repairFixture(t, n)
+	disk, err := faultfs.New(o.Dir)
+	must(t, err)
+	faulty := o
+	faulty.FS = disk
+	follower := openRole(t, faulty, Follower)
+	data, from, err := source.ReadRaw(nil, 0, int(offsets[3]))
+	must(t, err)
+
+	var images []string
+	rng := rand.New(rand.NewPCG(1, 2))
+	observe := func() {
+		images = append(images, filepath.Join(t.TempDir(), "image"))
+		must(t, disk.Crash(rng, images[len(images)-1]))
+		if _, served, err := follower.ReadIntact(from, o.SegmentBytes, o.SegmentBytes); err != nil || len(served) > 0 {
+			t.Errorf("a peer gets %q for the lost records: %v", served, err)
+		}
+	}
+	disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
+		if op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir {
+			observe()
+		}
+		return nil
+	})
+	_, err = follower.AppendToDamage(0, message.BlankRecord(data, int32(o.SegmentBytes-from)))
+	must(t, err)
+	commitAll(t, follower)
+	disk.SetHook(nil)
+	observe()
+	for _, o.Dir = range images {
+		s := openRole(t, o, Follower)
+		ship(t, source, s, 1<<20)
+		wantRepaired(t, s, n)
+		must(t, s.Close())
+	}
+}
+
+func TestRepairWaitsUntilTheSubstituteIsAppended(t *testing.T) {
+	const n = 250
+	source, _, o := repairFixture(t, n)
+	follower := openRole(t, o, Follower)
+	follower.dir.RecordDamage(storedir.Repair{To: o.SegmentBytes})
+	must(t, follower.repair(t.Context()))
+	_, err := follower.AppendToDamage(0, message.BlankRecord(nil, int32(o.SegmentBytes)))
+	must(t, err)
+	ship(t, source, follower, 1<<20)
+	wantRepaired(t, follower, n)
+}
+
+func TestPartialRepairOfASubstituteLeavesTheLogUsable(t *testing.T) {
+	source, offsets, o := repairFixture(t, 250)
+	follower := openRole(t, o, Follower)
+	_, err := follower.AppendToDamage(0, message.BlankRecord(nil, int32(o.SegmentBytes)))
+	must(t, err)
+	withDamage(t, source, offsets[0], func() { must(t, follower.repair(t.Context())) })
+	if !follower.log.CheckFiles() {
+		t.Fatal(follower.log.Failure())
+	}
+	ship(t, source, follower, 1<<20)
+	commitAll(t, follower)
+	if got := bodies(t, follower, follower.Queue("keyed", 0)); !slices.Equal(got, numbers(1, 250)) {
+		t.Errorf("read %d messages, want all but the first", len(got))
+	}
+}
+
+// A sender asks after it has read the blank record, and a repair may end in between.
+func TestRepairedRecordsDoNotEndASegment(t *testing.T) {
+	source, offsets, o := repairFixture(t, 250)
+	follower := openRole(t, o, Follower)
+	_, err := follower.AppendToDamage(0, message.BlankRecord(nil, int32(o.SegmentBytes)))
+	must(t, err)
+	before := follower.EndsSegment(0)
+	must(t, follower.repair(t.Context()))
+	if before || follower.EndsSegment(0) || follower.Lacks() != "" {
+		t.Errorf("the substitute ends the segment: %t before the repair, %t after it", before, follower.EndsSegment(0))
+	}
+	data, _, err := source.ReadRaw(nil, offsets[0], int(o.SegmentBytes))
+	if must(t, err); !follower.EndsSegment(int64(len(data) - 8)) {
+		t.Error("the original blank record does not end the segment")
+	}
+}
+
 // A hole that was dispatched leaves a queue with a later start, a gap or an earlier end.
 func TestRepairRestoresQueueEntries(t *testing.T) {
 	const n = 5

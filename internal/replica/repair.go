@@ -115,17 +115,18 @@ func (r *Replica) serveRepairs(conn *wire.Conn, s *store, ours, theirs *wire.Hel
 
 // logFrameType returns the type of the frame for size bytes of raw data that cover [offset, next) of the log.
 func (s *sender) logFrameType(offset, next int64, size int) wire.Type {
-	if end := offset + int64(size); end < next && s.revision >= 1 && s.spool.Missing(end-blankHeaderSize) {
+	if end := offset + int64(size); end < next && s.revision >= 1 && !s.spool.EndsSegment(end-blankHeaderSize) {
 		return wire.LogToDamage
 	}
 	return wire.Log
 }
 
 // appendLog stores a frame of records.
-func (c *receiver) appendLog(f wire.Frame) error {
-	end, err := c.store.spool.AppendRaw(f.A, f.Payload)
-	if err == nil && f.Type == wire.LogToDamage && len(f.Payload) >= blankHeaderSize {
-		c.store.spool.RecordMissing(f.A+int64(len(f.Payload))-blankHeaderSize, end)
+func (c *receiver) appendLog(f wire.Frame) (err error) {
+	if f.Type == wire.LogToDamage {
+		_, err = c.store.spool.AppendToDamage(f.A, f.Payload)
+	} else {
+		_, err = c.store.spool.AppendRaw(f.A, f.Payload)
 	}
 	return err
 }

@@ -124,7 +124,7 @@ func (l *Log) Inspect(from, to, maxBytes int64) (found Inspection, err error) {
 // segment, and at most maxBytes unless the first record is larger.
 func (l *Log) ReadIntact(from, to, limit int64, maxBytes int) (start int64, data []byte, err error) {
 	limit = min(limit, l.End())
-	seg := l.segments.Find(from)
+	seg, reread := l.segments.Find(from), int64(-1)
 	for start = from; seg != nil && start < min(to, limit, seg.End()); {
 		found, err := l.Inspect(start, limit, min(to-start, int64(maxBytes)))
 		switch {
@@ -138,12 +138,30 @@ func (l *Log) ReadIntact(from, to, limit int64, maxBytes int) (start int64, data
 				return nil
 			})
 			return start, data, err
-		case !found.Damaged && !l.Lacks(start) && !l.lost(start):
+		case found.Damaged:
+		case l.EndsSegment(start) && !l.lost(start):
 			return start, message.BlankRecord(nil, int32(seg.End()-start)), nil
+		case !l.Lacks(start) && !l.lost(start) && reread != start:
+			reread = start // a repair may have ended since the inspection
+			continue
 		}
 		start = found.Next
 	}
 	return start, nil, nil
+}
+
+// EndsSegment reports whether a blank record that replaces no lost records is at an offset before End.
+func (l *Log) EndsSegment(offset int64) (blank bool) {
+	// The list comes first: a substitute is listed before it is written, and until it has been overwritten.
+	seg := l.segments.Find(offset)
+	if seg == nil || l.Lacks(offset) {
+		return false
+	}
+	err := withData(seg, func(mapped []byte) error {
+		blank = isBlank(mapped[offset-seg.Base():], seg.End()-offset)
+		return nil
+	})
+	return err == nil && blank
 }
 
 // lost reports whether the loss log covers an offset. That includes the holes of releases without repair.
@@ -166,6 +184,7 @@ func (l *Log) Overwrite(r storedir.Repair, start int64, data []byte) (end int64,
 	if end, err = l.checkReplacement(seg, r, start, data); err != nil {
 		return 0, err
 	}
+	l.ForgetSummaries() // that of a blank record would make the dispatcher and the key index skip the restored records
 	if err := seg.Overwrite(data, start); err != nil || start == r.From {
 		return end, err
 	}
@@ -194,21 +213,24 @@ func (l *Log) checkReplacement(seg *segment.Segment, r storedir.Repair, start in
 	return end, nil
 }
 
-// RecordMissing durably lists a range for which the leader has sent a substitute.
-func (l *Log) RecordMissing(from, to int64) {
-	if l.dir.HasPeers {
-		l.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: "the master could not read it"})
-		l.dir.SaveLosses()
+// listSubstitutes durably lists a run's hole records, or the rest of the segment if the run is a blank record.
+func (l *Log) listSubstitutes(run *rawRun) {
+	if !l.dir.HasPeers {
+		return
 	}
-}
-
-// recordHoles lists the hole records in verified raw data.
-func (l *Log) recordHoles(data []byte) {
+	list := func(from, to int64) {
+		l.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: "the master could not read it"})
+	}
+	data := run.data
+	if data == nil {
+		list(run.offset, l.segments.Last().End())
+	}
 	for v, err := message.ViewOf(data); err == nil; v, err = message.ViewOf(data) {
 		if data = data[v.Size():]; record.IsHole(&v) {
-			l.RecordMissing(v.PhysicalOffset(), v.PhysicalOffset()+int64(v.Size()))
+			list(v.PhysicalOffset(), v.PhysicalOffset()+int64(v.Size()))
 		}
 	}
+	l.dir.SaveLosses()
 }
 
 // maxRecreated bounds the segments that recreateOldest brings back. More than that need a seed.

@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"math"
 	"errors"
 	"fmt"
 
@@ -166,19 +167,36 @@ func (l *Log) insideRecord(seg *segment.Segment, offset int64) bool {
 // AppendRaw writes raw data, which must start at End, and returns the new End. It verifies all records
 // first. After any error but ErrBadRaw, some leading records may have been appended.
 func (l *Log) AppendRaw(offset int64, data []byte) (end int64, err error) {
+	return l.appendRaw(offset, data, false)
+}
+
+// AppendToDamage is AppendRaw for data whose final blank record stands for lost records.
+func (l *Log) AppendToDamage(offset int64, data []byte) (end int64, err error) {
+	return l.appendRaw(offset, data, true)
+}
+
+// appendRaw lists each substitute for lost records before it writes it. Otherwise a peer, or the next start,
+// could take it for the original. A start takes whatever is beyond the log's end off the list.
+func (l *Log) appendRaw(offset int64, data []byte, toDamage bool) (end int64, err error) {
 	if l.o.Role != Follower {
 		return l.End(), errors.New("cannot append raw data: the spool is not a follower")
 	}
 	var few [2]rawRun
 	runs, err := l.splitRaw(few[:0], offset, data)
 	for i := 0; i < len(runs) && err == nil; i++ {
+		run := &runs[i]
+		substitutes := run.holes || toDamage && run.data == nil
+		if substitutes {
+			l.listSubstitutes(run)
+		}
 		if err = l.lockForAppend(); err == nil {
-			err = l.appendRawLocked(&runs[i])
+			err = l.appendRawLocked(run)
 			l.unlockAfterAppend()
 			l.notifyAppended()
 		}
-		if err == nil && runs[i].holes {
-			l.recordHoles(runs[i].data)
+		if substitutes {
+			l.dir.RemoveRepairs(l.End(), math.MaxInt64) // if the append has failed
+			l.dir.RepairDue.Notify()
 		}
 	}
 	return l.End(), err

@@ -147,7 +147,10 @@ func (l *Log) verifyRecords(seg *segment.Segment, offsets ...int64) error {
 		}
 		defer func() { _ = f.Close() }() // nothing was written
 		for _, at := range offsets {
-			if seg.Base() <= at && at < seg.End() && lacksRecord(f, seg, at) {
+			if at < seg.Base() || at >= seg.End() || l.Lacks(at) { // a repair may be overwriting it
+				continue
+			}
+			if lacksRecord(f, seg, at) {
 				return fmt.Errorf("%s %w", path, errChanged)
 			}
 		}
