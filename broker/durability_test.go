@@ -178,16 +178,17 @@ func testRefusedSendsAreNotStored(t *testing.T, crash bool) {
 	}
 	sending.Wait()
 	disk.SetHook(nil)
-	refused := 0
+	refused, sent := 0, 0
 	for s := range senders {
+		sent += len(outcome[s]) // a batch counts as three
 		for _, stored := range outcome[s] {
 			if !stored {
 				refused++
 			}
 		}
 	}
-	if refused == 0 || refused == senders*each {
-		t.Fatalf("%d of %d sends were refused: the test tests nothing", refused, senders*each)
+	if refused == 0 || refused == sent {
+		t.Fatalf("%d of %d sends were refused: the test tests nothing", refused, sent)
 	}
 	if crash {
 		dir = e.crashCopy(t)
