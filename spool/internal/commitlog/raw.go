@@ -1,9 +1,9 @@
 package commitlog
 
 import (
-	"math"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
