@@ -16,6 +16,8 @@ import (
 // pooledConnections is the number of idle connections to a voter: one for heartbeats and one for entries.
 const pooledConnections = 2
 
+var errSuperseded = errors.New("the leader or the voter's address has changed during the request")
+
 // A transport is Raft's own, with retries where a failure would delay a fail-over. Raft tolerates duplicates.
 type transport struct {
 	*raft.NetworkTransport
@@ -34,6 +36,11 @@ func (t *transport) AppendEntries(id raft.ServerID, address raft.ServerAddress, 
 	heartbeat := request.PrevLogEntry == 0 && len(request.Entries) == 0
 	for {
 		err := t.NetworkTransport.AppendEntries(id, address, request, response)
+		// After a success Raft reads the server's entry without a lock, while a change of address may be writing it.
+		// After an error it takes the lock, and repeats the request with the new address.
+		if err == nil && len(request.Entries) > 0 && !t.replicates(request.Term, id, address) {
+			return errSuperseded
+		}
 		if err == nil || heartbeat || !wake.Sleep(t.ctx, t.pause) || !t.replicates(request.Term, id, address) {
 			return err
 		}
