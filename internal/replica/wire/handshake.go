@@ -15,6 +15,7 @@ import (
 	"net"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -53,7 +54,7 @@ func NewSecurity(secrets [][]byte) (Security, error) {
 		VerifyConnection: func(state tls.ConnectionState) error {
 			presented, _ := state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
 			if !slices.ContainsFunc(keys, func(key ed25519.PrivateKey) bool { return presented.Equal(key.Public()) }) {
-				return errors.New("the peer has another secret")
+				return errOtherSecret
 			}
 			return nil
 		},
@@ -112,7 +113,21 @@ func (s Security) ServerStream(raw net.Conn) (net.Conn, error) {
 			return nil, err
 		}
 	}
-	return s.secure(raw, theirs, tls.Server)
+	stream, err := s.secure(raw, theirs, tls.Server)
+	if errors.Is(err, errOtherSecret) {
+		linger(raw)
+	}
+	return stream, err
+}
+
+var errOtherSecret = errors.New("the peer has another secret")
+
+// linger waits briefly until a rejected dialer closes. In TLS 1.3 it already sends data, and a close with
+// unread data resets the connection, which can discard the alert that tells it the cause.
+func linger(raw net.Conn) {
+	if raw.SetReadDeadline(time.Now().Add(time.Second)) == nil {
+		_, _ = io.Copy(io.Discard, raw) // any end will do
+	}
 }
 
 func (s Security) secure(raw net.Conn, theirs []byte, wrap func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, error) {
