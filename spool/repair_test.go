@@ -184,8 +184,7 @@ func TestRepairRestoresQueueEntries(t *testing.T) {
 		if commitAll(t, follower); follower.Dispatched() != offsets[lost] {
 			t.Fatalf("dispatched up to %d, want %d", follower.Dispatched(), offsets[lost])
 		}
-		follower.dir.UpdateRepair(offsets[lost], func(r *storedir.Repair) { r.Found = r.Found.Add(-repairPatience) })
-		follower.postponeRepairs()
+		expirePatience(follower)
 		if drain(t, follower); !follower.LacksQueueOffsets() {
 			t.Error("the skipped record's queue offset counts as known")
 		}

@@ -30,11 +30,10 @@ func (n *Node) delayStop(stopRequest context.Context) (context.Context, context.
 		case <-stopRequest.Done():
 			draining, cancel := n.drainScope(ctx, limit)
 			defer cancel()
-			go func() { // in case the drain hangs on the disk
-				<-draining.Done()
+			context.AfterFunc(draining, func() { // in case the drain hangs on the disk
 				wake.Sleep(running, drainGrace)
 				stop()
-			}()
+			})
 			n.drain(draining, limit)
 			stop()
 		}
