@@ -50,6 +50,9 @@ type Figures struct {
 	Interval    time.Duration `json:"interval_ns"`          // until its next report, at most
 	Status      string        `json:"status,omitempty"`     // as 'sluice status' shows it; empty for an older release
 	Problem     string        `json:"problem,omitempty"`    // the code of its worst problem
+	// Undelivered counts the accepted messages that would be lost with the edge's disk, of any kind.
+	// For an older release it is Backlog plus DeadLetters.
+	Undelivered int64 `json:"undelivered"`
 }
 
 func byID(a, b Edge) int { return cmp.Compare(a.ID, b.ID) }

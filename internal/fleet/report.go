@@ -54,11 +54,15 @@ func (r *Report) Append(b []byte) []byte {
 	for _, n := range [...]int64{
 		int64(min(r.Interval, maxInterval) / time.Second), r.Backlog, int64(min(r.OldestAge, maxAge) / time.Second), r.Gaps, r.DeadLetters,
 	} {
-		b = binary.AppendUvarint(b, uint64(min(max(n, 0), maxCount)))
+		b = appendCount(b, n)
 	}
 	code := r.Problem[:min(len(r.Problem), maxCodeBytes)]
 	b = append(b, byte(max(slices.Index(statuses, r.Status), 0)), byte(len(code)))
-	return append(b, code...)
+	return appendCount(append(b, code...), r.Undelivered)
+}
+
+func appendCount(b []byte, n int64) []byte {
+	return binary.AppendUvarint(b, uint64(min(max(n, 0), maxCount)))
 }
 
 // ParseReport decodes a report from an untrusted edge. It ignores trailing bytes, which later releases may add.
@@ -81,6 +85,10 @@ func ParseReport(body []byte) (Report, error) {
 			r.Status = statuses[code]
 		}
 		r.Problem = d.text()
+	}
+	r.Undelivered = min(r.Backlog+r.DeadLetters, maxCount)
+	if len(d.rest) > 0 {
+		r.Undelivered = d.number(maxCount)
 	}
 	if d.err == nil && (len(r.Problem) > maxCodeBytes || strings.ContainsFunc(r.Problem, unprintable)) {
 		d.err = fmt.Errorf("a problem's code is at most %d printable ASCII characters", maxCodeBytes)

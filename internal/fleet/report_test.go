@@ -9,14 +9,15 @@ import (
 
 var plant7 = Report{Edge: "plant7", Figures: Figures{
 	Version: "1.2.3", Forwarding: "throttled", BudgetLow: true, Backlog: 1200, OldestAge: time.Hour, Gaps: 2, DeadLetters: 3, Interval: time.Minute,
-	Status: "degraded", Problem: "dead-letters",
+	Status: "degraded", Problem: "dead-letters", Undelivered: 1210,
 }}
 
 func TestReportsSurviveTheWire(t *testing.T) {
 	if got, err := ParseReport(append(plant7.Append(nil), "a later field"...)); err != nil || got != plant7 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if got, err := ParseReport([]byte("\x01e\x00\x01\x00\x07\x00\x00\x00")); err != nil || got.Figures != (Figures{Forwarding: "online", Backlog: 7}) {
+	if got, err := ParseReport([]byte("\x01e\x00\x01\x00\x07\x00\x00\x02")); err != nil ||
+		got.Figures != (Figures{Forwarding: "online", Backlog: 7, DeadLetters: 2, Undelivered: 9}) {
 		t.Errorf("from an older release: got %+v, %v", got, err)
 	}
 	extreme := Report{Edge: "e", Figures: Figures{Version: "my build\x1b" + strings.Repeat("9", 300), Backlog: math.MaxInt64, OldestAge: -time.Hour}}
@@ -49,7 +50,7 @@ func FuzzParseReport(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if strings.ContainsFunc(r.Edge+r.Version+r.Problem, unprintable) || min(r.Backlog, r.Gaps, r.DeadLetters, int64(r.OldestAge), int64(r.Interval)) < 0 {
+		if strings.ContainsFunc(r.Edge+r.Version+r.Problem, unprintable) || min(r.Backlog, r.Gaps, r.DeadLetters, r.Undelivered, int64(r.OldestAge), int64(r.Interval)) < 0 {
 			t.Errorf("accepted %+v", r)
 		}
 		if again, err := ParseReport(r.Append(nil)); err != nil || again != r {

@@ -74,6 +74,7 @@ func (s *Set) figures(to string) fleet.Figures {
 	}
 	f.Forwarding = string(worst)
 	f.Gaps, f.DeadLetters = s.o.Losses()
+	f.Undelivered = f.Backlog + f.DeadLetters
 	if s.o.Health != nil {
 		// A report that arrives was not rejected.
 		problems := slices.DeleteFunc(s.o.Health(), func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
