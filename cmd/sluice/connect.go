@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -32,6 +33,7 @@ type reach struct {
 	accessKey   string
 	secretFile  string
 	verbose     bool
+	signs       bool // the client has a credential
 	established bool // a request has succeeded, so the connection flags are right
 
 	// onWarning, if set, makes the client log warnings without --verbose, and receives the error of each.
@@ -43,11 +45,12 @@ func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	r := addNameServerFlags(cmd, "`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; $"+
 		nameServerVariable+" or a process on this host replaces the default")
 	r.fromEnviron = strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))
-	r.local = newLocator(addProcessFlags(cmd))
+	cmd.Flags().StringP("config", "c", "", "take the name server and the credential (access.admin) from this configuration `FILE`")
+	r.local = newLocator(addProcessFlags(cmd), s.environ)
 	cmd.Flags().Lookup("namesrv").DefValue = "[" + r.local.nameServer + "]"
 	cmd.MarkFlagsMutuallyExclusive("namesrv", "data", "instance")
 	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
-	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`")
+	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`; default: access.admin of the local process")
 	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` that contains the user's secret key")
 	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log the client's activity to stderr")
 	return r
@@ -85,15 +88,51 @@ func (f nameServerFlag) Set(list string) error {
 // named reports whether the user has named the name servers. No other server is contacted then.
 func (r *reach) named() bool { return r.nameServers != nil || r.fromEnviron != "" }
 
-func (r *reach) addresses(ctx context.Context) ([]string, error) {
-	switch {
-	case r.nameServers != nil:
-		return splitAddresses(r.nameServers), nil
-	case r.fromEnviron != "" && !r.local.process.named():
-		return splitAddresses([]string{r.fromEnviron}), nil
+// contact returns the servers to use. It has a credential only for the servers of a local process, or from -c.
+func (r *reach) contact(cmd *cobra.Command) (contact node.Contact, err error) {
+	process, named := r.local.process, r.nameServers
+	if named == nil && r.fromEnviron != "" && !process.named() {
+		named = []string{r.fromEnviron}
 	}
-	address, err := r.local.find(ctx)
-	return []string{address}, err
+	if named == nil || process.file() != "" {
+		if contact, err = r.local.find(cmd.Context()); err != nil {
+			return contact, err
+		}
+	}
+	switch {
+	case named != nil:
+		contact.NameServers = splitAddresses(named)
+	case !process.named() && namesServer(cmd):
+		contact = node.Contact{NameServers: contact.NameServers}
+	case len(contact.NameServers) == 0:
+		return contact, errors.New("the process has neither a name server nor a RocketMQ input; name a server with -n")
+	}
+	return contact, nil
+}
+
+// namesServer reports whether a flag other than -n gives the address of a server.
+func namesServer(cmd *cobra.Command) bool {
+	return slices.ContainsFunc([]string{"broker", "server"}, func(name string) bool {
+		flag := cmd.Flag(name)
+		return flag != nil && flag.Changed && strings.Contains(flag.Value.String(), ":")
+	})
+}
+
+// credentials returns those of the flags, or else those of the contact.
+func (r *reach) credentials(cmd *cobra.Command, contact node.Contact) (c signature.Credentials, err error) {
+	switch {
+	case !cmd.Flags().Changed("access-key") && contact.AdminError != "":
+		return c, usagef("%s; run the command as root or as the service's user, in the service's working directory, "+
+			"or give --access-key and --secret-key-file", contact.AdminError)
+	case !cmd.Flags().Changed("access-key"):
+		return contact.Admin, nil
+	case r.secretFile != "":
+		if c.SecretKey, err = configs.ReadSecret(r.secretFile); err != nil {
+			return c, usagef("--secret-key-file: %v", err)
+		}
+	}
+	c.AccessKey = r.accessKey
+	return c, nil
 }
 
 // with runs f with a client, and returns when the client has shut down.
@@ -122,20 +161,19 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	credentials := signature.Credentials{AccessKey: r.accessKey}
-	if r.secretFile != "" {
-		if credentials.SecretKey, err = configs.ReadSecret(r.secretFile); err != nil {
-			return nil, usagef("--secret-key-file: %v", err)
-		}
-	}
-	addresses, err := r.addresses(cmd.Context())
+	contact, err := r.contact(cmd)
 	if err != nil {
 		return nil, err
 	}
+	credentials, err := r.credentials(cmd, contact)
+	if err != nil {
+		return nil, err
+	}
+	r.signs = credentials.AccessKey != ""
 	log := r.logger(cmd)
-	log.Debug("connecting", "namesrv", strings.Join(addresses, ";"))
+	log.Debug("connecting", "namesrv", strings.Join(contact.NameServers, ";"), "user", credentials.AccessKey)
 	c, err := client.New(client.Options{
-		NameServers: addresses, CallTimeout: r.timeout, Network: network, Signer: signature.NewSigner(credentials), Logger: log,
+		NameServers: contact.NameServers, CallTimeout: r.timeout, Network: network, Signer: signature.NewSigner(credentials), Logger: log,
 	})
 	if err != nil {
 		return nil, usageError{err}
@@ -163,9 +201,11 @@ func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
 func (r *reach) explain(err error, addresses []string) error {
 	switch {
 	case r.established:
+	case !r.signs && r.local.process != nil && respondedWith(err, protocol.NoPermission):
+		return fmt.Errorf("%w; to sign requests, give -c with the server's configuration, or --access-key and --secret-key-file", err)
 	case closedByServer(err):
 		return r.tls.explainClosed(err)
-	case errors.Is(err, remoting.ErrNotSent) && !isHandshakeError(err) && !r.named() && addresses[0] == r.local.nameServer:
+	case errors.Is(err, remoting.ErrNotSent) && !isHandshakeError(err) && !r.named() && !r.local.process.named() && addresses[0] == r.local.nameServer:
 		return fmt.Errorf("%w; to use a sidecar or a server on another host, set -n or %s", err, nameServerVariable)
 	}
 	return err

@@ -40,8 +40,17 @@ func addControlFlags(cmd *cobra.Command) *controlFlags {
 	return addProcessFlags(cmd)
 }
 
-// named reports whether --data or --instance selects the process. f may be nil.
-func (f *controlFlags) named() bool { return f != nil && (f.data != "" || f.instance != "") }
+// named reports whether -c, --data or --instance selects the process. f may be nil.
+func (f *controlFlags) named() bool { return f != nil && f.file()+f.data+f.instance != "" }
+
+// file returns the value of -c. f may be nil.
+func (f *controlFlags) file() string {
+	if f == nil {
+		return ""
+	}
+	file, _ := f.cmd.Flags().GetString("config") // not every command has the flag
+	return file
+}
 
 func (f *controlFlags) namedByEnvironment() bool {
 	return os.Getenv("SLUICE_DATA") != "" || os.Getenv(configs.FileVariable) != ""
@@ -69,7 +78,6 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 
 // dataDirs are where the process may be. One that was named is never taken for another.
 func (f *controlFlags) dataDirs() ([]string, error) {
-	file, _ := f.cmd.Flags().GetString("config") // not every command has the flag
 	switch {
 	case f.data != "":
 		return []string{f.data}, nil
@@ -79,7 +87,7 @@ func (f *controlFlags) dataDirs() ([]string, error) {
 		data, err := expandDataDir(os.Getenv("SLUICE_DATA"))
 		return []string{data}, err
 	}
-	file = cmp.Or(file, os.Getenv(configs.FileVariable))
+	file := cmp.Or(f.file(), os.Getenv(configs.FileVariable))
 	data, err := configs.DataOf(file)
 	if file != "" {
 		return []string{data}, err

@@ -32,7 +32,7 @@
 // Commands that use the RocketMQ protocol also work with Apache's clusters, except `edge`. They connect to the first of
 // these that applies:
 //
-//  1. The name servers or sidecar given with `-n`, or the local process given with `--data` or `--instance`.
+//  1. The name servers or sidecar given with `-n`, or those of the configuration or local process given with `-c`, `--data` or `--instance`.
 //  2. The addresses in `$NAMESRV_ADDR`.
 //  3. A name server on `127.0.0.1:9876`.
 //  4. The name server or sidecar of the process that `sluice status` finds.
@@ -41,6 +41,10 @@
 // If a server from step 1 or 2 is down, the command never tries another. `--verbose` logs the chosen address. Only `send`,
 // `consume`, `query`, `route`, `topic list` and `topic describe` choose a sidecar in steps 4 and 5. Set `NAMESRV_ADDR` on a
 // host that runs a name server and a sidecar as separate processes, or those six use the sidecar while the name server is down.
+//
+// Without `--access-key`, commands sign as `access.admin` of the configuration or process that they took the address from.
+// To use that credential with a server that you name with `-n`, `--broker` or `--server`, add `-c`. A running
+// process supplies its own addresses and password. Otherwise, relative paths in the file start at the current directory, as for `run`.
 //
 // `cluster`, `group`, `user`, `acl` and `edge` use every master that the name server knows. If one fails, they name it
 // and exit with 1.

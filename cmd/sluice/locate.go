@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -20,59 +22,76 @@ const locateTimeout = 10 * time.Second
 type locator struct {
 	nameServer, sidecar string // default addresses
 	process             *controlFlags
+	environ             []string
 
 	// orSidecar allows a sidecar that the user has not named. A host may have both roles, so a command that changes
 	// topics, groups or users must not take the sidecar for a name server that is down.
 	orSidecar bool
 }
 
-func newLocator(process *controlFlags) locator {
-	return locator{nameServer: "127.0.0.1:9876", sidecar: "127.0.0.1:9800", process: process}
+func newLocator(process *controlFlags, environ []string) locator {
+	return locator{nameServer: "127.0.0.1:9876", sidecar: "127.0.0.1:9800", process: process, environ: environ}
 }
 
-// find returns the address of the process that --data or --instance names. Without these flags it returns the first
+// find returns the contact of the process that -c, --data or --instance names. Without these flags it returns the first
 // that accepts connections of: the default name server, the process that 'sluice status' finds, the default sidecar.
 // Sidecars count only with orSidecar. If there is none, it returns the default name server, which may start later.
-func (l locator) find(ctx context.Context) (string, error) {
+// A contact has a credential only together with the addresses of the same process.
+func (l locator) find(ctx context.Context) (node.Contact, error) {
+	if l.process.file() != "" {
+		return l.fromFile(ctx)
+	}
+	own, err := l.askProcess(ctx)
 	if l.process.named() {
-		return l.askProcess(ctx, true)
+		return own, err
 	}
-	if accepts(ctx, l.nameServer) {
-		return l.nameServer, nil
-	}
-	address, err := l.askProcess(ctx, l.orSidecar)
+	usable := len(own.NameServers) > 0 && (l.orSidecar || !own.Sidecar)
 	switch {
-	case err == nil:
-		return address, nil
-	case errors.Is(err, control.ErrNobody) && l.process.namedByEnvironment():
-		return l.nameServer, nil // a sidecar on the default port is not the one that was named
+	case usable && (own.Local == l.nameServer || slices.Contains(own.NameServers, l.nameServer)):
+		return own, nil
+	case accepts(ctx, l.nameServer):
+	case usable:
+		return own, nil
+	case errors.Is(err, control.ErrNobody) && l.process.namedByEnvironment(): // a sidecar on the default port is another one
 	case l.orSidecar && accepts(ctx, l.sidecar):
-		return l.sidecar, nil
+		return node.Contact{NameServers: []string{l.sidecar}, Sidecar: true}, nil
 	}
-	return l.nameServer, nil
+	return node.Contact{NameServers: []string{l.nameServer}}, nil
 }
 
-// askProcess returns the address of the process's name server or, without one and with orSidecar, of its sidecar.
-func (l locator) askProcess(ctx context.Context, orSidecar bool) (string, error) {
+// fromFile returns the contact for the file of -c. It prefers the process that runs with the file, whose working
+// directory, variables and systemd credentials a command lacks.
+func (l locator) fromFile(ctx context.Context) (node.Contact, error) {
+	file := l.process.file()
+	if own, err := l.askProcess(ctx); err == nil && sameFile(own.File, file) {
+		return own, nil
+	}
+	c, err := configs.Loader{File: file, Environ: l.environ, Outside: true}.Load()
+	if err != nil {
+		return node.Contact{}, usageError{err}
+	}
+	return node.ContactOf(c), nil
+}
+
+func sameFile(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
+}
+
+func (l locator) askProcess(ctx context.Context) (contact node.Contact, err error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	var listeners map[node.ListenerName]string
-	if err := l.process.call(ctx, http.MethodGet, node.ListenersRoute, nil, &listeners); err != nil {
-		return "", fmt.Errorf("cannot find the local server: %w", err)
+	err = l.process.call(ctx, http.MethodGet, node.ContactRoute, nil, &contact)
+	if isNotServed(err) { // an earlier release
+		var listeners map[node.ListenerName]string
+		err = l.process.call(ctx, http.MethodGet, node.ListenersRoute, nil, &listeners)
+		contact = node.ContactAt(listeners)
 	}
-	for _, name := range []node.ListenerName{node.Namesrv, node.SidecarRocketMQ, node.SidecarRocketMQUnix} {
-		if address, ok := listeners[name]; ok && (orSidecar || name == node.Namesrv) {
-			return loopbackIfWildcard(address), nil
-		}
+	if err != nil {
+		return node.Contact{}, fmt.Errorf("cannot find the local server: %w", err)
 	}
-	return "", errors.New("the process has neither a name server nor a RocketMQ input; name a server with -n")
-}
-
-func loopbackIfWildcard(address string) string {
-	if host, port, err := net.SplitHostPort(address); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
-		return net.JoinHostPort("127.0.0.1", port)
-	}
-	return address
+	return contact, nil
 }
 
 // accepts reports whether something listens at address. A listener that is too busy to respond counts.

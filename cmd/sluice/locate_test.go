@@ -1,7 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -26,15 +31,15 @@ func TestLocateTheLocalServer(t *testing.T) {
 		"named process is not here": {down, up, t.TempDir(), down},
 	} {
 		t.Setenv("SLUICE_DATA", tt.data)
-		if got, err := (locator{tt.nameServer, tt.sidecar, addProcessFlags(new(cobra.Command)), true}).find(t.Context()); got != tt.want || err != nil {
-			t.Errorf("%s: %s, %v; want %s", name, got, err, tt.want)
+		if got, err := (locator{tt.nameServer, tt.sidecar, addProcessFlags(new(cobra.Command)), nil, true}).find(t.Context()); got.NameServers[0] != tt.want || err != nil {
+			t.Errorf("%s: %v, %v; want %s", name, got, err, tt.want)
 		}
 	}
 
 	for data, want := range map[string]string{s.data: down, serveControlIn(t, nil): down, wildcard: "127.0.0.1:7"} {
 		t.Setenv("SLUICE_DATA", data)
-		if got, err := (locator{down, up, addProcessFlags(new(cobra.Command)), false}).find(t.Context()); got != want || err != nil {
-			t.Errorf("an administrative command found %s, %v; want %s", got, err, want)
+		if got, err := (locator{down, up, addProcessFlags(new(cobra.Command)), nil, false}).find(t.Context()); got.NameServers[0] != want || err != nil {
+			t.Errorf("an administrative command found %v, %v; want %s", got, err, want)
 		}
 	}
 
@@ -64,5 +69,92 @@ func TestWhichCommandsChooseAServerImplicitly(t *testing.T) {
 	})
 	if want := []string{"consume", "query", "route", "send", "topic describe", "topic list"}; !slices.Equal(withSidecar, want) {
 		t.Errorf("commands that fall back to a sidecar: %q, want %q", withSidecar, want)
+	}
+}
+
+// securedCore runs a name server and a broker from a file, and returns that file and the name server's address.
+func securedCore(t *testing.T, dir string) (file, address string) {
+	t.Helper()
+	file, address = filepath.Join(dir, "core.yaml"), harness.FreeAddr(t)
+	fixture.WriteFile(t, filepath.Join(dir, "admin.secret"), "sesame\n")
+	fixture.WriteFile(t, file, fmt.Sprintf(`{roles: [namesrv, broker], data: %[1]s/data, namesrv: {listen: "%[2]s"},
+  broker: {listen: "127.0.0.1:0", namesrv: ["%[2]s"], vip_channel: false, store: {segment: 16MiB}},
+  access: {authentication: true, authorization: true, admin: {user: admin, password_file: "${SECRET:-%[1]s/admin.secret}"}}}`, dir, address))
+	n, err := node.Open(node.Options{Loader: configs.Loader{File: file}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- n.Run(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return file, address
+}
+
+func TestCommandsTakeAddressAndCredentialFromTheConfiguration(t *testing.T) {
+	dir := t.TempDir()
+	file, address := securedCore(t, dir)
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	copied, wrong := filepath.Join(dir, "copy.yaml"), filepath.Join(dir, "wrong.secret")
+	fixture.WriteFile(t, copied, string(text))
+	fixture.WriteFile(t, wrong, "guess")
+	reference := filepath.Join(dir, "reference.yaml")
+	fixture.WriteFile(t, reference, "access: {admin: {user: admin, password: '${credential:sluice.admin}'}}")
+	t.Chdir(dir)
+	t.Setenv("SLUICE_CONFIG", file)
+	for _, tt := range []struct {
+		variable, flags string
+		code            int
+		text            string
+	}{
+		{"", "-c " + file, exitOK, ""},
+		{"", "--data data", exitOK, ""},
+		{"", "-c core.yaml --data data", exitOK, ""},
+		{"", "-c core.yaml -n " + address, exitOK, ""},
+		{"NAMESRV_ADDR=" + harness.FreeAddr(t), "-c core.yaml", exitOK, ""},
+		{"SECRET=absent", "-c core.yaml", exitOK, ""}, // the process has its own variables
+		{"SECRET=admin.secret", "-c copy.yaml", exitOK, ""},
+		{"SECRET=absent", "-c copy.yaml", exitUsage, "access.admin.password_file: open absent: no such file"},
+		{"SECRET=absent", "-c copy.yaml --access-key admin --secret-key-file admin.secret", exitOK, ""},
+		{"", "-c reference.yaml -n " + address, exitUsage, "access.admin.password: systemd has passed no credential"},
+		{"", "-c core.yaml --access-key admin --secret-key-file wrong.secret", exitFailure, "NO_PERMISSION"},
+		{"", "-c absent.yaml", exitUsage, "absent.yaml"},
+		{"", "-n " + address, exitFailure, "to sign requests, give -c"},
+		{"NAMESRV_ADDR=" + address, "", exitFailure, "to sign requests, give -c"},
+	} {
+		got := call(t, strings.Fields(tt.variable), strings.Fields("topic list --timeout 1m "+tt.flags)...)
+		if got.code != tt.code || !strings.Contains(got.err, tt.text) {
+			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}
+
+func TestFoundCredentialStaysWithItsServers(t *testing.T) {
+	file, address := securedCore(t, t.TempDir())
+	t.Setenv("SLUICE_CONFIG", file)
+	other := listenAndClose(t, nil)
+	for _, tt := range []struct{ defaultServer, flags, server, user string }{
+		{address, "", address, "admin"},
+		{harness.FreeAddr(t), "", address, "admin"},
+		{other, "", other, ""},
+		{address, "--server " + other, address, ""},
+		{address, "--server " + other + " -c " + file, address, "admin"},
+	} {
+		cmd := new(cobra.Command)
+		cmd.SetContext(t.Context())
+		r := addAccessScope(cmd, streams{}).reach
+		r.local.nameServer = tt.defaultServer
+		if err := cmd.ParseFlags(strings.Fields(tt.flags)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := r.contact(cmd); err != nil || got.NameServers[0] != tt.server || got.Admin.AccessKey != tt.user {
+			t.Errorf("%+v: %+v, %v", tt, got, err)
+		}
 	}
 }

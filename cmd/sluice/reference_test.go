@@ -25,7 +25,7 @@ var sharedFlagSets = []struct {
 	title, command string
 	flags          []string
 }{
-	{"Connection flags", "route", []string{"namesrv", "data", "instance", "timeout", "access-key", "secret-key-file", "verbose"}},
+	{"Connection flags", "route", []string{"namesrv", "config", "data", "instance", "timeout", "access-key", "secret-key-file", "verbose"}},
 	{"TLS flags", "route", []string{"tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name", "tls-insecure"}},
 	{"Process flags", "status", []string{"config", "data", "instance"}},
 }

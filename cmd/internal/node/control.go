@@ -31,12 +31,12 @@ func ControlSockets(dataDir string) (paths []string) {
 // ListenersRoute is the control route that returns the address of each listener by its name.
 const ListenersRoute = "/v1/listeners"
 
-func (n *Node) listenerAddresses(*http.Request) (any, error) {
+func (n *Node) listenerAddresses() map[ListenerName]string {
 	addresses := map[ListenerName]string{}
 	for _, l := range n.listeners {
 		addresses[l.Name] = n.Addr(l.Name)
 	}
-	return addresses, nil
+	return addresses
 }
 
 // ControlHandler returns the API that the control socket serves. It does not authenticate callers.
@@ -49,8 +49,11 @@ func (n *Node) openControlSocket(c *configs.Config) {
 		n.log.Warn("no control socket: commands such as 'sluice status' will not reach this process", "err", err)
 		return
 	}
-	n.routes.Handle("GET "+ListenersRoute, control.Handle(n.listenerAddresses))
-	n.supervisor.add("control socket", func(ctx context.Context) error { return socket.Run(ctx, n.ControlHandler()) })
+	n.routes.Handle("GET "+ListenersRoute, control.Handle(func(*http.Request) (any, error) { return n.listenerAddresses(), nil }))
+	routes := http.NewServeMux()
+	routes.Handle("/", n.ControlHandler())
+	routes.Handle("GET "+ContactRoute, control.Handle(n.contact))
+	n.supervisor.add("control socket", func(ctx context.Context) error { return socket.Run(ctx, routes) })
 }
 
 func listenForControl(c *configs.Config) (*control.Socket, error) {

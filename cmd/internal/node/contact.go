@@ -1,0 +1,92 @@
+package node
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// ContactRoute is the control route that returns the node's Contact. Because of the password, only the control socket
+// serves it: its callers are root or the node's user, who can read the node's secrets anyway.
+const ContactRoute = "/v1/contact"
+
+// A Contact tells a command on a node's host how to reach the node's cluster as its administrator.
+type Contact struct {
+	File        string                `json:"file"`         // absolute path of the running node's configuration, if it has one
+	Local       string                `json:"local"`        // the node's own name server or RocketMQ input, if it has one
+	NameServers []string              `json:"name_servers"` // empty if the node knows none
+	Sidecar     bool                  `json:"sidecar"`      // NameServers is a sidecar's RocketMQ input
+	Admin       signature.Credentials `json:"admin"`        // zero without access.admin
+	AdminError  string                `json:"admin_error"`  // why the password cannot be read
+}
+
+// ContactAt returns the addresses of a node with these listeners.
+func ContactAt(listeners map[ListenerName]string) Contact {
+	for _, name := range []ListenerName{Namesrv, SidecarRocketMQ, SidecarRocketMQUnix} {
+		if address := listeners[name]; address != "" {
+			address = loopbackIfWildcard(address)
+			return Contact{Local: address, NameServers: []string{address}, Sidecar: name != Namesrv}
+		}
+	}
+	return Contact{}
+}
+
+// ContactOf returns the contact of a node that runs with c in the current directory.
+func ContactOf(c *configs.Config) Contact {
+	listeners := map[ListenerName]string{}
+	if c.Has(configs.RoleNamesrv) {
+		listeners[Namesrv] = c.Namesrv.Listen
+	}
+	if input := c.Sidecar.Doors.RocketMQ; c.Has(configs.RoleSidecar) {
+		listeners[SidecarRocketMQ] = input.Listen
+		if input.Unix.Path != "" {
+			listeners[SidecarRocketMQUnix] = sockets.UnixPrefix + input.Unix.Path
+		}
+	}
+	return newContact(c, listeners)
+}
+
+func (n *Node) contact(*http.Request) (_ any, err error) {
+	contact := newContact(n.Config(), n.listenerAddresses())
+	if file := n.options.Loader.File; file != "" {
+		contact.File, err = filepath.Abs(file)
+	}
+	return contact, err
+}
+
+func newContact(c *configs.Config, listeners map[ListenerName]string) Contact {
+	contact := ContactAt(listeners)
+	// Deleting a topic or changing a user concerns all name servers, and one of several may be down.
+	if c.Has(configs.RoleBroker) && (contact.NameServers == nil || !contact.Sidecar && len(c.Broker.Namesrv) > 1) {
+		contact.NameServers = c.Broker.Namesrv
+	}
+	var err error
+	if contact.Admin, err = adminCredentials(c); err != nil {
+		contact.AdminError = err.Error()
+	}
+	return contact
+}
+
+func adminCredentials(c *configs.Config) (signature.Credentials, error) {
+	const key = "access.admin.password: "
+	for _, note := range c.Notes() { // outside the service, the loader only notes a secret that is out of reach
+		if _, cause, found := strings.Cut(note, key+"not checked: "); found {
+			return signature.Credentials{}, errors.New(key + cause)
+		}
+	}
+	admin, err := readCredentials(&configs.Access{Admin: c.Access.Admin})
+	return admin.client, err
+}
+
+func loopbackIfWildcard(address string) string {
+	if host, port, err := net.SplitHostPort(address); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return address
+}
