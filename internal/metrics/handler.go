@@ -4,29 +4,10 @@ import (
 	"compress/gzip"
 	"io"
 	"net/http"
-	"runtime"
 	"strings"
-	"sync"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/common/expfmt"
-
-	"github.com/sluicemq/sluice/internal/version"
 )
 
 const maxScrapes = 8 // at once
-
-// process gathers the metrics of the process. A process that is never scraped does not build it.
-var process = sync.OnceValue(func() prometheus.Gatherer {
-	build := version.Get()
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector(func(s Series) {
-		s.With("version", build.Version).With("revision", build.Revision).With("goversion", runtime.Version()).
-			Count("build_info", 1, "Always 1. The labels identify the binary.")
-	}))
-	return registry
-})
 
 // Handler serves what write writes for each scrape, followed by the metrics of the process.
 func Handler(write func(io.Writer) error) http.Handler {
@@ -39,7 +20,7 @@ func Handler(write func(io.Writer) error) http.Handler {
 			http.Error(w, "too many concurrent scrapes; try again later", http.StatusServiceUnavailable)
 			return
 		}
-		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
+		w.Header().Set("Content-Type", contentType)
 		var out io.Writer = w
 		if acceptsGzip(request) {
 			w.Header().Set("Content-Encoding", "gzip")
@@ -48,7 +29,7 @@ func Handler(write func(io.Writer) error) http.Handler {
 			out = compressor
 		}
 		if write(out) == nil {
-			_ = writeGathered(out, process()) // fails when the client has gone
+			_ = writePrefixed(out, "", collectProcess) // fails when the client has gone
 		}
 	})
 }
@@ -60,21 +41,4 @@ func acceptsGzip(r *http.Request) bool {
 		}
 	}
 	return false
-}
-
-// Write writes the series of collect. The calls for one scrape must not have a name in common.
-func Write(w io.Writer, collect func(Series)) error {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(collect))
-	return writeGathered(w, registry)
-}
-
-func writeGathered(w io.Writer, from prometheus.Gatherer) error {
-	families, _ := from.Gather() // an error leaves out only the series concerned
-	for _, family := range families {
-		if _, err := expfmt.MetricFamilyToText(w, family); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,20 +1,20 @@
-// Package metrics turns statistics that were read for one scrape into Prometheus's text format.
+// Package metrics turns statistics that were read for one scrape into Prometheus's text format. Prometheus's client
+// library would add 1.7 MB to the binary, so only the tests use it, to compare the output.
 package metrics
 
 import (
+	"maps"
+	"math"
 	"slices"
 	"strings"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // Series writes metrics that have some labels in common. It prepends "sluice_" to their names. All series
 // of one name must have the same label names and help text.
 type Series struct {
-	out            chan<- prometheus.Metric
-	known          map[string]*prometheus.Desc
-	prefix         string
-	labels, values []string
+	families families
+	prefix   string
+	labels   []label // sorted by name
 }
 
 // Prefixed returns a Series whose names start with prefix, after "sluice_".
@@ -24,18 +24,19 @@ func (s Series) Prefixed(prefix string) Series {
 }
 
 // With returns a Series with one more label.
-func (s Series) With(label, value string) Series {
-	s.labels, s.values = append(slices.Clip(s.labels), label), append(slices.Clip(s.values), strings.ToValidUTF8(value, "?"))
+func (s Series) With(name, value string) Series {
+	at, _ := slices.BinarySearchFunc(s.labels, name, func(l label, name string) int { return strings.Compare(l.name, name) })
+	s.labels = slices.Insert(slices.Clip(s.labels), at, label{name, strings.ToValidUTF8(value, "?")})
 	return s
 }
 
 // Put writes a counter if the name ends in _total, else a gauge.
 func (s Series) Put(name string, value float64, help string) {
-	kind := prometheus.GaugeValue
+	kind := "gauge"
 	if strings.HasSuffix(name, "_total") {
-		kind = prometheus.CounterValue
+		kind = "counter"
 	}
-	s.out <- prometheus.MustNewConstMetric(s.describe(name, help), kind, value, s.values...)
+	s.add(name, kind, help, sample{value: value})
 }
 
 // Count is Put for an integer.
@@ -52,21 +53,23 @@ func (s Series) Flag(name string, set bool, help string) {
 
 // Histogram writes a histogram. buckets maps each finite upper bound to the cumulative count.
 func (s Series) Histogram(name string, count uint64, sum float64, buckets map[float64]uint64, help string) {
-	s.out <- prometheus.MustNewConstHistogram(s.describe(name, help), count, sum, buckets, s.values...)
-}
-
-func (s Series) describe(name, help string) *prometheus.Desc {
-	if name = s.prefix + name; s.known[name] == nil {
-		s.known[name] = prometheus.NewDesc("sluice_"+name, help, s.labels, nil)
+	bucket := func(bound float64, count uint64) sample {
+		return sample{"_bucket", label{"le", formatFloat(bound)}, float64(count)}
 	}
-	return s.known[name]
+	var samples []sample
+	for _, bound := range slices.Sorted(maps.Keys(buckets)) {
+		samples = append(samples, bucket(bound, buckets[bound]))
+	}
+	samples = append(samples, bucket(math.Inf(1), count), sample{suffix: "_sum", value: sum}, sample{suffix: "_count", value: float64(count)})
+	s.add(name, "histogram", help, samples...)
 }
 
-// A collector is an unchecked one: its series come and go with what they describe.
-type collector func(Series)
-
-func (collector) Describe(chan<- *prometheus.Desc) {}
-
-func (c collector) Collect(out chan<- prometheus.Metric) {
-	c(Series{out: out, known: map[string]*prometheus.Desc{}})
+func (s Series) add(name, kind, help string, samples ...sample) {
+	name = s.prefix + name
+	f := s.families[name]
+	if f == nil {
+		f = &family{kind: kind, help: help}
+		s.families[name] = f
+	}
+	f.metrics = append(f.metrics, metric{s.labels, samples})
 }
