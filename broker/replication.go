@@ -125,7 +125,8 @@ var tableWriters = [...]protocol.RequestCode{
 	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
 	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.RecallMessage, protocol.OpenLanding,
-	protocol.ForgetEdge, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
+	protocol.ForgetEdge, protocol.EnrollEdge, protocol.RevokeEdge,
+	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 }
 

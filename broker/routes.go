@@ -153,9 +153,10 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	if p.delays != nil {                // 45, 60, 61, 370
 		maps.Copy(table, p.delays.routes())
 	}
-	if p.lander != nil { // 7301 to 7306
+	if p.lander != nil { // 7301 to 7306, 7309 to 7311
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges}.routes())
+		maps.Copy(table, p.access.EnrollmentRoutes())
 	}
 	refuse(table)
 	if p.info != nil && p.info.options.Replication != nil { // 906, 907

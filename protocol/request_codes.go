@@ -158,7 +158,7 @@ const (
 	AuthDeleteACL                        RequestCode = 3008
 	AuthGetACL                           RequestCode = 3009
 	AuthListACL                          RequestCode = 3010
-	OpenLanding                          RequestCode = 7301 // these eight are Sluice's own
+	OpenLanding                          RequestCode = 7301 // these eleven are Sluice's own
 	LandMessages                         RequestCode = 7302
 	TallyLanded                          RequestCode = 7303
 	ReportEdge                           RequestCode = 7304
@@ -166,6 +166,9 @@ const (
 	ForgetEdge                           RequestCode = 7306
 	DeclareClient                        RequestCode = 7307
 	AnnounceEdge                         RequestCode = 7308
+	EnrollEdge                           RequestCode = 7309
+	RevokeEdge                           RequestCode = 7310
+	ListOutdatedEdges                    RequestCode = 7311
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -331,6 +334,9 @@ var requestNames = map[RequestCode]string{
 	ForgetEdge:                           "SLUICE_FORGET_EDGE",
 	DeclareClient:                        "SLUICE_DECLARE_CLIENT",
 	AnnounceEdge:                         "SLUICE_ANNOUNCE_EDGE",
+	EnrollEdge:                           "SLUICE_ENROLL_EDGE",
+	RevokeEdge:                           "SLUICE_REVOKE_EDGE",
+	ListOutdatedEdges:                    "SLUICE_LIST_OUTDATED_EDGES",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

@@ -29,7 +29,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
-	{"engines", []string{"internal/link", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/state"}},
+	{"engines", []string{"internal/link", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
 	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health"}},
 }
 
@@ -55,6 +55,7 @@ var neighbours = map[string][]string{
 	"internal/controller/admin":   {"broker/access", "internal/controller", "internal/election"},
 	"spool":                       {"spool/held", "spool/index", "spool/internal/...", "spool/segment", "spool/tombstones"},
 	"internal/state":              {"spool/segment"},
+	"internal/enroll":             {"internal/state", "spool/segment"},
 	"spool/held":                  {"spool/segment"},
 	"spool/pack":                  {"spool/segment"},
 	"spool/positions":             {"spool/segment"},

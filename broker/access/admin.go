@@ -29,7 +29,7 @@ func (c *Control) Routes() remoting.Table {
 		protocol.AuthDeleteACL:  {Handler: c.deleteRules, Limit: limit},
 		protocol.AuthGetACL:     {Handler: c.rules, Limit: limit},
 		protocol.AuthListACL:    {Handler: c.listRules, Limit: limit},
-		protocol.DeclareClient:  {Handler: clientDeclared, Inline: true},
+		protocol.DeclareClient:  {Handler: c.clientDeclared, Inline: true},
 	}
 }
 

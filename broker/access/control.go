@@ -75,6 +75,9 @@ type Control struct {
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
 
+	edges     atomic.Pointer[edgeTable] // replaced under configuring
+	edgeConns edgeConns
+
 	configuring sync.RWMutex // held shared by requests that change the table
 	now         atomic.Pointer[state]
 }
@@ -112,7 +115,12 @@ func Open(dir string, o Options) (*Control, error) {
 	if err != nil {
 		return nil, err
 	}
+	edges, err := c.openEdges(c.o.FS, dir)
+	if err != nil {
+		return nil, err
+	}
 	c.users.Store(table)
+	c.useEdges(edges)
 	return c, c.Configure(o.Settings)
 }
 
@@ -292,7 +300,7 @@ func (c *Control) replace(edit func(now state) state) {
 // Settle leaves the table in its file alone; for the end of a process.
 func (c *Control) Settle() error {
 	if table := c.users.Load(); !table.readOnly() {
-		return table.Settle()
+		return errors.Join(table.Settle(), c.edges.Load().Settle())
 	}
 	return nil
 }

@@ -2,8 +2,10 @@ package access
 
 import (
 	"context"
+	"encoding/json"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -43,10 +45,43 @@ func (g *guard) declareClient(req *protocol.Command) *protocol.Error {
 		g.conn.SetRemoteAddr(client)
 		g.from, g.near, g.unverified, g.verdicts, g.body = client.Addr(), false, !verified, nil, 0
 	}
+	if err == nil && len(req.Body) > 0 {
+		err = g.declareEdge(req.Body, verified)
+	}
 	return err
 }
 
+// declareEdge applies the body of a declaration. The gateway waits for the response to such a one.
+func (g *guard) declareEdge(body []byte, verified bool) *protocol.Error {
+	if !verified {
+		return errUnverifiedGateway
+	}
+	id, err := enroll.ParseIdentity(body)
+	if err == nil {
+		err = g.control.connectEdge(g.conn, id)
+	}
+	if err != nil {
+		return protocol.Errorf(protocol.NoPermission, "%v", err)
+	}
+	g.edge.Store(id)
+	return nil
+}
+
+// DeclareEdge returns the unsigned request with which a gateway declares an enrolled edge as its client. If a
+// success has a remark, that is the text of an enroll.RenewalDue: the server's table lacks the certificate.
+func DeclareEdge(id *enroll.Identity, client netip.AddrPort) *protocol.Command {
+	body, _ := json.Marshal(id) // strings and numbers cannot fail
+	req := protocol.NewRequest(protocol.DeclareClient, nil, body)
+	req.AddField(protocol.FieldClientAddress, client.String())
+	return req
+}
+
 // clientDeclared responds to a request that the connection's guard has applied.
-func clientDeclared(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+func (c *Control) clientDeclared(_ context.Context, conn *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
+	if id, table := EdgeOf(conn), c.edges.Load(); id != nil && !table.readOnly { // a slave's table may lag
+		if verdict := table.View().Get(id.Edge).verify(id); verdict != nil {
+			return protocol.NewResponse(protocol.Success, verdict.Error(), nil, nil), nil
+		}
+	}
 	return success(), nil
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -21,7 +22,8 @@ const maxVerdicts = 1024
 type guard struct {
 	control *Control
 	conn    *remoting.Conn
-	signer  atomic.Pointer[user] // of the last request that was signed well
+	signer  atomic.Pointer[user]            // of the last request that was signed well
+	edge    atomic.Pointer[enroll.Identity] // that a gateway has declared
 	from    netip.Addr
 	near    bool   // the other end is on this host
 	denied  func() // may be nil
@@ -75,6 +77,9 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 	}
 	if code := req.RequestCode(); g.needs == nil || g.code != code {
 		g.code, g.needs = code, needsOf(code)
+	}
+	if id := g.edge.Load(); id != nil {
+		return g.admitEdge(id, req)
 	}
 	if g.code == protocol.DeclareClient {
 		return g.declareClient(req)

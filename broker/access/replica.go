@@ -22,6 +22,7 @@ func NewReplicated(dir, formerDir string, o Options) (*Control, error) {
 	c := newControl(o)
 	c.replica = replicaFiles{dir, formerDir}
 	c.users.Store(c.readOnlyTable(changes{}))
+	c.useEdges(readOnlyEdges(nil))
 	return c, c.Configure(o.Settings)
 }
 
@@ -37,7 +38,7 @@ func (c *Control) Follow() error {
 	if err != nil {
 		users = c.users.Load().rows()
 	}
-	return errors.Join(err, c.followLocked(users, c.now.Load().Settings))
+	return errors.Join(err, c.followLocked(users, c.now.Load().Settings), c.followEdgesLocked())
 }
 
 // Lead loads the table from fsys and makes it writable. Changes are saved through fsys until Follow is called.
@@ -61,7 +62,12 @@ func (c *Control) Lead(fsys segment.FS) error {
 	if err := c.addSupers(table, settings); err != nil {
 		return err
 	}
+	edges, err := c.openEdges(fsys, c.replica.dir)
+	if err != nil {
+		return err
+	}
 	c.users.Store(table)
+	c.useEdges(edges)
 	c.publish()
 	c.nameLeftOver(settings.Supers)
 	return nil

@@ -255,8 +255,11 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.SetMessageRequestMode:                named(Operators, needsOfRequestMode),
 
 	// Edges.
-	protocol.ListEdges:  from(Operators, cluster(Get|List)),
-	protocol.ForgetEdge: from(Operators, cluster(Update)),
+	protocol.ListEdges:         from(Operators, cluster(Get|List)),
+	protocol.ForgetEdge:        from(Operators, cluster(Update)),
+	protocol.EnrollEdge:        from(Operators, cluster(Update)),
+	protocol.RevokeEdge:        from(Operators, cluster(Update)),
+	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),
 
 	// Users and rules.
 	protocol.AuthCreateUser: from(Operators, cluster(Update)),

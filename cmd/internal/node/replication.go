@@ -179,7 +179,7 @@ func (r *replication) newStandby(role replicatedRole, store replica.Store) (repl
 	if err != nil {
 		return nil, err
 	}
-	return userFollower{standby, r, wake.NewSignal()}, nil
+	return userFollower{standby, r, wake.NewSignal(), wake.NewSignal()}, nil
 }
 
 func (r *replication) followUsers() {
@@ -193,11 +193,15 @@ type userFollower struct {
 	replica.Standby
 	replication *replication
 	changed     wake.Signal
+	enrolled    wake.Signal
 }
 
 func (f userFollower) StateChanged(name string) {
 	if strings.HasPrefix(name, "config/"+access.FileName) {
 		f.changed.Notify()
+	}
+	if strings.HasPrefix(name, "config/"+access.EnrollmentsFile) {
+		f.enrolled.Notify()
 	}
 	f.Standby.StateChanged(name)
 }
@@ -209,6 +213,11 @@ func (f userFollower) Run(ctx context.Context) error {
 		select {
 		case <-f.changed:
 			f.replication.followUsers()
+		case <-f.enrolled:
+			if err := f.replication.node.auth.control.FollowEnrollments(); err != nil {
+				f.replication.node.log.Error("cannot load the replicated enrollments; keeping the previous ones", "err", err)
+			}
+			wake.Sleep(ctx, 200*time.Millisecond) // the table is large, and each start of an edge changes it
 		case err := <-done:
 			return err
 		}

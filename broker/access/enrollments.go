@@ -1,0 +1,229 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// EnrollmentsFile is the name of the table of enrolled edges, beside FileName. The first join creates it.
+const EnrollmentsFile = "enrollments.json"
+
+// An enrollment is one host that has joined. It stays after its revocation, because a certificate that the table
+// does not know is accepted: that lets edges renew at a new broker, and at one that was restored from a backup.
+type enrollment struct {
+	ID         string             `json:"id"`
+	Token      string             `json:"token"`
+	Joined     int64              `json:"joined"`
+	Generation int64              `json:"generation"`
+	Key        enroll.Fingerprint `json:"key"`
+	Authority  enroll.Fingerprint `json:"authority"`
+	Revoked    bool               `json:"revoked,omitempty"`
+}
+
+// An edgeRow has the enrollments of an edge id. It never changes.
+type edgeRow struct {
+	Hosts []enrollment `json:"hosts"`
+}
+
+// revokedToken returns the name of the empty row that stands for a revoked token. No edge id has a colon.
+func revokedToken(id string) string { return "token:" + id }
+
+type (
+	edgeView    = statefile.View[edgeRow]
+	edgeChanges = map[string]*edgeRow
+)
+
+// An edgeTable holds the enrollments. On a standby it has no file and must not be changed.
+type edgeTable struct {
+	*statefile.Table[edgeRow, edgeFile]
+	readOnly bool
+}
+
+// edgeFile is the text of EnrollmentsFile.
+type edgeFile struct {
+	Edges edgeChanges `json:"edges"`
+}
+
+func (f *edgeFile) check() error {
+	if f.Edges == nil {
+		return errors.New("has no edges")
+	}
+	return nil
+}
+
+func (f *edgeFile) rows() edgeChanges {
+	if f == nil {
+		return nil
+	}
+	return f.Edges
+}
+
+func (c *Control) openEdges(fsys segment.FS, dir string) (*edgeTable, error) {
+	file := statefile.New(segment.Private(fsys), filepath.Join(dir, EnrollmentsFile), c.o.Logger, (*edgeFile).check)
+	loaded, _, err := file.LoadOrSetAside(c.o.Now()) // the store reports a loss
+	if err != nil {
+		return nil, fmt.Errorf("enrollments: %w", err)
+	}
+	return &edgeTable{Table: statefile.NewTable(protocol.DataVersion{}, loaded.rows(), statefile.TableOptions[edgeRow, edgeFile]{
+		File: file, Now: c.o.Now,
+		Form: func(_ protocol.DataVersion, rows iter.Seq2[string, *edgeRow]) *edgeFile {
+			return &edgeFile{maps.Collect(rows)}
+		},
+	})}, nil
+}
+
+func readOnlyEdges(rows edgeChanges) *edgeTable {
+	return &edgeTable{statefile.NewTable(protocol.DataVersion{}, rows, statefile.TableOptions[edgeRow, edgeFile]{}), true}
+}
+
+// FollowEnrollments is Follow for the table of enrollments alone, which changes whenever an edge starts.
+func (c *Control) FollowEnrollments() error {
+	c.configuring.Lock()
+	defer c.configuring.Unlock()
+	return c.followEdgesLocked()
+}
+
+func (c *Control) followEdgesLocked() error {
+	loaded, err := statefile.ReadCopy(c.o.FS, filepath.Join(c.replica.dir, EnrollmentsFile), (*edgeFile).check)
+	rows := loaded.rows()
+	if err != nil {
+		rows = maps.Collect(c.edges.Load().View().All())
+	}
+	c.useEdges(readOnlyEdges(rows))
+	return err
+}
+
+// Enrolled reports whether an edge has joined, even if it has been revoked since.
+func (c *Control) Enrolled(edge string) bool { return len(c.edges.Load().View().Get(edge).hosts()) > 0 }
+
+// Revoked reports whether an edge has joined and none of its hosts may connect any more.
+func (c *Control) Revoked(edge string) bool {
+	hosts := c.edges.Load().View().Get(edge).hosts()
+	return len(hosts) > 0 && !slices.ContainsFunc(hosts, func(e enrollment) bool { return !e.Revoked })
+}
+
+// hosts accepts a nil row.
+func (r *edgeRow) hosts() []enrollment {
+	if r == nil {
+		return nil
+	}
+	return r.Hosts
+}
+
+func (r *edgeRow) find(id *enroll.Identity) *enrollment {
+	for i, e := range r.hosts() {
+		if e.ID == id.Enrollment && e.Token == id.Token {
+			return &r.Hosts[i]
+		}
+	}
+	return nil
+}
+
+// verify returns why a certificate does not count. The reason is enroll.RenewalDue if it is newer than the row.
+func (r *edgeRow) verify(id *enroll.Identity) error {
+	known := r.find(id)
+	ends := func(e enrollment) bool { // an unknown enrollment
+		return e.Token == id.Token && e.Revoked || e.Token != id.Token && e.Joined > id.Joined
+	}
+	switch {
+	case known == nil && slices.ContainsFunc(r.hosts(), ends), known != nil && known.Revoked:
+		return revokedError(id.Edge)
+	case known == nil || known.Generation < id.Generation:
+		return enroll.RenewalDue.Refusef("this broker has no record of the certificate")
+	case known.Generation > id.Generation || known.Key != id.Key:
+		return enroll.Cloned.Refusef("the key of edge %s has been replaced, so this data directory is a clone or a restored backup", id.Edge)
+	}
+	return nil
+}
+
+func revokedError(edge string) error {
+	return enroll.EdgeRevoked.Refusef("edge %s has been revoked, or another host has joined in its place", edge)
+}
+
+// counts reports whether a result of verify allows the certificate.
+func counts(verdict error) bool {
+	return verdict == nil || enroll.ReasonOf(verdict) == enroll.RenewalDue
+}
+
+// record returns the change that a request makes, or a refusal.
+func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
+	id := &req.Identity
+	row := now.Get(id.Edge)
+	known := row.find(id)
+	var verdict error
+	switch {
+	case known == nil && req.Uses > 0:
+		verdict = mayJoin(now, req)
+	case req.Replaces != "" && row.verify(id) != nil: // else the request is a repetition
+		previous := *id
+		previous.Generation, previous.Key = id.Generation-1, req.Replaces
+		verdict = row.verify(&previous)
+	default:
+		verdict = row.verify(id)
+	}
+	if !counts(verdict) {
+		return nil, verdict
+	}
+	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
+	if known != nil && *known == next {
+		return nil, nil
+	}
+	hosts := []enrollment{next}
+	for _, e := range row.hosts() {
+		if known == nil || e != *known {
+			e.Revoked = e.Revoked || e.Token != id.Token // only the hosts of one token share an id
+			hosts = append(hosts, e)
+		}
+	}
+	return edgeChanges{id.Edge: {hosts}}, nil
+}
+
+// mayJoin returns why a token does not admit another host.
+func mayJoin(now *edgeView, req *enroll.Request) error {
+	id, used := &req.Identity, 0
+	for _, row := range now.All() {
+		for _, e := range row.hosts() {
+			if e.Token == id.Token {
+				used++
+			}
+		}
+	}
+	hosts := now.Get(id.Edge).hosts()
+	switch {
+	case now.Get(revokedToken(id.Token)) != nil:
+		return enroll.JoinDenied.Refusef("the token has been revoked")
+	case req.Expired:
+		return enroll.JoinDenied.Refusef("the token has expired")
+	case used >= req.Uses:
+		return enroll.JoinDenied.Refusef("the token is used up (uses: %d)", req.Uses)
+	case len(hosts) > 0 && !req.Named:
+		return enroll.JoinDenied.Refusef("the edge id %s is taken; choose another, or replace that edge with 'sluice edge token --id %[1]s'", id.Edge)
+	case slices.ContainsFunc(hosts, func(e enrollment) bool { return e.Token == id.Token && e.Revoked }):
+		return enroll.JoinDenied.Refusef("edge %s has been revoked since the token was made", id.Edge)
+	}
+	return nil
+}
+
+// revoke returns the change that a revocation makes, which is none for an unknown edge.
+func revoke(now *edgeView, r enroll.Revocation) edgeChanges {
+	if r.Token != "" {
+		return edgeChanges{revokedToken(r.Token): {}}
+	}
+	hosts := slices.Clone(now.Get(r.Edge).hosts())
+	if len(hosts) == 0 {
+		return nil
+	}
+	for i := range hosts {
+		hosts[i].Revoked = true
+	}
+	return edgeChanges{r.Edge: {hosts}}
+}

@@ -1,0 +1,100 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// EnrollmentRoutes are the requests with which gateways and operators use a master's table of enrollments.
+func (c *Control) EnrollmentRoutes() remoting.Table {
+	return remoting.Table{
+		protocol.EnrollEdge:        {Handler: c.enrollEdge, Limit: 4096}, // a fleet can start at one moment
+		protocol.RevokeEdge:        {Handler: c.revokeEdge, Limit: 16},
+		protocol.ListOutdatedEdges: {Handler: c.listOutdatedEdges, Limit: 4},
+	}
+}
+
+func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {
+	var req enroll.Request
+	id := &req.Identity
+	err := json.Unmarshal(cmd.Body, &req)
+	if err == nil {
+		err = cargo.CheckEdge(id.Edge)
+	}
+	if err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
+	}
+	if req.Check {
+		err = c.checkEnrollment(ctx, &req)
+	} else {
+		err = c.changeEdge(id.Edge, func(now *edgeView) (edgeChanges, error) { return record(now, &req) })
+	}
+	switch {
+	case enroll.ReasonOf(err) != "":
+		return nil, refuse("%v", err)
+	case err != nil:
+		return nil, err
+	case req.Uses > 0 && !req.Check:
+		c.o.Logger.Info("edge joined", "edge", id.Edge)
+	}
+	return success(), nil
+}
+
+func (c *Control) checkEnrollment(ctx context.Context, req *enroll.Request) error {
+	change, err := record(c.edges.Load().View(), req)
+	if len(change) > 0 && req.Replaces != "" && c.inUse(ctx, req.Identity.Edge, req.Replaces) {
+		return enroll.Cloned.Refusef("another sidecar is connected as edge %s, so this data directory is a clone", req.Identity.Edge)
+	}
+	return err
+}
+
+func (c *Control) revokeEdge(_ context.Context, conn *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {
+	var r enroll.Revocation
+	if err := json.Unmarshal(cmd.Body, &r); err != nil || checkText(r.Token) != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "the body names no edge or token")
+	}
+	var result enroll.Revoked
+	err := c.changeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
+		change := revoke(now, r)
+		result.Found = len(change) > 0
+		return change, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if result.Found {
+		c.o.Logger.Info("revoked", "edge", r.Edge, "token", r.Token, "from", conn.RemoteAddr())
+	}
+	return protocol.NewJSONResponse(nil, &result)
+}
+
+// changeEdge returns when a change is durable, and the edge has no connection that it ends.
+func (c *Control) changeEdge(edge string, edit func(*edgeView) (edgeChanges, error)) error {
+	c.configuring.RLock()
+	defer c.configuring.RUnlock()
+	table := c.edges.Load()
+	if table.readOnly {
+		return errReadOnly
+	}
+	defer c.disconnect(edge)
+	return table.Change(edit)
+}
+
+func (c *Control) listOutdatedEdges(_ context.Context, _ *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {
+	const listed = 10
+	outdated := func(e enrollment) bool { return !e.Revoked && string(e.Authority) != string(cmd.Body) }
+	var edges []string
+	for edge, row := range c.edges.Load().View().All() {
+		if slices.ContainsFunc(row.hosts(), outdated) {
+			edges = append(edges, edge)
+		}
+	}
+	slices.Sort(edges)
+	return protocol.NewJSONResponse(nil, &enroll.Outdated{Count: len(edges), Edges: edges[:min(len(edges), listed)]})
+}

@@ -1,0 +1,36 @@
+package enroll
+
+// A Request asks a master to record a certificate that the gateway is about to issue. It is the body of
+// protocol.EnrollEdge, and may be repeated.
+type Request struct {
+	Identity Identity `json:"identity"`
+
+	// Uses is the limit of the token in a join, and zero in a renewal.
+	Uses    int  `json:"uses,omitempty"`
+	Named   bool `json:"named,omitempty"`   // the token is for this edge id, so it replaces the hosts that have it
+	Expired bool `json:"expired,omitempty"` // the token only serves to repeat a join whose response was lost
+
+	// Replaces is the key of the generation before, if a renewal has a new one.
+	Replaces Fingerprint `json:"replaces,omitempty"`
+
+	// Check changes nothing, and also asks whether another process is using the key that would be replaced.
+	Check bool `json:"check,omitempty"`
+}
+
+// A Revocation is the body of protocol.RevokeEdge. It has one of its fields.
+type Revocation struct {
+	Edge  string `json:"edge,omitempty"`
+	Token string `json:"token,omitempty"` // a Token.ID; edges that have joined with it stay
+}
+
+// Revoked is the response to a Revocation.
+type Revoked struct {
+	Found bool `json:"found"`
+}
+
+// Outdated is the response to protocol.ListOutdatedEdges, whose body is a Fingerprint: the edges that have a
+// certificate of another authority.
+type Outdated struct {
+	Count int      `json:"count"`
+	Edges []string `json:"edges"` // the first few
+}
