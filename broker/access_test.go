@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -106,6 +107,30 @@ func testLagOfOtherTopicsIsNotTold(t *testing.T) {
 	}
 }
 
+// grant saves rules of the form "Topic:open" or "!Topic:secret" for all actions of spy.
+func (p *peer) grant(resources ...string) {
+	p.t.Helper()
+	var policy protocol.PolicyInfo
+	for _, resource := range resources {
+		e := protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: "Allow"}
+		if denied, ok := strings.CutPrefix(resource, "!"); ok {
+			e.Resource, e.Decision = denied, "Deny"
+		}
+		policy.Entries = append(policy.Entries, e)
+	}
+	p.manage(protocol.AuthCreateACL, &protocol.ACLRequest{Subject: "User:spy"}, protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
+}
+
+// manage sends a request about users that must succeed.
+func (p *peer) manage(code protocol.RequestCode, h protocol.Header, body any) {
+	p.t.Helper()
+	text, err := protocol.Marshal(body)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.must(code, h, text)
+}
+
 // spied is an engine whose users are root and spy, who may do everything with the topic open and
 // the group spies.
 func spied(t *testing.T, change func(*Options, *spool.Options)) (e *engine, root, spy *peer) {
@@ -127,16 +152,7 @@ func spied(t *testing.T, change func(*Options, *spool.Options)) (e *engine, root
 		return p
 	}
 	root, spy = as("root", "r"), as("spy", "s")
-	body := func(v any) []byte {
-		text, err := protocol.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return text
-	}
-	root.want(root.call(protocol.AuthCreateUser, &protocol.UserRequest{Username: "spy"}, body(protocol.UserInfo{Password: "s"})), protocol.Success)
-	root.want(root.call(protocol.AuthCreateACL, &protocol.ACLRequest{Subject: "User:spy"}, body(protocol.ACLInfo{Policies: []protocol.PolicyInfo{{
-		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:open", Actions: []string{"All"}, Decision: "Allow"}, {Resource: "Group:spies", Actions: []string{"All"}, Decision: "Allow"}},
-	}}})), protocol.Success)
+	root.manage(protocol.AuthCreateUser, &protocol.UserRequest{Username: "spy"}, protocol.UserInfo{Password: "s"})
+	root.grant("Topic:open", "Group:spies")
 	return e, root, spy
 }

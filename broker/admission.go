@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -30,10 +31,10 @@ type admission struct {
 	live   *live
 	// halves takes messages that wait for the end of their transaction, delays those
 	// that ask for later delivery.
-	halves    aside
-	delays    delayPolicy
-	light     *lightQueues // nil: messages are in one queue
-	maySendTo topicRight
+	halves aside
+	delays delayPolicy
+	light  *lightQueues // nil: messages are in one queue
+	access *access.Control
 }
 
 // An aside keeps messages out of their topics until something has happened.

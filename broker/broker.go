@@ -206,7 +206,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		topics: b.topics, autoQueues: o.AutoQueues, maxMessage: o.MaxMessageBytes,
 		keys:   message.NewUniqueKeys(netip.MustParseAddr("127.0.0.1"), os.Getpid(), o.Now),
 		region: defaultRegion, stamps: stamps(o.Cluster), live: &b.live, halves: transaction.Halves{},
-		light: b.light, maySendTo: b.access.MaySendTo, gate: o.Gate,
+		light: b.light, access: b.access, gate: o.Gate,
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
 	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger, budget: o.Budget,
@@ -221,7 +221,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	queueLocks := &queueLocks{locks: lockTable, groups: b.groups, topics: b.topics}
 	returns := &returns{topics: b.topics, groups: b.groups, locks: b.locks, spool: sp, live: &b.live,
-		mayRead: b.access.MayRead, release: b.produce.releaseForResponse, stats: b.stats}
+		access: b.access, release: b.produce.releaseForResponse, stats: b.stats}
 	replier := &replier{admission: &b.produce.admission, clients: b.clients, host: func() netip.AddrPort { return b.address }, log: o.Logger}
 	if o.StoreReplies {
 		replier.store = b.Put

@@ -131,19 +131,19 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 	history := &queueHistory{spool: sp, opened: sp.End(), now: o.Now}
 	commits := &commits{offsets: c.offsets, clients: c.clients, history: history}
 	return &parts{
-		puller: &puller{topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
+		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
 			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
 			history: history, commits: commits, missed: c.missed, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
 		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, nearEnd: memoryShare()},
 		modes:     c.modes,
-		lookup:    &lookup{store: store, mayRead: c.access.MayRead},
+		lookup:    &lookup{store: store, access: c.access},
 		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics},
 		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
 		readers:   &readers{store: store, address: c.advertised},
 		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
 		access:    c.access,
 		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, seed: maphash.MakeSeed()},
-		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, mayRead: c.access.MayRead, log: o.Logger},
+		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
 		info:      &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}
 }

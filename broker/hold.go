@@ -191,12 +191,15 @@ func (h *heldPull) read(ctx context.Context) {
 	_ = h.room.conn.WriteSized(records.Bytes()+pullHeaderMax, func(dst []byte) []byte { return h.room.appendResult(dst, &h.pull, records, result) })
 }
 
-// checkedFor is how long the checks of a pull, such as that of its user's rights, remain valid.
+// checkedFor is how long the checks of a pull, such as that of its group's settings, remain valid.
 const checkedFor = 5 * time.Minute
 
-// outdated reports whether the client of a very long poll must ask again: for messages, because it may have lost
-// the right to read them, or to learn of the topic's new queues.
+// outdated reports whether the client must ask again: because it may have lost the right to read, or to learn of
+// the topic's new queues during a very long poll.
 func (h *heldPull) outdated(found spool.ReadStatus) bool {
+	if h.permit.Outdated() {
+		return true
+	}
 	if h.pull.hold <= checkedFor {
 		return false
 	}

@@ -46,7 +46,7 @@ func (a *admission) mayReach(conn *remoting.Conn, req *protocol.Command, propert
 		if len(name) == 0 {
 			continue
 		}
-		if err := a.maySendTo(conn, req, name); err != nil {
+		if err := a.access.MaySendTo(conn, req, name); err != nil {
 			return err
 		}
 	}

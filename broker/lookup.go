@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -20,25 +21,25 @@ const (
 
 // lookup finds single messages: by key (12) and by log offset (33).
 type lookup struct {
-	store   *query.Store
-	mayRead topicRight
+	store  *query.Store
+	access *access.Control
 }
 
 // A topicRight decides whether who made a request may read a topic, or send to it, that no rule
 // was asked about before.
 type topicRight func(conn *remoting.Conn, req *protocol.Command, topic []byte) error
 
-// of decides about a record that a request names by its place.
-func (may topicRight) of(conn *remoting.Conn, req *protocol.Command, record []byte) error {
+// mayReadRecord decides about a record that a request names by its place.
+func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command, record []byte) error {
 	v, err := message.ViewOf(record)
 	if err != nil {
 		return err
 	}
-	return may(conn, req, v.Topic())
+	return c.MayReadMessage(conn, req, v.Topic(), v.Properties())
 }
 
 // byKey answers 12.
-func (l *lookup) byKey(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (l *lookup) byKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var h protocol.QueryMessageRequest
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
@@ -63,10 +64,24 @@ func (l *lookup) byKey(ctx context.Context, _ *remoting.Conn, req *protocol.Comm
 	if err := records.Err(); err != nil {
 		return nil, err
 	}
+	if permit := l.access.Permit(conn, req, ""); permit.Selective(h.Topic) {
+		body = permitted(&permit, body)
+	}
 	if len(body) == 0 {
 		return protocol.NewResponse(protocol.QueryNotFound, "can not find message, maybe time range not correct", header, nil), nil
 	}
 	return protocol.NewResponse(protocol.Success, "", header, recordsFor(req.Peer(), body)), nil
+}
+
+// permitted returns those of some records that a permit allows.
+func permitted(permit *access.Permit, records []byte) (allowed []byte) {
+	_ = message.EachRecord(records, func(record []byte) bool { // the spool has checked their framing
+		if v, err := message.ViewOf(record); err == nil && permit.MayDeliver(v.Topic(), v.Properties()) == nil {
+			allowed = append(allowed, record...)
+		}
+		return true
+	})
+	return allowed
 }
 
 // byOffset answers 33.
@@ -77,7 +92,7 @@ func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.
 	}
 	record, err := query.RecordAt(l.store.Spool, h.Offset)
 	if err == nil {
-		err = l.mayRead.of(conn, req, record)
+		err = mayReadRecord(l.access, conn, req, record)
 	}
 	if err != nil {
 		return nil, err

@@ -71,7 +71,7 @@ func newPopBench(b testing.TB, messages int) *popBench {
 			b.Fatal(err)
 		}
 	}
-	return &popBench{TB: b, broker: broker, stream: broker.pops.Streams().New(nil)}
+	return &popBench{TB: b, broker: broker, stream: broker.pops.Streams().New(new(remoting.Conn))}
 }
 
 // ask has one frame decoded and answered, as a connection's reader does.

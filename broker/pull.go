@@ -2,9 +2,11 @@ package broker
 
 import (
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -13,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -26,6 +29,7 @@ const pullHeaderMax = 512
 
 // puller answers pull requests (11) and holds those that find nothing.
 type puller struct {
+	access   *access.Control
 	topics   *topics.Table
 	groups   *groups.Table
 	clients  *clients.Table
@@ -73,6 +77,7 @@ type pull struct {
 	offset int64
 	limit  spool.Limit
 	filter spool.Filter
+	permit access.Permit
 	hold   time.Duration
 	peer   protocol.Peer
 	coding protocol.Coding
@@ -127,9 +132,33 @@ func (p *puller) renewsEpoch(q *pull, asked queueepoch.Epoch) bool {
 // read reads for a pull. It treats an offset that the queue has yet to reach as the end, because
 // correcting it would rewind a consumer that has read further on another replica.
 func (p *puller) read(q *pull, offset int64, records *spool.Records) spool.ReadResult {
-	result := p.spool.Read(q.queue, offset, q.limit, q.filter, records)
+	result := p.readPermitted(q, offset, records)
 	if offset >= result.Max && pullCode(result.Status, offset) == protocol.PullOffsetMoved && p.history.mayReach(q.queue, offset) {
 		result.Status, result.Next = spool.OffsetOverflowOne, offset
+	}
+	return result
+}
+
+// readPermitted skips the messages that the consumer's user may not read. It fails instead if that would take a
+// retry from a group that still subscribes to its topic.
+func (p *puller) readPermitted(q *pull, offset int64, records *spool.Records) spool.ReadResult {
+	topic := q.queue.Topic()
+	group, retries := strings.CutPrefix(topic, message.RetryPrefix)
+	if !retries || group != q.group.Name || !q.permit.Selective(topic) {
+		return p.spool.Read(q.queue, offset, q.limit, q.permit.Filter(topic, q.filter, nil), records)
+	}
+	var denied *protocol.Error
+	result := p.spool.Read(q.queue, offset, q.limit, q.permit.Filter(topic, q.filter, func(properties []byte, why *protocol.Error) {
+		origin, _ := message.Property(properties, message.PropertyRetryTopic)
+		if members, ok := p.clients.GroupBytes([]byte(group)); ok {
+			if _, wanted := members.SubscriptionBytes(origin); wanted {
+				denied = why
+			}
+		}
+	}), records)
+	if denied != nil {
+		records.Release()
+		result.Status, result.Next, result.Err = spool.NoMatchedMessage, offset, denied
 	}
 	return result
 }
@@ -172,7 +201,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group.Name, topic.Name)
 	}
 	p.group, p.queue, p.counts = group, s.spool.Queue(topic.Name, h.QueueID), s.countsOf(topic.Name, group.Name)
-	p.queues = topic.ReadQueueNums
+	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.room.conn, req, group.Name)
 	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.maxMessages.Load())), Bytes: pullMaxBytes}
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		p.hold = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxHold.Milliseconds())) * time.Millisecond
@@ -249,7 +278,8 @@ func (p *puller) appendResult(dst []byte, q *pull, records *spool.Records, resul
 	code := pullCode(result.Status, q.offset)
 	q.next = p.advisor.next(q.group, records)
 	if result.Err != nil && code != protocol.Success {
-		return appendPullAnswer(dst, q, int32(protocol.SystemError), result.Err.Error(), result)
+		e := protocol.AsError(result.Err)
+		return appendPullAnswer(dst, q, int32(e.Code), e.Remark, result)
 	}
 	if code != protocol.PullOffsetMoved {
 		p.advanceEpoch(q, result.Next, records)

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -38,7 +39,7 @@ type relay struct {
 	topics  *topics.Table
 	groups  *groups.Table
 	spool   *spool.Spool
-	mayRead topicRight
+	access  *access.Control
 	log     *slog.Logger
 }
 
@@ -64,7 +65,7 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 	}
 	record, err := query.RecordAt(r.spool, offset)
 	if err == nil {
-		err = r.mayRead.of(conn, req, record)
+		err = mayReadRecord(r.access, conn, req, record)
 	}
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/retry"
@@ -27,8 +28,8 @@ type returns struct {
 	locks  *locks.Table
 	spool  *spool.Spool
 	live   *live
-	// mayRead keeps a group from fetching any message by sending it back.
-	mayRead topicRight
+	// access keeps a group from fetching any message by sending it back.
+	access *access.Control
 	// release stores messages durably, or none of them, and lets them wait.
 	release func(context.Context, []message.Message) error
 	stats   *stats.Table
@@ -65,7 +66,7 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 	if err := checkOrigin(req, &h, &failed); err != nil {
 		return nil, err
 	}
-	if err := r.mayRead(conn, req, []byte(failed.Topic)); err != nil {
+	if err := r.access.MayReadMessage(conn, req, []byte(failed.Topic), failed.Properties); err != nil {
 		return nil, err
 	}
 	f := retry.Failure{

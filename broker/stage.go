@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -106,6 +107,9 @@ func (s *staging) validate(m *message.Message, o *stageOptions) (t traits, err e
 		err = errNotInBatch
 	case t.light && o.conn != nil:
 		err = s.mayReach(o.conn, o.req, m.Properties)
+	}
+	if err == nil && o.conn != nil && strings.HasPrefix(m.Topic, "%") {
+		err = s.access.MayClaimOrigin(o.conn, o.req, []byte(m.Topic), m.Properties)
 	}
 	return t, err
 }

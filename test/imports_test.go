@@ -111,7 +111,7 @@ var neighbours = map[string][]string{
 	"broker/offsets":    {"broker/statefile"},
 	"broker/delay":      {"broker/delay/timerlog", "broker/statefile"},
 	"broker/assignment": {"broker/groups", "broker/statefile", "broker/topics"},
-	"broker/pop":        {"broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
+	"broker/pop":        {"broker/access", "broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},
 	"broker/access":     {"broker/statefile"},
 	"internal/query":    {"broker/clients", "broker/groups", "broker/offsets", "broker/stats", "broker/topics"},

@@ -158,7 +158,7 @@ func (c *Control) setRules(_ context.Context, conn *remoting.Conn, req *protocol
 			return nil, refuse("The subject of %s is not exist.", info.Subject)
 		}
 		u := *old
-		if u.rules = old.rules.with(more); len(u.rules.custom)+len(u.rules.fallback) > maxRules {
+		if u.rules = old.rules.with(more); u.rules.len() > maxRules {
 			return nil, refuse("%s would have more than %d rules; patterns such as Topic:orders* take the place of many", info.Subject, maxRules)
 		}
 		return &u, nil

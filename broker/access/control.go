@@ -8,10 +8,10 @@
 // What a request needs is in protocol/rights. The table is config/access.json; it has the
 // secret keys in clear, since signatures are keyed with them, and only its owner can read it.
 //
-// The guard runs on the goroutine that reads the connection. It caches the rules' verdicts until users or settings
-// change, but checks every signature, which takes about 2 µs for 1 KiB. Objects that a request reaches without
-// naming them (a message by its log offset, light queues, half messages) are checked where they are found, with
-// MayRead, MaySendTo and MayHear.
+// The guard runs on the goroutine that reads the connection. It checks every signature, which takes about 2 µs
+// for 1 KiB. Objects that a request reaches without naming them (a message by its log offset, light queues, half
+// messages) are checked where they are found, with MayRead, MaySendTo and MayHear. A Permit checks each message
+// that is delivered.
 //
 // Open the table after the store, whose lock keeps a second process out.
 package access

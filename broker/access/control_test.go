@@ -45,7 +45,7 @@ func open(t testing.TB, dir string, s Settings) *office {
 	echo := remoting.Route{Inline: true, Handler: func(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 		return success(), nil
 	}}
-	for _, code := range []protocol.RequestCode{protocol.SendMessage, protocol.PullMessage, protocol.Heartbeat, protocol.UpdateAndCreateTopic} {
+	for _, code := range []protocol.RequestCode{protocol.SendMessage, protocol.PullMessage, protocol.Heartbeat, protocol.UpdateAndCreateTopic, protocol.GetRouteInfoByTopic} {
 		table[code] = echo
 	}
 	server, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Guard: o.Guard}, table)
@@ -157,6 +157,9 @@ func TestRequestsNeedTheSignatureOfOneWhoMay(t *testing.T) {
 	admin.allow("app", "Allow Topic:orders* Pub,Sub", "Allow Group:billing Sub")
 	app.must(protocol.SendMessage, send("orders"), nil, nil)
 	app.must(protocol.SendMessage, send("%RETRY%billing"), nil, nil)
+	app.must(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "TBW102"}, nil, nil)
+	app.refused(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "stock"}, nil, protocol.NoPermission, "Topic:stock")
+	app.refused(protocol.SendMessage, send("TBW102"), nil, protocol.NoPermission, "Topic:TBW102")
 	app.must(protocol.PullMessage, pull("billing", "orders-eu"), nil, nil)
 	app.must(protocol.PullMessage, pull("billing", "%RETRY%billing"), nil, nil)
 	app.must(protocol.PullMessage, pull("billing", "%RETRY%billing_orders"), nil, nil)

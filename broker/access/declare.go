@@ -43,7 +43,7 @@ func (g *guard) declareClient(req *protocol.Command) *protocol.Error {
 	if malformed == nil { // else the request is not a gateway's
 		client = Distant(client, g.conn.LocalAddr().Addr())
 		g.conn.SetRemoteAddr(client)
-		g.from, g.near, g.unverified, g.verdicts, g.body = client.Addr(), false, !verified, nil, 0
+		g.from, g.near, g.unverified, g.body = client.Addr(), false, !verified, 0
 	}
 	if err == nil && len(req.Body) > 0 {
 		err = g.declareEdge(req.Body, verified)

@@ -14,9 +14,6 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// maxVerdicts bounds what a guard remembers.
-const maxVerdicts = 1024
-
 // A guard decides on the requests of one connection. It belongs to the connection's reader, but
 // for signer.
 type guard struct {
@@ -30,15 +27,13 @@ type guard struct {
 
 	unverified bool // a gateway has declared its client without a super user's signature
 
-	of       *state // what all below was found by
-	code     protocol.RequestCode
-	needs    *rights.Rights // of code
-	name     []byte         // that the request before was signed with
-	user     *user          // of that name
-	hasher   *signature.Hasher
-	verdicts map[string]bool // of the user's rules: by kind, actions and name
-	body     uint64          // sum of the last one whose names were allowed: heartbeats repeat themselves
-	key      []byte
+	of     *state // what all below was found by
+	code   protocol.RequestCode
+	needs  *rights.Rights // of code
+	name   []byte         // that the request before was signed with
+	user   *user          // of that name
+	hasher *signature.Hasher
+	body   uint64 // sum of the last one whose names were allowed: heartbeats repeat themselves
 }
 
 // Guard makes the guard of a new connection, for remoting.ServerOptions.
@@ -73,7 +68,7 @@ func IsNear(remote, local netip.Addr) bool {
 func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 	now := g.control.now.Load()
 	if g.of != now {
-		g.of, g.user, g.name, g.verdicts, g.body = now, nil, g.name[:0], nil, 0
+		g.of, g.user, g.name, g.body = now, nil, g.name[:0], 0
 	}
 	if code := req.RequestCode(); g.needs == nil || g.code != code {
 		g.code, g.needs = code, needsOf(code)
@@ -133,7 +128,7 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 		if u == nil {
 			u = g.of.nobody
 		}
-		g.name, g.user, g.verdicts, g.body = append(g.name[:0], name...), u, nil, 0
+		g.name, g.user, g.body = append(g.name[:0], name...), u, 0
 		g.hasher = signature.NewHasher(u.password)
 	}
 	switch {
@@ -184,7 +179,8 @@ func (g *guard) authorize(req *protocol.Command) *protocol.Error {
 }
 
 // demandAll checks the needs of a request. nameOf returns the topic or group that one is about. group is the first
-// that is named; the rest is done on its behalf, so its retry topics need no further right.
+// that is named; the rest is done on its behalf, so its retry topics need no further right. The route of TBW102 needs
+// none either: it only lists the brokers that create a topic for its first message, and that send is checked.
 func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte) (group []byte, denied *protocol.Error) {
 	for i := range needs {
 		n := &needs[i]
@@ -192,7 +188,7 @@ func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte)
 		if n.On != rights.Cluster {
 			name = nameOf(n)
 		}
-		if len(name) == 0 && n.Optional {
+		if len(name) == 0 && n.Optional || g.code == protocol.GetRouteInfoByTopic && string(name) == message.TopicAutoCreate {
 			continue
 		}
 		if group == nil && n.On == rights.Group {
@@ -287,14 +283,14 @@ func shelters(topic []byte) bool {
 // with the group may read and write them.
 func (g *guard) demand(on rights.Resource, name []byte, actions rights.Actions, group []byte) *protocol.Error {
 	if rest, retry := bytes.CutPrefix(name, retryPrefix); retry && on != rights.Cluster {
-		topic, ofGroup := bytes.CutPrefix(rest, group)
-		switch {
-		case len(group) > 0 && ofGroup && len(topic) == 0:
+		switch topic, popped := poppedTopic(rest, group); {
+		case len(group) > 0 && bytes.Equal(rest, group):
 			return nil // the group has been asked for
-		case len(group) > 0 && ofGroup && len(topic) > 1 && (topic[0] == '_' || topic[0] == '+'):
-			name = topic[1:] // pop consumers have one for each topic
+		case popped:
+			name = topic
 		default:
-			on, name = rights.Group, rest
+			on = rights.Group
+			name, _, _ = bytes.Cut(rest, []byte("+")) // no group has that character
 			if actions&rights.Pub != 0 {
 				actions |= rights.Sub
 			}
@@ -312,21 +308,18 @@ func (g *guard) demand(on rights.Resource, name []byte, actions rights.Actions, 
 		g.user.name, on, name, g.from, g.code, shownActions(actions))
 }
 
-// may is the rulebook's answer, remembered until users or settings change.
+// poppedTopic returns TOPIC if the name of a retry topic, without its prefix, is GROUP_TOPIC or GROUP+TOPIC.
+func poppedTopic(name, group []byte) (topic []byte, ok bool) {
+	rest, ok := bytes.CutPrefix(name, group)
+	if !ok || len(group) == 0 || len(rest) < 2 || rest[0] != '_' && rest[0] != '+' {
+		return nil, false
+	}
+	return rest[1:], true
+}
+
+// may returns the verdict of the user's rules.
 func (g *guard) may(on rights.Resource, name []byte, actions rights.Actions) bool {
-	if len(name) > maxName { // not worth the memory
-		return g.user.rules.allows(on, name, actions, g.from)
-	}
-	g.key = append(append(g.key[:0], byte(on), byte(actions)), name...)
-	if allowed, known := g.verdicts[string(g.key)]; known {
-		return allowed
-	}
-	allowed := g.user.rules.allows(on, name, actions, g.from)
-	if g.verdicts == nil || len(g.verdicts) >= maxVerdicts {
-		g.verdicts = map[string]bool{}
-	}
-	g.verdicts[string(g.key)] = allowed
-	return allowed
+	return g.user.rules.allows(on, name, actions, g.from)
 }
 
 // refused logs a refusal, some of them when there are many.

@@ -18,29 +18,6 @@ type pattern struct {
 	prefix bool // name is how names begin; "" fits all
 }
 
-// rank says how closely a pattern that fits describes what it fits: the closest rule decides.
-func (p pattern) rank() int {
-	switch {
-	case p.on == 0:
-		return 0
-	case p.prefix:
-		return 1 + len(p.name)
-	}
-	return 1 << 30
-}
-
-func (p pattern) fits(on rights.Resource, name []byte) bool {
-	switch {
-	case p.on == 0:
-		return true
-	case p.on != on:
-		return false
-	case p.prefix:
-		return len(name) >= len(p.name) && string(name[:len(p.name)]) == p.name
-	}
-	return string(name) == p.name
-}
-
 // String is the pattern as rules are written.
 func (p pattern) String() string {
 	switch {
@@ -186,103 +163,8 @@ func (r *rule) info() protocol.PolicyEntryInfo {
 	return e
 }
 
-func (r *rule) fits(on rights.Resource, name []byte, actions rights.Actions, from netip.Addr) bool {
-	if r.actions&actions == 0 || !r.pattern.fits(on, name) {
-		return false
-	}
-	return len(r.sources) == 0 || slices.ContainsFunc(r.sources, func(s netip.Prefix) bool { return s.Contains(from.WithZone("")) })
-}
-
-// A rulebook is everything that one user may do and may not. It never changes.
-type rulebook struct{ custom, fallback []rule }
-
-// allows asks the closest rule that fits. Where none of the custom ones does, the fallbacks
-// are asked; what no rule fits is not allowed. Of two equally close rules the denial counts.
-func (b *rulebook) allows(on rights.Resource, name []byte, actions rights.Actions, from netip.Addr) bool {
-	for _, rules := range [][]rule{b.custom, b.fallback} {
-		var closest *rule
-		for i := range rules {
-			r := &rules[i]
-			if r.fits(on, name, actions, from) && (closest == nil || r.rank() > closest.rank() || r.rank() == closest.rank() && r.deny) {
-				closest = r
-			}
-		}
-		if closest != nil {
-			return !closest.deny
-		}
-	}
-	return false
-}
-
-// parsePolicies reads the policies of a request or of the table.
-func parsePolicies(policies []protocol.PolicyInfo) (b rulebook, err error) {
-	for _, p := range policies {
-		rules := &b.custom
-		switch {
-		case strings.EqualFold(p.PolicyType, "Default"):
-			rules = &b.fallback
-		case p.PolicyType != "" && !strings.EqualFold(p.PolicyType, "Custom"):
-			return b, fmt.Errorf("policy type %.64q: want Custom or Default", p.PolicyType)
-		}
-		for _, e := range p.Entries {
-			r, err := parseRule(e)
-			if err != nil {
-				return b, err
-			}
-			*rules = replace(*rules, r)
-		}
-	}
-	return b, nil
-}
-
-// replace puts r in the place of the rule for the same pattern, if there is one. The slice
-// must be the caller's own.
-func replace(rules []rule, r rule) []rule {
-	if i := slices.IndexFunc(rules, func(old rule) bool { return old.pattern == r.pattern }); i >= 0 {
-		rules[i] = r
-		return rules
-	}
-	return append(rules, r)
-}
-
-// with returns b with the rules of more in it.
-func (b rulebook) with(more rulebook) rulebook {
-	b.custom, b.fallback = slices.Clone(b.custom), slices.Clone(b.fallback)
-	for _, r := range more.custom {
-		b.custom = replace(b.custom, r)
-	}
-	for _, r := range more.fallback {
-		b.fallback = replace(b.fallback, r)
-	}
-	return b
-}
-
-// without returns b without the rule for one pattern.
-func (b rulebook) without(p pattern, fallback bool) rulebook {
-	rules := &b.custom
-	if fallback {
-		rules = &b.fallback
-	}
-	*rules = slices.DeleteFunc(slices.Clone(*rules), func(r rule) bool { return r.pattern == p })
-	return b
-}
-
-func (b *rulebook) empty() bool { return len(b.custom)+len(b.fallback) == 0 }
-
-// policies is the rulebook as requests and the table have it, with the rules whose resource
-// contains filter.
-func (b *rulebook) policies(filter string) []protocol.PolicyInfo {
-	var all []protocol.PolicyInfo
-	for i, rules := range [][]rule{b.custom, b.fallback} {
-		p := protocol.PolicyInfo{PolicyType: [...]string{"Custom", "Default"}[i]}
-		for j := range rules {
-			if strings.Contains(rules[j].String(), filter) {
-				p.Entries = append(p.Entries, rules[j].info())
-			}
-		}
-		if len(p.Entries) > 0 {
-			all = append(all, p)
-		}
-	}
-	return all
+// applies reports whether r decides on one of the actions for a request from an address.
+func (r *rule) applies(actions rights.Actions, from netip.Addr) bool {
+	return r.actions&actions != 0 &&
+		(len(r.sources) == 0 || slices.ContainsFunc(r.sources, func(s netip.Prefix) bool { return s.Contains(from.WithZone("")) }))
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -122,6 +123,13 @@ func (s *stream) subjectOf(topicName, groupName []byte, queue int32) (*subject, 
 	return s.subject, nil
 }
 
+func (s *stream) permit(req *protocol.Command, sub *subject) access.Permit {
+	if s.Access == nil {
+		return access.Permit{}
+	}
+	return s.Access.Permit(s.conn, req, sub.group)
+}
+
 // popMessages answers 200050.
 func (s *stream) popMessages(req *protocol.Command, w *remoting.Writer) {
 	if req.IsOneWay() {
@@ -176,7 +184,7 @@ func (s *stream) read(req *protocol.Command) error {
 	}
 	s.want = want{
 		subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: int(h.MaxMsgNums), invisible: h.InvisibleTime,
-		fromLast: h.InitMode == protocol.PopFromLast, ordered: h.Order, attempt: h.AttemptID, filter: filter,
+		fromLast: h.InitMode == protocol.PopFromLast, ordered: h.Order, attempt: h.AttemptID, filter: filter, permit: s.permit(req, sub),
 	}
 	return nil
 }
@@ -235,7 +243,7 @@ func (s *stream) peek(req *protocol.Command, w *remoting.Writer) {
 	t := s.takers.Get().(*taker)
 	defer s.takers.Put(t)
 	defer t.release()
-	s.want = want{subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: min(max(int(h.MaxMsgNums), 1), maxMessages), peek: true}
+	s.want = want{subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: min(max(int(h.MaxMsgNums), 1), maxMessages), peek: true, permit: s.permit(req, sub)}
 	t.take(&s.want)
 	code := protocol.Success
 	if t.used == 0 {
@@ -263,7 +271,7 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 		w.Buf = appendRefusal(w.Buf, req.Coding, req.Opaque, true, err)
 		return
 	}
-	s.want = want{subject: sub, queue: max(h.QueueID, protocol.AnyQueue), ordered: h.Order, attempt: h.AttemptID}
+	s.want = want{subject: sub, queue: max(h.QueueID, protocol.AnyQueue), ordered: h.Order, attempt: h.AttemptID, permit: s.permit(req, sub)}
 	found, full := s.available(&s.want), false
 	if !found {
 		switch s.park(req, h.PollTime, s.nextFree(&s.want), true) {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -37,6 +38,8 @@ type Options struct {
 	Filter func(topic string, kind, expression []byte) (spool.Filter, error)
 	// Visible (may be nil) narrows a filter, or nil, to the records that consumers may get.
 	Visible func(spool.Filter) spool.Filter
+	// Access (may be nil) decides which messages each consumer gets.
+	Access *access.Control
 	// AtHand tells whether a queue's first message is near the log's end.
 	AtHand func(*spool.Queue) bool
 	// Popped (may be nil) counts what was given out.

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -43,6 +44,7 @@ type want struct {
 	ordered   bool
 	attempt   []byte
 	filter    spool.Filter
+	permit    access.Permit
 }
 
 // A taker takes messages for one request at a time, and keeps its memory for the next.
@@ -238,6 +240,7 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64) (next int64) {
 	if t.Visible != nil {
 		filter = t.Visible(filter)
 	}
+	filter = t.want.permit.Filter(k.topic, filter, nil)
 	for range maxScans {
 		r := t.Spool.Read(queue, offset, limit, filter, &k.records)
 		if t.count > 0 && t.bytes+k.records.Bytes() > maxBytes {
@@ -267,8 +270,11 @@ func (poppedFrom) MatchTags(int64) bool { return true }
 
 // MatchProperties implements spool.Filter.
 func (topic poppedFrom) MatchProperties(properties []byte) bool {
-	origin, ok := message.Property(properties, message.PropertyRetryTopic)
-	return !ok || string(origin) == string(topic)
+	if origin, ok := message.Property(properties, message.PropertyRetryTopic); ok {
+		return string(origin) == string(topic)
+	}
+	_, popped := message.Property(properties, message.PropertyFirstPopTime) // Apache's broker names no origin
+	return popped
 }
 
 // hide takes the messages of k from the queue for a time: with a check point, or as the

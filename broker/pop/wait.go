@@ -125,6 +125,9 @@ func (s *Service) begin(w *waiter) bool {
 	return false
 }
 
+// errAskAgain ends the wait of a pop whose rights must be checked again.
+var errAskAgain = protocol.Errorf(protocol.PollingTimeout, "NO_MESSAGE_IN_QUEUE")
+
 // look takes what there is for w and answers, or lets it wait on.
 func (s *Service) look(w *waiter) {
 	last := w.deadline <= s.parking.now()
@@ -134,6 +137,14 @@ func (s *Service) look(w *waiter) {
 		s.resume(s.parking.first(w.key())) // all who wait are told
 		_ = w.conn.Write(func(dst []byte) []byte {
 			return appendRefusal(dst, w.coding, w.opaque, w.notice, errNoTopic(w.topic))
+		})
+	case w.permit.Outdated():
+		s.resume(s.parking.first(w.key())) // the message may be for the next
+		_ = w.conn.Write(func(dst []byte) []byte {
+			if w.notice {
+				return appendNotice(dst, w.coding, w.opaque, false, false)
+			}
+			return appendRefusal(dst, w.coding, w.opaque, false, errAskAgain)
 		})
 	case w.notice:
 		if found := s.available(&w.want); found || last || !s.hold(w, s.nextFree(&w.want)) {

@@ -6,6 +6,7 @@ package retry
 import (
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -49,6 +50,10 @@ func (f *Failure) Copy() message.Message {
 		m.Properties = withoutTimer(m.Properties) // with TIMER_OUT_MS the copy would not wait
 	}
 	m.Properties = appendHistory(nil, &m, f.Group)
+	if !strings.HasPrefix(m.Topic, message.RetryPrefix) && !strings.HasPrefix(m.Topic, message.DeadLetterPrefix) {
+		// Access rules rely on the origin, so its producer's word does not count.
+		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, message.PropertyRetryTopic)
+	}
 	p := properties{text: m.Properties, limit: message.MaxPropertiesLen - message.CRCSuffixLen}
 	if _, known := message.Property(p.text, message.PropertyRetryTopic); !known {
 		p.add(message.PropertyRetryTopic, m.Topic)
