@@ -10,19 +10,23 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // consuming is what the flags of consume say.
 type consuming struct {
 	*reach
-	group, from, expression string
-	count                   int
-	asJSON                  bool
+	group, expression string
+	from              *positionFlag
+	count             int
+	asJSON            bool
 
 	receiving atomic.Bool // a message has arrived
 	fatal     chan error  // receives an error that ends the command
@@ -37,10 +41,9 @@ committed, so the group continues after them next time. On a terminal, control c
 file, each body is written unchanged, followed by a line break.
 
 The command waits for a server that is down or a topic that does not exist yet. It fails if access is denied before
-its first message.
+its first message, if it cannot commit at its end, or if it is interrupted before it has found the topic or reached --count.
 
---from applies only to a group that is new to the topic. TIME is RFC 3339 (2026-01-31T08:00:00Z) or
-a duration before now (15m).`,
+--from applies only to a group that is new to the topic.`,
 		Example: `  sluice consume orders --group billing
   sluice consume orders --group test --from first --count 10 --json
   sluice consume orders --group test --from 15m --tag 'new || paid'
@@ -49,7 +52,7 @@ a duration before now (15m).`,
 	}
 	o := &consuming{reach: addClientFlags(cmd, s)}
 	cmd.Flags().StringVarP(&o.group, "group", "g", "", "consumer `GROUP` (required)")
-	cmd.Flags().StringVar(&o.from, "from", "last", "where a new group starts: `first|last|TIME`")
+	o.from = addPositionFlag(cmd, "from", "last", "where a new group starts: "+timeForms)
 	cmd.Flags().StringVar(&o.expression, "tag", "*", "only messages with one of these `TAGS`, separated by ||")
 	cmd.Flags().IntVar(&o.count, "count", 0, "stop after `N` messages; 0 means no limit")
 	cmd.Flags().BoolVar(&o.asJSON, "json", false, "print each message as one line of JSON")
@@ -58,38 +61,45 @@ a duration before now (15m).`,
 		if err := message.ValidateTopic(args[0]); err != nil {
 			return usageError{err}
 		}
-		push, err := o.options(args[0], time.Now())
+		push, err := o.options(args[0])
 		if err != nil {
 			return usageError{err}
 		}
-		o.fatal, o.onWarning = make(chan error, 1), o.noteWarning
-		return o.with(cmd, func(ctx context.Context, c *client.Client) error {
-			if _, err := c.QueryRoute(ctx, args[0]); isSetupError(err) {
-				return err
+		ctx, stop := context.WithCancel(cmd.Context())
+		defer stop()
+		o.fatal, o.onWarning = make(chan error, 1), func(err error) { o.noteWarning(ctx, err) }
+		return o.with(cmd, func(_ context.Context, c *client.Client) error {
+			_, missing := c.QueryRoute(ctx, args[0])
+			if isSetupError(missing) {
+				return missing
 			}
-			return o.consume(ctx, c, push, cmd.OutOrStdout())
+			var search errgroup.Group
+			search.Go(func() error { return awaitTopic(ctx, c, args[0], missing) })
+			err := o.consume(ctx, stop, c, push, cmd.OutOrStdout())
+			stop()
+			if missing = search.Wait(); missing != nil && cmd.Context().Err() != nil && !o.receiving.Load() {
+				return fmt.Errorf("interrupted before the topic was found: %w", missing)
+			}
+			return err
 		})
 	}
 	return cmd
 }
 
-func (o *consuming) options(topic string, now time.Time) (client.PushOptions, error) {
+func (o *consuming) options(topic string) (client.PushOptions, error) {
 	p := client.PushOptions{Group: o.group, Subscriptions: map[string]string{topic: o.expression}}
 	if o.count < 0 {
 		return p, fmt.Errorf("--count must be 0 or more, not %d", o.count)
 	}
-	switch o.from {
-	case "first":
+	switch {
+	case o.from.text == "" || o.from.text == "0": // it could mean the first offset, or now
+		return p, fmt.Errorf("--from %q: write first, last, an age or a time", o.from.text)
+	case o.from.Kind == timespan.First:
 		p.FromWhere = client.FromFirst
-	case "last":
+	case o.from.Kind == timespan.Last:
 		p.FromWhere = client.FromLast
 	default:
-		p.FromWhere = client.FromTimestamp
-		if back, err := timespan.Parse(o.from); err == nil && back > 0 {
-			p.FromTime = now.Add(-back)
-		} else if p.FromTime, err = time.Parse(time.RFC3339, o.from); err != nil {
-			return p, fmt.Errorf("--from: %q is not first, last, a time such as 2026-01-31T08:00:00Z, or a duration such as 15m", o.from)
-		}
+		p.FromWhere, p.FromTime = client.FromTimestamp, o.from.Time
 	}
 	return p, nil
 }
@@ -99,10 +109,28 @@ func isSetupError(err error) bool {
 	return respondedWith(err, protocol.NoPermission) || isHandshakeError(err) || closedByServer(err)
 }
 
-// noteWarning ends the command if a broker denies access before the first message. Later the consumer keeps
-// retrying, because operators also withdraw permissions during maintenance.
-func (o *consuming) noteWarning(err error) {
-	if respondedWith(err, protocol.NoPermission) && !o.receiving.Load() {
+// awaitTopic repeats a failed route query until it succeeds or ctx ends. It returns the last failure.
+func awaitTopic(ctx context.Context, c *client.Client, topic string, failure error) error {
+	for failure != nil && ctx.Err() == nil {
+		wake.Sleep(ctx, time.Second)
+		if _, err := c.QueryRoute(ctx, topic); ctx.Err() == nil {
+			failure = err
+		}
+	}
+	return failure
+}
+
+// noteWarning fails the command if a broker denies access before the first message. Later the consumer keeps
+// retrying, because operators also withdraw permissions during maintenance. After ctx has ended, a failed request
+// is a final commit, which fails the command too.
+func (o *consuming) noteWarning(ctx context.Context, err error) {
+	_, unanswered := errors.AsType[*remoting.CallError](err)
+	_, rejected := errors.AsType[*protocol.Error](err)
+	uncommitted := ctx.Err() != nil && o.receiving.Load() && (unanswered || rejected) && !errors.Is(err, context.Canceled)
+	if uncommitted {
+		err = fmt.Errorf("cannot commit, so the group will get printed messages again: %w", err)
+	}
+	if uncommitted || respondedWith(err, protocol.NoPermission) && !o.receiving.Load() {
 		select {
 		case o.fatal <- err:
 		default:
@@ -113,9 +141,7 @@ func (o *consuming) noteWarning(err error) {
 // errEnough stops messages beyond --count from being committed.
 var errEnough = errors.New("enough messages")
 
-func (o *consuming) consume(ctx context.Context, c *client.Client, push client.PushOptions, out io.Writer) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
+func (o *consuming) consume(ctx context.Context, stop context.CancelFunc, c *client.Client, push client.PushOptions, out io.Writer) error {
 	var mu sync.Mutex // queues are consumed at once, lines are printed one by one
 	var failed error
 	printed := 0
@@ -155,6 +181,12 @@ func (o *consuming) consume(ctx context.Context, c *client.Client, push client.P
 	}
 	mu.Lock()
 	defer mu.Unlock()
+	if failed == nil && printed < o.count {
+		failed = fmt.Errorf("interrupted after %d of %d messages", printed, o.count)
+	}
+	if len(o.fatal) > 0 {
+		return errors.Join(failed, <-o.fatal)
+	}
 	return failed
 }
 

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
 func newDLQ(s streams) *cobra.Command {
@@ -60,7 +62,56 @@ func (f *letterFlags) choose(verb string, args []string) error {
 // do has the sidecar list, replay or drop the selected letters.
 func (f *letterFlags) do(ctx context.Context, verb string) (letters []deadletters.Letter, err error) {
 	err = f.call(ctx, http.MethodPost, "/v1/dlq/"+verb, f.chosen, &letters)
+	if err == nil && len(letters) == 0 {
+		err = f.checkNames(ctx)
+	}
 	return letters, err
+}
+
+// checkNames returns an error if --upstream or --topic names nothing that the sidecar forwards or keeps a backlog for.
+func (f *letterFlags) checkNames(ctx context.Context) error {
+	upstream, pattern := f.chosen.Upstream, f.chosen.Topic
+	if upstream+pattern == "" {
+		return nil
+	}
+	var status lanes.Status
+	if err := f.call(ctx, http.MethodGet, "/v1/upstreams", nil, &status); err != nil {
+		return err
+	}
+	var upstreams, topics []string
+	for _, u := range status.Upstreams {
+		upstreams = append(upstreams, u.Name, u.TransferTo)
+	}
+	for _, l := range status.Lanes {
+		topics = append(topics, l.Topic)
+	}
+	for _, o := range status.Orphans {
+		upstreams, topics = append(upstreams, o.Upstream), append(topics, o.Topic)
+	}
+	if upstream != "" && !slices.Contains(upstreams, upstream) {
+		return usagef("no upstream %q is configured; see 'sluice upstream list'", upstream)
+	}
+	if pattern != "" && !slices.ContainsFunc(topics, func(topic string) bool { matches, _ := path.Match(pattern, topic); return matches }) {
+		return usagef("no forwarded topic matches %q; 'sluice status --all' lists the topics", pattern)
+	}
+	return nil
+}
+
+// checkDropped returns an error if an ID, a key or a reason has selected nothing.
+func (f *letterFlags) checkDropped(dropped []deadletters.Letter) error {
+	ids := map[int64]bool{}
+	for _, l := range dropped {
+		ids[l.ID] = true
+	}
+	for _, id := range f.chosen.IDs {
+		if !ids[id] {
+			return fmt.Errorf("dead letter %d does not match the filters, and was not dropped", id)
+		}
+	}
+	if len(dropped) == 0 && f.chosen.Key+f.chosen.Reason != "" {
+		return errors.New("no dead letter matches; see 'sluice dlq list'")
+	}
+	return nil
 }
 
 func newDLQList() *cobra.Command {
@@ -251,7 +302,7 @@ func newDLQDrop(s streams) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return printOutcome(cmd, *asJSON, letters, "%d dropped", len(letters))
+		return errors.Join(printOutcome(cmd, *asJSON, letters, "%d dropped", len(letters)), f.checkDropped(letters))
 	}
 	return cmd
 }

@@ -7,6 +7,8 @@
 //
 // Results go to stdout. Errors go to stderr, as one line. The exit code is 0 for success, 1 if the command failed or
 // you declined its question, and 2 for wrong arguments or configuration, in which case nothing was changed.
+// A command also fails if an argument or filter names something that does not exist, if it reached only some servers, skipped
+// damage or was interrupted before its end, or if it could not write its output. An empty list for valid names is a success.
 // `reconcile` exits with 3 if it found no difference but could not check everything.
 //
 // With `--json`, stdout contains only JSON, and an empty list is `[]`. Commands that stream (`send`, `consume`,
@@ -16,7 +18,7 @@
 // On a terminal, control characters, bidirectional controls and invalid UTF-8 appear as escapes such as `\x1b`. Tables,
 // errors and JSON are escaped wherever they go. In a pipe or file, `consume` and `dlq show --body` write bodies unchanged.
 //
-// Durations accept days, as in `7d` or `1d12h`.
+// Durations accept days of 24 hours, as in `7d` or `1d12h`. `--from`, `--to`, `--since` and `--until` all take the same positions and times.
 //
 // # Confirmation
 //
@@ -46,8 +48,8 @@
 // To use that credential with a server that you name with `-n`, `--broker` or `--server`, add `-c`. A running
 // process supplies its own addresses and password. Otherwise, relative paths in the file start at the current directory, as for `run`.
 //
-// `cluster`, `group`, `user`, `acl` and `edge` use every master that the name server knows. If one fails, they name it
-// and exit with 1.
+// `cluster`, `topic`, `group`, `user`, `acl` and `edge` use every master that the name server knows. If one fails, or a
+// broker name has none, they name it and exit with 1.
 //
 // The TLS flags apply to name servers and brokers, but not to unix sockets. A client key must be unencrypted. The
 // spellings `--tlsca`, `--tlscert`, `--tlskey` and `--tlsinsecure` work too.

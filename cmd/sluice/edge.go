@@ -75,6 +75,9 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 			if succeeded == 0 {
 				return err
 			}
+			if len(args) > 0 && args[0] != "*" && !slices.ContainsFunc(slices.Concat(lists...), matchingID(args[0])) {
+				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)
+			}
 			edges := slices.DeleteFunc(fleet.Merge(lists...), unwanted)
 			if *asJSON {
 				return errors.Join(printJSON(cmd.OutOrStdout(), edges), err)
@@ -85,6 +88,13 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 	return cmd
 }
 
+func matchingID(pattern string) func(fleet.Edge) bool {
+	return func(e fleet.Edge) bool {
+		matches, _ := path.Match(pattern, e.ID)
+		return matches
+	}
+}
+
 // edgeFilter returns a function that reports whether an edge is left out.
 func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error) {
 	if state != "" && !slices.Contains(fleet.States(), state) {
@@ -93,10 +103,8 @@ func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, usagef("invalid pattern %q: %v", pattern, err)
 	}
-	return func(e fleet.Edge) bool {
-		matches, _ := path.Match(pattern, e.ID)
-		return !matches || state != "" && e.State != state
-	}, nil
+	matches := matchingID(pattern)
+	return func(e fleet.Edge) bool { return !matches(e) || state != "" && e.State != state }, nil
 }
 
 func printEdges(w io.Writer, edges []fleet.Edge) error {

@@ -8,6 +8,7 @@ import (
 
 	ledger "github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/offline"
 )
 
 func newSpoolForget(s streams) *cobra.Command {
@@ -21,6 +22,9 @@ as a gap. If you configure an upstream with the same name later, it starts at th
 	}
 	asJSON, user := addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := withStore(args[0], func(*offline.Store) error { return nil }); err != nil { // spool.Open would create one
+			return err
+		}
 		if err := user.confirm(fmt.Sprintf("Forget upstream %s in %s? Its backlog will never be forwarded.", args[1], args[0])); err != nil {
 			return err
 		}

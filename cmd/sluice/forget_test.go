@@ -41,7 +41,7 @@ func TestForgottenUpstreamHoldsNothingBack(t *testing.T) {
 	if !regexp.MustCompile(`default +orders/0 +1-2 +2 +\d+ +discarded +old`).MatchString(r.out) {
 		t.Fatalf("%+v", r)
 	}
-	if r := call(t, nil, "gaps", "--dir", dir, "--stream", "other"); r.out != "no gaps\n" {
+	if r := call(t, nil, "gaps", "--dir", dir, "--stream", "other"); r.code != exitUsage {
 		t.Fatalf("%+v", r)
 	}
 	if r := call(t, nil, "spool", "forget", dir, "old"); r.code != 1 || !strings.Contains(r.err, `no position of upstream "old"`) {

@@ -16,7 +16,7 @@ import (
 func newGroup(s streams) *cobra.Command {
 	cmd := group("group", "Inspect and manage consumer groups", `  sluice group list
   sluice group lag billing
-  sluice group reset billing --to -2h`)
+  sluice group reset billing --to 2h`)
 	cmd.AddCommand(newGroupList(s), newGroupDescribe(s), newGroupLag(s), newGroupCreate(s), newGroupReset(s), newGroupDelete(s), newGroupDLQ(s))
 	return cmd
 }

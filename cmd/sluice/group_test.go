@@ -225,7 +225,7 @@ func TestGroupTyposCreateNothing(t *testing.T) {
 	c.expect("group list --broker none", exitFailure, `"none"`)
 	c.expect("group dlq redeliver billing --id 0A", exitFailure, "no waiting dead letter has the id 0A")
 	for _, line := range []string{
-		"reset billing", "reset billing --to 2h", "reset billing --to 5", "reset billing --to latest --topic=", "reset billing --to latest --queue 0",
+		"reset billing", "reset billing --to 2x", "reset billing --to 5", "reset billing --to latest --topic=", "reset billing --to latest --queue 0",
 		"reset billing --to latest --broker=", "dlq redeliver billing --id=", "delete TOOLS_CONSUMER", "create g --max-retries -1",
 	} {
 		c.expect("group "+line, exitUsage)

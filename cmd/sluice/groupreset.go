@@ -10,34 +10,33 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
+	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/protocol/message"
 )
+
+// maxClockSkew is how far in the future the time of a reset may be. A later one usually has the wrong time zone.
+const maxClockSkew = time.Minute
 
 func newGroupReset(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset GROUP --to POSITION",
 		Short: "Move a group's offsets, to skip or repeat messages",
 		Long: `Move a group's offsets in one topic, or in all topics that it consumes. Its consumers may be running.
-
-POSITION is one of:
-  earliest, latest   the oldest stored message, or the end of each queue
-  -2h, -1d12h        the first message stored since that long ago
-  a time             the first message stored since then: 2026-03-01T08:00:00Z, or "2026-03-01 09:00" in local time
-  an offset          that offset in each selected queue; needs --topic`,
-		Example: `  sluice group reset billing --to -2h --dry-run
-  sluice group reset billing --topic orders --to earliest
+The group continues with the first message stored since TIME, or at OFFSET in each selected queue, which needs --topic.`,
+		Example: `  sluice group reset billing --to 2h --dry-run
+  sluice group reset billing --topic orders --to first
   sluice group reset billing --topic orders --broker broker-a --queue 3 --to 1042`,
 		Args: groupArgument,
 	}
 	scope, ask := addGroupScope(cmd, s), addYesFlag(cmd, s)
 	var request clusteradmin.ResetRequest
-	to := cmd.Flags().String("to", "", "the new `POSITION`")
+	to := addPositionFlag(cmd, "to", "", "the new position: "+offsetForms)
 	cmd.Flags().StringVar(&request.Topic, "topic", "", "move only in `TOPIC`")
 	cmd.Flags().Int32Var(&request.Queue.Value, "queue", 0, "move only in the queue with this `ID`; needs --topic")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the new offsets, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		request.Group = args[0]
-		if err := completeResetRequest(cmd, &request, *to); err != nil {
+		if err := completeResetRequest(cmd, &request, to); err != nil {
 			return err
 		}
 		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
@@ -58,12 +57,12 @@ POSITION is one of:
 }
 
 // completeResetRequest checks the flags, and sets the position.
-func completeResetRequest(cmd *cobra.Command, r *clusteradmin.ResetRequest, to string) (err error) {
-	if to == "" {
-		return usagef("--to is required: earliest, latest, a duration such as -2h, a time or an offset")
+func completeResetRequest(cmd *cobra.Command, r *clusteradmin.ResetRequest, to *positionFlag) error {
+	if to.text == "" {
+		return usagef("--to is required: first, last, an age such as 2h, a time or an offset")
 	}
-	if r.To, err = clusteradmin.ParsePosition(to, time.Now()); err != nil {
-		return usagef("--to: %v", err)
+	if r.To = to.Position; to.Time.After(time.Now().Add(maxClockSkew)) {
+		return usagef("--to: %s is in the future; use last to skip all messages", to.Time.Format(time.RFC3339))
 	}
 	if err := message.ValidateTopic(r.Topic); err != nil && cmd.Flags().Changed("topic") {
 		return usagef("--topic: %v", err)
@@ -72,7 +71,7 @@ func completeResetRequest(cmd *cobra.Command, r *clusteradmin.ResetRequest, to s
 	switch {
 	case r.Queue.Value < 0:
 		return usagef("--queue must not be negative")
-	case r.Topic == "" && (r.Queue.Present || r.To.IsOffset()):
+	case r.Topic == "" && (r.Queue.Present || to.Kind == timespan.AtOffset):
 		return usagef("a queue or an offset needs --topic")
 	}
 	return nil

@@ -30,3 +30,16 @@ func arrangeHelp(root *cobra.Command) {
 	}
 	root.SetHelpCommandGroupID(helpSections[len(helpSections)-1].title)
 }
+
+// rejectUnknownHelp makes 'sluice help' fail for a command that does not exist. Cobra's prints a list and succeeds.
+func rejectUnknownHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		cmd, rest, err := root.Find(args)
+		if err == nil && cmd.HasSubCommands() {
+			return cmd.ValidateArgs(rest)
+		}
+		return err
+	}
+}

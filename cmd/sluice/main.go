@@ -48,6 +48,8 @@ func main() {
 // execute runs one command line and returns the exit code. An error is one line on stderr.
 func execute(ctx context.Context, args []string, s streams) int {
 	root := newRoot(s)
+	out := &checkedWriter{w: root.OutOrStdout()}
+	root.SetOut(out)
 	root.SetArgs(args)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		eachCommand(root, addCompletions)
@@ -69,7 +71,11 @@ func execute(ctx context.Context, args []string, s streams) int {
 			}
 		}
 	})
+	rejectUnknownHelp(root)
 	err := root.ExecuteContext(ctx)
+	if err == nil && root.OutOrStdout() == out { // run replaces it, because a lost banner is no failure of the service
+		err = out.err()
+	}
 	defer flushLog(root, err)
 	if err == nil {
 		return exitOK

@@ -7,11 +7,34 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"text/tabwriter"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 )
+
+// A checkedWriter remembers its first failed write, so that no command succeeds with incomplete output.
+type checkedWriter struct {
+	w       io.Writer
+	failure atomic.Pointer[error]
+}
+
+func (c *checkedWriter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	if err != nil {
+		failure := fmt.Errorf("cannot write the output: %w", err)
+		c.failure.CompareAndSwap(nil, &failure)
+	}
+	return n, err
+}
+
+func (c *checkedWriter) err() error {
+	if failure := c.failure.Load(); failure != nil {
+		return *failure
+	}
+	return nil
+}
 
 // table writes rows as aligned columns, with control characters escaped.
 func table(w io.Writer, rows [][]any) error {

@@ -31,7 +31,7 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 	unique := cmd.Flags().String("unique-key", "", "the message's unique key")
 	tag := cmd.Flags().String("tag", "", "the messages' tag")
 	id := cmd.Flags().String("id", "", "the message's offset ID")
-	since := durationFlag(cmd, "since", 0, "only messages stored within this time; 0 means no limit")
+	since := addPositionFlag(cmd, "since", "0s", "only messages stored since "+timeForms+"; 0 means no limit")
 	cmd.Flags().Int32Var(&q.Max, "count", 32, "print the newest `N` messages from each broker; at most 64")
 	cmd.MarkFlagsOneRequired("key", "unique-key", "tag", "id")
 	cmd.MarkFlagsMutuallyExclusive("key", "unique-key", "tag", "id")
@@ -57,12 +57,12 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 		if err := message.ValidateTopic(q.Topic); err != nil {
 			return usageError{err}
 		}
-		if *since < 0 || q.Max < 1 {
-			return usagef("--since must not be negative, and --count must be at least 1")
+		if q.Max < 1 {
+			return usagef("--count must be at least 1")
 		}
 		q.End = time.Now().Add(time.Hour) // clocks differ
-		if *since > 0 {
-			q.Begin = time.Now().Add(-*since).UnixMilli()
+		if !since.isZero() {
+			q.Begin = min(since.UnixMilli(), q.End.UnixMilli())
 		}
 		switch {
 		case *unique != "":

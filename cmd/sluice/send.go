@@ -32,6 +32,7 @@ func newSend(s streams) *cobra.Command {
 		Short: "Send a message, or each line of stdin as a message",
 		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
 For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.
+The exit code is 1 if a broker stores a message but cannot confirm its flush or its replication.
 Line ends and byte order marks are removed, and UTF-16 input with such a mark is converted; other bytes are unchanged.
 RocketMQ does not store empty property values and splits keys at spaces; the command warns about both.
 
@@ -160,9 +161,10 @@ func (o *sending) send(ctx context.Context, c *client.Client, m message.Message,
 	if err != nil {
 		return 0, usageError{err}
 	}
+	var unconfirmed error
 	for {
 		if m.Body, err = bodies(); errors.Is(err, io.EOF) {
-			return stored, nil
+			return stored, unconfirmed
 		} else if err != nil {
 			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
@@ -172,6 +174,9 @@ func (o *sending) send(ctx context.Context, c *client.Client, m message.Message,
 		}
 		stored++
 		o.established = true
+		if result.Status != client.SendOK && unconfirmed == nil {
+			unconfirmed = fmt.Errorf("message %d was the first to get %s: it is stored, but a failure of the broker can lose it", stored, result.Status)
+		}
 		r := sendReceipt{fmt.Sprint(result.Status), result.MessageID, m.Topic, result.Queue.BrokerName, result.Queue.QueueID, result.QueueOffset, fmt.Sprint(result.Level)}
 		if err := o.print(out, r); err != nil {
 			return stored, fmt.Errorf("after %d messages: %w", stored, err)

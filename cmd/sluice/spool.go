@@ -1,8 +1,13 @@
 package main
 
 import (
+	"context"
+	"fmt"
+	"slices"
+
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/offline"
 )
 
@@ -32,6 +37,30 @@ func withStore(dir string, f func(s *offline.Store) error) error {
 	}
 	defer s.Close()
 	return f(s)
+}
+
+// checkStoredTopic returns an error unless the store has the topic, or the queue of it. An empty topic passes.
+func checkStoredTopic(ctx context.Context, s *offline.Store, topic string, queue *int32) error {
+	if topic == "" {
+		return nil
+	}
+	wanted := func(name string, id int32) bool { return name == topic && (queue == nil || id == *queue) }
+	queues, _ := s.Queues() // queues can be damaged or behind the log, which then decides
+	found := slices.ContainsFunc(queues, func(q *offline.Queue) bool { return wanted(q.Topic, q.ID) })
+	if found {
+		return nil
+	}
+	_, err := s.Walk(ctx, offline.Walk{Damage: func(offline.Damage) {}, Record: func(v *message.View) bool {
+		found = wanted(string(v.Topic()), v.QueueID())
+		return !found
+	}})
+	switch {
+	case found || err != nil:
+		return err
+	case queue != nil:
+		return fmt.Errorf("%s has no queue %s; 'sluice spool stat' lists the queues", s.Dir(), offline.QueueName(topic, *queue))
+	}
+	return fmt.Errorf("%s has no topic %q; 'sluice spool stat' lists the queues", s.Dir(), topic)
 }
 
 // A logState says where a store's commit log begins and ends, and how its process stopped.

@@ -1,13 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +24,7 @@ func newSpoolDump() *cobra.Command {
 		Use:   "dump DIR",
 		Short: "Print the messages of a store as JSON, one per line",
 		Long: `Print the messages of a store as JSON, one per line, in log order. A message is printed if it matches all filters.
-Damaged records are skipped with a warning on stderr.`,
+Damaged records are skipped with a warning on stderr, and the exit code is then 1.`,
 		Example: `  sluice spool dump sluice-data/sidecar
   sluice spool dump sluice-data/sidecar --queue orders/0 --from 100 --count 10
   sluice spool dump sluice-data/broker --topic orders --tag late --since 2026-01-31T08:00:00Z --until 1h`,
@@ -37,11 +37,14 @@ Damaged records are skipped with a warning on stderr.`,
 			return err
 		}
 		return withStore(args[0], func(s *offline.Store) error {
-			d := &dump{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), filter: f, left: f.count, bounded: f.count > 0}
-			if f.number < 0 {
-				return d.log(cmd, s)
+			d := &dump{out: cmd.OutOrStdout(), skipped: &damageReport{w: cmd.ErrOrStderr()}, filter: f, left: f.count, bounded: f.count > 0}
+			if f.number >= 0 {
+				return cmp.Or(d.queue(s), d.skipped.err())
 			}
-			return d.queue(s)
+			if err := checkStoredTopic(cmd.Context(), s, f.topic, nil); err != nil {
+				return err
+			}
+			return cmp.Or(d.log(cmd, s), d.skipped.err())
 		})
 	}
 	return cmd
@@ -50,10 +53,11 @@ Damaged records are skipped with a warning on stderr.`,
 // A filter says which messages to print.
 type filter struct {
 	queue, topic, key, tag string
-	since, until           string
-	from, to, count        int64
+	since, until, from, to *positionFlag
+	count                  int64
 
 	number             int32 // of the queue, -1 for all
+	first, end         int64 // queue offsets
 	sinceTime, endTime int64 // ms since 1970
 }
 
@@ -64,18 +68,18 @@ func addFilterFlags(cmd *cobra.Command) *filter {
 	flags.StringVar(&f.topic, "topic", "", "only this topic")
 	flags.StringVar(&f.key, "key", "", "only messages with this key or unique key")
 	flags.StringVar(&f.tag, "tag", "", "only messages with this tag")
-	flags.Int64Var(&f.from, "from", 0, "skip messages before this queue offset")
-	flags.Int64Var(&f.to, "to", 0, "skip messages at or after this queue offset; 0 means no limit")
-	flags.StringVar(&f.since, "since", "", "skip messages stored before `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 3d")
-	flags.StringVar(&f.until, "until", "", "skip messages stored at `TIME` or later")
+	f.from = addPositionFlag(cmd, "from", "0", "skip messages before "+offsetForms+"; an offset applies to each queue")
+	f.to = addPositionFlag(cmd, "to", "0", "skip messages at or after "+offsetForms+"; 0 means no limit")
+	f.since = addPositionFlag(cmd, "since", "", "skip messages stored before "+timeForms)
+	f.until = addPositionFlag(cmd, "until", "", "skip messages stored at or after "+timeForms)
 	flags.Int64Var(&f.count, "count", 0, "stop after `N` messages; 0 means no limit")
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
 	return f
 }
 
 func (f *filter) parse() (err error) {
-	if f.from < 0 || f.to < 0 || f.count < 0 {
-		return usagef("--from, --to and --count must be 0 or more")
+	if f.count < 0 {
+		return usagef("--count must be 0 or more")
 	}
 	f.number = -1
 	if f.queue != "" {
@@ -83,15 +87,18 @@ func (f *filter) parse() (err error) {
 			return err
 		}
 	}
-	if f.to == 0 {
-		f.to = math.MaxInt64
+	f.first, f.end = f.from.Offset, math.MaxInt64
+	f.sinceTime, f.endTime = max(f.from.UnixMilli(), f.since.UnixMilli()), math.MaxInt64
+	if f.until.text != "" {
+		f.endTime = f.until.UnixMilli()
 	}
-	now := time.Now()
-	if f.sinceTime, err = pointInTime("--since", f.since, math.MinInt64, now); err != nil {
-		return err
+	switch {
+	case f.to.Kind == timespan.AtOffset:
+		f.end = cmp.Or(f.to.Offset, f.end)
+	case f.to.text != "":
+		f.endTime = min(f.endTime, f.to.UnixMilli())
 	}
-	f.endTime, err = pointInTime("--until", f.until, math.MaxInt64, now)
-	return err
+	return nil
 }
 
 // queueName reads "orders/0".
@@ -107,27 +114,11 @@ func queueName(text string) (topic string, number int32, err error) {
 	return topic, int32(n), nil
 }
 
-// pointInTime reads a time, or how long before now it was.
-func pointInTime(flag, text string, absent int64, now time.Time) (ms int64, err error) {
-	if text == "" {
-		return absent, nil
-	}
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.Atoi(days); err == nil && n >= 0 {
-			return now.AddDate(0, 0, -n).UnixMilli(), nil
-		}
-	}
-	if t, ok := timespan.ParseTimeOrAge(text, now); ok {
-		return t.UnixMilli(), nil
-	}
-	return 0, usagef("%s: %q is neither a time such as 2026-01-31T08:00:00Z nor a duration such as 90m or 3d", flag, text)
-}
-
 func (f *filter) takes(v *message.View) bool {
-	if at := v.QueueOffset(); at < f.from || at >= f.to {
+	if at := v.QueueOffset(); at < f.first || at >= f.end {
 		return false
 	}
-	if t := v.StoreTimestamp(); t < f.sinceTime || t >= f.endTime {
+	if t := v.StoreTimestamp(); max(t, 0) < f.sinceTime || t >= f.endTime {
 		return false
 	}
 	if f.topic != "" && f.topic != string(v.Topic()) || f.number >= 0 && f.number != v.QueueID() {
@@ -156,7 +147,7 @@ func hasKey(v *message.View, key string) bool {
 // A dump prints messages until it has printed enough.
 type dump struct {
 	out     io.Writer
-	warn    io.Writer
+	skipped *damageReport
 	filter  *filter
 	left    int64
 	bounded bool
@@ -165,7 +156,7 @@ type dump struct {
 func (d *dump) log(cmd *cobra.Command, s *offline.Store) error {
 	var failed error
 	_, err := s.Walk(cmd.Context(), offline.Walk{
-		Damage: warnDamage(d.warn),
+		Damage: d.skipped.add,
 		Record: func(v *message.View) bool {
 			if !d.filter.takes(v) {
 				return true
@@ -184,14 +175,32 @@ func warnDamage(w io.Writer) func(offline.Damage) {
 	}
 }
 
+// A damageReport warns of the damaged ranges that a command skips, and counts them.
+type damageReport struct {
+	w     io.Writer
+	count int
+}
+
+func (r *damageReport) add(d offline.Damage) {
+	r.count++
+	warnDamage(r.w)(d)
+}
+
+func (r *damageReport) err() error {
+	if r.count == 0 {
+		return nil
+	}
+	return errors.New("the store is damaged, so the output may lack messages; 'sluice spool verify' shows what is lost")
+}
+
 func (d *dump) queue(s *offline.Store) error {
 	q, err := s.Queue(d.filter.topic, d.filter.number)
 	if err != nil {
 		return err
 	}
 	var failed error
-	err = q.Units(max(d.filter.from, q.Min()), func(offset int64, u offline.Unit) bool {
-		if offset >= d.filter.to {
+	err = q.Units(max(d.filter.first, q.Min()), func(offset int64, u offline.Unit) bool {
+		if offset >= d.filter.end {
 			return false
 		}
 		if u.Gap() || !u.Written() {
@@ -199,7 +208,8 @@ func (d *dump) queue(s *offline.Store) error {
 		}
 		v, err := s.Record(u.LogOffset)
 		if err != nil {
-			fmt.Fprintf(d.warn, "sluice: skipped queue offset %d: %s\n", offset, printable(err.Error()))
+			d.skipped.count++
+			fmt.Fprintf(d.skipped.w, "sluice: skipped queue offset %d: %s\n", offset, printable(err.Error()))
 			return true
 		}
 		if !d.filter.takes(&v) {

@@ -2,9 +2,7 @@ package main
 
 import (
 	"fmt"
-	"math"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,17 +29,20 @@ That leaves out dead letters and the messages that they block.`,
 	}
 	topic := cmd.Flags().String("topic", "", "only this topic")
 	queue := cmd.Flags().String("queue", "", "only the queue `TOPIC/NUMBER`")
-	since := cmd.Flags().String("since", "", "skip messages stored before `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 3d")
+	since := addPositionFlag(cmd, "since", "", "skip messages stored before "+timeForms)
 	cursor := cmd.Flags().String("from-cursor", "", "only messages that the reader `NAME` has not read")
 	resume := cmd.Flags().Bool("resume", false, "continue an interrupted export")
 	asJSON := addJSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
 	withProgress(cmd, func(cmd *cobra.Command, args []string, progress func(done, total int64)) error {
-		selection, err := selected(*topic, *queue, *since, *cursor)
+		selection, err := selected(*topic, *queue, *cursor, since)
 		if err != nil {
 			return err
 		}
 		return withStore(args[0], func(s *offline.Store) error {
+			if err := checkStoredTopic(cmd.Context(), s, selection.Topic, selection.Queue); err != nil {
+				return err
+			}
 			done, err := archive.Export(cmd.Context(), s, archive.ExportOptions{
 				Path: args[1], Selection: selection, Resume: *resume, Progress: progress, Damage: warnDamage(cmd.ErrOrStderr()),
 			})
@@ -69,8 +70,8 @@ type exportReport struct {
 }
 
 // selected is the selection that the flags describe.
-func selected(topic, queue, since, cursor string) (s archive.Selection, err error) {
-	s = archive.Selection{Topic: topic, Cursor: cursor}
+func selected(topic, queue, cursor string, since *positionFlag) (s archive.Selection, err error) {
+	s = archive.Selection{Topic: topic, Cursor: cursor, Since: since.UnixMilli()}
 	if topic != "" {
 		if err := message.ValidateTopic(topic); err != nil {
 			return s, usageError{err}
@@ -83,7 +84,5 @@ func selected(topic, queue, since, cursor string) (s archive.Selection, err erro
 		}
 		s.Topic, s.Queue = name, &number
 	}
-	from, err := pointInTime("--since", since, math.MinInt64, time.Now())
-	s.Since = max(from, 0)
-	return s, err
+	return s, nil
 }

@@ -18,7 +18,7 @@ func newSpoolGet() *cobra.Command {
 		Short: "Find messages in a store by ID or key, and print them as JSON",
 		Long: `Find messages by offset ID, log offset, key or unique key, and print them as JSON, one per line.
 A search by key reads the whole log, because a store may have no index. Damaged records are skipped with a warning
-on stderr. The exit code is 1 if no message matches.`,
+on stderr. The exit code is 1 if no message matches, or a damaged record may have.`,
 		Example: `  sluice spool get sluice-data/broker --id 0A00001500002A9F0000000000012C48
   sluice spool get sluice-data/broker --offset 76872
   sluice spool get sluice-data/sidecar --key orders/4711
@@ -90,10 +90,10 @@ func (w *wanted) one(s *offline.Store, out io.Writer) error {
 }
 
 func (w *wanted) search(cmd *cobra.Command, s *offline.Store, out, warn io.Writer) error {
-	found := 0
+	found, skipped := 0, &damageReport{w: warn}
 	var failed error
 	_, err := s.Walk(cmd.Context(), offline.Walk{
-		Damage: warnDamage(warn),
+		Damage: skipped.add,
 		Record: func(v *message.View) bool {
 			if w.matches(v) {
 				found++
@@ -108,7 +108,7 @@ func (w *wanted) search(cmd *cobra.Command, s *offline.Store, out, warn io.Write
 	if found == 0 {
 		return fmt.Errorf("no such message in %s", s.Dir())
 	}
-	return nil
+	return skipped.err()
 }
 
 func (w *wanted) matches(v *message.View) bool {

@@ -135,7 +135,6 @@ func TestSpoolDumpFilters(t *testing.T) {
 	}{
 		{"", 100, 0},
 		{"--topic orders", 100, 0},
-		{"--topic other", 0, 0},
 		{"--queue orders/1", 50, 1},
 		{"--queue orders/1 --from 10 --to 20", 10, 21},
 		{"--from 10 --to 20", 20, 20},
@@ -149,6 +148,11 @@ func TestSpoolDumpFilters(t *testing.T) {
 		{"--since 99999d", 100, 0},
 		{"--since 2020-01-02", 100, 0},
 		{"--until 1h", 0, 0},
+		{"--since -1h --until last --from first --to last", 100, 0},
+		{"--from 1h --to 0x14", 40, 0},
+		{"--from last", 0, 0},
+		{"--to 1h", 0, 0},
+		{"--since 0", 0, 0},
 		{"--since 2020-01-02T03:04:05Z --until 2020-01-02T03:04:06Z", 0, 0},
 	} {
 		r := call(t, nil, append([]string{"spool", "dump", dir}, strings.Fields(tt.args)...)...)
@@ -157,7 +161,7 @@ func TestSpoolDumpFilters(t *testing.T) {
 			t.Errorf("%s: exit %d, %d messages %v, %s", tt.args, r.code, len(got), got[:min(len(got), 3)], r.err)
 		}
 	}
-	for _, args := range []string{"--since yesterday", "--to -1", "--queue orders/0 --topic orders"} {
+	for _, args := range []string{"--since yesterday", "--since 15", "--to -1", "--queue orders/0 --topic orders"} {
 		if r := call(t, nil, append([]string{"spool", "dump", dir}, strings.Fields(args)...)...); r.code != exitUsage {
 			t.Errorf("%s: exit %d", args, r.code)
 		}
@@ -169,7 +173,7 @@ func TestSpoolDumpPassesDamage(t *testing.T) {
 	flip(t, dir, 3000) // message 2
 	for args, want := range map[string]int{"": 99, "--queue orders/0": 49, "--queue orders/1": 50} {
 		r := call(t, nil, append([]string{"spool", "dump", dir}, strings.Fields(args)...)...)
-		if got := found(t, r.out); r.code != exitOK || len(got) != want || (want != 50) != strings.Contains(r.err, "sluice: skipped ") {
+		if got := found(t, r.out); (r.code == exitOK) != (want == 50) || len(got) != want || (want != 50) != strings.Contains(r.err, "sluice: skipped ") {
 			t.Errorf("%q: exit %d, %d messages, %q", args, r.code, len(got), r.err)
 		}
 	}

@@ -80,6 +80,9 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 	if s.drain {
 		return errors.New("interrupted before the backlog was gone")
 	}
+	if !s.watch {
+		return errors.New("interrupted")
+	}
 	return nil
 }
 

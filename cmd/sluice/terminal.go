@@ -43,8 +43,11 @@ func escapedIfTerminal(w io.Writer) io.Writer {
 
 // unescaped returns the terminal behind an escapingWriter, for commands that move the cursor themselves.
 func unescaped(w io.Writer) io.Writer {
-	if e, ok := w.(escapingWriter); ok {
-		return e.w
+	switch w := w.(type) {
+	case *checkedWriter:
+		return unescaped(w.w)
+	case escapingWriter:
+		return w.w
 	}
 	return w
 }

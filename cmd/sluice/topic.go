@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -110,9 +111,7 @@ On a sidecar this also deletes the messages that have not been forwarded yet.`,
 	r, brokers, asJSON, user := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			if _, err := admin.Route(ctx, c, args[0]); errors.Is(err, client.ErrTopicNotFound) {
-				return fmt.Errorf("topic %q does not exist", args[0])
-			} else if err != nil {
+			if err := brokers.checkTopic(ctx, c, args[0]); err != nil {
 				return err
 			}
 			place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
@@ -173,18 +172,32 @@ func addWhereFlags(cmd *cobra.Command) *where {
 
 // each calls f for every broker, the others too when one fails.
 func (w *where) each(ctx context.Context, c *client.Client, f func(addr string) error) error {
-	addrs := []string{w.broker}
-	if w.broker == "" {
-		var err error
-		if addrs, err = admin.Masters(ctx, c, w.cluster); err != nil {
-			return err
+	if w.broker != "" {
+		return f(w.broker)
+	}
+	addrs, err := clusteradmin.Masters(ctx, c, w.cluster)
+	for _, addr := range addrs {
+		err = errors.Join(err, f(addr))
+	}
+	return err
+}
+
+// checkTopic returns an error if the topic is known not to exist on the brokers.
+func (w *where) checkTopic(ctx context.Context, c *client.Client, topic string) error {
+	route, err := admin.Route(ctx, c, topic)
+	switch {
+	case errors.Is(err, client.ErrTopicNotFound):
+		return fmt.Errorf("topic %q does not exist", topic)
+	case err != nil:
+		return err
+	case w.cluster != "" && !slices.ContainsFunc(route.BrokerDatas, func(b protocol.BrokerData) bool { return b.Cluster == w.cluster }):
+		return fmt.Errorf("topic %q does not exist in cluster %q", topic, w.cluster)
+	case w.broker != "": // a user who may delete the topic need not be allowed to read its settings
+		if _, exists, err := (brokerTopic{c, w.broker, topic}).config(ctx); err == nil && !exists {
+			return fmt.Errorf("topic %q does not exist on %s", topic, w.broker)
 		}
 	}
-	var failures []error
-	for _, addr := range addrs {
-		failures = append(failures, f(addr))
-	}
-	return errors.Join(failures...)
+	return nil
 }
 
 func newTopicDescribe(s streams) *cobra.Command {

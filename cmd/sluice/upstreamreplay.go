@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -21,10 +20,10 @@ To replay messages that went to a failover upstream, name the preferred upstream
 		Args:    cobra.ExactArgs(1),
 	}
 	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
-	since := cmd.Flags().String("since", "", "start at `TIME`: RFC 3339, local time as '2006-01-02 15:04', or a duration ago such as 90m or 2d")
+	since := addPositionFlag(cmd, "since", "", "start at "+timeForms)
 	topic := cmd.Flags().String("topic", "", "only the local topics that match this pattern")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		from, err := parseSince(*since, time.Now())
+		from, err := replayStart(since)
 		if err != nil {
 			return err
 		}
@@ -38,17 +37,14 @@ To replay messages that went to a failover upstream, name the preferred upstream
 	return cmd
 }
 
-// parseSince returns the past time that text names.
-func parseSince(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, usagef("--since is required, for example --since 2h")
-	}
-	at, ok := timespan.ParseTimeOrAge(text, now)
+// replayStart returns the past time that --since names.
+func replayStart(since *positionFlag) (time.Time, error) {
+	at := time.UnixMilli(since.UnixMilli())
 	switch {
-	case !ok:
-		return time.Time{}, usagef("--since %q is not a time such as 2026-03-01T08:00:00Z, or a duration such as 2h", text)
-	case !at.Before(now):
-		return time.Time{}, usagef("--since %s is not in the past", at.Format(time.RFC3339))
+	case since.text == "":
+		return at, usagef("--since is required, for example --since 2h")
+	case since.isZero() || since.UnixMilli() >= time.Now().UnixMilli():
+		return at, usagef("--since %s is not in the past", since.text)
 	}
 	return at, nil
 }

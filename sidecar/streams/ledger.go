@@ -2,8 +2,10 @@ package streams
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/control"
@@ -67,10 +69,16 @@ type Gaps struct {
 	Gaps      []Gap                     `json:"gaps"`      // the newest, oldest first
 	Published int64                     `json:"published"` // up to this Number they are in GapTopic
 	Lost      map[string]map[Cause]Loss `json:"lost"`      // all, by stream
+	Streams   []string                  `json:"streams"`   // the names of all, also of those that are no longer configured
 }
 
 func (b *book) report() Gaps {
-	return Gaps{append([]Gap{}, b.Gaps...), b.Published, cloneTables(b.Lost)}
+	names := slices.AppendSeq([]string{DefaultStream}, maps.Keys(b.Lost))
+	for _, p := range slices.Concat(b.Policies, b.Draining) {
+		names = append(names, p.Name)
+	}
+	slices.Sort(names)
+	return Gaps{append([]Gap{}, b.Gaps...), b.Published, cloneTables(b.Lost), slices.Compact(names)}
 }
 
 // Gaps returns what the ledger says now.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -14,7 +15,7 @@ type ResetRequest struct {
 	Group string
 	Topic string // empty for all topics of the group, except its retry topics
 	Queue protocol.Opt[int32]
-	To    Position
+	To    timespan.Position
 }
 
 // A Move is the reset of one queue.
@@ -105,7 +106,7 @@ func (b *snapshot) planReset(ctx context.Context, request ResetRequest) (*broker
 	switch {
 	case online.MessageModel == protocol.Broadcasting:
 		part.rejection = fmt.Errorf("cannot reset group %q: it broadcasts, so each member keeps its own offsets", request.Group)
-	case part.online && !part.serverSide && (request.To.IsOffset() || request.Queue.Present):
+	case part.online && !part.serverSide && (request.To.Kind == timespan.AtOffset || request.Queue.Present):
 		part.rejection = errors.New("this broker moves running consumers only to a time, and in all queues; stop them first")
 	}
 	return part, nil
@@ -116,7 +117,7 @@ func (r *brokerReset) addMoves(ctx context.Context, request ResetRequest, queues
 		if request.Queue.Or(q.Queue) != q.Queue {
 			continue
 		}
-		offset, err := request.To.resolve(ctx, r.server, q)
+		offset, err := r.offsetOf(ctx, request.To, q)
 		if err != nil {
 			return err
 		}
@@ -168,7 +169,7 @@ func (r *Reset) Apply(ctx context.Context) error {
 func (r *brokerReset) apply(ctx context.Context, request ResetRequest) error {
 	for i := range r.moves {
 		m := &r.moves[i]
-		header := protocol.ResetOffsetRequest{Group: request.Group, Topic: m.Topic, Timestamp: request.To.timestamp(), IsForce: true}
+		header := protocol.ResetOffsetRequest{Group: request.Group, Topic: m.Topic, Timestamp: resetTimestamp(request.To), IsForce: true}
 		var err error
 		switch {
 		case r.serverSide:

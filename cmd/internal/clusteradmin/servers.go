@@ -74,6 +74,21 @@ func Connect(ctx context.Context, c *client.Client, selection Selection) (*Admin
 	return a, nil
 }
 
+// Masters returns the addresses of the masters of one cluster, or of all, in order. The error names each broker name
+// that has no master.
+func Masters(ctx context.Context, c *client.Client, cluster string) (addresses []string, err error) {
+	brokers, err := registeredBrokers(ctx, c, cluster)
+	for _, b := range brokers {
+		if address, ok := b.BrokerAddrs[masterID]; ok {
+			addresses = append(addresses, address)
+		} else {
+			err = errors.Join(err, fmt.Errorf("%s: %w", b.BrokerName, errNoMaster))
+		}
+	}
+	slices.Sort(addresses)
+	return addresses, err
+}
+
 // registeredBrokers returns the broker names of one cluster, or of all, in order. It returns at least one.
 func registeredBrokers(ctx context.Context, c *client.Client, cluster string) ([]protocol.BrokerData, error) {
 	info, err := admin.Cluster(ctx, c)
