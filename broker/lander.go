@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -38,8 +39,8 @@ func (l *lander) routes() remoting.Table {
 	}
 }
 
-// cursorOf names the cursor of a request. The guard has checked that its user has signed it.
-func cursorOf(req *protocol.Command, h *protocol.OpenLandingRequest) (landing.ID, error) {
+// cursorOf names the cursor of a request. The guard has checked that its user has signed it, or its edge has sent it.
+func cursorOf(c *remoting.Conn, req *protocol.Command, h *protocol.OpenLandingRequest) (landing.ID, error) {
 	const maxSource = 1024
 	if err := cmp.Or(message.ValidateTopic(h.Topic), cargo.CheckEdge(h.Edge)); err != nil {
 		return landing.ID{}, protocol.Errorf(protocol.InvalidParameter, "%v", err)
@@ -47,6 +48,9 @@ func cursorOf(req *protocol.Command, h *protocol.OpenLandingRequest) (landing.ID
 	user, _ := req.Fields.Get(signature.AccessKey)
 	if len(user)+len(h.Source) > maxSource {
 		return landing.ID{}, protocol.Errorf(protocol.InvalidParameter, "user and source have more than %d bytes", maxSource)
+	}
+	if id := access.EdgeOf(c); id != nil {
+		return landing.EnrolledID(id.Edge, h.Source), nil
 	}
 	return landing.IDOf(user, h.Edge, h.Source), nil
 }
@@ -56,13 +60,16 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	id, err := cursorOf(req, &h)
+	id, err := cursorOf(c, req, &h)
 	if err != nil {
 		return nil, err
 	}
 	l.edges.Touch(h.Edge, c.RemoteAddr().Addr())
 	var claim protocol.OpenLandingResponse
 	if former, given := req.Fields.Get(protocol.FieldFormerCursor); given && string(former) != id.String() {
+		if !id.MayRead(former) { // not logged: an edge that has joined again under a new id asks for it
+			return nil, protocol.Errorf(protocol.NoPermission, "the cursor is that of another enrolled edge")
+		}
 		claim, err = l.cursors.Read(former)
 	} else {
 		claim, err = l.cursors.Claim(ctx, id)
@@ -78,12 +85,12 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	return protocol.NewResponse(protocol.Success, "", &claim, nil), nil
 }
 
-func (l *lander) tally(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var h protocol.TallyLandedRequest
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	id, err := cursorOf(req, &h.OpenLandingRequest)
+	id, err := cursorOf(c, req, &h.OpenLandingRequest)
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,9 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 	if err := protocol.UnmarshalRequest(req.Body, &beat); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "heartbeat: %v", err)
 	}
+	if err := confineHeartbeat(c, &beat); err != nil {
+		return nil, err
+	}
 	if err := m.clients.Check(c, &beat); err != nil {
 		return nil, err
 	}

@@ -46,6 +46,9 @@ func (r *replier) reply(ctx context.Context, c *remoting.Conn, req *protocol.Com
 	if err == nil && r.store != nil {
 		err = r.admission.mayReach(c, req, h.Properties)
 	}
+	if err == nil && r.admission.namesAnother(c, h.Properties) {
+		h.Properties = r.admission.withOrigin(c, "", h.Properties)
+	}
 	if err == nil {
 		answer.QueueID, err = r.push(ctx, c.RemoteAddr(), &h, req.Body)
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net/netip"
@@ -199,7 +200,7 @@ func (s *sendStream) stageSingle(req *protocol.Command, o *owed) (wait bool, err
 	if err != nil {
 		return false, err
 	}
-	if t.asker != nil && m.ReconsumeTimes == 0 && string(t.asker) != s.asker {
+	if t.asker != nil && m.ReconsumeTimes == 0 && string(t.asker) != s.asker && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
 		s.asker = string(t.asker)
 		s.asked(s.conn, s.asker)
 	}

@@ -50,6 +50,9 @@ var errNotInBatch = protocol.Errorf(protocol.MessageIllegal, "messages of a batc
 func (s *staging) stage(o *stageOptions) (traits, error) {
 	m := &s.message
 	t, err := s.validate(m, o)
+	if err == nil && o.conn != nil {
+		err = s.verifyOrigin(o.conn, m, &t, len(o.extra) > 0)
+	}
 	if err != nil {
 		return t, err
 	}

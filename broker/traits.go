@@ -33,6 +33,7 @@ type traits struct {
 	leveled       bool   // DELAY is neither 0 nor negative
 	keptLevel     []byte // see duetime.PropertyLevel
 	forwarded     bool   // a sidecar has forwarded it
+	relayed       bool   // it names the edge that wrote it
 	downlinked    bool
 	marked        bool // it has the landing.Mark that an input gave an earlier record
 }
@@ -83,6 +84,8 @@ func (t *traits) read(name, value []byte) {
 		t.keptLevel = value
 	case cargo.PropertyEdge:
 		t.forwarded = true
+	case propertyOrigin:
+		t.relayed = true
 	case cargo.PropertyMark:
 		t.marked = t.marked || landing.IsInputMark(value)
 	case propertyFrom:

@@ -35,7 +35,7 @@ func (u *unloading) run() (err error) {
 	if err := u.req.DecodeHeader(h); err != nil {
 		return err
 	}
-	if u.last.Cursor, err = cursorOf(u.req, &h.OpenLandingRequest); err != nil {
+	if u.last.Cursor, err = cursorOf(u.conn, u.req, &h.OpenLandingRequest); err != nil {
 		return err
 	}
 	topic, queueID, err := u.admit([]byte(h.Topic), []byte(message.TopicAutoCreate), h.QueueID, 0, false)

@@ -113,7 +113,7 @@ var neighbours = map[string][]string{
 	"broker/assignment": {"broker/groups", "broker/statefile", "broker/topics"},
 	"broker/pop":        {"broker/access", "broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},
-	"broker/access":     {"broker/statefile"},
+	"broker/access":     {"internal/fleet", "broker/statefile"},
 	"internal/query":    {"broker/clients", "broker/groups", "broker/offsets", "broker/stats", "broker/topics"},
 	"broker/locks":      {"broker/statefile"},
 }

@@ -75,8 +75,10 @@ type Control struct {
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
 
-	edges     atomic.Pointer[edgeTable] // replaced under configuring
-	edgeConns edgeConns
+	edges       atomic.Pointer[edgeTable] // replaced under configuring
+	edgeConns   edgeConns
+	rosters     rosterCache
+	deniedEdges deniedEdges
 
 	configuring sync.RWMutex // held shared by requests that change the table
 	now         atomic.Pointer[state]

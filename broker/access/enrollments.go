@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -26,6 +27,7 @@ type enrollment struct {
 	Generation int64              `json:"generation"`
 	Key        enroll.Fingerprint `json:"key"`
 	Authority  enroll.Fingerprint `json:"authority"`
+	Receive    string             `json:"receive,omitempty"` // Identity.Receive, with spaces between
 	Revoked    bool               `json:"revoked,omitempty"`
 }
 
@@ -174,6 +176,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 		return nil, verdict
 	}
 	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
+	next.Receive = strings.Join(id.Receive, " ")
 	if known != nil && *known == next {
 		return nil, nil
 	}

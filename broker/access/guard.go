@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"hash/maphash"
 	"net/netip"
 	"sync/atomic"
@@ -87,7 +88,7 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 	}
 	err := g.authenticate(req)
 	if err == nil {
-		err = g.authorize(req)
+		err = cmp.Or(g.checkClaim(req), g.authorize(req))
 	}
 	if err != nil {
 		if g.control.refused(g, err); g.denied != nil {
@@ -216,6 +217,13 @@ func (c *Control) MaySendTo(conn *remoting.Conn, req *protocol.Command, topic []
 }
 
 func (c *Control) mayUse(conn *remoting.Conn, req *protocol.Command, topic []byte, actions rights.Actions) error {
+	if id := EdgeOf(conn); id != nil {
+		if err := (edgeRole{id, c}).demand(rights.Topic, string(topic), actions&^rights.Get); err != nil {
+			c.denyEdge(conn, req.RequestCode(), err)
+			return err
+		}
+		return nil
+	}
 	now := c.now.Load()
 	if !now.Authorization {
 		return nil
@@ -241,7 +249,7 @@ func (c *Control) mayUse(conn *remoting.Conn, req *protocol.Command, topic []byt
 func (c *Control) MayHear(conn *remoting.Conn, topic []byte) bool {
 	now := c.now.Load()
 	if !now.Authorization {
-		return true
+		return EdgeOf(conn) == nil
 	}
 	of, ok := conn.Guard().(*guard)
 	if !ok || of.signer.Load() == nil {
@@ -302,6 +310,9 @@ func (g *guard) demand(on rights.Resource, name []byte, actions rights.Actions, 
 		}
 	}
 	if g.may(on, name, actions) {
+		if on == rights.Group {
+			return g.checkEdgeGroup(name, actions)
+		}
 		return nil
 	}
 	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access %s:%.255s from %s, %s needs %v",

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -18,7 +19,8 @@ type Permit struct {
 	conn    *remoting.Conn // nil unless the request came by remoting
 	from    netip.Addr
 	of      *state
-	user    *user // nil if the request names none that exists
+	user    *user            // nil if the request names none that exists
+	edge    *enroll.Identity // nil unless an enrolled edge has sent the request
 	code    protocol.RequestCode
 	group   string // on which the sender has a right, or ""
 }
@@ -27,7 +29,7 @@ type Permit struct {
 // the guard has checked, or "". It does not allocate.
 func (c *Control) Permit(conn *remoting.Conn, req *protocol.Command, group string) Permit {
 	p := Permit{control: c, conn: conn, from: conn.RemoteAddr().Addr(), of: c.now.Load(), code: req.RequestCode(), group: group}
-	if !p.of.Authentication {
+	if p.edge = EdgeOf(conn); p.edge != nil || !p.of.Authentication {
 		return p
 	}
 	name, _ := req.Fields.Get(signature.AccessKey)
@@ -68,11 +70,16 @@ func (p *Permit) restricted() bool {
 }
 
 // Selective reports whether MayDeliver can reject a message of a topic that the sender may read.
-func (p *Permit) Selective(topic string) bool { return p.restricted() && holdsCopies([]byte(topic)) }
+func (p *Permit) Selective(topic string) bool {
+	return p.edge != nil || p.restricted() && holdsCopies([]byte(topic))
+}
 
 // MayDeliver returns why the sender must not get a message of a topic that it may read, or nil. A retry, a dead
 // letter and a waiting message also need a right on the topic that they come from.
 func (p *Permit) MayDeliver(topic, properties []byte) *protocol.Error {
+	if p.edge != nil {
+		return edgeRole{p.edge, p.control}.mayDeliver(topic, properties)
+	}
 	if !p.restricted() || !holdsCopies(topic) {
 		return nil
 	}

@@ -25,6 +25,23 @@ func IDOf(user []byte, edge, source string) (id ID) {
 	return id
 }
 
+// enrolledTag follows the owner in the IDs of enrolled edges.
+const enrolledTag = "\xed\x6e\x01"
+
+// EnrolledID is the cursor that an enrolled edge has for a source. The edge is its owner, and no user has it.
+func EnrolledID(edge, source string) ID {
+	id := IDOf([]byte("\x00"+edge), edge, source)
+	copy(id[len(owner{}):], enrolledTag)
+	return id
+}
+
+// MayRead reports whether the owner of id may read the cursor with a name: any but that of another enrolled edge.
+func (id ID) MayRead(name []byte) bool {
+	const n = len(owner{}) + len(enrolledTag)
+	other, _ := text.AppendDecode(nil, name) // Table.Read rejects a malformed name
+	return len(other) < n || string(other[len(owner{}):n]) != enrolledTag || string(other[:n]) == string(id[:n])
+}
+
 func (id ID) String() string { return text.EncodeToString(id[:]) }
 
 // A Mark is what a record says of its landing. As a property, the outer parts in base 64:

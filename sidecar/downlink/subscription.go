@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"regexp"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -40,15 +39,8 @@ type natsUpstream interface {
 	Dial(context.Context) (*nats.Conn, error)
 }
 
-var notOfNames = regexp.MustCompile(`[^A-Za-z0-9_-]`)
-
 func (s Subscription) withDefaults(name, edge string) Subscription {
-	whole := "sluice-" + edge + "-" + name
-	group := notOfNames.ReplaceAllString(whole, "_")
-	if group != whole || len(group) > message.MaxGroupNameLen { // two edges must not come to one name
-		group = fmt.Sprintf("%.100s-%08x", group, crc32.ChecksumIEEE([]byte(whole)))
-	}
-	s.Group, s.To = cmp.Or(s.Group, group), cmp.Or(s.To, s.From)
+	s.Group, s.To = cmp.Or(s.Group, identity.DownlinkGroup(edge, name)), cmp.Or(s.To, s.From)
 	return s
 }
 

@@ -74,6 +74,7 @@ func (s *Driver) ShareClient(ctx context.Context) (*SharedClient, error) {
 	if err != nil {
 		return nil, err
 	}
+	own.UseLedger(s.Ledger()) // its keep-alives name the edge
 	own.users.start(own.client)
 	return &SharedClient{Client: own.client, Release: own.users.leave, driver: own}, nil
 }

@@ -1,0 +1,95 @@
+package access
+
+import (
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/rights"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// claimedEdge returns the edge that a request claims to come from, if it is of a kind that names one. A malformed
+// request claims "".
+func claimedEdge(req *protocol.Command) (edge []byte, claims bool) {
+	switch req.RequestCode() {
+	case protocol.OpenLanding, protocol.LandMessages, protocol.TallyLanded, protocol.AnnounceEdge:
+		edge, _ = req.Fields.Get(fleet.FieldEdge)
+		return edge, true
+	case protocol.ReportEdge:
+		report, _ := fleet.ParseReport(req.Body)
+		return []byte(report.Edge), true
+	case protocol.Heartbeat:
+		return req.Fields.Get(protocol.FieldKeepAlive)
+	}
+	return nil, false
+}
+
+// checkClaim denies all but super users the id of an enrolled edge.
+func (g *guard) checkClaim(req *protocol.Command) *protocol.Error {
+	edge, claims := claimedEdge(req)
+	if !claims || !g.control.Enrolled(string(edge)) || g.user.super {
+		return nil
+	}
+	return protocol.Errorf(protocol.NoPermission, "edge %s has enrolled, so its id needs its certificate; join with a token, or choose another edge id", edge)
+}
+
+// MayActAs reports whether a message that came over a connection may name an edge as its origin.
+func (c *Control) MayActAs(conn *remoting.Conn, edge string) bool {
+	if !c.Enrolled(edge) {
+		return true
+	}
+	if id := EdgeOf(conn); id != nil {
+		return id.Edge == edge
+	}
+	u := signerOf(conn)
+	return u != nil && u.super || !c.Authenticates()
+}
+
+// checkEdgeGroup denies a user the consumption with a group of an enrolled edge, which would take its commands. A
+// rule for a longer name than sluice-ID- still counts, since it may be meant for an edge with a longer id.
+func (g *guard) checkEdgeGroup(group []byte, actions rights.Actions) *protocol.Error {
+	if actions&rights.Sub == 0 || len(group) < len(groupPrefix) || string(group[:len(groupPrefix)]) != groupPrefix {
+		return nil
+	}
+	owner := g.control.groupOwner(string(group), "")
+	if owner == "" || g.may(rights.Group, group, actions&^rights.Sub) {
+		return nil
+	}
+	if r := g.user.rules.custom.closest(rights.Group, group, actions, g.from); r != nil && len(r.name) > len(groupPrefix+owner+"-") {
+		return nil
+	}
+	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access Group:%.255s, which is of the enrolled edge %s", g.user.name, group, owner)
+}
+
+// edgeDenialInterval is the time in which one denial of an edge is logged. A sidecar repeats a denied request until
+// an operator acts, and has the cause in its own status.
+const edgeDenialInterval = time.Hour
+
+// deniedEdges are the edges with a logged denial in the current interval. The zero value is ready.
+type deniedEdges struct {
+	mu    sync.Mutex
+	since time.Time
+	edges map[string]bool
+}
+
+// add reports whether an edge is new.
+func (d *deniedEdges) add(edge string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.edges == nil || time.Since(d.since) >= edgeDenialInterval {
+		d.since, d.edges = time.Now(), map[string]bool{}
+	}
+	known := d.edges[edge]
+	d.edges[edge] = true
+	return !known
+}
+
+// denyEdge counts a denial on the connection of an enrolled edge, and logs some.
+func (c *Control) denyEdge(conn *remoting.Conn, code protocol.RequestCode, err *protocol.Error) {
+	countDenial(conn)
+	if edge := EdgeOf(conn).Edge; c.deniedEdges.add(edge) && c.pace.Allow() {
+		c.o.Logger.Warn("request of an edge denied; logging one an hour", "edge", edge, "code", code, "from", conn.RemoteAddr().Addr(), "reason", err.Remark)
+	}
+}
