@@ -343,6 +343,8 @@ type Upstream struct {
 
 	// URLs of NATS servers or, for kind `rocketmq`, of gateways, as a list or separated by commas.
 	URL string `koanf:"url" join:","`
+	// A NATS server's authentication token or, for kind `rocketmq`, a token of `sluice edge token` to join with at the first start.
+	Token string `koanf:"token" secret:"true"`
 
 	// Name server addresses. Required unless `url` is set. If both are, the one from the stronger source applies.
 	Namesrv []string `koanf:"namesrv" kind:"rocketmq"`
@@ -381,8 +383,6 @@ type Upstream struct {
 	User string `koanf:"user" kind:"nats"`
 	// Password of `user`.
 	Password string `koanf:"password" kind:"nats" secret:"true"`
-	// Authentication token.
-	Token string `koanf:"token" kind:"nats" secret:"true"`
 	// Prefix of the subjects on which the sidecar receives responses.
 	InboxPrefix string `koanf:"inbox_prefix" kind:"nats" default:"_INBOX"`
 	// Start with the TLS handshake, for a server with `handshake_first`. Implies TLS.

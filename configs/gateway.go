@@ -3,7 +3,9 @@ package configs
 import (
 	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/gateway"
 )
 
@@ -13,6 +15,15 @@ type Gateway struct {
 	Listen string `koanf:"listen"`
 	// With a certificate, the port serves `wss://` and `tls://`. Without, it serves `ws://`, for a reverse proxy that ends TLS.
 	TLS TLS `koanf:"tls"`
+	// File with the certificate authority and its key, from `sluice init`. It lets edges join, and replaces a missing `tls`.
+	Authority string `koanf:"authority" format:"path"`
+	// Addresses at which edges reach the gateways, as a list or separated by commas. Tokens carry them.
+	Advertise string `koanf:"advertise" join:","`
+}
+
+// Addresses returns the elements of Advertise.
+func (g *Gateway) Addresses() []string {
+	return strings.FieldsFunc(g.Advertise, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
 func (k *checker) gateway() {
@@ -22,6 +33,10 @@ func (k *checker) gateway() {
 		return
 	}
 	k.listen("gateway.listen", g.Listen)
+	k.addresses("gateway.advertise", g.Addresses())
+	if a := &k.c.Access; g.Authority != "" && (!a.Authentication || a.Admin.User+a.Inner.User == "") {
+		k.failf("gateway.authority", "needs access.authentication and access.admin; without them, clients can do everything without joining")
+	}
 	witness := k.c.Cluster.Declared() && !k.c.Has(RoleSidecar) // it shares the members' file
 	if !k.c.Has(RoleNamesrv) && !k.c.Has(RoleBroker) && !witness {
 		k.failf("gateway.listen", "needs the role namesrv or broker; a sidecar names a gateway in its upstream's url")
@@ -31,6 +46,9 @@ func (k *checker) gateway() {
 // rocketMQAddresses checks that a RocketMQ upstream has either name servers or gateways.
 func (k *checker) rocketMQAddresses(key string, u Upstream) {
 	k.addresses(key+".namesrv", u.Namesrv)
+	if u.Token != "" && !k.joinToken(key+".token", u) {
+		return
+	}
 	if u.URL == "" {
 		if len(u.Namesrv) == 0 {
 			k.failf(key+".namesrv", "must be given for kind rocketmq, unless url names a gateway")
@@ -45,16 +63,41 @@ func (k *checker) rocketMQAddresses(key string, u Upstream) {
 		k.failf(key+".url", "%s", err)
 	case (u.TLS != ClientTLS{}) && slices.ContainsFunc(urls, func(g gateway.URL) bool { return !g.Encrypted }):
 		k.failf(key+".url", "ws:// is not encrypted, so the keys in tls have no effect; use wss://")
+	case urls[0].Enrolled && (u.TLS != ClientTLS{} || u.AccessKey != ""):
+		k.failf(key+".url", "an edge that has joined uses its own certificate, so tls and access_key have no effect; remove them")
 	}
 }
 
-// completeUpstreams lets namesrv and url replace each other if they come from different sources, and lets a URL
-// that implies TLS enable it.
+// joinToken reports whether the token of a RocketMQ upstream is valid.
+func (k *checker) joinToken(key string, u Upstream) bool {
+	if strings.Contains(u.Token, "${") { // a secret that is out of reach
+		return false
+	}
+	token, err := enroll.ParseToken(u.Token)
+	switch id := k.c.Sidecar.EdgeID; {
+	case err != nil:
+		k.failf(key, "%s", err)
+	case !gateway.IsEnrolled(u.URL):
+		k.failf(key, "has the address of the core; remove namesrv, and remove url unless it begins with sluice://")
+	case id != "" && token.Edge != "" && id != token.Edge:
+		k.failf(key, "is for edge %s, but sidecar.edge_id is %s", token.Edge, id)
+	default:
+		return true
+	}
+	return false
+}
+
+// completeUpstreams takes a missing url from a token, lets namesrv and url replace each other if they come from
+// different sources, and lets a URL that implies TLS enable it.
 func (c *Config) completeUpstreams() {
 	for name, u := range c.Sidecar.Upstreams {
 		key := "sidecar.upstreams." + name
+		url := c.Origin(key + ".url").Source
+		if token, err := enroll.ParseToken(u.Token); err == nil && u.Kind == KindRocketMQ && u.URL == "" {
+			u.URL, url = gateway.EnrolledURLs(token.Addresses), c.Origin(key+".token").Source
+		}
 		if u.Kind == KindRocketMQ && u.URL != "" && len(u.Namesrv) > 0 {
-			switch url, namesrv := c.Origin(key+".url").Source, c.Origin(key+".namesrv").Source; {
+			switch namesrv := c.Origin(key + ".namesrv").Source; {
 			case url > namesrv:
 				u.Namesrv = nil
 			case url < namesrv:

@@ -22,8 +22,8 @@ var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, 
 	"point --namesrv at a Sluice core, or run 'sluice status' on each edge")
 
 func newEdge(s streams) *cobra.Command {
-	cmd := group("edge", "List the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
-	cmd.AddCommand(newEdgeList(s), newEdgeForget(s))
+	cmd := group("edge", "Add, list and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
+	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeRevoke(s))
 	return cmd
 }
 

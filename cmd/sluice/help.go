@@ -11,9 +11,9 @@ var helpSections = []struct {
 	title    string
 	commands []string
 }{
-	{"Run and configure:", []string{"run", "status", "config", "reload", "demo"}},
+	{"Run and configure:", []string{"run", "init", "join", "status", "config", "reload", "demo"}},
 	{"Messages:", []string{"send", "consume", "query"}},
-	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "user", "acl"}},
+	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "authority", "user", "acl"}},
 	{"Sidecar:", []string{"upstream", "dlq", "gaps", "reconcile", "simulate"}},
 	{"Replication:", []string{"replica", "controller"}},
 	{"Tools:", []string{"spool", "bench", "completion", "version"}},

@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -96,6 +98,27 @@ func (d *directory) has(ctx context.Context, address string) (bool, error) {
 		failures = append(failures, l.err)
 	}
 	return false, failures
+}
+
+// masters returns the addresses of the masters that the first name server with any lists now, in the order of their names.
+func (d *directory) masters(ctx context.Context) (addresses []string, err error) {
+	failures := link.Failures{errors.New("the gateway knows no master broker")}
+	for _, l := range d.lists {
+		brokers, err := d.fetch(context.WithoutCancel(ctx), l.nameServer) // a failure closes a shared connection
+		if err != nil {
+			failures = append(failures, fmt.Errorf("name server %s: %w", l.nameServer, err))
+		}
+		slices.SortFunc(brokers, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
+		for _, b := range brokers {
+			if address, ok := b.BrokerAddrs[0]; ok {
+				addresses = append(addresses, address)
+			}
+		}
+		if len(addresses) > 0 {
+			return addresses, nil
+		}
+	}
+	return nil, failures
 }
 
 // awaitLocked releases the mutex until a request ends.

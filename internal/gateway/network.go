@@ -17,6 +17,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -28,9 +29,10 @@ const minStagger = 500 * time.Millisecond
 type Network struct {
 	sockets.Network // reaches the gateways
 
-	gateways  []endpoint
-	preferred atomic.Int64 // index of the gateway that last opened a tunnel to a broker
-	handshake atomic.Int64 // duration of the last successful handshake
+	gateways   []endpoint
+	enrollment *enrollment  // nil for an edge that signs its requests
+	preferred  atomic.Int64 // index of the gateway that last opened a tunnel to a broker
+	handshake  atomic.Int64 // duration of the last successful handshake
 }
 
 // An endpoint is one gateway.
@@ -71,6 +73,13 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 func (n *Network) open(ctx context.Context, g endpoint, target string) (net.Conn, error) {
+	if n.enrollment != nil {
+		return n.openEnrolled(ctx, g, target)
+	}
+	return n.openTunnel(ctx, g, target)
+}
+
+func (n *Network) openTunnel(ctx context.Context, g endpoint, target string) (net.Conn, error) {
 	began := time.Now()
 	socket, err := n.Network.Dial(ctx, g.Address)
 	if err != nil {
@@ -105,16 +114,11 @@ func (g endpoint) upgrade(socket net.Conn, target string) (*websocket.Conn, erro
 	}
 	// The empty value leaves out Go's default header.
 	ws, response, err := dialer.Dial(g.withQuery(url.Values{targetParameter: {target}}), http.Header{"User-Agent": {""}}) //nolint:bodyclose // it is in memory
-	_, plainText := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case errors.Is(err, websocket.ErrBadHandshake):
 		return nil, explain(response)
-	case plainText:
-		return nil, fmt.Errorf("the port does not speak TLS; set gateway.tls there, or check the port: %w", err)
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, fmt.Errorf("the server ends the handshake; check that the port is gateway.listen, not a name server's: %w", err)
 	case err != nil:
-		return nil, err
+		return nil, explainHandshake(err)
 	case ws.Subprotocol() != subprotocol:
 		return nil, errors.New("the server speaks WebSocket, but is not a Sluice gateway")
 	}
@@ -122,9 +126,23 @@ func (g endpoint) upgrade(socket net.Conn, target string) (*websocket.Conn, erro
 	return ws, nil
 }
 
+// explainHandshake adds the likely remedy to the error of a handshake that got no response.
+func explainHandshake(err error) error {
+	if _, plainText := errors.AsType[tls.RecordHeaderError](err); plainText {
+		return fmt.Errorf("the port does not speak TLS; set gateway.tls there, or check the port: %w", err)
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("the server ends the handshake; check that the port is gateway.listen, not a name server's: %w", err)
+	}
+	return err
+}
+
 // explain returns the cause of a rejected handshake.
 func explain(r *http.Response) error {
 	if cause := r.Header.Get(errorHeader); cause != "" {
+		if refusal := enroll.ParseRefusal(fmt.Sprintf("%.500s", cause)); refusal != nil && r.StatusCode == reasons[refused].status {
+			return refusal
+		}
 		return fmt.Errorf("%.500s", cause)
 	}
 	if r.StatusCode == http.StatusUnauthorized || r.StatusCode == http.StatusForbidden {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -32,6 +34,8 @@ const (
 	// so that the edge learns the cause.
 	connectTimeout    = 3 * time.Second
 	nameServerStagger = 250 * time.Millisecond
+	// declarationOpaque is a number that no call of an edge has.
+	declarationOpaque = -1
 )
 
 // keepAlive finds vanished edges. Go's default of 15 s would cost an idle edge megabytes a day.
@@ -41,6 +45,9 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Minute, Interv
 type Options struct {
 	Listen string
 	TLS    *tls.Config // nil: plain HTTP, for a reverse proxy that ends TLS
+	// Authority, if set, lets edges join. Without TLS, other clients get a certificate of it for the Hosts.
+	Authority *enroll.Authority
+	Hosts     []string
 	// NameServers serve the edges' route queries, and list the brokers that edges may reach. There is at least one.
 	NameServers []string
 	// Cluster, if set, limits edges to the brokers of that cluster. Unlike the list of all brokers, a name server
@@ -56,6 +63,7 @@ type Server struct {
 	o              Options
 	listener       net.Listener
 	brokers        *directory
+	issuer         atomic.Pointer[issuer] // nil without an authority
 	nextNameServer atomic.Uint32
 	headerMemory   *semaphore.Weighted
 	warnings       *rate.Limiter
@@ -70,14 +78,21 @@ type Server struct {
 // NewServer binds the listener, which Run closes.
 func NewServer(o Options) (*Server, error) {
 	o.Network = sockets.OrSystem(o.Network)
+	s := &Server{
+		o: o, brokers: newDirectory(o), limit: maxTunnels,
+		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
+	}
+	if o.Authority != nil {
+		if _, err := s.SetAuthority(o.Authority); err != nil {
+			return nil, err
+		}
+	}
 	listener, err := o.Network.Listen(o.Listen)
 	if err != nil {
 		return nil, err
 	}
-	return &Server{
-		o: o, listener: quietListener{listener}, brokers: newDirectory(o), limit: maxTunnels,
-		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
-	}, nil
+	s.listener = quietListener{listener}
+	return s, nil
 }
 
 // Addr returns the listener's address.
@@ -87,7 +102,7 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 func (s *Server) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	server := httpguard.NewServer(ctx, httpguard.Options{
-		Handler: http.HandlerFunc(s.serve), Conns: &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true}, TLS: s.o.TLS,
+		Handler: http.HandlerFunc(s.serve), Conns: &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true}, TLS: s.tlsConfig(),
 		Hosts:   httpguard.Hosts{Allowed: []string{"*"}}, // serve rejects all browsers
 		Timeout: httpguard.HeaderTimeout, Logger: s.o.Logger,
 	})
@@ -108,13 +123,36 @@ type rejection struct {
 	cause  error
 }
 
+// rejectionOf returns the rejection for an error, which has the given reason unless it is an enroll.Refusal.
+func rejectionOf(err error, otherwise reason) *rejection {
+	if refusal, ok := errors.AsType[*enroll.Refusal](err); ok {
+		return &rejection{refused, refusal}
+	}
+	return &rejection{otherwise, err}
+}
+
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if !s.enter() {
 		s.reject(w, r, &rejection{overloaded, fmt.Errorf("the gateway is stopping, or has its limit of %d tunnels", maxTunnels)})
 		return
 	}
 	defer s.leave()
-	server, rejected := s.connect(r)
+	if r.Method == http.MethodPost && s.issuer.Load() != nil {
+		s.serveApplication(w, r)
+	} else {
+		s.serveTunnel(w, r)
+	}
+}
+
+func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
+	admitted, err := s.admit(r)
+	if err != nil {
+		s.reject(w, r, rejectionOf(err, badRequest))
+		return
+	}
+	ctx, cancel := admitted.bound(r.Context())
+	defer cancel()
+	server, rejected := s.connect(r, admitted.id)
 	if rejected != nil {
 		s.reject(w, r, rejected)
 		return
@@ -132,7 +170,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.opened.Add(1)
-	if err := newTunnel(s, ws, server).run(r.Context()); err != nil && s.warnings.Allow() {
+	if err := newTunnel(s, ws, server).run(ctx); err != nil && s.warnings.Allow() {
 		s.o.Logger.Warn("tunnel closed", "from", r.RemoteAddr, "reason", err)
 	}
 }
@@ -158,17 +196,20 @@ func (s *Server) leave() {
 }
 
 func (s *Server) reject(w http.ResponseWriter, r *http.Request, rejected *rejection) {
-	s.rejected[rejected.reason].Add(1)
-	if rejected.reason != badRequest && s.warnings.Allow() { // a public port gets many stray requests
-		s.o.Logger.Warn("tunnel rejected", "from", r.RemoteAddr, "reason", rejected.cause)
+	if enroll.ReasonOf(rejected.cause) != enroll.RenewalDue { // that one is routine
+		s.rejected[rejected.reason].Add(1)
+		if rejected.reason != badRequest && s.warnings.Allow() { // a public port gets many stray requests
+			s.o.Logger.Warn("tunnel rejected", "from", r.RemoteAddr, "reason", rejected.cause)
+		}
 	}
 	w.Header().Set("Connection", "close")
 	w.Header().Set(errorHeader, rejected.cause.Error())
 	http.Error(w, rejected.cause.Error(), reasons[rejected.reason].status)
 }
 
-// connect returns a connection to the target of a handshake, on which the edge has been declared.
-func (s *Server) connect(r *http.Request) (net.Conn, *rejection) {
+// connect returns a connection to the target of a handshake, on which the edge has been declared. id is nil
+// unless the edge is enrolled.
+func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejection) {
 	target := r.URL.Query().Get(targetParameter)
 	if err := checkHandshake(r, target); err != nil {
 		return nil, &rejection{badRequest, err}
@@ -179,9 +220,17 @@ func (s *Server) connect(r *http.Request) (net.Conn, *rejection) {
 	if rejected != nil {
 		return nil, rejected
 	}
-	if _, err := server.Write(s.declaration(r)); err != nil { // fits into the empty socket buffer
+	visitor := httpguard.VisitorOf(r)
+	client := access.Distant(visitor.Addr, sockets.AddrPort(visitor.Conn.LocalAddr()).Addr())
+	var err error
+	if id != nil {
+		err = s.declareEdge(ctx, server, target == anyNameServer, id, client)
+	} else {
+		_, err = server.Write(s.declaration(client)) // fits into the empty socket buffer
+	}
+	if err != nil {
 		_ = server.Close()
-		return nil, &rejection{unreachable, fmt.Errorf("the gateway has lost its connection to %s: %w", target, err)}
+		return nil, rejectionOf(fmt.Errorf("the gateway cannot declare its client to %s: %w", target, err), unreachable)
 	}
 	return server, nil
 }
@@ -234,12 +283,10 @@ func (s *Server) dialNameServer(ctx context.Context) (net.Conn, *rejection) {
 
 // declaration returns the frame that tells a server who is at the other end of a tunnel. It is one-way, so a
 // server that does not know it ignores it.
-func (s *Server) declaration(r *http.Request) []byte {
-	visitor := httpguard.VisitorOf(r)
-	client := access.Distant(visitor.Addr, sockets.AddrPort(visitor.Conn.LocalAddr()).Addr())
+func (s *Server) declaration(client netip.AddrPort) []byte {
 	req := protocol.NewRequest(protocol.DeclareClient, nil, nil)
 	req.AddField(protocol.FieldClientAddress, client.String())
-	req.Flag, req.Opaque = protocol.FlagOneWay, -1 // no call of the edge has that number
+	req.Flag, req.Opaque = protocol.FlagOneWay, declarationOpaque
 	s.o.Signer.Sign(req)
 	return req.AppendTo(nil)
 }

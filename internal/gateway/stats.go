@@ -15,6 +15,7 @@ const (
 	unknownTarget
 	unreachable
 	overloaded
+	refused // a certificate or a token
 )
 
 var reasons = [...]struct {
@@ -25,6 +26,7 @@ var reasons = [...]struct {
 	unknownTarget: {"unknown_target", http.StatusForbidden},
 	unreachable:   {"unreachable", http.StatusBadGateway},
 	overloaded:    {"overloaded", http.StatusServiceUnavailable},
+	refused:       {"refused", http.StatusUnauthorized},
 }
 
 type counters struct {
@@ -63,7 +65,7 @@ func (s *Stats) Collect(out metrics.Series) {
 	out.Count("gateway_tunnels_opened_total", s.Opened, "Tunnels opened. A steady rise shows that a proxy closes idle connections.")
 	for _, r := range reasons {
 		out.With("reason", r.label).Count("gateway_tunnels_rejected_total", s.Rejected[r.label],
-			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable` or `overloaded`.")
+			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded` or `refused` (a token or an edge's certificate).")
 	}
 	out.Count("gateway_requests_denied_total", s.DeniedRequests, "Requests of servers or operators, which the gateway does not pass on.")
 	out.Count("gateway_received_bytes_total", s.ReceivedBytes, "Bytes from edges, without TLS and WebSocket framing.")

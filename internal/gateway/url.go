@@ -15,6 +15,7 @@ import (
 type URL struct {
 	Address   string // host:port
 	Encrypted bool
+	Enrolled  bool // the edge has a certificate of the core's authority
 
 	authority string // for the Host header: without a port that the user has left out
 	path      string // matters only to a reverse proxy
@@ -34,12 +35,28 @@ func ParseURLs(list string) ([]URL, error) {
 		if slices.ContainsFunc(urls, func(other URL) bool { return other.Address == u.Address }) {
 			return nil, fmt.Errorf("%s is given twice", u.Address)
 		}
+		if len(urls) > 0 && u.Enrolled != urls[0].Enrolled {
+			return nil, errors.New("either all URLs begin with " + enrolledScheme + "://, or none")
+		}
 		urls = append(urls, u)
 	}
 	return urls, nil
 }
 
-var defaultPorts = map[string]string{"wss": "443", "tls": "443", "ws": "80"}
+const enrolledScheme = "sluice"
+
+// IsEnrolled reports whether a list of URLs is an enrolled edge's.
+func IsEnrolled(list string) bool {
+	urls, err := ParseURLs(list)
+	return err == nil && urls[0].Enrolled
+}
+
+// EnrolledURLs returns the list of URLs with which an enrolled edge reaches the gateways at some addresses.
+func EnrolledURLs(addresses []string) string {
+	return enrolledScheme + "://" + strings.Join(addresses, ","+enrolledScheme+"://")
+}
+
+var defaultPorts = map[string]string{enrolledScheme: "443", "wss": "443", "tls": "443", "ws": "80"}
 
 func parseURL(text string) (URL, error) {
 	if strings.ContainsAny(text, "?#") { // not quoted, because it may be a token
@@ -57,7 +74,7 @@ func parseURL(text string) (URL, error) {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return URL{}, fmt.Errorf("%q has no valid host", text)
 	}
-	return URL{Address: address, Encrypted: u.Scheme != "ws", authority: u.Host, path: u.Path}, nil
+	return URL{Address: address, Encrypted: u.Scheme != "ws", Enrolled: u.Scheme == enrolledScheme, authority: u.Host, path: u.Path}, nil
 }
 
 // String returns the URL with the scheme ws or wss.

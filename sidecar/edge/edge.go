@@ -110,6 +110,22 @@ func (e *Edge) queue(s forward.Source) *spool.Queue {
 	return e.o.Spool.LookupQueue([]byte(s.Topic), int32(s.Queue))
 }
 
+// DefaultID returns the id under which the spool in dir has run, unless that is except. Otherwise it makes a new one.
+func DefaultID(fsys segment.FS, dir, except string) string {
+	was, _ := statefile.ReadCopy(fsys, filepath.Join(dir, "edge.json"), func(s *state) error { return cargo.CheckEdge(s.ID) })
+	if was == nil {
+		return newID()
+	}
+	id := was.ID
+	if c := was.Copies; c != nil && len(c.Edges) > 0 {
+		id = c.Edges[len(c.Edges)-1]
+	}
+	if id == except {
+		return newID()
+	}
+	return id
+}
+
 // newID does not rely on the host's name: whole fleets have the same.
 func newID() string {
 	end := "-" + strings.ToLower(forward.NewEpoch()[:8])

@@ -1,8 +1,11 @@
 package node
 
 import (
+	"net"
+
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/gateway"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
@@ -25,9 +28,22 @@ func (n *Node) openGateway(c *configs.Config) error {
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway
 		o.NameServers, o.Cluster = []string{n.Addr(Namesrv)}, ""
 	}
+	if c.Gateway.Authority != "" {
+		if o.Authority, err = LoadAuthority(c.Gateway.Authority); err != nil {
+			return err
+		}
+		for _, address := range c.Gateway.Addresses() {
+			host, _, _ := net.SplitHostPort(address)
+			o.Hosts = append(o.Hosts, host)
+		}
+	}
 	server, err := gateway.NewServer(o)
 	if err != nil {
 		return err
+	}
+	if o.Authority != nil {
+		n.authority = &authorityFile{path: c.Gateway.Authority, server: server, log: o.Logger}
+		n.monitor.Health.Add(health.Process, n.authority)
 	}
 	n.supervisor.addDependency(string(Gateway), server.Run)
 	n.monitor.Sources.Gateway = server.Stats
@@ -36,10 +52,13 @@ func (n *Node) openGateway(c *configs.Config) error {
 }
 
 // throughGateways changes the options of a sender so that it reaches its cluster through gateways.
-func throughGateways(o *upstream.RocketMQOptions, list string) error {
-	urls, err := gateway.ParseURLs(list)
+func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) error {
+	urls, err := gateway.ParseURLs(u.URL)
 	if err != nil {
 		return err
+	}
+	if urls[0].Enrolled && n.member == nil {
+		return errMemberNeedsRestart
 	}
 	for _, u := range urls {
 		o.NameServers = append(o.NameServers, u.Address)
@@ -48,7 +67,12 @@ func throughGateways(o *upstream.RocketMQOptions, list string) error {
 	o.TLS = nil // it ends at the gateway
 	o.Network = link.New(link.Options{
 		Network: o.Network,
-		Tunnel:  func(below sockets.Network) sockets.Network { return gateway.NewNetwork(below, urls, tlsConfig) },
+		Tunnel: func(below sockets.Network) sockets.Network {
+			if urls[0].Enrolled {
+				return gateway.NewEnrolledNetwork(below, urls, n.member, joinToken(u))
+			}
+			return gateway.NewNetwork(below, urls, tlsConfig)
+		},
 	})
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/reload"
@@ -67,6 +68,8 @@ type Node struct {
 	budget      budgets
 	auth        *auth
 	certs       *certificateCache
+	authority   *authorityFile                  // nil unless the gateway has one
+	member      *enroll.Member                  // nil unless an upstream is an enrolled one
 	stores      map[string]*spool.Spool         // the unreplicated ones, by role
 	states      map[string]*state.Store         // outside the stores, by directory
 	sidecar     atomic.Pointer[sidecar.Sidecar] // nil without that role, and while a replica runs its standby
@@ -149,6 +152,9 @@ func (n *Node) open(inputs *sockets.Set) error {
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
 		n.supervisor.add("certificates", n.certs.watch)
+		if n.authority != nil {
+			n.supervisor.add("authority", n.authority.watch)
+		}
 	}
 	n.opened.Store(true)
 	return nil

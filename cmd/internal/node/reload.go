@@ -71,6 +71,9 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	}
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.reload()
+	if t.authority != nil {
+		t.authority.reload()
+	}
 	t.retryUpstreams()
 	return nil
 }

@@ -15,6 +15,9 @@ import (
 )
 
 func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
+	if err := n.openMember(c); err != nil {
+		return err
+	}
 	if replicates(c, configs.RoleSidecar) {
 		return n.openReplicatedSidecar(c, inputs)
 	}
@@ -54,6 +57,9 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
 		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
+	}
+	if n.member != nil {
+		o.EdgeID = n.member.Edge()
 	}
 	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err == nil {
 		err = n.setInputOptions(&o, &s.Doors)

@@ -43,7 +43,7 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
 		}
 		if u.URL != "" {
-			if err := throughGateways(&o, u.URL); err != nil {
+			if err := n.throughGateways(&o, u); err != nil {
 				return nil, err
 			}
 		}

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/gateway"
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/sidecar/edge"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// OpenMember returns the identity in a configuration's data directory. The token may be nil.
+func OpenMember(c *configs.Config, token *enroll.Token, log *slog.Logger) (*enroll.Member, error) {
+	return enroll.OpenMember(enroll.MemberOptions{
+		Dir: filepath.Join(c.Data, enroll.DirName), Token: token, Edge: c.Sidecar.EdgeID, Logger: log,
+		DefaultEdge: func(former string) string {
+			return edge.DefaultID(segment.OS(), StoreDir(c, configs.RoleSidecar), former)
+		},
+	})
+}
+
+// Join gets a member its certificate from the gateways of a token. network may be nil.
+func Join(ctx context.Context, network sockets.Network, member *enroll.Member, token *enroll.Token) error {
+	urls, err := gateway.ParseURLs(gateway.EnrolledURLs(token.Addresses))
+	if err != nil {
+		return err
+	}
+	return gateway.NewEnrolledNetwork(link.New(link.Options{Network: network}), urls, member, token).Join(ctx)
+}
+
+// IsEnrolled reports whether a sidecar has an upstream that it joins, or has joined.
+func IsEnrolled(c *configs.Config) bool {
+	for _, u := range c.Sidecar.Upstreams {
+		if c.Has(configs.RoleSidecar) && u.Kind == configs.KindRocketMQ && gateway.IsEnrolled(u.URL) {
+			return true
+		}
+	}
+	return false
+}
+
+// openMember loads the edge's identity, if an upstream needs one.
+func (n *Node) openMember(c *configs.Config) error {
+	if !IsEnrolled(c) {
+		return nil
+	}
+	var token *enroll.Token
+	for _, name := range slices.Sorted(maps.Keys(c.Sidecar.Upstreams)) {
+		token = cmp.Or(token, joinToken(c.Sidecar.Upstreams[name]))
+	}
+	var err error
+	if n.member, err = OpenMember(c, token, n.log); err == nil {
+		n.monitor.Health.Add(health.Process, n.member)
+	}
+	return err
+}
+
+// joinToken returns the token of an upstream, or nil. The configuration has checked it.
+func joinToken(u configs.Upstream) *enroll.Token {
+	if u.Kind != configs.KindRocketMQ {
+		return nil
+	}
+	token, _ := enroll.ParseToken(u.Token)
+	return token
+}
+
+var errMemberNeedsRestart = errors.New("joining a core sets the edge id, so it needs a restart")
+
+// LoadAuthority reads the file of gateway.authority.
+func LoadAuthority(file string) (*enroll.Authority, error) {
+	text, err := textfile.Read(file)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the authority: %w", err)
+	}
+	authority, err := enroll.ParseAuthority(text)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the authority %s: %w", file, err)
+	}
+	return authority, nil
+}
+
+// An authorityFile keeps a gateway's authority the same as its file, and reports when it cannot.
+type authorityFile struct {
+	path    string
+	server  *gateway.Server
+	log     *slog.Logger
+	failure atomic.Pointer[error]
+}
+
+func (f *authorityFile) watch(ctx context.Context) error {
+	return configs.WatchFiles(ctx, func() []string { return []string{f.path} }, nil, f.reload)
+}
+
+func (f *authorityFile) reload() {
+	authority, err := LoadAuthority(f.path)
+	var changed bool
+	if err == nil {
+		changed, err = f.server.SetAuthority(authority)
+	}
+	if f.failure.Store(&err); changed {
+		f.log.Info("authority reloaded", "file", f.path, "fingerprint", authority.Fingerprint())
+	}
+}
+
+func (f *authorityFile) Problems() []health.Problem {
+	if err := f.failure.Load(); err != nil && *err != nil {
+		return health.List{configNotInForce.Problemf(f.path, "the gateway keeps its authority until it restarts: %v", *err)}
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+const copyAuthority = "If the core has more hosts, copy %s to each."
+
+func newAuthority(s streams) *cobra.Command {
+	cmd := group("authority", "Replace the certificate authority of a core", "  sluice authority rotate -c core.yaml\n  sluice authority retire -c core.yaml")
+	cmd.AddCommand(newAuthorityRotate(s), newAuthorityRetire(s))
+	return cmd
+}
+
+func newAuthorityRotate(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rotate",
+		Short: "Begin to use a new authority",
+		Long: `Replace the key in the file of gateway.authority. Edges move to the new authority when they next connect, also after
+months, until you retire the former one. Tokens that were made before stop working.`,
+		Example: "  sluice authority rotate -c core.yaml",
+		Args:    cobra.NoArgs,
+	}
+	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, authority, err := loadAuthority(loader())
+		if err == nil {
+			authority, err = authority.Rotate()
+		}
+		if err != nil {
+			return err
+		}
+		return saveAuthority(cmd, *asJSON, c, authority, "rotated. "+copyAuthority+" Then run 'sluice authority retire'.")
+	}
+	return cmd
+}
+
+func newAuthorityRetire(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "retire",
+		Short: "Stop trusting the former authorities",
+		Long: `Remove the former authorities from the file of gateway.authority. This fails while an edge has not moved to the
+current one: wait for it, or revoke it.`,
+		Example: "  sluice authority retire -c core.yaml",
+		Args:    cobra.NoArgs,
+	}
+	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
+	force := cmd.Flags().Bool("force", false, "do not ask the core; edges that have not moved must join again")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, authority, err := loadAuthority(configs.Loader{File: r.local.process.file(), Environ: s.environ})
+		if err != nil {
+			return err
+		}
+		if len(authority.Trusted()) == 1 {
+			return fmt.Errorf("%s has no former authority; run 'sluice authority rotate' first", c.Gateway.Authority)
+		}
+		if !*force {
+			if err := r.with(cmd, func(ctx context.Context, c *client.Client) error { return checkEdgesMoved(ctx, c, authority) }); err != nil {
+				return err
+			}
+		}
+		return saveAuthority(cmd, *asJSON, c, authority.Retire(), "retired. "+copyAuthority)
+	}
+	return cmd
+}
+
+func checkEdgesMoved(ctx context.Context, c *client.Client, authority *enroll.Authority) error {
+	var worst enroll.Outdated
+	err := askMasters(ctx, c, protocol.ListOutdatedEdges, []byte(authority.Fingerprint()), func(o enroll.Outdated) {
+		if o.Count > worst.Count {
+			worst = o
+		}
+	})
+	if err == nil && worst.Count > 0 {
+		err = fmt.Errorf("edges that still have a former authority: %d (%s); wait until they connect, revoke them, or lock them out with --force",
+			worst.Count, strings.Join(worst.Edges, ", "))
+	}
+	return err
+}
+
+func saveAuthority(cmd *cobra.Command, asJSON bool, c *configs.Config, authority *enroll.Authority, outcome string) error {
+	if err := replaceFile(c.Gateway.Authority, authority.PEM()); err != nil {
+		return fmt.Errorf("cannot save the authority: %w", err)
+	}
+	return printOutcome(cmd, asJSON, struct {
+		File    string               `json:"file"`
+		Trusted []enroll.Fingerprint `json:"trusted"`
+	}{c.Gateway.Authority, authority.Trusted()}, outcome, c.Gateway.Authority)
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+func newEdgeRevoke(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke ID|TOKEN",
+		Short: "Lock out an edge that has joined, or end a token",
+		Long: `Close an edge's connections, and reject its certificate from now on. Its messages wait in its spool until it
+joins again. For a token, no more hosts can join with it, and those that have joined stay.
+
+This changes every master. If one is away, repeat the command when it is back.`,
+		Example: "  sluice edge revoke plant-7 -c core.yaml",
+		Args:    cobra.ExactArgs(1),
+	}
+	r, asJSON, yes := addReachFlags(cmd, s), addJSONFlag(cmd), addYesFlag(cmd, s)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		revocation, name, err := revocationOf(args[0])
+		if err != nil {
+			return usageError{err}
+		}
+		// An edge may be stolen, so a script needs no --yes.
+		if yes.asks() {
+			if err := yes.confirm("Revoke " + name + "?"); err != nil {
+				return err
+			}
+		}
+		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
+			body, _ := json.Marshal(revocation) // strings cannot fail
+			var found bool
+			err := askMasters(ctx, c, protocol.RevokeEdge, body, func(r enroll.Revoked) { found = found || r.Found })
+			switch {
+			case err != nil:
+				return err
+			case !found:
+				return fmt.Errorf("%s has not joined this core; for an edge with a password, use 'sluice user delete'", name)
+			}
+			return printOutcome(cmd, *asJSON, revocation, "revoked %s", name)
+		})
+	}
+	return cmd
+}
+
+// revocationOf reads an edge id or a token. name does not reveal the token.
+func revocationOf(text string) (r enroll.Revocation, name string, err error) {
+	if !enroll.IsToken(strings.TrimSpace(text)) {
+		return enroll.Revocation{Edge: text}, "edge " + text, cargo.CheckEdge(text)
+	}
+	token, err := enroll.ParseToken(text)
+	if err != nil {
+		return r, "", err
+	}
+	return enroll.Revocation{Token: token.ID()}, "the token", nil
+}
+
+// askMasters sends a request to each master that has a table of enrollments.
+func askMasters[T any](ctx context.Context, c *client.Client, code protocol.RequestCode, body []byte, responded func(T)) error {
+	_, err := eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
+		resp, err := call(ctx, protocol.NewRequest(code, nil, body))
+		if err != nil {
+			return err
+		}
+		if resp.ResponseCode() == protocol.RequestCodeNotSupported || resp.Language == protocol.LanguageJava {
+			return fleet.ErrUnsupported
+		}
+		var result T
+		if err = resp.Err(); err == nil {
+			err = json.Unmarshal(resp.Body, &result)
+		}
+		if err == nil {
+			responded(result)
+		}
+		return err
+	})
+	if errors.Is(err, errNoFleet) {
+		return errors.New("the name server knows no master that edges can join")
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/gateway"
+)
+
+func newInit(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init --address HOST:PORT",
+		Short: "Set up a secured core that edges can join",
+		Long: `Write the configuration of a core, and beside it a certificate authority and the administrator's password.
+The core accepts only signed requests, and edges reach it through its gateway. No file is overwritten.
+
+For a replicated core, list all hosts with --members and their gateways with --address, and copy the files to each.`,
+		Example: `  sluice init --address core.example.com:9443 -c /etc/sluice/core.yaml
+  sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23`,
+		Args: cobra.NoArgs,
+	}
+	target := addSetupFlags(cmd, s)
+	addresses := cmd.Flags().StringSlice("address", nil, "`HOST:PORT` at which edges reach a gateway (repeatable); the gateway listens on the first one's port")
+	members := cmd.Flags().StringSlice("members", nil, "the `NAME=HOST` of each host of a replicated core, as in cluster.members")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := target()
+		if err != nil {
+			return err
+		}
+		files, err := coreFiles(c, *addresses, *members)
+		if err == nil {
+			err = createFiles(files...)
+		}
+		if err != nil {
+			return err
+		}
+		var text strings.Builder
+		for _, f := range files {
+			fmt.Fprintln(&text, "wrote", f.path)
+		}
+		fmt.Fprintf(&text, "Back these files up, and keep them secret.\nStart the core:  %s\nAdd an edge:     %s edge token -c %s\n", c.start(), ownName(), c.shown)
+		_, err = fmt.Fprint(cmd.OutOrStdout(), text.String())
+		return err
+	}
+	return cmd
+}
+
+// coreFiles returns the files of a new core. The configuration comes last, so that it never lacks the others.
+func coreFiles(c setup, addresses, members []string) ([]newFile, error) {
+	listen, err := gatewayListen(addresses)
+	if err != nil {
+		return nil, err
+	}
+	authority, err := enroll.NewAuthority()
+	if err != nil {
+		return nil, err
+	}
+	var files []newFile
+	add := func(name string, text []byte) string {
+		files = append(files, newFile{filepath.Join(filepath.Dir(c.file), name), text})
+		return yamlText(files[len(files)-1].path)
+	}
+	secret := func() []byte { return []byte(rand.Text() + rand.Text() + "\n") }
+	layout, peers := "roles: [namesrv, broker] # on loopback", ""
+	text := fmt.Sprintf(`data: %s
+
+gateway:
+  listen: %s
+  advertise: %s
+  authority: %s
+
+# For metrics and the console:
+# admin: {listen: 127.0.0.1:9880}
+
+access:
+  authentication: true
+  authorization: true
+  admin: {user: admin, password_file: %s}
+`, yamlText(c.data), yamlText(listen), yamlText(strings.Join(addresses, ",")), add("authority.pem", authority.PEM()), add("admin.secret", secret()))
+	if len(members) > 0 {
+		layout, peers = "cluster:\n  members:", "  peer_secret_file: "+add("peer.key", secret())+"\n"
+		for _, member := range members {
+			layout += "\n    - " + yamlText(member)
+		}
+	}
+	add(filepath.Base(c.file), []byte("# A core that edges join. See docs/fleet.md.\n"+layout+"\n"+text+peers))
+	if _, err := (configs.Loader{Outside: true}).Parse(files[len(files)-1].text); err != nil {
+		return nil, usageError{err}
+	}
+	return files, nil
+}
+
+// gatewayListen checks the addresses of the gateways, and returns the one to listen on.
+func gatewayListen(addresses []string) (string, error) {
+	if len(addresses) == 0 {
+		return "", usagef("--address is required: the HOST:PORT at which edges will reach this core")
+	}
+	for _, address := range addresses {
+		host, _, err := net.SplitHostPort(address)
+		if ip := net.ParseIP(host); err != nil || host == "" || ip.IsUnspecified() || strings.Contains(address, "/") {
+			return "", usagef("--address: want the HOST:PORT that edges dial, such as core.example.com:9443, have %q", address)
+		}
+	}
+	if _, err := gateway.ParseURLs(gateway.EnrolledURLs(addresses)); err != nil {
+		return "", usagef("--address: %v", err)
+	}
+	if first, err := netip.ParseAddrPort(addresses[0]); err == nil && first.Addr().IsLoopback() {
+		return addresses[0], nil
+	}
+	_, port, _ := net.SplitHostPort(addresses[0])
+	return "0.0.0.0:" + port, nil
+}

@@ -1,0 +1,163 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/gateway"
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+const joinTimeout = 30 * time.Second
+
+func newJoin(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join TOKEN",
+		Short: "Make this host an edge of a core",
+		Long: `Make a key, get a certificate with a token of 'sluice edge token', and write the configuration of a sidecar that
+forwards to the core. With - as the token, it is read from standard input. HTTPS_PROXY applies.
+
+No file is overwritten. An edge whose status says join-needed joins again with the same -c: it keeps its
+configuration and its messages, and needs a restart.`,
+		Example: "  sluice join sluice1-eyJh... -c /etc/sluice/edge.yaml\n  sluice join - --id plant-7 < token.txt",
+		Args:    cobra.ExactArgs(1),
+	}
+	target := addSetupFlags(cmd, s)
+	id := cmd.Flags().String("id", "", "the edge's `ID`; default: the token's, or the host name with a random suffix")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		token, err := readToken(cmd, args[0])
+		if err != nil {
+			return err
+		}
+		if err := cargo.CheckEdge(*id); err != nil && cmd.Flags().Changed("id") {
+			return usagef("--id: %v", err)
+		}
+		to, err := target()
+		if err != nil {
+			return err
+		}
+		j := joining{to: to, token: token, id: *id, ownData: cmd.Flags().Changed("data")}
+		edge, next, err := j.run(cmd.Context(), s.environ)
+		if err == nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "joined as edge %s\n%s\n", edge, next)
+		}
+		return err
+	}
+	return cmd
+}
+
+func readToken(cmd *cobra.Command, text string) (*enroll.Token, error) {
+	if text == "-" {
+		input, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 64<<10))
+		if err != nil {
+			return nil, err
+		}
+		text = string(input)
+	}
+	token, err := enroll.ParseToken(text)
+	if err != nil {
+		return nil, usageError{err}
+	}
+	return token, nil
+}
+
+// A joining is one run of the command.
+type joining struct {
+	to      setup
+	token   *enroll.Token
+	id      string
+	ownData bool // --data was given
+}
+
+// run returns the edge's id, and what the user does next.
+func (j *joining) run(ctx context.Context, environ []string) (edge, next string, err error) {
+	if exists(j.to.file) {
+		c, err := j.existingConfig(environ)
+		if err == nil {
+			edge, err = j.join(ctx, c, true)
+		}
+		return edge, "Restart the sidecar.", err
+	}
+	text := fmt.Appendf(nil, `# An edge that has joined a core. Its key is in the data directory. See docs/fleet.md.
+roles: [sidecar]
+data: %s
+
+sidecar:
+  upstreams:
+    core:
+      kind: rocketmq
+      url: %s
+  # For commands from the core:
+  # downlinks:
+  #   commands: {upstream: core, from: commands}
+`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
+	c, err := configs.Loader{}.Parse(text)
+	if err != nil {
+		return "", "", err
+	}
+	// The file comes first, so that no token is used up for one that cannot be written.
+	if err := createFiles(newFile{j.to.file, text}); err != nil {
+		return "", "", err
+	}
+	if edge, err = j.join(ctx, c, false); err != nil {
+		return "", "", errors.Join(err, os.Remove(j.to.file))
+	}
+	return edge, fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
+}
+
+// existingConfig returns the configuration of an edge that has joined before.
+func (j *joining) existingConfig(environ []string) (*configs.Config, error) {
+	c, err := configs.Loader{File: j.to.file, Environ: environ, Outside: true}.Load()
+	if err != nil || !node.IsEnrolled(c) {
+		return nil, fmt.Errorf("%s exists already, and nothing was changed; choose another file with -c, or give the token to its upstream with the key token", j.to.file)
+	}
+	if data, err := filepath.Abs(c.Data); j.ownData && (err != nil || data != j.to.data) {
+		return nil, fmt.Errorf("%s exists already and has the data directory %s; nothing was changed", j.to.file, c.Data)
+	}
+	return c, nil
+}
+
+func (j *joining) join(ctx context.Context, c *configs.Config, configured bool) (edge string, err error) {
+	if j.id != "" {
+		if c.Sidecar.EdgeID != "" && c.Sidecar.EdgeID != j.id {
+			return "", usagef("--id is %s, but %s has the edge id %s", j.id, j.to.file, c.Sidecar.EdgeID)
+		}
+		own := *c
+		own.Sidecar.EdgeID, c = j.id, &own
+	}
+	member, err := node.OpenMember(c, j.token, nil)
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(c.Data, enroll.DirName)
+	if member.Joined() {
+		if member.Refusal() == nil && !configured && member.JoinedWith(j.token) { // only the file was missing
+			return member.Edge(), nil
+		}
+		return "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; to join again, stop the sidecar and remove %s", member.Edge(), dir)
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	err = node.Join(ctx, nil, member, j.token)
+	return member.Edge(), errors.Join(err, adoptTree(dir))
+}
+
+// adoptTree gives a directory and its files to the owner of its parent, who is the service's user.
+func adoptTree(dir string) error {
+	owner, err := os.Stat(filepath.Dir(dir))
+	if err != nil || !exists(dir) {
+		return nil
+	}
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error { return errors.Join(err, chownLike(path, owner)) })
+}

@@ -1,0 +1,160 @@
+package enroll
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/spool/segment"
+)
+
+// DirName is the name of a member's directory, in the data directory.
+const DirName = "identity"
+
+var joinNeeded = health.Kind{Code: "join-needed", Severity: health.Degraded,
+	Fix: "Get a token with 'sluice edge token' at the core, join again with 'sluice join TOKEN' or the upstream's token key, and restart. Messages wait in the spool."}
+
+var errNotJoined = &Refusal{JoinDenied, "this edge has no certificate, and its upstream has no token"}
+
+// MemberOptions configure a Member.
+type MemberOptions struct {
+	Dir   string
+	Token *Token // may be nil
+	Edge  string // the id that the operator has chosen; may be empty
+	// DefaultEdge returns the id for a join without a chosen one. It must not be former, if that is not empty.
+	DefaultEdge func(former string) string
+	FS          segment.FS   // nil: the operating system's
+	Logger      *slog.Logger // nil: discard
+}
+
+// A Member is the edge's side: its key and certificate. It is safe for concurrent use, and is a health.Part.
+type Member struct {
+	o    MemberOptions
+	file *state.File
+
+	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
+	turn chan struct{}
+	// offered is set once this run has made the record's NextKey. A key from an earlier run may be a clone's too.
+	offered bool
+
+	mu      sync.Mutex
+	record  record      // changed only by the holder of turn
+	current *Credential // nil until the key is this run's own
+	refusal error       // the core's last word, if that was a refusal
+}
+
+// OpenMember loads the edge's identity, without using the network. It begins a new one if there is none, or if the
+// core has refused it and there is another token.
+func OpenMember(o MemberOptions) (*Member, error) {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.FS == nil {
+		o.FS = segment.OS()
+	}
+	m := &Member{o: o, file: state.NewFile(o.FS, filepath.Join(o.Dir, "identity.json"), o.Logger), turn: make(chan struct{}, 1)}
+	saved, err := state.LoadJSON(m.file, (*record).check)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the edge's identity: %w", err)
+	}
+	if saved != nil {
+		m.record = *saved
+	}
+	r := &m.record
+	if r.Refusal != nil {
+		m.refusal = r.Refusal
+	} else if r.joined() && placeOf(o.Dir).isCopyOf(r.Place) {
+		m.refusal = Cloned.Refusef("%s is a clone of %s, which has joined as edge %s", o.Dir, r.Place.Path, r.Edge)
+	}
+	switch {
+	case !r.joined() || m.refusal != nil && o.Token != nil && o.Token.ID() != r.Token:
+		return m, m.begin()
+	case o.Edge != "" && o.Edge != r.Edge:
+		return nil, fmt.Errorf("the edge id is %s, but this host has joined as %s; to join under another id, remove %s", o.Edge, r.Edge, o.Dir)
+	}
+	return m, nil
+}
+
+// begin chooses the id for a join. The sidecar needs it before the core responds, and keeps it across restarts.
+func (m *Member) begin() error {
+	old, id := m.record, m.o.Edge
+	if t := m.o.Token; t != nil && t.Edge != "" {
+		if id != "" && id != t.Edge {
+			return fmt.Errorf("the edge id is %s, but the token is for edge %s", id, t.Edge)
+		}
+		id = t.Edge
+	}
+	m.refusal = nil
+	switch {
+	case old.joined():
+		m.record = record{Edge: cmp.Or(id, m.o.DefaultEdge(old.Edge))}
+	case id != "" && id != old.Edge || old.Edge == "":
+		m.record = record{Edge: cmp.Or(id, m.o.DefaultEdge(""))}
+	}
+	return nil
+}
+
+// Edge returns the edge's id.
+func (m *Member) Edge() string { return m.saved().Edge }
+
+// Joined reports whether the edge has a certificate.
+func (m *Member) Joined() bool { return m.saved().Token != "" }
+
+// JoinedWith reports whether the edge has got its certificate with a token.
+func (m *Member) JoinedWith(t *Token) bool { return m.saved().Token == t.ID() }
+
+// Refusal returns why the core does not accept the edge, as far as is known.
+func (m *Member) Refusal() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refusal
+}
+
+// Problems reports a refusal.
+func (m *Member) Problems() []health.Problem {
+	refusal, ok := errors.AsType[*Refusal](m.Refusal())
+	if !ok {
+		return nil
+	}
+	return health.List{joinNeeded.Problemf(m.Edge(), "the edge has to join again: %s", refusal.Detail)}
+}
+
+func (m *Member) saved() record {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.record
+}
+
+// save changes the record only if that is durable. The caller holds turn.
+func (m *Member) save(r record) error {
+	err := m.o.FS.MkdirAll(m.o.Dir)
+	if err == nil {
+		err = m.o.FS.SyncDir(filepath.Dir(m.o.Dir))
+	}
+	if err == nil {
+		r.Place = placeOf(m.o.Dir)
+		err = m.file.Save(state.JSON(r))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot save the edge's identity: %w", err)
+	}
+	m.adopt(r)
+	return nil
+}
+
+func (m *Member) adopt(r record) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.record = r
+}
+
+// keep changes the record even if it cannot be saved. A start then finds one from which it gets to the same state.
+func (m *Member) keep(r record) {
+	if err := m.save(r); err != nil {
+		m.o.Logger.Warn("the edge's identity is kept in memory", "err", err)
+		m.adopt(r)
+	}
+}

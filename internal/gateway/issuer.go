@@ -1,0 +1,209 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+const (
+	// maxApplication bounds the bodies of an application and of its response.
+	maxApplication = 32 << 10
+	// recordTimeout bounds a request to a master, which may spend 5 s looking for a clone.
+	recordTimeout = 7 * time.Second
+)
+
+// An issuer is one version of the gateway's authority.
+type issuer struct {
+	*enroll.Authority
+	edges, others *tls.Config
+	replaced      context.Context // ends the tunnels that it has admitted
+	replace       context.CancelFunc
+}
+
+// SetAuthority replaces the authority of a Server that has one. If it differs, all enrolled edges are disconnected,
+// so that they renew their certificates.
+func (s *Server) SetAuthority(a *enroll.Authority) (changed bool, err error) {
+	old := s.issuer.Load()
+	if old != nil && slices.Equal(old.Trusted(), a.Trusted()) {
+		return false, nil
+	}
+	next := &issuer{Authority: a}
+	if next.edges, next.others, err = a.ServerConfigs(s.o.Hosts); err != nil {
+		return false, err
+	}
+	next.replaced, next.replace = context.WithCancel(context.Background())
+	if old := s.issuer.Swap(next); old != nil {
+		old.replace()
+	}
+	return true, nil
+}
+
+// tlsConfig returns the listener's configuration, or nil for plain HTTP.
+func (s *Server) tlsConfig() *tls.Config {
+	if s.issuer.Load() == nil {
+		return s.o.TLS
+	}
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		switch own := s.o.TLS; {
+		case enroll.FromEdge(hello):
+			return s.issuer.Load().edges, nil
+		case own == nil:
+			return s.issuer.Load().others, nil
+		case own.GetConfigForClient != nil:
+			config, err := own.GetConfigForClient(hello)
+			return cmp.Or(config, own), err
+		default:
+			return own, nil
+		}
+	}}
+}
+
+// An admission is the verified certificate of a tunnel. It is zero for a client that has none.
+type admission struct {
+	id     *enroll.Identity
+	left   time.Duration // until it has to be renewed
+	issuer *issuer
+}
+
+func (s *Server) admit(r *http.Request) (a admission, err error) {
+	if a.issuer = s.issuer.Load(); a.issuer != nil && enroll.IsEdge(r.TLS.PeerCertificates) {
+		a.id, a.left, err = a.issuer.Verify(r.TLS.PeerCertificates, time.Now())
+	}
+	return a, err
+}
+
+// bound returns a context that ends with the admission.
+func (a admission) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if a.id == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.left)
+	stop := context.AfterFunc(a.issuer.replaced, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// declareEdge tells a server which enrolled edge a tunnel belongs to, and waits for its verdict. A name server may
+// have no table of enrollments, so it need not know the certificate.
+func (s *Server) declareEdge(ctx context.Context, server net.Conn, nameServer bool, id *enroll.Identity, client netip.AddrPort) error {
+	req := access.DeclareEdge(id, client)
+	req.Opaque = declarationOpaque
+	s.o.Signer.Sign(req)
+	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
+	resp, err := exchange(server, req)
+	switch {
+	case !stop():
+		return fmt.Errorf("no response from the server: %w", context.Cause(ctx))
+	case err != nil:
+		return err
+	}
+	if refusal := enroll.ParseRefusal(resp.Remark); refusal != nil && (refusal.Reason != enroll.RenewalDue || !nameServer) {
+		return refusal
+	}
+	return resp.Err()
+}
+
+// exchange makes a call on a new connection, and reads nothing beyond the response.
+func exchange(conn net.Conn, req *protocol.Command) (*protocol.Command, error) {
+	if _, err := conn.Write(req.AppendTo(nil)); err != nil {
+		return nil, err
+	}
+	var length uint32
+	if err := binary.Read(conn, binary.BigEndian, &length); err != nil {
+		return nil, err
+	}
+	frame, resp := make([]byte, min(length, smallHeader)), new(protocol.Command)
+	if _, err := io.ReadFull(conn, frame); err != nil {
+		return nil, err
+	}
+	return resp, resp.Decode(frame)
+}
+
+// serveApplication responds to an edge's request for a certificate.
+func (s *Server) serveApplication(w http.ResponseWriter, r *http.Request) {
+	grant, rejected := s.issue(r)
+	if rejected != nil {
+		s.reject(w, r, rejected)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(grant) // if the edge has gone, it applies again
+}
+
+func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
+	var app enroll.Application
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxApplication)).Decode(&app); err != nil {
+		return nil, &rejection{badRequest, errors.New("the body is no application for a certificate")}
+	}
+	req, grant, err := s.issuer.Load().Issue(r.TLS.PeerCertificates, app, time.Now())
+	if err != nil {
+		return nil, rejectionOf(err, badRequest)
+	}
+	if err := s.record(r.Context(), req); err != nil {
+		return nil, rejectionOf(err, unreachable)
+	}
+	return grant, nil
+}
+
+// record has the masters accept a request. All are asked before any records it, because only one may know of a
+// clone. One that is away learns of the certificate later, when it makes the edge renew.
+func (s *Server) record(ctx context.Context, req *enroll.Request) error {
+	masters, err := s.brokers.masters(ctx)
+	if err != nil {
+		return err
+	}
+	check, outcomes := *req, make([]error, len(masters))
+	check.Check = true
+	var checks sync.WaitGroup
+	for i, master := range masters {
+		checks.Go(func() { outcomes[i] = s.callMaster(ctx, master, &check) })
+	}
+	checks.Wait()
+	for i, master := range masters { // in one order, so that the first decides a race
+		if outcomes[i] == nil && !slices.ContainsFunc(outcomes, isRefusal) {
+			outcomes[i] = s.callMaster(ctx, master, req)
+		}
+	}
+	if i := slices.IndexFunc(outcomes, isRefusal); i >= 0 {
+		return outcomes[i]
+	}
+	if !slices.Contains(outcomes, nil) {
+		return fmt.Errorf("no master has recorded the certificate: %w", link.Failures(outcomes))
+	}
+	return nil
+}
+
+func isRefusal(err error) bool { return enroll.ReasonOf(err) != "" }
+
+func (s *Server) callMaster(ctx context.Context, address string, req *enroll.Request) error {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	resp, err := s.brokers.client.Call(ctx, address, protocol.NewRequest(protocol.EnrollEdge, nil, body))
+	if err != nil {
+		return err
+	}
+	if refusal := enroll.ParseRefusal(resp.Remark); refusal != nil {
+		return refusal
+	}
+	return resp.Err()
+}
