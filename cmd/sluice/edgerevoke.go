@@ -33,11 +33,8 @@ This changes every master. If one is away, repeat the command when it is back.`,
 		if err != nil {
 			return usageError{err}
 		}
-		// An edge may be stolen, so a script needs no --yes.
-		if yes.asks() {
-			if err := yes.confirm("Revoke " + name + "?"); err != nil {
-				return err
-			}
+		if err := yes.confirm("Revoke " + name + "?"); err != nil {
+			return err
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			body, _ := json.Marshal(revocation) // strings cannot fail
