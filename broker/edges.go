@@ -2,15 +2,24 @@ package broker
 
 import (
 	"context"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 )
 
 // Edges returns the table of the sidecars that forward to this broker. It stays empty in a sidecar's engine.
 func (b *Broker) Edges() *fleet.Table { return b.edges }
+
+// edgePeer returns the sender of an edge's request. With authentication, the guard has verified the user.
+func edgePeer(c *remoting.Conn, req *protocol.Command) fleet.Peer {
+	const maxUserBytes = 255 // no verified name is longer
+	user, _ := req.Fields.Get(signature.AccessKey)
+	return fleet.Peer{Addr: c.RemoteAddr().Addr(), User: strings.ToValidUTF8(string(user[:min(len(user), maxUserBytes)]), "?")}
+}
 
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
 type edgeHandlers struct{ table *fleet.Table }
@@ -32,8 +41,9 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	if !h.table.Report(report, c.RemoteAddr().Addr()) {
-		return nil, protocol.Errorf(protocol.SystemError, "the list of edges is full")
+	// NoPermission would make the edge try its other topics.
+	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
+		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
 	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 )
 
 func (p *peer) edges() []fleet.Edge {
@@ -43,6 +44,21 @@ func TestForgettingAnEdgeKeepsItsCursor(t *testing.T) {
 		if next := e.openLanding("t").After; next != 2 || len(e.edges()) != 1 {
 			t.Errorf("cursor at %d; listed: %+v", next, e.edges())
 		}
+	})
+}
+
+func TestAReportCannotReplaceAnotherUsers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		reportAs := func(user string) *protocol.Command {
+			req := requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", (&fleet.Report{Edge: "site-7"}).Append(nil))
+			req.AddField(signature.AccessKey, user)
+			return e.ask(req)
+		}
+		e.want(reportAs("seven"), protocol.Success)
+		e.want(reportAs("eight"), protocol.SystemError)
+		e.want(e.ask(requestWith(protocol.ForgetEdge, fleet.FieldEdge, "site-7", nil)), protocol.Success)
+		e.want(reportAs("eight"), protocol.Success)
 	})
 }
 

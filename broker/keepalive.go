@@ -15,7 +15,7 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	}
 	c.AllowIdle(protocol.KeepAliveTimeout)
 	if p.lander != nil {
-		p.lander.edges.KeepAlive(string(edge))
+		p.lander.edges.KeepAlive(string(edge), edgePeer(c, req))
 	}
 	resp := protocol.NewResponse(protocol.Success, "", nil, nil)
 	resp.AddField(protocol.FieldKeepAlive, "1")

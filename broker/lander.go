@@ -30,7 +30,7 @@ type lander struct {
 
 func (l *lander) routes() remoting.Table {
 	streams := &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
-		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker(c.RemoteAddr().Addr())}
+		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker()}
 	}}
 	return remoting.Table{
 		protocol.OpenLanding:  {Handler: l.open},
@@ -64,7 +64,7 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	if err != nil {
 		return nil, err
 	}
-	l.edges.Touch(h.Edge, c.RemoteAddr().Addr())
+	l.edges.Touch(h.Edge, edgePeer(c, req))
 	var claim protocol.OpenLandingResponse
 	if former, given := req.Fields.Get(protocol.FieldFormerCursor); given && string(former) != id.String() {
 		if !id.MayRead(former) { // not logged: an edge that has joined again under a new id asks for it
@@ -119,7 +119,7 @@ func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
 	u := unloading{lander: s.lander, conn: s.conn, req: req}
 	err := u.run()
 	if u.last.Cursor != (landing.ID{}) { // the header is valid
-		s.contacts.Touch(u.header.Edge, began)
+		s.contacts.Touch(u.header.Edge, began, func() fleet.Peer { return edgePeer(s.conn, req) })
 	}
 	landed, end := u.landed, u.end
 	if end > 0 && s.waiting.Load() < maxLandWaits {

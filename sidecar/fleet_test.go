@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -134,6 +135,48 @@ func TestTheCoreSeesBacklogAndDeadLettersAndThenSilence(t *testing.T) {
 		core.start()
 		if after := core.onlyEdge(); after.State != fleet.Quiet || after.Silent < 4*time.Minute || after.DeadLetters != 1 {
 			t.Errorf("after the core's restart: %+v %+v", after, after.Figures)
+		}
+	})
+}
+
+func TestTheCoreSeesALoss(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{})
+		edge.must("orders", "kept")
+		for _, cause := range []streams.Cause{streams.Superseded, streams.Damaged} {
+			if err := edge.sidecar.streams.Lost(t.Context(), streams.Gap{Topic: "orders", To: 1, Count: 1, Cause: cause, Upstream: "core"}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * time.Minute)
+			if e, lost := core.onlyEdge(), cause != streams.Superseded; e.Gaps == 0 || (e.Lost == 1) != lost || (e.LossAge > 0) != lost {
+				t.Errorf("after a gap of %s messages: %+v %+v", cause, e, e.Figures)
+			}
+		}
+	})
+}
+
+func TestTheStatusSaysThatAnotherUserHasTheId(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		req := protocol.NewRequest(protocol.ReportEdge, nil, (&fleet.Report{Edge: "plant7"}).Append(nil))
+		req.AddField(fleet.FieldTopic, "orders")
+		req.AddField(signature.AccessKey, "former")
+		if _, err := core.caller()(deadline(t), req); err != nil {
+			t.Fatal(err)
+		}
+		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{})
+		edge.must("orders", "still forwarded")
+		time.Sleep(2 * time.Minute)
+		if r := edge.sidecar.monitor.Snapshot(); !strings.Contains(r.Reason, fleet.ErrOtherUser.Error()) || r.Backlog != 0 {
+			t.Errorf("backlog %d, problems %q", r.Backlog, r.Problems)
+		}
+		if _, err := core.caller().Forget(deadline(t), "plant7"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
+		if r := edge.sidecar.monitor.Snapshot(); len(r.Problems) > 0 || core.onlyEdge().User != "plant-gateways" {
+			t.Errorf("after the id was freed: %q", r.Problems)
 		}
 	})
 }

@@ -24,6 +24,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Policy:   func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Losses:   func() (gaps, deadLetters int64) { return s.streams.Status().Gaps, int64(s.letters.Status().Messages) },
+		Dropped:  s.streams.Dropped,
 		Health:   func() health.List { return s.monitor.Snapshot().Health },
 		Barrier:  s.topics.barrier,
 		Ledger:   s.edge.Ledger,

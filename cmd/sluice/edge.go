@@ -8,7 +8,7 @@ import (
 	"io"
 	"path"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -49,8 +49,8 @@ func eachFleet(ctx context.Context, c *client.Client, brokers *where, f func(fle
 func newEdgeList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PATTERN]",
-		Short: "List edges with their last contact, backlog and losses",
-		Long: `List the edges that the master brokers know, quiet ones first. PATTERN selects ids; * matches any characters.
+		Short: "List edges, those that need attention first",
+		Long: `List the edges that the master brokers know, the most urgent problem first. PATTERN selects ids; * matches any characters.
 
 An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
 unreported when it is in contact without a recent report. The figures are those of its last report.
@@ -78,7 +78,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 			if len(args) > 0 && args[0] != "*" && !slices.ContainsFunc(slices.Concat(lists...), matchingID(args[0])) {
 				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)
 			}
-			edges := slices.DeleteFunc(fleet.Merge(lists...), unwanted)
+			edges := fleet.Triage(slices.DeleteFunc(fleet.Merge(lists...), unwanted))
 			if *asJSON {
 				return errors.Join(printJSON(cmd.OutOrStdout(), edges), err)
 			}
@@ -107,49 +107,42 @@ func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error
 	return func(e fleet.Edge) bool { return !matches(e) || state != "" && e.State != state }, nil
 }
 
-func printEdges(w io.Writer, edges []fleet.Edge) error {
+func printEdges(w io.Writer, edges []fleet.Assessment) error {
 	if len(edges) == 0 {
 		return printLine(w, "no edges")
 	}
-	states := fleet.States()
-	slices.SortStableFunc(edges, func(a, b fleet.Edge) int { return slices.Index(states, b.State) - slices.Index(states, a.State) })
-	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "BACKLOG", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "STATUS"}}
-	count := map[fleet.State]int{}
+	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "PROBLEM"}}
+	fixes, explained, count := [][]any{{"PROBLEM", "WHAT TO DO"}}, map[string]bool{}, map[fleet.State]int{}
 	for _, e := range edges {
 		count[e.State]++
-		rows = append(rows, append([]any{e.ID, e.State, edgeAge(e.Silent) + " ago", e.Address}, figureCells(e)...))
+		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", e.Address}, figureCells(e.Edge), []any{problemCell(e.Problems)}))
+		if e.NeedsAttention() && !explained[e.Problems[0].Code] {
+			explained[e.Problems[0].Code] = true
+			fixes = append(fixes, []any{e.Problems[0].Code, e.Problems[0].Fix})
+		}
 	}
-	if err := table(w, rows); err != nil {
-		return err
-	}
-	return printLine(w, "%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet])
+	return errors.Join(table(w, rows),
+		printLine(w, "%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet]),
+		furtherTable(w, fixes))
 }
 
 func figureCells(e fleet.Edge) []any {
 	if e.Figures == nil {
-		return []any{"-", "-", "-", "-", "-", "-", "never", "-"}
+		return []any{"-", "-", "-", "-", "-", "-", "never"}
 	}
-	forwarding := e.Forwarding
-	if e.BudgetLow {
-		forwarding += ", budget low"
-	}
-	status := cmp.Or(e.Status, "-")
-	if e.Problem != "" {
-		status += ": " + e.Problem
-	}
-	return []any{cmp.Or(e.Version, "-"), forwarding, e.Backlog, edgeAge(e.OldestAge), e.Gaps, e.DeadLetters, edgeAge(e.ReportAge) + " ago", status}
+	return []any{cmp.Or(e.Version, "-"), e.Forwarding, e.Undelivered, fleet.FormatAge(e.OldestAge), e.Gaps, e.DeadLetters, fleet.FormatAge(e.ReportAge) + " ago"}
 }
 
-// edgeAge returns a duration in its two largest units.
-func edgeAge(d time.Duration) string {
-	const day = 24 * time.Hour
-	switch {
-	case d >= day:
-		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
-	case d >= time.Hour:
-		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+// problemCell returns the first problem in words, and the codes of all.
+func problemCell(problems []fleet.Problem) string {
+	if len(problems) == 0 {
+		return "-"
 	}
-	return d.Truncate(time.Second).String()
+	var codes []string
+	for _, p := range problems {
+		codes = append(codes, p.Code)
+	}
+	return fmt.Sprintf("%s [%s]", problems[0].Reason, strings.Join(codes, ", "))
 }
 
 // A forgottenEdge is the outcome of 'edge forget' for one id.
@@ -163,7 +156,7 @@ func newEdgeForget(s streams) *cobra.Command {
 		Use:   "forget ID...",
 		Short: "Remove decommissioned edges from the list",
 		Long: `Remove edges from the list of every master broker. Their messages and their deduplication state stay,
-and an edge that is still running is listed again at its next request.`,
+and an edge that is still running is listed again at its next request. Another user may then report under the id.`,
 		Example: "  sluice edge forget plant7-k2m4qx5a",
 		Args:    cobra.MinimumNArgs(1),
 	}

@@ -23,15 +23,18 @@ func TestEdgeListMergesBrokersAndForgetRemoves(t *testing.T) {
 		n := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.name="+name, "broker.namesrv="+namesrv)
 		tables = append(tables, n.Broker().Edges())
 	}
-	site := netip.MustParseAddr("192.0.2.7")
+	site := fleet.Peer{Addr: netip.MustParseAddr("192.0.2.7")}
 	tables[0].Touch("plant7", site)
 	tables[0].Touch("old", site)
-	tables[1].Report(fleet.Report{Edge: "plant7", Figures: fleet.Figures{
-		Version: "1.2.3", Forwarding: "throttled", Backlog: 1200, OldestAge: 26 * time.Hour, Gaps: 2, DeadLetters: 3, Interval: time.Hour,
-		Status: "degraded", Problem: "dead-letters",
-	}}, site)
+	if err := tables[1].Report(fleet.Report{Edge: "plant7", Figures: fleet.Figures{
+		Version: "1.2.3", Forwarding: "throttled", Backlog: 1200, OldestAge: 26 * time.Hour, DeadLetters: 3, Interval: time.Hour,
+		Status: "degraded", Problem: "dead-letters", Undelivered: 1203,
+	}}, site); err != nil {
+		t.Fatal(err)
+	}
 	edge := func(args ...string) result { return call(t, nil, append([]string{"edge", "-n", namesrv}, args...)...) }
-	want := regexp.MustCompile(`\nold +unreported .* ago +192.0.2.7( +-){6} +never +-\nplant7 +online .* 1.2.3 +throttled +1200 +1d2h +2 +3 .* ago +degraded: dead-letters\n1 online, 1 unreported, 0 quiet\n$`)
+	want := regexp.MustCompile(`\nplant7 +online .* 1.2.3 +throttled +1203 +1d2h +0 +3 .* ago +Has dead letters \[dead-letters, old-backlog\]\n` +
+		`old +unreported .* ago +192.0.2.7( +-){6} +never +-\n1 online, 1 unreported, 0 quiet\n\nPROBLEM +WHAT TO DO\ndead-letters +'sluice dlq list' .*\n$`)
 	var got result
 	if harness.Eventually(func(context.Context) error { // until both brokers have registered
 		if got = edge("list"); !want.MatchString(got.out) {

@@ -170,11 +170,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Edge {{ $labels.edge }} has messages that have waited over an hour."
+      # One alert for each edge. The range carries it across a restart, a fail-over and 'sluice edge forget'.
       - alert: SluiceEdgesLostMessages
-        expr: delta(sluice_fleet_gaps[1h]) > 0
+        expr: min without (instance) (last_over_time(sluice_fleet_edge_loss_age_seconds[15m])) < 3600
         labels: {severity: critical}
         annotations:
-          summary: "An edge has reported new gaps. See 'sluice edge list'."
+          summary: "Edge {{ $labels.edge }} has lost messages. Run 'sluice gaps' there."
+      - alert: SluiceEdgesAreFailing
+        expr: sluice_fleet_problem_edges{level="failing",code!~"quiet|new-loss"} > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some edges report {{ $labels.code }}. See 'sluice edge list'."
       - alert: SluiceEdgesHaveDeadLetters
         expr: sluice_fleet_dead_letters > 0
         for: 15m

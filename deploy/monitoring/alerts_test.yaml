@@ -109,3 +109,45 @@ tests:
         exp_alerts:
           - exp_labels: {state: quiet, severity: warning}
             exp_annotations: {summary: "Some edges have stopped reporting. See 'sluice edge list'."}
+  - name: a loss alerts at once for each edge, also in a broker's first scrape
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="a",edge="first"}', values: '_x9 5'}
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="a",edge="old"}', values: '7200+60x10'}
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="a",edge="again"}', values: '7200+60x8 5'}
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="a",edge="forgotten"}', values: '5 stale'}
+    alert_rule_test:
+      - alertname: SluiceEdgesLostMessages
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {edge: first, severity: critical}
+            exp_annotations: {summary: "Edge first has lost messages. Run 'sluice gaps' there."}
+          - exp_labels: {edge: again, severity: critical}
+            exp_annotations: {summary: "Edge again has lost messages. Run 'sluice gaps' there."}
+          - exp_labels: {edge: forgotten, severity: critical}
+            exp_annotations: {summary: "Edge forgotten has lost messages. Run 'sluice gaps' there."}
+  - name: a loss stays one alert across a fail-over, and ends after an hour
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="a",edge="e"}', values: '5+60x4 stale'}
+      - {series: 'sluice_fleet_edge_loss_age_seconds{instance="b",edge="e"}', values: '_x8 485+60x60'}
+    alert_rule_test:
+      - alertname: SluiceEdgesLostMessages
+        eval_time: 6m
+        exp_alerts: &lost
+          - exp_labels: {edge: e, severity: critical}
+            exp_annotations: {summary: "Edge e has lost messages. Run 'sluice gaps' there."}
+      - {alertname: SluiceEdgesLostMessages, eval_time: 10m, exp_alerts: *lost}
+      - {alertname: SluiceEdgesLostMessages, eval_time: 61m, exp_alerts: []}
+  - name: failing edges alert unless another rule covers them
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_problem_edges{code="store-full",level="failing"}', values: '2x20'}
+      - {series: 'sluice_fleet_problem_edges{code="quiet",level="failing"}', values: '2x20'}
+      - {series: 'sluice_fleet_problem_edges{code="dead-letters",level="warning"}', values: '2x20'}
+    alert_rule_test:
+      - alertname: SluiceEdgesAreFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {code: store-full, level: failing, severity: critical}
+            exp_annotations: {summary: "Some edges report store-full. See 'sluice edge list'."}

@@ -7,7 +7,10 @@ package fleet
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/health"
 )
 
 // A State says whether a broker hears from an edge.
@@ -36,6 +39,10 @@ type Edge struct {
 	// Figures is nil, and its JSON fields are absent, if the edge has never reported.
 	*Figures
 	ReportAge time.Duration `json:"report_age_ns,omitempty"` // since Figures arrived
+	User      string        `json:"user,omitempty"`          // who signed that report
+	LossAge   time.Duration `json:"loss_age_ns,omitempty"`   // since the last report that showed a new loss; 0 if none has
+	// RejectedUser is another user whose report under this id was rejected in the last hour.
+	RejectedUser string `json:"rejected_user,omitempty"`
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
@@ -53,6 +60,28 @@ type Figures struct {
 	// Undelivered counts the accepted messages that would be lost with the edge's disk, of any kind.
 	// For an older release it is Backlog plus DeadLetters.
 	Undelivered int64 `json:"undelivered"`
+	// Lost counts the messages in its gap records, except superseded ones. An older release has no LossMark, and no count.
+	Lost     int64    `json:"lost,omitempty"`
+	LossMark LossMark `json:"loss_mark,omitempty"`
+	// OtherProblems has the codes of its next worst problems other than notices, separated by spaces.
+	OtherProblems string `json:"other_problems,omitempty"`
+}
+
+// SetProblems sets Status, Problem and OtherProblems. It sorts the list.
+func (f *Figures) SetProblems(problems health.List) {
+	f.Status, _, _ = problems.Summarize()
+	var codes []string
+	for _, p := range problems {
+		if len(codes) == 0 || p.Severity != health.Notice && !slices.Contains(codes, p.Code) {
+			codes = append(codes, p.Code)
+		}
+	}
+	f.Problem, f.OtherProblems, _ = strings.Cut(strings.Join(codes, " "), " ")
+}
+
+// complete sets the figure that the JSON of an older broker lacks.
+func (f *Figures) complete() {
+	f.Undelivered = cmp.Or(f.Undelivered, min(f.Backlog+f.DeadLetters, maxCount))
 }
 
 func byID(a, b Edge) int { return cmp.Compare(a.ID, b.ID) }
@@ -78,8 +107,12 @@ func (e *Edge) merge(other Edge) {
 		e.Address, e.LastContact, e.Silent = other.Address, other.LastContact, other.Silent
 	}
 	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
-		e.Figures, e.ReportAge = other.Figures, other.ReportAge
+		e.Figures, e.ReportAge, e.User = other.Figures, other.ReportAge, other.User
 	}
+	if other.LossAge > 0 && (e.LossAge == 0 || other.LossAge < e.LossAge) {
+		e.LossAge = other.LossAge
+	}
+	e.RejectedUser = cmp.Or(e.RejectedUser, other.RejectedUser)
 	if other.State == Online || e.State == Quiet {
 		e.State = other.State
 	}

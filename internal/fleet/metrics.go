@@ -18,6 +18,7 @@ type gauge struct {
 }
 
 var gauges = [...]gauge{
+	{"undelivered_messages", "Undelivered messages", func(f *Figures) float64 { return float64(f.Undelivered) }, false},
 	{"backlog_messages", "Unforwarded messages", func(f *Figures) float64 { return float64(f.Backlog) }, false},
 	{"oldest_age_seconds", "Age of the oldest unforwarded message", func(f *Figures) float64 { return f.OldestAge.Seconds() }, true},
 	{"gaps", "Gap records", func(f *Figures) float64 { return float64(f.Gaps) }, false},
@@ -47,6 +48,24 @@ func (t *Table) Collect(s metrics.Series) {
 	for _, g := range gauges {
 		g.collect(s, edges)
 	}
+	for _, c := range Sum(Triage(edges)).Causes {
+		s.With("code", c.Code).With("level", string(c.Level)).Count("fleet_problem_edges", int64(c.Edges), "Edges that need attention, by their most urgent problem.")
+	}
+	s.Count("fleet_loss_reports_total", t.losses.Load(), "Reports that showed a new loss of messages.")
+	collectLosses(s, edges)
+}
+
+// collectLosses writes the age of recent losses. Unlike a counter, it survives a restart or a fail-over, and
+// shows a loss from before the first scrape.
+func collectLosses(s metrics.Series, edges []Edge) {
+	var losses []sample
+	for _, e := range edges {
+		if e.LossAge > 0 && e.LossAge < lossShown {
+			losses = append(losses, sample{e.ID, e.LossAge.Seconds()})
+		}
+	}
+	slices.SortStableFunc(losses, func(a, b sample) int { return cmp.Compare(a.value, b.value) })
+	putWorst(s, "fleet_edge_loss_age_seconds", "Time since an edge reported a new loss, for the latest of the last day.", losses[:min(len(losses), worstEdges)])
 }
 
 func (g gauge) collect(s metrics.Series, edges []Edge) {

@@ -58,7 +58,15 @@ func (r *Report) Append(b []byte) []byte {
 	}
 	code := r.Problem[:min(len(r.Problem), maxCodeBytes)]
 	b = append(b, byte(max(slices.Index(statuses, r.Status), 0)), byte(len(code)))
-	return appendCount(append(b, code...), r.Undelivered)
+	b = append(b, code...)
+	for _, n := range [...]int64{r.Undelivered, r.Lost, int64(min(r.LossMark, maxLossMark))} {
+		b = appendCount(b, n)
+	}
+	others := r.OtherProblems
+	if len(others) > maxCodeBytes { // keep whole codes
+		others = others[:max(strings.LastIndexByte(others[:maxCodeBytes+1], ' '), 0)]
+	}
+	return append(append(b, byte(len(others))), others...)
 }
 
 func appendCount(b []byte, n int64) []byte {
@@ -90,7 +98,11 @@ func ParseReport(body []byte) (Report, error) {
 	if len(d.rest) > 0 {
 		r.Undelivered = d.number(maxCount)
 	}
-	if d.err == nil && (len(r.Problem) > maxCodeBytes || strings.ContainsFunc(r.Problem, unprintable)) {
+	if len(d.rest) > 0 {
+		r.Lost, r.LossMark, r.OtherProblems = d.number(maxCount), LossMark(d.number(maxLossMark)), d.text()
+	}
+	codes := r.Problem + strings.ReplaceAll(r.OtherProblems, " ", "")
+	if d.err == nil && (max(len(r.Problem), len(r.OtherProblems)) > maxCodeBytes || strings.ContainsFunc(codes, unprintable)) {
 		d.err = fmt.Errorf("a problem's code is at most %d printable ASCII characters", maxCodeBytes)
 	}
 	if d.err == nil {

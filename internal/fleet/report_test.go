@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/health"
 )
 
 var plant7 = Report{Edge: "plant7", Figures: Figures{
 	Version: "1.2.3", Forwarding: "throttled", BudgetLow: true, Backlog: 1200, OldestAge: time.Hour, Gaps: 2, DeadLetters: 3, Interval: time.Minute,
-	Status: "degraded", Problem: "dead-letters", Undelivered: 1210,
+	Status: "degraded", Problem: "dead-letters", Undelivered: 1210, Lost: 40, LossMark: 77, OtherProblems: "unrouted-topic input-failing",
 }}
 
 func TestReportsSurviveTheWire(t *testing.T) {
@@ -27,6 +29,21 @@ func TestReportsSurviveTheWire(t *testing.T) {
 	}
 }
 
+func TestAReportNamesEachProblemOnceAndAsManyAsFit(t *testing.T) {
+	var problems health.List
+	for _, code := range []string{"dead-letters", "dead-letters", "downlink-offline", "certificate-expiring", "config-not-in-force"} {
+		problems.Addf(health.Kind{Code: code, Severity: health.Degraded}, "", "")
+	}
+	problems.Addf(health.Kind{Code: "notice"}, "", "")
+	problems.Addf(health.Kind{Code: "store-full", Severity: health.Refusing}, "", "")
+	r := Report{Edge: "e"}
+	r.SetProblems(problems)
+	got, err := ParseReport(r.Append(nil))
+	if err != nil || got.Status != "refusing" || got.Problem != "store-full" || got.OtherProblems != "dead-letters downlink-offline" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func TestInvalidReportsNameTheCause(t *testing.T) {
 	for body, cause := range map[string]string{
 		"":                                      "truncated",
@@ -34,8 +51,9 @@ func TestInvalidReportsNameTheCause(t *testing.T) {
 		strings.Repeat("\x01", 513):             "limit is 512",
 		"\x01/\x00\x01\x00\x00\x00\x00\x00":     "edge id",
 		"\x01e\x01\x1b\x01\x00\x00\x00\x00\x00": "printable",
-		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x01\x1b":     "problem's code",
-		"\x01e\x00\x01\xff\xff\xff\xff\x7f\x00\x00\x00\x00": "exceeds",
+		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x01\x1b":                 "problem's code",
+		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x00\x00\x00\x01\x01\x1b": "problem's code",
+		"\x01e\x00\x01\xff\xff\xff\xff\x7f\x00\x00\x00\x00":             "exceeds",
 	} {
 		if _, err := ParseReport([]byte(body)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%.40q: got %v, want %q", body, err, cause)

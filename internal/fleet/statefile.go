@@ -38,7 +38,12 @@ func (t *Table) load(data []byte) error {
 	downtime := min(max(t.opened.Sub(saved.SavedAt), 0), maxAge)
 	before := func(age time.Duration) time.Duration { return -min(max(age, 0), maxAge) - downtime }
 	for _, edge := range saved.Edges[:min(len(saved.Edges), t.o.MaxEdges)] {
-		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), liveAtSave: edge.State != Quiet}
+		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.State != Quiet}
+		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
+		if e.figures != nil {
+			e.figures.complete()
+			e.history.addSample(e.reportedAt, e.figures)
+		}
 		e.address, _ = netip.ParseAddr(edge.Address) // it may be empty
 		e.contact.Store(int64(before(edge.Silent)))
 		t.entries[edge.ID], t.savedLive = e, t.savedLive || e.liveAtSave

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -14,14 +15,20 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-const (
-	// MaxEdges bounds a Table. Further edges forward as usual, but are not listed.
-	MaxEdges = 20_000
-	// An edge is quiet after missedReports of its report intervals without a request.
-	missedReports = 3
-	// unreportedTimeout applies to an edge that has never reported. An idle one is in contact more often.
-	unreportedTimeout = 5 * time.Minute
+// MaxEdges bounds a Table. Further edges forward as usual, but are not listed.
+const MaxEdges = 20_000
+
+// The reasons why a Table rejects a report.
+var (
+	ErrFull      = errors.New("the list of edges is full")
+	ErrOtherUser = errors.New("another user reports under this edge id; give this edge its own edge_id, or free the id with 'sluice edge forget'")
 )
+
+// A Peer is the sender of a request.
+type Peer struct {
+	Addr netip.Addr
+	User string // who signed the request; empty if nobody did
+}
 
 // Options configure a Table. All but MaxEdges are required.
 type Options struct {
@@ -36,6 +43,7 @@ type Table struct {
 	o        Options
 	opened   time.Time    // all times in the table are durations since this one
 	unlisted atomic.Int64 // requests of edges that the full table could not add
+	losses   atomic.Int64 // reports that showed a new loss
 	added    chan struct{}
 
 	saving    sync.Mutex
@@ -45,19 +53,6 @@ type Table struct {
 
 	mu      sync.Mutex
 	entries map[string]*entry
-}
-
-type entry struct {
-	contact   atomic.Int64 // time.Duration; negative before the table was opened
-	forgotten atomic.Bool
-
-	// Guarded by Table.mu.
-	address    netip.Addr
-	figures    *Figures // replaced, never changed
-	reportedAt time.Duration
-	// liveAtSave marks a loaded edge that was not quiet when it was saved. It could not reach a broker that was
-	// down, and the file may be minutes old, so its timeout starts when the table is opened.
-	liveAtSave bool
 }
 
 // Open loads the saved edges. It logs a file that cannot be read and starts empty: edges report again.
@@ -74,68 +69,103 @@ func Open(o Options) *Table {
 }
 
 // Touch records a request from an edge whose id is valid.
-func (t *Table) Touch(id string, from netip.Addr) { t.record(id, from, nil) }
+func (t *Table) Touch(id string, from Peer) { t.touch(id, from) }
+
+// touch returns the edge's entry, or nil if the table is full or the id is another user's.
+func (t *Table) touch(id string, from Peer) *entry {
+	t.mu.Lock()
+	e, err := t.admitLocked(id, from)
+	t.mu.Unlock()
+	if err != nil {
+		t.countUnlisted(id, err)
+		return nil
+	}
+	return e
+}
 
 // KeepAlive records a request from an edge if it is listed. Such a request needs no right, so it adds none.
-func (t *Table) KeepAlive(id string) {
+func (t *Table) KeepAlive(id string, from Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.entries[id]; e != nil {
-		e.contact.Store(int64(time.Since(t.opened)))
+	if e := t.entries[id]; e != nil && e.accepts(from.User) {
+		e.touch(time.Since(t.opened))
 	}
 }
 
-// Report records a report, and returns false if the table is full.
-func (t *Table) Report(r Report, from netip.Addr) bool {
-	return t.record(r.Edge, from, &r.Figures) != nil
+// Report records a report, or returns ErrFull or ErrOtherUser. An id belongs to the user of its last signed
+// report until it is forgotten.
+func (t *Table) Report(r Report, from Peer) error {
+	err := t.report(&r, from)
+	t.countUnlisted(r.Edge, err)
+	return err
 }
 
-// record returns the edge's entry, or nil if the table is full.
-func (t *Table) record(id string, from netip.Addr, figures *Figures) *entry {
-	e := t.update(id, from, figures)
-	if e == nil && t.unlisted.Add(1) == 1 {
-		t.o.Logger.Warn("cannot list more edges; they still forward. Remove old ones with 'sluice edge forget'", "limit", t.o.MaxEdges, "edge", id)
-	}
-	return e
-}
-
-func (t *Table) update(id string, from netip.Addr, figures *Figures) *entry {
+func (t *Table) report(r *Report, from Peer) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e, now := t.entries[id], time.Since(t.opened)
-	if e == nil {
-		if len(t.entries) >= t.o.MaxEdges {
-			return nil
-		}
-		e = new(entry)
-		t.entries[strings.Clone(id)] = e
+	e, err := t.admitLocked(r.Edge, from)
+	now := time.Since(t.opened)
+	if errors.Is(err, ErrOtherUser) {
+		e.rejectedUser, e.rejectedAt = from.User, now
+	}
+	if err != nil {
+		return err
+	}
+	if e.user != from.User {
 		t.saveSoon()
 	}
-	e.contact.Store(int64(now))
-	e.address = from.Unmap()
-	if figures != nil {
-		e.figures, e.reportedAt = figures, now
+	// If a crash comes before the save, the edge's next report shows the loss again.
+	lostRecently := e.hasLost && now-e.lostAt < saveInterval
+	if e.report(now, &r.Figures, from.User) {
+		if t.losses.Add(1); !lostRecently {
+			t.saveSoon()
+		}
 	}
-	return e
+	return nil
+}
+
+// admitLocked records a request and returns the edge's entry, which it also does with ErrOtherUser.
+func (t *Table) admitLocked(id string, from Peer) (*entry, error) {
+	e, now := t.entries[id], time.Since(t.opened)
+	switch {
+	case e == nil && len(t.entries) >= t.o.MaxEdges:
+		return nil, ErrFull
+	case e == nil:
+		e = new(entry)
+		e.contact.Store(int64(now))
+		t.entries[strings.Clone(id)] = e
+		t.saveSoon()
+	case !e.accepts(from.User):
+		return e, ErrOtherUser
+	}
+	e.touch(now)
+	e.address = from.Addr.Unmap()
+	return e, nil
+}
+
+// countUnlisted counts a request if it has failed with ErrFull.
+func (t *Table) countUnlisted(id string, err error) {
+	if errors.Is(err, ErrFull) && t.unlisted.Add(1) == 1 {
+		t.o.Logger.Warn("cannot list more edges; they still forward. Remove old ones with 'sluice edge forget'", "limit", t.o.MaxEdges, "edge", id)
+	}
 }
 
 // A Tracker records the requests of one connection. Only the first request of an edge takes the table's lock.
 // It is not safe for concurrent use.
 type Tracker struct {
 	table *Table
-	from  netip.Addr
 	id    string
-	entry *entry // nil if the table was full
+	entry *entry // nil if the table did not accept the edge
 }
 
-// Tracker returns the tracker for a connection from an address.
-func (t *Table) Tracker(from netip.Addr) Tracker { return Tracker{table: t, from: from} }
+// Tracker returns the tracker for a connection.
+func (t *Table) Tracker() Tracker { return Tracker{table: t} }
 
-// Touch records a request that arrived at now from an edge whose id is valid.
-func (k *Tracker) Touch(id string, now time.Time) {
+// Touch records a request that arrived at now from an edge whose id is valid. It calls from only if it takes the lock.
+func (k *Tracker) Touch(id string, now time.Time, from func() Peer) {
 	switch {
 	case id != k.id || k.entry != nil && k.entry.forgotten.Load():
-		k.id, k.entry = strings.Clone(id), k.table.record(id, k.from, nil)
+		k.id, k.entry = strings.Clone(id), k.table.touch(id, from())
 	case k.entry != nil:
 		k.entry.contact.Store(int64(now.Sub(k.table.opened)))
 	}
@@ -155,25 +185,6 @@ func (t *Table) List() []Edge {
 
 // Unlisted returns the number of requests from edges that the full table could not add.
 func (t *Table) Unlisted() int64 { return t.unlisted.Load() }
-
-func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
-	silent := max(now-time.Duration(e.contact.Load()), 0)
-	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures}
-	if e.address.IsValid() {
-		edge.Address = e.address.String()
-	}
-	timeout := unreportedTimeout
-	if e.figures != nil {
-		timeout, edge.ReportAge = missedReports*max(e.figures.Interval, MinInterval), now-e.reportedAt
-	}
-	switch {
-	case silent > timeout && (!e.liveAtSave || now > timeout):
-		edge.State = Quiet
-	case e.figures != nil && edge.ReportAge <= timeout:
-		edge.State = Online
-	}
-	return edge
-}
 
 // Forget removes an edge and saves the table. The edge is listed again at its next request. After an error it
 // is removed too, but can return at a restart until a later save has succeeded.

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -21,7 +22,14 @@ import (
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
-var site = netip.MustParseAddr("192.0.2.7")
+var site = Peer{Addr: netip.MustParseAddr("192.0.2.7")}
+
+func mustReport(t *testing.T, table *Table, r Report, from Peer) {
+	t.Helper()
+	if err := table.Report(r, from); err != nil {
+		t.Fatal(err)
+	}
+}
 
 func options(dir string) Options {
 	return Options{FS: segment.OS(), Path: filepath.Join(dir, "edges.json"), Logger: slog.New(slog.DiscardHandler)}
@@ -46,8 +54,8 @@ func TestStatesFollowContactsAndReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := Open(options(t.TempDir()))
 		table.Touch("old", site)
-		table.Report(plant7, site)
-		table.Report(Report{Edge: "satellite", Figures: Figures{Interval: time.Hour}}, site)
+		mustReport(t, table, plant7, site)
+		mustReport(t, table, Report{Edge: "satellite", Figures: Figures{Interval: time.Hour}}, site)
 		time.Sleep(3 * time.Minute)
 		wantStates(t, table, "old:unreported plant7:online satellite:online")
 		time.Sleep(time.Second)
@@ -67,12 +75,12 @@ func TestACrashKeepsQuietEdgesAndGivesOthersTimeToReturn(t *testing.T) {
 		t.Cleanup(running.Wait)
 		table.Touch("gone", site)
 		for range 30 {
-			table.Report(plant7, site)
+			mustReport(t, table, plant7, site)
 			time.Sleep(time.Minute)
 		}
 		after := Open(options(dir))
 		wantStates(t, after, "gone:quiet plant7:unreported")
-		if e := after.List(); e[0].Silent != 30*time.Minute || e[0].Address != site.String() || *e[1].Figures != plant7.Figures {
+		if e := after.List(); e[0].Silent != 30*time.Minute || e[0].Address != site.Addr.String() || *e[1].Figures != plant7.Figures {
 			t.Errorf("got %+v", e)
 		}
 		time.Sleep(4 * time.Minute)
@@ -159,22 +167,22 @@ func TestAFullTableKeepsItsEdges(t *testing.T) {
 	o := options(t.TempDir())
 	o.MaxEdges = 1
 	table := Open(o)
-	connection := table.Tracker(site)
-	connection.Touch("a", time.Now())
-	if table.Report(plant7, site) || table.Unlisted() != 1 {
+	connection := table.Tracker()
+	connection.Touch("a", time.Now(), func() Peer { return site })
+	if !errors.Is(table.Report(plant7, site), ErrFull) || table.Unlisted() != 1 {
 		t.Errorf("a second edge was added; %d unlisted", table.Unlisted())
 	}
 	if _, err := table.Forget("a"); err != nil {
 		t.Fatal(err)
 	}
-	connection.Touch("a", time.Now())
+	connection.Touch("a", time.Now(), func() Peer { return site })
 	wantStates(t, table, "a:unreported")
 }
 
 func largeTable(t *testing.T) *Table {
 	table := Open(options(t.TempDir()))
 	for i := range 2500 {
-		table.Report(Report{Edge: fmt.Sprintf("e%04d", i), Figures: Figures{Backlog: int64(i), OldestAge: time.Duration(i) * time.Second}}, site)
+		mustReport(t, table, Report{Edge: fmt.Sprintf("e%04d", i), Figures: Figures{Backlog: int64(i), OldestAge: time.Duration(i) * time.Second}}, site)
 	}
 	return table
 }
@@ -191,31 +199,70 @@ func TestListingFetchesAllPages(t *testing.T) {
 	}
 }
 
-func TestMetricsNameOnlyTheWorstEdges(t *testing.T) {
+func scrape(t *testing.T, table *Table) string {
+	t.Helper()
 	var text strings.Builder
-	if err := metrics.Write(&text, largeTable(t).Collect); err != nil {
+	if err := metrics.Write(&text, table.Collect); err != nil {
 		t.Fatal(err)
 	}
+	return text.String()
+}
+
+func TestMetricsNameOnlyTheWorstEdges(t *testing.T) {
+	text := scrape(t, largeTable(t))
 	for _, line := range []string{
 		`sluice_fleet_edges{state="online"} 2500`, `sluice_fleet_oldest_age_seconds 2499`, `sluice_fleet_backlog_messages 3.12375e+06`,
 		`sluice_fleet_edge_backlog_messages{edge="e2480"} 2480`, `sluice_fleet_gaps 0`,
 	} {
-		if !strings.Contains(text.String(), line+"\n") {
-			t.Errorf("no %s in\n%s", line, &text)
+		if !strings.Contains(text, line+"\n") {
+			t.Errorf("no %s in\n%s", line, text)
 		}
 	}
-	if n := strings.Count(text.String(), "{edge="); n != 2*worstEdges {
+	if n := strings.Count(text, "{edge="); n != 2*worstEdges {
 		t.Errorf("%d series name an edge", n)
 	}
 }
 
 func TestMergeTakesTheLatestOfEachBroker(t *testing.T) {
 	got := Merge(
-		[]Edge{{ID: "a", State: Quiet, Silent: time.Hour, Figures: &Figures{Backlog: 9}, ReportAge: time.Hour}, {ID: "c", State: Quiet}},
+		[]Edge{{ID: "a", State: Quiet, Silent: time.Hour, Figures: &Figures{Backlog: 9}, ReportAge: time.Hour, LossAge: time.Hour}, {ID: "c", State: Quiet}},
 		[]Edge{{ID: "a", State: Online, Silent: time.Minute, Figures: &Figures{Backlog: 1}, ReportAge: time.Minute}},
 		[]Edge{{ID: "a", State: Unreported, Silent: time.Second}, {ID: "b", State: Unreported}},
 	)
-	if states(got) != "a:online b:unreported c:quiet" || got[0].Silent != time.Second || got[0].Backlog != 1 {
+	if states(got) != "a:online b:unreported c:quiet" || got[0].Silent != time.Second || got[0].Backlog != 1 || got[0].LossAge != time.Hour {
 		t.Errorf("got %+v", got)
 	}
+}
+
+func TestAnIdBelongsToItsUserUntilItIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		table, owner, other := Open(options(dir)), Peer{site.Addr, "seven"}, Peer{netip.IPv6Loopback(), "eight"}
+		mustReport(t, table, plant7, owner)
+		if err := table.save(); err != nil {
+			t.Fatal(err)
+		}
+		table = Open(options(dir))
+		time.Sleep(time.Hour)
+		connection := table.Tracker()
+		for range 2 {
+			connection.Touch("plant7", time.Now(), func() Peer { return other })
+		}
+		table.Touch("plant7", other)
+		table.KeepAlive("plant7", other)
+		if err := table.Report(Report{Edge: "plant7"}, other); !errors.Is(err, ErrOtherUser) {
+			t.Errorf("another user's report: %v", err)
+		}
+		if e := table.List()[0]; e.State != Quiet || e.Address != site.Addr.String() || *e.Figures != plant7.Figures || e.RejectedUser != "eight" {
+			t.Errorf("listed as %+v", e)
+		}
+		if _, err := table.Forget("plant7"); err != nil {
+			t.Fatal(err)
+		}
+		mustReport(t, table, plant7, other)
+		mustReport(t, table, plant7, site) // the edge has enrolled, and signs no more
+		if e := table.List()[0]; e.User != "" || e.RejectedUser != "" {
+			t.Errorf("listed as %+v", e)
+		}
+	})
 }

@@ -3,24 +3,55 @@ package fleet
 // Totals are sums over a list of edges.
 type Totals struct {
 	Edges       int   `json:"edges"`
-	Quiet       int   `json:"quiet"`
-	Backlog     int64 `json:"backlog"`
-	Gaps        int64 `json:"gaps"`
-	DeadLetters int64 `json:"dead_letters"`
+	Attention   int   `json:"attention"` // edges that need it
+	Undelivered int64 `json:"undelivered"`
+	// Causes count the edges that need attention by their first problem, the most urgent first.
+	Causes []Cause `json:"causes"`
 }
 
-// Sum adds up the edges, as the fleet's metrics do.
-func Sum(edges []Edge) Totals {
-	t := Totals{Edges: len(edges)}
-	for _, e := range edges {
-		if e.State == Quiet {
-			t.Quiet++
-		}
+// A Cause is the first problem of some edges.
+type Cause struct {
+	Code  string `json:"code"`
+	Level Level  `json:"level"`
+	Edges int    `json:"edges"`
+}
+
+// codeOther is the cause of edges whose first problem is not in reasons. Edges choose their codes, so these
+// must not become labels of a metric.
+const codeOther = "other"
+
+// Cause returns the code under which Totals count the edge, or "" if it needs no attention.
+func (a *Assessment) Cause() string {
+	if !a.NeedsAttention() {
+		return ""
+	}
+	if _, known := reasonIndex[a.Problems[0].Code]; !known {
+		return codeOther
+	}
+	return a.Problems[0].Code
+}
+
+// Sum adds up a result of Triage.
+func Sum(edges []Assessment) Totals {
+	t := Totals{Edges: len(edges), Causes: []Cause{}}
+	for i := range edges {
+		e := &edges[i]
 		if e.isSummed() {
-			t.Backlog, t.Gaps, t.DeadLetters = t.Backlog+e.Backlog, t.Gaps+e.Gaps, t.DeadLetters+e.DeadLetters
+			t.Undelivered += e.Undelivered
+		}
+		if e.NeedsAttention() {
+			t.addCause(e.Cause(), e.Problems[0].Level)
 		}
 	}
 	return t
+}
+
+func (t *Totals) addCause(code string, level Level) {
+	if n := len(t.Causes); n == 0 || t.Causes[n-1].Code != code || t.Causes[n-1].Level != level {
+		t.Causes = append(t.Causes, Cause{Code: code, Level: level})
+	}
+	t.Causes[len(t.Causes)-1].Edges++
+	t.Attention++
 }
 
 // isSummed is false for an unreported edge: its figures are old, and another broker may count it now.

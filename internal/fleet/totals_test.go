@@ -1,15 +1,20 @@
 package fleet
 
-import "testing"
+import (
+	"reflect"
+	"testing"
+)
 
-func TestSumLeavesOutTheFiguresOfUnreportedEdges(t *testing.T) {
-	got := Sum([]Edge{
-		{State: Online, Figures: &Figures{Backlog: 1, Gaps: 2, DeadLetters: 3}},
-		{State: Quiet, Figures: &Figures{Backlog: 10, Gaps: 20, DeadLetters: 30}},
-		{State: Unreported, Figures: &Figures{Backlog: 100, Gaps: 200, DeadLetters: 300}},
+func TestSumCountsCausesAndLeavesOutTheFiguresOfUnreportedEdges(t *testing.T) {
+	got := Sum(Triage([]Edge{
+		{State: Online, Figures: &Figures{Undelivered: 1, Status: "degraded", Problem: "invented"}},
+		{State: Quiet, Figures: &Figures{Undelivered: 10}},
+		{State: Unreported, Figures: &Figures{Undelivered: 100}},
+		{State: Online, Figures: &Figures{Status: "degraded", Problem: "invented-too"}},
 		{State: Quiet},
-	})
-	if want := (Totals{Edges: 4, Quiet: 2, Backlog: 11, Gaps: 22, DeadLetters: 33}); got != want {
+	}))
+	want := Totals{Edges: 5, Attention: 4, Undelivered: 11, Causes: []Cause{{"quiet", Failing, 2}, {"other", Warning, 2}}}
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -18,7 +18,7 @@ const (
 	FieldEdge  = "edge"  // of a forget request
 )
 
-// pageEdges bounds a page to about 400 KB.
+// pageEdges bounds a page to about 500 KB.
 const pageEdges = 1000
 
 // A Page is the response to a list request.
@@ -55,6 +55,11 @@ func (call Caller) List(ctx context.Context) ([]Edge, error) {
 		var page Page
 		if err := call.decode(ctx, protocol.ListEdges, FieldAfter, after, &page); err != nil {
 			return nil, err
+		}
+		for _, e := range page.Edges {
+			if e.Figures != nil {
+				e.complete()
+			}
 		}
 		if edges = append(edges, page.Edges...); !page.More {
 			return edges, nil

@@ -78,10 +78,10 @@ func (s *Set) figures(to string) fleet.Figures {
 	if s.o.Health != nil {
 		// A report that arrives was not rejected.
 		problems := slices.DeleteFunc(s.o.Health(), func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
-		f.Status, _, _ = problems.Summarize()
-		if len(problems) > 0 {
-			f.Problem = problems[0].Code
-		}
+		f.SetProblems(problems)
+	}
+	if s.o.Dropped != nil {
+		f.SetLost(s.o.Dropped())
 	}
 	return f
 }

@@ -14,7 +14,7 @@ var (
 	upstreamLoss = health.Kind{Code: "upstream-loss", Severity: health.Degraded,
 		Fix: "Send the messages again if you can. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	reportRejected = health.Kind{Code: "edge-report-rejected", Severity: health.Degraded,
-		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or make room with 'sluice edge forget'. It is retried within 32 minutes."}
+		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or free the id or make room with 'sluice edge forget'. It is retried within 32 minutes."}
 )
 
 // Problems returns the problems of upstreams that their states do not show. Its cost does not depend on the

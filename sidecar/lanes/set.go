@@ -68,6 +68,8 @@ type Options struct {
 	Barrier func(upstream string, q *spool.Queue) int64
 	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
 	Losses func() (gaps, deadLetters int64)
+	// Dropped is streams.Table.Dropped, for edge reports.
+	Dropped func() (messages int64, newest time.Time)
 	// Health returns the sidecar's problems for its edge reports. The caller may change the list.
 	Health func() health.List
 }

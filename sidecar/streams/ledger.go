@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/state"
@@ -83,6 +84,25 @@ func (b *book) report() Gaps {
 
 // Gaps returns what the ledger says now.
 func (t *Table) Gaps() Gaps { return t.ledger.read().report() }
+
+// Dropped returns the messages lost since the store was created, and when the newest of the recent gap records
+// began, or the zero time. Superseded messages do not count.
+func (t *Table) Dropped() (messages int64, newest time.Time) {
+	b := t.ledger.read()
+	for _, byCause := range b.Lost {
+		for cause, loss := range byCause {
+			if cause != Superseded {
+				messages += loss.Messages
+			}
+		}
+	}
+	for i := range b.Gaps {
+		if b.Gaps[i].Cause != Superseded {
+			newest = b.Gaps[i].Time
+		}
+	}
+	return messages, newest
+}
 
 // ReadGaps returns what the ledger in a directory says, and changes nothing there.
 func ReadGaps(dir string) (Gaps, error) {

@@ -111,7 +111,7 @@ func TestUsersAndRules(t *testing.T) {
 	consumer := v.addUser("consumer", "Topic:open Sub")
 	consumer.expect(api+"broker/topics/open/messages/0/0", "", http.StatusOK, `"body":"open"`)
 	for _, path := range []string{
-		"overview", "replicas", "edges", "gaps", "dead-letters", "dead-letters/1", "broker/topics", "sidecar/topics", "broker/groups", "broker/groups/ours",
+		"overview", "history", "replicas", "edges", "edge?id=e", "gaps", "dead-letters", "dead-letters/1", "broker/topics", "sidecar/topics", "broker/groups", "broker/groups/ours",
 		"broker/topics/open", "broker/topics/secret/messages", "broker/topics/secret/messages?key=k", "broker/topics/secret/messages/0/0", "broker/topics/absent/messages",
 	} {
 		consumer.expect(api+path, "", http.StatusForbidden)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
@@ -150,6 +151,7 @@ func TestDeadLettersGapsAndEdges(t *testing.T) {
 	await(v, "overview", func(o console.Overview) bool { return o.Sidecar.DeadLetters == 2 && o.Sidecar.Forwarded == 1 })
 	v.expect(api+"sidecar/topics/demo", "", http.StatusOK, `"backlog":`, `"upstream":`)
 	v.expect(api+"edges", "", http.StatusOK, `"total":1,`, `"edges":1,`)
+	v.expect(api+"edge?id=absent", "", http.StatusNotFound)
 	first := strconv.FormatInt(letters[0].ID, 10)
 	v.expect(api+"dead-letters/"+first, "", http.StatusOK, large)
 	v.expect(api+"dead-letters/replay", `{"ids":[99]}`, http.StatusNotFound)
@@ -187,4 +189,18 @@ func TestRedeliveredDeadLettersAreNotCounted(t *testing.T) {
 		v.expect(api+"broker/groups/g", "", http.StatusOK, fmt.Sprintf(`"dead_letters":%d`, c.want))
 		v.expect("/metrics", "", http.StatusOK, fmt.Sprintf(`sluice_broker_group_dead_letter_messages{group="g"} %d`, c.want))
 	}
+}
+
+func TestTheNodeKeepsAQuarterOfAnHourForTheCharts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := start(t)
+		time.Sleep(10 * time.Minute)
+		v.put("orders", textIn(0, "one"))
+		time.Sleep(10 * time.Minute)
+		samples := get[[]console.Sample](v, "history")
+		first, last := samples[0], samples[len(samples)-1]
+		if len(samples) != 91 || last.Uptime-first.Uptime != 15*time.Minute || first.Broker.Stored != 0 || last.Broker.Stored != 1 || last.Sidecar == nil {
+			t.Errorf("%d samples from %+v to %+v", len(samples), first, last)
+		}
+	})
 }

@@ -38,7 +38,8 @@ type Options struct {
 	Access        *access.Control
 	// Input returns the sidecar's HTTP input, whose password list applies too, or nil.
 	Input    func() *ingest.Door
-	Summary  func() *monitor.Report
+	Report   func() *monitor.Report // reads the node
+	Summary  func() *monitor.Report // the same, but shared by concurrent requests
 	Replicas func() Replicas
 	// Unavailable returns why the slot of a store is empty, or a standby has no list of edges.
 	Unavailable func(store string) error
@@ -51,7 +52,7 @@ type Broker struct {
 	Edges *fleet.Table // nil on a standby
 }
 
-// A Console serves any number of listeners. It starts no goroutines.
+// A Console serves any number of listeners. Only its charts need Run.
 type Console struct {
 	Sidecar Slot[*source.Sidecar]
 	Broker  Slot[Broker]
@@ -60,6 +61,7 @@ type Console struct {
 	api     http.ServeMux
 	page    http.Handler
 	ownSite http.CrossOriginProtection
+	history history
 }
 
 // New returns a Console with empty slots.
@@ -70,7 +72,9 @@ func New(o Options) *Console {
 	c.route(status, "GET", "node", c.node)
 	c.route(status, "GET", "overview", c.overview)
 	c.route(status, "GET", "replicas", c.replicas)
-	c.route(stores, "GET", "edges", withSlot(c, brokerStore, &c.Broker, c.listEdges))
+	c.route(status, "GET", "history", c.history.list)
+	c.route(stores, "GET", "edges", c.withEdges(listEdges))
+	c.route(stores, "GET", "edge", c.withEdges(showEdge))
 	c.route(stores, "GET", "gaps", c.withSidecar(listGaps))
 	c.route(stores, "GET", "dead-letters", c.withSidecar(listDeadLetters))
 	c.route(stores, "GET", "dead-letters/{id}", c.withSidecar(showDeadLetter))

@@ -11,22 +11,25 @@ func (c *Console) overview(r *request) (any, error) {
 	if err := r.requireStatus(); err != nil {
 		return nil, err
 	}
-	report := c.o.Summary()
-	o := Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: head(report.Problems), Health: report.Health}
+	return c.describe(r.Context(), c.o.Summary()), nil
+}
+
+func (c *Console) describe(ctx context.Context, report *monitor.Report) *Overview {
+	o := &Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: head(report.Problems), Health: report.Health}
 	if report.Sidecar != nil {
 		o.Sidecar = sidecarOverview(report.Sidecar)
 	}
 	if report.Broker != nil {
-		o.Broker = c.brokerOverview(r, report.Broker)
+		o.Broker = c.brokerOverview(ctx, report.Broker)
 	}
 	if n := report.Namesrv; n != nil {
 		o.Namesrv = &NamesrvOverview{Brokers: n.Brokers, Topics: n.Topics}
 	}
-	return o, nil
+	return o
 }
 
-func (c *Console) brokerOverview(r *request, b *monitor.Broker) *BrokerOverview {
-	if open := c.Broker.use(r.Context(), func(context.Context, Broker) {}); !open {
+func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *BrokerOverview {
+	if open := c.Broker.use(ctx, func(context.Context, Broker) {}); !open {
 		return &BrokerOverview{Unavailable: c.o.Unavailable(brokerStore).Error()}
 	}
 	return &BrokerOverview{

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	statusWorkers = 8 // concurrent requests for node, overview and replicas
+	statusWorkers = 8 // concurrent requests for node, overview, history and replicas
 	storeWorkers  = 4 // concurrent other requests
 	workerWait    = 5 * time.Second
 	// responseTimeout bounds how long a client that reads or sends slowly occupies a worker.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/console/source"
-	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -50,30 +49,4 @@ func listGaps(r *request, s *source.Sidecar) (any, error) {
 	})
 	slices.Reverse(gaps)
 	return pageOf(p, gaps), nil
-}
-
-func (c *Console) listEdges(r *request, b Broker) (any, error) {
-	p, err := r.listParams()
-	if err = cmp.Or(r.require(protocol.ListEdges, "", ""), err); err != nil {
-		return nil, err
-	}
-	if b.Edges == nil {
-		return nil, c.unavailable(r, brokerStore)
-	}
-	edges := b.Edges.List()
-	totals := fleet.Sum(edges)
-	edges = slices.DeleteFunc(edges, func(e fleet.Edge) bool { return !p.matches(e.ID, e.Address) })
-	slices.SortStableFunc(edges, quietFirst)
-	return Edges{pageOf(p, edges), totals}, nil
-}
-
-// quietFirst orders quiet edges before the others, the longest silence first.
-func quietFirst(a, b fleet.Edge) int {
-	silence := func(e *fleet.Edge) int64 {
-		if e.State != fleet.Quiet {
-			return -1
-		}
-		return int64(e.Silent)
-	}
-	return cmp.Compare(silence(&b), silence(&a))
 }

@@ -76,6 +76,27 @@ type SidecarOverview struct {
 	Gaps        int64                  `json:"gaps"`         // records since the store was created
 }
 
+// A Sample has the fields of an Overview that its charts show. GET history responds with a list, the oldest first.
+type Sample struct {
+	Uptime  time.Duration  `json:"uptime_ns"`
+	Sidecar *SidecarSample `json:"sidecar,omitempty"`
+	Broker  *BrokerSample  `json:"broker,omitempty"`
+}
+
+// SidecarSample is a part of SidecarOverview.
+type SidecarSample struct {
+	Accepted  int64 `json:"accepted"`
+	Forwarded int64 `json:"forwarded"`
+	Backlog   int64 `json:"backlog"`
+}
+
+// BrokerSample is a part of BrokerOverview.
+type BrokerSample struct {
+	Stored int64 `json:"stored"`
+	Pulled int64 `json:"pulled"`
+	Lag    int64 `json:"lag"`
+}
+
 // An Upstream is the sum of the forwarders to one upstream.
 type Upstream struct {
 	Name         string      `json:"name"`
@@ -276,8 +297,9 @@ type Replicas struct {
 	Controller *controller.Status `json:"controller,omitempty"`
 }
 
-// Edges is the response to GET edges: the quiet ones first, the others by id. q matches the id or address.
+// Edges is the response to GET edges, in the order of fleet.Triage. q matches the id, address or version, and the
+// parameter cause selects one of Totals.Causes. GET edge?id=ID responds with a fleet.Detail.
 type Edges struct {
-	Page[fleet.Edge]
-	Totals fleet.Totals `json:"totals"` // of all edges, whatever q is
+	Page[fleet.Assessment]
+	Totals fleet.Totals `json:"totals"` // of all edges, whatever the parameters are
 }

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -58,7 +57,7 @@ var metricSections = []metricSection{
 		"Lag leaves out system groups, and topics that a group's connected members no longer subscribe to. A slave reports lag from its\n" +
 		"copy of the offsets, so leave slaves out of sums.", []string{"broker_"}},
 	{"Fleet", "A master broker serves these, each from its own view. Sums cover the edges that are `online` or `quiet`. Series with the label\n" +
-		"`edge` name the 20 highest values above 0.", []string{"fleet_"}},
+		"`edge` name at most 20, and none whose value is 0.", []string{"fleet_"}},
 	{"Replication", "", []string{"replica_"}},
 	{"Controller, name server and gateway", "", []string{"controller_", "namesrv_", "gateway_"}},
 	{"Sidecar", "Each forwarded topic has five series for each of its upstreams.", []string{""}},
@@ -82,8 +81,8 @@ func scrapeAllRoles(t *testing.T) map[string]*dto.MetricFamily {
 	response := httptest.NewRecorder()
 	synctest.Test(t, func(t *testing.T) {
 		edges := fleet.Open(fleet.Options{FS: segment.OS(), Path: filepath.Join(t.TempDir(), "edges.json"), Logger: slog.New(slog.DiscardHandler)})
-		figures := fleet.Figures{Backlog: 1, OldestAge: time.Second, Gaps: 1, DeadLetters: 1, Interval: time.Minute}
-		edges.Report(fleet.Report{Edge: "edge", Figures: figures}, netip.IPv6Loopback())
+		figures := fleet.Figures{Backlog: 1, OldestAge: time.Second, Undelivered: 2, Gaps: 1, DeadLetters: 1, Interval: time.Minute}
+		_ = edges.Report(fleet.Report{Edge: "edge", Figures: figures}, fleet.Peer{})
 		time.Sleep(time.Hour)
 		metrics.Handler(func(w io.Writer) error {
 			return fullReport().writeMetrics(w, []func(metrics.Series){edges.Collect})

@@ -25,7 +25,7 @@ func (n *Node) openConsole(c *configs.Config) {
 	n.console = console.New(console.Options{
 		Version: version.Get().Version, Host: host, Roles: c.Roles, Replicated: isReplicated || c.Has(configs.RoleController),
 		Access: n.auth.control, Input: n.httpInput, Logger: n.log.With("part", "console"),
-		Cluster: c.Broker.Cluster, Summary: n.monitor.Summary,
+		Cluster: c.Broker.Cluster, Report: n.monitor.Report, Summary: n.monitor.Summary,
 		Replicas: func() console.Replicas { return n.replicas(replicated) },
 		Unavailable: func(store string) error {
 			if isReplicated && store == replicated {
@@ -37,6 +37,9 @@ func (n *Node) openConsole(c *configs.Config) {
 	n.admin.Handle("/console/", n.console.Handler(console.Listener{
 		Hosts: httpguard.Hosts{Allowed: c.Admin.AllowedHosts, Key: "admin.allowed_hosts"},
 	}))
+	if c.Admin.Listen != "" || c.Has(configs.RoleSidecar) { // a reload can open the HTTP input
+		n.supervisor.add("console", n.console.Run)
+	}
 }
 
 // sidecarConsole returns the console for the sidecar's HTTP input.

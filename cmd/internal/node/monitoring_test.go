@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/memnet"
 )
 
@@ -101,6 +102,8 @@ func scrapeFleet(t *testing.T) (scrapes []string) {
 		post(t, network, edge, "small", strings.Repeat("large", 1000))
 		must(t, storeMessage(t.Context(), connect(t, client.Options{Network: network}), core.Addr(node.Broker), "orders"))
 		must(t, core.Broker().Offsets().Commit("orders", "billing", 0, 0))
+		lost := fleet.Report{Edge: "lossy", Figures: fleet.Figures{Gaps: 1}}
+		must(t, core.Broker().Edges().Report(lost, fleet.Peer{}))
 		time.Sleep(3 * time.Minute)
 		scrapes = append(scrapes, adminClient{t: t, network: network, addr: edge.Addr(node.Admin)}.expect("/metrics", http.StatusOK))
 		edge.Stop()

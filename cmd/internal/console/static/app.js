@@ -6,7 +6,7 @@ import { current, href } from "./route.js";
 import { record } from "./samples.js";
 import { badge, note } from "./widgets.js";
 import { deadLetter, deadLetters } from "./pages/deadletters.js";
-import { edges } from "./pages/edges.js";
+import { edge, edges } from "./pages/edges.js";
 import { gaps } from "./pages/gaps.js";
 import { group, groups } from "./pages/groups.js";
 import { message } from "./pages/message.js";
@@ -34,6 +34,7 @@ const PAGES = new Map(Object.entries({
   gaps: { render: gaps },
   replicas: { render: replicas },
   edges: { render: edges },
+  edge: { render: edge, parent: "edges" },
 }).map(([name, page]) => [name, { parent: name, polls: 3, ...page }]));
 
 const part = (id) => document.getElementById(id);
@@ -87,6 +88,7 @@ async function poll() {
     if (!summary || !alert.hidden || latest.uptime_ns < summary.uptime_ns) { // a restart can change the roles
       node = await get(["node"]);
     }
+    await record(latest);
     summary = latest;
   } catch (error) {
     update(alert, error.message, summary && " The figures below are out of date.");
@@ -94,7 +96,6 @@ async function poll() {
     return;
   }
   alert.hidden = true;
-  record(summary);
   showHeader();
   if (--pollsLeft <= 0 && !document.hidden) refresh();
 }

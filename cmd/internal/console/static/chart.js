@@ -1,11 +1,9 @@
-// Draws line charts of the samples that the page has collected since it was opened.
+// Draws line charts.
 
 import { el } from "./dom.js";
 import { decimal, duration } from "./format.js";
 
-export const WINDOW_MS = 300_000;
-const MIN_WINDOW_MS = 30_000;
-const MAX_STEP_MS = 10_000; // samples further apart are not joined
+const MIN_WINDOW_NS = 30e9;
 const WIDTH = 600;
 const HEIGHT = 100;
 
@@ -15,31 +13,31 @@ function axisTop(value) {
   return [2, 4, 6, 8, 10].map((factor) => factor * power).find((top) => top >= value);
 }
 
-// runs splits the samples of a series into lists of [time, value] without interruption.
-function runs(samples, key) {
+// runs splits a series into lists of [time, value] at the samples that lack a value. A rate is the mean since the
+// sample before, so its run begins there.
+function runs(samples, key, isRate) {
   const all = [];
-  let previous = -Infinity;
-  for (const { at, [key]: value } of samples) {
-    if (value === undefined) continue;
-    if (at - previous > MAX_STEP_MS) all.push([]);
+  samples.forEach(({ at, [key]: value }, i) => {
+    if (value === undefined) return;
+    if (samples[i - 1]?.[key] === undefined) all.push([[isRate ? samples[i - 1].at : at, value]]);
     all.at(-1).push([at, value]);
-    previous = at;
-  }
+  });
   return all;
 }
 
-// chart draws series, given as {key: label}, of samples that have these keys and a time `at` in milliseconds.
-export function chart(title, samples, series) {
+// chart draws series, given as {key: label}, of samples that have these keys and a time `at` in nanoseconds.
+// The last sample is the present.
+export function chart(title, samples, series, { isRate = false } = {}) {
   const keys = Object.keys(series);
   const latest = samples.at(-1) ?? { at: 0 };
-  const span = Math.max(latest.at - (samples[0]?.at ?? 0), MIN_WINDOW_MS);
+  const span = Math.max(latest.at - (samples[0]?.at ?? 0), MIN_WINDOW_NS);
   const top = axisTop(Math.max(0, ...samples.flatMap((sample) => keys.map((key) => sample[key] ?? 0))));
   const point = ([at, value]) => `${(WIDTH * (1 - (latest.at - at) / span)).toFixed(1)},${(HEIGHT * (1 - value / top)).toFixed(1)}`;
   const line = (run) => `M${run.map(point).join(" ")}`;
   const area = (run) => `M${[[run[0][0], 0], ...run, [run.at(-1)[0], 0]].map(point).join(" ")}Z`;
   const paths = (key, i) => [
-    el("path", { class: `area series-${i}`, d: runs(samples, key).map(area).join("") }),
-    el("path", { class: `line series-${i}`, d: runs(samples, key).map(line).join("") }),
+    el("path", { class: `area series-${i}`, d: runs(samples, key, isRate).map(area).join("") }),
+    el("path", { class: `line series-${i}`, d: runs(samples, key, isRate).map(line).join("") }),
   ];
   return el("figure", { class: "chart" },
     el("figcaption", {},
@@ -49,5 +47,5 @@ export function chart(title, samples, series) {
     el("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": title },
       [0, HEIGHT / 2, HEIGHT].map((y) => el("line", { x1: 0, x2: WIDTH, y1: y, y2: y })),
       keys.map(paths)),
-    el("div", { class: "x-axis" }, el("span", {}, `${duration(span * 1e6)} ago`), el("span", {}, "now")));
+    el("div", { class: "x-axis" }, el("span", {}, `${duration(span)} ago`), el("span", {}, "now")));
 }

@@ -1,20 +1,33 @@
 // Keeps the recent figures of the overview for the charts. Rates are differences of counters.
 
-import { WINDOW_MS } from "./chart.js";
+import { get } from "./api.js";
 
+const WINDOW_NS = 900e9;
+const MAX_PAUSE_NS = 10e9; // between polls, such as in a hidden tab; the node's history fills a longer one
+
+// A sample's time `at` is the node's uptime in nanoseconds.
 export const samples = [];
 let previous;
 
-// record adds a sample. Time is the browser's monotonic clock for the axis, and the node's uptime for rates.
-export function record(overview) {
-  const seconds = (overview.uptime_ns - previous?.uptime_ns) / 1e9;
-  if (seconds === 0) return; // the node has repeated a cached summary
+// record adds a sample. It first loads the node's own ones if the page has none that lead up to it.
+export async function record(overview) {
+  const pause = overview.uptime_ns - previous?.uptime_ns;
+  if (!(pause >= 0 && pause <= MAX_PAUSE_NS)) {
+    const history = await get(["history"]);
+    samples.length = 0;
+    previous = undefined;
+    history.filter((sample) => sample.uptime_ns < overview.uptime_ns).forEach(add);
+  }
+  if (pause !== 0) add(overview); // else the node has repeated a cached summary
+}
+
+function add(overview) {
+  const at = overview.uptime_ns;
   const serving = (role) => (role?.unavailable ? undefined : role);
   const rate = (role, counter) => {
     const increase = serving(overview[role])?.[counter] - serving(previous?.[role])?.[counter];
-    return seconds > 0 && increase >= 0 ? increase / seconds : undefined; // counters restart with the role
+    return increase >= 0 ? (1e9 * increase) / (at - previous.uptime_ns) : undefined; // counters restart with the role
   };
-  const at = performance.now();
   samples.push({
     at,
     accepted: rate("sidecar", "accepted"),
@@ -24,6 +37,6 @@ export function record(overview) {
     pulled: rate("broker", "pulled"),
     lag: serving(overview.broker)?.lag,
   });
-  while (samples[0].at < at - WINDOW_MS) samples.shift();
+  while (samples[0].at < at - WINDOW_NS) samples.shift();
   previous = overview;
 }

@@ -25,6 +25,7 @@ export const muted = (...text) => el("span", { class: "muted" }, text);
 export const note = (tone, ...text) => el("p", { class: `note ${tone}` }, el("span", {}, text));
 export const section = (title, ...content) => el("section", { "aria-label": title }, el("h2", {}, title), content);
 export const bar = (...content) => el("div", { class: "bar" }, content);
+export const sideBySide = (...content) => el("div", { class: "columns" }, content);
 export const heading = (title, ...controls) => bar(el("h1", {}, title), controls);
 
 // tiles shows figures, each given as [label, value, detail]. False entries are left out.

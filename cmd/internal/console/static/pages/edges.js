@@ -1,27 +1,103 @@
 import { get } from "../api.js";
-import { count, duration, visible } from "../format.js";
-import { badge, column, filter, heading, list, listParameters, numberColumn, textColumn, tiles } from "../widgets.js";
+import { chart } from "../chart.js";
+import { el } from "../dom.js";
+import { count, duration, plural, time, visible } from "../format.js";
+import { changed } from "../route.js";
+import {
+  badge, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
+} from "../widgets.js";
+
+const TONES = { failing: "bad", warning: "warning", notice: "muted" };
+const SUMMARY_REUSE_MS = 10_000;
+
+const ago = (ns) => `${duration(ns)} ago`;
+const need = (n) => `${n === 1 ? "needs" : "need"} attention`;
+
+// attention says how many edges need the operator.
+function attention({ edges: all, attention: n, causes, undelivered }, ...more) {
+  if (all === 0) return false;
+  return note(n > 0 ? TONES[causes[0].level] : "good",
+    el("b", {}, n > 0 ? `${count(n)} of ${plural(all, "edge")} ${need(n)}.` : `${plural(all, "edge")}; none needs attention.`),
+    " ", muted(`${plural(undelivered, "message")} undelivered, as last reported.`), more);
+}
+
+const summary = { at: -Infinity };
+
+// fleetSummary is the overview's line about the edges. A standby, or a user who may not list them, gets none.
+// Only the first call waits for the broker, so that a busy store does not hold up the overview.
+export async function fleetSummary() {
+  if (performance.now() - summary.at > SUMMARY_REUSE_MS) {
+    summary.at = performance.now();
+    const loaded = get(["edges"], { limit: 1 }).catch(() => ({})).then(({ totals }) => (summary.totals = totals));
+    summary.first ??= Promise.race([loaded, new Promise((resolve) => setTimeout(resolve, 500))]);
+  }
+  await summary.first;
+  return summary.totals && attention(summary.totals, " ", link("Show edges", "edges"));
+}
+
+function causeFilter({ edges: all, causes }, selected) {
+  const choice = (cause, ...text) =>
+    el("a", { class: "button", href: changed({ cause, offset: null }), "aria-current": cause === (selected ?? null) && "true" }, text);
+  return el("div", { class: "bar choices", role: "group", "aria-label": "Problems", hidden: causes.length === 0 && !selected },
+    choice(null, `all ${count(all)}`),
+    causes.map((c) => choice(c.code, el("span", { class: `dot ${TONES[c.level]}` }), `${c.code} `, el("b", {}, count(c.edges)))));
+}
+
+function firstProblem({ problems }) {
+  if (!problems) return muted("None");
+  const [first, ...others] = problems;
+  return [
+    el("b", { class: TONES[first.level] }, visible(first.reason)),
+    others.length > 0 && muted(` and ${count(others.length)} more`),
+    first.level !== "notice" && el("small", {}, first.fix),
+  ];
+}
 
 export async function edges({ parameters }) {
-  const page = await get(["edges"], listParameters(parameters));
-  const { totals } = page;
+  const page = await get(["edges"], { ...listParameters(parameters), cause: parameters.cause });
   return [
-    heading("Edges", filter(parameters, "Filter by id or address")),
-    tiles(
-      ["Edges", count(totals.edges)], ["Quiet", count(totals.quiet)], ["Backlog", count(totals.backlog), "as last reported"],
-      ["Gaps", count(totals.gaps)], ["Dead letters", count(totals.dead_letters)]),
+    heading("Edges", filter(parameters, "Filter by id, address or version")),
+    attention(page.totals),
+    causeFilter(page.totals, parameters.cause),
     list(page, parameters, [
-      textColumn("Edge", (e) => visible(e.id)),
+      textColumn("Edge", (e) => link(visible(e.id), "edge", { id: e.id })),
+      { ...textColumn("Problem", firstProblem), class: "text problem" },
+      numberColumn("Undelivered", (e) => count(e.undelivered)),
+      numberColumn("Last contact", (e) => ago(e.silent_ns)),
       column("State", (e) => badge(e.state)),
-      column("Status", (e) => [e.status && badge(e.status), e.problem && [" ", visible(e.problem)]]),
-      numberColumn("Last contact", (e) => `${duration(e.silent_ns)} ago`),
-      numberColumn("Backlog", (e) => count(e.backlog)),
-      numberColumn("Oldest", (e) => duration(e.backlog > 0 ? e.oldest_age_ns : null)),
-      numberColumn("Gaps", (e) => count(e.gaps)),
-      numberColumn("Dead letters", (e) => count(e.dead_letters)),
-      column("Forwarding", (e) => [e.forwarding, e.budget_low && [" ", badge("budget low")]]),
-      column("Version", (e) => visible(e.version ?? "")),
-      column("Address", (e) => e.address),
-    ], "No sidecar has contacted this broker yet."),
+      column("Version", (e) => e.version && visible(e.version)),
+    ], parameters.cause ? "No edge has this problem now." : "No sidecar has contacted this broker yet."),
   ];
+}
+
+export async function edge({ parameters }) {
+  const e = await get(["edge"], { id: parameters.id });
+  const reported = e.samples.length > 0;
+  const facts = [e.address, e.version && `version ${e.version}`, e.user && `user ${e.user}`].filter(Boolean);
+  return [
+    heading(visible(e.id), badge(e.state), muted(visible(facts.join(" · ")))),
+    el("section", { "aria-label": "Problems" },
+      e.problems?.map((p) => note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`))) ??
+        (e.state === "online" ? note("good", "No problems.") : note("", "It sends no reports here: it is an older release, or reports to another broker."))),
+    tiles(["Last contact", ago(e.silent_ns), reported ? `reported ${ago(e.report_age_ns ?? 0)}` : "never reported"], ...(reported ? figures(e) : [])),
+    reported && charts(e),
+    section("History", table(e.events, [
+      column("Time", (event) => time(Date.parse(e.last_contact) + (e.silent_ns - event.age_ns) / 1e6)),
+      textColumn("Event", (event) => visible(event.text)),
+    ], "Nothing has changed since this broker began to serve.")),
+  ];
+}
+
+const figures = (e) => [
+  ["Undelivered", count(e.undelivered)],
+  ["Backlog", count(e.backlog), e.backlog > 0 && `oldest ${duration(e.oldest_age_ns)}`],
+  ["Dead letters", count(e.dead_letters)],
+  ["Lost", count(e.loss_mark && (e.lost ?? 0)), plural(e.gaps, "gap record")],
+  ["Forwarding", visible(e.forwarding)],
+];
+
+function charts(e) {
+  const samples = e.samples.map((s) => ({ at: -s.age_ns, undelivered: s.undelivered, oldest: s.oldest_age_ns / 60e9 }));
+  samples.push({ ...(e.state === "online" && samples.at(-1)), at: 0 }); // an edge reports each change
+  return sideBySide(chart("Undelivered", samples, { undelivered: "messages" }), chart("Oldest in the backlog", samples, { oldest: "minutes" }));
 }

@@ -2,16 +2,17 @@ import { chart } from "../chart.js";
 import { el } from "../dom.js";
 import { count, decimal, drain, duration, plural, size, usage } from "../format.js";
 import { samples } from "../samples.js";
-import { badge, column, heading, link, muted, note, numberColumn, section, table, textColumn, tiles } from "../widgets.js";
+import { badge, column, heading, link, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles } from "../widgets.js";
+import { fleetSummary } from "./edges.js";
 
-const columns = (...content) => el("div", { class: "columns" }, content);
 const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
-export function overview({ node, summary }) {
+export async function overview({ node, summary }) {
   const tone = ["refusing", "stuck"].includes(summary.status) ? "bad" : "warning";
   return [
     heading("Overview", muted(`${node.roles.join(", ")} · ${node.version} · up ${duration(summary.uptime_ns)}`)),
     el("section", { hidden: summary.problems.length === 0, "aria-label": "Problems" }, summary.problems.map((line, i) => note(tone, line, fix(line, summary.health[i])))),
+    el("section", { "aria-label": "Edges" }, summary.broker && await fleetSummary()),
     summary.sidecar && sidecar(summary.sidecar),
     summary.broker && broker(summary.broker),
     summary.namesrv && section("Name server", tiles(["Brokers", count(summary.namesrv.brokers)], ["Topics", count(summary.namesrv.topics)])),
@@ -38,11 +39,11 @@ function sidecar(s) {
         ["Forwarded", count(s.forwarded)],
         spoolTile("Spool", s.spool),
         ["Dead letters", link(count(s.dead_letters), "dead-letters"), link(plural(s.gaps, "gap"), "gaps")]),
-      columns(
-        chart("Messages per second", samples, { accepted: "accepted", forwarded: "forwarded" }),
+      sideBySide(
+        chart("Messages per second", samples, { accepted: "accepted", forwarded: "forwarded" }, { isRate: true }),
         chart("Backlog", samples, { backlog: "messages" }))),
     section("Upstreams", upstreams(s.upstreams)),
-    columns(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
+    sideBySide(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
     s.downlinks.length > 0 && section("Downlinks", downlinks(s.downlinks)),
   ];
 }
@@ -98,7 +99,7 @@ function broker(b) {
       ["Consumer lag", link(count(b.lag), "groups", { store: "broker" })],
       ["Connections", count(b.connections)],
       spoolTile("Store", b.spool)),
-    columns(
-      chart("Messages per second", samples, { stored: "stored", pulled: "pulled" }),
+    sideBySide(
+      chart("Messages per second", samples, { stored: "stored", pulled: "pulled" }, { isRate: true }),
       chart("Consumer lag", samples, { lag: "messages" })));
 }

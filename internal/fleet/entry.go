@@ -1,0 +1,99 @@
+package fleet
+
+import (
+	"net/netip"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// An edge is quiet after missedReports of its report intervals without a request.
+	missedReports = 3
+	// unreportedTimeout applies to an edge that has never reported. An idle one is in contact more often.
+	unreportedTimeout = 5 * time.Minute
+	// rejectionShown is longer than the pause of an edge whose reports are rejected.
+	rejectionShown = time.Hour
+)
+
+// An entry is one edge of a Table. Its times are durations since the table was opened, and negative before that.
+type entry struct {
+	contact   atomic.Int64 // time.Duration
+	forgotten atomic.Bool
+
+	// Guarded by Table.mu.
+	address    netip.Addr
+	figures    *Figures // replaced, never changed
+	reportedAt time.Duration
+	user       string // who signed that report
+	// liveAtSave marks a loaded edge that was not quiet when it was saved. It could not reach a broker that was
+	// down, and the file may be minutes old, so its timeout starts when the table is opened.
+	liveAtSave bool
+
+	hasLost      bool
+	lostAt       time.Duration // of the last report with a new loss
+	rejectedUser string        // the last other user who reported under this id
+	rejectedAt   time.Duration
+	history      history
+}
+
+// accepts reports whether a user's requests count as this edge's. Unsigned ones do: the broker has admitted
+// them because they are an enrolled edge's, or because it has no users.
+func (e *entry) accepts(user string) bool { return e.user == "" || user == "" || user == e.user }
+
+// timeout returns the silence after which the edge is quiet.
+func (e *entry) timeout() time.Duration {
+	if e.figures == nil {
+		return unreportedTimeout
+	}
+	return missedReports * max(e.figures.Interval, MinInterval)
+}
+
+// silence returns the time since the last request, and whether that makes the edge quiet.
+func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
+	silent = max(now-time.Duration(e.contact.Load()), 0)
+	return silent, silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
+}
+
+// touch records a request.
+func (e *entry) touch(now time.Duration) {
+	if silent, quiet := e.silence(now); quiet {
+		e.history.addEvent(now, "Back after "+FormatAge(silent)+" without contact")
+	}
+	e.contact.Store(int64(now))
+}
+
+// report records a report, and returns whether it shows a new loss.
+func (e *entry) report(now time.Duration, figures *Figures, user string) (lost bool) {
+	e.history.addChanges(now, e.figures, figures)
+	e.history.addSample(now, figures)
+	if lost = figures.showsNewLoss(e.figures); lost {
+		e.hasLost, e.lostAt = true, now
+		e.history.addEvent(now, reasonFor(codeNewLoss).Reason)
+	}
+	e.figures, e.reportedAt, e.user = figures, now, user
+	return lost
+}
+
+func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
+	silent, quiet := e.silence(now)
+	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user}
+	if e.address.IsValid() {
+		edge.Address = e.address.String()
+	}
+	if e.figures != nil {
+		edge.ReportAge = now - e.reportedAt
+	}
+	if e.hasLost {
+		edge.LossAge = max(now-e.lostAt, 1)
+	}
+	if now-e.rejectedAt < rejectionShown {
+		edge.RejectedUser = e.rejectedUser
+	}
+	switch {
+	case quiet:
+		edge.State = Quiet
+	case e.figures != nil && edge.ReportAge <= e.timeout():
+		edge.State = Online
+	}
+	return edge
+}

@@ -1,0 +1,90 @@
+package fleet
+
+// A Level says how urgently an edge needs its operator.
+type Level string
+
+// The levels of a problem.
+const (
+	Failing Level = "failing" // messages are lost, rejected or not forwarded
+	Warning Level = "warning"
+	Notice  Level = "notice" // the edge needs no attention
+)
+
+// levels has the most urgent one first.
+var levels = []Level{Failing, Warning, Notice}
+
+// The codes of the problems that the broker finds. All others are an edge's own, from docs/troubleshooting.md.
+const (
+	codeNewLoss     = "new-loss"
+	codeQuiet       = "quiet"
+	codeIDConflict  = "id-conflict"
+	codeHalted      = "forwarding-halted"
+	codeOldBacklog  = "old-backlog"
+	codeBudgetLow   = "budget-low"
+	codeDeadLetters = "dead-letters" // also an edge's own
+)
+
+const (
+	askEdge   = "'sluice status' on the edge has the cause and the fix."
+	checkDisk = "Check the edge's disk, then restart Sluice there."
+)
+
+// reasons words the problems for an operator at the core, who cannot see the edge's status. Within a level, the
+// order of this list is that of the edges. A code that it lacks is shown as it is, after the others.
+var reasons = []Problem{
+	{codeNewLoss, Failing, "Lost messages", "Run 'sluice gaps' and 'sluice status' on the edge to see which and why."},
+	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss' there."},
+	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
+	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
+	{"disk-hung", Failing, "Is stuck: its disk hangs", checkDisk},
+	{"part-stuck", Failing, "Is stuck", checkDisk},
+	{"store-full", Failing, "Rejects messages: its store is full", "Free disk space on the edge, or let its backlog drain. Never delete files of the store."},
+	{"store-unwritable", Failing, "Rejects messages: its disk cannot be written", "Check the edge's disk."},
+	{"disk-slow", Failing, "Rejects messages: its disk is slow", "Check the edge's disk, and what else uses it."},
+	{"master-waiting", Failing, "Rejects messages: it waits for its replica", "Start the replica; see 'sluice replica status' on the edge."},
+	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit on the edge."},
+	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
+	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Replay or drop some with 'sluice dlq' on the edge."},
+	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status' on the edge has the error."},
+	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status."},
+	{codeHalted, Failing, "Cannot forward", askEdge},
+	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
+
+	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
+	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
+	{"route-blocked", Warning, "Keys wait behind a dead letter", "Replay or drop it with 'sluice dlq' on the edge."},
+	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list' on the edge says why they were rejected. Replay or drop them."},
+	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer' on the edge."},
+	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget on the edge."},
+	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
+	{"input-failing", Warning, "An input fails", askEdge},
+	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
+	{"downlink-blocked", Warning, "Receives no commands: a local stream is full", "Consume the commands on the edge, or raise the stream's limit."},
+	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route on the edge, or correct the producer's topic."},
+	{"state-lost", Warning, "Has lost a state file", askEdge},
+	{"state-not-saved", Warning, "Cannot save its state", "Check the edge's disk."},
+	{"config-not-in-force", Warning, "Its new configuration is not in force", "Correct the file on the edge, and run 'sluice reload'."},
+	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
+	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status' on the edge names the file."},
+	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
+
+	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
+	{"starting", Notice, "Is starting", "Wait for its next report."},
+}
+
+// reasonIndex maps a code to its place in reasons.
+var reasonIndex = func() map[string]int {
+	index := map[string]int{}
+	for i, r := range reasons {
+		index[r.Code] = i
+	}
+	return index
+}()
+
+// reasonFor returns the problem that has a code.
+func reasonFor(code string) Problem {
+	if i, known := reasonIndex[code]; known {
+		return reasons[i]
+	}
+	return Problem{Code: code, Level: Warning, Reason: "Reports " + code, Fix: askEdge}
+}

@@ -1,0 +1,144 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// lossShown is how long a loss stays a problem of its edge.
+	lossShown = 24 * time.Hour
+	// oldBacklog is the age from which a backlog is a problem.
+	oldBacklog = time.Hour
+)
+
+// A Problem is one reason to look at an edge.
+type Problem struct {
+	Code   string `json:"code"`
+	Level  Level  `json:"level"`
+	Reason string `json:"reason"`
+	Fix    string `json:"fix"`
+}
+
+// with returns the problem with a formatted detail after its reason.
+func (p Problem) with(format string, args ...any) Problem {
+	p.Reason += fmt.Sprintf(format, args...)
+	return p
+}
+
+// rank is lower for a more urgent problem.
+func (p Problem) rank() int {
+	index, known := reasonIndex[p.Code]
+	if !known {
+		index = len(reasons)
+	}
+	return slices.Index(levels, p.Level)*(len(reasons)+1) + index
+}
+
+func byRank(a, b Problem) int { return cmp.Compare(a.rank(), b.rank()) }
+
+// An Assessment is an edge with its problems. The first one is the reason for its place in a list.
+type Assessment struct {
+	Edge
+	Problems []Problem `json:"problems,omitempty"`
+}
+
+// NeedsAttention reports whether the edge has a problem other than a notice.
+func (a *Assessment) NeedsAttention() bool {
+	return len(a.Problems) > 0 && a.Problems[0].Level != Notice
+}
+
+// Triage assesses edges that are sorted by id, and puts those that need attention first: by their most urgent
+// problem, then by their undelivered messages. The console, 'sluice edge list' and the metrics all use it.
+func Triage(edges []Edge) []Assessment {
+	urgent, others := make([]Assessment, 0, len(edges)), []Assessment{}
+	for _, e := range edges {
+		if a := (Assessment{e, e.problems()}); a.NeedsAttention() {
+			urgent = append(urgent, a)
+		} else {
+			others = append(others, a)
+		}
+	}
+	slices.SortFunc(urgent, func(a, b Assessment) int {
+		return cmp.Or(byRank(a.Problems[0], b.Problems[0]), cmp.Compare(b.undelivered(), a.undelivered()), byID(a.Edge, b.Edge))
+	})
+	return append(urgent, others...)
+}
+
+func (e *Edge) undelivered() int64 {
+	if e.Figures == nil {
+		return 0
+	}
+	return e.Undelivered
+}
+
+// problems returns the problems of an edge, the most urgent first. Those that a quiet edge has reported come last.
+func (e *Edge) problems() (found []Problem) {
+	if e.LossAge > 0 && e.LossAge < lossShown {
+		found = append(found, reasonFor(codeNewLoss).with(", reported %s ago", FormatAge(e.LossAge)))
+	}
+	if e.State == Quiet {
+		found = append(found, reasonFor(codeQuiet).with(" for %s", FormatAge(e.Silent)))
+	}
+	if e.RejectedUser != "" {
+		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))
+	}
+	if e.State == Online && e.Figures != nil {
+		found = append(found, e.Figures.problems()...)
+	}
+	slices.SortStableFunc(found, byRank)
+	if e.State == Quiet && e.Figures != nil {
+		for _, p := range e.Figures.problems() {
+			found = append(found, p.with(" (as last reported)"))
+		}
+	}
+	return found
+}
+
+// codes returns the codes of the reported problems, the worst first.
+func (f *Figures) codes() []string { return strings.Fields(f.Problem + " " + f.OtherProblems) }
+
+// problems returns the problems that a report names or that its figures show, the most urgent first.
+func (f *Figures) problems() (found []Problem) {
+	for _, code := range f.codes() {
+		p := reasonFor(code)
+		switch {
+		case f.Status == "ok":
+			p.Level = Notice
+		case code == f.Problem && (f.Status == "refusing" || f.Status == "stuck"):
+			p.Level = Failing
+		}
+		found = append(found, p)
+	}
+	// An older release names only its worst problem, or none.
+	failing := slices.ContainsFunc(found, func(p Problem) bool { return p.Level == Failing })
+	if !failing && slices.Contains([]string{"offline", "stalled", "disk-full"}, f.Forwarding) {
+		found = append(found, reasonFor(codeHalted).with(": %s", f.Forwarding))
+	}
+	if f.Status == "" && f.DeadLetters > 0 {
+		found = append(found, reasonFor(codeDeadLetters))
+	}
+	if f.Backlog > 0 && f.OldestAge > oldBacklog {
+		found = append(found, reasonFor(codeOldBacklog).with(": messages have waited %s", FormatAge(f.OldestAge)))
+	}
+	if f.BudgetLow && !slices.Contains(f.codes(), "budget-used") {
+		found = append(found, reasonFor(codeBudgetLow))
+	}
+	slices.SortStableFunc(found, byRank)
+	return found
+}
+
+// FormatAge returns a duration in its two largest units.
+func FormatAge(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= day:
+		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
+	case d >= time.Hour:
+		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+	}
+	return d.Truncate(time.Second).String()
+}
