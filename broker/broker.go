@@ -133,7 +133,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	if err != nil {
 		return err
 	}
-	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Logger: o.Logger})
+	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Logger: o.Logger})
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,

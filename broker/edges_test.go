@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -94,6 +95,31 @@ func TestAKeepAliveKeepsAListedEdgeInContactAndAddsNone(t *testing.T) {
 		}
 		if got := e.edges(); len(got) != 1 || got[0].State != fleet.Unreported {
 			t.Errorf("listed: %+v", got)
+		}
+	})
+}
+
+func TestTheListShowsARefusedCloneAndARevocation(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		e.openLanding("t")
+		ask := func(code protocol.RequestCode, body any) *protocol.Command {
+			text, err := json.Marshal(body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return e.ask(protocol.NewRequest(code, nil, text))
+		}
+		id := enroll.Identity{Edge: "site-7", Token: "token", Enrollment: "first", Generation: 1, Key: "original"}
+		e.want(ask(protocol.EnrollEdge, enroll.Request{Identity: id, Uses: 1}), protocol.Success)
+		if got := e.edges()[0]; got.Revoked || got.CloneAge != 0 {
+			t.Errorf("listed as %+v", got)
+		}
+		id.Key = "copy"
+		ask(protocol.EnrollEdge, enroll.Request{Identity: id})
+		e.want(ask(protocol.RevokeEdge, enroll.Revocation{Edge: id.Edge}), protocol.Success)
+		if got := e.edges()[0]; !got.Revoked || got.CloneAge == 0 {
+			t.Errorf("listed as %+v", got)
 		}
 	})
 }

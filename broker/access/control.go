@@ -79,6 +79,7 @@ type Control struct {
 	edgeConns   edgeConns
 	rosters     rosterCache
 	deniedEdges deniedEdges
+	clones      refusedClones
 
 	configuring sync.RWMutex // held shared by requests that change the table
 	now         atomic.Pointer[state]

@@ -37,6 +37,7 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	}
 	switch {
 	case enroll.ReasonOf(err) != "":
+		c.clones.note(id.Edge, err)
 		return nil, refuse("%v", err)
 	case err != nil:
 		return nil, err

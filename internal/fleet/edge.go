@@ -42,7 +42,9 @@ type Edge struct {
 	User      string        `json:"user,omitempty"`          // who signed that report
 	LossAge   time.Duration `json:"loss_age_ns,omitempty"`   // since the last report that showed a new loss; 0 if none has
 	// RejectedUser is another user whose report under this id was rejected in the last hour.
-	RejectedUser string `json:"rejected_user,omitempty"`
+	RejectedUser string        `json:"rejected_user,omitempty"`
+	Revoked      bool          `json:"revoked,omitempty"`
+	CloneAge     time.Duration `json:"clone_age_ns,omitempty"` // since a clone of it was refused; 0 if none was
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
@@ -109,11 +111,12 @@ func (e *Edge) merge(other Edge) {
 	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
 		e.Figures, e.ReportAge, e.User = other.Figures, other.ReportAge, other.User
 	}
-	if other.LossAge > 0 && (e.LossAge == 0 || other.LossAge < e.LossAge) {
-		e.LossAge = other.LossAge
-	}
-	e.RejectedUser = cmp.Or(e.RejectedUser, other.RejectedUser)
+	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
+	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
 	if other.State == Online || e.State == Quiet {
 		e.State = other.State
 	}
 }
+
+// latest returns the smaller of two ages, of which 0 means never.
+func latest(a, b time.Duration) time.Duration { return min(cmp.Or(a, b), cmp.Or(b, a)) }

@@ -111,6 +111,14 @@ func (h *history) addMissing(at time.Duration, prefix string, problems, others [
 
 // Detail returns a listed edge with its problems and history.
 func (t *Table) Detail(id string) (d Detail, found bool) {
+	if d, found = t.copyHistory(id); found {
+		t.addEnrollment(&d.Edge)
+		d.Assessment = Triage([]Edge{d.Edge})[0]
+	}
+	return d, found
+}
+
+func (t *Table) copyHistory(id string) (d Detail, found bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.entries[id]
@@ -119,7 +127,7 @@ func (t *Table) Detail(id string) (d Detail, found bool) {
 	}
 	date := time.Now()
 	now := date.Sub(t.opened)
-	d = Detail{Assessment: Triage([]Edge{e.describe(id, date, now)})[0], Samples: []Sample{}, Events: []Event{}}
+	d.Edge, d.Samples, d.Events = e.describe(id, date, now), []Sample{}, []Event{}
 	for _, s := range e.history.samples {
 		d.Samples = append(d.Samples, Sample{now - s.at, s.undelivered, s.oldestAge})
 	}

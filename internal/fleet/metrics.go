@@ -60,7 +60,7 @@ func (t *Table) Collect(s metrics.Series) {
 func collectLosses(s metrics.Series, edges []Edge) {
 	var losses []sample
 	for _, e := range edges {
-		if e.LossAge > 0 && e.LossAge < lossShown {
+		if isShown(e.LossAge) {
 			losses = append(losses, sample{e.ID, e.LossAge.Seconds()})
 		}
 	}

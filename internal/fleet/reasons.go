@@ -15,13 +15,15 @@ var levels = []Level{Failing, Warning, Notice}
 
 // The codes of the problems that the broker finds. All others are an edge's own, from docs/troubleshooting.md.
 const (
-	codeNewLoss     = "new-loss"
-	codeQuiet       = "quiet"
-	codeIDConflict  = "id-conflict"
-	codeHalted      = "forwarding-halted"
-	codeOldBacklog  = "old-backlog"
-	codeBudgetLow   = "budget-low"
-	codeDeadLetters = "dead-letters" // also an edge's own
+	codeNewLoss      = "new-loss"
+	codeQuiet        = "quiet"
+	codeIDConflict   = "id-conflict"
+	codeRevoked      = "revoked"
+	codeCloneRefused = "clone-refused"
+	codeHalted       = "forwarding-halted"
+	codeOldBacklog   = "old-backlog"
+	codeBudgetLow    = "budget-low"
+	codeDeadLetters  = "dead-letters" // also an edge's own
 )
 
 const (
@@ -51,6 +53,7 @@ var reasons = []Problem{
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
 
 	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
+	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Find that host, and let it join with a new token. If you have made no copy, revoke the edge."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Replay or drop it with 'sluice dlq' on the edge."},
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list' on the edge says why they were rejected. Replay or drop them."},
@@ -67,6 +70,7 @@ var reasons = []Problem{
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
 	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status' on the edge names the file."},
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
+	{codeRevoked, Warning, "Is revoked", "Let it join with a new token; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},

@@ -30,12 +30,19 @@ type Peer struct {
 	User string // who signed the request; empty if nobody did
 }
 
-// Options configure a Table. All but MaxEdges are required.
+// Enrollments is what a Table needs of access.Control, where the methods are described.
+type Enrollments interface {
+	Revoked(edge string) bool
+	CloneRefused(edge string) time.Time
+}
+
+// Options configure a Table. All but MaxEdges and Enrollments are required.
 type Options struct {
-	FS       segment.FS
-	Path     string // of the state file
-	MaxEdges int    // default MaxEdges
-	Logger   *slog.Logger
+	FS          segment.FS
+	Path        string // of the state file
+	MaxEdges    int    // default MaxEdges
+	Enrollments Enrollments
+	Logger      *slog.Logger
 }
 
 // A Table holds the edges of one broker. It is safe for concurrent use. Lock order: saving, mu.
@@ -179,8 +186,22 @@ func (t *Table) List() []Edge {
 		edges = append(edges, e.describe(id, now, now.Sub(t.opened)))
 	}
 	t.mu.Unlock()
+	for i := range edges {
+		t.addEnrollment(&edges[i])
+	}
 	slices.SortFunc(edges, byID)
 	return edges
+}
+
+// addEnrollment sets Revoked and CloneAge. The caller does not hold mu.
+func (t *Table) addEnrollment(e *Edge) {
+	if t.o.Enrollments == nil {
+		return
+	}
+	e.Revoked = t.o.Enrollments.Revoked(e.ID)
+	if at := t.o.Enrollments.CloneRefused(e.ID); !at.IsZero() {
+		e.CloneAge = max(time.Since(at), 1)
+	}
 }
 
 // Unlisted returns the number of requests from edges that the full table could not add.

@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// lossShown is how long a loss stays a problem of its edge.
-	lossShown = 24 * time.Hour
+	// incidentShown is how long a loss or a refused clone stays a problem of its edge.
+	incidentShown = 24 * time.Hour
+	// lossUrgent is how long a loss comes before all other problems, and its alert fires.
+	lossUrgent = time.Hour
 	// oldBacklog is the age from which a backlog is a problem.
 	oldBacklog = time.Hour
 )
@@ -75,25 +77,44 @@ func (e *Edge) undelivered() int64 {
 	return e.Undelivered
 }
 
-// problems returns the problems of an edge, the most urgent first. Those that a quiet edge has reported come last.
-func (e *Edge) problems() (found []Problem) {
-	if e.LossAge > 0 && e.LossAge < lossShown {
-		found = append(found, reasonFor(codeNewLoss).with(", reported %s ago", FormatAge(e.LossAge)))
-	}
-	if e.State == Quiet {
-		found = append(found, reasonFor(codeQuiet).with(" for %s", FormatAge(e.Silent)))
-	}
-	if e.RejectedUser != "" {
-		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))
-	}
-	if e.State == Online && e.Figures != nil {
+// problems returns the problems of an edge, the most urgent first. Those that an edge has reported before it
+// became quiet or was revoked come last.
+func (e *Edge) problems() []Problem {
+	found, gone := e.observed(), e.Revoked || e.State == Quiet
+	if e.Figures != nil && e.State == Online && !gone {
 		found = append(found, e.Figures.problems()...)
 	}
 	slices.SortStableFunc(found, byRank)
-	if e.State == Quiet && e.Figures != nil {
+	if e.Figures != nil && gone {
 		for _, p := range e.Figures.problems() {
 			found = append(found, p.with(" (as last reported)"))
 		}
+	}
+	return found
+}
+
+// isShown reports whether there was an incident, and it is recent.
+func isShown(age time.Duration) bool { return age > 0 && age < incidentShown }
+
+// observed returns the problems that the broker has found itself.
+func (e *Edge) observed() (found []Problem) {
+	if isShown(e.LossAge) {
+		loss := reasonFor(codeNewLoss).with(", reported %s ago", FormatAge(e.LossAge))
+		if e.LossAge >= lossUrgent {
+			loss.Level = Warning
+		}
+		found = append(found, loss)
+	}
+	if e.Revoked {
+		found = append(found, reasonFor(codeRevoked))
+	} else if e.State == Quiet {
+		found = append(found, reasonFor(codeQuiet).with(" for %s", FormatAge(e.Silent)))
+	}
+	if isShown(e.CloneAge) {
+		found = append(found, reasonFor(codeCloneRefused).with(" %s ago", FormatAge(e.CloneAge)))
+	}
+	if e.RejectedUser != "" {
+		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))
 	}
 	return found
 }

@@ -22,14 +22,17 @@ func TestTriagePutsTheMostUrgentEdgeFirst(t *testing.T) {
 		{Edge{State: Quiet, Silent: time.Hour, Figures: &Figures{Undelivered: 5}}, "No contact for 1h0m"},
 		{Edge{State: Quiet, Silent: 26 * time.Hour, Figures: &full}, "No contact for 1d2h; Rejects messages: its store is full (as last reported)"},
 		{online(Figures{Status: "stuck", Problem: "later-release"}), "Reports later-release"},
+		{Edge{State: Unreported, LossAge: time.Hour}, "Lost messages, reported 1h0m ago"},
 		{Edge{State: Unreported, User: "a", RejectedUser: "b\x1b"}, `Another user reports under its id: "b\x1b", not "a"`},
+		{Edge{State: Unreported, CloneAge: time.Second}, "A clone or a restored backup of it was refused 1s ago"},
 		{online(Figures{Status: "ok", Backlog: 1, OldestAge: 2 * time.Hour}), "Has an old backlog: messages have waited 2h0m"},
+		{Edge{State: Quiet, Revoked: true}, "Is revoked"},
 		// These need no attention, and keep the order of their ids.
-		{Edge{State: Unreported, Figures: &full, LossAge: lossShown}, ""},
+		{Edge{State: Unreported, Figures: &full, LossAge: incidentShown}, ""},
 		{online(Figures{Status: "ok", Problem: "messages-missed", BudgetLow: true}), "Less than a tenth of its daily budget is left; Reports messages-missed"},
 		{online(Figures{Status: "degraded", Problem: "starting"}), "Is starting"},
 	}
-	const urgent = 9
+	const urgent = 12
 	var edges []Edge
 	for _, tt := range tests {
 		edges = append(edges, tt.edge)

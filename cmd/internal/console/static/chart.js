@@ -35,9 +35,12 @@ export function chart(title, samples, series, { isRate = false } = {}) {
   const point = ([at, value]) => `${(WIDTH * (1 - (latest.at - at) / span)).toFixed(1)},${(HEIGHT * (1 - value / top)).toFixed(1)}`;
   const line = (run) => `M${run.map(point).join(" ")}`;
   const area = (run) => `M${[[run[0][0], 0], ...run, [run.at(-1)[0], 0]].map(point).join(" ")}Z`;
-  const paths = (key, i) => [
-    el("path", { class: `area series-${i}`, d: runs(samples, key, isRate).map(area).join("") }),
-    el("path", { class: `line series-${i}`, d: runs(samples, key, isRate).map(line).join("") }),
+  // A series that has ended continues as a dashed line.
+  const lastKnown = (last) => (last?.[0] < latest.at ? line([last, [latest.at, last[1]]]) : "");
+  const paths = (all, i) => [
+    el("path", { class: `area series-${i}`, d: all.map(area).join("") }),
+    el("path", { class: `line series-${i}`, d: all.map(line).join("") }),
+    el("path", { class: `last-known series-${i}`, d: lastKnown(all.at(-1)?.at(-1)) }),
   ];
   return el("figure", { class: "chart" },
     el("figcaption", {},
@@ -46,6 +49,6 @@ export function chart(title, samples, series, { isRate = false } = {}) {
     el("div", { class: "y-axis" }, [top, top / 2, 0].map((value) => el("span", {}, decimal(value)))),
     el("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": title },
       [0, HEIGHT / 2, HEIGHT].map((y) => el("line", { x1: 0, x2: WIDTH, y1: y, y2: y })),
-      keys.map(paths)),
+      keys.map((key) => runs(samples, key, isRate)).map(paths)),
     el("div", { class: "x-axis" }, el("span", {}, `${duration(span)} ago`), el("span", {}, "now")));
 }

@@ -48,7 +48,7 @@ function firstProblem({ problems }) {
   const [first, ...others] = problems;
   return [
     el("b", { class: TONES[first.level] }, visible(first.reason)),
-    others.length > 0 && muted(` and ${count(others.length)} more`),
+    others.length > 0 && muted(` +${count(others.length)}`),
     first.level !== "notice" && el("small", {}, first.fix),
   ];
 }
@@ -93,7 +93,7 @@ const figures = (e) => [
   ["Backlog", count(e.backlog), e.backlog > 0 && `oldest ${duration(e.oldest_age_ns)}`],
   ["Dead letters", count(e.dead_letters)],
   ["Lost", count(e.loss_mark && (e.lost ?? 0)), plural(e.gaps, "gap record")],
-  ["Forwarding", visible(e.forwarding)],
+  ["Forwarding", visible(e.forwarding), e.state !== "online" && "as last reported"],
 ];
 
 function charts(e) {
