@@ -26,8 +26,9 @@ const (
 
 func edgeClientID(edge, clientID string) string { return edgeClientPrefix + edge + "/" + clientID }
 
-// errEdgeRecall protects the delayed messages of others. A recall names its message by a key, in any topic.
-var errEdgeRecall = illegal("an enrolled edge cannot recall messages: it may not set %s", message.PropertyTimerDeleteUniqueKey)
+// errNotOfEdges rejects what would reach beyond a message's topic. A recall names a delayed message of any topic,
+// and a half message is passed to any producer group.
+var errNotOfEdges = illegal("an enrolled edge can send neither recalls (%s) nor half messages", message.PropertyTimerDeleteUniqueKey)
 
 // verifyOrigin makes the properties of m name only an origin that conn has proved, and updates t. landed says that
 // the caller appends the edge's id itself. It allocates only for messages that name an edge or ask for a reply.
@@ -38,8 +39,8 @@ func (a *admission) verifyOrigin(conn *remoting.Conn, m *message.Message, t *tra
 			return nil
 		}
 		m.Properties = a.withOrigin(conn, "", m.Properties)
-	case t.recall:
-		return errEdgeRecall
+	case t.recall || t.half:
+		return errNotOfEdges
 	case !landed:
 		m.Properties = message.AppendProperty(a.withOrigin(conn, id.Edge, m.Properties), cargo.PropertyEdge, id.Edge)
 	case t.forwarded || t.relayed || t.asker != nil:

@@ -17,6 +17,8 @@ import (
 const (
 	gapTopic   = "SLUICE_GAPS"
 	probeTopic = "SLUICE_PROBE" // has no route; a sidecar asks for it to test a name server
+	// broadcastTag reaches every edge, even if one has chosen it as its id.
+	broadcastTag = "all"
 )
 
 // sidecarRequests are the requests that a sidecar makes of a Sluice core.
@@ -37,7 +39,8 @@ var sidecarRequests = map[protocol.RequestCode]bool{
 // admitEdge decides on a request of an enrolled edge.
 func (g *guard) admitEdge(id *enroll.Identity, req *protocol.Command) *protocol.Error {
 	err := g.authorizeEdge(edgeRole{id, g.control}, req)
-	if err != nil {
+	// A sidecar looks for a broker with any of its local topics, such as that of a downlink, so these are routine.
+	if err != nil && g.code != protocol.GetRouteInfoByTopic && g.code != protocol.GetMaxOffset {
 		g.control.denyEdge(g.conn, g.code, err)
 	}
 	return err
@@ -147,7 +150,7 @@ var errForAnother = protocol.Errorf(protocol.NoPermission, "the message is for a
 // it is neither counted nor logged.
 func (r edgeRole) mayDeliver(topic, properties []byte) *protocol.Error {
 	tag, tagged := message.Property(properties, message.PropertyTags)
-	if tagged && string(tag) != r.Edge && r.control.Enrolled(string(tag)) && string(topic) != commandsOf+r.Edge {
+	if tagged && string(tag) != r.Edge && string(tag) != broadcastTag && r.control.Enrolled(string(tag)) && string(topic) != commandsOf+r.Edge {
 		return errForAnother
 	}
 	return nil

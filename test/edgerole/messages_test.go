@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -53,15 +54,28 @@ func TestAMessageReachesNothingBesideItsTopic(t *testing.T) {
 		id := identity("a")
 		id.Send = []string{"orders", "%LMQ%a"}
 		a := c.edge(id)
-		for want, pairs := range map[protocol.ResponseCode][]string{
-			protocol.Success:        {message.PropertyInnerMultiDispatch, "%LMQ%a"},
-			protocol.NoPermission:   {message.PropertyInnerMultiDispatch, "%LMQ%a,%LMQ%b"},
-			protocol.MessageIllegal: {message.PropertyTimerDeleteUniqueKey, "commands+KEY", message.PropertyTimerDelaySeconds, "60"},
+		c.admin.must(send(protocol.SendMessageV2, "commands", "open"))
+		for _, tt := range []struct {
+			want  protocol.ResponseCode
+			pairs []string
+		}{
+			{protocol.Success, []string{message.PropertyInnerMultiDispatch, "%LMQ%a"}},
+			{protocol.NoPermission, []string{message.PropertyInnerMultiDispatch, "%LMQ%a,%LMQ%b"}},
+			{protocol.MessageIllegal, []string{message.PropertyTimerDeleteUniqueKey, "commands+KEY", message.PropertyTimerDelaySeconds, "60"}},
+			{protocol.MessageIllegal, []string{message.PropertyTransactionPrepared, "true", message.PropertyProducerGroup, "payments"}},
+			{protocol.Success, []string{message.PropertyDelay, "1", message.PropertyRealTopic, "commands"}},
+			{protocol.Success, []string{message.PropertyTimerDelaySeconds, "1", message.PropertyRealTopic, "commands"}},
 		} {
-			req, _ := a.landing(sending, "body", pairs...)
-			req.AddField("AccessKey", "admin")
-			a.want(want, req)
+			req, _ := a.landing(sending, "body", tt.pairs...)
+			set(req, "AccessKey", "admin")
+			a.want(tt.want, req)
 		}
+		numbered := send(protocol.SendMessageV2, "orders", "body")
+		set(numbered, protocol.FieldSequence, "slot/1")
+		a.want(protocol.NoPermission, numbered)
+		time.Sleep(time.Minute)
+		c.wantStored("orders", "body", "body", "body")
+		c.wantStored("commands", "open")
 	})
 }
 
@@ -130,6 +144,7 @@ func TestAnEdgeNeverGetsACommandForAnother(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		c.enroll(identity("b"))
+		c.enroll(identity("all"))
 		for _, tag := range []string{"a", "b", "all", ""} {
 			c.admin.must(send(protocol.SendMessageV2, "commands", "for "+tag, message.PropertyTags, tag))
 		}

@@ -41,6 +41,8 @@ func (c *core) startShop(id *enroll.Identity, dir string, settings ...string) *s
 	return s
 }
 
+func commit(context.Context, *client.Message) client.TransactionState { return client.Commit }
+
 func connect(t *testing.T, o client.Options) (*client.Client, *client.Producer) {
 	o.Logger = slog.New(slog.DiscardHandler)
 	c, err := client.Connect(t.Context(), o)
@@ -48,7 +50,7 @@ func connect(t *testing.T, o client.Options) (*client.Client, *client.Producer) 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() }) // its server may have stopped
-	p, err := c.NewProducer(client.ProducerOptions{Group: "app"})
+	p, err := c.NewProducer(client.ProducerOptions{Group: "app", Checker: client.CheckFunc(commit)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,24 +101,27 @@ func testTheRoleSuffices(t *testing.T, topics []string) {
 	}
 	id := identity("shop-7.eu")
 	id.Send = topics
-	s := c.startShop(id, t.TempDir(), "sidecar.downlinks.in={upstream: core, from: commands, ttl: 24h}",
+	s := c.startShop(id, t.TempDir(), "sidecar.downlinks.in={upstream: core, from: commands, to: in, ttl: 24h}",
 		"sidecar.streams=[{name: brief, topics: [orders], ttl: 1m}]")
-	time.Sleep(10 * time.Minute) // idle, and without a topic
+	time.Sleep(4 * time.Minute) // idle, and without a topic
 
 	s.send("orders", "first")
 	s.send("orders", "later", client.WithDelay(10*time.Second))
 	s.send(message.TopicTrace, "trace")
+	if _, err := s.producer.SendTransaction(t.Context(), client.NewMessage("orders", []byte("committed")), commit); err != nil {
+		t.Fatal(err)
+	}
 	c.wantReply(s)
 	time.Sleep(time.Minute)
 	c.wantNoDenial()
 	c.Stop()
 	s.send("orders", "expires")
-	time.Sleep(5 * time.Minute)
+	time.Sleep(2 * time.Minute)
 	c.start()
 	c.admin.must(send(protocol.SendMessageV2, "commands", "close", message.PropertyTags, "all"))
-	r := s.after(time.Hour)
+	r := s.after(6 * time.Minute)
 
-	c.wantStored("orders", "first", "later")
+	c.wantStored("orders", "committed", "first", "later")
 	c.wantStored(message.TopicTrace, "trace")
 	if gaps := c.stored("SLUICE_GAPS"); len(gaps) != 1 || property(gaps[0], cargo.PropertyEdge) != id.Edge {
 		t.Errorf("gap records: %q", bodies(gaps))
@@ -172,7 +177,7 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 		id.Send = []string{"orders"}
 		s := c.startShop(id, dir)
 		s.send("logs", "waits")
-		for i, pause := range []time.Duration{0, 10 * time.Second, 2 * time.Minute, 20 * time.Minute} {
+		for i, pause := range []time.Duration{0, 10 * time.Second, 2 * time.Minute, 5 * time.Minute} {
 			time.Sleep(pause)
 			s.send("orders", "1")
 			if r := s.after(time.Second); r.Backlog != 1 {
@@ -182,15 +187,13 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "Topic:logs: its token lets it send to orders") {
 			t.Errorf("%s: %q", r.Status, r.Problems)
 		}
-		if n := strings.Count(c.Log.String(), "no permission"); n != 1 {
-			t.Errorf("the core has logged %d denials, want 1", n)
-		}
+		c.wantNoDenial()
 		s.Stop()
 
 		s = c.startShop(identity("b"), dir)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(2 * time.Minute)
 		s.send("orders", "2")
-		if r := s.after(5 * time.Minute); r.Backlog != 0 || r.Status != status.OK {
+		if r := s.after(2 * time.Minute); r.Backlog != 0 || r.Status != status.OK {
 			t.Errorf("%s with a backlog of %d: %q", r.Status, r.Backlog, r.Problems)
 		}
 		c.wantStored("logs", "waits")
