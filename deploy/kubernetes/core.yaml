@@ -1,7 +1,9 @@
-# A core of three pods with automatic fail-over. Each runs a name server, a broker and a controller.
+# A core of three pods with automatic fail-over. Each runs a name server, a broker, a controller and a gateway.
 # Replace the image. Needs Kubernetes 1.31 and three nodes. See docs/install.md.
 #
-#   kubectl create secret generic sluice-core --from-literal=peer.key="$(openssl rand -hex 32)"
+#   sluice init --address sluice-gateway:9443 -c core/sluice.yaml
+#   kubectl create secret generic sluice-core --from-file=core/authority.pem --from-file=core/admin.secret \
+#     --from-literal=peer.key="$(openssl rand -hex 32)"
 #   kubectl apply -f core.yaml
 apiVersion: v1
 kind: ConfigMap
@@ -17,7 +19,13 @@ data:
       level: info
     admin:
       listen: 0.0.0.0:9880
+    gateway:
+      listen: 0.0.0.0:9443
+      authority: /etc/sluice-secret/authority.pem
     access:
+      authentication: true
+      authorization: true
+      admin: {user: admin, password_file: /etc/sluice-secret/admin.secret}
       peer_secret_file: /etc/sluice-secret/peer.key
     broker:
       # Message IDs hold an IP address, so a name would only be resolved at the start. The brackets are for IPv6.
@@ -38,6 +46,21 @@ spec:
     - {name: namesrv, port: 9876}
     - {name: broker, port: 10911}
     - {name: admin, port: 9880}
+---
+# The one address that edges need. It leads to any pod that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: sluice-gateway
+spec:
+  # ClusterIP is enough if all edges are in this cluster. A load balancer must pass TCP through, because the gateway
+  # checks the edges' certificates.
+  type: LoadBalancer
+  # Lets the list of edges show their addresses instead of the nodes'. Remove it with ClusterIP.
+  externalTrafficPolicy: Local
+  selector: {app.kubernetes.io/name: sluice-core}
+  ports:
+    - {name: gateway, port: 9443}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -92,6 +115,7 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
           ports:
+            - {name: gateway, containerPort: 9443}
             - {name: namesrv, containerPort: 9876}
             - {name: controller-peer, containerPort: 9879}
             - {name: admin, containerPort: 9880}

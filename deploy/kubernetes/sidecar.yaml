@@ -1,5 +1,9 @@
-# An application with Sluice as its native sidecar, which forwards to the core of core.yaml.
+# An application with Sluice as its native sidecar, which joins the core of core.yaml.
 # Replace both images. Needs Kubernetes 1.29. See docs/install.md.
+#
+#   kubectl create secret generic app-sluice \
+#     --from-literal=token="$(sluice edge token -c core/sluice.yaml --uses 100 --expires 8760h)"
+#   kubectl apply -f sidecar.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -14,8 +18,7 @@ data:
     admin:
       listen: 0.0.0.0:9880
     sidecar:
-      # At most 64 characters, and unique among all edges of the core.
-      edge_id: ${POD_NAMESPACE}.${POD_NAME}
+      # No edge_id: a pod with a new volume must join under a new one.
       drain_on_stop: 25s
       # Less than the volume, which also holds queues and indexes.
       store: {max_bytes: 8GiB}
@@ -26,10 +29,8 @@ data:
       upstreams:
         core:
           kind: rocketmq
-          namesrv:
-            - sluice-core-1.sluice-core:9876
-            - sluice-core-2.sluice-core:9876
-            - sluice-core-3.sluice-core:9876
+          # Has the address of the core. The pod uses it once, and keeps its certificate on its volume.
+          token: ${JOIN_TOKEN}
       lanes:
         - {topics: ["*"], upstream: core}
 ---
@@ -77,10 +78,8 @@ spec:
           # With --last-good, a pod also starts while the ConfigMap is invalid.
           args: [run, --last-good, /var/lib/sluice/last-good.json]
           env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: JOIN_TOKEN
+              valueFrom: {secretKeyRef: {name: app-sluice, key: token}}
           ports:
             - {name: sluice-admin, containerPort: 9880}
           # Holds the application back until its messages are accepted.

@@ -11,14 +11,10 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/test/harness/netns"
 )
-
-// secrets are those that the documentation has the operator create.
-var secrets = map[string]map[string]string{"sluice-core": {"peer.key": strings.Repeat("5a", 32)}}
 
 // A kubelet runs the Sluice containers of StatefulSets.
 type kubelet struct {
@@ -26,11 +22,14 @@ type kubelet struct {
 	network *netns.Network
 	host    *netns.Host // the source of probes
 	pods    []*pod
+	secrets map[string]map[string]string // by name and key
+	// endpoints has the pod that each Service with a cluster IP leads to.
+	endpoints map[string]*pod
 }
 
 func newKubelet(t *testing.T) *kubelet {
 	network := netns.New(t, netns.LargeMTU, 1)
-	return &kubelet{t: t, network: network, host: network.AddHost()}
+	return &kubelet{t: t, network: network, host: network.AddHost(), secrets: map[string]map[string]string{}, endpoints: map[string]*pod{}}
 }
 
 type pod struct {
@@ -82,7 +81,7 @@ func (p *pod) mountVolumes(m manifest, claims []object) {
 		}
 		v := find(p.t, p.spec.Volumes, "volume "+mount.Name, func(v volume) bool { return v.Name == mount.Name })
 		if v.Secret.Name != "" {
-			p.project(mount.Path, secrets[v.Secret.Name], v.Secret.Mode)
+			p.project(mount.Path, p.kubelet.secrets[v.Secret.Name], v.Secret.Mode)
 		} else {
 			p.project(mount.Path, m.object(p.t, "ConfigMap", v.ConfigMap.Name).Data, 0o644)
 		}
@@ -135,6 +134,9 @@ func (k *kubelet) publishNames() {
 			hosts = fmt.Appendf(hosts, "%s %s\n", p.host.IP(), p.dnsName)
 		}
 	}
+	for service, p := range k.endpoints {
+		hosts = fmt.Appendf(hosts, "%s %s\n", p.host.IP(), service)
+	}
 	for _, p := range k.pods {
 		path := filepath.Join(p.root, "etc/hosts")
 		must(k.t, os.WriteFile(path+".new", hosts, 0o644))
@@ -142,14 +144,21 @@ func (k *kubelet) publishNames() {
 	}
 }
 
+// route leads a Service to one pod, in place of a proxy.
+func (k *kubelet) route(service string, to *pod) {
+	k.endpoints[service] = to
+	k.publishNames()
+}
+
 func (p *pod) setEnv() {
 	fields := map[string]string{
-		"metadata.name": p.name, "metadata.namespace": "default", "status.podIP": p.host.IP(),
+		"metadata.name": p.name, "status.podIP": p.host.IP(),
 		"metadata.labels['apps.kubernetes.io/pod-index']": strconv.Itoa(p.ordinal),
 	}
 	p.Env = append(slices.Clone(p.imageEnv), "HOSTNAME="+p.name)
 	for _, variable := range p.sluice.Env {
-		p.Env = append(p.Env, variable.Name+"="+variable.Value+fields[variable.From.Field.Path])
+		secret := p.kubelet.secrets[variable.From.Secret.Name][variable.From.Secret.Key]
+		p.Env = append(p.Env, variable.Name+"="+variable.Value+fields[variable.From.Field.Path]+secret)
 	}
 }
 

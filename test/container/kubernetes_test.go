@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,9 +21,12 @@ import (
 // podInput is the sidecar's HTTP input as the application sees it.
 const podInput = "127.0.0.1:9801"
 
+const gatewayService = "sluice-gateway"
+
 func TestManifestsRunACoreAndASidecar(t *testing.T) {
-	k, sidecarManifest := newKubelet(t), readManifest(t, "sidecar.yaml")
-	core, app := k.apply(readManifest(t, "core.yaml"), "sluice-core"), k.apply(sidecarManifest, "app")[0]
+	k, coreManifest, sidecarManifest := newKubelet(t), readManifest(t, "core.yaml"), readManifest(t, "sidecar.yaml")
+	createSecrets(k, coreManifest.object(t, "Service", gatewayService).Spec.Ports[0].Port)
+	core, app := k.apply(coreManifest, "sluice-core"), k.apply(sidecarManifest, "app")[0]
 
 	k.start(app)
 	app.awaitReady() // without its upstream
@@ -29,6 +34,7 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 	sent := []string{"first"}
 
 	k.start(core...)
+	k.route(gatewayService, core[0])
 	for _, p := range core {
 		p.awaitStatus(k.host, p.url(p.sluice.Liveness), http.StatusOK)
 	}
@@ -36,6 +42,7 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 	core[0].expectMessages("initialized", sent...)
 
 	for i := len(core) - 1; i >= 0; i-- { // a rolling update
+		k.route(gatewayService, core[(i+1)%len(core)])
 		core[i].child.Stop()
 		sent = append(sent, "without-"+core[i].name)
 		post(t, app.host, podInput, sent[len(sent)-1])
@@ -58,9 +65,22 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 	app.awaitReady()
 	post(t, app.host, podInput, "moved")
 	core[0].expectMessages("moved", append(sent, "moved")...)
-	if status := app.exec("sluice", "status"); !strings.Contains(status, "default.app-0") {
-		t.Errorf("the status lacks the edge ID:\n%s", status)
+	if list := core[0].exec("sluice", "edge", "list", "--json"); strings.Count(list, `"id"`) != 1 {
+		t.Errorf("the core does not list the pod once:\n%s", list)
 	}
+}
+
+// createSecrets does what the comments at the top of the manifests say.
+func createSecrets(k *kubelet, gatewayPort uint16) {
+	t, program, dir := k.t, repository+"/bin/sluice-linux-"+runtime.GOARCH, k.t.TempDir()
+	config := filepath.Join(dir, "sluice.yaml")
+	run(t, program, "init", "--address", fmt.Sprintf("%s:%d", gatewayService, gatewayPort), "-c", config)
+	k.secrets["sluice-core"] = map[string]string{"peer.key": strings.Repeat("5a", 32)}
+	for _, name := range []string{"authority.pem", "admin.secret"} {
+		k.secrets["sluice-core"][name] = string(readFile(t, filepath.Join(dir, name)))
+	}
+	token := run(t, program, "edge", "token", "-c", config, "--uses", "100", "--expires", "8760h")
+	k.secrets["app-sluice"] = map[string]string{"token": strings.TrimSpace(string(token))}
 }
 
 func awaitCore(core []*pod) {

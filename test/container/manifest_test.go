@@ -22,6 +22,7 @@ type object struct {
 	Spec     struct {
 		ClusterIP                string `yaml:"clusterIP"`
 		PublishNotReadyAddresses bool   `yaml:"publishNotReadyAddresses"`
+		Ports                    []struct{ Port uint16 }
 
 		ServiceName string `yaml:"serviceName"`
 		Replicas    int
@@ -52,6 +53,7 @@ type containerSpec struct {
 			Field struct {
 				Path string `yaml:"fieldPath"`
 			} `yaml:"fieldRef"`
+			Secret struct{ Name, Key string } `yaml:"secretKeyRef"`
 		} `yaml:"valueFrom"`
 	}
 	Ports []struct {
