@@ -31,6 +31,7 @@ type Config struct {
 	origins map[string]Origin  // by full key, for example "broker.store.segment"
 	files   map[string]keyFile // by full key
 	notes   []string
+	unread  []string // keys whose secrets are out of reach
 }
 
 // Notes returns warnings about a valid configuration, such as ignored broker.conf properties.

@@ -46,7 +46,7 @@ func (k *checker) gateway() {
 // rocketMQAddresses checks that a RocketMQ upstream has either name servers or gateways.
 func (k *checker) rocketMQAddresses(key string, u Upstream) {
 	k.addresses(key+".namesrv", u.Namesrv)
-	if u.Token != "" && !k.joinToken(key+".token", u) {
+	if slices.Contains(k.c.unread, key+".token") || u.Token != "" && !k.joinToken(key+".token", u) {
 		return
 	}
 	if u.URL == "" {
@@ -70,9 +70,6 @@ func (k *checker) rocketMQAddresses(key string, u Upstream) {
 
 // joinToken reports whether the token of a RocketMQ upstream is valid.
 func (k *checker) joinToken(key string, u Upstream) bool {
-	if strings.Contains(u.Token, "${") { // a secret that is out of reach
-		return false
-	}
 	token, err := enroll.ParseToken(u.Token)
 	switch id := k.c.Sidecar.EdgeID; {
 	case err != nil:

@@ -144,6 +144,7 @@ type layers struct {
 	unknownVariables Problems
 	problems         Problems
 	notes            []string
+	unread           []string
 	ha               *haSettings // nil unless the file is a broker.conf
 }
 
@@ -153,6 +154,7 @@ func (b *layers) reportExpansions(outside bool) {
 		switch e, origin := b.expansions[key], b.origins[key]; {
 		case e.err != nil && e.secretReference && outside:
 			b.notes = append(b.notes, Problem{key, origin, "not checked: " + e.err.Error()}.String())
+			b.unread = append(b.unread, key)
 		case e.err != nil:
 			b.problems = append(b.problems, Problem{key, origin, e.err.Error()})
 		case e.warning != "":
@@ -278,7 +280,7 @@ func (b *layers) config() (*Config, error) {
 		b.schema.fillDefaults(tree, "", "", b.origins)
 		return nil
 	})
-	c := &Config{origins: b.origins, notes: b.notes, files: map[string]keyFile{}}
+	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}}
 	if err := errors.Join(b.tree.Load(confmap.Provider(nil, ""), nil, fill), b.tree.Unmarshal("", c)); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}
