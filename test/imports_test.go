@@ -236,8 +236,8 @@ func row(pkg string) int {
 }
 
 func neighbour(from, to string) bool {
-	if to == "internal/state" { // each part of the spool may have state files
-		return matchAny(keep, from) && from != "spool/segment"
+	if to == "internal/state" && matchAny(keep, from) { // each part of the spool may have state files
+		return from != "spool/segment"
 	}
 	return matchAny(neighbours[from], to)
 }

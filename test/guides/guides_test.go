@@ -18,5 +18,8 @@ func TestTutorial(t *testing.T) {
 
 func TestFleet(t *testing.T) {
 	t.Parallel()
-	startShell(t).follow(readSteps(t, "../../docs/fleet.md", ports{}))
+	s, free := startShell(t), ports{}
+	s.mustRun(free.replace(t, `export SLUICE_NAMESRV_LISTEN=127.0.0.1:9876 SLUICE_BROKER_NAMESRV=127.0.0.1:9876 SLUICE_BROKER_LISTEN=127.0.0.1:10911 \
+SLUICE_SIDECAR_DOORS_ROCKETMQ_LISTEN=127.0.0.1:9800 SLUICE_SIDECAR_DOORS_HTTP_LISTEN=127.0.0.1:9801 SLUICE_BROKER_STORE_SEGMENT=64MiB`))
+	s.follow(readSteps(t, "../../docs/fleet.md", free))
 }

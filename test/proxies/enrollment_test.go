@@ -63,7 +63,7 @@ func (h *host) await(want string, args ...string) {
 
 func (h *host) start(file, listener string) {
 	h.Child = harness.Spawn(h.t, filepath.Base(h.dir), h.command(context.Background(), "run", "-c", file))
-	h.Ready(accepts(listener))
+	h.Child.Ready(accepts(listener))
 }
 
 func newEdgeHost(t *testing.T, proxy string) *host {
@@ -144,7 +144,7 @@ func TestSecureFleetFromTheReadme(t *testing.T) {
 
 	// The master's host is lost. The edge goes on, also after a restart, and another can join.
 	master := slices.IndexFunc(cores, func(h *host) bool { return !strings.Contains(h.run("status", "-c", "core.yaml"), "Status   standby") })
-	cores[master].Kill()
+	cores[master].Child.Kill()
 	core := slices.Delete(cores, master, master+1)[0]
 	post(t, edge.Edge, "second")
 	edge.await("", drained...)
@@ -159,14 +159,14 @@ func TestSecureFleetFromTheReadme(t *testing.T) {
 	post(t, other.Edge, "never")
 	awaitStatus(t, other.Edge, "edge shop-8 has been revoked")
 
-	edge.Stop()
+	edge.Child.Stop()
 	clone := newEdgeHost(t, proxy)
 	must(t, exec.Command("cp", "-a", edge.dir+"/.", clone.dir).Run())
 	clone.startEdge()
 	awaitStatus(t, clone.Edge, "is a clone")
 	post(t, clone.Edge, "third")
 	core.run("send", "commands", "open", "--tag", "shop-7", "-c", "core.yaml")
-	clone.Stop()
+	clone.Child.Stop()
 	joined(clone, core, "shop-9").await("", drained...)
 	edge.startEdge()
 	awaitBodies(t, connect(t, edge.RocketMQ), "commands", "open")
