@@ -89,7 +89,7 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 		b.Close()
 		return nil, err
 	}
-	b.registrar.announce(b.address.String())
+	b.registrar.announce(b.advertised())
 	b.produce.storeHost = b.address
 	parts.info.address = b.address
 	return b, nil

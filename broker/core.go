@@ -67,6 +67,7 @@ type core struct {
 	missed    *missedTable
 	live      live
 	address   netip.AddrPort
+	route     string // the address that clients are told
 }
 
 // init creates the parts that have no files, and the directory for the others.
@@ -151,6 +152,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 // open binds the door, where there is one.
 func (c *core) open(o *Options, table remoting.Table) (err error) {
 	c.address = netip.MustParseAddrPort("127.0.0.1:0")
+	c.route = c.address.String()
 	if o.Listen == "" && len(o.Listeners) == 0 {
 		return nil
 	}
@@ -165,7 +167,8 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 		maxConns = remoting.DefaultMaxConns
 	}
 	c.server, err = remoting.NewServer(remoting.ServerOptions{
-		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, Guard: c.access.CountingGuard(denied), SecondGuard: o.Guard,
+		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, TLSOnly: o.TLSOnly,
+		Guard: c.access.CountingGuard(denied), SecondGuard: o.Guard,
 		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, MaxConns: maxConns, Logger: o.Logger,
 		OnRejected: newDropReporter(o, c.topics).rejected,
 		OnClose:    func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },
@@ -177,6 +180,7 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 		return fmt.Errorf("open the broker's door: %w", err)
 	}
 	c.address, err = advertised(o, c.server.Addr())
+	c.route = routeAddress(o.Advertise, c.address)
 	return err
 }
 
@@ -204,4 +208,4 @@ func (c *core) listenAddr() netip.AddrPort {
 	return c.server.Addr()
 }
 
-func (c *core) advertised() string { return c.address.String() }
+func (c *core) advertised() string { return c.route }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
@@ -89,7 +90,8 @@ type Options struct {
 	// Replication is set if the spool is replicated. Syncs of FS may then wait for slaves.
 	Replication *Replication
 
-	TLS *tls.Config // nil: plain only
+	TLS     *tls.Config // nil: plain only
+	TLSOnly bool        // see remoting.ServerOptions
 	// Access decides who may do what, and may be shared with other roles. Nil opens a table of
 	// users under Dir, with the default settings.
 	Access *access.Control
@@ -156,7 +158,17 @@ func (o *Options) flushName() string {
 	return "ASYNC_FLUSH"
 }
 
-// advertised is the address that clients are told, and that stands in records
+// routeAddress returns the address that clients are told: the store host, but with the host name of advertise if
+// that has one. Clients verify certificates by that name, and follow it to another IP address.
+func routeAddress(advertise string, storeHost netip.AddrPort) string {
+	host, _, _ := net.SplitHostPort(advertise)
+	if _, err := netip.ParseAddr(host); err == nil || host == "" {
+		return storeHost.String()
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(storeHost.Port())))
+}
+
+// advertised is the IP address of the broker, which stands in records
 // and message ids as the store host.
 func advertised(o *Options, listening netip.AddrPort) (netip.AddrPort, error) {
 	if o.Advertise == "" {

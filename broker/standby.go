@@ -64,7 +64,7 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 		s.Close()
 		return nil, err
 	}
-	s.registrar.announce(s.address.String())
+	s.registrar.announce(s.advertised())
 	parts.info.address = s.address
 	return s, nil
 }

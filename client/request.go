@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // Request sends m and returns the first reply of a consumer, Go or Java. It waits until ctx ends, or for
@@ -134,24 +135,30 @@ func (p *Producer) Reply(ctx context.Context, request *Message, body []byte, opt
 	reply.SetProperty(message.PropertyMessageType, "reply")
 
 	reply, after := p.beforeSend(ctx, reply)
-	result, err := p.sendReply(ctx, reply, request.StoreHost.String())
+	result, err := p.sendReply(ctx, reply, request.StoreHost)
 	after(result, err)
 	return err
 }
 
 // sendReply tries the broker that stored the request first, because the requester is connected to it.
-func (p *Producer) sendReply(ctx context.Context, reply *Message, storeHost string) (SendResult, error) {
+func (p *Producer) sendReply(ctx context.Context, reply *Message, storeHost netip.AddrPort) (SendResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	route, err := p.routeToWrite(ctx, reply.Topic)
 	if err != nil {
 		return SendResult{}, err
 	}
-	var at placement
+	var masters []string
+	var queues []Queue // one of each master
 	for _, queue := range route.Write {
-		if addr, _ := route.Master(queue.BrokerName); addr == storeHost {
-			at = placement{route: route, queue: queue}
-			break
+		if addr, _ := route.Master(queue.BrokerName); !slices.Contains(masters, addr) {
+			masters, queues = append(masters, addr), append(queues, queue)
+		}
+	}
+	var at placement
+	if len(masters) > 1 {
+		if i := sockets.IndexOf(ctx, masters, storeHost); i >= 0 {
+			at = placement{route: route, queue: queues[i]}
 		}
 	}
 	return p.sendOne(ctx, reply, sendMode{reply: true}, &at)

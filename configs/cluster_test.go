@@ -65,7 +65,7 @@ func TestClusterDerivesDefaults(t *testing.T) {
 		}},
 		"host name":     {declaredNames, onMachine("MQ-1.lan", "::2"), []string{"controller.id: mq-1", "broker.advertise: mq-1.example:10911"}},
 		"DNS":           {declaredNames, onMachine("y", "10.0.0.22"), []string{"broker.replication.id: 2"}},
-		"loopback name": {declaredNames, onMachine("mq-3", "::2"), []string{"controller.id: x", "note: correct /etc/hosts"}},
+		"loopback name": {declaredNames, onMachine("mq-3", "::2"), []string{"controller.id: x"}},
 		"other ID":      {declaredCore, onMachine("a", "::2", "broker.replication.id=9"), []string{"note: write a/9=HOST"}},
 	} {
 		t.Run(name, func(t *testing.T) {

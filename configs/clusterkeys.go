@@ -3,7 +3,6 @@ package configs
 import (
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 )
@@ -134,7 +133,6 @@ func (d *clusterDefaults) broker() {
 	derive(c, "broker.vip_channel", &b.VIPChannel, d.self.port == 0)
 	derive(c, "broker.flush", &b.Flush, FlushSync)
 	d.replication(RoleBroker)
-	d.warnOfLoopbackName("broker.advertise")
 }
 
 func (d *clusterDefaults) sidecar() {
@@ -147,7 +145,6 @@ func (d *clusterDefaults) sidecar() {
 	if inputs.RocketMQ.Listen != "" {
 		derive(c, rocketMQ+"advertise", &inputs.RocketMQ.Advertise, d.listen(rocketMQ+"listen", &inputs.RocketMQ.Listen, host, firstPort))
 		derive(c, rocketMQ+"vip_channel", &inputs.RocketMQ.VIPChannel, d.self.port == 0)
-		d.warnOfLoopbackName(rocketMQ + "advertise")
 	}
 	d.listen("sidecar.doors.http.listen", &inputs.HTTP.Listen, host, secondPort)
 	d.replication(RoleSidecar)
@@ -169,16 +166,5 @@ func (d *clusterDefaults) replication(role string) {
 	if r.ID != d.self.id {
 		c.note(at+"id", membersKey, fmt.Sprintf("differs from this member's ID %d, for which a first election on the other hosts waits; write %s/%d=HOST in %s instead",
 			d.self.id, d.self.name, r.ID, membersKey))
-	}
-}
-
-// warnOfLoopbackName adds a note if clients would be given a loopback address. Debian's /etc/hosts maps a machine's own name to one.
-func (d *clusterDefaults) warnOfLoopbackName(key string) {
-	host := d.self.host
-	if d.c.given(key) || net.ParseIP(host) != nil || d.bindHost() == host {
-		return
-	}
-	if slices.ContainsFunc(d.machine.lookup(host), netip.Addr.IsLoopback) {
-		d.c.note(key, membersKey, host+" is a loopback address on this machine, so clients on other hosts cannot reach it; correct /etc/hosts, or list the member's IP address")
 	}
 }

@@ -104,13 +104,20 @@ type Login struct {
 	PasswordFile string `koanf:"password_file" format:"path" file:"true"`
 }
 
-// TLS is the certificate of a listener. Both empty: the listener speaks plain text only.
+// TLS secures a listener. Without a certificate, the listener speaks plain text only.
 type TLS struct {
 	// PEM certificate chain, leaf first. New content applies from the next connection.
 	Cert string `koanf:"cert" format:"path"`
 	// PEM private key of `cert`.
 	Key string `koanf:"key" format:"path"`
+	// Reject plain text, also on a RocketMQ port.
+	Required bool `koanf:"required" default:"false"`
+	// PEM file of authorities. Clients need a certificate from one of them. Implies `required`.
+	ClientCA string `koanf:"client_ca" format:"path"`
 }
+
+// RejectsPlainText reports whether a RocketMQ port with these settings accepts TLS only. Other ports do with any certificate.
+func (t TLS) RejectsPlainText() bool { return t.Required || t.ClientCA != "" }
 
 // ClientTLS says how a connection to an upstream is secured.
 type ClientTLS struct {
@@ -160,7 +167,7 @@ type Namesrv struct {
 	Listen string `koanf:"listen" default:"127.0.0.1:9876"`
 	// Time after which a silent broker is removed from the routes.
 	BrokerTimeout Duration `koanf:"broker_timeout" default:"2m"`
-	// TLS and plain connections share the port.
+	// Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
 }
 
@@ -168,7 +175,7 @@ type Namesrv struct {
 type Broker struct {
 	// Listen address. A broker.conf builds it from `bindAddress` and `listenPort`.
 	Listen string `koanf:"listen" default:"127.0.0.1:10911"`
-	// Address given to clients. Defaults to `listen`. A broker.conf builds it from `brokerIP1` and `listenPort`.
+	// Address given to clients, with a host name or an IP address. Defaults to `listen`. A broker.conf builds it from `brokerIP1` and `listenPort`.
 	Advertise string `koanf:"advertise"`
 	// Cluster name.
 	Cluster string `koanf:"cluster" default:"DefaultCluster" conf:"brokerClusterName"`
@@ -215,7 +222,7 @@ type Broker struct {
 	LightQueues bool `koanf:"light_queues" conf:"enableMultiDispatch"`
 	// Store reply messages so that they can be looked up.
 	StoreReplies bool `koanf:"store_replies" default:"true" conf:"storeReplyMessageEnable"`
-	// TLS and plain connections share the port.
+	// Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
 
 	// Status checks for transactions that producers leave open.
@@ -305,7 +312,7 @@ type RocketMQDoor struct {
 	// Also listen two ports below `listen`, where Java clients before 4.5 send. Turn it off if another program needs
 	// that port.
 	VIPChannel bool `koanf:"vip_channel" default:"true"`
-	// TLS and plain connections share the port.
+	// Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
 
 	// A unix socket in addition to the port, or instead of it.

@@ -25,7 +25,7 @@ type Controller struct {
 	Peers []string `koanf:"peers"`
 	// Time after which a silent replica counts as failed. At least 1500ms.
 	Timeout Duration `koanf:"timeout" default:"3s"`
-	// Certificate of `listen`. TLS and plain connections share the port.
+	// Certificate of `listen`. Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
 }
 

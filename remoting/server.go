@@ -30,7 +30,7 @@ type ServerOptions struct {
 	// made closes them.
 	Listeners []net.Listener
 	// TLS, when set, lets clients choose TLS or plain text by their first byte;
-	// TLSOnly refuses plain text.
+	// TLSOnly refuses plain text, except on unix sockets and on connections that have a method Relayed.
 	TLS     *tls.Config
 	TLSOnly bool
 
@@ -229,7 +229,7 @@ func (s *Server) upgrade(c *Conn) error {
 		return nil
 	}
 	if c.in.buf[0] != tlsRecord {
-		if s.o.TLSOnly {
+		if s.o.TLSOnly && !exemptFromTLS(c.raw) {
 			return &frameError{"plain text, but TLS is required here"}
 		}
 		return nil
@@ -246,6 +246,13 @@ func (s *Server) upgrade(c *Conn) error {
 	}
 	c.nc, c.stream = t, t
 	return nil
+}
+
+// exemptFromTLS reports whether a client is on a unix socket, or was passed on by a server that has ended its TLS.
+func exemptFromTLS(nc net.Conn) bool {
+	_, unix := nc.LocalAddr().(*net.UnixAddr)
+	_, relayed := nc.(interface{ Relayed() })
+	return unix || relayed
 }
 
 // leave closes the listeners before anybody is sent away, who would else come back here.

@@ -71,6 +71,7 @@ type RocketMQDoor struct {
 	Unix      UnixSocket
 	Advertise string      // address given to clients; default the one listened on
 	TLS       *tls.Config // nil: plain only
+	TLSOnly   bool        // rejects plain text, except on Unix
 	// VIPListen is a further address that is served like Listen: the one two ports below, where Java
 	// clients before 4.5 send. If it cannot be bound, that is only logged.
 	VIPListen string
@@ -168,7 +169,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
 		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
-		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
+		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),

@@ -169,6 +169,9 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	if network == nil {
+		network = contact.TLS.Network(nil)
+	}
 	r.signs = credentials.AccessKey != ""
 	log := r.logger(cmd)
 	log.Debug("connecting", "namesrv", strings.Join(contact.NameServers, ";"), "user", credentials.AccessKey)

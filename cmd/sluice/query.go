@@ -2,6 +2,9 @@ package main
 
 import (
 	"context"
+	"maps"
+	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -9,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 func newQuery(s streams) *cobra.Command {
@@ -51,7 +55,7 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 				return usageError{err}
 			}
 			return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-				return show(admin.View(ctx, c, broker.String(), offset))
+				return show(admin.View(ctx, c, routeTo(ctx, c, broker), offset))
 			})
 		}
 		if err := message.ValidateTopic(q.Topic); err != nil {
@@ -77,4 +81,19 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 		})
 	}
 	return cmd
+}
+
+// routeTo returns the advertised address of the broker in a message id, whose certificate may list only its name.
+// Without a name server that knows it, that is the id's own address.
+func routeTo(ctx context.Context, c *client.Client, broker netip.AddrPort) string {
+	var addresses []string
+	if cluster, err := admin.Cluster(ctx, c); err == nil {
+		for _, b := range cluster.BrokerAddrTable {
+			addresses = slices.AppendSeq(addresses, maps.Values(b.BrokerAddrs))
+		}
+	}
+	if i := sockets.IndexOf(ctx, addresses, broker); i >= 0 {
+		return addresses[i]
+	}
+	return broker.String()
 }

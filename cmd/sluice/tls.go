@@ -113,7 +113,7 @@ func (t *tlsFlags) explainClosed(err error) error {
 	if t.used() {
 		return fmt.Errorf("%w; if the server requires a client certificate, check --tls-cert and --tls-key", err)
 	}
-	return fmt.Errorf("%w; if the server requires TLS, add --tls or --tls-ca", err)
+	return fmt.Errorf("%w; if the server requires TLS, add --tls or --tls-ca, or -c on its host", err)
 }
 
 // A tlsNetwork secures the TCP connections that it dials. Unix sockets stay plain.

@@ -2,14 +2,22 @@ package main
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/test/harness"
 )
 
 // listenAndClose returns the address of a server that closes each connection, after a TLS handshake if config is set.
@@ -56,6 +64,35 @@ func TestTLSFlags(t *testing.T) {
 	for _, saved := range fixture.WindowsEncodings("  " + strings.ReplaceAll(string(text), "\n", "\n  ")) {
 		fixture.WriteFile(t, file, saved)
 		s.line("topic list --tls-ca "+file).want(t, exitOK, "t")
+	}
+}
+
+// startNamedCore starts a core that advertises localhost, and returns its configuration file and its addresses.
+func startNamedCore(t *testing.T, tlsKeys string) (file, namesrv, broker string) {
+	t.Helper()
+	dir, namesrv, broker := t.TempDir(), harness.FreeAddr(t), harness.FreeAddr(t)
+	file = filepath.Join(dir, "core.yaml")
+	fixture.WriteFile(t, file, fmt.Sprintf(`{roles: [namesrv, broker], data: %q, namesrv: {listen: %[2]q, tls: %[5]s},
+  broker: {listen: %[3]q, advertise: %[4]q, namesrv: [%[2]q], tls: %[5]s, vip_channel: false, store: {segment: 16MiB}}}`,
+		filepath.Join(dir, "data"), namesrv, broker, strings.Replace(broker, "127.0.0.1", "localhost", 1), tlsKeys))
+	nodetest.StartWith(t, node.Options{Loader: configs.Loader{File: file}}).Log.Wait(t, "broker registered")
+	return file, namesrv, broker
+}
+
+func TestRoutesHaveTheHostThatTheCertificateLists(t *testing.T) {
+	t.Parallel()
+	for host, template := range map[string]x509.Certificate{
+		"localhost": {DNSNames: []string{"localhost"}}, "127.0.0.1": {IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}},
+	} {
+		own := fixture.Issue(t, nil, template)
+		file, namesrv, broker := startNamedCore(t, fmt.Sprintf("{cert: %q, key: %q, required: true}", own.Cert, own.Key))
+		run := func(line string) result { return call(t, nil, strings.Fields(line+" --timeout 1m")...) }
+		remote := " -n " + strings.Replace(namesrv, "127.0.0.1", host, 1) + " --tls-ca " + own.Cert
+		run("cluster list -c "+file).want(t, exitOK, host+":")
+		run("send t hello"+remote).want(t, exitOK, "SEND_OK")
+		run("consume t -g g --from first --count 1"+remote).want(t, exitOK, "hello")
+		id := message.OffsetID(netip.MustParseAddrPort(broker), 0)
+		run("query --id "+id+remote).want(t, exitOK, "hello")
 	}
 }
 

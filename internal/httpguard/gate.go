@@ -28,13 +28,15 @@ func (g Gate) Private(h http.Handler) http.HandlerFunc {
 func (g Gate) Probe(h http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if v := VisitorOf(r); !v.Near && v.User == "" && g.WantsCredentials() || g.Check(r) != nil {
-			w = bodiless{w}
+			w = Bodiless(w)
 		}
 		h.ServeHTTP(w, r)
 	}
 }
 
-// bodiless sends the status code and headers, and discards the body.
+// Bodiless returns a writer that sends the status code and headers, and discards the body.
+func Bodiless(w http.ResponseWriter) http.ResponseWriter { return bodiless{w} }
+
 type bodiless struct{ http.ResponseWriter }
 
 func (bodiless) Write(p []byte) (int, error) { return len(p), nil }

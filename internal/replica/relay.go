@@ -129,6 +129,9 @@ type relayedConn struct {
 
 func (c *relayedConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.client) }
 
+// Relayed exempts the connection from remoting.ServerOptions.TLSOnly, which the slave has applied.
+func (c *relayedConn) Relayed() {}
+
 // CloseWrite lets a stopping service deliver its last responses, which a close with unread requests could discard.
 func (c *relayedConn) CloseWrite() error {
 	if socket, ok := c.socket.(interface{ CloseWrite() error }); ok {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"net/http"
 	"sync"
 	"time"
@@ -30,6 +31,10 @@ func (n *Node) openAdmin(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
+	handler := http.HandlerFunc(n.serveAdmin)
+	if c.Admin.TLS.ClientCA != "" {
+		tlsConfig.ClientAuth, handler = tls.RequestClientCert, requireCertificate(handler)
+	}
 	listener, err := sockets.OrSystem(n.options.Network).Listen(c.Admin.Listen)
 	if err != nil {
 		return err
@@ -39,7 +44,7 @@ func (n *Node) openAdmin(c *configs.Config) error {
 
 	serving, stop := context.WithCancel(context.Background())
 	server := httpguard.NewServer(serving, httpguard.Options{
-		Handler: http.HandlerFunc(n.serveAdmin), Conns: &httpguard.Conns{Limit: adminConnections}, TLS: tlsConfig,
+		Handler: handler, Conns: &httpguard.Conns{Limit: adminConnections}, TLS: tlsConfig,
 		Hosts:   httpguard.Hosts{Allowed: c.Admin.AllowedHosts, Key: "admin.allowed_hosts"},
 		Timeout: adminTimeout, Logger: n.log.With("listener", Admin),
 	})
@@ -55,6 +60,20 @@ func (n *Node) openAdmin(c *configs.Config) error {
 		return wait()
 	})
 	return nil
+}
+
+// requireCertificate rejects clients without a certificate, except for probes: Kubernetes's cannot present one.
+func requireCertificate(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
+			next.ServeHTTP(w, r)
+		case r.URL.Path == "/healthz" || r.URL.Path == "/readyz":
+			next.ServeHTTP(httpguard.Bodiless(w), r)
+		default:
+			httpguard.Reject(w, http.StatusForbidden, protocol.Errorf(protocol.NoPermission, "this listener requires a client certificate"))
+		}
+	}
 }
 
 // mountAdmin adds the monitoring routes of the control API, and none of its operator calls.

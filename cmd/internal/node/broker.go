@@ -56,7 +56,8 @@ func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 		return broker.Options{}, err
 	}
 	return broker.Options{
-		Listen: b.Listen, VIPChannel: brokerOpensVIP(c), Advertise: b.Advertise, Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
+		Listen: b.Listen, VIPChannel: brokerOpensVIP(c), Advertise: n.routeAddress(b.Advertise, b.TLS),
+		Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
 		Dir: StoreDir(c, configs.RoleBroker), FS: n.options.FS, Access: n.auth.control, Signer: n.auth.signer,
 		AutoCreateTopics: b.AutoCreateTopic, DefaultQueues: int(b.DefaultQueues), TagsOnly: !b.PropertyFilter,
 		DelayLevels: levels, MaxDelay: time.Duration(b.MaxDelay), NoRecall: !b.Recall, Deduplicate: b.Deduplicate,
@@ -65,7 +66,7 @@ func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 			Timeout: time.Duration(b.Transactions.Timeout), CheckInterval: time.Duration(b.Transactions.CheckInterval),
 			MaxChecks: int(b.Transactions.MaxChecks),
 		},
-		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig,
-		Network: n.options.Network, Budget: n.budget.core, Logger: n.log.With("role", configs.RoleBroker),
+		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig, TLSOnly: b.TLS.RejectsPlainText(),
+		Network: n.clusterNetwork(c, n.options.Network), Budget: n.budget.core, Logger: n.log.With("role", configs.RoleBroker),
 	}, nil
 }

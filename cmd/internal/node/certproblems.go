@@ -2,6 +2,7 @@ package node
 
 import (
 	"crypto/x509"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/health"
@@ -19,29 +20,40 @@ var (
 		Fix: "Set this host's clock if it is wrong, or else replace the certificate's files. No restart is needed."}
 	certificateExpiring = health.Kind{Code: "certificate-expiring", Severity: health.Degraded,
 		Fix: "Renew the certificate and replace its files. No restart is needed."}
+	certificateNotAdopted = health.Kind{Code: "certificate-not-adopted", Severity: health.Degraded,
+		Fix: "Set this host's clock if it is wrong, or else put a valid certificate into the file. A restart would use the invalid one."}
 	certificateUnreadable = health.Kind{Code: "certificate-unreadable", Severity: health.Degraded,
 		Fix: "Put a matching certificate and key into the files, or the next start fails."}
 )
 
-// Problems returns the problems of a listener's certificate and of the issuers in its file.
-func (c *certificate) Problems() []health.Problem {
+// Problems returns the problems of all certificates and authorities in use.
+func (cache *certificateCache) Problems() []health.Problem {
 	var found health.List
-	for _, der := range c.current.Load().Certificate {
-		cert, err := x509.ParseCertificate(der)
-		if err != nil {
-			continue // an issuer that only clients need to understand
+	for _, c := range cache.inUse() {
+		for _, p := range c.problems(time.Now()) {
+			// A self-signed certificate can be its own CA file.
+			if !slices.ContainsFunc(found, func(q health.Problem) bool { return q.Code == p.Code && q.Cause == p.Cause }) {
+				found = append(found, p)
+			}
 		}
-		now, warning := time.Now(), min(cert.NotAfter.Sub(cert.NotBefore)/expiryWarningShare, maxExpiryWarning)
-		add := func(kind health.Kind, format string, at time.Time) {
-			found.Addf(kind, c.certFile, "the certificate %q in %s "+format, cert.Subject, c.certFile, at.UTC().Format(time.RFC3339))
+	}
+	return found
+}
+
+func (c *certificate) problems(now time.Time) (found health.List) {
+	s := c.state()
+	for _, cert := range s.current.needed(now) {
+		if why := whyInvalid(cert, now); why != "" {
+			found.Addf(certificateInvalid, c.certFile, "the certificate %q in %s %s, so handshakes that need it fail", cert.Subject, c.certFile, why)
+		} else if expiresSoon(cert, now) {
+			found.Addf(certificateExpiring, c.certFile, "the certificate %q in %s expires at %s", cert.Subject, c.certFile, timestamp(cert.NotAfter))
 		}
-		switch {
-		case now.After(cert.NotAfter):
-			add(certificateInvalid, "expired at %s, so clients reject it", cert.NotAfter)
-		case now.Before(cert.NotBefore):
-			add(certificateInvalid, "is not valid before %s, so clients reject it", cert.NotBefore)
-		case cert.NotAfter.Sub(now) < warning:
-			add(certificateExpiring, "expires at %s", cert.NotAfter)
+	}
+	if s.waiting != nil {
+		for _, cert := range s.waiting.needed(now) {
+			if why := whyInvalid(cert, now); why != "" {
+				found.Addf(certificateNotAdopted, c.certFile, "the new certificate %q in %s %s; the previous one stays in use", cert.Subject, c.certFile, why)
+			}
 		}
 	}
 	if err := c.loadError.Load(); err != nil {
@@ -49,3 +61,42 @@ func (c *certificate) Problems() []health.Problem {
 	}
 	return found
 }
+
+// needed returns the certificates whose dates matter: a whole chain, or the authorities that have verified a peer.
+// A CA file may also have authorities that nobody needs. Until one is used, only the one that lasts longest counts.
+func (b *bundle) needed(now time.Time) []*x509.Certificate {
+	if b.pair != nil {
+		return b.certs
+	}
+	var used []*x509.Certificate
+	best := b.certs[0]
+	for _, cert := range b.certs {
+		if _, ok := b.used.Load(cert); ok {
+			used = append(used, cert)
+		}
+		if isValid(cert, now) && (!isValid(best, now) || cert.NotAfter.After(best.NotAfter)) {
+			best = cert
+		}
+	}
+	if used == nil {
+		return []*x509.Certificate{best}
+	}
+	return used
+}
+
+// whyInvalid returns "" for a certificate that is valid now.
+func whyInvalid(cert *x509.Certificate, now time.Time) string {
+	switch {
+	case now.After(cert.NotAfter):
+		return "expired at " + timestamp(cert.NotAfter)
+	case now.Before(cert.NotBefore):
+		return "is not valid before " + timestamp(cert.NotBefore)
+	}
+	return ""
+}
+
+func expiresSoon(cert *x509.Certificate, now time.Time) bool {
+	return cert.NotAfter.Sub(now) < min(cert.NotAfter.Sub(cert.NotBefore)/expiryWarningShare, maxExpiryWarning)
+}
+
+func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -24,6 +24,7 @@ type Contact struct {
 	Sidecar     bool                  `json:"sidecar"`      // NameServers is a sidecar's RocketMQ input
 	Admin       signature.Credentials `json:"admin"`        // zero without access.admin
 	AdminError  string                `json:"admin_error"`  // why the password cannot be read
+	TLS         ClusterTLS            `json:"tls"`
 }
 
 // ContactAt returns the addresses of a node with these listeners.
@@ -42,6 +43,9 @@ func ContactOf(c *configs.Config) Contact {
 	listeners := map[ListenerName]string{}
 	if c.Has(configs.RoleNamesrv) {
 		listeners[Namesrv] = c.Namesrv.Listen
+	}
+	if c.Has(configs.RoleController) {
+		listeners[Controller] = c.Controller.Listen
 	}
 	if input := c.Sidecar.Doors.RocketMQ; c.Has(configs.RoleSidecar) {
 		listeners[SidecarRocketMQ] = input.Listen
@@ -62,6 +66,7 @@ func (n *Node) contact(*http.Request) (_ any, err error) {
 
 func newContact(c *configs.Config, listeners map[ListenerName]string) Contact {
 	contact := ContactAt(listeners)
+	contact.TLS = newClusterTLS(c, listeners).withAbsolutePaths()
 	// Deleting a topic or changing a user concerns all name servers, and one of several may be down.
 	if c.Has(configs.RoleBroker) && (contact.NameServers == nil || !contact.Sidecar && len(c.Broker.Namesrv) > 1) {
 		contact.NameServers = c.Broker.Namesrv

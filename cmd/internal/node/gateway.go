@@ -23,7 +23,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	}
 	o := gateway.Options{
 		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster,
-		Signer: n.auth.signer, Network: n.trackedNetwork(), Logger: n.log.With("listener", Gateway),
+		Signer: n.auth.signer, Network: n.clusterNetwork(c, n.trackedNetwork()), Logger: n.log.With("listener", Gateway),
 	}
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway
 		o.NameServers, o.Cluster = []string{n.Addr(Namesrv)}, ""

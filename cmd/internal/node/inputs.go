@@ -16,13 +16,14 @@ import (
 
 // setInputOptions fills in the options of the sidecar's doors (inputs) and loads their certificates.
 func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) (err error) {
-	o.RocketMQ = sidecar.RocketMQDoor{Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), Advertise: d.RocketMQ.Advertise}
+	o.RocketMQ = sidecar.RocketMQDoor{Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), TLSOnly: d.RocketMQ.TLS.RejectsPlainText()}
 	o.HTTP = sidecar.HTTPDoor{Listen: d.HTTP.Listen, Unix: unixSocket(d.HTTP.Unix), MaxBody: int64(d.HTTP.MaxBody)}
 	o.HTTPHosts, o.Console = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP)
 	o.MQTT, o.Syslog, o.Tail = mqttOptions(&d.MQTT), syslogOptions(&d.Syslog), tailOptions(&d.Tail)
 	if o.RocketMQ.TLS, err = n.certs.serverConfig(d.RocketMQ.TLS); err != nil {
 		return err
 	}
+	o.RocketMQ.Advertise = n.routeAddress(d.RocketMQ.Advertise, d.RocketMQ.TLS)
 	if o.HTTP.TLS, err = n.certs.serverConfig(d.HTTP.TLS); err != nil {
 		return err
 	}

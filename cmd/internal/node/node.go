@@ -119,6 +119,7 @@ func load(o Options) (*Node, error) {
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
 	n.certs = newCertificateCache(n.log, &n.monitor.Health, n.retryUpstreams)
+	n.certs.setUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))
 	for _, note := range c.Notes() {
 		n.log.Warn("configuration", "note", note)

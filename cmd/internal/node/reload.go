@@ -70,6 +70,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		applySidecar(s, settings)
 	}
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
+	t.certs.setUpstreams(next)
 	t.certs.reload()
 	if t.authority != nil {
 		t.authority.reload()

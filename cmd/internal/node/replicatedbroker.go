@@ -43,7 +43,7 @@ func (b *replicatedBroker) close() error { return b.sockets.Close() }
 
 func (b *replicatedBroker) options(c *configs.Config, store replica.Store) (broker.Options, error) {
 	o, err := b.node.brokerOptions(c)
-	o.Listen, o.Network, o.FS = b.listen, b.sockets, store.FS
+	o.Listen, o.Network, o.FS = b.listen, b.node.clusterNetwork(c, b.sockets), store.FS
 	o.Replication = &broker.Replication{
 		Address: store.Address, StateVersion: store.Term, Barrier: store.Barrier, RegisterAsMaster: store.SeeksSlaves, Elected: elected(c),
 		Status:   b.brokerStatus,

@@ -1,119 +1,26 @@
 package node
 
 import (
-	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"log/slog"
-	"sync"
-	"sync/atomic"
+	"net"
+	"slices"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/textfile"
 )
 
-// A certificate is a key pair in two PEM files. Each handshake uses the last pair that was valid.
-type certificate struct {
-	certFile, keyFile string
-	current           atomic.Pointer[tls.Certificate]
-	loadError         atomic.Pointer[error] // of the last reload; nil if it succeeded
-	registered        sync.Once             // with the first listener that uses it
+// listenerFiles are the loaded files of a listener's TLS section.
+type listenerFiles struct {
+	own      *certificate
+	clientCA *certificate // nil: clients need no certificate
 }
 
-// load reads both files and reports whether the certificate has changed.
-func (c *certificate) load() (changed bool, err error) {
-	certPEM, err := textfile.Read(c.certFile)
-	if err != nil {
-		return false, fmt.Errorf("cannot load the certificate: %w", err)
+func (cache *certificateCache) listenerFiles(o configs.TLS) (l listenerFiles, err error) {
+	if l.own, err = cache.getForListener(pemFiles{o.Cert, o.Key}); err == nil && o.ClientCA != "" {
+		l.clientCA, err = cache.getForListener(pemFiles{certFile: o.ClientCA})
 	}
-	keyPEM, err := textfile.Read(c.keyFile)
-	if err != nil {
-		return false, fmt.Errorf("cannot load the certificate's key: %w", err)
-	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return false, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.certFile, c.keyFile, err)
-	}
-	old := c.current.Swap(&pair)
-	return old == nil || !bytes.Equal(old.Certificate[0], pair.Certificate[0]), nil
-}
-
-// A certificateCache holds the certificates of a node and reloads them when their files change.
-type certificateCache struct {
-	log     *slog.Logger
-	health  *health.Registry
-	added   chan struct{} // notifies watch of a new entry
-	renewed func()        // called when a certificate has changed
-
-	mu      sync.Mutex
-	entries []*certificate
-}
-
-func newCertificateCache(log *slog.Logger, registry *health.Registry, renewed func()) *certificateCache {
-	return &certificateCache{log: log, health: registry, renewed: renewed, added: make(chan struct{}, 1)}
-}
-
-// get returns the certificate in these files, loading it on first use.
-func (cache *certificateCache) get(certFile, keyFile string) (*certificate, error) {
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	for _, c := range cache.entries {
-		if c.certFile == certFile && c.keyFile == keyFile {
-			return c, nil
-		}
-	}
-	c := &certificate{certFile: certFile, keyFile: keyFile}
-	if _, err := c.load(); err != nil {
-		return nil, err
-	}
-	cache.entries = append(cache.entries, c)
-	select {
-	case cache.added <- struct{}{}:
-	default:
-	}
-	return c, nil
-}
-
-// watch reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
-func (cache *certificateCache) watch(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-cache.added:
-		return configs.WatchFiles(ctx, cache.files, cache.added, cache.reload)
-	}
-}
-
-func (cache *certificateCache) files() (files []string) {
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	for _, c := range cache.entries {
-		files = append(files, c.certFile, c.keyFile)
-	}
-	return files
-}
-
-func (cache *certificateCache) reload() {
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	for _, c := range cache.entries {
-		changed, err := c.load()
-		if changed {
-			cache.log.Info("certificate reloaded", "file", c.certFile, "valid_until", c.current.Load().Leaf.NotAfter)
-			cache.renewed()
-		}
-		if err == nil {
-			c.loadError.Store(nil)
-			continue
-		}
-		last := c.loadError.Swap(&err)
-		if last == nil || (*last).Error() != err.Error() {
-			cache.log.Error("certificate not reloaded, the old one is kept", "file", c.certFile, "reason", err)
-		}
-	}
+	return l, err
 }
 
 // serverConfig returns the TLS configuration of a listener, or nil if it has no certificate.
@@ -121,15 +28,46 @@ func (cache *certificateCache) serverConfig(o configs.TLS) (*tls.Config, error) 
 	if o.Cert == "" {
 		return nil, nil
 	}
-	c, err := cache.get(o.Cert, o.Key)
+	l, err := cache.listenerFiles(o)
 	if err != nil {
 		return nil, err
 	}
-	c.registered.Do(func() { cache.health.Add(health.Process, c) })
-	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.current.Load(), nil },
+	config := &tls.Config{
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.own.current().pair, nil },
 		MinVersion:     tls.VersionTLS12,
-	}, nil
+	}
+	if l.clientCA != nil {
+		// Unlike ClientCAs, the callback sees the file's current content, also when a session is resumed.
+		config.ClientAuth, config.VerifyConnection = tls.RequireAnyClientCert, l.verifyClient
+	}
+	return config, nil
+}
+
+// verifyClient checks the client's certificate, if it has sent one. ClientAuth decides whether it must.
+func (l listenerFiles) verifyClient(state tls.ConnectionState) error {
+	chain := state.PeerCertificates
+	if len(chain) == 0 || l.isOwn(chain[0]) {
+		return nil
+	}
+	if err := l.clientCA.current().verify(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
+		return fmt.Errorf("the client's certificate %q is rejected: %w", chain[0].Subject, err)
+	}
+	return nil
+}
+
+// isOwn reports whether a peer has the listener's certificate, and so its key. Such a peer is this node, or one with
+// a copy of its files. It is trusted whatever the certificate's names, purposes and dates.
+func (l listenerFiles) isOwn(peer *x509.Certificate) bool {
+	s := l.own.state()
+	return peer.Equal(s.current.certs[0]) || s.waiting != nil && peer.Equal(s.waiting.certs[0])
+}
+
+// verify checks that a peer's chain leads to one of the bundle's authorities.
+func (b *bundle) verify(chain []*x509.Certificate, o x509.VerifyOptions) error {
+	o.Roots, o.Intermediates = b.pool, poolOf(chain[1:])
+	verified, err := chain[0].Verify(o)
+	b.markUsed(verified)
+	return err
 }
 
 // clientConfig returns the TLS configuration for an upstream, or nil if TLS is disabled.
@@ -139,21 +77,46 @@ func (cache *certificateCache) clientConfig(o configs.ClientTLS) (*tls.Config, e
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CA != "" {
-		pem, err := textfile.Read(o.CA)
-		if err != nil {
-			return nil, fmt.Errorf("cannot load the CA: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("cannot load the CA: %s holds no certificate in PEM format", o.CA)
-		}
-	}
-	if o.Cert != "" {
-		c, err := cache.get(o.Cert, o.Key)
+		ca, err := cache.load(pemFiles{certFile: o.CA}) // new content is a change of the configuration
 		if err != nil {
 			return nil, err
 		}
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.current.Load(), nil }
+		config.RootCAs = ca.state().roots()
+		config.VerifyConnection = func(state tls.ConnectionState) error {
+			ca.current().markUsed(state.VerifiedChains)
+			return nil
+		}
+	}
+	if o.Cert != "" {
+		c, err := cache.get(pemFiles{o.Cert, o.Key})
+		if err != nil {
+			return nil, err
+		}
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.current().pair, nil }
 	}
 	return config, nil
+}
+
+// roots returns a pool that needs no change when waiting authorities become valid.
+func (s *certificateContent) roots() *x509.CertPool {
+	if s.waiting == nil {
+		return s.current.pool
+	}
+	return poolOf(slices.Concat(s.current.certs, s.waiting.certs))
+}
+
+// routeAddress returns the address for routes. That is advertise, unless it has a name that the listener's
+// certificate lacks while it lists the name's IP address: clients then accept only the address.
+func (n *Node) routeAddress(advertise string, o configs.TLS) string {
+	c := n.certs.lookup(pemFiles{o.Cert, o.Key})
+	host, _, _ := net.SplitHostPort(advertise)
+	if c == nil || host == "" || c.current().certs[0].VerifyHostname(host) == nil {
+		return advertise
+	}
+	resolved, err := net.ResolveTCPAddr("tcp", advertise)
+	if err != nil || c.current().certs[0].VerifyHostname(resolved.IP.String()) != nil {
+		return advertise
+	}
+	n.log.Info("routes have an IP address, because the certificate lacks the advertised name", "advertise", advertise, "address", resolved)
+	return resolved.String()
 }

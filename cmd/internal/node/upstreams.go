@@ -42,6 +42,9 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 			NameServers: u.Namesrv, TLS: tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
 			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
 		}
+		if tlsConfig == nil && slices.ContainsFunc(u.Namesrv, n.isOwnNameServer) {
+			o.Network = n.clusterNetwork(c, o.Network)
+		}
 		if u.URL != "" {
 			if err := n.throughGateways(&o, u); err != nil {
 				return nil, err

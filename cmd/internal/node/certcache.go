@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// A certificateCache holds the certificates and authorities of a node, and reloads them when their files change.
+type certificateCache struct {
+	log     *slog.Logger
+	added   wake.Signal // notifies watch that other entries may be in use
+	renewed func()      // called when a certificate has changed
+
+	upstreams atomic.Pointer[[]pemFiles] // those of the configuration in force
+
+	loading sync.Mutex // held while files are read
+	mu      sync.Mutex
+	entries []*certificate
+}
+
+func newCertificateCache(log *slog.Logger, registry *health.Registry, renewed func()) *certificateCache {
+	cache := &certificateCache{log: log, renewed: renewed, added: wake.NewSignal()}
+	cache.upstreams.Store(new([]pemFiles))
+	registry.Add(health.Process, cache)
+	return cache
+}
+
+func (cache *certificateCache) lookup(files pemFiles) *certificate {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if i := slices.IndexFunc(cache.entries, func(c *certificate) bool { return c.pemFiles == files }); i >= 0 {
+		return cache.entries[i]
+	}
+	return nil
+}
+
+// get returns the certificate in these files, loading it on first use.
+func (cache *certificateCache) get(files pemFiles) (*certificate, error) {
+	if c := cache.lookup(files); c != nil {
+		return c, nil
+	}
+	return cache.load(files)
+}
+
+// getForListener is get for files that stay in use until the node stops.
+func (cache *certificateCache) getForListener(files pemFiles) (*certificate, error) {
+	c, err := cache.get(files)
+	if err == nil && !c.ofListener.Swap(true) {
+		cache.added.Notify()
+	}
+	return c, err
+}
+
+// load is get, but always reads the files.
+func (cache *certificateCache) load(files pemFiles) (*certificate, error) {
+	cache.loading.Lock()
+	defer cache.loading.Unlock()
+	if c := cache.lookup(files); c != nil {
+		_, err := cache.reloadOne(c)
+		return c, err
+	}
+	c := &certificate{pemFiles: files}
+	if _, err := c.load(); err != nil {
+		return nil, err
+	}
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	cache.entries = append(cache.entries, c)
+	cache.added.Notify()
+	return c, nil
+}
+
+// setUpstreams selects the upstreams whose files are watched and reported.
+func (cache *certificateCache) setUpstreams(c *configs.Config) {
+	var files []pemFiles
+	for _, u := range c.Sidecar.Upstreams {
+		if u.TLS.Enabled {
+			files = append(files, pemFiles{certFile: u.TLS.CA}, pemFiles{u.TLS.Cert, u.TLS.Key})
+		}
+	}
+	cache.upstreams.Store(&files)
+	cache.added.Notify()
+}
+
+// inUse returns the entries of listeners and of the current upstreams.
+func (cache *certificateCache) inUse() []*certificate {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	upstreams := *cache.upstreams.Load()
+	return slices.DeleteFunc(slices.Clone(cache.entries), func(c *certificate) bool {
+		return !c.ofListener.Load() && !slices.Contains(upstreams, c.pemFiles)
+	})
+}
+
+// watch reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
+func (cache *certificateCache) watch(ctx context.Context) error {
+	for len(cache.inUse()) == 0 {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-cache.added:
+		}
+	}
+	return configs.WatchFiles(ctx, cache.files, cache.added, cache.reload)
+}
+
+func (cache *certificateCache) files() (files []string) {
+	for _, c := range cache.inUse() {
+		if files = append(files, c.certFile); c.keyFile != "" {
+			files = append(files, c.keyFile)
+		}
+	}
+	return files
+}
+
+func (cache *certificateCache) reload() {
+	cache.loading.Lock()
+	renewed := false
+	for _, c := range cache.inUse() {
+		adopted, _ := cache.reloadOne(c) // the status has the error
+		renewed = renewed || adopted
+	}
+	cache.loading.Unlock()
+	if renewed {
+		cache.renewed()
+	}
+}
+
+// reloadOne reports whether it has adopted new content. The caller holds cache.loading.
+func (cache *certificateCache) reloadOne(c *certificate) (adopted bool, err error) {
+	const kept = "certificate not reloaded, the old one is kept"
+	changed, err := c.load()
+	if err != nil {
+		if last := c.loadError.Swap(&err); last == nil || (*last).Error() != err.Error() {
+			cache.log.Error(kept, "file", c.certFile, "reason", err)
+		}
+		return false, err
+	}
+	c.loadError.Store(nil)
+	s := c.state()
+	if changed && s.waiting != nil {
+		cache.log.Error(kept, "file", c.certFile, "reason", "the new one has expired or is not yet valid")
+	} else if changed {
+		cache.log.Info("certificate reloaded", "file", c.certFile, "valid_until", s.current.certs[0].NotAfter)
+	}
+	return changed && s.waiting == nil, nil
+}

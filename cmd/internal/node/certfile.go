@@ -1,0 +1,158 @@
+package node
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/textfile"
+)
+
+// pemFiles name a certificate chain and its key or, without a key, a file of authorities.
+type pemFiles struct{ certFile, keyFile string }
+
+// A bundle is the content of pemFiles at one time.
+type bundle struct {
+	certs []*x509.Certificate // never empty; a chain has its leaf first
+	pair  *tls.Certificate    // nil for authorities
+	pool  *x509.CertPool      // of the authorities, or of a chain's issuers
+	used  sync.Map            // the authorities in certs that have verified a peer
+}
+
+func (f pemFiles) read() (*bundle, error) {
+	if f.keyFile == "" {
+		return readAuthorities(f.certFile)
+	}
+	certPEM, err := textfile.Read(f.certFile)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the certificate: %w", err)
+	}
+	keyPEM, err := textfile.Read(f.keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the certificate's key: %w", err)
+	}
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", f.certFile, f.keyFile, err)
+	}
+	certs := parseCertificates(certPEM) // X509KeyPair has parsed the first
+	return &bundle{certs: certs, pair: &pair, pool: poolOf(certs[1:])}, nil
+}
+
+func readAuthorities(file string) (*bundle, error) {
+	text, err := textfile.Read(file)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the CA: %w", err)
+	}
+	certs := parseCertificates(text)
+	if len(certs) == 0 {
+		return nil, fmt.Errorf("cannot load the CA: %s holds no certificate in PEM format", file)
+	}
+	return &bundle{certs: certs, pool: poolOf(certs)}, nil
+}
+
+// parseCertificates skips what Go cannot parse, which other programs may understand.
+func parseCertificates(text []byte) (certs []*x509.Certificate) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			certs = append(certs, cert)
+		}
+	}
+	return certs
+}
+
+func poolOf(certs []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, cert := range certs {
+		pool.AddCert(cert)
+	}
+	return pool
+}
+
+// A validity ranks bundles by how many peers accept them.
+type validity int
+
+const (
+	invalid   validity = iota
+	validLeaf          // but not all issuers, which peers with another path to a root ignore
+	valid
+)
+
+func (b *bundle) validity(now time.Time) validity {
+	needed := b.needed(now)
+	switch {
+	case !slices.ContainsFunc(needed, func(c *x509.Certificate) bool { return !isValid(c, now) }):
+		return valid
+	case isValid(needed[0], now):
+		return validLeaf
+	}
+	return invalid
+}
+
+func isValid(c *x509.Certificate, now time.Time) bool {
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+}
+
+func (b *bundle) equal(other *bundle) bool {
+	return slices.EqualFunc(b.certs, other.certs, (*x509.Certificate).Equal)
+}
+
+// markUsed records the authorities at the ends of verified chains.
+func (b *bundle) markUsed(chains [][]*x509.Certificate) {
+	for _, chain := range chains {
+		if i := slices.IndexFunc(b.certs, chain[len(chain)-1].Equal); i >= 0 {
+			b.used.Store(b.certs[i], true)
+		}
+	}
+}
+
+// A certificate follows the content of pemFiles. The first content is used whatever its dates, because the clock may
+// be wrong. New content waits as long as the current one has better dates.
+type certificate struct {
+	pemFiles
+	ofListener atomic.Bool
+	content    atomic.Pointer[certificateContent]
+	loadError  atomic.Pointer[error] // of the last reload; nil if it succeeded
+}
+
+type certificateContent struct {
+	current *bundle
+	waiting *bundle // nil unless the files have content that is not adopted
+}
+
+// state returns the content as of now.
+func (c *certificate) state() *certificateContent {
+	for {
+		s, now := c.content.Load(), time.Now()
+		if s.waiting == nil || s.waiting.validity(now) < s.current.validity(now) {
+			return s
+		}
+		c.content.CompareAndSwap(s, &certificateContent{current: s.waiting})
+	}
+}
+
+func (c *certificate) current() *bundle { return c.state().current }
+
+// load reads the files, and reports whether they have new content. Calls must not overlap.
+func (c *certificate) load() (changed bool, err error) {
+	b, err := c.read()
+	if err != nil {
+		return false, err
+	}
+	if c.content.CompareAndSwap(nil, &certificateContent{current: b}) {
+		return true, nil
+	}
+	old := c.state()
+	if old.current.equal(b) {
+		c.content.Store(&certificateContent{current: old.current})
+		return false, nil
+	}
+	c.content.Store(&certificateContent{current: old.current, waiting: b})
+	c.state() // adopts it now if it can, so that a later expiry does not bring the old one back
+	return old.waiting == nil || !old.waiting.equal(b), nil
+}
