@@ -321,6 +321,9 @@ func (b *Broker) Offsets() *offsets.Table { return b.offsets }
 // Delays is the scheduler of delayed messages.
 func (b *Broker) Delays() *delay.Scheduler { return b.delays }
 
+// OpenTransactions is transaction.Coordinator.Waiting.
+func (b *Broker) OpenTransactions() (open, abandoned int64) { return b.transactions.Waiting() }
+
 // Totals reads the engine's counters.
 func (b *Broker) Totals() Totals { return b.counters.Totals() }
 

@@ -253,7 +253,7 @@ type Sidecar struct {
 	FlushInterval Duration `koanf:"flush_interval" default:"500ms" range:"1ms,1m"`
 	// Time that a flush waits for more messages with `flush: sync`. Reduces flash wear.
 	FlushWindow Duration `koanf:"flush_window" range:"0s,10s"`
-	// Time for which a stop keeps forwarding while there is a backlog. 0 stops at once; the backlog stays in the spool.
+	// Time for which a stop keeps forwarding while messages are undelivered. 0 stops at once; the backlog stays in the spool.
 	// See docs/install.md#draining-at-a-stop.
 	DrainOnStop Duration `koanf:"drain_on_stop" range:"0s,24h"`
 	// The spool. These limits do not delete messages that still await forwarding: when those fill the spool, sends are

@@ -22,3 +22,12 @@ func (s *Sidecar) delayStatus() status.Delayed {
 	d.Local = max(all-d.Upstream, 0) + timer.LocalCopies()
 	return d
 }
+
+// upcoming reads transactions before the timer, which a committed message may enter.
+func (s *Sidecar) upcoming() (u status.Upcoming) {
+	u.Transactions, u.Abandoned = s.engine.OpenTransactions()
+	for topic, messages := range s.engine.Delays().PendingByTopic() {
+		u.Delayed = append(u.Delayed, status.DelayedTopic{Topic: topic, Upstreams: s.lanes.Readers(topic), Messages: messages})
+	}
+	return u
+}

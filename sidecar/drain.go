@@ -3,8 +3,10 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -16,40 +18,36 @@ const (
 	drainDispatchWait = time.Second
 )
 
-// Drain waits until no accepted message awaits forwarding, and ends the upstreams' back-offs meanwhile. If ctx
-// ends first, it returns the backlog and the context's error; if the sidecar stops first, another error.
-// The inputs stay open, and their messages are waited for too. Dead letters, messages that are not due and
-// backlogs without a lane are not.
+// Drain waits until no accepted message is undelivered, and ends the upstreams' back-offs meanwhile. The inputs
+// stay open, and their messages are waited for too. If ctx ends first, the sidecar stops, or only an operator can
+// clear the rest, it returns the number of undelivered messages and an error that names their kinds.
 func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 	var retried time.Time
+	var left undelivered.Summary
 	for !s.stopping.Load() {
 		began := time.Now()
-		stats := s.spool.Stats() // first: a message that is dispatched in between must not be missed
-		backlog = s.backlog()
-		if backlog == 0 && stats.DispatchedOffset >= stats.MaxOffset {
-			return 0, nil
+		if left = s.undelivered(); !left.InTransit() {
+			return left.Total, left.Err()
 		}
 		if time.Since(retried) >= drainRetry {
 			s.lanes.RetryNow()
 			retried = time.Now()
 		}
 		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
-			// An accepted message joins the backlog when it is dispatched. The wait is short, because the disk may hang.
+			// An accepted message is counted exactly once it is dispatched. The wait is short, because the disk may hang.
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainDispatchWait)
 			_ = s.spool.AwaitDispatch(last)
 			cancel()
-			return s.backlog(), ctx.Err()
+			if left = s.undelivered(); left.Total == 0 {
+				return 0, nil
+			}
+			return left.Total, fmt.Errorf("%w; %w", ctx.Err(), left.Err())
 		}
 	}
-	return backlog, errors.New("the sidecar has stopped or is no longer the master")
+	return left.Total, errors.New("the sidecar has stopped or is no longer the master")
 }
 
 // RetryNow ends the back-off of every upstream, also that after rejected logins.
 func (s *Sidecar) RetryNow() { s.lanes.RetryNow() }
 
-func (s *Sidecar) backlog() (messages int64) {
-	for _, upstream := range s.lanes.Status().Upstreams {
-		messages += upstream.Backlog
-	}
-	return messages
-}
+func (s *Sidecar) undelivered() undelivered.Summary { return s.monitor.Snapshot().Remaining() }

@@ -183,7 +183,7 @@ func TestAnIdleSidecarSendsOnlyReports(t *testing.T) {
 			edge.must(topic, "reading")
 		}
 		time.Sleep(10 * time.Second)
-		if n := link.during(time.Minute); n > 0 || edge.sidecar.backlog() > 0 {
+		if n := link.during(time.Minute); n > 0 || edge.sidecar.Status().Backlog > 0 {
 			t.Errorf("the first idle minute took %d bytes", n)
 		}
 		time.Sleep(2 * time.Minute) // other connections close

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -25,11 +26,14 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Losses:   func() (gaps, deadLetters int64) { return s.streams.Status().Gaps, int64(s.letters.Status().Messages) },
 		Dropped:  s.streams.Dropped,
-		Health:   func() health.List { return s.monitor.Snapshot().Health },
-		Barrier:  s.topics.barrier,
-		Ledger:   s.edge.Ledger,
-		CopyAt:   s.edge.CopyAt,
-		Logger:   o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
+		Report: func() (health.List, undelivered.Summary) {
+			r := s.monitor.Snapshot()
+			return r.Health, r.Remaining()
+		},
+		Barrier: s.topics.barrier,
+		Ledger:  s.edge.Ledger,
+		CopyAt:  s.edge.CopyAt,
+		Logger:  o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 	}, sp)
 	return err
 }

@@ -15,6 +15,7 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 		Streams:     s.streams.Status,
 		DeadLetters: s.letters.Status,
 		Delayed:     s.delayStatus,
+		Upcoming:    s.upcoming,
 		Doors:       s.ingest.Status,
 		Unrouted:    s.topics.unrouted.list,
 		Memory:      o.Budget.Usage,

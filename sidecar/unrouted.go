@@ -40,11 +40,17 @@ func (u *unroutedTopics) noteReader(topic string) {
 // list returns the unrouted topics by name. It does not wait for the disk.
 func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 	s, retained := u.sidecar, map[string]int64{}
+	delayed := s.engine.Delays().PendingByTopic()
 	for q := range s.spool.Queues() {
 		// Forwarders, orphaned backlogs and retain_for groups all have cursors.
-		if n := q.Max() - q.Min(); n > 0 && len(q.Cursors()) == 0 {
+		if n := q.Max() - q.Min(); (n > 0 || delayed[q.Topic()] > 0) && len(q.Cursors()) > 0 {
+			delete(delayed, q.Topic())
+		} else if n > 0 {
 			retained[q.Topic()] += n
 		}
+	}
+	for topic, n := range delayed {
+		retained[topic] += n
 	}
 	settings := s.Settings()
 	for _, topic := range slices.Sorted(maps.Keys(retained)) {

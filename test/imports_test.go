@@ -24,13 +24,13 @@ var rows = []struct {
 	packages []string
 }{
 	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "reload", "configs"}},
-	{"console", []string{"cmd/internal/console"}},
+	{"console", []string{"cmd/internal/console", "cmd/internal/rescue"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source", "cmd/internal/monitor"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health", "internal/undelivered"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}

@@ -94,12 +94,7 @@ func openCheckpoint(fsys segment.FS, path string, log *slog.Logger) (c *checkpoi
 	if err != nil {
 		return nil, nil, other, false, errors.Join(fmt.Errorf("write %s: %w", path, err), c.file.Close())
 	}
-	for slot := range 2 {
-		sequence, p := parseSlot(page[slotsAt+slot*slotLen:][:slotLen])
-		if p != nil && sequence > c.sequence {
-			c.sequence, own = sequence, p
-		}
-	}
+	c.sequence, own = newestSlot(page)
 	c.tracker.Check(c.sequence)
 	return c, own, parseForeign(page), true, nil
 }
@@ -157,6 +152,16 @@ func appendSlot(b []byte, sequence int64, p *progress) []byte {
 		b = binary.BigEndian.AppendUint64(b, offset)
 	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// newestSlot returns the progress in the checkpoint's page, or nil if neither slot is whole.
+func newestSlot(page []byte) (newest int64, own *progress) {
+	for slot := range 2 {
+		if sequence, p := parseSlot(page[slotsAt+slot*slotLen:][:slotLen]); p != nil && sequence > newest {
+			newest, own = sequence, p
+		}
+	}
+	return newest, own
 }
 
 func parseSlot(b []byte) (sequence int64, p *progress) {

@@ -38,6 +38,16 @@ func (s *Scheduler) Pending(match func(topic string) bool) (sum Pending) {
 	return sum
 }
 
+// PendingByTopic returns the number of waiting messages of each topic, as Pending counts them.
+func (s *Scheduler) PendingByTopic() map[string]int64 {
+	byTopic := map[string]int64{}
+	s.Pending(func(topic string) bool {
+		byTopic[topic] = s.timer.counts.topics[topic].Count // Pending holds the lock
+		return false
+	})
+	return byTopic
+}
+
 // LocalCopies returns how many messages wait for local consumers only; see Accept.
 func (s *Scheduler) LocalCopies() (sum int64) {
 	c := s.timer.counts

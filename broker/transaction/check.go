@@ -112,6 +112,7 @@ func (c *Coordinator) checkOne(u unit) {
 	c.table.postpone(u.checked(), false) // before the question, so that the commit that follows it has this count
 	if !c.ask(group, &half) {
 		c.checks.groups[u.group] = nobody
+		c.table.noteAbsent(u.group, group)
 		c.later(u)
 		return
 	}

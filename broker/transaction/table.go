@@ -23,6 +23,7 @@ type table struct {
 	moved   map[int64]int64 // from where to where
 	claims  map[int64]claim
 	bursts  map[*burst]struct{} // with claims
+	absent  map[int32]string    // producer groups that could not be asked, by hash; emptied with open
 	seen    int64               // log offset before which every half message was taken in
 	next    int64               // offset in the half topic before which it was
 	first   int64               // log offset of the first open one, unless that was decided
@@ -33,7 +34,7 @@ type table struct {
 func newTable() *table {
 	return &table{
 		open: map[int64]unit{}, decided: map[int64]state{}, moved: map[int64]int64{},
-		claims: map[int64]claim{}, bursts: map[*burst]struct{}{}, most: remembered,
+		claims: map[int64]claim{}, bursts: map[*burst]struct{}{}, absent: map[int32]string{}, most: remembered,
 	}
 }
 
@@ -52,7 +53,9 @@ func (t *table) stateLocked(offset int64) state {
 }
 
 func (t *table) decideLocked(offset int64, to state) {
-	delete(t.open, offset)
+	if delete(t.open, offset); len(t.open) == 0 {
+		clear(t.absent)
+	}
 	t.decided[offset] = to
 	t.changes = append(t.changes, unit{offset: offset, state: to})
 }

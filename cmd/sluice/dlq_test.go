@@ -26,7 +26,8 @@ func TestPoisonFromRefusalToReplay(t *testing.T) {
 		postInOrder(t, "http://"+r.http_+"/v1/topics/orders/messages", "pump", body)
 	}
 	const drained = "status --until-drained --interval 10ms"
-	want(drained, exitOK, "3 held behind them")
+	want(drained, exitFailure, "4 undelivered. 1 dead-letter for core: Replay or drop")
+	want("upstream drain core", exitFailure, "3 blocked for core")
 	want("status --check", exitFailure, "degraded")
 	want("dlq list --key pump", exitOK, "held")
 	want("dlq show 1", exitOK, "topic orders")
@@ -35,7 +36,7 @@ func TestPoisonFromRefusalToReplay(t *testing.T) {
 	want("dlq drop", exitUsage, "--all")
 	want("dlq replay 1", exitFailure, "refused again")
 	want("dlq drop --key pump", exitOK, "1 dropped")
-	want(drained, exitOK, "1 held behind them")
+	want(drained, exitFailure, "1 blocked for core")
 	want("status", exitOK, "1 dead-letter")
 	r.stop()
 

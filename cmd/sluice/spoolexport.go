@@ -1,11 +1,17 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/rescue"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/archive"
 	"github.com/sluicemq/sluice/spool/offline"
@@ -17,10 +23,11 @@ func newSpoolExport() *cobra.Command {
 		Short: "Export the messages of a store to a file with checksums",
 		Long: `Export the messages of a store to a file with checksums, for 'sluice spool import'. The file is written as
 FILE.part and renamed when it is complete and on disk. Use --resume to continue an interrupted export.
-Damaged records are skipped with a warning on stderr.
+Damaged records are skipped: the file is complete otherwise, and the exit code is 1.
 
---from-cursor exports only what a reader has not read yet. Give an upstream's name to export its backlog.
-That leaves out dead letters and the messages that they block.`,
+--from-cursor exports only what a reader has not read yet. With the names of a sidecar's upstreams it exports their
+undelivered messages: the backlog, dead letters, blocked messages and delayed messages. It counts any others, such as
+open transactions, and then exits with 1.`,
 		Example: `  sluice spool export sluice-data/sidecar messages.sluice
   sluice spool export sluice-data/sidecar messages.sluice --resume
   sluice spool export /media/card/store rescued.sluice --from-cursor core
@@ -30,7 +37,7 @@ That leaves out dead letters and the messages that they block.`,
 	topic := cmd.Flags().String("topic", "", "only this topic")
 	queue := cmd.Flags().String("queue", "", "only the queue `TOPIC/NUMBER`")
 	since := addPositionFlag(cmd, "since", "", "skip messages stored before "+timeForms)
-	cursor := cmd.Flags().String("from-cursor", "", "only messages that the reader `NAME` has not read")
+	cursor := cmd.Flags().String("from-cursor", "", "only messages that the reader `NAME` has not read; separate several with commas")
 	resume := cmd.Flags().Bool("resume", false, "continue an interrupted export")
 	asJSON := addJSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("queue", "topic")
@@ -43,21 +50,44 @@ That leaves out dead letters and the messages that they block.`,
 			if err := checkStoredTopic(cmd.Context(), s, selection.Topic, selection.Queue); err != nil {
 				return err
 			}
-			done, err := archive.Export(cmd.Context(), s, archive.ExportOptions{
-				Path: args[1], Selection: selection, Resume: *resume, Progress: progress, Damage: warnDamage(cmd.ErrOrStderr()),
-			})
+			o := archive.ExportOptions{Path: args[1], Selection: selection, Resume: *resume, Progress: progress, Damage: warnDamage(cmd.ErrOrStderr())}
+			r, err := export(cmd.Context(), s, o)
 			if err != nil {
 				return err
 			}
-			if len(done.Unread) > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: left out, as %s does not read them: %s\n", *cursor, strings.Join(done.Unread, ", "))
+			if omitted := slices.DeleteFunc(slices.Clone(r.Omitted), isSystemQueue); len(omitted) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: left out, as %s does not read them: %s\n", *cursor, strings.Join(omitted, ", "))
 			}
-			r := exportReport{args[1], done.Header.Name(), done.Frames, done.Resumed, int64(done.Damaged), done.Unread}
-			return printOutcome(cmd, *asJSON, r, "%s: %d messages (%d of them before), export %s, %d damaged ranges passed",
-				r.File, r.Messages, r.Resumed, r.ID, r.Damaged)
+			return cmp.Or(printOutcome(cmd, *asJSON, r, "%s", r), r.incomplete())
 		})
 	})
 	return cmd
+}
+
+func isSystemQueue(name string) bool { return message.IsSystemTopic(path.Dir(name)) }
+
+func export(ctx context.Context, s *offline.Store, o archive.ExportOptions) (exportReport, error) {
+	rescued, err := rescue.New(s, o.Selection)
+	if err != nil {
+		return exportReport{}, err
+	}
+	if rescued != nil {
+		o.Supplement = rescued
+	}
+	done, err := archive.Export(ctx, s, o)
+	r := exportReport{
+		File: o.Path, ID: done.Header.Name(), Messages: done.Frames, Resumed: done.Resumed, Damaged: int64(done.Damaged), Omitted: done.Unread,
+	}
+	if rescued != nil {
+		r.Rescued, r.Left, r.Unreadable = rescued.Carried, rescued.Left, rescued.Damaged
+	}
+	if done.Damaged > 0 {
+		r.Unreadable = append(r.Unreadable, fmt.Sprintf("ranges of the log: %d", done.Damaged))
+	}
+	if done.Missing > 0 {
+		r.Unreadable = append(r.Unreadable, fmt.Sprintf("messages that a recovery has removed: %d", done.Missing))
+	}
+	return r, err
 }
 
 type exportReport struct {
@@ -67,6 +97,42 @@ type exportReport struct {
 	Resumed  int64    `json:"resumed"` // messages that an interrupted run had written
 	Damaged  int64    `json:"damaged_ranges"`
 	Omitted  []string `json:"omitted"` // what the reader of --from-cursor does not read
+
+	Rescued    undelivered.Summary `json:"rescued"` // those of Messages that were not in the backlog
+	Left       undelivered.Summary `json:"left_behind"`
+	Unreadable []string            `json:"unreadable"` // describes all damage
+}
+
+func (r exportReport) String() string {
+	text := fmt.Sprintf("%s: %d messages (%d of them before), export %s, %d damaged ranges passed", r.File, r.Messages, r.Resumed, r.ID, r.Damaged)
+	for _, c := range r.Rescued.Counts {
+		text += fmt.Sprintf("; it includes %s", c)
+	}
+	return text
+}
+
+// incomplete returns an error if the export lacks messages that would be lost with the store.
+func (r exportReport) incomplete() error {
+	var lacks []string
+	if len(r.Unreadable) > 0 {
+		lacks = append(lacks, "damage has kept messages out ("+strings.Join(r.Unreadable, ", ")+")")
+	}
+	for _, c := range r.Left.Counts {
+		fix := "add " + c.Upstream + " to --from-cursor"
+		switch c.Kind {
+		case undelivered.Unrouted:
+			fix = "export their topics with --topic"
+		case undelivered.GapRecord:
+			fix = "read them with 'sluice gaps --dir'"
+		case undelivered.Transaction:
+			fix = "run a sidecar on a copy of the store, with their producers"
+		}
+		lacks = append(lacks, fmt.Sprintf("left behind undelivered: %s (%s)", c, fix))
+	}
+	if lacks == nil {
+		return nil
+	}
+	return fmt.Errorf("%s is written, but keep the store: %s", r.File, strings.Join(lacks, "; "))
 }
 
 // selected is the selection that the flags describe.

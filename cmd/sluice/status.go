@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -29,13 +32,13 @@ func newStatus(stdio streams) *cobra.Command {
 		Use: "status", Short: "Show the state and problems of a running process: backlog, broker, replication and controller", Args: cobra.NoArgs,
 		Example: `  sluice status
   sluice status --watch           # a live view, with the progress of draining
-  sluice status --until-drained   # the same, until the backlog is gone
+  sluice status --until-drained   # the same; exits with 0 once the host can be switched off for good
   sluice status --json | jq .backlog`,
 	}
 	s := &statusCommand{ctl: addControlFlags(cmd)}
 	cmd.Flags().BoolVar(&s.json, "json", false, "print the report of /v1/status; when watching, one to a line")
 	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "refresh the report until interrupted")
-	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no lane has a backlog and no delayed message waits to be forwarded")
+	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no message is undelivered; exit with 1 if the rest needs an operator")
 	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok or standby")
 	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
 	durationVar(cmd, &s.interval, "interval", time.Second, "the pause between two reports")
@@ -52,6 +55,7 @@ func newStatus(stdio streams) *cobra.Command {
 }
 
 func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
+	var left undelivered.Summary
 	for first := true; ctx.Err() == nil; first = false {
 		r, err := awaitStatus(ctx, s.ctl)
 		if err != nil && first { // later it may be a restart, which is worth watching
@@ -66,24 +70,39 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 		if err := s.show(w, r, err); err != nil {
 			return err
 		}
-		if err == nil && (!s.watch || s.drain && r.Sidecar.Drained()) {
-			if s.check {
-				return checkStatus(r)
+		if err == nil {
+			if s.drain {
+				left = r.Sidecar.Remaining()
 			}
-			return nil
+			if done, err := s.outcome(r); done {
+				return err
+			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(s.interval):
-		}
+		wake.Sleep(ctx, s.interval)
 	}
 	if s.drain {
-		return errors.New("interrupted before the backlog was gone")
+		return errors.Join(errors.New("interrupted before all messages were delivered"), left.Err())
 	}
 	if !s.watch {
 		return errors.New("interrupted")
 	}
 	return nil
+}
+
+// outcome reports whether the command ends with a report, and with which error.
+func (s *statusCommand) outcome(r *monitor.Report) (done bool, err error) {
+	switch {
+	case s.drain && r.Sidecar.Replication != nil && r.Sidecar.Replication.Role == replica.Slave:
+		return true, errors.New("this replica is a slave and does not know what is undelivered; run the command at the master")
+	case s.drain && r.Sidecar.Drained():
+		err = r.Sidecar.Remaining().Err()
+	case s.watch:
+		return false, nil
+	}
+	if err == nil && s.check {
+		err = checkStatus(r)
+	}
+	return true, err
 }
 
 func (s *statusCommand) show(w io.Writer, r *monitor.Report, failure error) error {

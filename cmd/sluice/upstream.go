@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -98,10 +100,10 @@ reloads, until 'profile' changes in the configuration.`,
 func newUpstreamDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain UPSTREAM",
-		Short: "Retry an upstream now, and wait until its backlog is forwarded",
-		Long: `Retry an upstream now, and wait until its current backlog is forwarded. Its rate limit and budget still apply.
-For ten minutes afterwards, a reload is allowed to remove the upstream. The command does not wait for dead letters,
-the messages that they block, or delayed messages.`,
+		Short: "Retry an upstream now, and wait until it has all accepted messages",
+		Long: `Retry an upstream now, and wait until it has all messages accepted so far, including delayed messages and open
+transactions. Its rate limit and budget still apply. The command fails once the rest needs an operator, as dead
+letters do. For ten minutes after a success, a reload is allowed to remove the upstream.`,
 		Example: "  sluice upstream drain core --timeout 10m",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -110,15 +112,29 @@ the messages that they block, or delayed messages.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
+		for _, c := range undeliveredFor(ctx, ctl, args[0]).Without(undelivered.Backlog, undelivered.Unsorted).Counts {
+			if !c.NeedsOperator {
+				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: waiting for %s\n", c)
+			}
+		}
 		n, err := orderLanes(ctx, ctl, "drain", lanes.Order{Upstream: args[0]})
 		if err != nil && ctx.Err() != nil {
-			return fmt.Errorf("%s is not drained yet; 'sluice upstream list' says why", args[0])
+			return errors.Join(fmt.Errorf("%s is not drained yet", args[0]), undeliveredFor(cmd.Context(), ctl, args[0]).Err())
 		} else if err != nil {
 			return err
 		}
 		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "%s is drained: %s had been waiting", args[0], messageCount(n))
 	}
 	return cmd
+}
+
+// undeliveredFor returns what waits for an upstream, for an explanation. It is empty if the sidecar does not respond.
+func undeliveredFor(ctx context.Context, ctl *controlFlags, upstream string) undelivered.Summary {
+	r, err := fetchStatus(ctx, ctl)
+	if err != nil || r.Sidecar == nil {
+		return undelivered.Summary{}
+	}
+	return r.Sidecar.Remaining().For(upstream)
 }
 
 func newUpstreamTransfer() *cobra.Command {

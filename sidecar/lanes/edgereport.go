@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/version"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -74,10 +75,11 @@ func (s *Set) figures(to string) fleet.Figures {
 	}
 	f.Forwarding = string(worst)
 	f.Gaps, f.DeadLetters = s.o.Losses()
-	f.Undelivered = f.Backlog + f.DeadLetters
-	if s.o.Health != nil {
+	if s.o.Report != nil {
+		problems, left := s.o.Report()
+		f.Undelivered, f.Backlog = left.Total, f.Backlog+left.Of(undelivered.Orphaned)
 		// A report that arrives was not rejected.
-		problems := slices.DeleteFunc(s.o.Health(), func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
+		problems = slices.DeleteFunc(problems, func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
 		f.SetProblems(problems)
 	}
 	if s.o.Dropped != nil {

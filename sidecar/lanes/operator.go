@@ -58,39 +58,6 @@ func (s *Set) RetryNow() {
 	}
 }
 
-// Drain ends an upstream's back-off and returns when all that waits for it now is settled, with
-// the number of those messages.
-func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error) {
-	k, err := s.scheduler(name)
-	if err != nil {
-		return 0, err
-	}
-	if err := s.spool.AwaitDispatch(ctx); err != nil {
-		return 0, err
-	}
-	ends := map[*spool.Cursor]int64{}
-	for c := range s.cursors() {
-		if c.Name() == name {
-			ends[c], messages = c.Queue().Max(), messages+before(c)
-		}
-	}
-	k.retryNow()
-	for c, end := range ends {
-		for c.Offset() < end && cursorOf(c.Queue(), name) == c {
-			if topic := c.Queue().Topic(); !s.plan.Load().rules.join(name, topic) {
-				return 0, fmt.Errorf("no lane leads from %s to %s; configure it again, or use transfer or discard", topic, name)
-			}
-			if sleep(ctx, 100*time.Millisecond); ctx.Err() != nil {
-				return 0, ctx.Err()
-			}
-		}
-	}
-	s.operating.Lock()
-	defer s.operating.Unlock()
-	s.releases[name] = release{how: drained, when: time.Now()}
-	return messages, nil
-}
-
 // Transfer makes the backlog and the dead letters of one upstream those of another, which need not be
 // configured yet, and returns the number of messages that wait now. It is durable on return.
 //

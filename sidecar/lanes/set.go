@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -70,8 +71,9 @@ type Options struct {
 	Losses func() (gaps, deadLetters int64)
 	// Dropped is streams.Table.Dropped, for edge reports.
 	Dropped func() (messages int64, newest time.Time)
-	// Health returns the sidecar's problems for its edge reports. The caller may change the list.
-	Health func() health.List
+	// Report returns the sidecar's problems and undelivered messages, for edge reports and Drain. The caller may
+	// change the list. Without it, only the backlog counts as undelivered.
+	Report func() (health.List, undelivered.Summary)
 }
 
 // A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its

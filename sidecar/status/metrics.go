@@ -38,6 +38,7 @@ func (r *Report) collect(s series) {
 	}
 	s.deadLetters(r)
 	s.delayed(r.Delayed)
+	s.undelivered(r.Remaining())
 	s.doors(r)
 	s.memory(r)
 	for _, u := range r.Upstreams {

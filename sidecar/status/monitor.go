@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,7 @@ type Sources struct {
 	Streams     func() streams.Status
 	DeadLetters func() deadletters.Status
 	Delayed     func() Delayed
+	Upcoming    func() Upcoming
 	Doors       func() []ingest.DoorStatus
 	Downlinks   func() []downlink.Status
 	Unrouted    func() []UnroutedTopic
@@ -184,9 +186,15 @@ func (m *Monitor) addLanes(r *Report) {
 }
 
 func (m *Monitor) report(addLanes func(*Report)) *Report {
-	delayed := ask(m.from.Delayed)        // first, since due messages move on to the lanes
-	st, replication, found := m.examine() // before the lanes: what is sorted in between is counted twice, not never
-	totals, table := ask(m.from.Totals), ask(m.from.Streams)
+	// Each place is read before those that its messages move on to, so a message may count twice but is never
+	// missed. One that is in the log meanwhile shows as its growth beyond dispatched.
+	dispatched := int64(math.MaxInt64)
+	if m.from.Spool != nil {
+		dispatched = m.from.Spool.Dispatched()
+	}
+	delayed, upcoming, table := ask(m.from.Delayed), ask(m.from.Upcoming), ask(m.from.Streams)
+	st, replication, found := m.examine()
+	totals := ask(m.from.Totals)
 	r := &Report{
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused, Repeated: totals.Repeated,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
@@ -201,6 +209,9 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
 	r.addDelayed(delayed)
+	if r.forwards() {
+		r.Undelivered = new(r.countUndelivered(upcoming, st.MaxOffset > min(dispatched, st.DispatchedOffset)))
+	}
 	r.judge(found)
 	return r
 }

@@ -2,12 +2,12 @@ package status
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -47,6 +47,8 @@ type Report struct {
 	Backlog int64 `json:"backlog"`
 	Outlook
 	Unsorted int64 `json:"unsorted"` // bytes of the log that are not yet counted in any backlog
+
+	Undelivered *undelivered.Summary `json:"undelivered,omitempty"` // nil on a standby; see Remaining
 
 	Upstreams   []Upstream             `json:"upstreams"`
 	Lanes       []Lane                 `json:"lanes"`
@@ -134,10 +136,6 @@ func (r *Report) Line() string {
 // and lacks the default stream that every other report has.
 func (r *Report) forwards() bool { return r.Replication == nil || len(r.Streams) > 0 }
 
-// Drained tells whether nothing is on its way to an upstream, delayed messages included.
-// What waits for an operator does not count.
-func (r *Report) Drained() bool {
-	replaying := func(u deadletters.UpstreamStatus) bool { return u.Replaying > 0 }
-	return r.forwards() && r.Backlog == 0 && r.Unsorted == 0 && r.Gaps.Waiting == 0 && r.Delayed.Upstream+r.Delayed.Unsorted == 0 &&
-		!slices.ContainsFunc(r.DeadLetters.Upstreams, replaying)
-}
+// Drained reports whether no undelivered message is in transit. Those that wait for an operator do not count;
+// Remaining has all.
+func (r *Report) Drained() bool { return r.forwards() && !r.Remaining().InTransit() }

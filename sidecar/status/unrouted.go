@@ -25,9 +25,10 @@ type UnroutedTopic struct {
 
 // Unrouted sums up the topics that nothing forwards or consumes.
 type Unrouted struct {
-	Count  int             `json:"count"`
-	Local  int             `json:"local"`  // those of Count that are no problem; see UnroutedTopic
-	Topics []UnroutedTopic `json:"topics"` // at most 100, the local ones last
+	Count    int             `json:"count"`
+	Local    int             `json:"local"`    // those of Count that are no problem; see UnroutedTopic
+	Messages int64           `json:"messages"` // in the topics that are not local
+	Topics   []UnroutedTopic `json:"topics"`   // at most 100, the local ones last
 }
 
 func sumUnrouted(all []UnroutedTopic) Unrouted {
@@ -37,7 +38,7 @@ func sumUnrouted(all []UnroutedTopic) Unrouted {
 		if t.Local {
 			local = append(local, t)
 		} else {
-			u.Topics = append(u.Topics, t)
+			u.Topics, u.Messages = append(u.Topics, t), u.Messages+t.Messages
 		}
 	}
 	u.Local, u.Topics = len(local), append(u.Topics, local...)

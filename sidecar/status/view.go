@@ -35,6 +35,7 @@ func (v *View) Render(r *Report) string {
 	v.replication(r.Replication)
 	if r.forwards() {
 		v.backlog(r)
+		v.undelivered(r.Remaining())
 	}
 	v.delayed(r.Delayed)
 	fmt.Fprintf(&v.out, "Spool    %s, %s free on its disk\n", share(r.Spool.Bytes, r.Spool.MaxBytes), Size(r.Spool.DiskFree))

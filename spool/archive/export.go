@@ -27,6 +27,18 @@ type ExportOptions struct {
 	Resume   bool
 	Damage   func(offline.Damage) // called with what is passed; may be nil
 	Progress func(done, total int64)
+	// Supplement extends a Selection with a Cursor, which then need not exist. It may be nil.
+	Supplement Supplement
+}
+
+// A Supplement adds messages that a Selection cannot describe. For the same store it must give the same ones.
+type Supplement interface {
+	// Begin adds messages before those of the log. selection is that of the export, also if it is resumed.
+	Begin(selection Selection, add func(*message.Message) error) error
+	// Record sees each record whose topic was not deleted, and returns whether it is exported.
+	Record(v *message.View, selected bool) bool
+	// End adds messages after those of the log.
+	End(add func(*message.Message) error) error
 }
 
 // An Exported says what an export became.
@@ -35,6 +47,8 @@ type Exported struct {
 	Frames  int64 // all messages in it
 	Resumed int64 // those that were in it before
 	Damaged int   // ranges of the log that were passed
+	// Missing counts the messages after the cursor that an earlier recovery has removed as damaged.
+	Missing int64
 	// Unread are queues that were left out because the cursor asked for is not
 	// in them.
 	Unread []string
@@ -54,7 +68,7 @@ func Export(ctx context.Context, s *offline.Store, o ExportOptions) (Exported, e
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	e := &export{s: s, o: o, unread: map[string]struct{}{}}
+	e := &export{s: s, o: o, unread: map[string]struct{}{}, found: map[string]int64{}}
 	if there, err := exists(o.FS, o.Path); err != nil || there {
 		return e.result, errors.Join(err, &fs.PathError{Op: "export", Path: o.Path, Err: fs.ErrExist})
 	}
@@ -74,8 +88,9 @@ type export struct {
 	result Exported
 
 	deleted map[string]int64
-	from    int64  // log offset of the last record that is in it already
-	last    []byte // that record
+	last    []byte           // the last record that was in it already
+	frames  int64            // passed to add, including those
+	found   map[string]int64 // records after the cursor, by queue
 	unread  map[string]struct{}
 }
 
@@ -108,24 +123,38 @@ func (e *export) create() error {
 	h.Selection, h.Made = e.o.Selection, time.Now().UnixMilli()
 	h.LogBegin, h.LogEnd = e.s.Begin(), e.s.Begin()+e.s.Bytes()
 	rand.Read(h.ID[:]) // never fails
+	var err error
 	if h.Selection.Cursor != "" {
-		cursors, err := e.s.Cursors()
-		if err != nil {
+		if h.Selection.From, err = e.positions(); err != nil {
 			return err
 		}
-		h.Selection.From = map[string]int64{}
-		for _, c := range cursors {
-			if c.Name == h.Selection.Cursor {
-				h.Selection.From[offline.QueueName(c.Topic, c.Queue)] = c.Offset
-			}
-		}
-		if len(h.Selection.From) == 0 {
-			return fmt.Errorf("%s has no cursor %q", e.s.Dir(), h.Selection.Cursor)
-		}
 	}
-	var err error
 	e.w, err = create(e.o.FS, e.o.Path, h)
 	return err
+}
+
+// positions returns the lowest position of the selected cursors in each of their queues.
+func (e *export) positions() (map[string]int64, error) {
+	cursors, err := e.s.Cursors()
+	if err != nil {
+		return nil, err
+	}
+	from, names := map[string]int64{}, e.o.Selection.Cursors()
+	for _, name := range names {
+		if e.o.Supplement == nil && !slices.ContainsFunc(cursors, func(c offline.Cursor) bool { return c.Name == name }) {
+			return nil, fmt.Errorf("%s has no cursor %q", e.s.Dir(), name)
+		}
+	}
+	for _, c := range cursors {
+		queue := offline.QueueName(c.Topic, c.Queue)
+		if lowest, ok := from[queue]; slices.Contains(names, c.Name) && (!ok || c.Offset < lowest) {
+			from[queue] = c.Offset
+		}
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("%s has no cursor %q", e.s.Dir(), e.o.Selection.Cursor)
+	}
+	return from, nil
 }
 
 // resume keeps the whole frames of a half-written export. resumed is false when
@@ -152,7 +181,7 @@ func (e *export) resume() (resumed bool, err error) {
 	for err == nil {
 		var v message.View
 		if v, err = r.Next(); err == nil {
-			e.from, e.last = v.PhysicalOffset(), append(e.last[:0], v.Bytes()...)
+			e.last = append(e.last[:0], v.Bytes()...)
 		}
 	}
 	// What is behind the last whole frame is written again.
@@ -167,14 +196,34 @@ func (e *export) resume() (resumed bool, err error) {
 	return true, nil
 }
 
-// run adds all messages that are missing, and finishes the file.
-func (e *export) run(ctx context.Context) error {
-	if err := e.sameStore(); err != nil {
-		return errors.Join(err, e.w.f.Close())
+// run adds all messages that are missing, and finishes the file. A resumed export reads the whole store again,
+// so it reports all damage.
+func (e *export) run(ctx context.Context) (err error) {
+	extra := e.o.Supplement
+	if extra != nil {
+		err = extra.Begin(e.result.Header.Selection, e.addMessage)
 	}
+	if err == nil {
+		err = e.walk(ctx)
+	}
+	if err == nil && extra != nil {
+		err = extra.End(e.addMessage)
+	}
+	if err == nil && e.frames < e.result.Resumed {
+		err = e.otherStore()
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("export: %w", err), e.w.abandon())
+	}
+	e.result.Frames = e.w.totals.frames
+	return e.w.finish()
+}
+
+func (e *export) walk(ctx context.Context) error {
 	var failed error
+	holes := false
 	_, err := e.s.Walk(ctx, offline.Walk{
-		From: e.from, Progress: e.o.Progress,
+		Progress: e.o.Progress, Hole: func(_, _ int64) { holes = true },
 		Damage: func(d offline.Damage) {
 			e.result.Damaged++
 			if e.o.Damage != nil {
@@ -183,49 +232,80 @@ func (e *export) run(ctx context.Context) error {
 		},
 		Record: func(v *message.View) bool {
 			if e.wants(v) {
-				failed = e.w.add(v)
+				failed = e.add(v)
 			}
 			return failed == nil
 		},
 	})
-	if err = errors.Join(failed, err); err != nil {
-		return errors.Join(fmt.Errorf("export: %w", err), e.w.abandon())
+	if err = errors.Join(failed, err); err != nil || !holes {
+		return err
 	}
-	e.result.Frames = e.w.totals.frames
-	return e.w.finish()
+	return e.countMissing()
 }
 
-// sameStore demands that the last record of a half-written export is in this
-// store, where it says.
-func (e *export) sameStore() error {
-	if e.last == nil {
-		return nil
+// countMissing compares the selected queues with the records that were found in them.
+func (e *export) countMissing() error {
+	queues, err := e.s.Queues()
+	s := &e.result.Header.Selection
+	for _, q := range queues {
+		if from, reads := s.From[q.Name()]; reads && s.Matches(q.Topic, q.ID, s.Since) {
+			e.result.Missing += max(q.Max()-max(from, q.Min())-e.found[q.Name()], 0)
+		}
 	}
-	v, err := e.s.Record(e.from)
-	if err != nil || !bytes.Equal(message.AppendStripped(nil, v.Bytes()), e.last) {
-		return fmt.Errorf("%s: its last message is not at log offset %d of %s: %w", partOf(e.o.Path), e.from, e.s.Dir(), ErrOther)
+	return err
+}
+
+// add writes a record unless a half-written export has it. The last such record must be the same.
+func (e *export) add(v *message.View) error {
+	switch e.frames++; {
+	case e.frames > e.result.Resumed:
+		return e.w.add(v)
+	case e.frames == e.result.Resumed && !bytes.Equal(message.AppendStripped(nil, v.Bytes()), e.last):
+		return e.otherStore()
 	}
 	return nil
 }
 
-// wants tells whether a record goes into the export.
+func (e *export) addMessage(m *message.Message) error {
+	record, err := message.AppendRecord(nil, m, false)
+	if err != nil {
+		return err
+	}
+	v, err := message.ViewOf(record)
+	if err != nil {
+		return err
+	}
+	return e.add(&v)
+}
+
+func (e *export) otherStore() error {
+	return fmt.Errorf("%s: its last message is not message %d of %s: %w", partOf(e.o.Path), e.result.Resumed, e.s.Dir(), ErrOther)
+}
+
+// wants reports whether a record goes into the export.
 func (e *export) wants(v *message.View) bool {
 	s := &e.result.Header.Selection
 	at, topic := v.PhysicalOffset(), string(v.Topic())
-	switch {
-	case e.last != nil && at <= e.from, at < e.deleted[topic], at < e.deleted[destination(v)]:
+	if at < e.deleted[topic] || at < e.deleted[destination(v)] {
 		return false
-	case s.Topic != "" && s.Topic != topic, s.Queue != nil && *s.Queue != v.QueueID(), v.StoreTimestamp() < s.Since:
-		return false
-	case s.Cursor == "":
-		return true
+	}
+	matches := s.Matches(topic, v.QueueID(), v.StoreTimestamp())
+	if s.Cursor == "" {
+		return matches
 	}
 	name := offline.QueueName(topic, v.QueueID())
 	from, reads := s.From[name]
-	if !reads {
+	wanted := reads && v.QueueOffset() >= from
+	if wanted {
+		e.found[name]++
+	}
+	if wanted = wanted && matches; e.o.Supplement != nil {
+		wanted = e.o.Supplement.Record(v, wanted)
+	}
+	if matches && !reads && !wanted {
 		e.unread[name] = struct{}{}
 	}
-	return reads && v.QueueOffset() >= from
+	return wanted
 }
 
 // destination returns the topic that a delayed or half message waits for, and "" for other records.

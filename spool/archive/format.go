@@ -13,7 +13,7 @@
 //	        20 CRC-32C of the whole file before the trailer 4
 //	        24 CRC-32C of the trailer before 4
 //
-// All integers are big endian. Frames are in the order of the log.
+// All integers are big endian. Frames are in the order of the log, apart from those of a Supplement.
 package archive
 
 import (
@@ -23,6 +23,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"strings"
 )
 
 const (
@@ -52,6 +53,17 @@ type Selection struct {
 	// was on. From is where that was, by queue.
 	Cursor string           `json:"cursor,omitempty"`
 	From   map[string]int64 `json:"from,omitempty"`
+}
+
+// Cursors returns the names in Cursor, which may list several with commas. A queue is then read from the
+// lowest position.
+func (s *Selection) Cursors() []string {
+	return strings.FieldsFunc(s.Cursor, func(r rune) bool { return r == ',' })
+}
+
+// Matches reports whether a message passes Topic, Queue and Since. stored is in ms since 1970.
+func (s *Selection) Matches(topic string, queue int32, stored int64) bool {
+	return (s.Topic == "" || s.Topic == topic) && (s.Queue == nil || *s.Queue == queue) && stored >= s.Since
 }
 
 // same tells whether somebody asks for what was asked for before. The point in

@@ -161,6 +161,7 @@ func (s *scenario) causeProblems() {
 	s.record(e.control, http.StatusOK, "POST /v1/dlq/drop", `{"ids":[1]}`)
 	// Publishing takes a minute once there is a backlog.
 	e.awaitStatus("a published gap record", func(r edgeStatus) bool { return r.Gaps.Records == 1 && r.Gaps.Waiting == 0 })
+	s.record(e.control, http.StatusOK, "POST /v1/upstreams/drain", `{"upstream":"core"}`)
 	e.post("orders", oversized)
 	e.awaitStatus("another dead letter", func(r edgeStatus) bool { return r.DeadLetters.Messages == 1 && r.backlogOf("orders") == 0 })
 	e.post("waiting", "text")
@@ -204,7 +205,6 @@ func (s *scenario) inspect() {
 func (s *scenario) operate() {
 	control := s.edge.control
 	s.record(control, http.StatusOK, "POST /v1/upstreams/profile", `{"upstream":"core","profile":"lte"}`)
-	s.record(control, http.StatusOK, "POST /v1/upstreams/drain", `{"upstream":"core"}`)
 	s.record(control, http.StatusOK, "POST /v1/upstreams/discard", `{"upstream":"down","orphans_only":true}`)
 	s.record(control, http.StatusOK, "POST /v1/upstreams/transfer", `{"upstream":"down","to":"next"}`)
 	s.record(control, http.StatusOK, "POST /v1/dlq/replay", `{"ids":[2]}`)

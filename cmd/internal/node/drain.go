@@ -42,7 +42,7 @@ func (n *Node) delayStop(stopRequest context.Context) (context.Context, context.
 	return running, stop
 }
 
-// drain forwards the backlog until it is empty or ctx ends. A replica that is not the master has none.
+// drain forwards until nothing is undelivered, the rest needs an operator, or ctx ends. A replica that is not the master has none.
 func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	s := n.Sidecar()
 	if s == nil {
@@ -50,8 +50,9 @@ func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	}
 	n.monitor.Stopping()
 	n.log.Info("draining before the stop", "within", limit)
-	if backlog, err := s.Drain(ctx); err != nil {
-		n.log.Warn("drain incomplete; the backlog stays in the spool", "backlog", backlog, "reason", cmp.Or(context.Cause(ctx), err))
+	if left, err := s.Drain(ctx); err != nil {
+		n.log.Warn("drain incomplete; undelivered messages stay in the store", "backlog", left, "kinds", s.Status().Remaining().Counts,
+			"reason", cmp.Or(context.Cause(ctx), err))
 		return
 	}
 	n.log.Info("drained")
