@@ -88,6 +88,9 @@ func (ps Problems) err() error {
 // index, for example "sidecar.lanes[0].topics".
 func (c *Config) Origin(key string) Origin { return c.origins[key] }
 
+// ProblemAt returns a problem of a key or a section, with the place that has set it.
+func (c *Config) ProblemAt(key, text string) Problem { return Problem{key, c.nearestOrigin(key), text} }
+
 // given tells whether the key was set by anything but the defaults.
 func (c *Config) given(key string) bool {
 	o, ok := c.origins[key]

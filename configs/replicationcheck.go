@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -134,9 +135,10 @@ func (k *checker) claimPort(taken map[string]string, key, listen string) {
 	if err != nil || port == "0" {
 		return
 	}
+	localhost := strings.NewReplacer("localhost", "127.0.0.1").Replace
 	for _, address := range sortedKeys(taken) {
 		otherHost, otherPort, _ := net.SplitHostPort(address)
-		if port == otherPort && (host == otherHost || unspecified(host) || unspecified(otherHost)) {
+		if port == otherPort && (localhost(host) == localhost(otherHost) || unspecified(host) || unspecified(otherHost)) {
 			k.clash(key, taken[address], "%s uses the port of %s (%s)", listen, taken[address], address)
 		}
 	}

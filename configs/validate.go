@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // Limits of what can be configured.
@@ -338,13 +340,9 @@ func unspecified(host string) bool {
 func (k *checker) listeners() {
 	taken := map[string]string{}
 	claim := func(role, key, address string) {
-		if _, port, err := net.SplitHostPort(address); err != nil || port == "0" || !k.c.Has(role) {
-			return
+		if k.c.Has(role) {
+			k.claimPort(taken, key, address)
 		}
-		if other, ok := taken[address]; ok {
-			k.failf(key, "%s is already used by %s", address, other)
-		}
-		taken[address] = key
 	}
 	claim(RoleNamesrv, "namesrv.listen", k.c.Namesrv.Listen)
 	claim(RoleBroker, "broker.listen", k.c.Broker.Listen)
@@ -355,6 +353,23 @@ func (k *checker) listeners() {
 	k.replicationPorts(taken)
 	k.claimPort(taken, "admin.listen", k.c.Admin.Listen)
 	k.claimPort(taken, "gateway.listen", k.c.Gateway.Listen)
+	k.socketFiles()
+}
+
+// socketFiles demands that no two inputs have the same unix socket.
+func (k *checker) socketFiles() {
+	const doors = "sidecar.doors."
+	d, taken := &k.c.Sidecar.Doors, map[string]string{}
+	for _, s := range []struct{ key, path string }{
+		{"rocketmq.unix.path", d.RocketMQ.Unix.Path}, {"http.unix.path", d.HTTP.Unix.Path},
+		{"mqtt.listen", strings.TrimPrefix(d.MQTT.Listen, sockets.UnixPrefix)}, {"syslog.unix", d.Syslog.Unix},
+	} {
+		path := filepath.Clean(s.path)
+		if other, ok := taken[path]; ok && filepath.IsAbs(path) && k.c.Has(RoleSidecar) {
+			k.clash(doors+s.key, doors+other, "%s is already used by %s", s.path, doors+other)
+		}
+		taken[path] = s.key
+	}
 }
 
 // natsURLs splits the url of a NATS upstream into its servers.

@@ -146,6 +146,9 @@ func NewNATS(o NATSOptions) (*NATS, error) {
 	return &NATS{driver}, nil
 }
 
+// CheckNATSCredentials returns why a file cannot be used as CredentialsFile. NewNATS does not read it.
+func CheckNATSCredentials(path string) error { return jetstream.CheckCredentials(path) }
+
 // Run keeps a connection until ctx ends. While there is none, Send fails at once.
 func (s *NATS) Run(ctx context.Context) error { return s.driver.Run(ctx) }
 

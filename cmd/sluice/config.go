@@ -1,16 +1,20 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/control"
 )
 
 // addConfigFlags gives a command -c and --set, and returns what loads the configuration once
@@ -47,14 +51,18 @@ func newConfig(s streams) *cobra.Command {
 func newConfigCheck(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check FILE",
-		Short: "Check the keys and values of a configuration file",
+		Short: "Check a configuration file, and whether it would work on this host",
 		Long: `Load a configuration file as 'sluice run' would, with this command's SLUICE_* variables and --set flags,
 and report each error with its location. You can also name the file with -c or $` + configs.FileVariable + `.
 
-The check passes even if the file that secret_key_file or tls.ca names is missing.`,
-		Example: "  sluice config check /etc/sluice/sluice.yaml",
+Then look for obstacles on this host: secrets, certificates and credentials that cannot be loaded, directories that
+cannot be written, addresses that cannot be bound, and a memory limit that is too low. These are warnings, because the
+service may have another host, user or working directory. With --strict they fail the check.
+The command opens no store and changes nothing.`,
+		Example: "  sluice config check sluice.yaml\n  sudo -u sluice sluice config check --strict /etc/sluice/sluice.yaml",
 	}
 	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
+	strict := cmd.Flags().Bool("strict", false, "fail for an obstacle on this host too")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0 && cmd.Flags().Changed("config"):
@@ -66,10 +74,13 @@ The check passes even if the file that secret_key_file or tls.ca names is missin
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		l := loader()
-		if l.Outside = true; len(args) > 0 {
+		if l.Outside = !*strict; len(args) > 0 {
 			l.File = args[0]
 		}
-		report, err := checkConfig(l)
+		report, err := checkConfig(cmd.Context(), l)
+		if *strict && len(report.Obstacles) > 0 {
+			report.OK, err = false, usagef("%s would not work on this host", l.File)
+		}
 		if *asJSON {
 			return errors.Join(err, printJSON(cmd.OutOrStdout(), report))
 		}
@@ -81,11 +92,12 @@ The check passes even if the file that secret_key_file or tls.ca names is missin
 
 // A configReport is the result of checking a configuration file.
 type configReport struct {
-	File     string          `json:"file"`
-	OK       bool            `json:"ok"`
-	Roles    []string        `json:"roles"`
-	Notes    []string        `json:"notes"`
-	Problems []configProblem `json:"problems"`
+	File      string          `json:"file"`
+	OK        bool            `json:"ok"`
+	Roles     []string        `json:"roles"`
+	Notes     []string        `json:"notes"`
+	Problems  []configProblem `json:"problems"`
+	Obstacles []configProblem `json:"obstacles"` // problems of this host
 }
 
 type configProblem struct {
@@ -95,16 +107,29 @@ type configProblem struct {
 	line   string
 }
 
-func checkConfig(l configs.Loader) (configReport, error) {
+func configProblems(problems []configs.Problem) (all []configProblem) {
+	for _, p := range problems {
+		all = append(all, configProblem{p.Key, p.Origin.String(), p.Text, p.String()})
+	}
+	return all
+}
+
+// isRunning reports whether a process has a control socket in a data directory.
+func isRunning(ctx context.Context, data string) bool {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	err := control.Client{Sockets: node.ControlSockets(data)}.Call(ctx, http.MethodGet, node.ListenersRoute, nil, nil)
+	return !errors.Is(err, control.ErrNobody)
+}
+
+func checkConfig(ctx context.Context, l configs.Loader) (configReport, error) {
 	c, err := l.Load()
 	if err == nil {
-		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes()}, nil
+		obstacles := configProblems(node.Check(c, isRunning(ctx, c.Data)))
+		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes(), Obstacles: obstacles}, nil
 	}
-	r := configReport{File: l.File}
 	problems, _ := errors.AsType[configs.Problems](err)
-	for _, p := range problems {
-		r.Problems = append(r.Problems, configProblem{p.Key, p.Origin.String(), p.Text, p.String()})
-	}
+	r := configReport{File: l.File, Problems: configProblems(problems)}
 	if len(problems) == 0 {
 		r.Problems = []configProblem{{Origin: l.File, Text: err.Error()}}
 	} else if len(problems) > 1 {
@@ -123,7 +148,12 @@ func (r configReport) print(w io.Writer) {
 	for _, note := range r.Notes {
 		fmt.Fprintln(w, note)
 	}
-	if r.OK {
+	for _, p := range r.Obstacles {
+		fmt.Fprintln(w, "warning:", printable(oneLine(p.line)))
+	}
+	if r.OK && len(r.Obstacles) > 0 {
+		fmt.Fprintf(w, "%s: valid (roles: %s), but would not work on this host\n", r.File, strings.Join(r.Roles, ", "))
+	} else if r.OK {
 		fmt.Fprintf(w, "%s: ok (roles: %s)\n", r.File, strings.Join(r.Roles, ", "))
 	}
 }

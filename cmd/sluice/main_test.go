@@ -103,3 +103,20 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		}
 	})
 }
+
+func TestConfigCheckReportsObstaclesOnThisHost(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := startAll(t, dir)
+	check := func(flags ...string) result {
+		return call(t, nil, append([]string{"config", "check", r.file, "--set", "data=" + filepath.Join(dir, "data")}, flags...)...)
+	}
+	check("--strict").want(t, exitOK, ": ok (roles") // the ports are those of the running process
+	check("--set", "data="+t.TempDir()).want(t, exitOK, "warning: ", "namesrv.listen: cannot listen", "would not work on this host")
+	missing := []string{"--set", "access.admin={user: a, password_file: a.secret}", "--set", "sidecar.upstreams.core.tls={enabled: true, ca: ca.pem}"}
+	check(missing...).want(t, exitOK, "a.secret", "ca.pem", ": valid (roles")
+	check(append(missing, "--strict", "--json")...).want(t, exitUsage, `"ok": false`, `"key": "access.admin.password_file"`)
+	reference := []string{"--set", "access.admin={user: a, password: '${file:a.secret}'}"}
+	check(reference...).want(t, exitOK, "a.secret", "not checked")
+	check(append(reference, "--strict")...).want(t, exitUsage, "a.secret")
+}

@@ -24,12 +24,16 @@ import (
 
 // OpenMember returns the identity in a configuration's data directory. The token may be nil.
 func OpenMember(c *configs.Config, token *enroll.Token, log *slog.Logger) (*enroll.Member, error) {
-	return enroll.OpenMember(enroll.MemberOptions{
+	return enroll.OpenMember(memberOptions(c, token, log))
+}
+
+func memberOptions(c *configs.Config, token *enroll.Token, log *slog.Logger) enroll.MemberOptions {
+	return enroll.MemberOptions{
 		Dir: filepath.Join(c.Data, enroll.DirName), Token: token, Edge: c.Sidecar.EdgeID, Logger: log,
 		DefaultEdge: func(former string) string {
 			return edge.DefaultID(segment.OS(), StoreDir(c, configs.RoleSidecar), former)
 		},
-	})
+	}
 }
 
 // Join gets a member its certificate from the gateways of a token. network may be nil.
@@ -56,15 +60,19 @@ func (n *Node) openMember(c *configs.Config) error {
 	if !IsEnrolled(c) {
 		return nil
 	}
-	var token *enroll.Token
-	for _, name := range slices.Sorted(maps.Keys(c.Sidecar.Upstreams)) {
-		token = cmp.Or(token, joinToken(c.Sidecar.Upstreams[name]))
-	}
 	var err error
-	if n.member, err = OpenMember(c, token, n.log); err == nil {
+	if n.member, err = OpenMember(c, configuredToken(c), n.log); err == nil {
 		n.monitor.Health.Add(health.Process, n.member)
 	}
 	return err
+}
+
+// configuredToken returns the first token of the upstreams, or nil.
+func configuredToken(c *configs.Config) (token *enroll.Token) {
+	for _, name := range slices.Sorted(maps.Keys(c.Sidecar.Upstreams)) {
+		token = cmp.Or(token, joinToken(c.Sidecar.Upstreams[name]))
+	}
+	return token
 }
 
 // joinToken returns the token of an upstream, or nil. The configuration has checked it.

@@ -59,22 +59,48 @@ func (n *Node) addListener(name ListenerName, addr string) {
 	n.listeners = append(n.listeners, Listener{name, addr})
 }
 
+// A configuredListener is an address that a configuration asks the node to bind.
+type configuredListener struct {
+	section, key string // of the address
+	address      string // host:port or unix:/path
+	tls          configs.TLS
+	advertise    string // of a RocketMQ port that stores messages
+}
+
+// configuredListeners returns the enabled listeners of the node's roles, without VIP ports.
+func configuredListeners(c *configs.Config) (all []configuredListener) {
+	add := func(enabled bool, section, key, address string, tls configs.TLS, advertise string) {
+		if enabled && address != "" && address != sockets.UnixPrefix {
+			all = append(all, configuredListener{section, key, address, tls, advertise})
+		}
+	}
+	namesrv, broker, controller, sidecar := c.Has(configs.RoleNamesrv), c.Has(configs.RoleBroker), c.Has(configs.RoleController), c.Has(configs.RoleSidecar)
+	role, replication, replicated := c.Replicated()
+	d, plain := &c.Sidecar.Doors, configs.TLS{}
+	add(true, "admin", "listen", c.Admin.Listen, c.Admin.TLS, "")
+	add(namesrv, "namesrv", "listen", c.Namesrv.Listen, c.Namesrv.TLS, "")
+	add(controller, "controller", "listen", c.Controller.Listen, c.Controller.TLS, "")
+	add(controller, "controller", "peer_listen", c.Controller.PeerListen, plain, "")
+	add(broker, "broker", "listen", c.Broker.Listen, c.Broker.TLS, c.Broker.Advertise)
+	add(replicated, role+".replication", "listen", replication.Listen, plain, "")
+	add(namesrv || broker, "gateway", "listen", c.Gateway.Listen, c.Gateway.TLS, "")
+	add(sidecar, "sidecar.doors.rocketmq", "listen", d.RocketMQ.Listen, d.RocketMQ.TLS, d.RocketMQ.Advertise)
+	add(sidecar, "sidecar.doors.rocketmq", "unix.path", sockets.UnixPrefix+d.RocketMQ.Unix.Path, d.RocketMQ.TLS, d.RocketMQ.Advertise)
+	add(sidecar, "sidecar.doors.http", "listen", d.HTTP.Listen, d.HTTP.TLS, "")
+	add(sidecar, "sidecar.doors.http", "unix.path", sockets.UnixPrefix+d.HTTP.Unix.Path, d.HTTP.TLS, "")
+	add(sidecar, "sidecar.doors.mqtt", "listen", d.MQTT.Listen, d.MQTT.TLS, "")
+	add(sidecar, "sidecar.doors.syslog", "tcp", d.Syslog.TCP, d.Syslog.TLS, "")
+	add(sidecar, "sidecar.doors.syslog", "udp", d.Syslog.UDP, plain, "")
+	add(sidecar, "sidecar.doors.syslog", "unix", sockets.UnixPrefix+d.Syslog.Unix, plain, "")
+	return all
+}
+
 // roleError prefixes err with the key of the address that could not be bound, or else with the role.
 func roleError(c *configs.Config, role string, err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
-		for _, l := range []struct{ key, addr string }{
-			{"namesrv.listen", c.Namesrv.Listen},
-			{"controller.listen", c.Controller.Listen},
-			{"controller.peer_listen", c.Controller.PeerListen},
-			{"broker.listen", c.Broker.Listen},
-			{"broker.replication.listen", c.Broker.Replication.Listen},
-			{"sidecar.replication.listen", c.Sidecar.Replication.Listen},
-			{"sidecar.doors.rocketmq.listen", c.Sidecar.Doors.RocketMQ.Listen},
-			{"sidecar.doors.http.listen", c.Sidecar.Doors.HTTP.Listen},
-			{"sidecar.doors.mqtt.listen", c.Sidecar.Doors.MQTT.Listen},
-		} {
-			if strings.HasPrefix(l.key, role) && l.addr == op.Addr.String() {
-				return fmt.Errorf("%s: %w", l.key, op)
+		for _, l := range configuredListeners(c) {
+			if strings.HasPrefix(l.section, role) && l.address == op.Addr.String() {
+				return fmt.Errorf("%s.%s: %w", l.section, l.key, op)
 			}
 		}
 	}

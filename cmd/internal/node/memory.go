@@ -112,11 +112,16 @@ func (b budgets) lasting(live int64) int64 {
 	return max(live, 0)
 }
 
+func hasOwnMemoryLimit(lookupEnv func(string) (string, bool)) bool {
+	value, _ := lookupEnv("GOMEMLIMIT")
+	return value != ""
+}
+
 // limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
 // budget that fits it. Both stay within the cgroup's limit. If GOMEMLIMIT is set, the limit stays
 // and the budget follows it.
 func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgroup cgroupLimit) (budget budgets, restore func(), err error) {
-	if value, _ := lookupEnv("GOMEMLIMIT"); value != "" {
+	if hasOwnMemoryLimit(lookupEnv) {
 		return newBudgets(c, debug.SetMemoryLimit(-1)), func() {}, nil
 	}
 	ceiling, err := memoryCeiling(c, cgroup)

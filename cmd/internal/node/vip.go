@@ -43,23 +43,14 @@ func (n *Node) sidecarVIP(c *configs.Config) string {
 	return vip
 }
 
-// listenAddresses returns the configured TCP addresses of the node's roles. Some may be empty.
+// listenAddresses returns the configured addresses of the node's stream listeners.
 func listenAddresses(c *configs.Config) (all []string) {
-	d := &c.Sidecar.Doors
-	for role, addresses := range map[string][]string{
-		configs.RoleNamesrv:    {c.Namesrv.Listen},
-		configs.RoleController: {c.Controller.Listen, c.Controller.PeerListen},
-		configs.RoleBroker:     {c.Broker.Listen},
-		configs.RoleSidecar:    {d.RocketMQ.Listen, d.HTTP.Listen, d.MQTT.Listen, d.Syslog.TCP},
-	} {
-		if c.Has(role) {
-			all = append(all, addresses...)
+	for _, l := range configuredListeners(c) {
+		if l.key != "udp" {
+			all = append(all, l.address)
 		}
 	}
-	if _, r, ok := c.Replicated(); ok {
-		all = append(all, r.Listen)
-	}
-	return append(all, c.Gateway.Listen)
+	return all
 }
 
 // sidecarPeers returns the configured addresses that the sidecar connects to. Some may be empty.

@@ -10,6 +10,9 @@ import (
 	"github.com/sluicemq/sluice/internal/textfile"
 )
 
+// CheckCredentials returns the error that each connection would have with a credentials file.
+func CheckCredentials(path string) error { return credentialsFrom(path)(new(nats.Options)) }
+
 // credentialsFrom returns an option that authenticates with the seed in a file, and with the JWT if
 // the file has one. Each nats.Connect reads the file again, so rotated credentials apply to the next
 // connection.

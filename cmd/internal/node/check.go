@@ -1,0 +1,150 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/spool/segment/overlay"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// Check returns all that would keep a valid configuration from working on this host, as this user and in this directory.
+// It reads files with the functions that Open uses, opens no store, accepts no connection and changes nothing.
+// running says that the node runs already, so that its ports are taken.
+func Check(c *configs.Config, running bool) []configs.Problem {
+	log := slog.New(slog.DiscardHandler)
+	k := &checker{c: c, log: log, certs: newCertificateCache(log, new(health.Registry), func() {})}
+	k.memory(os.LookupEnv, readCgroupLimit(os.DirFS("/")))
+	k.directories()
+	k.secrets()
+	for _, l := range configuredListeners(c) {
+		_, err := k.certs.serverConfig(l.tls)
+		k.add(l.section+".tls", err)
+		k.add(l.section+"."+l.key, l.probe(running))
+		k.add(l.section+".advertise", checkAdvertised(l.advertise))
+	}
+	if c.Has(configs.RoleSidecar) {
+		k.sidecar()
+	}
+	return k.problems
+}
+
+// A checker collects the results of Check.
+type checker struct {
+	c        *configs.Config
+	log      *slog.Logger
+	certs    *certificateCache
+	problems []configs.Problem
+}
+
+// add records an error of a key once. err may be nil.
+func (k *checker) add(key string, err error) {
+	if err == nil {
+		return
+	}
+	if p := k.c.ProblemAt(key, err.Error()); !slices.Contains(k.problems, p) {
+		k.problems = append(k.problems, p)
+	}
+}
+
+func (k *checker) memory(lookupEnv func(string) (string, bool), cgroup cgroupLimit) {
+	if !hasOwnMemoryLimit(lookupEnv) {
+		_, err := memoryCeiling(k.c, cgroup)
+		k.add("roles", err)
+	}
+}
+
+func (k *checker) secrets() {
+	c, before := k.c, len(k.problems)
+	_, _, replicated := c.Replicated()
+	for _, l := range []struct {
+		key string
+		configs.Login
+	}{{"access.admin", c.Access.Admin}, {"access.inner", c.Access.Inner}} {
+		_, err := readSecret(l.Password, l.PasswordFile)
+		k.add(l.key+".password_file", err)
+	}
+	if len(k.problems) == before && !replicated { // a replica can get its users from its master
+		k.add("access", k.users())
+	}
+	if c.Gateway.Authority != "" && (c.Has(configs.RoleNamesrv) || c.Has(configs.RoleBroker)) {
+		_, err := LoadAuthority(c.Gateway.Authority)
+		k.add("gateway.authority", err)
+	}
+	if replicated || c.Has(configs.RoleController) {
+		_, err := readPeerSecrets(c)
+		k.add("access.peer_secret_file", errors.Unwrap(err))
+	}
+}
+
+// users applies the access section to a copy of the stored users in memory.
+func (k *checker) users() error {
+	settings, err := readCredentials(&k.c.Access)
+	if _, dir := userTableDir(k.c); err == nil && checkDirectory(dir) == nil { // otherwise the directory is reported
+		_, err = access.Open(dir, access.Options{Settings: settings.server, FS: overlay.New(), Logger: k.log})
+	}
+	return err
+}
+
+// identity opens a copy of an enrolled edge's identity in memory.
+func (k *checker) identity() error {
+	o := memberOptions(k.c, configuredToken(k.c), k.log)
+	if err := checkDirectory(o.Dir); err != nil {
+		return err
+	}
+	o.FS = overlay.New()
+	member, err := enroll.OpenMember(o)
+	if err != nil {
+		return err
+	}
+	return member.Refusal()
+}
+
+func (k *checker) sidecar() {
+	if IsEnrolled(k.c) {
+		k.add("data", k.identity())
+	}
+	_, err := ingestSettings(k.c)
+	k.add("sidecar.doors", err)
+	for _, name := range slices.Sorted(maps.Keys(k.c.Sidecar.Upstreams)) {
+		u, key := k.c.Sidecar.Upstreams[name], "sidecar.upstreams."+name
+		authority, own := u.TLS, u.TLS
+		authority.Cert, own.CA = "", ""
+		_, err := k.certs.clientConfig(authority)
+		k.add(key+".tls.ca", err)
+		_, err = k.certs.clientConfig(own)
+		k.add(key+".tls.cert", err)
+		_, err = readSecret(u.SecretKey, u.SecretKeyFile)
+		k.add(key+".secret_key_file", err)
+		if u.Credentials != "" { // run starts without them, but cannot connect
+			k.add(key+".credentials", upstream.CheckNATSCredentials(u.Credentials))
+		}
+	}
+}
+
+func (k *checker) directories() {
+	c, users := k.c, map[string]string{}
+	for _, role := range c.Roles {
+		key, dir := "data", filepath.Join(c.Data, role)
+		if role == configs.RoleBroker || role == configs.RoleSidecar {
+			if store := StoreDir(c, role); store != dir {
+				key, dir = role+".store.dir", store
+			}
+		}
+		k.add(key, checkDirectory(dir))
+		dir, _ = filepath.Abs(dir) // it fails only without a working directory, which checkDirectory reports
+		if other, taken := users[dir]; taken {
+			k.add(key, fmt.Errorf("the %s and the %s cannot share the directory %s", other, role, dir))
+		}
+		users[dir] = role
+	}
+}
