@@ -3,10 +3,18 @@ package broker
 import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
 )
 
-// ClientConn returns the latest connection of the client with that id, or false if it has none.
-func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) { return b.clients.Reach(clientID) }
+// ClientConn returns the latest connection of the client with that id, or false if it has none, or may not
+// get replies any more.
+func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) {
+	c, ok := b.clients.Reach(clientID)
+	if conn, remote := c.(*remoting.Conn); remote && !b.access.MayGetReply(conn) {
+		return nil, false
+	}
+	return c, ok
+}
 
 // HasConsumers reports whether a consumer group subscribes to a topic, has an offset in it, or has
 // pulled from it during the last day.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -155,6 +156,29 @@ func TestWaitingRequestsEndWithTheRight(t *testing.T) {
 				if spy.decode(spy.await(notified), &notice); notice.HasMsg {
 					t.Error("the user is told of the message")
 				}
+			})
+		})
+	}
+}
+
+func TestPushesEndWithTheRight(t *testing.T) {
+	for name, revoke := range revocations {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				e, root, _ := spied(t, nil)
+				accept := func(*protocol.Command) (*protocol.Command, error) {
+					return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+				}
+				spy := e.join(t, answering(protocol.PushReplyMessageToClient, accept), answering(protocol.ConsumeMessageDirectly, accept))
+				spy.signer.Set(signature.Credentials{AccessKey: "spy", SecretKey: "s"})
+				spy.heartbeat("asker", "spies")
+				sent := spy.mustSend("open", 0, "REPLY_TO_CLIENT\x01asker\x02", "request")
+				consume := &protocol.ConsumeMessageDirectlyRequest{ConsumerGroup: "spies", ClientID: "asker", MsgID: sent.MsgID}
+				root.must(protocol.SendReplyMessageV2, replyHeader("asker"), []byte("reply"))
+				root.must(protocol.ConsumeMessageDirectly, consume, nil)
+				revoke(root)
+				root.want(root.call(protocol.SendReplyMessageV2, replyHeader("asker"), []byte("reply")), protocol.SystemError)
+				root.want(root.call(protocol.ConsumeMessageDirectly, consume, nil), protocol.NoPermission)
 			})
 		})
 	}

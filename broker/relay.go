@@ -71,6 +71,9 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 		return nil, err
 	}
 	if m, ok := r.clients.Member(h.ConsumerGroup, h.ClientID); ok {
+		if !r.mayConsume(m.Conn, h.ConsumerGroup, record) {
+			return nil, protocol.Errorf(protocol.NoPermission, "the user of consumer <%s> <%s> may not read this message", h.ConsumerGroup, h.ClientID)
+		}
 		record = recordsFor(protocol.Peer{Language: m.Client.Language, Version: m.Client.Version}, record)
 	}
 	h.BrokerName = r.broker
@@ -81,6 +84,12 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 		h.GroupSysFlag = protocol.Some(group.GroupSysFlag)
 	}
 	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, &h, record))
+}
+
+func (r *relay) mayConsume(c clients.Conn, group string, record []byte) bool {
+	conn, remote := c.(*remoting.Conn)
+	v, err := message.ViewOf(record)
+	return err == nil && (!remote || r.access.MayConsume(conn, group, v.Topic(), v.Properties()))
 }
 
 // ask sends a request to one consumer and returns its answer, whatever it says.

@@ -27,7 +27,7 @@ const (
 // message like any other, which names its sender and is answered by who consumes it.
 type replier struct {
 	admission *admission
-	clients   *clients.Table
+	reach     func(clientID string) (clients.Conn, bool)
 	// store keeps a reply in its topic, too; nil when that is not wanted.
 	store func(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error)
 	host  func() netip.AddrPort
@@ -80,7 +80,7 @@ func (r *replier) push(ctx context.Context, from netip.AddrPort, h *protocol.Sen
 	if !ok {
 		return 0, protocol.Errorf(protocol.SystemError, "reply message properties[%s] is null", message.PropertyReplyToClient)
 	}
-	conn, ok := r.clients.Reach(string(asker))
+	conn, ok := r.reach(string(asker))
 	if !ok {
 		return 0, protocol.Errorf(protocol.SystemError, "push reply message fail, channel of <%s> not found.", asker)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
@@ -200,9 +201,11 @@ func (s *sendStream) stageSingle(req *protocol.Command, o *owed) (wait bool, err
 	if err != nil {
 		return false, err
 	}
-	if t.asker != nil && m.ReconsumeTimes == 0 && string(t.asker) != s.asker && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
-		s.asker = string(t.asker)
-		s.asked(s.conn, s.asker)
+	if t.asker != nil && m.ReconsumeTimes == 0 && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
+		if access.NoteRequest(s.conn, o.topic); string(t.asker) != s.asker {
+			s.asker = string(t.asker)
+			s.asked(s.conn, s.asker)
+		}
 	}
 	if t.half {
 		key, _ := message.Property(m.Properties, message.PropertyUniqueKey)

@@ -7,7 +7,13 @@ type UserInfo struct {
 	UserStatus string `json:"userStatus,omitempty"` // "enable" or "disable"
 	UserType   string `json:"userType,omitempty"`   // "Super" or "Normal"
 	Username   string `json:"username,omitempty"`   // the access key
+	// OldPassword is Sluice's. In an update it keeps the present password valid beside the new one. In a
+	// response it says that the user has two.
+	OldPassword bool `json:"sluiceOldPassword,omitempty"`
 }
+
+// FieldOldPasswords is in the response to AuthGetUser if the server knows UserInfo.OldPassword.
+const FieldOldPasswords = "sluiceOldPasswords"
 
 // ACLInfo is what one subject may do and may not, as the requests 3006 to 3010 have it.
 type ACLInfo struct {

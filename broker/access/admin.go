@@ -107,7 +107,11 @@ func (c *Control) user(_ context.Context, conn *remoting.Conn, req *protocol.Com
 	if u == nil {
 		return success(), nil
 	}
-	return protocol.NewJSONResponse(nil, c.shown(u, c.maySeeKeys(conn, req)))
+	resp, err := protocol.NewJSONResponse(nil, c.shown(u, c.maySeeKeys(conn, req)))
+	if err == nil {
+		resp.AddField(protocol.FieldOldPasswords, "true")
+	}
+	return resp, err
 }
 
 // listUsers answers 3005, in the order of the names.
@@ -152,17 +156,22 @@ func (c *Control) setRules(_ context.Context, conn *remoting.Conn, req *protocol
 	if err != nil {
 		return nil, refusal(err)
 	}
-	return c.change(conn, req, "rules changed", name, func(now *view) (*user, error) {
+	var granted user
+	resp, err := c.change(conn, req, "rules changed", name, func(now *view) (*user, error) {
 		old := now.Get(name)
 		if old == nil {
 			return nil, refuse("The subject of %s is not exist.", info.Subject)
 		}
-		u := *old
-		if u.rules = old.rules.with(more); u.rules.len() > maxRules {
+		granted = *old
+		if granted.rules = old.rules.with(more); granted.rules.len() > maxRules {
 			return nil, refuse("%s would have more than %d rules; patterns such as Topic:orders* take the place of many", info.Subject, maxRules)
 		}
-		return &u, nil
+		return &granted, nil
 	})
+	if err == nil {
+		resp.Remark = ruleWarnings(c.now.Load().Settings, c.o.Cluster, &granted, more).remark()
+	}
+	return resp, err
 }
 
 // deleteRules answers 3008: it removes the rule for one resource, or all.
@@ -247,6 +256,7 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 	if table.readOnly() {
 		return nil, errReadOnly
 	}
+	var warned warnings
 	err := table.Change(func(now *view) (changes, error) {
 		u, err := edit(now)
 		if err != nil {
@@ -259,6 +269,7 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 		if c.now.Load().Authentication && !hasSuper(now, change) {
 			return nil, refuse("%s is the last super user; make another one first", name)
 		}
+		warned = userWarnings(c.now.Load().Settings, now.Get(name), u)
 		return change, nil
 	})
 	if err != nil {
@@ -266,7 +277,7 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 	}
 	by, _ := req.Fields.Get(signature.AccessKey)
 	c.o.Logger.Info(done, "user", name, "by", string(by), "from", conn.RemoteAddr())
-	return success(), nil
+	return protocol.NewResponse(protocol.Success, warned.remark(), nil, nil), nil
 }
 
 // asSuper reports whether a request, which the guard has admitted, has the rights of a super

@@ -31,7 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -50,7 +50,7 @@ type Settings struct {
 	// them. It has no effect under Authentication.
 	UnsignedRemoteOperators bool
 	// Supers are super users that are there from the start. A password that differs from the
-	// one given last takes the place of the user's.
+	// one given last takes the place of the user's, which servers can use for another day.
 	Supers []Login
 }
 
@@ -82,7 +82,9 @@ type Control struct {
 	clones      refusedClones
 
 	configuring sync.RWMutex // held shared by requests that change the table
+	replacing   sync.Mutex   // held while now and signer change
 	now         atomic.Pointer[state]
+	signer      signature.Signer
 }
 
 // A userTable holds the users. On a standby it has no file and must not be changed.
@@ -205,7 +207,7 @@ func (c *Control) putInForce(s Settings) {
 // addSupers saves the super users of s in a writable table.
 func (c *Control) addSupers(table *userTable, s Settings) error {
 	return table.Change(func(now *view) (changes, error) {
-		change, err := configuredSupers(now, s)
+		change, err := c.configuredSupers(now, s)
 		for name := range change {
 			c.o.Logger.Info("user taken from the configuration", "user", name)
 		}
@@ -214,10 +216,10 @@ func (c *Control) addSupers(table *userTable, s Settings) error {
 }
 
 // configuredSupers returns the users that s adds or changes.
-func configuredSupers(now *view, s Settings) (changes, error) {
+func (c *Control) configuredSupers(now *view, s Settings) (changes, error) {
 	change := changes{}
 	for _, login := range s.Supers {
-		u, err := superUser(now.Get(login.Name), login)
+		u, err := c.superUser(now.Get(login.Name), login)
 		if err != nil {
 			return nil, err
 		}
@@ -243,25 +245,21 @@ func (c *Control) nameLeftOver(configured []Login) {
 }
 
 // superUser is what the configuration makes of a user, nil for no change.
-func superUser(old *user, login Login) (*user, error) {
+func (c *Control) superUser(old *user, login Login) (*user, error) {
 	if err := checkUserName(login.Name); err != nil {
 		return nil, err
 	}
 	if login.Password == "" {
 		return nil, fmt.Errorf("user %s has no password", login.Name)
 	}
-	sum := sumOf(login.Password)
-	switch {
-	case old == nil:
-		old = &user{name: login.Name, super: true}
-	case old.configured == sum:
-		return nil, nil
+	u := user{name: login.Name}
+	if old != nil {
+		u = *old
 	}
-	u, err := old.with(protocol.UserInfo{Password: login.Password, UserType: "Super", UserStatus: "enable"})
-	if err == nil {
-		u.configured = sum
+	if changed, err := u.configure(login.Password, c.o.Now()); !changed {
+		return nil, err
 	}
-	return u, err
+	return &u, nil
 }
 
 // hasSuper reports whether a super user can sign in when change is made.
@@ -286,18 +284,16 @@ func (c *Control) publish() {
 
 // replace makes a new state with the newest users.
 func (c *Control) replace(edit func(now state) state) {
-	for {
-		old := c.now.Load()
-		var next state
-		if old != nil {
-			next = *old
-		}
-		next = edit(next)
-		next.users = c.users.Load().View()
-		if c.now.CompareAndSwap(old, &next) {
-			return
-		}
+	c.replacing.Lock()
+	defer c.replacing.Unlock()
+	var next state
+	if old := c.now.Load(); old != nil {
+		next = *old
 	}
+	next = edit(next)
+	next.users = c.users.Load().View()
+	c.now.Store(&next)
+	c.updateSigner(&next)
 }
 
 // Settle leaves the table in its file alone; for the end of a process.

@@ -15,26 +15,33 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// A guard decides on the requests of one connection. It belongs to the connection's reader, but
-// for signer.
+// A guard decides on the requests of one connection. It belongs to the connection's reader, except
+// for its atomic fields.
 type guard struct {
-	control *Control
-	conn    *remoting.Conn
-	signer  atomic.Pointer[user]            // of the last request that was signed well
-	edge    atomic.Pointer[enroll.Identity] // that a gateway has declared
-	from    netip.Addr
-	near    bool   // the other end is on this host
-	denied  func() // may be nil
+	control   *Control
+	conn      *remoting.Conn
+	signer    atomic.Pointer[signer]          // of the last request that was signed well
+	edge      atomic.Pointer[enroll.Identity] // that a gateway has declared
+	requested atomic.Pointer[string]          // the topic of the last message that wants a reply
+	from      netip.Addr
+	near      bool   // the other end is on this host
+	denied    func() // may be nil
 
 	unverified bool // a gateway has declared its client without a super user's signature
 
-	of     *state // what all below was found by
-	code   protocol.RequestCode
-	needs  *rights.Rights // of code
-	name   []byte         // that the request before was signed with
-	user   *user          // of that name
-	hasher *signature.Hasher
-	body   uint64 // sum of the last one whose names were allowed: heartbeats repeat themselves
+	of       *state // what all below was found by
+	code     protocol.RequestCode
+	needs    *rights.Rights // of code
+	name     []byte         // that the request before was signed with
+	user     *user          // of that name
+	verifier verifier       // of user
+	body     uint64         // sum of the last one whose names were allowed: heartbeats repeat themselves
+}
+
+// A signer is a user as it was when it signed a request, and the password that it used.
+type signer struct {
+	user     *user
+	password string
 }
 
 // Guard makes the guard of a new connection, for remoting.ServerOptions.
@@ -130,16 +137,17 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 			u = g.of.nobody
 		}
 		g.name, g.user, g.body = append(g.name[:0], name...), u, 0
-		g.hasher = signature.NewHasher(u.password)
+		g.verifier = newVerifier(u, g.of.nobody)
 	}
+	password, matches := g.verifier.match(req, func() bool { return amongServers(g.code) && g.user.forServers.validAt(g.control.o.Now()) })
 	switch {
-	case !g.hasher.Matches(req) || g.user == g.of.nobody:
+	case !matches || g.user == g.of.nobody:
 		return protocol.Errorf(protocol.NoPermission, "the signature does not fit: there is no user %.64q, or the secret key is another", name)
 	case g.user.disabled:
 		return protocol.Errorf(protocol.NoPermission, "User:%s is disabled.", name)
 	}
-	if g.signer.Load() != g.user {
-		g.signer.Store(g.user)
+	if last := g.signer.Load(); last == nil || last.user != g.user || last.password != password {
+		g.signer.Store(&signer{g.user, password})
 	}
 	return nil
 }
@@ -195,7 +203,13 @@ func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte)
 		if group == nil && n.On == rights.Group {
 			group = name
 		}
-		if err := g.demand(n.On, name, n.Actions, group); err != nil {
+		actions := n.Actions
+		if actions&rights.Pub != 0 && actions != rights.Pub { // a denial of sending must not stop consumers, nor the reverse
+			if actions &^= rights.Pub; g.demand(n.On, name, rights.Pub, group) == nil {
+				continue
+			}
+		}
+		if err := g.demand(n.On, name, actions, group); err != nil {
 			return nil, err
 		}
 	}
@@ -242,25 +256,6 @@ func (c *Control) mayUse(conn *remoting.Conn, req *protocol.Command, topic []byt
 		return err
 	}
 	return nil
-}
-
-// MayHear reports whether a client may be sent a message to a topic that it did not ask for: a
-// question about a transaction. It takes the right to send there.
-func (c *Control) MayHear(conn *remoting.Conn, topic []byte) bool {
-	now := c.now.Load()
-	if !now.Authorization {
-		return EdgeOf(conn) == nil
-	}
-	of, ok := conn.Guard().(*guard)
-	if !ok || of.signer.Load() == nil {
-		return false
-	}
-	u := now.users.Get(of.signer.Load().name)
-	if u == nil || u.disabled {
-		return false
-	}
-	g := &guard{control: c, from: conn.RemoteAddr().Addr(), of: now, user: u}
-	return u.super || g.demand(rights.Topic, topic, rights.Pub, nil) == nil
 }
 
 // groupOf is the group that the guard has asked for, nil when it has for none. A field that

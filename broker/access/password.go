@@ -2,8 +2,6 @@ package access
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"crypto/subtle"
 	"net/netip"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -20,11 +18,10 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 		return nil
 	}
 	g := c.guardOf(l.Name, from)
-	have, want := sha256.Sum256([]byte(l.Password)), sha256.Sum256([]byte(g.user.password))
 	switch {
 	case l.Name == "":
 		err = protocol.Errorf(protocol.NoPermission, "requests must come with the name and the password of a user here")
-	case subtle.ConstantTimeCompare(have[:], want[:]) != 1 || g.user == g.of.nobody:
+	case !g.user.hasPassword(l.Password) || g.user == g.of.nobody:
 		err = protocol.Errorf(protocol.NoPermission, "there is no user %.64q, or the password is another", l.Name)
 	case g.user.disabled:
 		err = protocol.Errorf(protocol.NoPermission, "User:%s is disabled.", l.Name)
@@ -35,13 +32,16 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 	return err
 }
 
-// May asks the rules of a user who has passed SignIn.
+// May asks the rules of a user who has passed SignIn, now or earlier.
 func (c *Control) May(user string, from netip.Addr, on rights.Resource, name string, actions rights.Actions) *protocol.Error {
-	if now := c.now.Load(); !now.Authentication || !now.Authorization {
+	if !c.Authenticates() {
 		return nil
 	}
 	g := c.guardOf(user, from)
-	if g.user.super {
+	if g.user == g.of.nobody || g.user.disabled {
+		return protocol.Errorf(protocol.NoPermission, "User:%.64s is deleted or disabled.", user)
+	}
+	if g.user.super || !g.of.Authorization {
 		return nil
 	}
 	if actions&rights.Pub == 0 {

@@ -48,7 +48,9 @@ func (c *Control) PermitOf(user string, from netip.Addr, group string) Permit {
 // signerOf returns the user of the last request on conn that had a valid signature, as it was then, or nil.
 func signerOf(conn *remoting.Conn) *user {
 	if g, ok := conn.Guard().(*guard); ok {
-		return g.signer.Load()
+		if last := g.signer.Load(); last != nil {
+			return last.user
+		}
 	}
 	return nil
 }
@@ -101,6 +103,9 @@ func (p *Permit) guard() guard {
 	return g
 }
 
+// reading are the actions of which either gives messages.
+const reading = rights.Sub | rights.Get
+
 // holdsCopies reports whether a topic's messages come from other topics.
 func holdsCopies(topic []byte) bool {
 	return bytes.HasPrefix(topic, retryPrefix) || bytes.HasPrefix(topic, []byte(message.DeadLetterPrefix)) || shelters(topic)
@@ -110,23 +115,22 @@ func holdsCopies(topic []byte) bool {
 // comes. The name of a retry topic proves nothing: %RETRY%shop_orders has the retries of the group shop_orders,
 // and those of the group shop that pops the topic orders.
 func (g *guard) demandOrigin(topic, properties []byte, group string) *protocol.Error {
-	const read = rights.Sub | rights.Get
 	if shelters(topic) {
 		topic, _ = message.Property(properties, message.PropertyRealTopic)
-		if err := g.demand(rights.Topic, topic, read, nil); err != nil || !holdsCopies(topic) {
+		if err := g.demand(rights.Topic, topic, reading, nil); err != nil || !holdsCopies(topic) {
 			return err
 		}
 	}
 	if origin, ok := message.Property(properties, message.PropertyRetryTopic); ok {
-		return g.demandRetried(origin, topic, read)
+		return g.demandRetried(origin, topic, reading)
 	}
 	rest, retry := bytes.CutPrefix(topic, retryPrefix)
 	if _, popped := message.Property(properties, message.PropertyFirstPopTime); !popped || !retry {
-		return g.demand(rights.Topic, topic, read, nil) // it was sent to this topic
+		return g.demand(rights.Topic, topic, reading, nil) // it was sent to this topic
 	}
 	// Apache's broker leaves the origin of a popped message to the name of its retry topic.
 	if origin, ok := poppedTopic(rest, []byte(group)); ok {
-		return g.demand(rights.Topic, origin, read, nil)
+		return g.demand(rights.Topic, origin, reading, nil)
 	}
 	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access Topic:%.255s, except with the group that pops it", g.user.name, topic)
 }

@@ -77,13 +77,13 @@ func (c *Control) Lead(fsys segment.FS) error {
 func (c *Control) Check(s Settings) error {
 	table := c.users.Load()
 	s.Authentication = s.Authentication && !table.readOnly() // the master's users may be yet to come
-	_, err := configuredSupers(table.View(), s)
+	_, err := c.configuredSupers(table.View(), s)
 	return err
 }
 
 // followLocked puts the master's users into force, with the super users of s added.
 func (c *Control) followLocked(replicated changes, s Settings) error {
-	supers, err := configuredSupers(c.readOnlyTable(replicated).View(), Settings{Supers: s.Supers})
+	supers, err := c.configuredSupers(c.readOnlyTable(replicated).View(), Settings{Supers: s.Supers})
 	if err != nil {
 		return err
 	}

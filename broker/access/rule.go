@@ -18,6 +18,11 @@ type pattern struct {
 	prefix bool // name is how names begin; "" fits all
 }
 
+// covers reports whether p fits everything that q fits.
+func (p pattern) covers(q pattern) bool {
+	return p.on == 0 || p == q || p.on == q.on && p.prefix && strings.HasPrefix(q.name, p.name)
+}
+
 // String is the pattern as rules are written.
 func (p pattern) String() string {
 	switch {

@@ -65,6 +65,31 @@ func (b *rulebook) allows(on rights.Resource, name []byte, actions rights.Action
 	return r != nil && !r.deny
 }
 
+// wider returns the rule for an action that decides on p if p's own custom rule does not, or nil.
+func (b *rulebook) wider(p pattern, action rights.Actions) *rule {
+	for _, s := range []*ruleSet{&b.custom, &b.fallback} {
+		candidates := []pattern{p}
+		for _, n := range slices.Backward(s.lengths) {
+			if n <= len(p.name) {
+				candidates = append(candidates, pattern{p.on, p.name[:n], true})
+			}
+		}
+		for _, c := range append(candidates, pattern{}) {
+			if i, ok := s.index[c]; ok && s.rules[i].actions&action != 0 && (c != p || s == &b.fallback) {
+				return &s.rules[i]
+			}
+		}
+	}
+	return nil
+}
+
+// has reports whether there is a rule for a pattern.
+func (b *rulebook) has(p pattern) bool {
+	_, custom := b.custom.index[p]
+	_, fallback := b.fallback.index[p]
+	return custom || fallback
+}
+
 // parsePolicies reads the policies of a request or of the table.
 func parsePolicies(policies []protocol.PolicyInfo) (rulebook, error) {
 	var custom, fallback []rule

@@ -16,9 +16,12 @@ import (
 type user struct {
 	name     string
 	password string // in clear: signatures are keyed with it
-	super    bool   // may do everything
-	disabled bool
-	rules    rulebook
+	// oldPassword, unless it is empty, is valid too, until the user's clients have the new one.
+	oldPassword string
+	forServers  serverPassword
+	super       bool // may do everything
+	disabled    bool
+	rules       rulebook
 	// configured is the sum of the password that the configuration gave last, so that it
 	// takes effect when it changes and not at every start.
 	configured string
@@ -41,6 +44,9 @@ type userRow struct {
 	UserType   string                `json:"userType"`
 	Policies   []protocol.PolicyInfo `json:"policies,omitempty"`
 	Configured string                `json:"configured,omitempty"`
+	// Older releases ignore these, and drop them when they save the table.
+	OldPassword string          `json:"oldPassword,omitempty"`
+	ForServers  *serverPassword `json:"forServers,omitempty"`
 }
 
 func (f *tableFile) check() error {
@@ -58,9 +64,12 @@ func form(version protocol.DataVersion, users iter.Seq2[string, *user]) *tableFi
 			continue
 		}
 		info := u.info()
-		file.UserTable[name] = &userRow{
+		row := &userRow{
 			Password: u.password, UserStatus: info.UserStatus, UserType: info.UserType,
-			Policies: u.rules.policies(""), Configured: u.configured,
+			Policies: u.rules.policies(""), Configured: u.configured, OldPassword: u.oldPassword,
+		}
+		if file.UserTable[name] = row; u.forServers.Password != "" {
+			row.ForServers = &u.forServers
 		}
 	}
 	return file
@@ -75,6 +84,9 @@ func (r *userRow) user(name string) (*user, error) {
 	if err != nil {
 		return nil, err
 	}
+	if u.oldPassword = r.OldPassword; r.ForServers != nil {
+		u.forServers = *r.ForServers
+	}
 	u.rules, err = parsePolicies(r.Policies)
 	return u, err
 }
@@ -82,10 +94,9 @@ func (r *userRow) user(name string) (*user, error) {
 // with returns u with what info says; empty texts say nothing.
 func (u user) with(info protocol.UserInfo) (*user, error) {
 	if info.Password != "" {
-		if err := checkText(info.Password); err != nil {
-			return nil, errors.New("the password is too long or has a character that is not allowed")
+		if err := u.setPassword(info.Password, info.OldPassword); err != nil {
+			return nil, err
 		}
-		u.password = info.Password
 	}
 	switch strings.ToLower(info.UserType) {
 	case "":
@@ -106,7 +117,7 @@ func (u user) with(info protocol.UserInfo) (*user, error) {
 
 // info is the user as requests have it, without the password.
 func (u *user) info() protocol.UserInfo {
-	info := protocol.UserInfo{Username: u.name, UserType: "Normal", UserStatus: "enable"}
+	info := protocol.UserInfo{Username: u.name, UserType: "Normal", UserStatus: "enable", OldPassword: u.oldPassword != ""}
 	if u.super {
 		info.UserType = "Super"
 	}

@@ -57,7 +57,8 @@ func newACLGrant(s streams) *cobra.Command {
 		Long: `Allow or deny a user actions on resources. A RESOURCE is Topic:NAME, Group:NAME, Cluster:NAME or *, and a
 NAME may end in *. A producer needs pub on its topics. A consumer needs sub on its topics and its group.
 
-A user has one rule for each resource. The actions are added to that rule, unless --replace is given.`,
+A user has one rule for each resource. The actions are added to that rule, unless --replace is given.
+A Sluice server warns of a rule that has no effect, or that leaves a wider one in force.`,
 		Example: `  sluice acl grant shop 'Topic:orders*' Group:billing --actions pub,sub
   sluice acl grant shop Topic:orders-audit --actions all --deny
   sluice acl grant sensor 'Topic:*' --actions pub --from 10.0.0.0/8 --replace`,

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 
@@ -80,6 +81,7 @@ func printResults[T any](c *clusterScope, results []T, failure error, render fun
 
 // printChanges prints one line for each server. done is the text for a server that was changed.
 func (c *clusterScope) printChanges(changes []clusteradmin.Change, failure error, done, unchanged string) error {
+	defer printWarnings(c.cmd.ErrOrStderr(), changes)
 	return printResults(c, changes, failure, func(w io.Writer, changes []clusteradmin.Change) error {
 		var rows [][]any
 		for _, change := range changes {
@@ -93,6 +95,23 @@ func (c *clusterScope) printChanges(changes []clusteradmin.Change, failure error
 		}
 		return table(w, rows)
 	})
+}
+
+// printWarnings prints each warning once, with the servers that have given it.
+func printWarnings(w io.Writer, changes []clusteradmin.Change) {
+	var texts []string
+	servers := map[string][]string{}
+	for _, change := range changes {
+		for _, text := range change.Warnings {
+			if servers[text] == nil {
+				texts = append(texts, text)
+			}
+			servers[text] = append(servers[text], change.Server)
+		}
+	}
+	for _, text := range texts {
+		_, _ = fmt.Fprintf(w, "warning: %s: %s\n", strings.Join(servers[text], ", "), text)
+	}
 }
 
 // confirmPlan shows a plan and asks the question, if there is a user to ask.

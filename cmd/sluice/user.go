@@ -38,9 +38,9 @@ func newUserList(s streams) *cobra.Command {
 }
 
 func renderUsers(w io.Writer, users []clusteradmin.User) error {
-	rows := [][]any{{"USER", "SUPER", "ENABLED", "SERVERS"}}
+	rows := [][]any{{"USER", "SUPER", "ENABLED", "SERVERS", "OLD PASSWORD"}}
 	for _, u := range users {
-		rows = append(rows, []any{u.Name, yesNo(u.Super), yesNo(u.Enabled), listCell(u.Servers)})
+		rows = append(rows, []any{u.Name, yesNo(u.Super), yesNo(u.Enabled), listCell(u.Servers), yesNo(u.OldPassword)})
 	}
 	return table(w, rows)
 }
@@ -74,7 +74,9 @@ func newUserUpdate(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update USER",
 		Short: "Change a user's password, type or status",
-		Example: `  sluice user update shop --password-file -
+		Long: `Change a user's password, type or status. To rotate a password, set the new one with --keep-old-password.
+When all clients have it, set it again without that flag.`,
+		Example: `  sluice user update shop --password-file new.key --keep-old-password
   sluice user update shop --enabled=false
   sluice user update ops --super=false`,
 		Args: userArgument,
@@ -82,10 +84,14 @@ func newUserUpdate(s streams) *cobra.Command {
 	scope, ask := addAccessScope(cmd, s), addYesFlag(cmd, s)
 	var settings clusteradmin.UserSettings
 	file := cmd.Flags().String("password-file", "", "read a new password from `FILE`; - is a prompt or stdin")
+	cmd.Flags().BoolVar(&settings.KeepOldPassword, "keep-old-password", false, "also accept the present password, until the next change")
 	cmd.Flags().BoolVar(&settings.Super.Value, "super", false, "allow the user everything; --super=false ends that")
 	cmd.Flags().BoolVar(&settings.Enabled.Value, "enabled", false, "accept the user's requests; --enabled=false rejects them")
 	cmd.MarkFlagsOneRequired("password-file", "super", "enabled")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if settings.KeepOldPassword && !cmd.Flags().Changed("password-file") {
+			return usagef("--keep-old-password needs --password-file")
+		}
 		settings.Super.Present, settings.Enabled.Present = cmd.Flags().Changed("super"), cmd.Flags().Changed("enabled")
 		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
 			err := a.CheckUser(ctx, args[0])

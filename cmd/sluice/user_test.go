@@ -57,6 +57,17 @@ func TestUsersAndRules(t *testing.T) {
 		{"admin", "acl revoke shop", "", exitUsage, "--all"},
 		{"admin", "acl revoke shop Topic:orders", "", exitFailure, "no rule for Topic:orders"},
 
+		{"admin", "acl grant shop Topic:orders-eu --actions sub", "", exitOK, "warning: broker-a: Topic:orders* still allows pub"},
+		{"admin", "acl grant shop Topic:orders-eu --actions sub --json", "", exitOK, `"warnings": [ "Topic:orders* still allows pub`},
+
+		{"admin", "user update shop --keep-old-password --super", "", exitUsage, "needs --password-file"},
+		{"admin", "user update shop --password-file - --keep-old-password", "new-secret", exitOK, "updated"},
+		{"admin", "user list", "", exitOK, "shop no yes broker-a yes"},
+		{"shop", "send orders hello", "", exitOK, ""},
+		{"admin", "user update shop --password-file -", "new-secret", exitOK, "updated"},
+		{"shop", "send orders hello", "", exitFailure, "signature does not fit"},
+		{"admin", "user update shop --password-file -", "shop-secret", exitOK, "updated"},
+
 		{"admin", "user update shop --enabled=false", "", exitOK, "updated"},
 		{"shop", "send orders hello", "", exitFailure, ""},
 		{"admin", "user update shop --enabled", "", exitOK, "updated"},

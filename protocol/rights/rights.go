@@ -127,7 +127,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.CheckClientConfig:          from(Clients),
 	protocol.QueryConsumerOffset:        from(Clients, group("consumerGroup", seen), topic("topic", seen)),
 	protocol.UpdateConsumerOffset:       from(Clients, group("consumerGroup", Sub|Update), topic("topic", Sub|Update)),
-	protocol.GetMaxOffset:               from(Clients, topic("topic", seen)),
+	protocol.GetMaxOffset:               from(Clients, topic("topic", Pub|seen)),
 	protocol.GetMinOffset:               from(Clients, topic("topic", seen)),
 	protocol.SearchOffsetByTimestamp:    from(Clients, topic("topic", seen)),
 	protocol.GetEarliestMsgStoreTime:    from(Clients, topic("topic", seen)),

@@ -29,6 +29,10 @@ const (
 	Signature     = "Signature"
 )
 
+// secondSignature is Sluice's field for a signature with a second secret key, during a rotation. It covers the
+// other fields except Signature, which in turn covers it, so servers that do not know it accept the first key.
+const secondSignature = "SluiceSignature"
+
 // uniqueKeyFlag is set by clients up to version4_9_3 after they have signed.
 const (
 	uniqueKeyFlag = "_UNIQUE_KEY_QUERY"
@@ -62,6 +66,9 @@ func (h *Hasher) Matches(req *protocol.Command) bool {
 	}
 	if subtle.ConstantTimeCompare(h.compute(req, ""), given) == 1 {
 		return true
+	}
+	if second, ok := req.Fields.Get(secondSignature); ok {
+		return subtle.ConstantTimeCompare(h.compute(req, secondSignature), second) == 1
 	}
 	// Apache's Go client signs before it adds the token.
 	_, token := req.Fields.Get(SecurityToken)
@@ -145,6 +152,7 @@ type Signer struct{ now atomic.Pointer[keys] }
 type keys struct {
 	Credentials
 	hashers sync.Pool
+	second  *keys // may be nil
 }
 
 // NewSigner returns a Signer with these credentials.
@@ -155,10 +163,21 @@ func NewSigner(c Credentials) *Signer {
 }
 
 // Set changes the credentials from the next request on.
-func (s *Signer) Set(c Credentials) {
+func (s *Signer) Set(c Credentials) { s.SetBoth(c, "") }
+
+// SetBoth is Set with a second secret key, unless that is empty. A Sluice server that knows either key accepts the requests.
+func (s *Signer) SetBoth(c Credentials, secondKey string) {
+	k := newKeys(c)
+	if secondKey != "" {
+		k.second = newKeys(Credentials{SecretKey: secondKey})
+	}
+	s.now.Store(k)
+}
+
+func newKeys(c Credentials) *keys {
 	k := &keys{Credentials: c}
 	k.hashers.New = func() any { return NewHasher(c.SecretKey) }
-	s.now.Store(k)
+	return k
 }
 
 // Sign adds the fields of the scheme to cmd, in the place of those that it may have. The
@@ -171,10 +190,10 @@ func (s *Signer) Sign(cmd *protocol.Command) {
 	if k == nil || k.AccessKey == "" {
 		return
 	}
-	fields := make(protocol.Fields, 0, len(cmd.Fields)+3)
+	fields := make(protocol.Fields, 0, len(cmd.Fields)+4)
 	for _, f := range cmd.Fields {
 		switch string(f.Key) {
-		case AccessKey, SecurityToken, Signature:
+		case AccessKey, SecurityToken, Signature, secondSignature:
 		default:
 			fields = append(fields, f)
 		}
@@ -183,10 +202,17 @@ func (s *Signer) Sign(cmd *protocol.Command) {
 	if k.SecurityToken != "" {
 		fields = append(fields, protocol.Field{Key: []byte(SecurityToken), Value: []byte(k.SecurityToken)})
 	}
-	cmd.Fields = fields
+	if cmd.Fields = fields; k.second != nil {
+		k.second.sign(cmd, secondSignature)
+	}
+	k.sign(cmd, Signature)
+}
+
+// sign appends a field with the signature of cmd.
+func (k *keys) sign(cmd *protocol.Command, field string) {
 	h := k.hashers.Get().(*Hasher)
 	h.sort(cmd)
 	text := slices.Clone(h.compute(cmd, ""))
 	k.hashers.Put(h)
-	cmd.Fields = append(fields, protocol.Field{Key: []byte(Signature), Value: text})
+	cmd.Fields = append(cmd.Fields, protocol.Field{Key: []byte(field), Value: text})
 }

@@ -68,6 +68,14 @@ func (d *Door) MayJoin(c Client, group string) error {
 	return d.may(c, rights.Group, group, rights.Sub)
 }
 
+// Permit returns which messages a client gets of a topic that it may read. group is one that it may join, or "".
+func (d *Door) Permit(c Client, group string) access.Permit {
+	if c.Trusted || d.o.Access == nil {
+		return access.Permit{}
+	}
+	return d.o.Access.PermitOf(c.User, c.Addr.Addr(), group)
+}
+
 func (d *Door) may(c Client, on rights.Resource, name string, actions rights.Actions) error {
 	if err := d.Authenticate(c); err != nil || c.Trusted || d.o.Access == nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -203,6 +204,34 @@ func TestTracesGoOnlyToUpstreamsThatHaveTheTopic(t *testing.T) {
 		want(t, "traces", [2]int{len(s.core.of(message.TopicTrace)), other.seen().attempts}, [2]int{3, 0})
 		want(t, "all online", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State != Online }), false)
 	})
+}
+
+// denyingTraces is an upstream whose rules deny the trace topic: its route, or only sends to it.
+type denyingTraces struct {
+	*far
+	route bool
+}
+
+var errTracesDenied = protocol.Errorf(protocol.NoPermission, "User:edge has no permission to access Topic:%s", message.TopicTrace)
+
+func (d denyingTraces) Queues(context.Context, string) (int, error) {
+	if d.route {
+		return 0, errTracesDenied
+	}
+	return 1, nil
+}
+
+func TestDeniedTracesCountAsFiltered(t *testing.T) {
+	for _, route := range []bool{true, false} {
+		simulate(t, func(t *testing.T, s *site) {
+			s.core.behave(func(upstream.Batch) (int, int, error) { return 0, 0, errTracesDenied })
+			s.tune(func(u *Upstream) { u.Sender = denyingTraces{s.core, route} })
+			s.start()
+			s.put(message.TopicTrace, "", 3)
+			s.drained()
+			want(t, "all online", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State != Online }), false)
+		})
+	}
 }
 
 func TestPipelinedRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {

@@ -286,7 +286,7 @@ func (f *forwarder) divertLocked(via *entry) func() {
 	}
 }
 
-// errNoTraceTopic is the result of traces that the upstream has no topic for. They count as filtered.
+// errNoTraceTopic is the result of traces that the upstream has no topic for, or whose topic its rules deny. They count as filtered.
 var errNoTraceTopic = fmt.Errorf("%w: the upstream has no trace topic", forward.ErrRestart)
 
 // start gives the batch to the sender and frees its memory.
@@ -296,15 +296,29 @@ func (f *forwarder) start(t *transmission, b *batch) forward.Pending {
 	if t.outgoing == 0 {
 		return forward.Result{}
 	}
-	if f.queue.Topic() == message.TopicTrace {
-		if n, err := p.sender.QueuesOf(p.ctx, t.route.topic); n == 0 {
-			return forward.Result{Err: cmp.Or(err, errNoTraceTopic)}
-		}
-	}
-	return p.start(forward.Batch{
+	batch := forward.Batch{
 		Source: p.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
 		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy), Messages: b.out,
-	})
+	}
+	if f.queue.Topic() != message.TopicTrace {
+		return p.start(batch)
+	}
+	if n, err := p.sender.QueuesOf(p.ctx, t.route.topic); n == 0 {
+		return traces{forward.Result{Err: cmp.Or(err, errNoTraceTopic)}}
+	}
+	return traces{p.start(batch)}
+}
+
+// traces is a batch of message traces in flight.
+type traces struct{ forward.Pending }
+
+// Wait implements forward.Pending.
+func (t traces) Wait() forward.Result {
+	r := t.Pending.Wait()
+	if r.Accepted == 0 && forward.Forbidden(r.Err) {
+		r.Err = errNoTraceTopic
+	}
+	return r
 }
 
 func compressionOf(p *streams.Policy) forward.Compression {

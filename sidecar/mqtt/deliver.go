@@ -26,7 +26,11 @@ func (c *connection) deliverNext() (more bool) {
 		return false
 	}
 	defer clear(out.batch)
-	if err := c.saveInFlight(out.batch); err != nil {
+	err := c.checkReadable(out.batch)
+	if err == nil {
+		err = c.saveInFlight(out.batch)
+	}
+	if err != nil {
 		c.hangUp(err)
 		c.session.outbox.detach()
 	} else if c.writeBatch(out) != nil {

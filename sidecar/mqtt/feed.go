@@ -43,6 +43,13 @@ func (f Feed) nameFor(props []byte) string {
 	return name
 }
 
+// mayUse reports whether a name that nameFor has returned stays with the route of the feed's topic or of its
+// template. Otherwise a key or tag would let its sender publish to a local topic on which it has no right.
+func (f Feed) mayUse(routes []Route, name string) bool {
+	topic := topicOf(routes, name)
+	return topic == f.Topic || topic == topicOf(routes, f.Publish)
+}
+
 // markFor is what lets a feed know the messages that subscribers have had from the door itself.
 func (d *Door) markFor(topic string) string {
 	if slices.ContainsFunc(d.o.Feeds, func(f Feed) bool { return f.Topic == topic }) {
@@ -109,12 +116,14 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
 	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
-	if !validName(p.Name) || topicOf(d.settings.Load().Routes, p.Name) != f.Topic {
-		p.Name = f.nameFor(m.Properties)
+	if routes := d.settings.Load().Routes; !validName(p.Name) || topicOf(routes, p.Name) != f.Topic {
+		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
+			p.Name = ""
+		}
 	}
 	if err != nil || len(body) > d.o.MaxPacket || !validName(p.Name) {
 		d.drops.add(notDelivered, &p, "")
-		d.warn("message is over max_packet or gives no MQTT topic: not fed", "topic", f.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
+		d.warn("message is over max_packet or gives no MQTT topic of its own route: not fed", "topic", f.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
 		return
 	}
 	if p.retain {

@@ -54,11 +54,11 @@ type outbox struct {
 	closed     bool
 }
 
-// subscriber returns whose rights apply, and whether that client is connected.
-func (o *outbox) subscriber() (_ ingest.Client, connected bool) {
+// subscriber returns whose rights apply, and that client's connection, or nil.
+func (o *outbox) subscriber() (ingest.Client, *connection) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.client, o.conn != nil
+	return o.client, o.conn
 }
 
 // push queues a delivery without waiting, and reports whether it changed the session store.

@@ -1,6 +1,10 @@
 package mqtt
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
 
 // apply adjusts a delivery to a subscription that matches it. Of several, the highest QoS counts.
 func (m *delivery) apply(sub *subscription) {
@@ -53,16 +57,35 @@ func (d *Door) offer(s *session, m delivery) (saved bool) {
 }
 
 // mayRead reports whether messages of a local topic may be queued for a session. The session of an
-// absent client has no password, so its queue is checked again by dropUnreadable.
+// absent client has no password, so its queue is checked again by dropUnreadable. A client whose
+// credentials are no longer valid is disconnected, and counts as absent.
 func (d *Door) mayRead(s *session, topic string) (may, connected bool) {
-	client, connected := s.outbox.subscriber()
-	switch {
-	case topic == "":
-		return true, connected
-	case connected:
-		return d.o.Ingest.MayRead(client, topic) == nil, true
+	client, conn := s.outbox.subscriber()
+	if topic == "" {
+		return true, conn != nil
+	}
+	if conn != nil {
+		err := d.o.Ingest.MayRead(client, topic)
+		if !ingest.Unauthenticated(err) {
+			return err == nil, true
+		}
+		go conn.hangUp(reason{codeNotAuthorized, err.Error()}) // the caller may hold locks
 	}
 	return d.o.Absent == nil || d.o.Absent.MayReadAbsent(client, topic) == nil, false
+}
+
+// checkReadable returns an error if the client has lost the right to one of some deliveries since they were queued.
+func (c *connection) checkReadable(batch []delivery) error {
+	checked := ""
+	for i := range batch {
+		if d := &batch[i]; !d.released && d.Topic != checked && d.Topic != "" {
+			if err := c.door.o.Ingest.MayRead(c.client, d.Topic); err != nil {
+				return reason{codeNotAuthorized, err.Error()}
+			}
+			checked = d.Topic
+		}
+	}
+	return nil
 }
 
 // dropUnreadable removes the queued messages that the client of a resumed session may not read now.

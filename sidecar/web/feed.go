@@ -127,7 +127,9 @@ func (f *feed) run(ctx context.Context) error {
 			func(batch []message.Message) error { return f.deliver(ctx, batch) })
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			err = f.flush(":\n\n")
+			if err = f.mayConsume(f.client, f.topic, f.group); err == nil {
+				err = f.flush(":\n\n")
+			}
 		}
 	}
 	return err
@@ -167,8 +169,11 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 		return err
 	}
 	bePatient(f.w)
+	permit := f.ingest.Permit(f.client, f.group)
 	for i := range batch {
-		f.at = f.at.Behind(&batch[i])
+		if f.at = f.at.Behind(&batch[i]); permit.Selective(f.topic) && permit.MayDeliver([]byte(f.topic), batch[i].Properties) != nil {
+			continue
+		}
 		if err := f.writeMessage(ctx, &batch[i]); err != nil {
 			return err
 		}

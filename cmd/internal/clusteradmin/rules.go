@@ -79,7 +79,8 @@ type Grant struct {
 	Replace                     bool // replace the rules that the resources have, instead of adding to them
 }
 
-// Grant applies g. A server keeps one rule for each user and resource.
+// Grant applies g. A server keeps one rule for each user and resource. It also gets the rules that it already
+// has, so that it repeats its warnings.
 func (a *Admin) Grant(ctx context.Context, g Grant) ([]Change, error) {
 	return a.change(nil, func(s server) (bool, error) {
 		if exists, err := s.hasUser(ctx, g.User); !exists {
@@ -89,17 +90,17 @@ func (a *Admin) Grant(ctx context.Context, g Grant) ([]Change, error) {
 		if err != nil {
 			return false, err
 		}
-		entries, err := g.entries(old)
-		if err != nil || len(entries) == 0 {
+		entries, changes, err := g.entries(old)
+		if err != nil {
 			return false, err
 		}
 		acl := protocol.ACLInfo{Subject: subjectPrefix + g.User, Policies: []protocol.PolicyInfo{{PolicyType: customPolicy, Entries: entries}}}
-		return true, put(ctx, s, protocol.AuthCreateACL, &protocol.ACLRequest{Subject: acl.Subject}, acl)
+		return changes, put(ctx, s, protocol.AuthCreateACL, &protocol.ACLRequest{Subject: acl.Subject}, acl)
 	})
 }
 
-// entries returns the rules that differ from the user's old ones after the grant.
-func (g Grant) entries(old []Rule) (entries []protocol.PolicyEntryInfo, err error) {
+// entries returns the rules of the grant's resources after it, and whether any differs from the user's old ones.
+func (g Grant) entries(old []Rule) (entries []protocol.PolicyEntryInfo, changes bool, err error) {
 	for _, resource := range g.Resources {
 		e := protocol.PolicyEntryInfo{Resource: resource, Actions: g.Actions, SourceIPs: g.Sources, Decision: "Allow"}
 		if g.Deny {
@@ -109,17 +110,17 @@ func (g Grant) entries(old []Rule) (entries []protocol.PolicyEntryInfo, err erro
 			compatible := old[i].Decision == e.Decision && slices.Equal(old[i].Sources, e.SourceIPs)
 			if !g.Replace {
 				if !compatible {
-					return nil, fmt.Errorf("%s %w", resource, ErrRuleConflict)
+					return nil, false, fmt.Errorf("%s %w", resource, ErrRuleConflict)
 				}
 				e.Actions = normalActions(slices.Concat(old[i].Actions, e.Actions))
 			}
-			if compatible && slices.Equal(old[i].Actions, e.Actions) {
-				continue
-			}
+			changes = changes || !compatible || !slices.Equal(old[i].Actions, e.Actions)
+		} else {
+			changes = true
 		}
 		entries = append(entries, e)
 	}
-	return entries, nil
+	return entries, changes, nil
 }
 
 // RulesFor returns a user's rules for the given resources, or for all if there are none. It returns an error

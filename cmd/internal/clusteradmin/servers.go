@@ -117,6 +117,8 @@ type server struct {
 	client *client.Client
 	name   string
 	addr   string // empty if the broker name has no master
+
+	warnings *[]string // nil except during Admin.change
 }
 
 // failed adds the server's name to an error, which may be nil.
@@ -134,20 +136,29 @@ func (s server) call(ctx context.Context, code protocol.RequestCode, header prot
 	return s.client.CallOK(ctx, s.addr, protocol.NewRequest(code, header, body))
 }
 
-// do sends a request without a body, and discards the response.
+// do sends a request without a body, and discards the response except for its warnings.
 func (s server) do(ctx context.Context, code protocol.RequestCode, header protocol.Header) error {
-	_, err := s.call(ctx, code, header, nil)
+	resp, err := s.call(ctx, code, header, nil)
+	s.noteWarnings(resp, err)
 	return err
 }
 
-// put sends a request with a JSON body, and discards the response.
+// put sends a request with a JSON body, and discards the response except for its warnings.
 func put[T any](ctx context.Context, s server, code protocol.RequestCode, header protocol.Header, value T) error {
 	body, err := protocol.Marshal(&value)
 	if err != nil {
 		return err
 	}
-	_, err = s.call(ctx, code, header, body)
+	resp, err := s.call(ctx, code, header, body)
+	s.noteWarnings(resp, err)
 	return err
+}
+
+// noteWarnings keeps the remark of a Sluice server's success, which has a warning on each line.
+func (s server) noteWarnings(resp *protocol.Command, err error) {
+	if s.warnings != nil && err == nil && resp.Remark != "" && resp.Language != protocol.LanguageJava {
+		*s.warnings = append(*s.warnings, strings.Split(resp.Remark, "\n")...)
+	}
 }
 
 // get returns the JSON body of a response, or the zero value if the response has no body.
@@ -204,6 +215,8 @@ type Change struct {
 	Server  string `json:"server"`
 	Changed bool   `json:"changed"` // false if the server was already in the requested state
 	Error   string `json:"error,omitempty"`
+	// Warnings say why the change may not have the effect that was intended.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // change calls f for one server after the other, because the roles of one process share their tables.
@@ -212,8 +225,9 @@ func (a *Admin) change(unneeded error, f func(server) (changed bool, err error))
 	var changes []Change
 	var failures []error
 	for _, s := range a.servers {
+		s.warnings = new([]string)
 		changed, err := f(s)
-		changes = append(changes, Change{Server: s.name, Changed: changed && err == nil, Error: errorText(err)})
+		changes = append(changes, Change{Server: s.name, Changed: changed && err == nil, Error: errorText(err), Warnings: *s.warnings})
 		failures = append(failures, s.failed(err))
 	}
 	err := errors.Join(failures...)

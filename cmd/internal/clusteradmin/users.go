@@ -13,20 +13,22 @@ import (
 
 // A User is an account, without its password. If servers disagree about it, each version is one User.
 type User struct {
-	Name    string   `json:"name"`
-	Super   bool     `json:"super"`
-	Enabled bool     `json:"enabled"`
-	Servers []string `json:"servers"`
+	Name        string   `json:"name"`
+	Super       bool     `json:"super"`
+	Enabled     bool     `json:"enabled"`
+	Servers     []string `json:"servers"`
+	OldPassword bool     `json:"oldPassword"` // the password before the last change is valid too
 }
 
 // UserSettings are the values to set for a user. Absent ones stay as they are, or get the server's default.
 type UserSettings struct {
-	Password       string
-	Super, Enabled protocol.Opt[bool]
+	Password        string
+	KeepOldPassword bool
+	Super, Enabled  protocol.Opt[bool]
 }
 
 func (u UserSettings) info(name string) protocol.UserInfo {
-	info := protocol.UserInfo{Username: name, Password: u.Password}
+	info := protocol.UserInfo{Username: name, Password: u.Password, OldPassword: u.KeepOldPassword}
 	if u.Super.Present {
 		info.UserType = map[bool]string{true: "Super", false: "Normal"}[u.Super.Value]
 	}
@@ -42,12 +44,12 @@ func (a *Admin) Users(ctx context.Context) ([]User, error) {
 		infos, err := get[[]protocol.UserInfo](ctx, s, protocol.AuthListUser, &protocol.ListUsersRequest{})
 		var users []User
 		for _, u := range infos {
-			users = append(users, User{u.Username, strings.EqualFold(u.UserType, "Super"), !strings.EqualFold(u.UserStatus, "disable"), []string{s.name}})
+			users = append(users, User{u.Username, strings.EqualFold(u.UserType, "Super"), !strings.EqualFold(u.UserStatus, "disable"), []string{s.name}, u.OldPassword})
 		}
 		return users, s.failed(err)
 	})
 	users := mergeServers(slices.Concat(lists...), func(u *User) (string, *[]string) {
-		return fmt.Sprintf("%q %t %t", u.Name, u.Super, u.Enabled), &u.Servers
+		return fmt.Sprintf("%q %t %t %t", u.Name, u.Super, u.Enabled, u.OldPassword), &u.Servers
 	})
 	slices.SortStableFunc(users, func(a, b User) int { return cmp.Compare(a.Name, b.Name) })
 	return users, err
@@ -107,8 +109,25 @@ func (a *Admin) UpdateUser(ctx context.Context, name string, settings UserSettin
 		if exists, err := s.hasUser(ctx, name); !exists {
 			return false, cmp.Or(err, errNoUser(name))
 		}
+		if settings.KeepOldPassword {
+			if err := s.checkOldPasswords(ctx, name); err != nil {
+				return false, err
+			}
+		}
 		return true, put(ctx, s, protocol.AuthUpdateUser, &protocol.UserRequest{Username: name}, settings.info(name))
 	})
+}
+
+// checkOldPasswords returns an error if the server would replace a password that it is asked to keep.
+func (s server) checkOldPasswords(ctx context.Context, name string) error {
+	resp, err := s.call(ctx, protocol.AuthGetUser, &protocol.UserRequest{Username: name}, nil)
+	if err != nil {
+		return err
+	}
+	if _, ok := resp.Fields.Get(protocol.FieldOldPasswords); !ok {
+		return errors.New("this server cannot keep two passwords: it is Apache's, or an older release")
+	}
+	return nil
 }
 
 // DeleteUser deletes a user with its rules.

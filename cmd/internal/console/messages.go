@@ -34,12 +34,22 @@ func listMessages(r *request, s store) (any, error) {
 	}
 	list := Messages{Items: []Message{}, Cursor: encodeCursor(next)}
 	for _, at := range locations {
-		_, err := s.Visit(topic.Name, at, func(m *message.Message) { list.Items = append(list.Items, summarize(m, at)) })
+		_, err := s.Visit(topic.Name, at, r.permitted(func(m *message.Message) { list.Items = append(list.Items, summarize(m, at)) }))
 		if err = cmp.Or(err, r.Context().Err()); err != nil {
 			return nil, err
 		}
 	}
 	return list, nil
+}
+
+// permitted returns a function that calls f only for the messages that the user may get, of a topic that it may read.
+func (r *request) permitted(f func(*message.Message)) func(*message.Message) {
+	permit := r.access.PermitOf(r.visitor.User, r.visitor.Addr.Addr(), "")
+	return func(m *message.Message) {
+		if permit.MayDeliver([]byte(m.Topic), m.Properties) == nil {
+			f(m)
+		}
+	}
 }
 
 // browseFrom returns, for each queue, the offset below which the requested page lies.
@@ -69,7 +79,7 @@ func searchMessages(r *request, s store, key string) (any, error) {
 		return nil, err
 	}
 	list := Messages{Items: []Message{}}
-	add := func(m *message.Message) { list.Items = append(list.Items, summarize(m, locationOf(m))) }
+	add := r.permitted(func(m *message.Message) { list.Items = append(list.Items, summarize(m, locationOf(m))) })
 	if err := s.visitOffsetID(topic.Name, key, add); err != nil || len(list.Items) > 0 {
 		return list, err
 	}
@@ -120,13 +130,13 @@ func showMessage(r *request, s store) (any, error) {
 	}
 	var d MessageDetail
 	at := query.Location{Queue: int32(queue), Offset: offset}
-	found, err := s.Visit(topic.Name, at, func(m *message.Message) {
+	_, err = s.Visit(topic.Name, at, r.permitted(func(m *message.Message) {
 		d = MessageDetail{
 			Message: summarize(m, at), Topic: topic.Name, BornHost: m.BornHost.String(), Reconsumed: m.ReconsumeTimes,
 			Born: timeOf(m.BornTimestamp), Content: contentOf(m.SysFlag, m.Body, message.ParseProperties(m.Properties)),
 		}
-	})
-	if err == nil && !found {
+	}))
+	if err == nil && d.Topic == "" {
 		err = errorf(http.StatusNotFound, "queue %d of %s has no message at offset %d", queue, topic.Name, offset)
 	}
 	return d, err

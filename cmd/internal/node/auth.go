@@ -16,13 +16,7 @@ import (
 type auth struct {
 	control *access.Control   // checks requests on all RocketMQ listeners
 	signer  *signature.Signer // signs the node's own requests
-	current credentials       // used by reloads only, which run one at a time
-}
-
-// credentials are the access section of a configuration, with its password files read.
-type credentials struct {
-	server access.Settings
-	client signature.Credentials
+	current access.Settings   // used by reloads only, which run one at a time
 }
 
 func (n *Node) openAuth(c *configs.Config) error {
@@ -40,7 +34,7 @@ func (n *Node) openAuth(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
-	o.Settings = initial.server
+	o.Settings = initial
 	var users *access.Control
 	if isReplicated {
 		users, err = n.replicatedUsers(c, replicated, o)
@@ -50,8 +44,8 @@ func (n *Node) openAuth(c *configs.Config) error {
 	if err != nil {
 		return fmt.Errorf("access: %w", err)
 	}
-	n.auth = &auth{control: users, signer: new(signature.Signer)}
-	return n.auth.update(&c.Access)
+	n.auth = &auth{control: users, signer: users.Signer(), current: initial}
+	return nil
 }
 
 // userTableFS returns the file system for the results of userTableDir. It opens the role's store, whose lock excludes other processes.
@@ -88,10 +82,9 @@ func (a *auth) update(section *configs.Access) error {
 	if err != nil || reflect.DeepEqual(next, a.current) {
 		return err
 	}
-	if err := a.control.Configure(next.server); err != nil {
+	if err := a.control.Configure(next); err != nil {
 		return fmt.Errorf("access: %w", err)
 	}
-	a.signer.Set(next.client)
 	a.current = next
 	return nil
 }
@@ -109,10 +102,10 @@ func (a *auth) upstreamSigner(c *configs.Config, u configs.Upstream) (*signature
 }
 
 // readCredentials reads the password files. The node signs as access.inner, or else as access.admin.
-func readCredentials(a *configs.Access) (credentials, error) {
-	c := credentials{server: access.Settings{
+func readCredentials(a *configs.Access) (access.Settings, error) {
+	s := access.Settings{
 		Authentication: a.Authentication, Authorization: a.Authorization, UnsignedRemoteOperators: a.UnsignedRemoteOperators,
-	}}
+	}
 	for _, login := range []struct {
 		key string
 		configs.Login
@@ -122,12 +115,11 @@ func readCredentials(a *configs.Access) (credentials, error) {
 		}
 		password, err := readSecret(login.Password, login.PasswordFile)
 		if err != nil {
-			return credentials{}, fmt.Errorf("access.%s.password_file: %w", login.key, err)
+			return access.Settings{}, fmt.Errorf("access.%s.password_file: %w", login.key, err)
 		}
-		c.server.Supers = append(c.server.Supers, access.Login{Name: login.User, Password: password})
-		c.client = signature.Credentials{AccessKey: login.User, SecretKey: password}
+		s.Supers = append(s.Supers, access.Login{Name: login.User, Password: password})
 	}
-	return c, nil
+	return s, nil
 }
 
 // readSecret returns the secret in file, or value if no file is named.

@@ -85,8 +85,11 @@ func adminCredentials(c *configs.Config) (signature.Credentials, error) {
 			return signature.Credentials{}, errors.New(key + cause)
 		}
 	}
-	admin, err := readCredentials(&configs.Access{Admin: c.Access.Admin})
-	return admin.client, err
+	s, err := readCredentials(&configs.Access{Admin: c.Access.Admin})
+	if len(s.Supers) == 0 {
+		return signature.Credentials{}, err
+	}
+	return signature.Credentials{AccessKey: s.Supers[0].Name, SecretKey: s.Supers[0].Password}, nil
 }
 
 func loopbackIfWildcard(address string) string {

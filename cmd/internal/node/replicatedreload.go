@@ -39,7 +39,7 @@ func (t replicatedReload) Check(old, next *configs.Config) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := t.node.auth.control.Check(credentials.server); err != nil {
+	if err := t.node.auth.control.Check(credentials); err != nil {
 		return nil, fmt.Errorf("access: %w", err)
 	}
 	var effects []string

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -147,7 +148,7 @@ func (s *Driver) reportAsAny(ctx context.Context, report fleet.Report, link flee
 	last := s.reports.topic
 	bytes, err = s.report(ctx, report, link)
 	for _, topic := range topics {
-		if topic != last && forbidden(err) {
+		if topic != last && forward.Forbidden(err) {
 			var more int
 			s.reports.topic = topic
 			more, err = s.report(ctx, report, link)
@@ -186,7 +187,7 @@ func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Lin
 		s.reports.deliveredIn = session
 	case code == protocol.RequestCodeNotSupported:
 		err = errNoReceiver
-	case forbidden(err), code == protocol.SystemError, code == protocol.InvalidParameter:
+	case forward.Forbidden(err), code == protocol.SystemError, code == protocol.InvalidParameter:
 		err = reportRejection{err}
 	}
 	return bytes + len(resp.AppendTo(nil)), err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -22,17 +23,10 @@ func (s *Driver) NewClient() (*client.Client, error) {
 
 // Probe tells whether a name server answers the sender and accepts its credentials.
 func (s *Driver) Probe(ctx context.Context) error {
-	if _, err := s.client.QueryRoute(ctx, "SLUICE_PROBE"); !errors.Is(err, client.ErrTopicNotFound) && !forbidden(err) {
+	if _, err := s.client.QueryRoute(ctx, "SLUICE_PROBE"); !errors.Is(err, client.ErrTopicNotFound) && !forward.Forbidden(err) {
 		return err
 	}
 	return nil
-}
-
-// forbidden reports whether a server has accepted the credentials and denied a permission. Only the text tells
-// that from wrong credentials.
-func forbidden(err error) bool {
-	cause, ok := errors.AsType[*protocol.Error](err)
-	return ok && cause.Code == protocol.NoPermission && strings.Contains(cause.Error(), "has no permission to access")
 }
 
 // Verify returns nil if a name server and a master, preferably one of topic, accept the sender's credentials.
@@ -94,7 +88,7 @@ func (s *Driver) findBrokers(ctx context.Context, topic string) ([]protocol.Brok
 		if err == nil {
 			return route.BrokerDatas, nil
 		}
-		if !errors.Is(err, client.ErrTopicNotFound) && !forbidden(err) {
+		if !errors.Is(err, client.ErrTopicNotFound) && !forward.Forbidden(err) {
 			return nil, err
 		}
 	}
