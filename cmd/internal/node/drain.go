@@ -51,8 +51,8 @@ func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	n.monitor.Stopping()
 	n.log.Info("draining before the stop", "within", limit)
 	if left, err := s.Drain(ctx); err != nil {
-		n.log.Warn("drain incomplete; undelivered messages stay in the store", "backlog", left, "kinds", s.Status().Remaining().Counts,
-			"reason", cmp.Or(context.Cause(ctx), err))
+		n.log.Warn("drain incomplete; undelivered messages stay in the store", "backlog", left, "reason", cmp.Or(context.Cause(ctx), err),
+			"kinds", s.Status().Remaining().Counts)
 		return
 	}
 	n.log.Info("drained")
