@@ -90,7 +90,7 @@ func (k *checker) secrets() {
 func (k *checker) users() error {
 	settings, err := readCredentials(&k.c.Access)
 	if _, dir := userTableDir(k.c); err == nil && checkDirectory(dir) == nil { // otherwise the directory is reported
-		_, err = access.Open(dir, access.Options{Settings: settings.server, FS: overlay.New(), Logger: k.log})
+		_, err = access.Open(dir, access.Options{Settings: settings, FS: overlay.New(), Logger: k.log})
 	}
 	return err
 }
