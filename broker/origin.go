@@ -35,7 +35,7 @@ var errNotOfEdges = illegal("an enrolled edge can send neither recalls (%s) nor 
 func (a *admission) verifyOrigin(conn *remoting.Conn, m *message.Message, t *traits, landed bool) error {
 	switch id := access.EdgeOf(conn); {
 	case id == nil:
-		if !(t.forwarded || t.relayed) || isGroupTopic(m.Topic) || !a.namesAnother(conn, m.Properties) {
+		if !t.forwarded && !t.relayed || isGroupTopic(m.Topic) || !a.namesAnother(conn, m.Properties) {
 			return nil
 		}
 		m.Properties = a.withOrigin(conn, "", m.Properties)

@@ -80,7 +80,7 @@ func fetch(t *testing.T, transport *http.Transport, route, user string) (status 
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
