@@ -23,7 +23,7 @@ func TestTheListOfEdgesSurvivesARoleChange(t *testing.T) {
 				return c.Call(ctx, p.master.Addr(node.Broker), req)
 			})
 			for _, id := range []string{"kept", "retired"} {
-				report := fleet.Report{Edge: id, Figures: fleet.Figures{Backlog: 7}}
+				report := fleet.Report{Edge: id, Figures: fleet.Figures{Backlog: 7, Gaps: 1}}
 				req := protocol.NewRequest(protocol.ReportEdge, nil, report.Append(nil))
 				req.AddField(fleet.FieldTopic, "demo")
 				_, err := c.CallOK(t.Context(), p.master.Addr(node.Broker), req)
@@ -36,7 +36,7 @@ func TestTheListOfEdgesSurvivesARoleChange(t *testing.T) {
 
 			var edges []fleet.Edge
 			eventually(t, func() (err error) { edges, err = master.List(t.Context()); return err })
-			if len(edges) != 1 || edges[0].ID != "kept" || edges[0].Figures == nil || edges[0].Backlog != 7 {
+			if len(edges) != 1 || edges[0].ID != "kept" || edges[0].Figures == nil || edges[0].Backlog != 7 || edges[0].LossAge == 0 {
 				t.Errorf("the new master lists %+v", edges)
 			}
 		})

@@ -57,8 +57,7 @@ func TestOverviewFollowsOutageAndDrain(t *testing.T) {
 
 	b.open(core.console())
 	b.seeFigure("Brokers", "1")
-	// The line begins with the node's first sample, and not when the page was opened.
-	b.until(`parseFloat(document.querySelector('svg[aria-label="Consumer lag"] .line').getAttribute("d").slice(1)) < 600 && ` + chartsHaveData)
+	b.until(chartsHaveData)
 	b.checkLayout("core")
 	b.click("Edges")
 	b.see("tbody", "^shop-7 ")

@@ -14,9 +14,9 @@ export async function record(overview) {
   const pause = overview.uptime_ns - previous?.uptime_ns;
   if (!(pause >= 0 && pause <= MAX_PAUSE_NS)) {
     const history = await get(["history"]);
-    samples.length = 0;
-    previous = undefined;
-    history.filter((sample) => sample.uptime_ns < overview.uptime_ns).forEach(add);
+    if (pause < 0) [samples.length, previous] = [0, undefined]; // the node has restarted
+    const known = previous?.uptime_ns ?? -1;
+    history.filter((sample) => sample.uptime_ns > known && sample.uptime_ns < overview.uptime_ns).forEach(add);
   }
   if (pause !== 0) add(overview); // else the node has repeated a cached summary
 }
