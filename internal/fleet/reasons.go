@@ -47,6 +47,7 @@ var reasons = []Problem{
 	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit on the edge."},
 	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
 	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Replay or drop some with 'sluice dlq' on the edge."},
+	{"join-needed", Failing, "Cannot forward: it has to join again", "Give it a new token from 'sluice edge token'."},
 	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status' on the edge has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status."},
 	{codeHalted, Failing, "Cannot forward", askEdge},
