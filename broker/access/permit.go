@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"net/netip"
 
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -95,12 +96,8 @@ func (p *Permit) MayDeliver(topic, properties []byte) *protocol.Error {
 
 // guard returns a guard for one decision.
 func (p *Permit) guard() guard {
-	g := guard{control: p.control, from: p.from, of: p.of, code: p.code, user: p.user}
-	if g.user == nil {
-		g.user = p.of.nobody
-	}
-	g.name = []byte(g.user.name)
-	return g
+	u := cmp.Or(p.user, p.of.nobody)
+	return guard{control: p.control, from: p.from, of: p.of, code: p.code, user: u, name: []byte(u.name)}
 }
 
 // reading are the actions of which either gives messages.
