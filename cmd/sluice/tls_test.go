@@ -67,6 +67,15 @@ func TestTLSFlags(t *testing.T) {
 	}
 }
 
+func TestAUnixSocketNeedsNoTLS(t *testing.T) {
+	t.Parallel()
+	cert, key := fixture.Certificate(t)
+	socket := filepath.Join(t.TempDir(), "s")
+	s := startSidecar(t, "sidecar.doors.rocketmq.tls={cert: "+cert+", key: "+key+", required: true}", "sidecar.doors.rocketmq.unix.path="+socket)
+	call(t, nil, "send", "t", "x", "-n", "unix:"+socket).want(t, exitOK, "SEND_OK")
+	call(t, nil, "topic", "list", "-n", s.addr).want(t, exitFailure, "requires TLS")
+}
+
 // startNamedCore starts a core that advertises localhost, and returns its configuration file and its addresses.
 func startNamedCore(t *testing.T, tlsKeys string) (file, namesrv, broker string) {
 	t.Helper()
