@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,14 +83,35 @@ type joining struct {
 
 // run returns the edge's id, and what the user does next.
 func (j *joining) run(ctx context.Context, environ []string) (edge, next string, err error) {
-	if exists(j.to.file) {
-		c, err := j.existingConfig(environ)
-		if err == nil {
-			edge, err = j.join(ctx, c, true)
+	c, configured := &configs.Config{Data: j.to.data}, exists(j.to.file)
+	if configured {
+		if c, err = j.existingConfig(environ); err != nil {
+			return "", "", err
 		}
-		return edge, "Restart the sidecar.", err
 	}
-	text := fmt.Appendf(nil, `# An edge that has joined a core. Its key is in the data directory. See docs/fleet.md.
+	member, err := j.openMember(c)
+	if err != nil {
+		return "", "", err
+	}
+	edge, dir := member.Edge(), filepath.Join(c.Data, enroll.DirName)
+	if onlyFileMissing := !configured && member.Refusal() == nil && member.JoinedWith(j.token); member.Joined() && !onlyFileMissing {
+		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; to join again, stop the sidecar and remove %s", edge, dir)
+	}
+	if configured {
+		return edge, "Restart the sidecar.", j.join(ctx, member, dir)
+	}
+	// The file comes first, so that no token is used up for one that cannot be written.
+	if err := createFiles(newFile{j.to.file, j.edgeConfig(edge)}); err != nil {
+		return "", "", err
+	}
+	if err := j.join(ctx, member, dir); err != nil {
+		return "", "", errors.Join(err, os.Remove(j.to.file))
+	}
+	return edge, fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
+}
+
+func (j *joining) edgeConfig(edge string) []byte {
+	return fmt.Appendf(nil, `# An edge that has joined a core. Its key is in the data directory. See docs/fleet.md.
 roles: [sidecar]
 data: %s
 
@@ -100,20 +122,8 @@ sidecar:
       url: %s
   # For commands from the core:
   # downlinks:
-  #   commands: {upstream: core, from: commands}
-`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
-	c, err := configs.Loader{}.Parse(text)
-	if err != nil {
-		return "", "", err
-	}
-	// The file comes first, so that no token is used up for one that cannot be written.
-	if err := createFiles(newFile{j.to.file, text}); err != nil {
-		return "", "", err
-	}
-	if edge, err = j.join(ctx, c, false); err != nil {
-		return "", "", errors.Join(err, os.Remove(j.to.file))
-	}
-	return edge, fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
+  #   commands: {upstream: core, from: commands, tags: all || %s}
+`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)), edge)
 }
 
 // existingConfig returns the configuration of an edge that has joined before.
@@ -128,29 +138,21 @@ func (j *joining) existingConfig(environ []string) (*configs.Config, error) {
 	return c, nil
 }
 
-func (j *joining) join(ctx context.Context, c *configs.Config, configured bool) (edge string, err error) {
-	if j.id != "" {
-		if c.Sidecar.EdgeID != "" && c.Sidecar.EdgeID != j.id {
-			return "", usagef("--id is %s, but %s has the edge id %s", j.id, j.to.file, c.Sidecar.EdgeID)
-		}
-		own := *c
-		own.Sidecar.EdgeID, c = j.id, &own
+func (j *joining) openMember(c *configs.Config) (*enroll.Member, error) {
+	own := *c
+	if own.Sidecar.EdgeID = cmp.Or(c.Sidecar.EdgeID, j.id); j.id != "" && j.id != own.Sidecar.EdgeID {
+		return nil, usagef("--id is %s, but %s has the edge id %s", j.id, j.to.file, c.Sidecar.EdgeID)
 	}
-	member, err := node.OpenMember(c, j.token, nil)
-	if err != nil {
-		return "", err
-	}
-	dir := filepath.Join(c.Data, enroll.DirName)
+	return node.OpenMember(&own, j.token, nil)
+}
+
+func (j *joining) join(ctx context.Context, member *enroll.Member, dir string) error {
 	if member.Joined() {
-		if member.Refusal() == nil && !configured && member.JoinedWith(j.token) { // only the file was missing
-			return member.Edge(), nil
-		}
-		return "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; to join again, stop the sidecar and remove %s", member.Edge(), dir)
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	err = node.Join(ctx, nil, member, j.token)
-	return member.Edge(), errors.Join(err, adoptTree(dir))
+	return errors.Join(node.Join(ctx, member, j.token), adoptTree(dir))
 }
 
 // adoptTree gives a directory and its files to the owner of its parent, who is the service's user.

@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -41,6 +42,8 @@ type Member struct {
 	turn chan struct{}
 	// offered is set once this run has made the record's NextKey. A key from an earlier run may be a clone's too.
 	offered bool
+	// stored is the Token of the record in the file, as far as this process knows.
+	stored string
 
 	mu      sync.Mutex
 	record  record      // changed only by the holder of turn
@@ -61,7 +64,7 @@ func OpenMember(o MemberOptions) (*Member, error) {
 		return nil, fmt.Errorf("cannot load the edge's identity: %w", err)
 	}
 	if saved != nil {
-		m.record = *saved
+		m.record, m.stored = *saved, saved.Token
 	}
 	r := &m.record
 	if r.Refusal != nil {
@@ -130,6 +133,9 @@ func (m *Member) saved() record {
 
 // save changes the record only if that is durable. The caller holds turn.
 func (m *Member) save(r record) error {
+	if m.replaced() {
+		return errors.New("the edge has joined again since this process started; restart it")
+	}
 	err := m.o.FS.MkdirAll(m.o.Dir)
 	if err == nil {
 		err = m.o.FS.SyncDir(filepath.Dir(m.o.Dir))
@@ -142,7 +148,15 @@ func (m *Member) save(r record) error {
 		return fmt.Errorf("cannot save the edge's identity: %w", err)
 	}
 	m.adopt(r)
+	m.stored = r.Token
 	return nil
+}
+
+// replaced reports whether 'sluice join' has put another identity into the file.
+func (m *Member) replaced() bool {
+	var r record
+	found, _ := state.NewFile(m.o.FS, m.file.Path(), nil).Read(func(data []byte) error { return json.Unmarshal(data, &r) })
+	return found && r.Token != "" && r.Token != m.stored && r.Token != m.saved().Token
 }
 
 func (m *Member) adopt(r record) {

@@ -137,3 +137,16 @@ func TestFullDiskKeepsTheKeyAndTheLink(t *testing.T) {
 	_, err = core.run(o)
 	must(t, err)
 }
+
+func TestRunningEdgeDoesNotOverwriteItsSuccessor(t *testing.T) {
+	core := newFakeCore(t)
+	running, _ := core.joined(Claims{Edge: "a"})
+	must(t, os.RemoveAll(running.o.Dir))
+	core.newest = nil
+	_, err := core.run(MemberOptions{Dir: running.o.Dir, Token: core.token(Claims{Edge: "a"})})
+	must(t, err)
+	running.Observe(t.Context(), EdgeRevoked.Refusef("replaced"))
+	if _, err := core.run(MemberOptions{Dir: running.o.Dir}); err != nil || running.Refusal() == nil {
+		t.Errorf("the successor: %v; the predecessor: %v", err, running.Refusal())
+	}
+}

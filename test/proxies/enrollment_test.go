@@ -166,7 +166,7 @@ func TestSecureFleetFromTheReadme(t *testing.T) {
 	awaitStatus(t, clone.Edge, "is a clone")
 	post(t, clone.Edge, "third")
 	core.run("send", "commands", "open", "--tag", "shop-7", "-c", "core.yaml")
-	clone.Child.Stop()
+	clone.Child.Stop() // its downlink keeps the original's tag
 	joined(clone, core, "shop-9").await("", drained...)
 	edge.startEdge()
 	awaitBodies(t, connect(t, edge.RocketMQ), "commands", "open")

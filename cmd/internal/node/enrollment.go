@@ -18,7 +18,6 @@ import (
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/textfile"
 	"github.com/sluicemq/sluice/sidecar/edge"
-	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -36,13 +35,13 @@ func memberOptions(c *configs.Config, token *enroll.Token, log *slog.Logger) enr
 	}
 }
 
-// Join gets a member its certificate from the gateways of a token. network may be nil.
-func Join(ctx context.Context, network sockets.Network, member *enroll.Member, token *enroll.Token) error {
+// Join gets a member its certificate from the gateways of a token.
+func Join(ctx context.Context, member *enroll.Member, token *enroll.Token) error {
 	urls, err := gateway.ParseURLs(gateway.EnrolledURLs(token.Addresses))
 	if err != nil {
 		return err
 	}
-	return gateway.NewEnrolledNetwork(link.New(link.Options{Network: network}), urls, member, token).Join(ctx)
+	return gateway.NewEnrolledNetwork(link.New(link.Options{}), urls, member, token).Join(ctx)
 }
 
 // IsEnrolled reports whether a sidecar has an upstream that it joins, or has joined.
