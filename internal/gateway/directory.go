@@ -104,7 +104,7 @@ func (d *directory) has(ctx context.Context, address string) (bool, error) {
 func (d *directory) masters(ctx context.Context) (addresses []string, err error) {
 	failures := link.Failures{errors.New("the gateway knows no master broker")}
 	for _, l := range d.lists {
-		brokers, err := d.fetch(context.WithoutCancel(ctx), l.nameServer) // a failure closes a shared connection
+		brokers, err := d.fetch(ctx, l.nameServer)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("name server %s: %w", l.nameServer, err))
 		}

@@ -155,7 +155,8 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	if err != nil {
 		return nil, rejectionOf(err, badRequest)
 	}
-	if err := s.record(r.Context(), req); err != nil {
+	// An edge that gives up before a search for clones has ended gets the result at its next attempt.
+	if err := s.record(context.WithoutCancel(r.Context()), req); err != nil {
 		return nil, rejectionOf(err, unreachable)
 	}
 	return grant, nil

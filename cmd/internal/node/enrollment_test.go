@@ -297,7 +297,9 @@ func TestStartAfterAPowerCutIsNoClone(t *testing.T) {
 		o.Network = network
 		awaitHealthy(t, nodetest.StartWith(t, o))
 		network.dead.Store(true)
-		edge := s.runEdge(cloneOf(t, dir), token)
+		o = s.edgeOptions(cloneOf(t, dir), token)
+		o.Loader.Set = append(o.Loader.Set, upstreamKey+"timeout=2s") // less than the search for a clone
+		edge := nodetest.StartWith(t, o)
 		s.command("open")
 		post(t, s.network, edge, "1")
 		awaitBodies(t, s.admin, "demo", "1")
