@@ -75,7 +75,7 @@ func (k *checker) joinToken(key string, u Upstream) bool {
 	switch id := k.c.Sidecar.EdgeID; {
 	case err != nil:
 		k.failf(key, "%s", err)
-	case !gateway.IsEnrolled(u.URL):
+	case !gateway.IsEnrolled(u.URL) || len(u.Namesrv) > 0:
 		k.failf(key, "has the address of the core; remove namesrv, and remove url unless it begins with sluice://")
 	case id != "" && token.Edge != "" && id != token.Edge:
 		k.failf(key, "is for edge %s, but sidecar.edge_id is %s", token.Edge, id)

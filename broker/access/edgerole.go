@@ -105,7 +105,7 @@ func (r edgeRole) topicHint(topic string) string {
 	if r.isReserved(topic) {
 		hint += ", and * covers neither system topics nor those of downlinks"
 	}
-	return hint + "; join again with a token that names the topic"
+	return hint + "; join again with a token for --id " + r.Edge + " that names the topic"
 }
 
 func (r edgeRole) maySend(topic string) bool {

@@ -37,7 +37,7 @@ For a replicated core, list all hosts with --members and their gateways with --a
 		}
 		files, err := coreFiles(c, *addresses, *members)
 		if err == nil {
-			err = createFiles(files...)
+			err = c.create(files...)
 		}
 		if err != nil {
 			return err

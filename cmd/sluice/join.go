@@ -29,8 +29,8 @@ func newJoin(s streams) *cobra.Command {
 		Long: `Make a key, get a certificate with a token of 'sluice edge token', and write the configuration of a sidecar that
 forwards to the core. With - as the token, it is read from standard input. HTTPS_PROXY applies.
 
-No file is overwritten. An edge whose status says join-needed joins again with the same -c: it keeps its
-configuration and its messages, and needs a restart.`,
+No file is overwritten. An edge joins again with the same -c, if its status says join-needed or the token is for its id.
+It keeps its configuration and its messages, and needs a restart.`,
 		Example: "  sluice join sluice1-eyJh... -c /etc/sluice/edge.yaml\n  sluice join - --id plant-7 < token.txt",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -94,14 +94,14 @@ func (j *joining) run(ctx context.Context, environ []string) (edge, next string,
 		return "", "", err
 	}
 	edge, dir := member.Edge(), filepath.Join(c.Data, enroll.DirName)
-	if onlyFileMissing := !configured && member.Refusal() == nil && member.JoinedWith(j.token); member.Joined() && !onlyFileMissing {
-		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; to join again, stop the sidecar and remove %s", edge, dir)
+	if onlyFileMissing := !configured && member.Refusal() == nil && member.JoinedWith(j.token); !member.Needs(j.token) && !onlyFileMissing {
+		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", edge, dir)
 	}
 	if configured {
 		return edge, "Restart the sidecar.", j.join(ctx, member, dir)
 	}
 	// The file comes first, so that no token is used up for one that cannot be written.
-	if err := createFiles(newFile{j.to.file, j.edgeConfig(edge)}); err != nil {
+	if err := j.to.create(newFile{j.to.file, j.edgeConfig(edge)}); err != nil {
 		return "", "", err
 	}
 	if err := j.join(ctx, member, dir); err != nil {
@@ -147,9 +147,6 @@ func (j *joining) openMember(c *configs.Config) (*enroll.Member, error) {
 }
 
 func (j *joining) join(ctx context.Context, member *enroll.Member, dir string) error {
-	if member.Joined() {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	return errors.Join(node.Join(ctx, member, j.token), adoptTree(dir))

@@ -81,16 +81,16 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// createFiles creates all files or none, durably and in order.
-func createFiles(files ...newFile) error {
+// create creates all files or none, durably and in order.
+func (c setup) create(files ...newFile) error {
 	if i := slices.IndexFunc(files, func(f newFile) bool { return exists(f.path) }); i >= 0 {
 		if _, err := os.Lstat(files[i].path); err != nil {
 			return err
 		}
-		return fmt.Errorf("%s exists already, and nothing was changed; remove it, or choose another place with -c", files[i].path)
+		return fmt.Errorf("%s exists already, and nothing was changed; for another set-up, choose another directory with -c", files[i].path)
 	}
 	for i, f := range files {
-		if err := f.create(); err != nil {
+		if err := f.create(c.data); err != nil {
 			for _, created := range files[:i] {
 				err = errors.Join(err, os.Remove(created.path))
 			}
@@ -100,9 +100,9 @@ func createFiles(files ...newFile) error {
 	return nil
 }
 
-// create gives the file to the owner and group of its directory, which is how the service gets to read what root has
-// written. The group may read it only if the directory is closed to all others.
-func (f newFile) create() error {
+// create lets the service read what root writes: through the group of a directory that is closed to all others, as
+// the package's is, or else as the owner of the data directory.
+func (f newFile) create(data string) error {
 	dir := filepath.Dir(f.path)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
@@ -111,11 +111,13 @@ func (f newFile) create() error {
 	if err != nil {
 		return err
 	}
-	mode := fs.FileMode(0o600)
 	if _, gid := ownerOf(info); info.Mode().Perm()&0o007 == 0 && gid != os.Getegid() && os.Geteuid() == 0 {
-		mode = 0o640
+		return f.write(0o640, info)
 	}
-	return f.write(mode, info)
+	if service, err := os.Stat(data); err == nil {
+		info = service
+	}
+	return f.write(0o600, info)
 }
 
 func (f newFile) write(mode fs.FileMode, owner fs.FileInfo) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -96,6 +99,8 @@ func (s *statusCommand) outcome(r *monitor.Report) (done bool, err error) {
 		return true, errors.New("this replica is a slave and does not know what is undelivered; run the command at the master")
 	case s.drain && r.Sidecar.Drained():
 		err = r.Sidecar.Remaining().Err()
+	case s.drain && slices.ContainsFunc(r.Health, func(p health.Problem) bool { return p.Code == enroll.JoinNeeded.Code }):
+		return true, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Sidecar.Remaining().Total)
 	case s.watch:
 		return false, nil
 	}

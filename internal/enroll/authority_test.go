@@ -61,7 +61,7 @@ func (c *fakeCore) apply(_ context.Context, config *tls.Config, app Application)
 	if err != nil {
 		return nil, err
 	}
-	if c.newest != nil && c.newest.Edge == req.Identity.Edge && c.newest.Key != req.Identity.Key && c.newest.Key != req.Replaces {
+	if c.newest != nil && c.newest.Token == req.Identity.Token && c.newest.Key != req.Identity.Key && c.newest.Key != req.Replaces {
 		return nil, Cloned.Refusef("another key is the newest")
 	}
 	c.newest = &req.Identity
@@ -132,14 +132,17 @@ func TestRotationCarriesEdgesUntilTheFormerAuthorityIsRetired(t *testing.T) {
 	if err, verdict := behind.trustedBy(renewed.TLS), behind.verdictOn(renewed); err != nil || verdict != "" {
 		t.Errorf("at a host with the old file: %v, %q", err, verdict)
 	}
+	if _, err := m.Credential(t.Context(), behind.apply, nil, renewed); err == nil || m.Refusal() != nil {
+		t.Errorf("a renewal at a host with the old file: %v, %v", err, m.Refusal())
+	}
 	late := openMember(t, MemberOptions{Dir: t.TempDir()})
 	if _, err := late.Credential(t.Context(), core.apply, token, nil); ReasonOf(err) != JoinDenied {
 		t.Errorf("a token of the former authority: %v", err)
 	}
 
 	core.Authority = core.Retire()
-	if core.trustedBy(old.TLS) == nil || core.verdictOn(old) != EdgeRevoked || core.verdictOn(renewed) != "" {
-		t.Error("the retirement must end the old certificate, and only that")
+	if core.trustedBy(old.TLS) == nil || core.verdictOn(old) != EdgeRevoked || core.verdictOn(renewed) != RenewalDue {
+		t.Error("the retirement must end the old certificate, and have the other renewed")
 	}
 	last, err := m.Credential(t.Context(), core.apply, nil, renewed)
 	must(t, err)

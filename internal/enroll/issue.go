@@ -8,6 +8,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -41,10 +42,9 @@ func (a *Authority) Verify(chain []*x509.Certificate, now time.Time) (*Identity,
 	if err != nil {
 		return nil, 0, err
 	}
-	for _, former := range a.Trusted()[1:] {
-		if id.Authority == former {
-			return nil, 0, RenewalDue.Refusef("the authority has been rotated")
-		}
+	retired := id.Authority == a.Fingerprint() && len(chain)-1 > len(a.chain) // the edge must stop trusting them
+	if retired || slices.Contains(a.Trusted()[1:], id.Authority) {
+		return nil, 0, RenewalDue.Refusef("the authority has changed")
 	}
 	left := chain[0].NotAfter.Sub(now)
 	if left <= lifetime/3 || left > lifetime+clockSlack {
@@ -107,6 +107,9 @@ func (a *Authority) renew(client []*x509.Certificate, app Application) (*Request
 	id, err := a.identify(client)
 	if err != nil {
 		return nil, err
+	}
+	if !slices.Contains(a.Trusted(), id.Authority) { // a certificate of this one would end with its retirement
+		return nil, errors.New("the authority has been rotated at another core host; copy its gateway.authority to this one")
 	}
 	req := &Request{Identity: *id}
 	if app.Key != nil {

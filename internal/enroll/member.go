@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"cmp"
+	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,8 +18,13 @@ import (
 // DirName is the name of a member's directory, in the data directory.
 const DirName = "identity"
 
-var joinNeeded = health.Kind{Code: "join-needed", Severity: health.Degraded,
-	Fix: "Get a token with 'sluice edge token' at the core, join again with 'sluice join TOKEN' or the upstream's token key, and restart. Messages wait in the spool."}
+// The kinds of a member's problems.
+var (
+	JoinNeeded = health.Kind{Code: "join-needed", Severity: health.Degraded,
+		Fix: "Get a token at the core: 'sluice edge token --id ID', or without --id for a clone. Join again with 'sluice join TOKEN' or the upstream's token key, and restart. Messages wait in the spool."}
+	joinPending = health.Kind{Code: "join-pending", Severity: health.Degraded, Fix: "Let this host reach the core's gateway before the token expires."}
+	tokenUnused = health.Kind{Code: "token-unused", Severity: health.Notice, Fix: "Remove the token from the configuration, or put a new one there and restart."}
+)
 
 var errNotJoined = &Refusal{JoinDenied, "this edge has no certificate, and its upstream has no token"}
 
@@ -40,8 +46,8 @@ type Member struct {
 
 	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
 	turn chan struct{}
-	// offered is set once this run has made the record's NextKey. A key from an earlier run may be a clone's too.
-	offered bool
+	// offered is the last key that this run has made. A key from an earlier run may be a clone's too.
+	offered ed25519.PrivateKey
 	// stored is the Token of the record in the file, as far as this process knows.
 	stored string
 
@@ -49,6 +55,7 @@ type Member struct {
 	record  record      // changed only by the holder of turn
 	current *Credential // nil until the key is this run's own
 	refusal error       // the core's last word, if that was a refusal
+	unused  error       // why a join has failed that would have replaced a valid certificate
 }
 
 // OpenMember loads the edge's identity, without using the network. It begins a new one if there is none, or if the
@@ -90,12 +97,19 @@ func (m *Member) begin() error {
 		}
 		id = t.Edge
 	}
-	m.refusal = nil
 	switch {
+	case id != "":
 	case old.joined():
-		m.record = record{Edge: cmp.Or(id, m.o.DefaultEdge(old.Edge))}
-	case id != "" && id != old.Edge || old.Edge == "":
-		m.record = record{Edge: cmp.Or(id, m.o.DefaultEdge(""))}
+		id = m.o.DefaultEdge(old.Edge)
+	default:
+		id = cmp.Or(old.Edge, m.o.DefaultEdge(""))
+	}
+	m.record, m.refusal = record{Edge: id}, nil
+	if id == old.Edge {
+		m.record.JoinKey = old.JoinKey
+	}
+	if m.o.Token == nil {
+		m.refusal = errNotJoined
 	}
 	return nil
 }
@@ -103,8 +117,11 @@ func (m *Member) begin() error {
 // Edge returns the edge's id.
 func (m *Member) Edge() string { return m.saved().Edge }
 
-// Joined reports whether the edge has a certificate.
-func (m *Member) Joined() bool { return m.saved().Token != "" }
+// Needs reports whether Join would use a token.
+func (m *Member) Needs(t *Token) bool {
+	r := m.saved()
+	return r.needs(t)
+}
 
 // JoinedWith reports whether the edge has got its certificate with a token.
 func (m *Member) JoinedWith(t *Token) bool { return m.saved().Token == t.ID() }
@@ -116,13 +133,20 @@ func (m *Member) Refusal() error {
 	return m.refusal
 }
 
-// Problems reports a refusal.
+// Problems reports why the edge has no valid certificate, or not the one of its token.
 func (m *Member) Problems() []health.Problem {
-	refusal, ok := errors.AsType[*Refusal](m.Refusal())
-	if !ok {
-		return nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	edge := m.record.Edge
+	switch refusal, refused := errors.AsType[*Refusal](m.refusal); {
+	case refused:
+		return health.List{JoinNeeded.Problemf(edge, "the edge has to join again: %s", refusal.Detail)}
+	case !m.record.joined():
+		return health.List{joinPending.Problemf(edge, "edge %s has not joined its core yet", edge)}
+	case m.unused != nil:
+		return health.List{tokenUnused.Problemf(edge, "edge %s keeps its certificate, because it cannot join with the configured token: %v", edge, m.unused)}
 	}
-	return health.List{joinNeeded.Problemf(m.Edge(), "the edge has to join again: %s", refusal.Detail)}
+	return nil
 }
 
 func (m *Member) saved() record {

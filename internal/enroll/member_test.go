@@ -150,3 +150,20 @@ func TestRunningEdgeDoesNotOverwriteItsSuccessor(t *testing.T) {
 		t.Errorf("the successor: %v; the predecessor: %v", err, running.Refusal())
 	}
 }
+
+func TestTokenForItsOwnIDChangesAnEdgesTopics(t *testing.T) {
+	core := newFakeCore(t)
+	first, _ := core.joined(Claims{Edge: "a", Send: []string{"old"}})
+	o := first.o
+	o.Token = newFakeCore(t).token(Claims{Edge: "a"})
+	m, err := core.run(o)
+	if problems := m.Problems(); err != nil || len(problems) != 1 || problems[0].Kind != tokenUnused || core.newest.Send[0] != "old" {
+		t.Errorf("with another core's token: %v, %v", err, problems)
+	}
+	o.Token = core.token(Claims{Edge: "a", Send: []string{"new"}})
+	for range 2 {
+		if m, err = core.run(o); err != nil || len(m.Problems()) > 0 || core.newest.Send[0] != "new" {
+			t.Errorf("with a valid token: %v, %v, %v", err, m.Problems(), core.newest)
+		}
+	}
+}

@@ -20,15 +20,24 @@ type record struct {
 	Key   ed25519.PrivateKey `json:"key,omitempty"`
 	Place place              `json:"place,omitzero"`
 
-	// NextKey has been offered to the core, which may have accepted it.
+	// These keys have been offered to the core, which may have accepted them: in a join, and to replace Key.
+	JoinKey ed25519.PrivateKey `json:"join_key,omitempty"`
 	NextKey ed25519.PrivateKey `json:"next_key,omitempty"`
-	Refusal *Refusal           `json:"refusal,omitempty"` // of the certificate
+
+	Refusal *Refusal `json:"refusal,omitempty"` // of the certificate
 }
 
 func (r *record) joined() bool { return len(r.Chain) > 0 }
 
+// needs reports whether the edge joins with a token. One that has joined takes only another token for its own id, as
+// when its topics change.
+func (r *record) needs(t *Token) bool {
+	return t != nil && (!r.joined() || t.Edge == r.Edge && t.ID() != r.Token)
+}
+
 func (r *record) check() error {
-	if r.joined() && (len(r.Chain) < 2 || len(r.Key) != ed25519.PrivateKeySize) || r.NextKey != nil && len(r.NextKey) != ed25519.PrivateKeySize {
+	incomplete := func(key ed25519.PrivateKey) bool { return key != nil && len(key) != ed25519.PrivateKeySize }
+	if r.joined() && (len(r.Chain) < 2 || r.Key == nil) || incomplete(r.Key) || incomplete(r.JoinKey) || incomplete(r.NextKey) {
 		return errors.New("it has an incomplete key or certificate")
 	}
 	_, err := parseChain(r.Chain)

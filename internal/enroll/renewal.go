@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -24,20 +25,18 @@ func (m *Member) Credential(ctx context.Context, core Core, token *Token, stale 
 	if c, err := m.usable(stale); c != nil || err != nil {
 		return c, err
 	}
-	select {
-	case m.turn <- struct{}{}:
-		defer func() { <-m.turn }()
-	case <-ctx.Done():
+	if !m.awaitTurn(ctx) {
 		return nil, fmt.Errorf("the core has not issued a certificate yet: %w", context.Cause(ctx))
 	}
+	defer m.endTurn()
 	if c, err := m.usable(stale); c != nil || err != nil {
 		return c, err
 	}
 	var err error
 	if stale != nil {
-		err = m.apply(ctx, core, nil, nil)
+		err = m.renew(ctx, core, nil)
 	} else {
-		err = m.replaceKey(ctx, core, token)
+		err = m.getOwnKey(ctx, core, token)
 	}
 	if m.note(err); err != nil {
 		return nil, err
@@ -64,71 +63,105 @@ func (m *Member) usable(stale *Credential) (*Credential, error) {
 	return m.current, nil
 }
 
-// replaceKey gets a certificate for a key that this run has made.
-//
-//	step             after a power cut, the next run
-//	save NextKey     applies for that key, and then replaces it too
-//	apply            does the same; the core accepts the repetition
-//	save the grant   replaces the key
-func (m *Member) replaceKey(ctx context.Context, core Core, token *Token) error {
-	if r := m.saved(); !r.joined() && token == nil {
-		return errNotJoined
-	} else if r.NextKey != nil && !m.offered {
-		if err := m.apply(ctx, core, token, r.NextKey); err != nil {
-			return err
-		}
+func (m *Member) awaitTurn(ctx context.Context) bool {
+	select {
+	case m.turn <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
 	}
-	if r := m.saved(); r.NextKey == nil {
-		r.NextKey = newKey()
-		if err := m.save(r); err != nil && r.joined() { // only forwarding can empty a full disk
-			m.o.Logger.Warn("the edge keeps its key, so a clone may stay unnoticed until the next start", "err", err)
-			return nil
-		} else if err != nil {
-			return err
-		}
-		m.offered = true
-	}
-	return m.apply(ctx, core, token, m.saved().NextKey)
 }
 
-// apply gets a certificate for key, or for the current key if that is nil.
-func (m *Member) apply(ctx context.Context, core Core, token *Token, key ed25519.PrivateKey) error {
+func (m *Member) endTurn() { <-m.turn }
+
+// Join gets a certificate with a token, if the member Needs it. A failure leaves the edge's certificate valid.
+func (m *Member) Join(ctx context.Context, core Core, token *Token) error {
+	if !m.awaitTurn(ctx) {
+		return context.Cause(ctx)
+	}
+	defer m.endTurn()
+	return m.join(ctx, core, token)
+}
+
+// getOwnKey gets a certificate for a key that this run has made.
+//
+//	step             after a power cut, the next run
+//	save a new key   applies for that key, and then replaces it too
+//	apply            does the same; the core accepts the repetition
+//	save the grant   replaces the key
+func (m *Member) getOwnKey(ctx context.Context, core Core, token *Token) error {
+	err := m.join(ctx, core, token)
 	r := m.saved()
-	config, app, err := r.application(token, key)
+	if !r.joined() {
+		return cmp.Or(err, error(errNotJoined))
+	}
+	m.mu.Lock()
+	m.unused = err
+	m.mu.Unlock()
+	for ; !m.offered.Equal(r.Key); r = m.saved() {
+		if r.NextKey == nil {
+			r.NextKey = newKey()
+			if err := m.save(r); err != nil { // only forwarding can empty a full disk
+				m.o.Logger.Warn("the edge keeps its key, so a clone may stay unnoticed until the next start", "err", err)
+				return nil
+			}
+			m.offered = r.NextKey
+		}
+		if err := m.renew(ctx, core, r.NextKey); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Member) join(ctx context.Context, core Core, token *Token) error {
+	r := m.saved()
+	if !r.needs(token) {
+		return nil
+	}
+	if r.JoinKey == nil {
+		r.JoinKey = newKey()
+		if err := m.save(r); err != nil {
+			return err
+		}
+		m.offered = r.JoinKey
+	}
+	key, template := r.JoinKey, edgeTemplate(Identity{Edge: r.Edge}, never)
+	selfSigned, err := x509.CreateCertificate(rand.Reader, template, template, publicOf(key), key)
 	if err != nil {
 		return err
+	}
+	grant, err := core(ctx, clientConfig([][]byte{selfSigned}, key, []Fingerprint{token.Authority}), Application{Token: token.Text(), Edge: r.Edge})
+	if err != nil {
+		return err
+	}
+	m.o.Logger.Info("joined", "edge", r.Edge)
+	return m.accept(record{Edge: r.Edge, Token: token.ID(), Key: key}, grant)
+}
+
+// renew gets a certificate for key, or for the current key if that is nil.
+func (m *Member) renew(ctx context.Context, core Core, key ed25519.PrivateKey) error {
+	r := m.saved()
+	config := clientConfig(r.Chain, r.Key, r.trusted())
+	var app Application
+	if key != nil {
+		app.Key, r.Key, r.NextKey = publicOf(key), key, nil
 	}
 	grant, err := core(ctx, config, app)
 	if err != nil {
 		return err
 	}
-	if key != nil {
-		r.Key, r.NextKey = key, nil
-	}
+	return m.accept(r, grant)
+}
+
+func (m *Member) accept(r record, grant *Grant) error {
 	chain, err := parseChain(grant.Chain)
 	if err != nil || len(chain) < 2 || !publicOf(r.Key).Equal(chain[0].PublicKey) {
 		return errors.New("the gateway has not sent a certificate for the edge's key")
 	}
-	if !r.joined() {
-		r.Token = token.ID()
-		m.o.Logger.Info("joined", "edge", r.Edge)
-	}
 	r.Chain, r.Refusal = grant.Chain, nil
 	m.keep(r)
 	return nil
-}
-
-func (r *record) application(token *Token, key ed25519.PrivateKey) (*tls.Config, Application, error) {
-	if r.joined() {
-		var app Application
-		if key != nil {
-			app.Key = publicOf(key)
-		}
-		return clientConfig(r.Chain, r.Key, r.trusted()), app, nil
-	}
-	template := edgeTemplate(Identity{Edge: r.Edge}, never)
-	selfSigned, err := x509.CreateCertificate(rand.Reader, template, template, publicOf(key), key)
-	return clientConfig([][]byte{selfSigned}, key, []Fingerprint{token.Authority}), Application{Token: token.Text(), Edge: r.Edge}, err
 }
 
 func (r *record) trusted() []Fingerprint {
@@ -138,14 +171,9 @@ func (r *record) trusted() []Fingerprint {
 
 // Observe takes the outcome of a connection with a Credential.
 func (m *Member) Observe(ctx context.Context, outcome error) {
-	if ReasonOf(outcome) == ReasonOf(m.Refusal()) {
-		return
-	}
-	select {
-	case m.turn <- struct{}{}:
+	if ReasonOf(outcome) != ReasonOf(m.Refusal()) && m.awaitTurn(ctx) {
+		defer m.endTurn()
 		m.note(outcome)
-		<-m.turn
-	case <-ctx.Done():
 	}
 }
 

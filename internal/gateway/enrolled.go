@@ -38,23 +38,34 @@ func NewEnrolledNetwork(below sockets.Network, urls []URL, member *enroll.Member
 	return n
 }
 
-// Join gets the certificate that the first Dial would get.
+// Join is enroll.Member.Join through the gateways.
 func (n *Network) Join(ctx context.Context) error {
-	_, err := n.credential(ctx, n.gateways[0], nil)
-	return err
+	return n.enrollment.member.Join(ctx, n.core(n.gateways[0]), n.enrollment.token)
 }
 
-func (n *Network) credential(ctx context.Context, first endpoint, stale *enroll.Credential) (*enroll.Credential, error) {
-	return n.enrollment.member.Credential(ctx, func(ctx context.Context, config *tls.Config, app enroll.Application) (*enroll.Grant, error) {
+// Visit opens a tunnel and closes it, which keeps the certificate of a host that forwards nothing up to date.
+func (n *Network) Visit(ctx context.Context) error {
+	conn, _, err := dialFirst(ctx, len(n.gateways), int(n.preferred.Load()), minStagger, func(ctx context.Context, i int) (net.Conn, error) {
+		return n.open(ctx, n.gateways[i], anyNameServer)
+	})
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// core returns the way of an application, which begins at one gateway.
+func (n *Network) core(first endpoint) enroll.Core {
+	return func(ctx context.Context, config *tls.Config, app enroll.Application) (*enroll.Grant, error) {
 		return n.apply(ctx, first, config, app)
-	}, n.enrollment.token, stale)
+	}
 }
 
 // openEnrolled opens a tunnel with the edge's certificate, which it renews if the gateway asks for that.
 func (n *Network) openEnrolled(ctx context.Context, g endpoint, target string) (conn net.Conn, err error) {
 	var credential *enroll.Credential
 	for range 2 {
-		if credential, err = n.credential(ctx, g, credential); err != nil {
+		if credential, err = n.enrollment.member.Credential(ctx, n.core(g), n.enrollment.token, credential); err != nil {
 			break
 		}
 		g.tls = n.enrollment.configOf(credential, g)

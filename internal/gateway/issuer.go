@@ -55,6 +55,9 @@ func (s *Server) SetAuthority(a *enroll.Authority) (changed bool, err error) {
 	return true, nil
 }
 
+// Authority returns the current authority of a Server that has one.
+func (s *Server) Authority() *enroll.Authority { return s.issuer.Load().Authority }
+
 // tlsConfig returns the listener's configuration, or nil for plain HTTP.
 func (s *Server) tlsConfig() *tls.Config {
 	if s.issuer.Load() == nil {

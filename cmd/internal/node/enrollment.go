@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -17,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -60,8 +62,36 @@ func (n *Node) openMember(c *configs.Config) error {
 		return nil
 	}
 	var err error
-	if n.member, err = OpenMember(c, configuredToken(c), n.log); err == nil {
-		n.monitor.Health.Add(health.Process, n.member)
+	if n.member, err = OpenMember(c, configuredToken(c), n.log); err != nil {
+		return err
+	}
+	n.monitor.Health.Add(health.Process, n.member)
+	if replicates(c, configs.RoleSidecar) {
+		n.supervisor.add("enrollment", n.keepSlaveEnrolled)
+	}
+	return nil
+}
+
+// keepSlaveEnrolled has a slave join and renew as its master does, so that a fail-over finds it ready.
+func (n *Node) keepSlaveEnrolled(ctx context.Context) error {
+	const shortest, longest = 5 * time.Second, time.Hour
+	for pause := time.Duration(0); wake.Sleep(ctx, pause); {
+		if pause = min(max(2*pause, shortest), longest); n.Sidecar() == nil && n.visitCore(ctx) == nil {
+			pause = longest
+		}
+	}
+	return nil
+}
+
+func (n *Node) visitCore(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	for name, u := range n.Config().Sidecar.Upstreams {
+		if urls, _ := gateway.ParseURLs(u.URL); len(urls) > 0 && urls[0].Enrolled {
+			if err = gateway.NewEnrolledNetwork(link.New(link.Options{Network: n.options.Network}), urls, n.member, joinToken(u)).Visit(ctx); err != nil {
+				n.log.Warn("this slave cannot connect to the core", "upstream", name, "err", err)
+			}
+		}
 	}
 	return err
 }

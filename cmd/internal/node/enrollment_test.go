@@ -346,3 +346,37 @@ func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
 		awaitDrained(t, signing)
 	})
 }
+
+func TestSlaveJoinsBeforeItsTokenExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		s.runCore()
+		token, err := s.authority.NewToken(enroll.Claims{
+			Addresses: []string{"127.0.0.1:443"}, Edge: "site", Uses: 2, Expires: time.Now().Add(20 * time.Second).Unix(), Send: []string{"*"},
+		})
+		must(t, err)
+		hosts := declaredHosts(t, s.network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}", upstreamKey+"token="+token.Text())
+		startDeclared(hosts...)
+		master, slaves := awaitElected(t, hosts[:2]...)
+		time.Sleep(30 * time.Second)
+		master.Stop()
+		master, _ = awaitElected(t, slaves...)
+		master.post("demo", "1")
+		awaitBodies(t, s.admin, "demo", "1")
+	})
+}
+
+func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)
+		for i, h := range hosts {
+			h.startWith(fmt.Sprintf("gateway.listen=127.0.0.1:%d", 443+i))
+		}
+		master, slaves := awaitElected(t, hosts...)
+		s.setAuthority(s.authority.Rotate())
+		_, err := slaves[0].Node.Reload(t.Context())
+		must(t, err)
+		master.awaitControl("/v1/status", "other values for gateway.authority")
+	})
+}

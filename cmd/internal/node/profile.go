@@ -2,23 +2,33 @@ package node
 
 import (
 	"encoding/json"
+	"fmt"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // A configProfile is the profile that was made of a configuration.
 type configProfile struct {
-	config  *configs.Config
-	profile replica.Profile
+	config    *configs.Config
+	authority *enroll.Authority // may be nil
+	profile   replica.Profile
 }
 
 // profile implements replica.Options.Profile.
 func (r *replication) profile() *replica.Profile {
 	c, last := r.config.Load(), r.lastProfile.Load()
-	if last == nil || last.config != c {
-		last = &configProfile{c, newProfile(c)}
+	var authority *enroll.Authority
+	if file := r.node.authority; file != nil {
+		authority = file.server.Authority()
+	}
+	if last == nil || last.config != c || last.authority != authority {
+		last = &configProfile{c, authority, newProfile(c)}
+		if authority != nil { // operators copy it from host to host
+			last.profile.Digests["gateway.authority"] = fmt.Sprint(authority.Trusted())
+		}
 		r.lastProfile.Store(last)
 	}
 	return &last.profile
