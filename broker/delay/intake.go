@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -81,9 +82,7 @@ func (in *arrivals) add(v *message.View) {
 	}
 }
 
-// propertyRolledFrom names the queue offset of the message that a copy at the log's end
-// takes the place of. It is neither taken from clients nor delivered.
-const propertyRolledFrom = "TIMER_ROLL_FROM"
+const propertyRolledFrom = duetime.PropertyRolledFrom
 
 // wait is what a message of the timer's queue says of itself.
 type wait struct {

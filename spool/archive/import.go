@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -221,7 +222,7 @@ func equal(a, b *message.View) bool {
 // properties are those of a record without the last separator, which old clients
 // leave out and a store adds, and without its offsets in light queues.
 func properties(v *message.View) []byte {
-	text := v.Properties()
+	text := duetime.Unrolled(v.Properties())
 	if message.HasLightOffsets(text) {
 		text = message.AppendPropertiesWithout(nil, text, message.PropertyInnerMultiQueueOffset)
 	}
@@ -323,6 +324,7 @@ func (m *importer) gather(next func() (message.View, error)) error {
 			return err
 		}
 		msg.StoreHost = netip.AddrPort{} // this store's, not that of the old one
+		msg.Properties = duetime.Unrolled(msg.Properties)
 		m.pending = append(m.pending, *msg.Clone())
 		m.bytes += int64(v.Size())
 	}
