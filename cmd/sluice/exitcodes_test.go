@@ -83,6 +83,7 @@ var undoneCommands = map[string]string{
 	"group create billing": "exists", "group reset nosuch --to first": "nosuch", "group reset billing --to first --topic nosuch": "nosuch",
 	"group reset billing --to first --topic orders --queue 99": "99", "group dlq list nosuch": "nosuch", "group dlq redeliver nosuch": "nosuch",
 	"group dlq redeliver billing --id nosuch": "nosuch", "edge list nosuch": "nosuch", "edge list nosuch* --json": "nosuch", "edge forget nosuch": "nosuch",
+	"edge revoke nosuch":                            "nosuch",
 	"user create shop --password-file TMP/password": "exists", "user update nosuch --super": "nosuch", "user delete nosuch": "nosuch",
 	"user list --server BROKER --server DOWN": "refused", "acl list nosuch": "nosuch", "acl grant nosuch Topic:t --actions pub": "nosuch",
 	"acl revoke nosuch --all": "nosuch", "acl revoke shop Topic:nosuch": "nosuch", "send orders x -n DOWN": "refused",

@@ -106,7 +106,7 @@ func TestCheckAgreesWithOpen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer busy.Close()
+	defer func() { _ = busy.Close() }()
 	dir := t.TempDir()
 	cert, _ := fixture.Certificate(t)
 	_, otherKey := fixture.Certificate(t)
