@@ -375,7 +375,7 @@ func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
 		}
 		master, slaves := awaitElected(t, hosts...)
 		s.setAuthority(s.authority.Rotate())
-		_, err := slaves[0].Node.Reload(t.Context())
+		_, err := slaves[0].Reload(t.Context())
 		must(t, err)
 		master.awaitControl("/v1/status", "other values for gateway.authority")
 	})
