@@ -35,7 +35,7 @@ func arrangeHelp(root *cobra.Command) {
 func rejectUnknownHelp(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})
-	help.Args = func(_ *cobra.Command, args []string) error {
+	help.PreRunE = func(_ *cobra.Command, args []string) error {
 		cmd, rest, err := root.Find(args)
 		if err == nil && cmd.HasSubCommands() {
 			return cmd.ValidateArgs(rest)

@@ -203,7 +203,9 @@ func (p *pathProbe) pop(topic string, reconsumed int32) *message.Message {
 	p.t.Helper()
 	return p.await(protocol.PopMessage, &protocol.PopMessageRequest{
 		ConsumerGroup: []byte("popper"), Topic: []byte(topic), QueueID: protocol.AnyQueue, MaxMsgNums: 1, InvisibleTime: 5000,
-		PollTime: 1000, BornTime: time.Now().Add(time.Hour).UnixMilli(),
+		// The request is repeated, and must not expire. It must then not wait either: Apache's broker can miss a
+		// message that arrives while it suspends a pop, and responds only at the expiry.
+		BornTime: time.Now().Add(time.Hour).UnixMilli(),
 	}, reconsumed)
 }
 
