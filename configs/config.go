@@ -175,7 +175,7 @@ type Namesrv struct {
 type Broker struct {
 	// Listen address. A broker.conf builds it from `bindAddress` and `listenPort`.
 	Listen string `koanf:"listen" default:"127.0.0.1:10911"`
-	// Address given to clients, with a host name or an IP address. Defaults to `listen`. A broker.conf builds it from `brokerIP1` and `listenPort`.
+	// Address given to clients, with a host name or an IP address. A name without a dot is resolved first, unless the certificate lists it. Defaults to `listen`. A broker.conf builds it from `brokerIP1` and `listenPort`.
 	Advertise string `koanf:"advertise"`
 	// Cluster name.
 	Cluster string `koanf:"cluster" default:"DefaultCluster" conf:"brokerClusterName"`
@@ -307,7 +307,7 @@ type Doors struct {
 type RocketMQDoor struct {
 	// Listen address. Empty disables the port.
 	Listen string `koanf:"listen" default:"127.0.0.1:9800"`
-	// Address given to clients. Defaults to `listen`.
+	// Address given to clients, as for `broker.advertise`. Defaults to `listen`.
 	Advertise string `koanf:"advertise"`
 	// Also listen two ports below `listen`, where Java clients before 4.5 send. Turn it off if another program needs
 	// that port.

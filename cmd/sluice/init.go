@@ -27,7 +27,7 @@ For a replicated core, list all hosts with --members and their gateways with --a
   sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23`,
 		Args: cobra.NoArgs,
 	}
-	target := addSetupFlags(cmd, s)
+	target, asJSON := addSetupFlags(cmd, s), addJSONFlag(cmd)
 	addresses := cmd.Flags().StringSlice("address", nil, "`HOST:PORT` at which edges reach a gateway (repeatable); the gateway listens on the first one's port")
 	members := cmd.Flags().StringSlice("members", nil, "the `NAME=HOST` of each host of a replicated core, as in cluster.members")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -42,12 +42,15 @@ For a replicated core, list all hosts with --members and their gateways with --a
 		if err != nil {
 			return err
 		}
-		var text strings.Builder
+		var paths []string
 		for _, f := range files {
-			fmt.Fprintln(&text, "wrote", f.path)
+			paths = append(paths, f.path)
 		}
-		fmt.Fprintf(&text, "Back these files up, and keep them secret.\nStart the core:  %s\nAdd an edge:     %s edge token -c %s\n", c.start(), ownName(), c.shown)
-		_, err = fmt.Fprint(cmd.OutOrStdout(), text.String())
+		if *asJSON {
+			return printJSON(cmd.OutOrStdout(), map[string][]string{"files": paths})
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s\nBack these files up, and keep them secret.\nStart the core:  %s\nAdd an edge:     %s edge token -c %s\n",
+			strings.Join(paths, "\nwrote "), c.start(), ownName(), c.shown)
 		return err
 	}
 	return cmd

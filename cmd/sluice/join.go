@@ -34,7 +34,7 @@ It keeps its configuration and its messages, and needs a restart.`,
 		Example: "  sluice join sluice1-eyJh... -c /etc/sluice/edge.yaml\n  sluice join - --id plant-7 < token.txt",
 		Args:    cobra.ExactArgs(1),
 	}
-	target := addSetupFlags(cmd, s)
+	target, asJSON := addSetupFlags(cmd, s), addJSONFlag(cmd)
 	id := cmd.Flags().String("id", "", "the edge's `ID`; default: the token's, or the host name with a random suffix")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		token, err := readToken(cmd, args[0])
@@ -50,9 +50,13 @@ It keeps its configuration and its messages, and needs a restart.`,
 		}
 		j := joining{to: to, token: token, id: *id, ownData: cmd.Flags().Changed("data")}
 		edge, next, err := j.run(cmd.Context(), s.environ)
-		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "joined as edge %s\n%s\n", edge, next)
+		if err != nil {
+			return err
 		}
+		if *asJSON {
+			return printJSON(cmd.OutOrStdout(), map[string]string{"edge": edge, "config": to.file})
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "joined as edge %s\n%s\n", edge, next)
 		return err
 	}
 	return cmd

@@ -133,6 +133,11 @@ func TestABrokerIsOKOnlyWhileItsNameServerAcceptsIt(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
+		nodetest.Start(t, network, t.TempDir(), "roles=namesrv", withRules, "access.admin.password=other")
+		expectProblems(t, nodetest.Start(t, network, t.TempDir(), "roles=broker", withRules), time.Second, "namesrv-rejects", "the signature does not fit")
+	})
+	synctest.Test(t, func(t *testing.T) { // a changed password is no cause
+		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", withRules)
 		expectProblems(t, core, 0, "", "")
 		user, err := protocol.Marshal(protocol.UserInfo{Password: "another"})
@@ -141,7 +146,7 @@ func TestABrokerIsOKOnlyWhileItsNameServerAcceptsIt(t *testing.T) {
 		_, err = signedClient(t, network, addr, "root", "secret").CallOK(t.Context(), addr,
 			protocol.NewRequest(protocol.AuthUpdateUser, &protocol.UserRequest{Username: "root"}, user))
 		must(t, err)
-		expectProblems(t, core, 31*time.Second, "namesrv-rejects", "the signature does not fit")
+		expectProblems(t, core, 31*time.Second, "", "")
 	})
 }
 

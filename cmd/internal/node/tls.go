@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/configs"
 )
@@ -105,18 +106,23 @@ func (s *certificateContent) roots() *x509.CertPool {
 	return poolOf(slices.Concat(s.current.certs, s.waiting.certs))
 }
 
-// routeAddress returns the address for routes. That is advertise, unless it has a name that the listener's
-// certificate lacks while it lists the name's IP address: clients then accept only the address.
+// routeAddress returns the address for routes: advertise, or its IP address if clients could not use its name.
 func (n *Node) routeAddress(advertise string, o configs.TLS) string {
-	c := n.certs.lookup(pemFiles{o.Cert, o.Key})
+	certified := func(host string) bool {
+		c := n.certs.lookup(pemFiles{o.Cert, o.Key})
+		return c != nil && c.current().certs[0].VerifyHostname(host) == nil
+	}
 	host, _, _ := net.SplitHostPort(advertise)
-	if c == nil || host == "" || c.current().certs[0].VerifyHostname(host) == nil {
+	if host == "" || net.ParseIP(host) != nil || certified(host) {
 		return advertise
 	}
 	resolved, err := net.ResolveTCPAddr("tcp", advertise)
-	if err != nil || c.current().certs[0].VerifyHostname(resolved.IP.String()) != nil {
+	if err != nil || !isLocalName(host) && !certified(resolved.IP.String()) {
 		return advertise
 	}
-	n.log.Info("routes have an IP address, because the certificate lacks the advertised name", "advertise", advertise, "address", resolved)
+	n.log.Info("routes have an IP address, because the advertised name has no domain or is not in the certificate", "advertise", advertise, "address", resolved)
 	return resolved.String()
 }
+
+// isLocalName reports whether other hosts may not know a name, such as that of a container.
+func isLocalName(host string) bool { return host != "localhost" && !strings.Contains(host, ".") }
