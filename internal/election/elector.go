@@ -20,6 +20,10 @@ const leadershipInterval = 100 * time.Millisecond
 // progressInterval is the shortest time between two versions of a record that differ only in the progress within a term.
 const progressInterval = 10 * time.Second
 
+// maxCommits bounds the calls of Commit that run at once. Each takes a goroutine, and one more for each replica that
+// is told of the result. Raft stores the records of concurrent calls with one flush.
+const maxCommits = 64
+
 // Options configure an Elector.
 type Options struct {
 	Table *Table
@@ -44,6 +48,10 @@ type Elector struct {
 	mu       sync.Mutex
 	groups   map[string]*group // those with a connected replica
 	sessions int
+	commits  int      // running
+	deferred []*group // those that wait for a commit to end, oldest first
+	// current is the result of situation, which each heartbeat asks for.
+	current situation
 	// background has the commits and the writes of views. None starts once stopped is set.
 	background sync.WaitGroup
 	stopped    bool
@@ -59,7 +67,7 @@ type group struct {
 	// lastJoin is when a replica last connected, and lastCommit when this controller last changed the record.
 	lastJoin, lastCommit time.Time
 
-	committing bool
+	committing bool // also while deferred
 	request    *request
 	problem    string // the last one logged
 }
@@ -103,10 +111,11 @@ func (e *Elector) Changed(name string) {
 	}
 }
 
-// situation gathers what is known about a group. The caller holds the mutex.
+// situation gathers what is known about a group. The caller holds the mutex. The result is valid until the next call.
 func (e *Elector) situation(g *group) *situation {
 	now := time.Now()
-	s := &situation{record: e.o.Table.Get(g.name), young: now.Sub(e.created) < e.o.Timeout}
+	s := &e.current
+	*s = situation{record: e.o.Table.Get(g.name), alive: s.alive[:0], young: now.Sub(e.created) < e.o.Timeout}
 	if g.term != s.record.Term || g.fence != s.record.Fence {
 		g.term, g.fence, g.termSince = s.record.Term, s.record.Fence, now
 	}
@@ -180,7 +189,12 @@ func (e *Elector) execute(g *group, d decision) {
 	if d.next == nil || g.committing {
 		return
 	}
-	g.committing, g.lastCommit = true, time.Now()
+	if g.committing = true; e.commits == maxCommits {
+		e.deferred = append(e.deferred, g)
+		return
+	}
+	e.commits++
+	g.lastCommit = time.Now()
 	old := e.o.Table.Get(g.name)
 	e.background.Go(func() {
 		err := e.o.Commit(*d.next)
@@ -196,10 +210,23 @@ func (e *Elector) execute(g *group, d decision) {
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()
+		e.commits--
+		e.resumeDeferred()
 		if g.committing = false; err == nil {
 			e.review(g)
 		}
 	})
+}
+
+// resumeDeferred decides again for deferred groups, while commits are free. The caller holds the mutex.
+func (e *Elector) resumeDeferred() {
+	for len(e.deferred) > 0 && e.commits < maxCommits {
+		g := e.deferred[0]
+		e.deferred = slices.Delete(e.deferred, 0, 1)
+		if g.committing = false; e.groups[g.name] == g {
+			e.review(g)
+		}
+	}
 }
 
 // ErrNotLeader means that a controller cannot elect, because it is not the Raft leader.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -128,6 +129,37 @@ func TestClosedConnectionElectsAtOnce(t *testing.T) {
 		st, _ := s.Group("g")
 		if r := st.Replicas; len(r) != 2 || r[0].Alive || r[0].Master || !r[0].InSync || !r[1].Master || st.Problem != "" {
 			s.t.Errorf("%+v", st)
+		}
+	})
+}
+
+func TestCommitsAreBoundedAndNoneIsForgotten(t *testing.T) {
+	withSite(t, func(s *site) {
+		time.Sleep(time.Minute)
+		var started atomic.Int32
+		disk, commit := make(chan struct{}), s.o.Commit
+		s.o.Commit = func(r Record) error {
+			started.Add(1)
+			<-disk
+			return commit(r)
+		}
+		slaves := make([]*fake, 2*maxCommits+1)
+		for i := range slaves {
+			record := running(1, 2)
+			record.Group = fmt.Sprint("group-", i)
+			s.table.Restore(append(s.table.All(), record))
+			slaves[i] = s.connect(report(2, served, func(r *Report) { r.Group = record.Group }))
+		}
+		time.Sleep(time.Minute)
+		if n := started.Load(); n != maxCommits {
+			t.Errorf("%d commits at once, want %d", n, maxCommits)
+		}
+		close(disk)
+		synctest.Wait() // before the next heartbeat
+		for i, slave := range slaves {
+			if record := slave.View().Record; record.Version <= running().Version {
+				t.Fatalf("group %d still has the record %+v", i, record)
+			}
 		}
 	})
 }

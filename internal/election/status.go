@@ -25,12 +25,12 @@ func (e *Elector) Groups() (all []GroupStatus) {
 // Group describes a group, if it has a record or a connected replica.
 func (e *Elector) Group(name string) (GroupStatus, bool) {
 	e.mu.Lock()
+	defer e.mu.Unlock()
 	g := e.groups[name]
 	if g == nil {
 		g = &group{name: name}
 	}
 	s := e.situation(g)
-	e.mu.Unlock()
 	return s.describe(), s.record.Version > 0 || len(s.alive) > 0
 }
 

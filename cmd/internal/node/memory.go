@@ -17,8 +17,12 @@ import (
 // mapped files, which do not count.
 const baseMemoryLimit = 84 << 20
 
-// controllerMemoryLimit takes its place in a process that is only a controller, and handles no messages.
-const controllerMemoryLimit = 32 << 20
+// controllerMemoryFloor takes its place in a process that is only a controller, and handles no messages.
+const controllerMemoryFloor = 32 << 20
+
+func onlyController(c *configs.Config) bool {
+	return slices.Equal(c.Roles, []string{configs.RoleController})
+}
 
 // maxMessage returns the largest message that any role accepts.
 func maxMessage(c *configs.Config) configs.Size {
@@ -28,8 +32,8 @@ func maxMessage(c *configs.Config) configs.Size {
 // memoryFloor returns the least memory limit of a process. Unless that is only a controller, it has
 // space for 16 messages of the maximum size.
 func memoryFloor(c *configs.Config) int64 {
-	if slices.Equal(c.Roles, []string{configs.RoleController}) {
-		return controllerMemoryLimit
+	if onlyController(c) {
+		return controllerMemoryFloor
 	}
 	return max(baseMemoryLimit, 16*int64(maxMessage(c)))
 }
@@ -134,7 +138,10 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 	budget.sidecar.LimitRequests(free / 8 * 5)
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
-	if c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv) {
+	switch {
+	case onlyController(c):
+		limit = controllerMemoryLimit
+	case c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv):
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
 	stop := afterEachGC(func() { debug.SetMemoryLimit(min(limit(floor, budget.lasting(liveMemory())), ceiling)) })
@@ -147,6 +154,10 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000
 // topics, the garbage collector would run continuously. The floor holds up to two thirds live bytes.
 func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, live/4+floor/2)) }
+
+// controllerMemoryLimit is memoryLimit for a controller. Its live bytes are mostly connections and their stacks,
+// which make little garbage. Fragmentation takes a fifth of them, so with less headroom the collector never rests.
+func controllerMemoryLimit(floor, live int64) int64 { return max(floor, live+live/3) }
 
 // sidecarMemoryLimit is memoryLimit for an edge host, where memory is scarcer than processor time. It
 // leaves only a sixteenth as headroom while live bytes are below the floor, and then approaches memoryLimit.

@@ -70,6 +70,14 @@ func TestSidecarKeepsItsMemoryLimitLonger(t *testing.T) {
 	}
 }
 
+func TestControllerOf3000ReplicasStaysBelow64MiB(t *testing.T) {
+	for live, want := range map[int64]int64{6: 32, 45: 60} { // MiB; 45 is their live memory
+		if got := controllerMemoryLimit(controllerMemoryFloor, live<<20); got != want<<20 {
+			t.Errorf("%d MiB with %d MiB in use, want %d", got>>20, live, want)
+		}
+	}
+}
+
 func TestOnlyLastingGrowthRaisesTheLimit(t *testing.T) {
 	limit := ignoringPeaks(func(_, live int64) int64 { return live })
 	for i := range 20 {
@@ -129,7 +137,7 @@ func TestStacksAreInUse(t *testing.T) {
 }
 
 func TestOnlyALoneControllerHasTheLowFloor(t *testing.T) {
-	if floor := memoryFloor(&configs.Config{Roles: []string{"controller"}, Broker: configs.Broker{MaxMessage: 4 << 20}}); floor != controllerMemoryLimit {
+	if floor := memoryFloor(&configs.Config{Roles: []string{"controller"}, Broker: configs.Broker{MaxMessage: 4 << 20}}); floor != controllerMemoryFloor {
 		t.Errorf("alone: %d", floor)
 	}
 	if floor := memoryFloor(&configs.Config{Roles: []string{"controller", "sidecar"}}); floor != baseMemoryLimit {
