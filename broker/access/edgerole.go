@@ -113,7 +113,7 @@ func (r edgeRole) maySend(topic string) bool {
 }
 
 func (r edgeRole) mayReceive(topic string) bool {
-	if other, ok := strings.CutPrefix(topic, commandsOf); ok && other != r.Edge && r.control.Enrolled(other) {
+	if other, ok := strings.CutPrefix(topic, enroll.CommandsOf); ok && other != r.Edge && r.control.Enrolled(other) {
 		return slices.Contains(r.Receive, topic)
 	}
 	return allowsTopic(r.Receive, topic, isInternal)
@@ -150,7 +150,7 @@ var errForAnother = protocol.Errorf(protocol.NoPermission, "the message is for a
 // it is neither counted nor logged.
 func (r edgeRole) mayDeliver(topic, properties []byte) *protocol.Error {
 	tag, tagged := message.Property(properties, message.PropertyTags)
-	if tagged && string(tag) != r.Edge && string(tag) != broadcastTag && r.control.Enrolled(string(tag)) && string(topic) != commandsOf+r.Edge {
+	if tagged && string(tag) != r.Edge && string(tag) != broadcastTag && r.control.Enrolled(string(tag)) && string(topic) != enroll.CommandsOf+r.Edge {
 		return errForAnother
 	}
 	return nil

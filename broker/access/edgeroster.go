@@ -6,15 +6,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/protocol/rights"
 )
 
 const (
-	// commandTopic and commandsOf + ID are the topics that an edge receives by default.
-	commandTopic = "commands"
-	commandsOf   = commandTopic + "-"
-
 	groupPrefix = "sluice-"
 	// checksumLen is that of the end of a default group whose name had to be changed.
 	checksumLen = len("-0123abcd")
@@ -52,7 +49,7 @@ func (c *Control) roster() *roster {
 func newRoster(table *edgeView) *roster {
 	r := &roster{of: table, dotted: map[string][]string{}}
 	// The defaults count before any edge has them, so that no command can be planted for a later one.
-	rules := []rule{topicRule(commandTopic), topicRule(commandsOf + "*")}
+	rules := []rule{topicRule(enroll.CommandTopic), topicRule(enroll.CommandsOf + "*")}
 	for edge, row := range table.All() {
 		if len(row.hosts()) > 0 && strings.Contains(edge, ".") {
 			r.dotted[undotted(edge)] = append(r.dotted[undotted(edge)], edge)
@@ -60,7 +57,7 @@ func newRoster(table *edgeView) *roster {
 		for _, host := range row.hosts() {
 			for p := range strings.FieldsSeq(host.Receive) {
 				// An edge that reads everything must not stop the others from sending.
-				if !host.Revoked && p != "*" && p != commandTopic && !strings.HasPrefix(p, commandsOf) {
+				if !host.Revoked && p != "*" && p != enroll.CommandTopic && !strings.HasPrefix(p, enroll.CommandsOf) {
 					rules = append(rules, topicRule(p))
 				}
 			}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -154,79 +153,4 @@ func revokedError(edge string) error {
 // counts reports whether a result of verify allows the certificate.
 func counts(verdict error) bool {
 	return verdict == nil || enroll.ReasonOf(verdict) == enroll.RenewalDue
-}
-
-// record returns the change that a request makes, or a refusal.
-func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
-	id := &req.Identity
-	row := now.Get(id.Edge)
-	known := row.find(id)
-	var verdict error
-	switch {
-	case known == nil && req.Uses > 0:
-		verdict = mayJoin(now, req)
-	case req.Replaces != "" && row.verify(id) != nil: // else the request is a repetition
-		previous := *id
-		previous.Generation, previous.Key = id.Generation-1, req.Replaces
-		verdict = row.verify(&previous)
-	default:
-		verdict = row.verify(id)
-	}
-	if !counts(verdict) {
-		return nil, verdict
-	}
-	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
-	next.Receive = strings.Join(id.Receive, " ")
-	if known != nil && *known == next {
-		return nil, nil
-	}
-	hosts := []enrollment{next}
-	for _, e := range row.hosts() {
-		if known == nil || e != *known {
-			e.Revoked = e.Revoked || e.Token != id.Token // only the hosts of one token share an id
-			hosts = append(hosts, e)
-		}
-	}
-	return edgeChanges{id.Edge: {hosts}}, nil
-}
-
-// mayJoin returns why a token does not admit another host.
-func mayJoin(now *edgeView, req *enroll.Request) error {
-	id, used := &req.Identity, 0
-	for _, row := range now.All() {
-		for _, e := range row.hosts() {
-			if e.Token == id.Token {
-				used++
-			}
-		}
-	}
-	hosts := now.Get(id.Edge).hosts()
-	switch {
-	case now.Get(revokedToken(id.Token)) != nil:
-		return enroll.JoinDenied.Refusef("the token has been revoked")
-	case req.Expired:
-		return enroll.JoinDenied.Refusef("the token has expired")
-	case used >= req.Uses:
-		return enroll.JoinDenied.Refusef("the token is used up (uses: %d)", req.Uses)
-	case len(hosts) > 0 && !req.Named:
-		return enroll.JoinDenied.Refusef("the edge id %s is taken; choose another, or replace that edge with 'sluice edge token --id %[1]s'", id.Edge)
-	case slices.ContainsFunc(hosts, func(e enrollment) bool { return e.Token == id.Token && e.Revoked }):
-		return enroll.JoinDenied.Refusef("edge %s has been revoked since the token was made", id.Edge)
-	}
-	return nil
-}
-
-// revoke returns the change that a revocation makes, which is none for an unknown edge.
-func revoke(now *edgeView, r enroll.Revocation) edgeChanges {
-	if r.Token != "" {
-		return edgeChanges{revokedToken(r.Token): {}}
-	}
-	hosts := slices.Clone(now.Get(r.Edge).hosts())
-	if len(hosts) == 0 {
-		return nil
-	}
-	for i := range hosts {
-		hosts[i].Revoked = true
-	}
-	return edgeChanges{r.Edge: {hosts}}
 }

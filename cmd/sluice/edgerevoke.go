@@ -67,17 +67,8 @@ func revocationOf(text string) (r enroll.Revocation, name string, err error) {
 // askMasters sends a request to each master that has a table of enrollments.
 func askMasters[T any](ctx context.Context, c *client.Client, code protocol.RequestCode, body []byte, responded func(T)) error {
 	_, err := eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
-		resp, err := call(ctx, protocol.NewRequest(code, nil, body))
-		if err != nil {
-			return err
-		}
-		if resp.ResponseCode() == protocol.RequestCodeNotSupported || resp.Language == protocol.LanguageJava {
-			return fleet.ErrUnsupported
-		}
 		var result T
-		if err = resp.Err(); err == nil {
-			err = json.Unmarshal(resp.Body, &result)
-		}
+		err := call.Decode(ctx, protocol.NewRequest(code, nil, body), &result)
 		if err == nil {
 			responded(result)
 		}

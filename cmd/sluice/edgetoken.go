@@ -30,7 +30,7 @@ A topic may end with *, and {edge} in it stands for the edge's id. A token with 
 	cmd.Flags().IntVar(&claims.Uses, "uses", 1, "how many hosts may join with it")
 	durationVar(cmd, &lifetime, "expires", 24*time.Hour, "how long hosts may join with it")
 	cmd.Flags().StringSliceVar(&claims.Send, "topics", []string{"*"}, "the `TOPICS` that the edges may send to")
-	cmd.Flags().StringSliceVar(&claims.Receive, "receive", []string{"commands", "commands-{edge}"}, "the `TOPICS` that their downlinks may read")
+	cmd.Flags().StringSliceVar(&claims.Receive, "receive", []string{enroll.CommandTopic, enroll.CommandsOf + "{edge}"}, "the `TOPICS` that their downlinks may read")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case claims.Uses < 1 || lifetime <= 0:

@@ -25,6 +25,12 @@ const (
 	edgePlaceholder = "{edge}"
 )
 
+// The topics that an edge receives by default are CommandTopic, and CommandsOf followed by its id.
+const (
+	CommandTopic = "commands"
+	CommandsOf   = CommandTopic + "-"
+)
+
 // Claims are what a token allows.
 type Claims struct {
 	Addresses []string `json:"a"`           // host:port of the gateways

@@ -81,6 +81,12 @@ func (call Caller) Forget(ctx context.Context, id string) (found bool, err error
 func (call Caller) decode(ctx context.Context, code protocol.RequestCode, field, value string, body any) error {
 	req := protocol.NewRequest(code, nil, nil)
 	req.AddField(field, value)
+	return call.Decode(ctx, req, body)
+}
+
+// Decode sends a request that only Sluice knows, and decodes the JSON of its response into body.
+func (call Caller) Decode(ctx context.Context, req *protocol.Command, body any) error {
+	code := protocol.RequestCode(req.Code)
 	resp, err := call(ctx, req)
 	switch {
 	case err != nil:
