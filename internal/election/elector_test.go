@@ -135,31 +135,36 @@ func TestClosedConnectionElectsAtOnce(t *testing.T) {
 
 func TestCommitsAreBoundedAndNoneIsForgotten(t *testing.T) {
 	withSite(t, func(s *site) {
-		time.Sleep(time.Minute)
+		var masters, slaves []*fake
+		for i := range 2*maxCommits + 1 {
+			record := running(1, 2)
+			record.Group = fmt.Sprint("group-", i)
+			s.table.Restore(append(s.table.All(), record))
+			inGroup := func(r *Report) { r.Group = record.Group }
+			masters, slaves = append(masters, s.connect(report(1, leading, inGroup))), append(slaves, s.connect(report(2, served, inGroup)))
+		}
+		time.Sleep(10 * time.Second)
+
 		var started atomic.Int32
 		disk, commit := make(chan struct{}), s.o.Commit
+		s.mu.Lock()
 		s.o.Commit = func(r Record) error {
 			started.Add(1)
 			<-disk
 			return commit(r)
 		}
-		slaves := make([]*fake, 2*maxCommits+1)
-		for i := range slaves {
-			record := running(1, 2)
-			record.Group = fmt.Sprint("group-", i)
-			s.table.Restore(append(s.table.All(), record))
-			slaves[i] = s.connect(report(2, served, func(r *Report) { r.Group = record.Group }))
+		s.mu.Unlock()
+		for i, master := range masters {
+			master.stop()
+			slaves[i].say(report(2, func(r *Report) { r.Group = master.report.Load().Group }))
 		}
-		time.Sleep(time.Minute)
 		if n := started.Load(); n != maxCommits {
 			t.Errorf("%d commits at once, want %d", n, maxCommits)
 		}
 		close(disk)
-		synctest.Wait() // before the next heartbeat
-		for i, slave := range slaves {
-			if record := slave.View().Record; record.Version <= running().Version {
-				t.Fatalf("group %d still has the record %+v", i, record)
-			}
+		synctest.Wait() // no time passes, so no heartbeat helps
+		for _, slave := range slaves {
+			s.wantMaster(slave, 2, 6)
 		}
 	})
 }
