@@ -211,7 +211,7 @@ func (c *Client) unregister(ctx context.Context, header protocol.UnregisterClien
 	for _, addr := range c.routes.addresses(header.ConsumerGroup != "") {
 		round.Go(func() error {
 			h := header
-			ctx, cancel := context.WithTimeout(ctx, min(c.o.CallTimeout, time.Second))
+			ctx, cancel := briefly(ctx)
 			defer cancel()
 			if _, err := c.CallOK(ctx, addr, protocol.NewRequest(protocol.UnregisterClient, &h, nil)); err != nil {
 				c.logger.Debug("not unregistered", "broker", addr, "err", err)

@@ -237,7 +237,7 @@ func (r *producerRegistration) leave(ctx context.Context, group string) {
 	round.SetLimit(atOnce)
 	for _, addr := range sortedUnion(registered, c.routes.addresses(false)) {
 		round.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, min(c.o.CallTimeout, time.Second))
+			ctx, cancel := briefly(ctx)
 			defer cancel()
 			_, err := c.CallOK(ctx, addr, c.unregisterProducerRequest(group))
 			return err

@@ -163,6 +163,17 @@ func (c *Client) ping(ctx context.Context, addr string) (*protocol.Command, erro
 	return c.Call(ctx, addr, request)
 }
 
+// briefly returns the context of a request whose response hardly matters. It is canceled after a second, and has no
+// deadline: a server that is silent for so short a time must not count as hung.
+func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(time.Second, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
 type skipHungKey struct{}
 
 // skippingHung returns a context whose calls to a hung server fail at once with errHung. It is for work that
