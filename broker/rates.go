@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -33,14 +35,12 @@ type reading struct {
 
 // run takes the readings until ctx ends.
 func (r *rates) run(ctx context.Context) error {
-	ticker := time.NewTicker(rateStep)
-	defer ticker.Stop()
 	for {
 		r.note()
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-wake.Tick(rateStep):
 		}
 	}
 }

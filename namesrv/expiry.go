@@ -4,19 +4,18 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // expireSilent looks for silent brokers after every interval until ctx ends. The interval
 // may change.
 func expireSilent(ctx context.Context, routes *RouteTable, interval func() time.Duration, log *slog.Logger) error {
-	tick := time.NewTimer(interval())
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
-			tick.Reset(interval())
+		case <-wake.Tick(interval()):
 			// Not the tick's own time: on a busy machine it may be older than
 			// a registration that has come since.
 			for _, l := range routes.Expire(time.Now()) {

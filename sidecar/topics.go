@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -56,7 +57,7 @@ func (k *topicKeeper) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(topicInterval):
+		case <-wake.Tick(topicInterval):
 		}
 		k.unrouted.logNew(ctx)
 		k.growth.pass(ctx)

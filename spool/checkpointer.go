@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
@@ -88,11 +89,13 @@ func (c *checkpointer) trimDerived() {
 
 // run saves checkpoints while the log grows, until ctx ends.
 func (c *checkpointer) run(ctx context.Context) {
-	ticker := time.NewTicker(checkpointInterval / 10)
-	defer ticker.Stop()
 	for last := time.Now(); ; {
+		poll := time.Second // as often as retention wakes
+		if c.log.End()-c.Offset() >= slowCheckpointBelow {
+			poll /= 2
+		}
 		select {
-		case <-ticker.C:
+		case <-wake.Tick(poll):
 		case <-ctx.Done():
 			return
 		}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -147,13 +148,11 @@ func (t *Table) notify(group string, senders *errgroup.Group) int {
 }
 
 func (t *Table) runExpiry(ctx context.Context) {
-	ticker := time.NewTicker(t.o.ScanInterval)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-wake.Tick(t.o.ScanInterval):
 			t.expire(time.Now())
 		}
 	}

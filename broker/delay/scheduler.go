@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -123,14 +124,12 @@ func (s *Scheduler) Close() error { return s.timer.check.close() }
 
 // keep saves progress.
 func (s *Scheduler) keep(ctx context.Context) error {
-	ticker := time.NewTicker(saveInterval)
-	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-wake.Tick(saveInterval):
 		}
 		s.timer.taken.tick(saveInterval)
 		s.timer.delivered.tick(saveInterval)

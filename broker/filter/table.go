@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -91,8 +92,6 @@ func OpenTable(fsys segment.FS, path string, o TableOptions) (*Table, error) {
 
 // Run follows the consumers until ctx ends, and leaves the table complete in its file.
 func (t *Table) Run(ctx context.Context) error {
-	ticker := time.NewTicker(refreshInterval)
-	defer ticker.Stop()
 	failing := false
 	for {
 		select {
@@ -101,7 +100,7 @@ func (t *Table) Run(ctx context.Context) error {
 				return fmt.Errorf("filters: %w", err)
 			}
 			return nil
-		case <-ticker.C:
+		case <-wake.Tick(refreshInterval):
 		}
 		err := t.refresh()
 		if err != nil && !failing {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -129,13 +130,11 @@ func (t *Table) follow(v *message.View) bool {
 // when retention is about to delete newer marks. One that fails costs the next start
 // time, and is no error.
 func (t *Table) Run(ctx context.Context) error {
-	ticker := time.NewTicker(saveInterval)
-	defer ticker.Stop()
 	for stopping := false; !stopping; {
 		due := true
 		select {
 		case <-t.wanted:
-		case <-ticker.C:
+		case <-wake.Tick(saveInterval):
 			t.passTime(saveInterval)
 			due = t.behind() > max(minReplay, replayPerSize*t.size.Load()) || t.failing.Load()
 		case <-ctx.Done():

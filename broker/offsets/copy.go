@@ -6,10 +6,10 @@ import (
 	"math"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -146,13 +146,11 @@ func (c *Copy) Commits() []byte {
 // Run saves the slave's own commits every SaveInterval, and when ctx ends. A failure is only logged:
 // its consequence is that consumers may get messages again.
 func (c *Copy) Run(ctx context.Context) {
-	ticker := time.NewTicker(c.table.o.SaveInterval)
-	defer ticker.Stop()
 	for stopping, failing := false, false; !stopping; {
 		select {
 		case <-ctx.Done():
 			stopping = true
-		case <-ticker.C:
+		case <-wake.Tick(c.table.o.SaveInterval):
 		case <-c.table.saveSoon:
 		}
 		err := c.save()

@@ -6,22 +6,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // Run saves the table every SaveInterval when it has changed. When ctx ends it
 // leaves all of it in consumerOffset.json, and returns the error of that.
 func (t *Table) Run(ctx context.Context) error {
-	ticker := time.NewTicker(t.o.SaveInterval)
-	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-ctx.Done():
 			return errors.Join(t.Save(), t.settle())
-		case <-ticker.C:
+		case <-wake.Tick(t.o.SaveInterval):
 		case <-t.saveSoon:
 		}
 		err := t.Save()

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -129,14 +130,12 @@ func (s *Service) Save() error { return errors.Join(s.keeper.save(), s.orders.sa
 // keep saves what is in flight, and then the offsets, so that little of what was
 // acknowledged comes again after a crash.
 func (s *Service) keep(ctx context.Context) error {
-	ticker := time.NewTicker(s.SaveEvery)
-	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-wake.Tick(s.SaveEvery):
 		}
 		s.orders.expire(s.clock.now())
 		save := s.Save

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const shards = 32
@@ -218,13 +220,11 @@ func (t *Table) dropTopic(s *shard, tp *Topic) {
 
 // Run keeps the past in order until ctx ends.
 func (t *Table) Run(ctx context.Context) error {
-	ticker := time.NewTicker(step)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-wake.Tick(step):
 			t.sample(int64((t.now() + step/2) / step))
 		}
 	}

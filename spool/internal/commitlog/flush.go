@@ -229,6 +229,11 @@ func (l *Log) RunFlush(ctx context.Context) {
 				return
 			}
 			timer.Reset(delay)
+		} else if end := l.End(); l.Flushed() >= end {
+			if l.WaitAppended(ctx, end) != nil {
+				return
+			}
+			timer.Reset(delay)
 		}
 		select {
 		case <-timer.C:

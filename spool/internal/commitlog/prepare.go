@@ -46,13 +46,11 @@ func (l *Log) NotifyPreparer() { l.prepareSignal.Notify() }
 
 // RunPrepare prepares the next segment and fills blocks ahead of the appends, until ctx ends.
 func (l *Log) RunPrepare(ctx context.Context) {
-	ticker := time.NewTicker(rateInterval)
-	defer ticker.Stop()
 	rate := appendRate{at: time.Now(), end: l.End()}
 	flushRate := appendRate{at: rate.at, end: l.flusher.count.Load()}
 	for failing := false; ctx.Err() == nil; {
-		now := time.Now()
-		pays := fillingPays(rate.measure(now, l.End()), flushRate.measure(now, l.flusher.count.Load()))
+		now, end := time.Now(), l.End()
+		pays := fillingPays(rate.measure(now, end), flushRate.measure(now, l.flusher.count.Load()))
 		filled, err := false, l.PrepareNext()
 		if err == nil && pays {
 			filled, err = l.FillStep()
@@ -66,11 +64,25 @@ func (l *Log) RunPrepare(ctx context.Context) {
 		if failing = err != nil; filled {
 			continue
 		}
-		select {
-		case <-ticker.C:
-		case <-l.prepareSignal:
-		case <-ctx.Done():
-		}
+		l.awaitPreparation(ctx, rate.last > 0 || end != rate.end, end)
+	}
+}
+
+// awaitPreparation returns when there may be more to prepare: soon if the log is growing, and otherwise once it has grown beyond end.
+func (l *Log) awaitPreparation(ctx context.Context, growing bool, end int64) {
+	var appended <-chan struct{}
+	var tick <-chan time.Time
+	if !growing {
+		appended = l.end.changed()
+	}
+	if growing || l.End() != end {
+		tick = wake.Tick(rateInterval)
+	}
+	select {
+	case <-tick:
+	case <-appended:
+	case <-l.prepareSignal:
+	case <-ctx.Done():
 	}
 }
 

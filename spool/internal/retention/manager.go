@@ -158,12 +158,10 @@ func (m *Manager) RetireOldest() (err error) {
 
 // Run runs a pass every Interval and on request, until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
-	ticker := time.NewTicker(Interval)
-	defer ticker.Stop()
 	for {
 		m.Pass(ctx)
 		select {
-		case <-ticker.C:
+		case <-wake.Tick(Interval):
 		case <-m.dir.SpaceCheck:
 		case done := <-m.runNow:
 			m.topicAgesAt = time.Time{}
