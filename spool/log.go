@@ -66,5 +66,5 @@ func (s *Spool) SegmentBytes() int64 { return s.log.SegmentBytes() }
 // includes records that are in no queue, and skips damaged ones. A record is valid only during its
 // call. The offset must be a record boundary, or lie before the log's start, which then replaces it.
 func (s *Spool) EachRecord(from int64, f func(v *message.View) bool) error {
-	return s.log.EachRecord(from, f)
+	return s.log.Reader.EachRecord(from, f)
 }

@@ -102,7 +102,7 @@ func (s *Spool) Read(q *Queue, offset int64, limit Limit, filter Filter, into *R
 
 // ReadAt adds the committed record that begins at a log offset to into, which must be empty. The caller must call into.Release.
 func (s *Spool) ReadAt(physicalOffset int64, into *Records) (err error) {
-	return s.log.ReadAt(physicalOffset, &into.r)
+	return s.log.Reader.ReadAt(physicalOffset, &into.r)
 }
 
 // An Entry is a queue's reference to one message.

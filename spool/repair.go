@@ -27,7 +27,7 @@ const (
 // ReadIntact serves a peer's Fetch. It returns the first raw data in [from, to) that is neither damaged nor a
 // substitute for lost records, and its offset. limit is the end of the history that the two logs share.
 func (s *Spool) ReadIntact(from, to, limit int64) (start int64, data []byte, err error) {
-	return s.log.ReadIntact(from, to, limit, maxFetchBytes)
+	return s.log.Repairs.ReadIntact(from, to, limit, maxFetchBytes)
 }
 
 // Lacks describes the damaged or missing records that a peer may still supply, or returns "". It never waits for the disk.
@@ -73,7 +73,7 @@ func (s *Spool) markUnqueued(complete int64) {
 
 // EndsSegment reports whether the blank record that ReadRaw has returned for a log offset is the original one.
 // Otherwise it stands for lost records, and a Follower must store it with AppendToDamage.
-func (s *Spool) EndsSegment(offset int64) bool { return s.log.EndsSegment(offset) }
+func (s *Spool) EndsSegment(offset int64) bool { return s.log.Repairs.EndsSegment(offset) }
 
 // AppendToDamage is AppendRaw for data whose final blank record stands for lost records, which the Follower
 // then asks its peers for. Both notice hole records by themselves.
@@ -87,8 +87,8 @@ func (s *Spool) openRepairs() []storedir.Repair {
 
 // runRepairs fetches the listed ranges until ctx ends.
 func (s *Spool) runRepairs(ctx context.Context) {
-	s.log.SetRepairing(true)
-	defer s.log.SetRepairing(false)
+	s.log.Repairs.SetRunning(true)
+	defer s.log.Repairs.SetRunning(false)
 	for logged := ""; ctx.Err() == nil; {
 		var retry <-chan time.Time
 		if err := s.repair(ctx); err != nil && ctx.Err() == nil {
@@ -185,7 +185,7 @@ func (s *Spool) fetchAll(fetch Fetch, asked []storedir.Repair) (failure error) {
 
 // restore stores fetched data in the range r, and returns the offset after it.
 func (s *Spool) restore(r storedir.Repair, start int64, data []byte) (end int64, err error) {
-	if end, err = s.log.Overwrite(r, start, data); err != nil {
+	if end, err = s.log.Repairs.Overwrite(r, start, data); err != nil {
 		return 0, err
 	}
 	s.o.Logger.Info("repaired the log from another replica", "from", start, "to", end)
@@ -210,7 +210,7 @@ func (s *Spool) finishRepair(from, to int64) error {
 
 // abandon records as lost what no peer has, except leading records that are intact here after all.
 func (s *Spool) abandon(r storedir.Repair) error {
-	found, err := s.log.Inspect(r.From, r.To, math.MaxInt64)
+	found, err := s.log.Reader.Inspect(r.From, r.To, math.MaxInt64)
 	if err == nil && found.IntactTo > r.From {
 		err = s.finishRepair(r.From, found.IntactTo)
 	}

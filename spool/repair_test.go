@@ -267,7 +267,7 @@ func TestRepairRejectsWrongData(t *testing.T) {
 		"damaged": {one.From, bytes.Replace(record, []byte("keyed"), []byte("keyes"), 1)},
 		"blank":   {one.From, message.BlankRecord(nil, int32(o.SegmentBytes-one.From))},
 	} {
-		if _, err := follower.log.Overwrite(one, wrong.start, wrong.data); !errors.Is(err, ErrBadRaw) {
+		if _, err := follower.log.Repairs.Overwrite(one, wrong.start, wrong.data); !errors.Is(err, ErrBadRaw) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -51,7 +51,7 @@ func (s *Spool) WaitAppended(ctx context.Context, offset int64) error {
 // segment.ErrRetired if the offset has been deleted, and ErrNoBoundary if it is not a record boundary.
 // With Options.Peers it first waits for a repair of the damage, and may return nothing meanwhile.
 func (s *Spool) ReadRaw(dst []byte, offset int64, maxBytes int) (data []byte, next int64, err error) {
-	return s.log.ReadRaw(dst, offset, maxBytes)
+	return s.log.Reader.ReadRaw(dst, offset, maxBytes)
 }
 
 // AppendRaw appends the result of a leader's ReadRaw to a Follower, whose log must end at offset, and

@@ -54,12 +54,12 @@ func (c *scrubber) pace(ctx context.Context, bytes int64) bool {
 func (c *scrubber) segments(ctx context.Context) {
 	log := c.spool.log
 	for at, end := log.Base(), log.Committed(); at < end; at = max(at, log.Base()) {
-		log.Prefetch(at, min(end, at+scrubStepBytes))
-		found, err := log.Inspect(at, end, scrubStepBytes)
+		log.Reader.Prefetch(at, min(end, at+scrubStepBytes))
+		found, err := log.Reader.Inspect(at, end, scrubStepBytes)
 		if err != nil { // the segment has been deleted or cannot be mapped; the next pass tries again
 			found = commitlog.Inspection{IntactTo: at, Next: at - at%log.SegmentBytes() + log.SegmentBytes()}
 		}
-		if found.Damaged && (found.Fault == nil || log.FaultIsPermanent(found.IntactTo)) {
+		if found.Damaged && (found.Fault == nil || log.Reader.FaultIsPermanent(found.IntactTo)) {
 			c.spool.dir.RecordDamage(storedir.Repair{From: found.IntactTo, To: found.Next, Cause: commitlog.CauseRot})
 		}
 		if !c.pace(ctx, found.IntactTo-at) {
@@ -75,7 +75,7 @@ func (c *scrubber) retained(ctx context.Context, f held.File) {
 	for at, more := f.From, true; more; {
 		var bytes int64
 		more = false
-		err := log.ScanRetained(f, at, func(v *message.View) bool {
+		err := log.Reader.ScanRetained(f, at, func(v *message.View) bool {
 			at, bytes = v.PhysicalOffset()+int64(v.Size()), bytes+int64(v.Size())
 			more = bytes >= scrubStepBytes
 			return !more

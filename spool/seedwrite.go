@@ -94,7 +94,7 @@ func (s *Spool) eachRetained(m *held.Mapping, from int64, f func(*message.View) 
 		err = f(v)
 		return err == nil
 	}, func(d held.Damage) bool {
-		if d.Fault != nil && !s.log.FaultIsPermanent(d.From) {
+		if d.Fault != nil && !s.log.Reader.FaultIsPermanent(d.From) {
 			err = d.Fault
 		}
 		return err == nil

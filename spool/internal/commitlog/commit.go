@@ -122,7 +122,7 @@ func (l *Log) Commit(offset int64) error {
 		return nil
 	}
 	// A reader would take a record that the committed offset splits for damage.
-	if offset != l.Flushed() && !l.IsBoundary(offset) {
+	if offset != l.Flushed() && !l.Reader.IsBoundary(offset) {
 		return fmt.Errorf("cannot commit offset %d of a log that ends at %d: %w", offset, l.End(), ErrNoBoundary)
 	}
 	l.confirmed.raise(offset)

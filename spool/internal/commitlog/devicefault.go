@@ -50,8 +50,8 @@ func (f *faultLog) blockLocked(n int64) *faultyBlock {
 
 // FaultIsPermanent reports whether the record at offset, which the device has just failed to read,
 // is lost: it has failed for FaultTimeout, and the device otherwise works.
-func (l *Log) FaultIsPermanent(offset int64) bool {
-	f, now := &l.faults, l.dir.Now()
+func (r *Reader) FaultIsPermanent(offset int64) bool {
+	f, now := &r.faults, r.log.dir.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b := f.blockLocked(offset / faultBlockBytes)
@@ -59,7 +59,7 @@ func (l *Log) FaultIsPermanent(offset int64) bool {
 		b.since = now
 	}
 	if !b.permanent && now.Sub(b.since) >= FaultTimeout {
-		b.permanent = !IsDeviceError(l.checkpoint.SyncFlushed(l.Flushed()))
+		b.permanent = !IsDeviceError(r.log.checkpoint.SyncFlushed(r.log.Flushed()))
 	}
 	return b.permanent
 }

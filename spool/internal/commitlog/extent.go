@@ -27,7 +27,7 @@ func (l *Log) reportMissing(want checkpoint.Extent) {
 		report(want.Held.From, want.Held.To, "files in held/ were missing or replaced")
 	}
 	for _, f := range l.retained.Files() {
-		if errors.Is(l.checkRetained(f), errChanged) {
+		if errors.Is(l.verifier.checkRetained(f), errChanged) {
 			l.verifier.short = append(l.verifier.short, f)
 			report(f.From, f.To, "file in held/ was too short")
 		}
@@ -76,4 +76,24 @@ func (l *Log) PutRetained(f held.File, records held.Source) error {
 		return err
 	}
 	return l.saveExtent(start, l.heldFiles())
+}
+
+// maxRecreated bounds the segments that recreateOldest brings back. More than that need a seed.
+const maxRecreated = 4096
+
+// recreateOldest creates an empty file in place of the first segment, if the checkpoint lists one that is gone.
+// The log then keeps its start, so no follower deletes those segments, and they are repaired like any others.
+// After a power cut, the next start finds the file missing or too short again.
+func (l *Log) recreateOldest(want checkpoint.Extent, bases []int64) (recreated bool, err error) {
+	if !l.dir.HasPeers || !want.Known || len(bases) == 0 {
+		return false, nil
+	}
+	if gone, size := bases[0]-want.Start, l.o.SegmentBytes; gone <= 0 || gone%size != 0 || gone/size > maxRecreated {
+		return false, nil
+	}
+	f, err := l.dir.FS.Create(l.dir.Path(segmentName(want.Start)))
+	if err != nil {
+		return false, fmt.Errorf("cannot replace a missing log file: %w", err)
+	}
+	return true, errors.Join(f.Close(), l.dir.FS.SyncDir(l.dir.Path(DirName)))
 }

@@ -152,7 +152,7 @@ func (l *Log) syncSegments() error {
 		}
 		f.oldest = next
 	}
-	if err := l.verifyFlush(); err != nil {
+	if err := l.verifier.verifyFlush(); err != nil {
 		return err
 	}
 	f.rewrite = record.Span{}

@@ -10,7 +10,7 @@
 // Committed follows Flushed under synchronous flush and End under asynchronous flush. In a
 // replicated log it also never passes the offset given to Commit.
 //
-// The log does not know the consume queues or retention. They follow it through SummaryReader and Scan,
+// The log does not know the consume queues or retention. They follow it through SummaryReader and Reader,
 // and decide about its growth through Space.
 package commitlog
 
@@ -71,8 +71,11 @@ type Options struct {
 }
 
 // A Log is an open commit log. Call Recover and SetSpace before using it; after that, its methods
-// may be called concurrently. Readers take no lock that appends hold.
+// may be called concurrently.
 type Log struct {
+	Reader  Reader
+	Repairs Repairs
+
 	o          Options
 	dir        *storedir.Dir
 	logger     *slog.Logger
@@ -105,16 +108,13 @@ type Log struct {
 	failure atomic.Pointer[error] // set once: the log is broken or closed
 	stall   stallWatch
 
-	verifier  verifier
-	repairing atomic.Bool // see SetRepairing
+	verifier verifier
 
 	committedSignal, prepareSignal wake.Signal
 
-	recent     recentRecords
-	faults     faultLog
-	prefetched prefetchedChunks
+	recent recentRecords
 
-	appended, damagedBytes, unreadable atomic.Int64
+	appended, damagedBytes atomic.Int64
 }
 
 // Open opens the log's files, and finishes erasing them if st has a truncation in progress.
@@ -126,6 +126,7 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 		stall:           stallWatch{start: time.Now()},
 		committedSignal: wake.NewSignal(), prepareSignal: wake.NewSignal(),
 	}
+	l.Reader.log, l.Repairs.log, l.verifier.log = l, l, l
 	if st.Truncation != nil {
 		if err := l.eraseTail(*st.Truncation, st.Slot.SegmentBytes); err != nil {
 			return nil, err
@@ -223,5 +224,5 @@ type Stats struct {
 
 // Stats returns the log's counters.
 func (l *Log) Stats() Stats {
-	return Stats{Appended: l.appended.Load(), DamagedBytes: l.damagedBytes.Load(), Unreadable: l.unreadable.Load(), Busy: l.stall.busy()}
+	return Stats{Appended: l.appended.Load(), DamagedBytes: l.damagedBytes.Load(), Unreadable: l.Reader.unreadable.Load(), Busy: l.stall.busy()}
 }

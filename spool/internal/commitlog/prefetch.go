@@ -34,21 +34,21 @@ func (c *prefetchedChunks) add(chunk int64, now time.Duration) {
 }
 
 // CachedFrom returns the offset from which Prefetch is not needed.
-func (l *Log) CachedFrom() int64 { return l.End() - cachedBytes }
+func (r *Reader) CachedFrom() int64 { return r.log.End() - cachedBytes }
 
 // Prefetch reads the range [from, to) of one segment from the disk with a system call. A goroutine
 // that page-faults instead keeps its processor while it waits, and a few of those stop all producers.
-func (l *Log) Prefetch(from, to int64) {
-	seg := l.segments.Find(from)
+func (r *Reader) Prefetch(from, to int64) {
+	seg := r.log.segments.Find(from)
 	if from >= to || seg == nil {
 		return
 	}
-	now, dense := time.Duration(l.stall.now()), to-from >= denseBytes
+	now, dense := time.Duration(r.log.stall.now()), to-from >= denseBytes
 	if dense {
 		from, to = from-from%chunkBytes, to+chunkBytes-1-(to-1)%chunkBytes
 	}
 	from, to = max(from, seg.Base()), min(to, seg.Base()+seg.Bytes())
-	for from < to && l.prefetched.has(from/chunkBytes, now) {
+	for from < to && r.prefetched.has(from/chunkBytes, now) {
 		from += chunkBytes - from%chunkBytes
 	}
 	if from >= to || seg.Acquire() != nil {
@@ -57,6 +57,6 @@ func (l *Log) Prefetch(from, to int64) {
 	defer seg.Release()
 	segment.Populate(seg.Data(), from-seg.Base(), to-seg.Base())
 	for ; dense && from < to; from += chunkBytes - from%chunkBytes {
-		l.prefetched.add(from/chunkBytes, now)
+		r.prefetched.add(from/chunkBytes, now)
 	}
 }

@@ -36,7 +36,7 @@ func TestRawCopyHasTheSameRecordsAtTheSameOffsets(t *testing.T) {
 	for _, maxBytes := range []int{0, 2500, 1 << 20} {
 		follower := openFollower(t, testfs.New(), t.TempDir())
 		for at := int64(0); at < leader.Log.End(); {
-			data, next, err := leader.Log.ReadRaw([]byte("prefix"), at, maxBytes)
+			data, next, err := leader.Log.Reader.ReadRaw([]byte("prefix"), at, maxBytes)
 			must(t, err)
 			data = bytes.TrimPrefix(data, []byte("prefix"))
 			if len(data) > max(maxBytes, int(offsets[1]))+8 {
@@ -44,7 +44,7 @@ func TestRawCopyHasTheSameRecordsAtTheSameOffsets(t *testing.T) {
 			}
 			end, err := follower.Log.AppendRaw(at, data)
 			must(t, err)
-			if copied, _, _ := follower.Log.ReadRaw(nil, at, len(data)); end != next || !bytes.Equal(copied, data) {
+			if copied, _, _ := follower.Log.Reader.ReadRaw(nil, at, len(data)); end != next || !bytes.Equal(copied, data) {
 				t.Fatalf("the copy of [%d, %d) ends at %d or differs", at, next, end)
 			}
 			at = next
@@ -60,7 +60,7 @@ func TestReadRawRejectsOtherOffsets(t *testing.T) {
 		0: segment.ErrRetired, offsets[20] + 1: commitlog.ErrNoBoundary, offsets[49] + 40: commitlog.ErrNoBoundary,
 		2*logtest.SegmentBytes - 4: commitlog.ErrNoBoundary, s.Log.End() + 1: commitlog.ErrNoBoundary, s.Log.End(): nil,
 	} {
-		if data, next, err := s.Log.ReadRaw(nil, offset, 1<<20); !errors.Is(err, want) || len(data) > 0 || next != offset {
+		if data, next, err := s.Log.Reader.ReadRaw(nil, offset, 1<<20); !errors.Is(err, want) || len(data) > 0 || next != offset {
 			t.Errorf("ReadRaw(%d) returned %d bytes up to %d and %v, want %v", offset, len(data), next, err, want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestAppendRawRejectsEveryFlippedBit(t *testing.T) {
 	q := leader.queue("T", 0)
 	leader.Append(t, q, &message.Message{Body: []byte("first"), Properties: []byte("TAGS\x01a\x02")})
 	leader.Append(t, q, &message.Message{Body: make([]byte, logtest.SegmentBytes-200)}) // after a blank record
-	data, next, err := leader.Log.ReadRaw(nil, 0, 1<<20)
+	data, next, err := leader.Log.Reader.ReadRaw(nil, 0, 1<<20)
 	must(t, err)
 	reject := func(what string, offset int64, data []byte) {
 		if end, err := follower.Log.AppendRaw(offset, data); !errors.Is(err, commitlog.ErrBadRaw) || end != 0 {
@@ -94,7 +94,7 @@ func TestAppendRawRejectsEveryFlippedBit(t *testing.T) {
 func TestRecordsWithoutCRCNeedPlainRecords(t *testing.T) {
 	leader := open(t, testfs.New(), t.TempDir(), commitlog.Options{PlainRecords: true})
 	fill(t, leader, 2)
-	data, _, err := leader.Log.ReadRaw(nil, 0, 1<<20)
+	data, _, err := leader.Log.Reader.ReadRaw(nil, 0, 1<<20)
 	must(t, err)
 	for _, plain := range []bool{false, true} {
 		follower := open(t, testfs.New(), t.TempDir(), commitlog.Options{Role: commitlog.Follower, PlainRecords: plain})
@@ -107,7 +107,7 @@ func TestRecordsWithoutCRCNeedPlainRecords(t *testing.T) {
 func TestFailedRawWriteLeavesNoRecord(t *testing.T) {
 	leader, root := open(t, testfs.New(), t.TempDir(), commitlog.Options{}), t.TempDir()
 	fill(t, leader, 5)
-	data, _, err := leader.Log.ReadRaw(nil, 0, 1<<20)
+	data, _, err := leader.Log.Reader.ReadRaw(nil, 0, 1<<20)
 	must(t, err)
 	disk, err := faultfs.New(root)
 	must(t, err)
@@ -130,7 +130,7 @@ func FuzzAppendRaw(f *testing.F) {
 	leader := open(f, testfs.New(), f.TempDir(), commitlog.Options{})
 	fill(f, leader, 20)
 	for _, maxBytes := range []int{0, 1 << 20} {
-		data, _, err := leader.Log.ReadRaw(nil, 0, maxBytes)
+		data, _, err := leader.Log.Reader.ReadRaw(nil, 0, maxBytes)
 		must(f, err)
 		f.Add(data)
 	}
@@ -141,7 +141,7 @@ func FuzzAppendRaw(f *testing.F) {
 			if !errors.Is(err, commitlog.ErrBadRaw) || end != 0 {
 				t.Fatalf("end %d after %v", end, err)
 			}
-		} else if stored, next, err := follower.Log.ReadRaw(nil, 0, len(data)); err != nil || next != end || !bytes.Equal(stored, data) {
+		} else if stored, next, err := follower.Log.Reader.ReadRaw(nil, 0, len(data)); err != nil || next != end || !bytes.Equal(stored, data) {
 			t.Fatalf("read %d bytes up to %d for %d bytes up to %d: %v", len(stored), next, len(data), end, err)
 		}
 	})

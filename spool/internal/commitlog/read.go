@@ -3,6 +3,7 @@ package commitlog
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/held"
@@ -13,25 +14,34 @@ import (
 // ErrNoRecord means that no committed message is at an offset.
 var ErrNoRecord = errors.New("no record there")
 
+// A Reader reads the records of a log from its mapped files. It takes no lock that appends hold, and its
+// methods may be called concurrently.
+type Reader struct {
+	log        *Log
+	faults     faultLog
+	prefetched prefetchedChunks
+	unreadable atomic.Int64 // failed reads of records
+}
+
 // Record returns the committed record at offset, unverified, and pins its file in pins. It is valid until
 // the next call, unless it is added to pins. It may fault, so the caller must use segment.PanicOnFault and segment.CatchFault.
-func (l *Log) Record(offset int64, pins *Records) (v message.View, err error) {
-	seg := l.segments.Find(offset)
-	if offset >= l.Committed() {
+func (r *Reader) Record(offset int64, pins *Records) (v message.View, err error) {
+	seg := r.log.segments.Find(offset)
+	if offset >= r.log.Committed() {
 		return v, ErrNoRecord
 	}
 	if seg != nil {
 		err = pins.pin(seg)
 	}
-	if seg == nil || errors.Is(err, segment.ErrRetired) && l.Begin() <= offset && offset < l.Base() {
-		return l.RetainedRecord(offset, pins)
+	if seg == nil || errors.Is(err, segment.ErrRetired) && r.log.Begin() <= offset && offset < r.log.Base() {
+		return r.RetainedRecord(offset, pins)
 	}
 	if err != nil {
 		return v, err
 	}
 	loadCacheLines(seg.Data()[offset-seg.Base():])
 	if v, err = messageAt(seg, offset); err != nil {
-		l.unreadable.Add(1)
+		r.unreadable.Add(1)
 		return v, fmt.Errorf("offset %d: %w", offset, err)
 	}
 	return v, nil
@@ -61,8 +71,8 @@ func messageAt(seg *segment.Segment, offset int64) (message.View, error) {
 }
 
 // RetainedRecord is Record for an offset whose segment has been deleted.
-func (l *Log) RetainedRecord(offset int64, pins *Records) (message.View, error) {
-	m, err := pins.pinRetained(l.retained, offset)
+func (r *Reader) RetainedRecord(offset int64, pins *Records) (message.View, error) {
+	m, err := pins.pinRetained(r.log.retained, offset)
 	if errors.Is(err, held.ErrNoFile) {
 		err = ErrNoRecord
 	}
@@ -78,29 +88,29 @@ func (l *Log) RetainedRecord(offset int64, pins *Records) (message.View, error) 
 
 // WithRecord calls f with the record at offset, unverified, unless it is gone or damaged. It returns an error
 // if a later call may succeed. The offset must come from a consume queue.
-func (l *Log) WithRecord(offset int64, f func(v message.View)) error {
-	err := l.withRecord(offset, f)
-	if Gone(err) || errors.Is(err, segment.ErrFault) && l.FaultIsPermanent(offset) {
+func (r *Reader) WithRecord(offset int64, f func(v message.View)) error {
+	err := r.withRecord(offset, f)
+	if Gone(err) || errors.Is(err, segment.ErrFault) && r.FaultIsPermanent(offset) {
 		return nil
 	}
 	return err
 }
 
-func (l *Log) withRecord(offset int64, f func(v message.View)) (err error) {
+func (r *Reader) withRecord(offset int64, f func(v message.View)) (err error) {
 	var pins Records
 	defer pins.Release()
 	defer segment.PanicOnFault()()
 	defer segment.CatchFault(&err)
 	var v message.View
 	err = segment.ErrRetired
-	if seg := l.segments.Find(offset); seg != nil {
+	if seg := r.log.segments.Find(offset); seg != nil {
 		if err = acquireWaiting(seg); err == nil {
 			defer seg.Release()
 			v, err = messageAt(seg, offset)
 		}
 	}
 	if errors.Is(err, segment.ErrRetired) {
-		v, err = l.RetainedRecord(offset, &pins)
+		v, err = r.RetainedRecord(offset, &pins)
 	}
 	if err == nil {
 		f(v)
@@ -112,13 +122,13 @@ func (l *Log) withRecord(offset int64, f func(v message.View)) (err error) {
 func Gone(err error) bool { return errors.Is(err, ErrNoRecord) || errors.Is(err, segment.ErrRetired) }
 
 // ReadAt adds the committed record that begins at offset to into.
-func (l *Log) ReadAt(offset int64, into *Records) (err error) {
-	if offset < l.Begin() {
-		return fmt.Errorf("read at %d: %w, the log begins at %d", offset, ErrNoRecord, l.Base())
+func (r *Reader) ReadAt(offset int64, into *Records) (err error) {
+	if offset < r.log.Begin() {
+		return fmt.Errorf("read at %d: %w, the log begins at %d", offset, ErrNoRecord, r.log.Base())
 	}
 	defer segment.PanicOnFault()()
 	defer segment.CatchFault(&err)
-	v, err := l.Record(offset, into)
+	v, err := r.Record(offset, into)
 	if err != nil {
 		return fmt.Errorf("read at %d: %w", offset, err)
 	}
@@ -128,8 +138,8 @@ func (l *Log) ReadAt(offset int64, into *Records) (err error) {
 
 // ScanRetained calls f with the intact records of a file of retained records from a log offset on,
 // until f returns false or damage, which may be nil, returns an error.
-func (l *Log) ScanRetained(file held.File, from int64, f func(*message.View) bool, damage func(Damage) error) (err error) {
-	m, err := l.retained.Acquire(file.From)
+func (r *Reader) ScanRetained(file held.File, from int64, f func(*message.View) bool, damage func(Damage) error) (err error) {
+	m, err := r.log.retained.Acquire(file.From)
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (w *walk) repair(next int64) error {
 			continue // readers skip the damage until a start has space for the copy
 		}
 		l.dir.SaveLosses() // first, because a hole does not show what it replaced
-		l.faults.markPermanent(from, to)
+		l.Reader.faults.markPermanent(from, to)
 		if err := w.writeHoles(seg, from, to); err != nil {
 			return fmt.Errorf("hole at %d: %w", from, err)
 		}

@@ -27,8 +27,8 @@ type Visitor struct {
 // Scan visits the records in [from, to) of the segment that contains from, and returns the offset
 // at which to continue. Both offsets must be record boundaries, and to must not be beyond End.
 // The error wraps segment.ErrRetired if the segment has been deleted.
-func (l *Log) Scan(from, to int64, visit Visitor) (next int64, err error) {
-	seg := l.segments.Find(from)
+func (r *Reader) Scan(from, to int64, visit Visitor) (next int64, err error) {
+	seg := r.log.segments.Find(from)
 	if seg == nil {
 		return from, fmt.Errorf("no segment at %d: %w", from, segment.ErrRetired)
 	}
@@ -42,7 +42,7 @@ func (l *Log) Scan(from, to int64, visit Visitor) (next int64, err error) {
 				return fault
 			}
 			d := Damage{From: s.pos, To: to, Fault: fault}
-			if at, ok := record.Find(s.data[s.pos-s.base:], s.pos, l.crcSpan()); ok {
+			if at, ok := record.Find(s.data[s.pos-s.base:], s.pos, r.log.crcSpan()); ok {
 				d.To = at
 			}
 			if visit.Damage != nil {
@@ -87,12 +87,52 @@ func (s *scanner) run() (fault error) {
 	return nil
 }
 
+// An Inspection is the result of Inspect.
+type Inspection struct {
+	// IntactTo is the end of the leading intact messages, and Next the offset at which to continue.
+	IntactTo, Next int64
+	// Damaged says that damage or a hole lies between the two. Otherwise it is a blank record or nothing.
+	Damaged bool
+	// Fault is set if the device could not read the damaged range.
+	Fault error
+}
+
+var errInspected = errors.New("the inspection has found damage")
+
+// Inspect verifies about maxBytes of the records in [from, to) of one segment, and stops after the first damage.
+func (r *Reader) Inspect(from, to, maxBytes int64) (found Inspection, err error) {
+	found.IntactTo = from
+	stopped, err := r.Scan(from, to, Visitor{
+		Record: func(v *message.View) bool {
+			at := found.IntactTo
+			if at-from >= maxBytes {
+				return false
+			}
+			if _, good := record.Good(v.Bytes(), at, r.log.crcSpan()); !good || record.IsHole(v) {
+				found.Damaged, found.Next = true, at+int64(v.Size())
+				return false
+			}
+			found.IntactTo += int64(v.Size())
+			return true
+		},
+		Damage: func(d Damage) error {
+			found.Damaged, found.Next, found.Fault = true, d.To, d.Fault
+			return errInspected
+		},
+	})
+	if found.Damaged {
+		return found, nil
+	}
+	found.Next = stopped
+	return found, err
+}
+
 // EachRecord calls f with the committed records from offset from on, until f returns false. It skips
 // damage and holes. An offset before Base stands for Base.
-func (l *Log) EachRecord(from int64, f func(v *message.View) bool) error {
-	if base := l.Base(); from <= base {
+func (r *Reader) EachRecord(from int64, f func(v *message.View) bool) error {
+	if base := r.log.Base(); from <= base {
 		from = base
-	} else if from > l.Committed() || !l.IsBoundary(from) {
+	} else if from > r.log.Committed() || !r.IsBoundary(from) {
 		return fmt.Errorf("read the log from %d: %w", from, ErrNoBoundary)
 	}
 	more := true
@@ -100,9 +140,9 @@ func (l *Log) EachRecord(from int64, f func(v *message.View) bool) error {
 		more = record.IsHole(v) || f(v)
 		return more
 	}}
-	for more && from < l.Committed() {
+	for more && from < r.log.Committed() {
 		var err error
-		if from, err = l.Scan(from, l.Committed(), visit); err != nil {
+		if from, err = r.Scan(from, r.log.Committed(), visit); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
 	}
@@ -110,9 +150,9 @@ func (l *Log) EachRecord(from int64, f func(v *message.View) bool) error {
 }
 
 // IsBoundary reports whether a record or a blank record begins at offset, or the log ends there.
-func (l *Log) IsBoundary(offset int64) (ok bool) {
-	seg := l.segments.Find(offset)
-	if end := l.End(); offset >= end || seg == nil {
+func (r *Reader) IsBoundary(offset int64) (ok bool) {
+	seg := r.log.segments.Find(offset)
+	if end := r.log.End(); offset >= end || seg == nil {
 		return offset == end
 	}
 	err := withData(seg, func(data []byte) error {
@@ -175,7 +215,7 @@ const tailWindow = 64 << 10
 
 // LastStoreTime returns the store time in ms of the last intact record of a full segment, or 0.
 // It searches from the end, so it reads little of the segment.
-func (l *Log) LastStoreTime(seg *segment.Segment) (ms int64, err error) {
+func (r *Reader) LastStoreTime(seg *segment.Segment) (ms int64, err error) {
 	err = withData(seg, func(data []byte) error {
 		if seg.Bytes() < int64(len(data)) {
 			data = data[:recordsEnd(seg, seg.Base(), seg.End())-seg.Base()]
@@ -183,7 +223,7 @@ func (l *Log) LastStoreTime(seg *segment.Segment) (ms int64, err error) {
 		for from, window := len(data), tailWindow; ms == 0 && from > 0; window *= 2 {
 			from = max(len(data)-window, 0)
 			record.EachClaim(data[from:], seg.Base()+int64(from), func(at int64, rest []byte) bool {
-				if v, ok := record.Good(rest, at, l.crcSpan()); ok && !record.IsHole(&v) {
+				if v, ok := record.Good(rest, at, r.log.crcSpan()); ok && !record.IsHole(&v) {
 					ms = v.StoreTimestamp()
 				}
 				return true

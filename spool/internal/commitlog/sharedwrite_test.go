@@ -117,7 +117,7 @@ func TestConcurrentAppendsShareOneWriteAndOneFlush(t *testing.T) {
 			t.Errorf("batch %d starts at %d, the one before ends at %d", i, b.Result(0).PhysicalOffset, batches[i-1].End())
 		}
 		for j := range b.Len() {
-			must(t, s.Log.ReadAt(b.Result(j).PhysicalOffset, &records))
+			must(t, s.Log.Reader.ReadAt(b.Result(j).PhysicalOffset, &records))
 		}
 	}
 	want := []string{"a", "b", "c", "d"}
@@ -133,7 +133,7 @@ func TestSharedWriteIsUnreadableUntilFlushed(t *testing.T) {
 	must(t, errors.Join(s.appendTogether(t, false, first, second)...))
 	var records commitlog.Records
 	defer records.Release()
-	if err := s.Log.ReadAt(second.Result(0).PhysicalOffset, &records); !errors.Is(err, commitlog.ErrNoRecord) || s.Log.Committed() != 0 {
+	if err := s.Log.Reader.ReadAt(second.Result(0).PhysicalOffset, &records); !errors.Is(err, commitlog.ErrNoRecord) || s.Log.Committed() != 0 {
 		t.Errorf("read before the flush: %v; committed offset %d", err, s.Log.Committed())
 	}
 }

@@ -56,7 +56,7 @@ func TestSummariesMatchTheLog(t *testing.T) {
 	}
 	var reader commitlog.SummaryReader
 	summarized := 0
-	must(t, s.Log.EachRecord(0, func(v *message.View) bool {
+	must(t, s.Log.Reader.EachRecord(0, func(v *message.View) bool {
 		found := reader.Read(s.Log, v.PhysicalOffset(), v.PhysicalOffset()+int64(v.Size()))
 		if len(found) == 0 {
 			return true

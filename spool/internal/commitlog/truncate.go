@@ -28,7 +28,7 @@ func (l *Log) BeginTruncation(offset int64) error {
 	if first := l.CompleteFrom(); offset < first {
 		return fmt.Errorf("the log starts at %d: %w", first, ErrNoBoundary)
 	}
-	if !l.IsBoundary(offset) {
+	if !l.Reader.IsBoundary(offset) {
 		return fmt.Errorf("the log ends at %d: %w", end, ErrNoBoundary)
 	}
 	for _, seg := range l.segments.Segments() {

@@ -34,8 +34,10 @@ const (
 
 var errChanged = errors.New("was truncated, overwritten or replaced while in use")
 
-// A verifier is the state of the checks.
+// A verifier checks that a restart would find the log's files and records.
 type verifier struct {
+	log *Log
+
 	newest   atomic.Int64 // offset of a record of the last write
 	verified atomic.Int64 // newest at the last check; an older copy of the file lacks it, even after further writes
 	full     sync.Map     // *fullSegment by base, for the segments that this process has ended
@@ -54,13 +56,13 @@ type fullSegment struct {
 }
 
 // verifyFlush fails if a restart would not find the newest records. Other errors leave the flush valid.
-func (l *Log) verifyFlush() error {
-	now := l.stall.now()
-	if now < l.verifier.dueAt {
+func (v *verifier) verifyFlush() error {
+	now := v.log.stall.now()
+	if now < v.dueAt {
 		return nil
 	}
-	l.verifier.dueAt = now + int64(verifyInterval)
-	return fileLoss(l.verifyTail())
+	v.dueAt = now + int64(verifyInterval)
+	return fileLoss(v.verifyTail())
 }
 
 // CheckFiles breaks the log if one of its files is gone or has lost records, and reports whether all are in
@@ -69,7 +71,7 @@ func (l *Log) CheckFiles() (inPlace bool) {
 	if l.verifier.lost {
 		return false
 	}
-	err := l.checkFiles()
+	err := l.verifier.verifyFiles()
 	switch lost := fileLoss(err); {
 	case lost != nil:
 		l.verifier.lost = true
@@ -95,28 +97,28 @@ func fileLoss(err error) error {
 	return fmt.Errorf("%w; stop whatever changes the store's files, put them back if possible, and restart", err)
 }
 
-func (l *Log) checkFiles() error {
+func (v *verifier) verifyFiles() error {
 	// Opening the active segment for writing also reveals a read-only disk and a lost directory.
-	active := l.segments.Last()
-	if err := l.verifyRecords(active); err != nil {
+	active := v.log.segments.Last()
+	if err := v.verifyRecords(active); err != nil {
 		return err
 	}
-	if err := l.verifyTail(); err != nil {
+	if err := v.verifyTail(); err != nil {
 		return err
 	}
-	for _, seg := range []*segment.Segment{active, l.segments.Next()} {
-		if err := l.checkSegment(seg); err != nil {
+	for _, seg := range []*segment.Segment{active, v.log.segments.Next()} {
+		if err := v.checkSegment(seg); err != nil {
 			return err
 		}
 	}
-	v, segs, files := &l.verifier, l.segments.Segments(), l.retained.Files()
+	segs, files := v.log.segments.Segments(), v.log.retained.Files()
 	for range min(len(segs)+len(files), filesPerCheck) {
 		var err error
 		v.nextFile = (v.nextFile + 1) % (len(segs) + len(files))
 		if v.nextFile < len(segs) {
-			err = l.checkSegment(segs[v.nextFile])
+			err = v.checkSegment(segs[v.nextFile])
 		} else {
-			err = l.checkRetained(files[v.nextFile-len(segs)])
+			err = v.checkRetained(files[v.nextFile-len(segs)])
 		}
 		if fileLoss(err) != nil { // one bad file does not make a bad disk
 			return err
@@ -126,11 +128,10 @@ func (l *Log) checkFiles() error {
 }
 
 // verifyTail looks for the newest record, and for the one that was the newest at the last call.
-func (l *Log) verifyTail() error {
-	v := &l.verifier
+func (v *verifier) verifyTail() error {
 	offsets := []int64{v.verified.Load(), v.newest.Load()}
-	for _, seg := range slices.Compact([]*segment.Segment{l.segments.Find(offsets[0]), l.segments.Find(offsets[1])}) {
-		if err := l.verifyRecords(seg, offsets...); err != nil {
+	for _, seg := range slices.Compact([]*segment.Segment{v.log.segments.Find(offsets[0]), v.log.segments.Find(offsets[1])}) {
+		if err := v.verifyRecords(seg, offsets...); err != nil {
 			return err
 		}
 	}
@@ -139,15 +140,15 @@ func (l *Log) verifyTail() error {
 }
 
 // verifyRecords opens a segment, which may be nil, by its name, and looks for records at those offsets that are in it.
-func (l *Log) verifyRecords(seg *segment.Segment, offsets ...int64) error {
-	return l.unlessRetired(seg, func(path string) error {
-		f, err := l.dir.FS.Open(path)
+func (v *verifier) verifyRecords(seg *segment.Segment, offsets ...int64) error {
+	return v.unlessRetired(seg, func(path string) error {
+		f, err := v.log.dir.FS.Open(path)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = f.Close() }() // nothing was written
 		for _, at := range offsets {
-			if at < seg.Base() || at >= seg.End() || l.Lacks(at) { // a repair may be overwriting it
+			if at < seg.Base() || at >= seg.End() || v.log.Repairs.Lacks(at) { // a repair may be overwriting it
 				continue
 			}
 			if lacksRecord(f, seg, at) {
@@ -169,51 +170,51 @@ func lacksRecord(f segment.File, seg *segment.Segment, at int64) bool {
 }
 
 // checkSegment checks the length of a segment, which may be nil, and the end of a full one that was modified.
-func (l *Log) checkSegment(seg *segment.Segment) error {
-	return l.unlessRetired(seg, func(path string) error {
-		info, err := l.statAtLeast(path, l.o.SegmentBytes)
+func (v *verifier) checkSegment(seg *segment.Segment) error {
+	return v.unlessRetired(seg, func(path string) error {
+		info, err := v.statAtLeast(path, v.log.o.SegmentBytes)
 		if err != nil {
 			return err
 		}
-		value, _ := l.verifier.full.Load(seg.Base())
+		value, _ := v.full.Load(seg.Base())
 		full, ok := value.(*fullSegment)
 		if !ok || full.modified.Equal(info.ModTime()) {
 			return nil
 		}
 		full.modified = info.ModTime()
-		if err = l.verifyRecords(seg, full.blank); errors.Is(err, errChanged) { // a start does not read old segments
-			l.dir.RecordDamage(storedir.Repair{From: seg.Base(), To: seg.End(), Cause: "log file was overwritten"})
-			l.dir.SaveLosses()
+		if err = v.verifyRecords(seg, full.blank); errors.Is(err, errChanged) { // a start does not read old segments
+			v.log.dir.RecordDamage(storedir.Repair{From: seg.Base(), To: seg.End(), Cause: "log file was overwritten"})
+			v.log.dir.SaveLosses()
 		}
 		return err
 	})
 }
 
 // unlessRetired calls check with the path of a segment, and drops its error if retention has taken the file meanwhile.
-func (l *Log) unlessRetired(seg *segment.Segment, check func(path string) error) error {
+func (v *verifier) unlessRetired(seg *segment.Segment, check func(path string) error) error {
 	if seg == nil {
 		return nil
 	}
-	if err := check(l.dir.Path(segmentName(seg.Base()))); err != nil && !seg.Retired() {
+	if err := check(v.log.dir.Path(segmentName(seg.Base()))); err != nil && !seg.Retired() {
 		return err
 	}
 	return nil
 }
 
-func (l *Log) checkRetained(f held.File) error {
+func (v *verifier) checkRetained(f held.File) error {
 	size := f.Size()
-	if slices.Contains(l.verifier.short, f) {
+	if slices.Contains(v.short, f) {
 		size = 0
 	}
-	_, err := l.statAtLeast(l.dir.Path(filepath.Join(held.Dir, f.Name())), size)
-	if err != nil && slices.Contains(l.retained.Files(), f) { // otherwise compaction has replaced it
+	_, err := v.statAtLeast(v.log.dir.Path(filepath.Join(held.Dir, f.Name())), size)
+	if err != nil && slices.Contains(v.log.retained.Files(), f) { // otherwise compaction has replaced it
 		return err
 	}
 	return nil
 }
 
-func (l *Log) statAtLeast(path string, size int64) (fs.FileInfo, error) {
-	info, err := l.dir.FS.Stat(path)
+func (v *verifier) statAtLeast(path string, size int64) (fs.FileInfo, error) {
+	info, err := v.log.dir.FS.Stat(path)
 	if err == nil && info.Size() < size {
 		err = fmt.Errorf("%s %w", path, errChanged)
 	}

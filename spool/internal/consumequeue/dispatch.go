@@ -93,7 +93,7 @@ func (s *Store) Dispatch() (more bool, err error) {
 	}
 	s.packIfLargeLocked()
 	from, to := max(s.Dispatched(), s.log.Base()), s.log.Committed()
-	if to = min(to, s.log.RepairLimit(from)); from >= to {
+	if to = min(to, s.log.Repairs.Limit(from)); from >= to {
 		return false, nil
 	}
 	next := s.collectSummaries(from, to)
@@ -129,7 +129,7 @@ func (s *Store) collectSummaries(from, to int64) (next int64) {
 // collectRecords collects the entries of one pass from the log, and returns where it stopped.
 func (s *Store) collectRecords(from, to int64) (next int64, err error) {
 	var addErr error
-	next, err = s.log.Scan(from, to, commitlog.Visitor{
+	next, err = s.log.Reader.Scan(from, to, commitlog.Visitor{
 		Verify: s.dir.HasPeers, // a damaged header would misplace the record permanently, although a peer has it
 		Record: func(v *message.View) bool {
 			if v.PhysicalOffset() >= from+passBytes {
@@ -144,7 +144,7 @@ func (s *Store) collectRecords(from, to int64) (next int64, err error) {
 				cause = "the device cannot read it"
 			}
 			s.dir.RecordDamage(storedir.Repair{From: d.From, To: d.To, Cause: cause})
-			if s.log.RepairLimit(d.From) == d.From {
+			if s.log.Repairs.Limit(d.From) == d.From {
 				return commitlog.ErrRepairing
 			}
 			s.badRecords.Add(1)

@@ -164,7 +164,7 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 			v, err = s.intactRecord(q, r.at, repaired, into)
 		}
 	}
-	if errors.Is(err, segment.ErrFault) && s.log.FaultIsPermanent(e.LogOffset) {
+	if errors.Is(err, segment.ErrFault) && s.log.Reader.FaultIsPermanent(e.LogOffset) {
 		err = commitlog.ErrNoRecord
 	}
 	if errors.Is(err, commitlog.ErrNoRecord) {
@@ -197,7 +197,7 @@ func match(filter Filter, v *message.View) (err error) {
 // prefetch brings the old records of some entries into the page cache.
 func (r *reader) prefetch(entries []byte) {
 	log := r.store.log
-	cached := log.CachedFrom()
+	cached := log.Reader.CachedFrom()
 	var from, to int64
 	for left := r.limit.Bytes; len(entries) > 0; entries = entries[EntrySize:] {
 		e := DecodeEntry(entries)
@@ -206,7 +206,7 @@ func (r *reader) prefetch(entries []byte) {
 		}
 		end := e.LogOffset + int64(e.Size)
 		if e.LogOffset < from || e.LogOffset > to+prefetchGap || end > from+prefetchBytes {
-			log.Prefetch(from, to)
+			log.Reader.Prefetch(from, to)
 			from = e.LogOffset
 		}
 		to = end
@@ -214,14 +214,14 @@ func (r *reader) prefetch(entries []byte) {
 			break
 		}
 	}
-	log.Prefetch(from, to)
+	log.Reader.Prefetch(from, to)
 }
 
 // intactRecord returns the verified record of the entry at a queue offset. It returns
 // commitlog.ErrNoRecord for a wrong or damaged record, and segment.ErrFault for an unreadable one.
 func (s *Store) intactRecord(q *Queue, at int64, e Entry, pins *commitlog.Records) (v message.View, err error) {
 	defer segment.CatchFault(&err)
-	v, err = s.log.Record(e.LogOffset, pins)
+	v, err = s.log.Reader.Record(e.LogOffset, pins)
 	if err == nil && (!IsRecordOf(&v, q, at) || v.Size() != int(e.Size) || !v.Intact()) {
 		err = commitlog.ErrNoRecord
 	}

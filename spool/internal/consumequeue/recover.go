@@ -139,7 +139,7 @@ func (r *replay) replayRetained() error {
 	r.oldEnds = make(map[*Queue]int64)
 	floors := s.savedFloors()
 	for _, f := range files {
-		err := s.log.ScanRetained(f, f.From, func(v *message.View) bool {
+		err := s.log.Reader.ScanRetained(f, f.From, func(v *message.View) bool {
 			s.eachPlace(v, func(q *Queue, at int64) {
 				if v.PhysicalOffset() < s.log.Base() && at >= floors[q] {
 					r.oldEnds[q] = max(r.oldEnds[q], q.Max())
@@ -293,7 +293,7 @@ func (s *Store) firstRetained(q *Queue, end int64) (int64, error) {
 	var pins commitlog.Records
 	return s.search(q, q.StoredMin(), end, func(_ int64, e Entry) bool {
 		defer pins.Release()
-		_, err := s.log.RetainedRecord(e.LogOffset, &pins)
+		_, err := s.log.Reader.RetainedRecord(e.LogOffset, &pins)
 		return !errors.Is(err, commitlog.ErrNoRecord)
 	})
 }

@@ -70,7 +70,7 @@ func (s *Store) rangeBetweenNeighbours(q *Queue, at int64) (from, to int64) {
 func (s *Store) intactEntry(q *Queue, at int64) (e Entry, ok bool) {
 	e, err := s.EntryAt(q, at)
 	if err == nil && !e.Gap {
-		err = s.log.WithRecord(e.LogOffset, func(v message.View) { ok = IsRecordOf(&v, q, at) && v.Size() == int(e.Size) })
+		err = s.log.Reader.WithRecord(e.LogOffset, func(v message.View) { ok = IsRecordOf(&v, q, at) && v.Size() == int(e.Size) })
 	}
 	return e, ok && err == nil
 }
@@ -88,7 +88,7 @@ func (s *Store) findRecord(q *Queue, at, from, to int64) (e Entry, found bool) {
 	}
 	for _, f := range s.log.Retained().Files() {
 		if !found && left > 0 && from < to && from < f.To && f.From < to {
-			_ = s.log.ScanRetained(f, from, visit, nil)
+			_ = s.log.Reader.ScanRetained(f, from, visit, nil)
 		}
 	}
 	from, left = max(from, s.log.Base()), repairBytes
@@ -98,7 +98,7 @@ func (s *Store) findRecord(q *Queue, at, from, to int64) (e Entry, found bool) {
 	}
 	for !found && left > 0 && from < to { // not bounded by offsets, because segments may end early
 		var err error
-		if from, err = s.log.Scan(from, to, commitlog.Visitor{Verify: true, Record: visit, Damage: skip}); err != nil {
+		if from, err = s.log.Reader.Scan(from, to, commitlog.Visitor{Verify: true, Record: visit, Damage: skip}); err != nil {
 			break
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // repairedRecord is intactRecord once the peers have been asked for a damaged record.
 func (s *Store) repairedRecord(q *Queue, at int64, e Entry, pins *commitlog.Records) (v message.View, err error) {
-	if err := s.log.AwaitRepair(e.LogOffset); err != nil {
+	if err := s.log.Repairs.Await(e.LogOffset); err != nil {
 		return v, err
 	}
 	if v, err = s.intactRecord(q, at, e, pins); errors.Is(err, segment.ErrFault) {
@@ -45,7 +45,7 @@ func (s *Store) restoreEntries(from, to int64, next map[*Queue]int64) (result Re
 	}
 	ahead := s.totals.ahead
 	defer func() { s.totals.ahead = ahead }() // these records precede the dispatched offset
-	_, scanErr := s.log.Scan(from, to, commitlog.Visitor{Record: func(v *message.View) bool {
+	_, scanErr := s.log.Reader.Scan(from, to, commitlog.Visitor{Record: func(v *message.View) bool {
 		s.eachPlace(v, func(q *Queue, at int64) {
 			if v.PhysicalOffset() < q.topic.deletedAt.Load() {
 				return

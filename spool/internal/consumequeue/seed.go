@@ -44,7 +44,7 @@ func (s *Store) installSeed(queues []seed.Bounds) error {
 	}
 	for _, f := range s.log.Retained().Files() {
 		var err error
-		scanErr := s.log.ScanRetained(f, f.From, func(v *message.View) bool {
+		scanErr := s.log.Reader.ScanRetained(f, f.From, func(v *message.View) bool {
 			s.eachPlace(v, func(q *Queue, at int64) {
 				b := bounds[q]
 				if err == nil && b != nil && max(b.Offset, q.next()) <= at && at < b.End && v.PhysicalOffset() >= q.topic.deletedAt.Load() {

@@ -95,7 +95,7 @@ func (s *Store) firstStoreTime(q *Queue, from, to int64) (ms int64, err error) {
 	for ms = -1; from < to && ms == -1 && err == nil; from++ {
 		var e Entry
 		if e, err = s.EntryAt(q, from); err == nil && !e.Gap {
-			err = s.log.WithRecord(e.LogOffset, func(v message.View) { ms = v.StoreTimestamp() })
+			err = s.log.Reader.WithRecord(e.LogOffset, func(v message.View) { ms = v.StoreTimestamp() })
 		}
 	}
 	return ms, err

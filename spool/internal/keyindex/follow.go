@@ -123,7 +123,7 @@ func (x *Index) addSummaries(from, to int64) (next int64, err error) {
 // addRecords indexes records from the log and returns where it stopped. The dispatcher has reported any damage.
 func (x *Index) addRecords(from, to int64) (next int64, err error) {
 	var addErr error
-	next, err = x.log.Scan(from, to, commitlog.Visitor{Record: func(v *message.View) bool {
+	next, err = x.log.Reader.Scan(from, to, commitlog.Visitor{Record: func(v *message.View) bool {
 		if v.PhysicalOffset() >= from+stepBytes {
 			return false
 		}

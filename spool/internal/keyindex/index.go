@@ -130,7 +130,7 @@ func (x *Index) resumeOffset(last int64) (next int64, known bool) {
 	if last < max(next, x.log.Base()) {
 		return next, mark != nil
 	}
-	_, err := x.log.Scan(last, x.start.logEnd, commitlog.Visitor{
+	_, err := x.log.Reader.Scan(last, x.start.logEnd, commitlog.Visitor{
 		Record: func(v *message.View) bool {
 			next, known = last+int64(v.Size()), true
 			return false

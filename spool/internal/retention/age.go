@@ -79,7 +79,7 @@ func (m *Manager) youngBeforeClockStep(seg *segment.Segment, now, maxAge int64) 
 	last, cached := m.lastStoreTimes[seg.Base()]
 	if !cached {
 		var err error
-		if last, err = m.log.LastStoreTime(seg); err != nil {
+		if last, err = m.log.Reader.LastStoreTime(seg); err != nil {
 			return true // the next pass tries again
 		}
 		m.lastStoreTimes[seg.Base()] = last

@@ -29,7 +29,7 @@ func (m *Manager) compactOldest() error {
 	}
 	if m.retainedBy(seg) != "" {
 		err := m.copyRetained(held.File{From: seg.Base(), To: seg.End()}, func(add func(*message.View) bool) error {
-			_, err := m.log.Scan(seg.Base(), seg.End(), commitlog.Visitor{Verify: true, Record: add, Damage: m.skipDamage})
+			_, err := m.log.Reader.Scan(seg.Base(), seg.End(), commitlog.Visitor{Verify: true, Record: add, Damage: m.skipDamage})
 			return err
 		})
 		if err != nil {
@@ -43,7 +43,7 @@ func (m *Manager) compactOldest() error {
 func (m *Manager) rewrite(files ...held.File) error {
 	return m.copyRetained(held.File{From: files[0].From, To: files[len(files)-1].To}, func(add func(*message.View) bool) error {
 		for _, f := range files {
-			if err := m.log.ScanRetained(f, f.From, add, m.skipDamage); err != nil {
+			if err := m.log.Reader.ScanRetained(f, f.From, add, m.skipDamage); err != nil {
 				return err
 			}
 		}
@@ -103,7 +103,7 @@ func (m *Manager) writeRetained(f held.File, records held.Source) error {
 
 // skipDamage lets a copy omit damage, which readers will record as a loss. It fails while the device may still recover.
 func (m *Manager) skipDamage(d commitlog.Damage) error {
-	if d.Fault != nil && !m.log.FaultIsPermanent(d.From) {
+	if d.Fault != nil && !m.log.Reader.FaultIsPermanent(d.From) {
 		return fmt.Errorf("log offset %d: %w", d.From, d.Fault)
 	}
 	m.logger.Error("damaged records are not copied", "from", d.From, "to", d.To)
