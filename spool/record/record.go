@@ -65,9 +65,7 @@ func Good(data []byte, pos int64, sealed Span) (v message.View, ok bool) {
 // Intact is Good with one checksum instead of two: the record CRC if there is one, since it covers
 // the body's. It sets *v, and data must not be mapped memory.
 func Intact(data []byte, pos int64, sealed Span, v *message.View) bool {
-	var err error
-	*v, err = message.ViewOf(data)
-	return err == nil && belongs(v, pos, sealed) && v.Intact()
+	return v.Reset(data) == nil && belongs(v, pos, sealed) && v.Intact()
 }
 
 // belongs reports whether a record states the log offset pos, and has a record CRC if it needs one there.

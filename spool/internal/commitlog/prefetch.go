@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/spool/record"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -59,4 +60,34 @@ func (r *Reader) Prefetch(from, to int64) {
 	for ; dense && from < to; from += chunkBytes - from%chunkBytes {
 		r.prefetched.add(from/chunkBytes, now)
 	}
+}
+
+// Preload brings the starts of some records into the CPU's cache, as far as they are in the segment that pins has pinned
+// last. Its loads overlap, whereas parsing and verifying cold records wait for one miss after another.
+func (r *Reader) Preload(records []record.Span, pins *Records) {
+	const maxBytes = 2 << 10 // the CPU's own prefetcher follows a longer record
+	var fault error          // left to the read of the record
+	defer segment.CatchFault(&fault)
+	if len(records) > 0 && len(pins.segments) == 0 {
+		if seg := r.log.segments.Find(records[0].From); seg != nil {
+			_ = pins.pin(seg) // so is this error
+		}
+	}
+	for _, span := range records {
+		if seg := pins.lastPinned(span.From); seg != nil && span.From < span.To {
+			loadCacheLines(seg.Data()[span.From-seg.Base() : min(span.To, span.From+maxBytes, seg.End())-seg.Base()])
+		}
+	}
+}
+
+// loadCacheLines reads a byte from each cache line of data, which must not be empty. The result and the
+// directive keep the compiler from removing the loads.
+//
+//go:noinline
+func loadCacheLines(data []byte) (sum byte) {
+	const lineBytes = 64
+	for i := 0; i < len(data); i += lineBytes {
+		sum += data[i]
+	}
+	return sum + data[len(data)-1]
 }

@@ -23,54 +23,38 @@ type Reader struct {
 	unreadable atomic.Int64 // failed reads of records
 }
 
-// Record returns the committed record at offset, unverified, and pins its file in pins. It is valid until
+// Record sets v to the committed record at offset, unverified, and pins its file in pins. It is valid until
 // the next call, unless it is added to pins. It may fault, so the caller must use segment.PanicOnFault and segment.CatchFault.
-func (r *Reader) Record(offset int64, pins *Records) (v message.View, err error) {
-	seg := r.log.segments.Find(offset)
+func (r *Reader) Record(offset int64, pins *Records, v *message.View) (err error) {
 	if offset >= r.log.Committed() {
-		return v, ErrNoRecord
+		return ErrNoRecord
 	}
-	if seg != nil {
-		err = pins.pin(seg)
+	seg := pins.lastPinned(offset)
+	if seg == nil {
+		if seg = r.log.segments.Find(offset); seg != nil {
+			err = pins.pin(seg)
+		}
+		if seg == nil || errors.Is(err, segment.ErrRetired) && r.log.Begin() <= offset && offset < r.log.Base() {
+			*v, err = r.RetainedRecord(offset, pins)
+			return err
+		}
+		if err != nil {
+			return err
+		}
 	}
-	if seg == nil || errors.Is(err, segment.ErrRetired) && r.log.Begin() <= offset && offset < r.log.Base() {
-		return r.RetainedRecord(offset, pins)
-	}
-	if err != nil {
-		return v, err
-	}
-	loadCacheLines(seg.Data()[offset-seg.Base():])
-	if v, err = messageAt(seg, offset); err != nil {
+	if !messageAt(seg, offset, v) {
 		r.unreadable.Add(1)
-		return v, fmt.Errorf("offset %d: %w", offset, err)
+		return fmt.Errorf("offset %d: %w", offset, ErrNoRecord)
 	}
-	return v, nil
+	return nil
 }
 
-// loadCacheLines reads a byte from each cache line at the start of the record that data begins with.
-// These loads overlap, whereas parsing and verifying a cold record wait for one miss after another.
-// The result and the directive keep the compiler from removing them.
-//
-//go:noinline
-func loadCacheLines(data []byte) (sum byte) {
-	const lineBytes, maxBytes = 64, 2 << 10
-	size, _, _ := message.Head(data)
-	for i := min(int(size), len(data), maxBytes) - 1; i > 0; i -= lineBytes {
-		sum += data[i]
-	}
-	return sum
+// messageAt is viewAt for an acquired segment, and does not accept holes.
+func messageAt(seg *segment.Segment, offset int64, v *message.View) bool {
+	return viewAt(seg.Data()[offset-seg.Base():], offset, v) && !record.IsHole(v)
 }
 
-// messageAt is viewAt for an acquired segment, and does not return holes.
-func messageAt(seg *segment.Segment, offset int64) (message.View, error) {
-	v, err := viewAt(seg.Data()[offset-seg.Base():], offset)
-	if err == nil && record.IsHole(&v) {
-		err = ErrNoRecord
-	}
-	return v, err
-}
-
-// RetainedRecord is Record for an offset whose segment has been deleted.
+// RetainedRecord returns the record that Record would for an offset whose segment has been deleted.
 func (r *Reader) RetainedRecord(offset int64, pins *Records) (message.View, error) {
 	m, err := pins.pinRetained(r.log.retained, offset)
 	if errors.Is(err, held.ErrNoFile) {
@@ -106,7 +90,9 @@ func (r *Reader) withRecord(offset int64, f func(v message.View)) (err error) {
 	if seg := r.log.segments.Find(offset); seg != nil {
 		if err = acquireWaiting(seg); err == nil {
 			defer seg.Release()
-			v, err = messageAt(seg, offset)
+			if !messageAt(seg, offset, &v) {
+				return ErrNoRecord
+			}
 		}
 	}
 	if errors.Is(err, segment.ErrRetired) {
@@ -128,8 +114,8 @@ func (r *Reader) ReadAt(offset int64, into *Records) (err error) {
 	}
 	defer segment.PanicOnFault()()
 	defer segment.CatchFault(&err)
-	v, err := r.Record(offset, into)
-	if err != nil {
+	var v message.View
+	if err := r.Record(offset, into, &v); err != nil {
 		return fmt.Errorf("read at %d: %w", offset, err)
 	}
 	into.Add(v.Bytes())

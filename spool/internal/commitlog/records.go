@@ -114,6 +114,14 @@ func (r *Records) unpinIfFull() {
 	r.unpin()
 }
 
+// lastPinned returns the segment that r pinned last if it contains a log offset, or else nil.
+func (r *Records) lastPinned(offset int64) *segment.Segment {
+	if n := len(r.segments); n > 0 && r.segments[n-1].Base() <= offset && offset < r.segments[n-1].End() {
+		return r.segments[n-1]
+	}
+	return nil
+}
+
 func (r *Records) pin(seg *segment.Segment) error {
 	if slices.Contains(r.segments, seg) {
 		return nil

@@ -71,8 +71,7 @@ func (s *scanner) run() (fault error) {
 	defer segment.CatchFault(&fault)
 	for s.inRecord = false; s.pos-s.base < int64(len(s.data)); s.pos += int64(s.view.Size()) {
 		rest := s.data[s.pos-s.base:]
-		var err error
-		if s.view, err = viewAt(rest, s.pos); err != nil || s.visit.Verify && !s.view.Intact() {
+		if !viewAt(rest, s.pos, &s.view) || s.visit.Verify && !s.view.Intact() {
 			if isBlank(rest, s.end-s.pos) {
 				s.pos = s.end
 			}
@@ -173,13 +172,9 @@ func withData(seg *segment.Segment, f func(data []byte) error) (err error) {
 	return f(seg.Data())
 }
 
-// viewAt returns the record at the start of data, if it states that it belongs at offset. It may fault.
-func viewAt(data []byte, offset int64) (message.View, error) {
-	v, err := message.ViewOf(data)
-	if err != nil || v.PhysicalOffset() != offset {
-		err = ErrNoRecord
-	}
-	return v, err
+// viewAt sets v to the record at the start of data, and reports whether there is one that belongs at offset. It may fault.
+func viewAt(data []byte, offset int64, v *message.View) bool {
+	return v.Reset(data) == nil && v.PhysicalOffset() == offset
 }
 
 // isBlank reports whether data starts with a blank record of the given size.
@@ -192,7 +187,8 @@ func isBlank(data []byte, size int64) bool {
 // none or the device cannot read it.
 func withFirstRecord(seg *segment.Segment, f func(v *message.View)) (ok bool, err error) {
 	err = withData(seg, func(data []byte) error {
-		if v, err := viewAt(data, seg.Base()); err == nil {
+		var v message.View
+		if viewAt(data, seg.Base(), &v) {
 			f(&v)
 			ok = true
 		}

@@ -31,6 +31,12 @@ func (s *Store) EntryAt(q *Queue, at int64) (Entry, error) {
 	return DecodeEntry(buf[:]), nil
 }
 
+// rewriteEntry replaces a stored entry. The caller holds mu.
+func (s *Store) rewriteEntry(q *Queue, at int64, e Entry) error {
+	defer s.readAhead.invalidate()
+	return s.files().write(q, at, AppendEntry(nil, e))
+}
+
 const entriesPerBuffer = 2048
 
 var entryBuffers = sync.Pool{New: func() any { return new([entriesPerBuffer * EntrySize]byte) }}

@@ -71,6 +71,7 @@ func (q *Queue) next() int64 { return q.max.Load() + int64(len(q.pending)/EntryS
 func (q *Queue) setBounds(from, to int64) {
 	q.min.Store(from)
 	q.max.Store(to)
+	q.topic.store.readAhead.invalidate()
 }
 
 // Wait returns nil once Max is above offset or the topic has been deleted, or else ctx's error.

@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/record"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -52,6 +53,8 @@ const (
 	// Records at most prefetchGap apart are prefetched together, up to prefetchBytes.
 	prefetchGap   = 16 << 10
 	prefetchBytes = 1 << 20
+	// preloadRecords is how many records are brought into the CPU's cache together.
+	preloadRecords = 32
 )
 
 // Read adds the messages of q from offset on that match filter to into, which must be empty.
@@ -98,7 +101,7 @@ func (r *reader) read(end int64, into *commitlog.Records) error {
 		if r.filter == nil {
 			want = min(want, int64(r.limit.Messages-into.Len()))
 		}
-		n, err := s.readEntries(q, r.at, buf[:want*EntrySize])
+		n, err := s.readEntriesAhead(q, r.at, buf[:want*EntrySize])
 		if n == 0 && commitlog.IsDeviceError(err) {
 			n, err = s.readOrRepairEntry(q, r.at, buf)
 		}
@@ -122,7 +125,7 @@ var errFiltered = errors.New("the record does not match the filter")
 // take adds the records of some entries and reports whether the read is done.
 func (r *reader) take(entries []byte, into *commitlog.Records) (done bool, err error) {
 	r.prefetch(entries)
-	prefetchedAt := r.filtered
+	prefetchedAt, preloadedTo := r.filtered, r.at
 	for ; len(entries) > 0 && into.Len() < r.limit.Messages; entries, r.at = entries[EntrySize:], r.at+1 {
 		e := DecodeEntry(entries)
 		if r.filter != nil && !e.Gap && !r.filter.MatchTags(e.TagsCode) {
@@ -130,6 +133,9 @@ func (r *reader) take(entries []byte, into *commitlog.Records) (done bool, err e
 		}
 		if into.Len() > 0 && !e.Gap && r.limit.Bytes > 0 && into.Bytes()+int(e.Size) > r.limit.Bytes {
 			return true, nil
+		}
+		if r.at >= preloadedTo {
+			preloadedTo = r.preload(entries, into)
 		}
 		switch err := r.addRecord(e, into); {
 		case err == nil:
@@ -157,28 +163,37 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 	if e.Gap {
 		return commitlog.ErrNoRecord
 	}
-	s, q := r.store, r.queue
-	v, err := s.intactRecord(q, r.at, e, into)
-	if errors.Is(err, commitlog.ErrNoRecord) {
-		if repaired, ok := s.repairEntry(q, r.at); ok {
-			v, err = s.intactRecord(q, r.at, repaired, into)
-		}
-	}
-	if errors.Is(err, segment.ErrFault) && s.log.Reader.FaultIsPermanent(e.LogOffset) {
-		err = commitlog.ErrNoRecord
-	}
-	if errors.Is(err, commitlog.ErrNoRecord) {
-		v, err = s.repairedRecord(q, r.at, e, into)
-	}
-	if errors.Is(err, commitlog.ErrNoRecord) && r.at >= q.StoredMin() { // otherwise retention deleted it just now
-		s.unreadable.Add(1)
-		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: commitlog.CauseRot})
+	var v message.View
+	err := r.store.intactRecord(r.queue, r.at, e, into, &v)
+	if err != nil {
+		err = r.recoverRecord(e, err, into, &v)
 	}
 	if err == nil && r.filter != nil {
 		err = match(r.filter, &v)
 	}
 	if err == nil {
 		into.Add(v.Bytes())
+	}
+	return err
+}
+
+// recoverRecord repairs the entry or the record that intactRecord has rejected with err, or else records the loss.
+func (r *reader) recoverRecord(e Entry, err error, into *commitlog.Records, v *message.View) error {
+	s, q := r.store, r.queue
+	if errors.Is(err, commitlog.ErrNoRecord) {
+		if repaired, ok := s.repairEntry(q, r.at); ok {
+			err = s.intactRecord(q, r.at, repaired, into, v)
+		}
+	}
+	if errors.Is(err, segment.ErrFault) && s.log.Reader.FaultIsPermanent(e.LogOffset) {
+		err = commitlog.ErrNoRecord
+	}
+	if errors.Is(err, commitlog.ErrNoRecord) {
+		err = s.repairedRecord(q, r.at, e, into, v)
+	}
+	if errors.Is(err, commitlog.ErrNoRecord) && r.at >= q.StoredMin() { // otherwise retention deleted it just now
+		s.unreadable.Add(1)
+		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: commitlog.CauseRot})
 	}
 	return err
 }
@@ -217,15 +232,35 @@ func (r *reader) prefetch(entries []byte) {
 	log.Reader.Prefetch(from, to)
 }
 
-// intactRecord returns the verified record of the entry at a queue offset. It returns
+// preload brings the next few records that the read will examine into the CPU's cache. The entries begin at r.at,
+// and it returns the queue offset after those that it has covered.
+func (r *reader) preload(entries []byte, into *commitlog.Records) (next int64) {
+	var spans [preloadRecords]record.Span
+	n, bytes := 0, into.Bytes()
+	for next = r.at; len(entries) > 0 && n < min(len(spans), r.limit.Messages-into.Len()); entries, next = entries[EntrySize:], next+1 {
+		e := DecodeEntry(entries)
+		if e.Gap || r.filter != nil && !r.filter.MatchTags(e.TagsCode) {
+			continue
+		}
+		if bytes += int(e.Size); n > 0 && r.limit.Bytes > 0 && bytes > r.limit.Bytes {
+			break
+		}
+		spans[n] = record.Span{From: e.LogOffset, To: e.LogOffset + int64(e.Size)}
+		n++
+	}
+	r.store.log.Reader.Preload(spans[:n], into)
+	return next
+}
+
+// intactRecord sets v to the verified record of the entry at a queue offset. It returns
 // commitlog.ErrNoRecord for a wrong or damaged record, and segment.ErrFault for an unreadable one.
-func (s *Store) intactRecord(q *Queue, at int64, e Entry, pins *commitlog.Records) (v message.View, err error) {
+func (s *Store) intactRecord(q *Queue, at int64, e Entry, pins *commitlog.Records, v *message.View) (err error) {
 	defer segment.CatchFault(&err)
-	v, err = s.log.Reader.Record(e.LogOffset, pins)
-	if err == nil && (!IsRecordOf(&v, q, at) || v.Size() != int(e.Size) || !v.Intact()) {
+	err = s.log.Reader.Record(e.LogOffset, pins, v)
+	if err == nil && (!IsRecordOf(v, q, at) || v.Size() != int(e.Size) || !v.Intact()) {
 		err = commitlog.ErrNoRecord
 	}
-	return v, err
+	return err
 }
 
 // IsRecordOf reports whether v is the message at an offset of q.

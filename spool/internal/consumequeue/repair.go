@@ -39,7 +39,7 @@ func (s *Store) repairEntry(q *Queue, at int64) (e Entry, ok bool) {
 	if q.Deletions() != deletions || at < q.StoredMin() {
 		return e, false
 	}
-	if err := s.files().write(q, at, AppendEntry(nil, e)); err != nil {
+	if err := s.rewriteEntry(q, at, e); err != nil {
 		s.logger.Error("cannot rewrite a damaged queue entry", "topic", q.Topic(), "queue", q.id, "offset", at, "err", err)
 	} else {
 		s.repaired.Add(1)

@@ -9,14 +9,15 @@ import (
 )
 
 // repairedRecord is intactRecord once the peers have been asked for a damaged record.
-func (s *Store) repairedRecord(q *Queue, at int64, e Entry, pins *commitlog.Records) (v message.View, err error) {
+func (s *Store) repairedRecord(q *Queue, at int64, e Entry, pins *commitlog.Records, v *message.View) error {
 	if err := s.log.Repairs.Await(e.LogOffset); err != nil {
-		return v, err
+		return err
 	}
-	if v, err = s.intactRecord(q, at, e, pins); errors.Is(err, segment.ErrFault) {
+	err := s.intactRecord(q, at, e, pins, v)
+	if errors.Is(err, segment.ErrFault) {
 		err = commitlog.ErrNoRecord
 	}
-	return v, err
+	return err
 }
 
 // Restored says what Restore has done to the queues.
@@ -71,7 +72,7 @@ func (s *Store) restoreEntry(q *Queue, at int64, e Entry, result *Restored) erro
 			return err
 		}
 		result.Changed = true
-		return s.files().write(q, at, AppendEntry(nil, e))
+		return s.rewriteEntry(q, at, e)
 	}
 	return nil
 }

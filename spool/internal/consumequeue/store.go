@@ -42,6 +42,8 @@ type Store struct {
 	layout  atomic.Pointer[layout] // set by Open, and again by packIfLarge
 	cursors CursorSet
 
+	readAhead readAhead
+
 	// mu is held for a dispatch pass and for every other change of queue files or bounds. It comes
 	// after the log's append lock, and before the locks of the table, the layout and a Queue.
 	mu         sync.Mutex

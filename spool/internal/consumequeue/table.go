@@ -22,6 +22,7 @@ type table struct {
 type topic struct {
 	store     *Store
 	name      string
+	hash      uint32   // of name
 	queues    []*Queue // sorted by id; guarded by table.mu
 	deletions atomic.Int64
 	deletedAt atomic.Int64 // the topic's records before this log offset are dead; set under Store.mu
@@ -54,7 +55,7 @@ func topicNamed[T string | []byte](s *Store, name T) *topic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if tp = t.topics[string(name)]; tp == nil {
-		tp = &topic{store: s, name: string(name)}
+		tp = &topic{store: s, name: string(name), hash: uint32(message.TagHash([]byte(name)))}
 		t.topics[tp.name] = tp
 	}
 	return tp

@@ -101,7 +101,8 @@ func (x *Index) await(ctx context.Context) error {
 // addIfMatching compares the record's real keys, because the files hold only hashes.
 func (x *Index) addIfMatching(offset int64, q *Query, into *commitlog.Records) (ok bool, err error) {
 	defer segment.CatchFault(&err)
-	v, err := x.log.Reader.Record(offset, into)
+	var v message.View
+	err = x.log.Reader.Record(offset, into, &v)
 	if err != nil || string(v.Topic()) != q.Topic || offset < x.queues.DeletedAt(q.Topic) {
 		return false, err
 	}
