@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"syscall"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/bench"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func newBench() *cobra.Command {
@@ -26,8 +29,10 @@ that has the topic. NAMESRV_ADDR is ignored, so that it cannot direct the load a
 
 MB/s counts bodies. Latency is per request and includes the wait behind the other requests in flight; it is not measured
 at a fixed arrival rate. Percentiles are rounded up by less than 1 %. Requests have JSON headers, a tag and a unique key.
-All bodies are equal, so they cannot measure compression. Run sync(1) between runs, or the next one measures the disk.`
-	cmd.AddCommand(newBenchSend(), newBenchPull(), newBenchNull())
+All bodies are equal, so they cannot measure compression. Run sync(1) between runs, or the next one measures the disk.
+
+For the best that a broker could do on your machine, run the same load against 'sluice bench floor'.`
+	cmd.AddCommand(newBenchSend(), newBenchPull(), newBenchFloor(), newBenchNull())
 	return cmd
 }
 
@@ -150,28 +155,79 @@ func mastersFor(ctx context.Context, c *client.Client, topic string) (masters []
 	return masters, nil
 }
 
+func newBenchFloor() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "floor",
+		Short: "Run a server that does only the unavoidable work of a durable broker",
+		Long: `Run a server that only checksums, writes, flushes and acknowledges sends, and serves pulls, until SIGTERM or SIGINT.
+Its rate and CPU time per message are the best that a broker can reach on this machine and disk.
+
+It is not a broker, and it keeps nothing: all messages are gone when it stops. It has no authentication.
+
+It first fills one segment in --dir with zeros, and then prints its address. That file is new and has no name, so it
+overwrites nothing, and its space is free again however the server ends. A message takes about 160 bytes more than its
+body, so the default segment holds one default run of 'sluice bench send'. When it is full, sends are rejected until
+a restart. Memory is about 1 MiB per connection, more for requests above 256 KiB, and at most 24 bytes per message.
+
+Exit codes: 0 stopped by a signal, 1 the port or the disk failed, 2 wrong arguments.`,
+		Example: `  sluice bench floor --dir /var/tmp &
+  sluice bench send load --broker 127.0.0.1:19701
+  sluice bench pull load --broker 127.0.0.1:19701`,
+	}
+	f := cmd.Flags()
+	dir := f.String("dir", ".", "existing `DIR` on the disk to measure; on a tmpfs a flush costs nothing")
+	flush := f.String("flush", "sync", "`sync|async`: flush before each acknowledgement, or every 500 ms")
+	size := f.String("segment", "1280MiB", "`BYTES` of disk space for messages")
+	return withBenchServer(cmd, "127.0.0.1:19701", func(ctx context.Context, l net.Listener, ready func() error) error {
+		if *flush != "sync" && *flush != "async" {
+			return usagef("--flush: want sync or async, have %q", *flush)
+		}
+		parsed, err := configs.ParseSize(*size)
+		if err != nil {
+			return usagef("--segment: %w", err)
+		}
+		return bench.ServeFloor(ctx, l, bench.FloorOptions{
+			FS: segment.OS(), Dir: cmp.Or(*dir, "."), SegmentBytes: int64(parsed), Sync: *flush == "sync", Ready: ready,
+		})
+	})
+}
+
 func newBenchNull() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "null",
 		Short: "Run a server that acknowledges every send and stores nothing",
 		Long: `Run a server that acknowledges every send and stores nothing, until SIGTERM or SIGINT. Its rate is the limit
-that the generator and the network set on this machine, and so the baseline for a real broker.`,
+that the generator and the network set on this machine. The baseline for a broker is 'sluice bench floor'.`,
 		Example: "  sluice bench null &\n  sluice bench send load --broker 127.0.0.1:19700",
-		Args:    cobra.NoArgs,
 	}
-	address := cmd.Flags().String("listen", "127.0.0.1:19700", "`ADDR` (host:port or unix:/path); port 0 selects a free port")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !strings.Contains(*address, ":") { // net.Listen would take "" for every interface
-			return usagef("--listen must be host:port or unix:/path, not %q", *address)
-		}
-		listener, err := new(sockets.Set).Listen(*address)
-		if err != nil {
+	return withBenchServer(cmd, "127.0.0.1:19700", func(ctx context.Context, l net.Listener, ready func() error) error {
+		if err := ready(); err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintln(cmd.OutOrStdout(), "listening on", sockets.Address(listener.Addr())); err != nil {
-			return errors.Join(err, listener.Close())
+		return bench.ServeNull(ctx, l)
+	})
+}
+
+// withBenchServer adds --listen, and makes cmd call serve with the listener and a function that prints its address.
+func withBenchServer(cmd *cobra.Command, address string, serve func(ctx context.Context, l net.Listener, ready func() error) error) *cobra.Command {
+	cmd.Flags().StringVar(&address, "listen", address, "`ADDR` (host:port or unix:/path); port 0 selects a free port")
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !strings.Contains(address, ":") { // net.Listen would take "" for every interface
+			return usagef("--listen must be host:port or unix:/path, not %q", address)
 		}
-		return bench.ServeNull(cmd.Context(), listener)
+		listener, err := new(sockets.Set).Listen(address)
+		if err != nil {
+			return fmt.Errorf("%w; choose another address with --listen", err)
+		}
+		defer func() { _ = listener.Close() }()
+		err = serve(cmd.Context(), listener, func() error {
+			return printLine(cmd.OutOrStdout(), "listening on %s", sockets.Address(listener.Addr()))
+		})
+		if _, invalid := errors.AsType[*bench.OptionError](err); invalid {
+			return usageError{err}
+		}
+		return err
 	}
 	return cmd
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -39,19 +40,40 @@ func TestBenchOutputAndExitCodes(t *testing.T) {
 	}
 }
 
-func TestBenchNullServesUntilInterrupted(t *testing.T) {
+func TestBenchServersServeUntilInterrupted(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithCancel(t.Context())
-	out, done := new(fixture.Log), make(chan int, 1)
-	go func() {
-		done <- execute(ctx, []string{"bench", "null", "--listen", "127.0.0.1:0"}, streams{out: out, err: out})
-	}()
-	out.Wait(t, "listening on ")
-	if got := call(t, nil, "bench", "send", "load", "--count", "1000", "--timeout", "1m", "--broker", strings.Fields(out.String())[2]); got.code != exitOK {
-		t.Errorf("%+v", got)
+	for _, server := range [][]string{{"null"}, {"floor", "--dir", t.TempDir(), "--segment", "2MiB"}} {
+		ctx, cancel := context.WithCancel(t.Context())
+		out, done := new(fixture.Log), make(chan int, 1)
+		go func() {
+			done <- execute(ctx, append([]string{"bench", server[0], "--listen", "127.0.0.1:0"}, server[1:]...), streams{out: out, err: out})
+		}()
+		out.Wait(t, "listening on ")
+		if got := call(t, nil, "bench", "send", "load", "--count", "1000", "--timeout", "1m", "--broker", strings.Fields(out.String())[2]); got.code != exitOK {
+			t.Errorf("%s: %+v", server[0], got)
+		}
+		cancel()
+		if code := <-done; code != exitOK {
+			t.Errorf("%s: exit %d: %s", server[0], code, out)
+		}
 	}
-	cancel()
-	if code := <-done; code != exitOK {
-		t.Errorf("exit %d: %s", code, out)
+}
+
+func TestBenchFloorExplainsMistakes(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		flag, value string
+		code        int
+	}{
+		{"--flush", "always", exitUsage},
+		{"--segment", "big", exitUsage},
+		{"--segment", "100", exitUsage},
+		{"--listen", "19701", exitUsage},
+		{"--dir", filepath.Join(t.TempDir(), "missing"), exitFailure},
+	} {
+		got := call(t, nil, "bench", "floor", "--listen", "127.0.0.1:0", tt.flag, tt.value)
+		if got.code != tt.code || got.out != "" || !strings.Contains(got.err, tt.flag) {
+			t.Errorf("%s %s: %+v", tt.flag, tt.value, got)
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 func TestEveryCommandPrintsJSONOrIsExempt(t *testing.T) {
 	exempt := map[string]string{
 		"sluice run":                 "a server; its log has a format key",
+		"sluice bench floor":         "a server",
 		"sluice bench null":          "a server",
 		"sluice demo keep-directory": "internal to the interactive demo",
 		"sluice config default":      "prints a YAML file; config show has the same values",

@@ -1,6 +1,6 @@
 // Package bench is the load generator behind `sluice bench`. It speaks the RocketMQ remoting protocol
 // to one server, without the client package's routing and retries, so that the server limits a run
-// even when both share a small machine.
+// even when both share a small machine. It also has two servers to compare a broker with: ServeNull and ServeFloor.
 package bench
 
 import (
@@ -29,7 +29,7 @@ const groupName = "sluice-bench"
 
 // A Target is the topic under test and the way to reach it.
 type Target struct {
-	Addr    string // of a broker, a sidecar's RocketMQ input or a null server: host:port or unix:/path
+	Addr    string // of a broker, a sidecar's RocketMQ input, or the null or floor server: host:port or unix:/path
 	Topic   string
 	Conns   int
 	Timeout time.Duration   // of a dial, and of each wait for data from the server
