@@ -163,8 +163,8 @@ cross-client:
 bench:
 	$(GO) test -tags system -run '^$$' -bench . -benchmem ./...
 
-# Sends, pulls and MQTT beside the null server, the bare disk and, with a JDK and Maven, Apache's broker; $(ROUNDS) rounds.
-# Needs an idle machine and 15 GB for temporary files. For a quick look: SPEED='-apache=false -loads 64x1,pull -messages 100000'.
+# Sends and pulls beside the floor, JetStream and, with a JDK and Maven, Apache's broker; $(ROUNDS) rounds.
+# Needs an idle machine and 10 GB in TMPDIR, on a real disk. For a quick look: SPEED='-apache=false -loads 64x1,pull -messages 100000'.
 bench-speed:
 	$(GO) test -tags interop -run '^$$' -bench Speed -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 

@@ -18,7 +18,7 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-const streamSubject = "load"
+const streamName, streamSubject = "LOAD", "load"
 
 func jetStreamName() string { return fmt.Sprintf("jetstream-r%d", *streamReplicas) }
 
@@ -39,15 +39,11 @@ func (p programs) startJetStream(b *testing.B) (s runningServer) {
 			"listen: %q\nserver_name: %s\njetstream {store_dir: data}\ncluster {name: bench, listen: %q, routes: [%s]}",
 			addresses[name], name, route, strings.Join(urls, ", ")), "nats-server"))
 	}
-	conn, err := nats.Connect(addresses["n0"], nats.Timeout(harness.Patience))
-	must(b, err)
-	defer conn.Close()
-	js, err := jetstream.New(conn)
-	must(b, err)
+	js := connectJetStream(b, addresses["n0"])
 	await(b, "the stream to have a leader and current replicas", func() bool {
 		ctx, cancel := context.WithTimeout(b.Context(), time.Second) // a cluster without a leader does not respond
 		defer cancel()
-		stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "LOAD", Subjects: []string{streamSubject}, Replicas: *streamReplicas})
+		stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{streamSubject}, Replicas: *streamReplicas})
 		if err != nil {
 			return false
 		}
@@ -62,8 +58,24 @@ func (p programs) startJetStream(b *testing.B) (s runningServer) {
 	return s
 }
 
-// publishToStream applies the load's connections and window to the stream, and checks every acknowledgement.
-func (l load) publishToStream(b *testing.B, s runningServer, messages int) result {
+// singleStream returns one server with a file stream. Under syncFlush it flushes each message separately, so it
+// gets few of them.
+func (p programs) singleStream(flush flushMode) speedServer {
+	share, sync := 0.25, ""
+	if flush == syncFlush {
+		share, sync = 0.005, ", sync_interval: always"
+	}
+	return speedServer{"JetStream", overNATS, flush, share, func(b *testing.B) runningServer {
+		s := runningServer{address: freeAddress(b)}
+		s.process = p.start(b, s.address, fmt.Sprintf("listen: %q\njetstream {store_dir: data%s}", s.address, sync), "nats-server")
+		_, err := connectJetStream(b, s.address).CreateStream(b.Context(), jetstream.StreamConfig{Name: streamName, Subjects: []string{streamSubject}})
+		must(b, err)
+		return s
+	}}
+}
+
+// runNATSClients divides messages among the load's connections, and times their work.
+func (l load) runNATSClients(b *testing.B, s *runningServer, messages int, work func(conn *nats.Conn, count int) error) result {
 	conns := make([]*nats.Conn, l.conns)
 	for i := range conns {
 		conn, err := nats.Connect(s.address, nats.Timeout(harness.Patience), nats.NoReconnect())
@@ -72,12 +84,52 @@ func (l load) publishToStream(b *testing.B, s runningServer, messages int) resul
 		conns[i] = conn
 	}
 	var clients errgroup.Group
-	each, began := messages/l.conns+1, time.Now()
-	for _, conn := range conns {
-		clients.Go(func() error { return publishWindowed(conn, each, l.inFlight) })
+	began := time.Now()
+	for i, conn := range conns {
+		clients.Go(func() error { return work(conn, (messages+i)/l.conns) })
 	}
 	must(b, clients.Wait())
-	return result{rate: float64(each*l.conns) / time.Since(began).Seconds()}
+	return result{rate: float64(messages) / time.Since(began).Seconds()}
+}
+
+// publishToStream applies the load's connections and window to the stream, and checks every acknowledgement.
+func (l load) publishToStream(b *testing.B, s *runningServer, messages int) result {
+	s.stored += messages
+	return l.runNATSClients(b, s, messages, func(conn *nats.Conn, count int) error { return publishWindowed(conn, count, l.inFlight) })
+}
+
+// pullFromStream reads the oldest messages through one new pull consumer. It has no acknowledgements, as the
+// pulls from the other servers commit no offsets.
+func (l load) pullFromStream(b *testing.B, s *runningServer, messages int) result {
+	consumer, err := connectJetStream(b, s.address).CreateConsumer(b.Context(), streamName,
+		jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, InactiveThreshold: time.Hour})
+	must(b, err)
+	subject := "$JS.API.CONSUMER.MSG.NEXT." + streamName + "." + consumer.CachedInfo().Name
+	return l.runNATSClients(b, s, messages, func(conn *nats.Conn, count int) error { return pullInBatches(conn, subject, count, l.batch) })
+}
+
+// pullInBatches keeps one pull request in flight.
+func pullInBatches(conn *nats.Conn, subject string, count, batch int) error {
+	inbox := conn.NewInbox()
+	messages, err := conn.SubscribeSync(inbox)
+	if err != nil {
+		return err
+	}
+	for received := range count {
+		if received%batch == 0 {
+			if err := conn.PublishRequest(subject, inbox, fmt.Append(nil, min(batch, count-received))); err != nil {
+				return err
+			}
+		}
+		m, err := messages.NextMsg(harness.Patience)
+		if err != nil {
+			return err
+		}
+		if len(m.Data) != bodyBytes {
+			return fmt.Errorf("JetStream rejected a pull: %v", m.Header)
+		}
+	}
+	return nil
 }
 
 // publishWindowed keeps up to window messages unacknowledged. It avoids the futures and the JSON decoding of the

@@ -24,7 +24,7 @@ var (
 )
 
 // catchUpLoad fills the master before a slave starts. Its rates are those of the copy.
-var catchUpLoad = load{"catch-up", sends, 4, 256, 1, 2}
+var catchUpLoad = load{name: "catch-up", conns: 4, inFlight: 256, batch: 1, share: 2}
 
 // BenchmarkReplication measures sends to a synchronous pair and to three brokers with a quorum, beside a single flushed broker and two other replicated
 // servers, and the catch-up of an empty slave beside a file copy. All nodes share this machine and its disk, and CPU
@@ -67,8 +67,8 @@ func (s *speedRun) measureCatchUp(b *testing.B, p programs, copyFirst bool) {
 	b.ReportMetric(0, "ns/op")
 	master := startReplica(b, p, "", "role: master, id: 1")
 	master.awaitServing(b, 1)
-	messages := int(catchUpLoad.share * float64(*runMessages))
-	catchUpLoad.send(b, master.runningServer, messages)
+	messages := catchUpLoad.messages(1)
+	catchUpLoad.send(b, &master.runningServer, messages)
 	logBytes := master.status(b).End
 	type method struct {
 		name string

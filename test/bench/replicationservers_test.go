@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/control"
@@ -28,18 +27,18 @@ func replicationServers(b *testing.B, p programs, loads []load) []speedServer {
 	var servers []speedServer
 	for _, each := range p.builds(b) {
 		servers = append(servers,
-			singleBroker(each.name, filepath.Join(string(each.programs), "sluice"), "sync", syncBroker),
-			speedServer{each.name + "-pair", syncBroker, 1, pairStarter(each.programs, "")},
-			speedServer{each.name + "-trio", syncBroker, 1, each.startTrio})
+			each.broker(each.name+"-sync", syncFlush),
+			speedServer{each.name + "-pair", overRemoting, syncFlush, 1, pairStarter(each.programs, "")},
+			speedServer{each.name + "-trio", overRemoting, syncFlush, 1, each.startTrio})
 	}
 	servers = append(servers,
-		speedServer{"sluice-pair-tls", syncBroker, 1, pairStarter(p, secret)},
-		speedServer{jetStreamName(), jetStream, 0.25, p.startJetStream})
+		speedServer{"sluice-pair-tls", overRemoting, syncFlush, 1, pairStarter(p, secret)},
+		speedServer{jetStreamName(), overNATS, syncFlush, 0.25, p.startJetStream})
 	if !*speedApache {
 		return servers
 	}
 	if script := apacheScript(b); script != "" {
-		servers = append(servers, speedServer{"apache-pair", syncBroker, 0.15, keepWarm(b, startApachePair(b, p, script), syncBroker, loads, 0.4)})
+		servers = append(servers, speedServer{"apache-pair", overRemoting, syncFlush, 0.15, keepWarm(b, startApachePair(b, p, script), loadsWith(syncFlush, loads), 0.4)})
 	}
 	return servers
 }
@@ -72,15 +71,6 @@ func (r runningReplica) awaitServing(b *testing.B, inSync int) {
 	await(b, fmt.Sprintf("the master to serve with %d replicas in sync", inSync), func() bool {
 		s := r.status(b)
 		return s.Ready() && s.InSyncReplicas == inSync && s.LagBytes == 0
-	})
-}
-
-// awaitIdle returns once the master has stopped using the CPU, so that its queues and index are complete.
-func (r runningReplica) awaitIdle(b *testing.B) {
-	await(b, "the master to become idle", func() bool {
-		before := r.cpuTime(b)
-		time.Sleep(200 * time.Millisecond)
-		return r.cpuTime(b)-before <= 10*time.Millisecond
 	})
 }
 

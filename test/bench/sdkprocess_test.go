@@ -9,17 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/sluicemq/sluice/test/harness"
 )
-
-// clockTick is the unit of CPU time in /proc.
-const clockTick = 10 * time.Millisecond
 
 // A clientProcess is a child that executes the commands described in sdkclient.
 type clientProcess struct {
@@ -66,28 +64,18 @@ func (c *clientProcess) execute(b *testing.B, command ...any) (elapsed time.Dura
 
 // cpuTime returns the user and system time of all threads so far.
 func (p process) cpuTime(b *testing.B) time.Duration {
-	fields := p.procFields(b, "stat", ") ") // from the third field of proc_pid_stat(5)
-	return time.Duration(atoi(b, fields[11])+atoi(b, fields[12])) * clockTick
+	var t unix.Timespec
+	must(b, unix.ClockGettime(^int32(p)<<3|2, &t)) // the id that clock_getcpuclockid(3) returns
+	return time.Duration(t.Nano())
 }
 
 // peakRSS returns the largest resident set size so far, in bytes.
 func (p process) peakRSS(b *testing.B) int {
-	return atoi(b, p.procFields(b, "status", "VmHWM:")[0]) << 10
-}
-
-// procFields returns the words after a marker in one of the process's files under /proc.
-func (p process) procFields(b *testing.B, file, marker string) []string {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p, file))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p))
 	must(b, err)
-	_, rest, found := strings.Cut(string(text), marker)
-	if !found {
-		b.Fatalf("no %q in /proc/%d/%s", marker, p, file)
-	}
-	return strings.Fields(rest)
-}
-
-func atoi(b *testing.B, text string) int {
-	n, err := strconv.Atoi(text)
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	var kib int
+	_, err = fmt.Sscan(rest, &kib)
 	must(b, err)
-	return n
+	return kib << 10
 }

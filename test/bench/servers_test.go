@@ -96,12 +96,17 @@ func (p programs) startSluice(b *testing.B, address, config string) {
 func (p programs) startNATS(b *testing.B, name, moreConfig string) (string, jetstream.JetStream) {
 	address := freeAddress(b)
 	p.start(b, address, fmt.Sprintf("listen: %q\nserver_name: %s\njetstream {store_dir: data, domain: %[2]s}\n%s", address, name, moreConfig), "nats-server")
+	return address, connectJetStream(b, address)
+}
+
+// connectJetStream returns a client that lives until the benchmark ends.
+func connectJetStream(b *testing.B, address string) jetstream.JetStream {
 	conn, err := nats.Connect(address, nats.Timeout(harness.Patience))
 	must(b, err)
 	b.Cleanup(conn.Close)
 	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(harness.Patience))
 	must(b, err)
-	return address, js
+	return js
 }
 
 func freeAddress(b *testing.B) string {

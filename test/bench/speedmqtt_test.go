@@ -33,7 +33,7 @@ func startMosquitto(b *testing.B) runningServer {
 	return runningServer{process: startServer(b, dir, address, program, "-c", "config"), address: address}
 }
 
-func (l load) publish(b *testing.B, s runningServer, messages int) result {
+func (l load) publish(b *testing.B, s *runningServer, messages int) result {
 	var clients errgroup.Group
 	each, began := messages/l.conns+1, time.Now()
 	for n := range l.conns {
@@ -101,7 +101,7 @@ func (c *mqttClient) disconnect() error {
 }
 
 // connect starts a session whose client id is topic. In a load with subscribers it subscribes to topic.
-func (c *mqttClient) connect(kind protocolKind, topic string) error {
+func (c *mqttClient) connect(kind loadKind, topic string) error {
 	head := []byte("\x00\x04MQTT\x04\x02\x00\x3c")
 	if kind == persistentEchoes {
 		head[7] = 0 // the Clean Session flag

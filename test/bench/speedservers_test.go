@@ -8,30 +8,34 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testbin"
 )
 
-// serverKind selects the loads that a server is measured under.
-type serverKind int
+type wireProtocol int
 
 const (
-	nullServer serverKind = iota
-	asyncBroker
-	syncBroker
-	mqttServer
-	jetStream
-	asyncDisk // no server: bare writes
-	syncDisk  // no server: bare writes, each with an fdatasync
+	overRemoting wireProtocol = iota
+	overNATS
+	overMQTT
 )
 
-// A speedServer is a contender of BenchmarkSpeed. Its name ends in its flush mode, if it has one.
+// A speedServer is a contender of BenchmarkSpeed in one flush mode.
 type speedServer struct {
-	name  string
-	kind  serverKind
-	share float64 // of the load's messages
-	start func(b *testing.B) runningServer
+	name     string
+	protocol wireProtocol
+	flush    flushMode
+	share    float64 // of the load's messages
+	start    func(b *testing.B) runningServer
+}
+
+func loadsWith(flush flushMode, loads []load) []load {
+	return slices.DeleteFunc(slices.Clone(loads), func(l load) bool { return l.flush != flush })
 }
 
 // A runningServer serves until the benchmark that started it ends.
@@ -40,6 +44,7 @@ type runningServer struct {
 	replicas []process // the other nodes of its group
 	address  string
 	round    int // earlier rounds that this process has served
+	stored   int // messages sent in this round
 }
 
 // cpuTime returns the CPU time of all nodes.
@@ -51,63 +56,97 @@ func (s runningServer) cpuTime(b *testing.B) time.Duration {
 	return total
 }
 
-func speedServers(b *testing.B) []speedServer {
-	sluice := filepath.Join(string(buildPrograms(b)), "sluice")
-	self := func(*testing.B) runningServer { return runningServer{process: process(os.Getpid())} }
-	servers := []speedServer{{"null", nullServer, 1, listenerStarter(sluice, "bench", "null", "--listen")}}
-	servers = append(servers, sluiceServers("sluice", sluice)...)
-	servers = append(servers, speedServer{"mosquitto", mqttServer, 1, startMosquitto},
-		speedServer{"disk-async", asyncDisk, 1, self}, speedServer{"disk-sync", syncDisk, 1, self})
-	if *speedPrevious != "" {
-		previous, err := filepath.Abs(*speedPrevious)
-		must(b, err)
-		servers = append(servers, sluiceServers("previous", previous)...)
+// awaitIdle returns the CPU time once the server has finished its deferred work, such as dispatch, indexing and
+// flushes. It waits for at most 3 s, because a JVM may go on compiling.
+func (s runningServer) awaitIdle(b *testing.B) time.Duration {
+	const window = 150 * time.Millisecond
+	cpu := s.cpuTime(b)
+	for range 3 * time.Second / window {
+		before := cpu
+		time.Sleep(window)
+		if cpu = s.cpuTime(b); cpu-before < window/15 {
+			break
+		}
 	}
+	return cpu
+}
+
+// speedServers returns the contenders. The slower ones get a smaller share of each load.
+func speedServers(b *testing.B, loads []load) (servers []speedServer) {
+	p, script := buildPrograms(b, testbin.NATSServer), ""
 	if *speedApache {
-		servers = append(servers, apacheServers(b)...)
+		script = apacheScript(b)
+	}
+	for _, flush := range []flushMode{asyncFlush, syncFlush} {
+		loads := loadsWith(flush, loads)
+		if len(loads) == 0 {
+			continue
+		}
+		servers = append(servers, speedServer{"Floor", overRemoting, flush, 1, p.floorStarter(flush, loads)})
+		for _, each := range p.builds(b) {
+			servers = append(servers, each.broker(each.name+" broker", flush), each.sidecar(flush))
+		}
+		if script != "" {
+			apache := startApache(b, script, "", "flushDiskType="+strings.ToUpper(string(flush))+"_FLUSH")
+			servers = append(servers, speedServer{"Apache", overRemoting, flush, 0.2, keepWarm(b, apache, loads, 0.5)})
+		}
+		servers = append(servers, p.singleStream(flush))
+	}
+	servers = append(servers, speedServer{"mosquitto", overMQTT, "", 1, startMosquitto})
+	for _, each := range p.builds(b) {
+		servers = append(servers, each.mqttSidecar("flushed"), each.mqttSidecar("written"))
 	}
 	return servers
 }
 
-// listenerStarter returns a function that runs a command line with a free address as its last argument.
-func listenerStarter(argv ...string) func(*testing.B) runningServer {
+// floorStarter returns a function that runs `sluice bench floor` with space for the loads and their warm-ups.
+func (p programs) floorStarter(flush flushMode, loads []load) func(*testing.B) runningServer {
+	var sent, pulled int
+	for _, l := range loads {
+		if l.kind == sends {
+			sent += l.messages(1) + l.messages(1)/10
+		} else if sent < l.messages(1) {
+			pulled = l.messages(1)
+		}
+	}
 	return func(b *testing.B) runningServer {
 		address := freeAddress(b)
-		return runningServer{process: startServer(b, b.TempDir(), address, append(argv[:len(argv):len(argv)], address)...), address: address}
+		return runningServer{address: address, process: startServer(b, b.TempDir(), address, filepath.Join(string(p), "sluice"),
+			"bench", "floor", "--listen", address, "--flush", string(flush), "--segment", fmt.Sprint((sent+pulled)*recordBytes))}
 	}
 }
 
-// sluiceStarter returns a function that runs a binary on an empty directory. config is a format with the address
-// to listen on as its argument.
-func sluiceStarter(binary, config string) func(*testing.B) runningServer {
+// starter returns a function that runs sluice on an empty directory. config is a format with the address to listen
+// on as its argument.
+func (s build) starter(config string) func(*testing.B) runningServer {
 	return func(b *testing.B) runningServer {
-		dir, address := b.TempDir(), freeAddress(b)
-		must(b, os.WriteFile(filepath.Join(dir, "config"), fmt.Appendf(nil, "data: data\n"+config, address), 0o600))
-		return runningServer{process: startServer(b, dir, address, binary, "run", "-c", "config"), address: address}
+		address := freeAddress(b)
+		return runningServer{address: address, process: s.start(b, address, fmt.Sprintf("data: data\n"+config, address), "sluice", "run")}
 	}
 }
 
-func singleBroker(name, binary, flush string, kind serverKind) speedServer {
+func (s build) broker(name string, flush flushMode) speedServer {
 	const config = "roles: [broker]\nbroker: {listen: %q, namesrv: [], vip_channel: false, flush: "
-	return speedServer{name + "-" + flush, kind, 1, sluiceStarter(binary, config+flush+"}")}
+	return speedServer{name, overRemoting, flush, 1, s.starter(config + string(flush) + "}")}
 }
 
-// sluiceServers returns two brokers and two sidecars.
-func sluiceServers(name, binary string) []speedServer {
-	// No lane forwards the topic, so the upstream is never dialed.
-	const sidecar = `roles: [sidecar]
+// sidecarConfig has no lane for the topics of the loads, so the upstream is never dialed.
+const sidecarConfig = `roles: [sidecar]
 sidecar:
-  flush: sync
-  doors: {rocketmq: {listen: "127.0.0.1:0"}, http: {listen: ""}, mqtt: {listen: %[1]q, routes: [{filter: "#", topic: telemetry}]}}
   upstreams: {core: {kind: rocketmq, namesrv: [%[1]q]}}
   lanes: [{topics: [other], upstream: core}]
 `
-	return []speedServer{
-		singleBroker(name, binary, "async", asyncBroker),
-		singleBroker(name, binary, "sync", syncBroker),
-		{name + ".mqtt-sync", mqttServer, 1, sluiceStarter(binary, sidecar)},
-		{name + ".mqtt-async", mqttServer, 1, sluiceStarter(binary, sidecar+"  streams: [{name: all, topics: [telemetry], ack: written}]")},
-	}
+
+// sidecar returns a sidecar that stores what its RocketMQ input accepts in the default stream.
+func (s build) sidecar(flush flushMode) speedServer {
+	const inputs = `  doors: {rocketmq: {listen: %[1]q, vip_channel: false}, http: {listen: ""}}`
+	return speedServer{s.name + " sidecar", overRemoting, flush, 1, s.starter(sidecarConfig + inputs + "\n  flush: " + string(flush))}
+}
+
+func (s build) mqttSidecar(ack string) speedServer {
+	const inputs = `  doors: {rocketmq: {listen: "127.0.0.1:0"}, http: {listen: ""}, mqtt: {listen: %[1]q, routes: [{filter: "#", topic: telemetry}]}}`
+	stream := "\n  streams: [{name: all, topics: [telemetry], ack: " + ack + "}]"
+	return speedServer{s.name + ", ack: " + ack, overMQTT, "", 1, s.starter(sidecarConfig + inputs + stream)}
 }
 
 // apacheScript builds Apache's 5.4.0 servers and returns the script that runs them, or "" without Java and Maven.
@@ -122,21 +161,6 @@ func apacheScript(b *testing.B) string {
 	must(b, err)
 	run(b, script, "build")
 	return script
-}
-
-// apacheServers returns Apache's broker in both flush modes, or nothing without Java and Maven.
-func apacheServers(b *testing.B) (servers []speedServer) {
-	script := apacheScript(b)
-	if script == "" {
-		return nil
-	}
-	add := func(name, flush string, kind serverKind) {
-		s := startApache(b, script, "", "flushDiskType="+flush)
-		servers = append(servers, speedServer{name, kind, 0.5, keepWarm(b, s, kind, selectLoads(b, *speedLoads), 0.5)})
-	}
-	add("apache-async", "ASYNC_FLUSH", asyncBroker)
-	add("apache-sync", "SYNC_FLUSH", syncBroker)
-	return servers
 }
 
 // startApache starts a broker with further properties. namesrv may be empty.
@@ -156,13 +180,12 @@ func startApache(b *testing.B, script, namesrv string, properties ...string) run
 
 // keepWarm warms up a Java server with a share of each load. The server lives through all rounds, to keep its
 // compiled code, and is suspended while other servers are measured. The returned function resumes it.
-func keepWarm(b *testing.B, s runningServer, kind serverKind, loads []load, share float64) func(*testing.B) runningServer {
+func keepWarm(b *testing.B, s runningServer, loads []load, share float64) func(*testing.B) runningServer {
 	for _, l := range loads {
-		if run, messages := l.run(kind), int(l.share*share*float64(*runMessages)); run != nil {
-			l.warmUp(b, s, kind, messages)
-			run(b, s, messages)
-		}
+		l.warmUp(b, &s, overRemoting, l.messages(share))
+		l.run(overRemoting)(b, &s, l.messages(share))
 	}
+	s.stored = 0
 	s.signal(b, syscall.SIGSTOP)
 	return func(b *testing.B) runningServer {
 		s.signal(b, syscall.SIGCONT)
