@@ -7,10 +7,11 @@ import (
 
 // decodeCompactJSON is the fast path of decodeJSON for headers as the known clients write them: no white
 // space, only known keys, and ext fields that are strings. It returns false for any other header, valid
-// or not; c then holds only values that the general decoder sets again.
+// or not; c then holds only values that the general decoder sets again. It notes the positions of values in l,
+// which may be nil.
 //
 // The helpers in this file return the index after what they read, or len(h) if they cannot read it.
-func (c *Command) decodeCompactJSON(h []byte) bool {
+func (c *Command) decodeCompactJSON(h []byte, l *layout) bool {
 	if len(h) == 0 || h[0] != '{' {
 		return false
 	}
@@ -23,11 +24,14 @@ func (c *Command) decodeCompactJSON(h []byte) bool {
 		case startsWith(rest, `"flag":`):
 			c.Flag, i = compactNumber(h, i+len(`"flag":`))
 		case startsWith(rest, `"opaque":`):
-			c.Opaque, i = compactNumber(h, i+len(`"opaque":`))
+			from := i + len(`"opaque":`)
+			c.Opaque, i = compactNumber(h, from)
+			l.dropOpaque()
+			l.add(from, i, opaqueValue)
 		case startsWith(rest, `"version":`):
 			c.Version, i = compactNumber(h, i+len(`"version":`))
 		case startsWith(rest, `"extFields":{`):
-			i = c.compactFields(h, i+len(`"extFields":{`))
+			i = c.compactFields(h, i+len(`"extFields":{`), l)
 		case startsWith(rest, `"language":"JAVA"`):
 			c.Language, i = LanguageJava, i+len(`"language":"JAVA"`)
 		case startsWith(rest, `"language":"GO"`):
@@ -71,8 +75,9 @@ func compactNumber(h []byte, from int) (value int32, next int) {
 }
 
 // compactFields reads the ext fields, from after their opening brace.
-func (c *Command) compactFields(h []byte, i int) (next int) {
+func (c *Command) compactFields(h []byte, i int, l *layout) (next int) {
 	c.Fields = c.Fields[:0]
+	l.dropFields()
 	if startsWith(h[i:], "}") {
 		return i + 1
 	}
@@ -86,11 +91,8 @@ func (c *Command) compactFields(h []byte, i int) (next int) {
 		}
 		key, from := h[i+1:end:end], end+len(`":"`)
 		var value []byte
-		if end = indexSpecial(h, from); end < len(h) && h[end] == '"' {
-			value, i = h[from:end:end], end+1
-		} else {
-			value, i = c.compactString(h, from)
-		}
+		value, i = c.compactValue(h, from)
+		l.add(from, i-len(`"`), len(c.Fields))
 		c.Fields = append(c.Fields, Field{Key: key, Value: value})
 		if startsWith(h[i:], "}") {
 			return i + 1
@@ -100,6 +102,14 @@ func (c *Command) compactFields(h []byte, i int) (next int) {
 		}
 	}
 	return len(h)
+}
+
+// compactValue reads a string, from after its opening quote. Without escapes, the result aliases h.
+func (c *Command) compactValue(h []byte, from int) (text []byte, next int) {
+	if end := indexSpecial(h, from); end < len(h) && h[end] == '"' {
+		return h[from:end:end], end + 1
+	}
+	return c.compactString(h, from)
 }
 
 // compactString unescapes a string into c.scratch, from after its opening quote. It copies eight bytes

@@ -35,7 +35,7 @@ func checkSameAsGeneralDecoder(t *testing.T, reused *Command, header []byte) {
 
 func TestClientsHeadersTakeTheFastPath(t *testing.T) {
 	for _, header := range compactHeaders {
-		if !new(Command).decodeCompactJSON([]byte(header)) {
+		if !new(Command).decodeCompactJSON([]byte(header), nil) {
 			t.Errorf("the fast path declined %s", header)
 		}
 	}

@@ -65,7 +65,10 @@ func (h *SendMessageRequest) bindNames(b *binder, n *sendNames) {
 func (h *SendMessageRequest) DecodeSend(c *Command) error {
 	switch c.RequestCode() {
 	case SendMessageV2, SendBatchMessage, SendReplyMessageV2:
-		return c.DecodeHeader((*SendMessageRequestV2)(h))
+		if err := (*SendMessageRequestV2)(h).decode(c.Fields); err != nil {
+			return err
+		}
+		return nil
 	}
 	return c.DecodeHeader(h)
 }
@@ -73,7 +76,7 @@ func (h *SendMessageRequest) DecodeSend(c *Command) error {
 // decode is bind for letters in one pass: this is the hottest header there is.
 func (h *SendMessageRequestV2) decode(fields Fields) *Error {
 	*h = SendMessageRequestV2{}
-	var seen uint16
+	var seen uint32
 	good := true
 	for i := range fields {
 		f := &fields[i]
@@ -83,13 +86,48 @@ func (h *SendMessageRequestV2) decode(fields Fields) *Error {
 			}
 			continue
 		}
-		letter := f.Key[0] - 'a'
-		if letter > 13 {
+		var number *int32
+		switch f.Key[0] {
+		case 'a':
+			h.ProducerGroup = f.Value
+		case 'b':
+			h.Topic = f.Value
+		case 'c':
+			h.DefaultTopic = f.Value
+		case 'd':
+			number = &h.DefaultTopicQueueNums
+		case 'e':
+			number = &h.QueueID
+		case 'f':
+			number = &h.SysFlag
+		case 'g':
+			born, ok := parseInt(f.Value)
+			h.BornTimestamp, good = born, good && ok
+		case 'h':
+			number = &h.Flag
+		case 'i':
+			h.Properties = f.Value
+		case 'j':
+			number = &h.ReconsumeTimes
+		case 'k':
+			h.UnitMode = parseBool(f.Value)
+		case 'l':
+			number, h.MaxReconsumeTimes.Present = &h.MaxReconsumeTimes.Value, true
+		case 'm':
+			h.Batch = parseBool(f.Value)
+		case 'n':
+			h.BrokerName = f.Value
+		default:
 			continue
 		}
-		seen |= 1 << letter
-		if !h.letter(letter, f.Value) {
-			good = false
+		seen |= 1 << ((f.Key[0] - 'a') % 32)
+		switch v := f.Value; {
+		case number == nil:
+		case len(v) == 1 && v[0]-'0' <= 9:
+			*number = int32(v[0] - '0')
+		default:
+			n, ok := parseInt32(v)
+			*number, good = n, good && ok
 		}
 	}
 	const needed = 1<<8 - 1 // a to h
@@ -101,49 +139,6 @@ func (h *SendMessageRequestV2) decode(fields Fields) *Error {
 	b := binder{from: fields}
 	h.bind(&b)
 	return b.err
-}
-
-// letter sets the field of one letter ('a' is 0) and reports whether v suits it.
-func (h *SendMessageRequestV2) letter(letter byte, v []byte) (ok bool) {
-	switch letter {
-	case 0:
-		h.ProducerGroup = v
-	case 1:
-		h.Topic = v
-	case 2:
-		h.DefaultTopic = v
-	case 3:
-		h.DefaultTopicQueueNums, ok = parseInt32(v)
-		return ok
-	case 4:
-		h.QueueID, ok = parseInt32(v)
-		return ok
-	case 5:
-		h.SysFlag, ok = parseInt32(v)
-		return ok
-	case 6:
-		h.BornTimestamp, ok = parseInt(v)
-		return ok
-	case 7:
-		h.Flag, ok = parseInt32(v)
-		return ok
-	case 8:
-		h.Properties = v
-	case 9:
-		h.ReconsumeTimes, ok = parseInt32(v)
-		return ok
-	case 10:
-		h.UnitMode = parseBool(v)
-	case 11:
-		h.MaxReconsumeTimes.Value, ok = parseInt32(v)
-		h.MaxReconsumeTimes.Present = true
-		return ok
-	case 12:
-		h.Batch = parseBool(v)
-	case 13:
-		h.BrokerName = v
-	}
-	return true
 }
 
 // SendMessageResponse is the header of the answer to every send. Servers add

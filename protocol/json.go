@@ -26,7 +26,7 @@ type jsonScanner struct {
 // decodeJSON reads the header object of the RocketMQ remoting protocol. Keys
 // may come in any order, unknown ones are passed over.
 func (c *Command) decodeJSON(h []byte) error {
-	if c.decodeCompactJSON(h) {
+	if c.decodeCompactJSON(h, nil) {
 		return nil
 	}
 	return c.decodeAnyJSON(h)

@@ -15,6 +15,7 @@ const (
 
 	crcDigits = 10
 	crcName   = PropertyCRC32 + "\x01"
+	emptyCRC  = crcName + "0000000000\x02"
 )
 
 // endsWithCRC tells whether b ends with something in the form of a CRC property.
@@ -33,13 +34,12 @@ func trimCRC(props []byte) []byte {
 
 // putCRC writes the CRC property into the first CRCSuffixLen bytes of b.
 func putCRC(b []byte, sum uint32) {
-	b = b[:CRCSuffixLen]
-	copy(b, crcName)
-	for i := len(crcName); i < len(crcName)+crcDigits; i++ {
-		b[i] = '0' + byte(sum%10)
-		sum /= 10
+	copy(b[:CRCSuffixLen], emptyCRC)
+	digits := (*[crcDigits]byte)(b[len(crcName):])
+	for i := 0; sum > 0 && i < crcDigits; i += 2 { // two digits at a time halve the chain of divisions
+		two := byte(sum % 100)
+		digits[i], digits[i+1], sum = '0'+two%10, '0'+two/10, sum/100
 	}
-	b[CRCSuffixLen-1] = pairSeparator
 }
 
 // readCRC reads the digits of a CRC property; false when they are no digits or

@@ -76,17 +76,12 @@ type shape struct {
 	separator bool // the text's last separator is missing and must be added
 }
 
-// shapeOf computes the record's shape. A client's own trailing CRC property is
+// measure fills in a zero shape. A client's own trailing CRC property is
 // dropped, it would be taken for the record's. Properties so long that the CRC
 // does not fit beside them are stored without it: the format's limit is then
 // still the client's limit, and the body's CRC remains.
-func shapeOf(m *Message, withCRC bool) shape {
-	s := shape{
-		props:   trimCRC(m.Properties),
-		v6Born:  isV6(m.BornHost),
-		v6Store: isV6(m.StoreHost),
-		v2:      len(m.Topic) > maxTopicV1,
-	}
+func (s *shape) measure(m *Message, withCRC bool) {
+	s.props, s.v6Born, s.v6Store, s.v2 = trimCRC(m.Properties), isV6(m.BornHost), isV6(m.StoreHost), len(m.Topic) > maxTopicV1
 	s.propsLen = len(s.props)
 	if withCRC {
 		add := CRCSuffixLen
@@ -109,11 +104,14 @@ func shapeOf(m *Message, withCRC bool) shape {
 	if s.v2 {
 		s.size++
 	}
-	return s
 }
 
 // RecordSize is the number of bytes AppendRecord appends for m.
-func RecordSize(m *Message, withCRC bool) int { return shapeOf(m, withCRC).size }
+func RecordSize(m *Message, withCRC bool) int {
+	var s shape
+	s.measure(m, withCRC)
+	return s.size
+}
 
 // AppendRecord appends m's record with the offsets and the store time in m,
 // and returns the longer slice. The address family bits of the system flag
@@ -121,7 +119,8 @@ func RecordSize(m *Message, withCRC bool) int { return shapeOf(m, withCRC).size 
 // record CRC, which Seal fills: without Seal the record does not verify. It
 // allocates only when dst is too short. On error dst is returned as it was.
 func AppendRecord(dst []byte, m *Message, withCRC bool) ([]byte, error) {
-	s := shapeOf(m, withCRC)
+	var s shape
+	s.measure(m, withCRC)
 	if err := s.check(m); err != nil {
 		return dst, err
 	}
@@ -175,7 +174,7 @@ func AppendRecord(dst []byte, m *Message, withCRC bool) ([]byte, error) {
 		p++
 	}
 	if s.crc {
-		putCRC(b[p:], 0)
+		copy(b[p:][:CRCSuffixLen], emptyCRC)
 	}
 	return dst, nil
 }
@@ -262,11 +261,8 @@ func putHost(b []byte, a netip.AddrPort, v6 bool) int {
 		binary.BigEndian.PutUint32(b[16:], uint32(a.Port()))
 		return hostV6
 	}
-	var ip [4]byte
-	if a.Addr().IsValid() {
-		ip = a.Addr().Unmap().As4()
-	}
-	copy(b, ip[:])
+	ip := a.Addr().As16()
+	copy(b[:4], ip[12:])
 	binary.BigEndian.PutUint32(b[4:], uint32(a.Port()))
 	return hostV4
 }
