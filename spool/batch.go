@@ -55,6 +55,15 @@ func (b *Batch) End() int64 { return b.b.End() }
 // store host is the spool's. It keeps no reference to m, and adds nothing on error.
 func (b *Batch) Add(q *Queue, m *message.Message) (int, error) { return b.b.Add(q.inner().Target(), m) }
 
+// Keys are the values of the properties UNIQ_KEY, KEYS and TAGS of a message that has each of them at most once.
+type Keys struct{ Unique, Others, Tags []byte }
+
+// AddScanned is Add for a caller that has found the keys of m, which saves a pass over its properties.
+// Wrong keys hide the message from queries and tag filters. With nil keys it is Add.
+func (b *Batch) AddScanned(q *Queue, m *message.Message, keys *Keys) (int, error) {
+	return b.b.AddScanned(q.inner().Target(), m, (*commitlog.Keys)(keys))
+}
+
 // AddLight is Add for a message that also goes to light queues, given in the order of its property INNER_MULTI_DISPATCH.
 func (b *Batch) AddLight(q *Queue, m *message.Message, also []*Queue) (int, error) {
 	targets := make([]*commitlog.Target, len(also))

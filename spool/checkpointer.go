@@ -49,7 +49,7 @@ func (c *checkpointer) Offset() int64 { return c.offset.Load() }
 
 // CatchUp flushes the log, dispatches its committed records and saves a checkpoint.
 func (c *checkpointer) CatchUp() error {
-	if err := c.log.FlushNow(c.log.End()); err != nil {
+	if err := c.log.Flusher.FlushNow(c.log.End()); err != nil {
 		return err
 	}
 	if err := c.queues.DispatchAll(); err != nil {
@@ -65,7 +65,7 @@ func (c *checkpointer) save() error {
 	var dispatched int64
 	err := c.queues.Checkpoint(c.file.NextSequence(), func(slot checkpoint.Slot, flushTo int64) error {
 		// Under FlushAsync the queues run ahead of the flushed log.
-		if err := c.log.FlushNow(flushTo); err != nil {
+		if err := c.log.Flusher.FlushNow(flushTo); err != nil {
 			return err
 		}
 		if dispatched = slot.Dispatched; c.rebuild {

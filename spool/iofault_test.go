@@ -81,7 +81,7 @@ func TestFillStepTakesSyncError(t *testing.T) {
 		}
 		return nil
 	})
-	_, ferr := s.log.FillStep() // what runPrepare does beside appends
+	_, ferr := s.log.Preparer.FillStep() // what runPrepare does beside appends
 	ffs.SetHook(nil)
 	err := s.WaitDurable(t.Context(), b.End())
 	if err != nil {

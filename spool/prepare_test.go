@@ -12,7 +12,7 @@ func TestPreparerRefusesNothingThatFits(t *testing.T) {
 	e := newEdge(t, 4, true)
 	for range 16 {
 		e.must(e.send("events", 3900))
-		e.must(e.s.log.PrepareNext())
+		e.must(e.s.log.Preparer.PrepareNext())
 		_ = e.s.retention.EnsureNext(commitlog.NoReserve) // as a preparer that an append has overtaken
 	}
 	if err := e.send("events", 3900); !errors.Is(err, ErrFull) || e.s.Writable() == nil {

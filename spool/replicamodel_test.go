@@ -124,7 +124,7 @@ func (p *pair) step(step int) {
 // runBackground is runOnce and a checkpoint for a replicated spool, where Flush would wait for Commit.
 func runBackground(t *testing.T, s *Spool) {
 	t.Helper()
-	must(t, errors.Join(s.checkpoints.CatchUp(), indexAll(s), s.log.PrepareNext()))
+	must(t, errors.Join(s.checkpoints.CatchUp(), indexAll(s), s.log.Preparer.PrepareNext()))
 	s.retention.Pass(t.Context())
 }
 

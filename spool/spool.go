@@ -41,8 +41,8 @@ func (s *Spool) Crashed() bool { return s.lastRun.Shutdown != storedir.Clean }
 // committed is dispatched, and the directory is unlocked. It may be called once.
 func (s *Spool) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	wg.Go(func() { s.log.RunFlush(ctx) })
-	wg.Go(func() { s.log.RunPrepare(ctx) })
+	wg.Go(func() { s.log.Flusher.Run(ctx) })
+	wg.Go(func() { s.log.Preparer.Run(ctx) })
 	wg.Go(func() { s.queues.RunDispatch(ctx) })
 	wg.Go(func() { s.queues.Cursors().RunSave(ctx, func() bool { return s.retention.Err() != nil }) })
 	wg.Go(func() { s.index.Run(ctx) })

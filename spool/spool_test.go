@@ -68,13 +68,13 @@ func start(t testing.TB, s *Spool) (stop func()) {
 // leaves the same files every time.
 func runOnce(t testing.TB, s *Spool) {
 	t.Helper()
-	if err := errors.Join(s.log.Flush(t.Context()), s.queues.DispatchAll(), indexAll(s), s.log.PrepareNext()); err != nil {
+	if err := errors.Join(s.log.Flush(t.Context()), s.queues.DispatchAll(), indexAll(s), s.log.Preparer.PrepareNext()); err != nil {
 		t.Fatal(err)
 	}
 	s.retention.Pass(t.Context())
 	for more := true; more; {
 		var err error
-		if more, err = s.log.FillStep(); err != nil {
+		if more, err = s.log.Preparer.FillStep(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -75,7 +75,7 @@ func (w *sweep) step(i int) {
 			w.cursor, _ = w.s.Cursor("lane", w.queues[0], 0)
 		}
 	case 3:
-		_, _ = w.s.log.FillStep()
+		_, _ = w.s.log.Preparer.FillStep()
 	case 5:
 		_ = w.s.checkpoints.save()
 	case 7:

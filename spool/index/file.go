@@ -40,8 +40,8 @@ type file struct {
 
 // slot returns where the newest entry of a hash is noted.
 func (f *file) slot(g Geometry, hash int32) (*chunk, *int32, error) {
-	n := hash % int32(g.Slots)
-	i := n / chunkSlots
+	n := uint32(hash) % uint32(g.Slots) // a hash is never negative
+	i := int32(n / chunkSlots)
 	c := f.cachedChunk(i)
 	if c == nil {
 		var err error
@@ -84,12 +84,8 @@ func (f *file) loadChunk(g Geometry, i int32) (*chunk, error) {
 	return c, nil
 }
 
-// add notes one hash of the record at a log offset.
-func (f *file) add(g Geometry, hash int32, offset, ms int64) error {
-	c, slot, err := f.slot(g, hash)
-	if err != nil {
-		return err
-	}
+// add notes one hash of the record at a log offset in the slot of that hash.
+func (f *file) add(slot *int32, hash int32, offset, ms int64) {
 	if f.h.next == 1 {
 		f.h.beginTime, f.h.beginOffset = ms, offset
 	}
@@ -99,10 +95,9 @@ func (f *file) add(g Geometry, hash int32, offset, ms int64) error {
 		f.h.used++
 	}
 	f.pending = entry{hash, offset, f.h.secondsAfter(ms), older}.append(f.pending)
-	*slot, c.dirty = f.h.next, true
+	*slot = f.h.next
 	f.h.next++
 	f.h.endTime, f.h.endOffset = ms, offset
-	return nil
 }
 
 // entry reads an entry of the file that grows.

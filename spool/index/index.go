@@ -175,15 +175,21 @@ func (x *Index) Add(offset, ms int64, hashes []int32) error {
 			return fmt.Errorf("write index file %s: %w", f.path, err)
 		}
 	}
+	type place struct {
+		chunk *chunk
+		slot  *int32
+	}
+	places := make([]place, 0, 4)
 	for _, h := range hashes { // so that the adding below cannot fail half way
-		if _, _, err := f.slot(g, h); err != nil {
+		c, slot, err := f.slot(g, h)
+		if err != nil {
 			return fmt.Errorf("read index file %s: %w", f.path, err)
 		}
+		places = append(places, place{c, slot})
 	}
-	for _, h := range hashes {
-		if err := f.add(g, h, offset, ms); err != nil {
-			return err
-		}
+	for i, at := range places {
+		at.chunk.dirty = true
+		f.add(at.slot, hashes[i], offset, ms)
 	}
 	return nil
 }
@@ -231,7 +237,7 @@ func (x *Index) createLocked() (*file, error) {
 			name = following(last)
 		}
 	}
-	f := &file{path: filepath.Join(x.o.Dir, name), h: header{next: 1}, written: 1}
+	f := &file{path: filepath.Join(x.o.Dir, name), h: header{next: 1}, written: 1, stale: true} // its slots need not be read
 	h, err := x.o.FS.Create(f.path)
 	if err != nil {
 		return nil, err

@@ -65,10 +65,24 @@ func openFile(name string, flag int, mode fs.FileMode) (File, error) {
 
 func openInOwnDir(name string, flag int, mode fs.FileMode) (f *os.File, err error) {
 	err = inOwnDir(name, func(name string) error {
-		f, err = os.OpenFile(name, flag, mode)
+		f, err = openUnpolled(name, flag, mode)
 		return err
 	})
 	return f, err
+}
+
+// openUnpolled is os.OpenFile without its attempt to add the file to the network poller, which takes
+// five system calls and always fails for a regular file.
+func openUnpolled(name string, flag int, mode fs.FileMode) (*os.File, error) {
+	for {
+		fd, err := unix.Open(name, flag|unix.O_CLOEXEC, uint32(mode.Perm()))
+		if err == nil {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		if !errors.Is(err, unix.EINTR) {
+			return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+		}
+	}
 }
 
 func (osFS) ReadFile(name string) ([]byte, error)      { return os.ReadFile(name) }

@@ -95,13 +95,13 @@ func (b *Batch) Record(i int) (t *Target, size int) {
 }
 
 // Result returns the outcome of appending message i.
-func (b *Batch) Result(i int) (r Result) {
+func (b *Batch) Result(i int) Result {
 	e := &b.entries[i]
 	if !e.sealed {
 		return Result{Err: e.err}
 	}
-	r.QueueOffset, r.PhysicalOffset, r.StoreTimestamp = message.SealedFields(b.buf[e.start:e.end])
-	return r
+	queueOffset, physicalOffset, storeTime := message.SealedFields(b.buf[e.start:e.end])
+	return Result{PhysicalOffset: physicalOffset, QueueOffset: queueOffset, StoreTimestamp: storeTime}
 }
 
 // End returns the log offset after the last stored message, or 0 if none was stored.
@@ -115,7 +115,7 @@ func (b *Batch) BeginGroup() { b.open = openGroup{true, len(b.entries), len(b.bu
 func (b *Batch) EndGroup(err error) (first int, _ error) {
 	g := b.open
 	b.open = openGroup{}
-	if err == nil && g.entry < len(b.entries) {
+	if err == nil && g.entry+1 < len(b.entries) { // Add has checked a single record
 		if size, limit := len(b.buf)-g.bytes, b.segmentBytes(); int64(size)+markerLen > limit {
 			err = fmt.Errorf("%w: group of %d bytes, segments have %d", ErrTooLarge, size, limit)
 		}
@@ -146,7 +146,10 @@ func (b *Batch) Join() error {
 func (b *Batch) segmentBytes() int64 { return b.entries[0].target.log.o.SegmentBytes }
 
 // Add encodes m for t's queue and returns its index. It keeps no reference to m, and adds nothing on error.
-func (b *Batch) Add(t *Target, m *message.Message) (int, error) {
+func (b *Batch) Add(t *Target, m *message.Message) (int, error) { return b.AddScanned(t, m, nil) }
+
+// AddScanned is Add for a caller that has found the keys of m. If keys is nil, it scans the properties itself.
+func (b *Batch) AddScanned(t *Target, m *message.Message, keys *Keys) (int, error) {
 	o := &t.log.o
 	limit := o.MaxMessageBytes
 	if b.reserve != NoReserve {
@@ -155,25 +158,30 @@ func (b *Batch) Add(t *Target, m *message.Message) (int, error) {
 	if len(m.Body) > limit {
 		return 0, fmt.Errorf("%w: body of %d bytes, at most %d", ErrTooLarge, len(m.Body), limit)
 	}
-	c := *m
-	c.Topic, c.QueueID = t.queue.Topic(), t.queue.ID()
-	if !ValidTopic(c.Topic) || c.QueueID < 0 {
-		return 0, fmt.Errorf("%w: %q queue %d", ErrBadTopic, c.Topic, c.QueueID)
+	topic, id := t.queue.Topic(), t.queue.ID()
+	if !t.valid {
+		return 0, fmt.Errorf("%w: %q queue %d", ErrBadTopic, topic, id)
 	}
-	if !c.StoreHost.IsValid() {
-		c.StoreHost = o.StoreHost
+	if m.Topic != topic || m.QueueID != id || !m.StoreHost.IsValid() {
+		c := *m
+		if c.Topic, c.QueueID = topic, id; !c.StoreHost.IsValid() {
+			c.StoreHost = o.StoreHost
+		}
+		m = &c
 	}
 	start := len(b.buf)
-	buf, err := message.AppendRecord(b.buf, &c, !o.PlainRecords)
+	buf, err := message.AppendRecord(b.buf, m, !o.PlainRecords)
 	if err != nil {
-		return 0, fmt.Errorf("append to %s: %w", c.Topic, err)
+		return 0, fmt.Errorf("append to %s: %w", topic, err)
 	}
 	if size := len(buf) - start; size > limit+recordOverhead || int64(size)+markerLen > o.SegmentBytes {
 		return 0, fmt.Errorf("%w: record of %d bytes", ErrTooLarge, size)
 	}
 	b.buf = buf
-	b.entries = append(b.entries, entry{target: t, start: start, end: len(buf), group: b.groups, queued: Queued(m.SysFlag)})
-	b.summarize(&b.entries[len(b.entries)-1], &c, o.IndexKeys)
+	b.entries = append(b.entries, entry{})
+	e := &b.entries[len(b.entries)-1]
+	e.target, e.start, e.end, e.group, e.queued = t, start, len(buf), b.groups, Queued(m.SysFlag)
+	b.summarize(e, m, keys, o.IndexKeys)
 	if !b.open.active {
 		b.groups++
 	}
@@ -188,14 +196,20 @@ func Queued(flag message.SysFlag) bool {
 
 // summarize fills in the fields of e that go into its Summary. A message on a delay level gets
 // none, because its tags code depends on its store time.
-func (b *Batch) summarize(e *entry, m *message.Message, indexKeys bool) {
+func (b *Batch) summarize(e *entry, m *message.Message, keys *Keys, indexKeys bool) {
 	if e.summarized = m.Topic != message.TopicSchedule; !e.summarized {
 		return
 	}
-	if indexKeys {
+	switch {
+	case indexKeys && keys != nil:
+		b.keys.set(m.Topic, keys)
+	case indexKeys:
 		ScanKeys(&b.keys, m.Topic, m.Properties)
-	} else {
-		b.keys.scanTags(m.Properties)
+	case keys != nil:
+		b.keys.setTags(keys.Tags)
+	default:
+		tags, _ := message.Property(m.Properties, message.PropertyTags)
+		b.keys.setTags(tags)
 	}
 	e.tagsCode = int32(b.keys.TagsCode) // a 32-bit hash
 	switch {

@@ -13,13 +13,14 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// lazyFlushDelay is how long records that nobody waits for stay unflushed under synchronous flush.
-// A flush that somebody waits for usually comes first.
+// lazyFlushDelay is how long records that nobody waits for stay unflushed under synchronous flush, or
+// twice that in a busy log. A flush that somebody waits for usually comes first.
 const lazyFlushDelay = 2 * time.Millisecond
 
-// A flusher is the state of the group commit. A caller that needs a flush and finds none running
+// A Flusher runs the group commit. A caller that needs a flush and finds none running
 // flushes everything written so far, for all waiters.
-type flusher struct {
+type Flusher struct {
+	log      *Log
 	appended wake.Signal
 	count    atomic.Int64 // of successful flushes
 	urgent   atomic.Int32 // running calls of FlushNow
@@ -46,14 +47,14 @@ func (l *Log) Flush(ctx context.Context) error { return l.FlushTo(ctx, l.End()) 
 // FlushTo returns nil once Flushed has reached end. It never waits for a replica. An error other
 // than ctx's is permanent: the records may not be on disk, and the log rejects appends.
 func (l *Log) FlushTo(ctx context.Context, end int64) error {
-	f := &l.flusher
+	f := &l.Flusher
 	for l.Flushed() < end {
 		if err := l.Failure(); err != nil {
 			return err
 		}
 		f.mu.Lock()
 		if !f.running {
-			l.leadFlush(ctx, end)
+			f.lead(ctx, end)
 			continue
 		}
 		if f.done == nil {
@@ -71,23 +72,23 @@ func (l *Log) FlushTo(ctx context.Context, end int64) error {
 }
 
 // FlushNow is FlushTo without the flush window, for callers that hold a lock: others would wait for the timer too.
-func (l *Log) FlushNow(end int64) error {
-	if l.Flushed() >= end {
+func (f *Flusher) FlushNow(end int64) error {
+	if f.log.Flushed() >= end {
 		return nil
 	}
-	l.flusher.urgent.Add(1)
-	defer l.flusher.urgent.Add(-1)
-	l.flusher.hurry.Notify()
-	return l.FlushTo(context.Background(), end)
+	f.urgent.Add(1)
+	defer f.urgent.Add(-1)
+	f.hurry.Notify()
+	return f.log.FlushTo(context.Background(), end)
 }
 
 // awaitWindow lets further messages join a flush, until the window or ctx ends or FlushNow is called.
-func (l *Log) awaitWindow(ctx context.Context) {
-	timer := time.NewTimer(l.o.FlushWindow)
+func (f *Flusher) awaitWindow(ctx context.Context) {
+	timer := time.NewTimer(f.log.o.FlushWindow)
 	defer timer.Stop()
-	for l.flusher.urgent.Load() == 0 {
+	for f.urgent.Load() == 0 {
 		select {
-		case <-l.flusher.hurry:
+		case <-f.hurry:
 		case <-timer.C:
 			return
 		case <-ctx.Done():
@@ -96,10 +97,9 @@ func (l *Log) awaitWindow(ctx context.Context) {
 	}
 }
 
-// leadFlush runs one flush, unless end is flushed by now. It is called with flusher.mu held and releases it.
-func (l *Log) leadFlush(ctx context.Context, end int64) {
-	f := &l.flusher
-	if l.Flushed() >= end || l.Failure() != nil {
+// lead runs one flush, unless end is flushed by now. It is called with f.mu held and releases it.
+func (f *Flusher) lead(ctx context.Context, end int64) {
+	if f.log.Flushed() >= end || f.log.Failure() != nil {
 		f.mu.Unlock()
 		return
 	}
@@ -112,14 +112,14 @@ func (l *Log) leadFlush(ctx context.Context, end int64) {
 		// Otherwise they would wait behind the system call, which keeps this goroutine's processor.
 		runtime.Gosched()
 	}
-	if l.o.FlushWindow > 0 && !l.o.AsyncFlush {
-		l.awaitWindow(ctx)
+	if f.log.o.FlushWindow > 0 && !f.log.o.AsyncFlush {
+		f.awaitWindow(ctx)
 	}
-	l.stall.flushing.Store(l.stall.now())
-	if err := l.syncSegments(); err != nil {
-		l.breakDown(err)
+	f.log.stall.flushing.Store(f.log.stall.now())
+	if err := f.syncSegments(); err != nil {
+		f.log.breakDown(err)
 	}
-	l.stall.flushing.Store(0)
+	f.log.stall.flushing.Store(0)
 
 	f.mu.Lock()
 	done := f.done
@@ -132,8 +132,8 @@ func (l *Log) leadFlush(ctx context.Context, end int64) {
 
 // syncSegments syncs everything written and advances Flushed. It syncs the segments in order, so
 // the durable bytes are always a prefix of the log.
-func (l *Log) syncSegments() error {
-	f, end := &l.flusher, l.End()
+func (f *Flusher) syncSegments() error {
+	end := f.log.End()
 	for {
 		seg := f.oldest
 		err := rewriteRange(seg, max(f.rewrite.From, seg.Base()), min(f.rewrite.To, seg.End()))
@@ -143,23 +143,23 @@ func (l *Log) syncSegments() error {
 		if err != nil {
 			return fmt.Errorf("flush %s: %w", segment.FileName(seg.Base()), err)
 		}
-		next := l.segments.Find(seg.End())
+		next := f.log.segments.Find(seg.End())
 		if next == nil || seg.End() > end {
 			break
 		}
 		if err := seg.Seal(); err != nil {
-			l.logger.Warn("cannot close a full segment", "segment", segment.FileName(seg.Base()), "err", err)
+			f.log.logger.Warn("cannot close a full segment", "segment", segment.FileName(seg.Base()), "err", err)
 		}
 		f.oldest = next
 	}
-	if err := l.verifier.verifyFlush(); err != nil {
+	if err := f.log.verifier.verifyFlush(); err != nil {
 		return err
 	}
 	f.rewrite = record.Span{}
 	f.count.Add(1)
-	l.flushed.Store(end)
-	l.checkpoint.MarkFlushed(end)
-	l.committedSignal.Notify()
+	f.log.flushed.Store(end)
+	f.log.checkpoint.MarkFlushed(end)
+	f.log.committedSignal.Notify()
 	return nil
 }
 
@@ -207,37 +207,45 @@ func (l *Log) Failure() error {
 }
 
 // notifyAppended wakes the goroutine that acts next on new records.
-func (l *Log) notifyAppended() {
-	if l.o.AsyncFlush {
-		l.committedSignal.Notify()
+func (w *writer) notifyAppended() {
+	if w.log.o.AsyncFlush {
+		w.log.committedSignal.Notify()
 	} else {
-		l.flusher.appended.Notify()
+		w.log.Flusher.appended.Notify()
 	}
 }
 
-// RunFlush flushes the records that nobody waits for, until ctx ends.
-func (l *Log) RunFlush(ctx context.Context) {
-	delay := lazyFlushDelay
-	if l.o.AsyncFlush {
-		delay = l.o.FlushInterval
+// Run flushes the records that nobody waits for, until ctx ends.
+func (f *Flusher) Run(ctx context.Context) {
+	if f.log.o.AsyncFlush {
+		f.runPeriodically(ctx)
+		return
 	}
-	timer := time.NewTimer(delay)
+	for f.appended.Wait(ctx) {
+		end := f.log.End()
+		if !wake.Sleep(ctx, lazyFlushDelay) {
+			return
+		}
+		// Newer records have set the signal again. To flush them now would split the groups of those who wait.
+		_ = f.log.FlushTo(ctx, end) // breakDown reports a failure
+	}
+}
+
+// runPeriodically flushes at intervals, and sleeps while the log stands still.
+func (f *Flusher) runPeriodically(ctx context.Context) {
+	l := f.log
+	timer := time.NewTimer(l.o.FlushInterval)
 	defer timer.Stop()
 	for {
-		if !l.o.AsyncFlush {
-			if !l.flusher.appended.Wait(ctx) {
-				return
-			}
-			timer.Reset(delay)
-		} else if end := l.End(); l.Flushed() >= end {
+		if end := l.End(); l.Flushed() >= end {
 			if l.WaitAppended(ctx, end) != nil {
 				return
 			}
-			timer.Reset(delay)
+			timer.Reset(l.o.FlushInterval)
 		}
 		select {
 		case <-timer.C:
-			timer.Reset(delay)
+			timer.Reset(l.o.FlushInterval)
 		case <-ctx.Done():
 			return
 		}

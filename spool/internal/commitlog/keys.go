@@ -3,47 +3,81 @@ package commitlog
 import (
 	"bytes"
 
+	"github.com/sluicemq/sluice/internal/javahash"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 )
 
-// A KeyScanner holds the result of ScanKeys and the memory to compute it.
+// A KeyScanner finds the tags code and the key hashes in the properties of records. The zero value is ready.
 type KeyScanner struct {
 	TagsCode int64   // for the consume queue
 	Hashes   []int32 // of the record's keys and tag, for the key index
-	text     []byte
+
+	// All texts in the index begin with their topic, so the hashes of the last topic's prefixes are kept.
+	topic                string
+	keyPrefix, tagPrefix int32
 }
 
-// scanTags finds only the tags code.
-func (k *KeyScanner) scanTags(properties []byte) {
-	tags, _ := message.Property(properties, message.PropertyTags)
-	k.TagsCode, k.Hashes = message.TagHash(tags), k.Hashes[:0]
-}
+// setTags sets only the tags code, for a log without a key index.
+func (k *KeyScanner) setTags(tags []byte) { k.TagsCode, k.Hashes = message.TagHash(tags), k.Hashes[:0] }
 
-// ScanKeys finds the tags code and the key hashes in a record's properties.
+// ScanKeys sets the results of k for a record. Each hash is index.Hash of the text from index.AppendKey or index.AppendTag.
 func ScanKeys[T string | []byte](k *KeyScanner, topic T, properties []byte) {
-	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
-	addKey := func(key []byte) bool {
-		k.text = index.AppendKey(k.text[:0], topic, key)
-		k.Hashes = append(k.Hashes, index.Hash(k.text))
-		return true
+	if k.topic != string(topic) {
+		k.setTopic(string(topic))
 	}
+	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
 	message.EachProperty(properties, func(name, value []byte) bool {
 		switch string(name) {
 		case message.PropertyUniqueKey:
-			addKey(value)
+			k.addKey(value)
 		case message.PropertyKeys:
-			EachKey(value, addKey)
+			EachKey(value, k.addKey)
 		case message.PropertyTags:
-			k.TagsCode = message.TagHash(value)
-			if len(value) > 0 {
-				k.text = index.AppendTag(k.text[:0], topic, value)
-				k.Hashes = append(k.Hashes, index.Hash(k.text))
-			}
+			k.addTags(value)
 		}
 		return true
 	})
 }
+
+// Keys are the values of the properties UNIQ_KEY, KEYS and TAGS of a message that has each of them at most once.
+type Keys struct{ Unique, Others, Tags []byte }
+
+// set is ScanKeys for properties that have been scanned already. The hashes may be in another order.
+func (k *KeyScanner) set(topic string, keys *Keys) {
+	if k.topic != topic {
+		k.setTopic(topic)
+	}
+	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
+	if len(keys.Unique) > 0 {
+		k.addKey(keys.Unique)
+	}
+	if len(keys.Others) > 0 {
+		EachKey(keys.Others, k.addKey)
+	}
+	if len(keys.Tags) > 0 {
+		k.addTags(keys.Tags)
+	}
+}
+
+func (k *KeyScanner) setTopic(topic string) {
+	var text [message.MaxTopicLen + 8]byte
+	k.topic = topic
+	k.keyPrefix = javahash.Append(0, index.AppendKey(text[:0], topic, nil))
+	k.tagPrefix = javahash.Append(0, index.AppendTag(text[:0], topic, nil))
+}
+
+func (k *KeyScanner) addKey(key []byte) (more bool) {
+	k.addHash(javahash.Append(k.keyPrefix, key))
+	return true
+}
+
+func (k *KeyScanner) addTags(tags []byte) {
+	k.TagsCode = message.TagHash(tags)
+	k.addHash(javahash.Append(k.tagPrefix, tags))
+}
+
+func (k *KeyScanner) addHash(h int32) { k.Hashes = append(k.Hashes, max(h, -h, 0)) }
 
 // EachKey calls f with each key of a space-separated KEYS property. It stops, and returns false, when f returns false.
 func EachKey(keys []byte, f func(key []byte) bool) bool {

@@ -19,7 +19,6 @@ import (
 	"log/slog"
 	"math"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -73,8 +72,10 @@ type Options struct {
 // A Log is an open commit log. Call Recover and SetSpace before using it; after that, its methods
 // may be called concurrently.
 type Log struct {
-	Reader  Reader
-	Repairs Repairs
+	Reader   Reader
+	Repairs  Repairs
+	Flusher  Flusher
+	Preparer Preparer
 
 	o          Options
 	dir        *storedir.Dir
@@ -91,10 +92,7 @@ type Log struct {
 
 	failedWrite atomic.Pointer[FailedWrite]
 
-	appendMu sync.Mutex // taken before the locks of Space, and never under flusher.mu
-	writer   writer     // guarded by appendMu
-	group    writeGroup
-	flusher  flusher
+	writer writer
 
 	end         watermark
 	flushed     atomic.Int64
@@ -102,15 +100,13 @@ type Log struct {
 	clockStepAt atomic.Int64 // offset at which the store time last went backwards
 	reservedEnd atomic.Int64 // end of the last record that used a Reserve
 
-	leaderEndsEarly atomic.Bool // a follower's last full segment was short, so filling the next would be wasted
-
 	gate    Gate
 	failure atomic.Pointer[error] // set once: the log is broken or closed
 	stall   stallWatch
 
 	verifier verifier
 
-	committedSignal, prepareSignal wake.Signal
+	committedSignal wake.Signal
 
 	recent recentRecords
 
@@ -122,11 +118,12 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 	l := &Log{
 		o: o, dir: dir, logger: dir.Logger, checkpoint: file,
 		gate:            Gate{Logger: dir.Logger},
-		flusher:         flusher{appended: wake.NewSignal(), hurry: wake.NewSignal()},
 		stall:           stallWatch{start: time.Now()},
-		committedSignal: wake.NewSignal(), prepareSignal: wake.NewSignal(),
+		committedSignal: wake.NewSignal(),
 	}
-	l.Reader.log, l.Repairs.log, l.verifier.log = l, l, l
+	l.Reader.log, l.Repairs.log, l.verifier.log, l.writer.log = l, l, l, l
+	l.Flusher = Flusher{log: l, appended: wake.NewSignal(), hurry: wake.NewSignal()}
+	l.Preparer = Preparer{log: l, signal: wake.NewSignal()}
 	if st.Truncation != nil {
 		if err := l.eraseTail(*st.Truncation, st.Slot.SegmentBytes); err != nil {
 			return nil, err
@@ -149,8 +146,8 @@ func (l *Log) StopAppends() {
 
 // PauseAppends calls f while no append runs. f may flush, but must not append or wait for a commit.
 func (l *Log) PauseAppends(f func()) {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	l.writer.mu.Lock()
+	defer l.writer.mu.Unlock()
 	f()
 }
 
@@ -158,8 +155,8 @@ func (l *Log) PauseAppends(f func()) {
 func (l *Log) Close() error {
 	l.gate.Set(rankClosed, ErrClosed)
 	l.fail(ErrClosed)
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	l.writer.mu.Lock()
+	defer l.writer.mu.Unlock()
 	l.retained.Close()
 	return l.segments.Close()
 }

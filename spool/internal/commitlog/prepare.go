@@ -3,6 +3,7 @@ package commitlog
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/wake"
@@ -19,6 +20,13 @@ const (
 	rateInterval   = 100 * time.Millisecond
 	prepareBackoff = time.Second
 )
+
+// A Preparer creates the next segment and fills blocks before appends need them.
+type Preparer struct {
+	log             *Log
+	signal          wake.Signal
+	leaderEndsEarly atomic.Bool // a follower's last full segment was short, so filling the next would be wasted
+}
 
 // An appendRate measures how fast the log, or its count of flushes, grows. One goroutine uses it.
 type appendRate struct {
@@ -41,71 +49,71 @@ func fillingPays(bytes, flushes float64) bool {
 	return bytes <= max(maxFillRate, flushes*maxFilledFlush)
 }
 
-// NotifyPreparer makes RunPrepare check at once whether the next segment can be prepared.
-func (l *Log) NotifyPreparer() { l.prepareSignal.Notify() }
+// Notify makes Run check at once whether the next segment can be prepared.
+func (p *Preparer) Notify() { p.signal.Notify() }
 
-// RunPrepare prepares the next segment and fills blocks ahead of the appends, until ctx ends.
-func (l *Log) RunPrepare(ctx context.Context) {
-	rate := appendRate{at: time.Now(), end: l.End()}
-	flushRate := appendRate{at: rate.at, end: l.flusher.count.Load()}
+// Run prepares the next segment and fills blocks ahead of the appends, until ctx ends.
+func (p *Preparer) Run(ctx context.Context) {
+	rate := appendRate{at: time.Now(), end: p.log.End()}
+	flushRate := appendRate{at: rate.at, end: p.log.Flusher.count.Load()}
 	for failing := false; ctx.Err() == nil; {
-		now, end := time.Now(), l.End()
-		pays := fillingPays(rate.measure(now, end), flushRate.measure(now, l.flusher.count.Load()))
-		filled, err := false, l.PrepareNext()
+		now, end := time.Now(), p.log.End()
+		pays := fillingPays(rate.measure(now, end), flushRate.measure(now, p.log.Flusher.count.Load()))
+		filled, err := false, p.PrepareNext()
 		if err == nil && pays {
-			filled, err = l.FillStep()
+			filled, err = p.FillStep()
 		}
 		if err != nil {
 			if !failing {
-				l.logger.Warn("cannot prepare space ahead of the log; retrying", "err", err)
+				p.log.logger.Warn("cannot prepare space ahead of the log; retrying", "err", err)
 			}
 			wake.Sleep(ctx, prepareBackoff)
 		}
 		if failing = err != nil; filled {
 			continue
 		}
-		l.awaitPreparation(ctx, rate.last > 0 || end != rate.end, end)
+		p.await(ctx, rate.last > 0 || end != rate.end, end)
 	}
 }
 
-// awaitPreparation returns when there may be more to prepare: soon if the log is growing, and otherwise once it has grown beyond end.
-func (l *Log) awaitPreparation(ctx context.Context, growing bool, end int64) {
+// await returns when there may be more to prepare: soon if the log is growing, and otherwise once it has grown beyond end.
+func (p *Preparer) await(ctx context.Context, growing bool, end int64) {
 	var appended <-chan struct{}
 	var tick <-chan time.Time
 	if !growing {
-		appended = l.end.changed()
+		appended = p.log.end.changed()
 	}
-	if growing || l.End() != end {
+	if growing || p.log.End() != end {
 		tick = wake.Tick(rateInterval)
 	}
 	select {
 	case <-tick:
 	case <-appended:
-	case <-l.prepareSignal:
+	case <-p.signal:
 	case <-ctx.Done():
 	}
 }
 
 // PrepareNext prepares the next segment if that is due, and makes its name durable. Otherwise the
 // segment's first flush would have to sync the directory while producers wait.
-func (l *Log) PrepareNext() error {
-	if err := l.space.PrepareSegment(); err != nil {
+func (p *Preparer) PrepareNext() error {
+	if err := p.log.space.PrepareSegment(); err != nil {
 		return fmt.Errorf("prepare segment: %w", err)
 	}
-	if next := l.segments.Next(); next != nil {
+	if next := p.log.segments.Next(); next != nil {
 		return next.Settle()
 	}
 	return nil
 }
 
 // FillStep fills some blocks of the active or the next segment, and reports whether there were any to fill.
-func (l *Log) FillStep() (bool, error) {
-	if l.o.AsyncFlush || l.leaderEndsEarly.Load() || !l.space.MayFill(false) {
+func (p *Preparer) FillStep() (bool, error) {
+	if p.log.o.AsyncFlush || p.leaderEndsEarly.Load() || !p.log.space.MayFill(false) {
 		return false, nil
 	}
-	seg := l.segments.Last()
+	seg := p.log.segments.Last()
 	filled, err := seg.FillStep(fillWindow)
-	if next := l.segments.Next(); !filled && err == nil && next != nil && l.space.MayFill(true) {
+	if next := p.log.segments.Next(); !filled && err == nil && next != nil && p.log.space.MayFill(true) {
 		seg = next
 		filled, err = next.FillIdleStep(fillWindow)
 	}

@@ -22,8 +22,8 @@ func (l *Log) EndSegmentIf(due func(active *segment.Segment) bool) (err error) {
 		}
 		// Only a new file shows that the file system has no sparse files, which cancels the quota.
 		if _, err = l.segments.Prepare(false); err == nil && due(l.writer.segment) {
-			err = l.endSegment()
-			l.notifyAppended()
+			err = l.writer.endSegment()
+			l.writer.notifyAppended()
 		}
 	})
 	return err

@@ -43,10 +43,10 @@ func (l *Log) appendRaw(offset int64, data []byte, toDamage bool) (end int64, er
 		if substitutes {
 			l.Repairs.listSubstitutes(run)
 		}
-		if err = l.lockForAppend(); err == nil {
-			err = l.appendRawLocked(run)
-			l.unlockAfterAppend()
-			l.notifyAppended()
+		if err = l.writer.lock(); err == nil {
+			err = l.writer.appendRawLocked(run)
+			l.writer.unlock()
+			l.writer.notifyAppended()
 		}
 		if substitutes {
 			l.dir.RemoveRepairs(l.End(), math.MaxInt64) // if the append has failed
@@ -98,32 +98,31 @@ func (l *Log) splitRaw(runs []rawRun, offset int64, data []byte) ([]rawRun, erro
 	return runs, nil
 }
 
-func (l *Log) appendRawLocked(run *rawRun) error {
-	w := &l.writer
+func (w *writer) appendRawLocked(run *rawRun) error {
 	if run.offset != w.end {
 		return fmt.Errorf("cannot append raw data at %d: a concurrent append moved the log's end to %d", run.offset, w.end)
 	}
 	// The leader may have used its reserve for these records, and a follower must store all that it has.
-	if err := l.admit(HalfLimit); err != nil {
+	if err := w.admit(HalfLimit); err != nil {
 		return err
 	}
 	if run.data == nil {
 		// After a short segment of the leader, filled or reused blocks would count towards the follower's
 		// limits. They are after the log's end, so a power cut may leave them or not.
-		l.leaderEndsEarly.Store(w.segment.FreeRest(w.end + markerLen))
-		return l.roll(HalfLimit, 0)
+		w.log.Preparer.leaderEndsEarly.Store(w.segment.FreeRest(w.end + markerLen))
+		return w.roll(HalfLimit, 0)
 	}
 	end := w.end + int64(len(run.data))
-	if err := l.writeRaw(run.data); err != nil {
+	if err := w.writeRaw(run.data); err != nil {
 		return err
 	}
 	if run.firstTime != 0 {
 		if run.firstTime < w.storeTime && w.end == w.segment.Base() {
-			l.clockStepAt.Store(w.end)
+			w.log.clockStepAt.Store(w.end)
 		}
 		w.storeTime = run.lastTime
 	}
-	l.setEnd(end)
+	w.setEnd(end)
 	return nil
 }
 
@@ -132,8 +131,7 @@ const maxCopiedRaw = 32 << 10
 
 // writeRaw is write for records that still need the end marker and the padding of writeRun. It copies only
 // the last page of large data. A power cut leaves any sectors of the two writes, as it does of one.
-func (l *Log) writeRaw(data []byte) error {
-	w := &l.writer
+func (w *writer) writeRaw(data []byte) error {
 	end := w.end + int64(len(data))
 	var direct, written int
 	var err error
@@ -149,6 +147,6 @@ func (l *Log) writeRaw(data []byte) error {
 	if err == nil {
 		return nil
 	}
-	l.erase(written)
-	return l.WriteError(err)
+	w.erase(written)
+	return w.log.WriteError(err)
 }

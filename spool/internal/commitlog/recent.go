@@ -3,6 +3,8 @@ package commitlog
 import (
 	"sort"
 	"sync"
+
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 const (
@@ -63,11 +65,10 @@ func (r *recentRecords) addRun(b *Batch, from, to int) {
 	defer r.mu.Unlock()
 	for i := from; i < to; i++ {
 		if e := &b.entries[i]; e.summarized {
-			at := b.Result(i)
-			*r.pushLocked() = Summary{
-				Target: e.target, Offset: at.PhysicalOffset, QueueOffset: at.QueueOffset, StoreTime: at.StoreTimestamp,
-				TagsCode: int64(e.tagsCode), hashes: e.hashes, Size: int32(e.end - e.start), keyCount: e.keyCount, Queued: e.queued,
-			}
+			s := r.pushLocked()
+			s.QueueOffset, s.Offset, s.StoreTime = message.SealedFields(b.buf[e.start:e.end])
+			s.Target, s.TagsCode, s.Size, s.Queued = e.target, int64(e.tagsCode), int32(e.end-e.start), e.queued
+			s.hashes, s.keyCount = e.hashes, e.keyCount
 		}
 	}
 }

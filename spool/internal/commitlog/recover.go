@@ -92,7 +92,7 @@ func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
 	if l.o.PlainRecords {
 		l.crcFrom = math.MaxInt64
 	}
-	l.writer = writer{segment: seg, end: w.pos, storeTime: cmp.Or(w.storeTime, w.savedStoreTime)}
+	l.writer.segment, l.writer.end, l.writer.storeTime = seg, w.pos, cmp.Or(w.storeTime, w.savedStoreTime)
 	l.clockStepAt.Store(min(w.clockStepAt, w.pos))
 	l.end.store(w.pos)
 	l.verifier.newest.Store(w.lastRecord)
@@ -103,7 +103,7 @@ func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
 	if l.o.Role == Standalone {
 		l.confirmed.store(math.MaxInt64)
 	}
-	l.flusher.oldest = cmp.Or(l.segments.Find(flushed), seg)
+	l.Flusher.oldest = cmp.Or(l.segments.Find(flushed), seg)
 	l.checkpoint.MarkFlushed(flushed)
 	l.findings = findings{}
 }
@@ -123,7 +123,7 @@ func (w *walk) makeDurable() (flushed int64, err error) {
 			}
 		}
 	}
-	l.flusher.rewrite = record.Span{From: w.flushed, To: w.pos}
+	l.Flusher.rewrite = record.Span{From: w.flushed, To: w.pos}
 	return w.flushed, nil
 }
 

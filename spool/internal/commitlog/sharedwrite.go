@@ -42,27 +42,27 @@ type writeGroup struct {
 func (b *Batch) records(from, to int) []byte { return b.buf[b.entries[from].start:b.entries[to-1].end] }
 
 // appendShared appends the entries [from, to) of b together with those of concurrent callers.
-func (l *Log) appendShared(b *Batch, from, to int, ordered bool) error {
-	if err := l.stalled(l.stall.now()); err != nil {
+func (w *writer) appendShared(b *Batch, from, to int, ordered bool) error {
+	if err := w.log.stalled(w.log.stall.now()); err != nil {
 		b.fail(from, to, err)
 		return err
 	}
 	m := &b.member
 	m.from, m.to, m.ordered, m.next = from, to, ordered, nil
-	leads, yield := l.group.join(b)
+	leads, yield := w.group.join(b)
 	if !leads {
 		m.written.Wait()
 		return m.err
 	}
 	if yield {
-		l.group.gather(b)
+		w.group.gather(b)
 	}
-	err := l.lockForAppend()
-	l.group.close(b, yield)
+	err := w.lock()
+	w.group.close(b, yield)
 	if err == nil {
-		l.appendMembers(b)
-		l.unlockAfterAppend()
-		l.notifyAppended()
+		w.appendMembers(b)
+		w.unlock()
+		w.notifyAppended()
 	} else {
 		failMembers(b, err)
 	}
@@ -125,29 +125,28 @@ func (g *writeGroup) close(leader *Batch, yielded bool) {
 }
 
 // appendMembers stores the members of a closed group and sets their outcomes. The caller holds the append lock.
-func (l *Log) appendMembers(leader *Batch) {
-	if err := l.admit(NoReserve); err != nil {
+func (w *writer) appendMembers(leader *Batch) {
+	if err := w.admit(NoReserve); err != nil {
 		failMembers(leader, err)
 		return
 	}
-	l.advanceStoreTime(NoReserve)
+	w.advanceStoreTime(NoReserve)
 	size := int64(0)
 	for b := leader; b != nil; b = b.member.next {
 		size += int64(len(b.records(b.member.from, b.member.to)))
 	}
-	if size <= l.free() {
-		l.writeMembers(leader)
+	if size <= w.free() {
+		w.writeMembers(leader)
 		return
 	}
 	// At a segment's end, each member gets the outcome that it would get alone.
 	for b := leader; b != nil; b = b.member.next {
-		b.member.err = l.appendLocked(b, b.member.from, b.member.to, b.member.ordered)
+		b.member.err = w.appendLocked(b, b.member.from, b.member.to, b.member.ordered)
 	}
 }
 
 // writeMembers stores all members or none, with one write that ends like that of writeRun.
-func (l *Log) writeMembers(leader *Batch) {
-	w := &l.writer
+func (w *writer) writeMembers(leader *Batch) {
 	buf := w.sharedBuf[:0]
 	for b := leader; b != nil; b = b.member.next {
 		b.seal(b.member.from, b.member.to, w.end+int64(len(buf)), w.storeTime)
@@ -155,7 +154,7 @@ func (l *Log) writeMembers(leader *Batch) {
 	}
 	end := w.end + int64(len(buf))
 	w.sharedBuf = append(buf, padding[:markerLen+toPageEnd(end+markerLen)]...)
-	if err := l.write(w.sharedBuf); err != nil {
+	if err := w.write(w.sharedBuf); err != nil {
 		for b := leader; b != nil; b = b.member.next {
 			b.unseal(b.member.from, b.member.to)
 		}
@@ -163,12 +162,12 @@ func (l *Log) writeMembers(leader *Batch) {
 		return
 	}
 	for b, offset := leader, w.end; b != nil; b = b.member.next {
-		l.recent.addRun(b, b.member.from, b.member.to) // before End moves, so that followers find the summaries
+		w.log.recent.addRun(b, b.member.from, b.member.to) // before End moves, so that followers find the summaries
 		b.advanceTails(b.member.from, b.member.to)
 		offset += int64(len(b.records(b.member.from, b.member.to)))
 		b.end, b.member.err = offset, nil
 	}
-	l.setEnd(end)
+	w.setEnd(end)
 }
 
 func failMembers(leader *Batch, err error) {

@@ -16,7 +16,9 @@ type Queue interface {
 type Target struct {
 	log   *Log
 	queue Queue
-	next  int64 // guarded by Log.appendMu
+	next  int64 // guarded by writer.mu
+	added int32 // bytes that tail lacks within advanceTails; guarded by writer.mu
+	valid bool  // the queue's topic and id can be a path
 
 	mu   sync.Mutex
 	tail Tail
@@ -30,7 +32,9 @@ type Tail struct {
 }
 
 // Bind connects a zero Target to its log and queue.
-func (t *Target) Bind(l *Log, q Queue) { t.log, t.queue = l, q }
+func (t *Target) Bind(l *Log, q Queue) {
+	t.log, t.queue, t.valid = l, q, ValidTopic(q.Topic()) && q.ID() >= 0
+}
 
 // Queue returns the queue given to Bind.
 func (t *Target) Queue() Queue { return t.queue }
@@ -61,18 +65,21 @@ func (t *Target) Advance(next int64) {
 	})
 }
 
-// advanceTails updates the tails after the entries [from, to) were written. Adjacent entries of one
-// queue share one lock operation.
+// advanceTails updates the tails after the entries [from, to) were written. It locks each queue once.
 func (b *Batch) advanceTails(from, to int) {
-	for i := from; i < to; {
-		t := b.entries[i].target
-		t.mu.Lock()
-		for ; i < to && b.entries[i].target == t; i++ {
-			if e := &b.entries[i]; e.queued {
-				t.tail = Tail{Next: b.Result(i).QueueOffset + 1, Bytes: t.tail.Bytes + int64(e.end-e.start)}
-			}
+	run := b.entries[from:to] // within one segment, so its bytes fit into an int32
+	for i := range run {
+		if e := &run[i]; e.queued {
+			e.target.added += int32(e.end - e.start)
 		}
-		t.mu.Unlock()
+	}
+	for i := len(run) - 1; i >= 0; i-- {
+		if t := run[i].target; t.added > 0 && run[i].queued {
+			t.mu.Lock()
+			t.tail = Tail{Next: b.Result(from+i).QueueOffset + 1, Bytes: t.tail.Bytes + int64(t.added)}
+			t.mu.Unlock()
+			t.added = 0
+		}
 	}
 }
 

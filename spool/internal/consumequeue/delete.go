@@ -33,7 +33,7 @@ func (s *Store) DeleteTopic(name string, inUse func() bool) (found bool, err err
 		return false, nil
 	}
 	// Flushing now leaves little to flush while appends wait.
-	if err := s.log.FlushNow(s.log.End()); err != nil {
+	if err := s.log.Flusher.FlushNow(s.log.End()); err != nil {
 		return true, err
 	}
 	s.log.PauseAppends(func() {
@@ -53,7 +53,7 @@ func (s *Store) emptyTopic(tp *topic) error {
 	defer s.mu.Unlock()
 	// A power cut must not leave the tombstone beyond the log's end, or later appends would be dead.
 	end := s.log.End()
-	if err := s.log.FlushNow(end); err != nil {
+	if err := s.log.Flusher.FlushNow(end); err != nil {
 		return err
 	}
 	queues := s.queuesOf(tp)

@@ -214,7 +214,7 @@ func (m *Manager) Pass(ctx context.Context) {
 		m.o.TrimDerived()
 	}
 	m.noNext.Store(false)
-	m.log.NotifyPreparer()
+	m.log.Preparer.Notify()
 }
 
 // updateMins makes the queues follow the deleted segments.

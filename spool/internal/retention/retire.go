@@ -59,7 +59,7 @@ func (m *Manager) releaseFromHooks(seg *segment.Segment) error {
 	if err != nil {
 		return m.fullError(err.Error())
 	}
-	if err := m.log.FlushNow(copiesEnd); err != nil {
+	if err := m.log.Flusher.FlushNow(copiesEnd); err != nil {
 		return m.fullError("the copies of its messages cannot be flushed: " + err.Error())
 	}
 	if m.log.Durable() < copiesEnd {
