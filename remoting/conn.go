@@ -42,6 +42,7 @@ type Conn struct {
 	calls      callTable
 	out        outbox
 	tasks      gate // handlers, Go functions, writers
+	deferred   deferredBursts
 
 	handling atomic.Int64 // requests whose handlers run or whose answers have not been taken
 
@@ -54,7 +55,8 @@ type Conn struct {
 
 	// The rest belongs to the reader.
 	in       frameBuffer
-	cmd      protocol.Command // what the present frame says
+	cmd      protocol.Command  // what the present frame says
+	decoder  *protocol.Decoder // borrowed during handleReceived
 	w        Writer
 	request  requestMemory   // of the present frame
 	staging  membudget.Lease // for the burst

@@ -12,7 +12,7 @@ var errFlushPanic = errors.New("a stream's flush panicked")
 
 // handleFrame decodes one frame and hands it on. An error ends the connection.
 func (c *Conn) handleFrame(frame []byte) error {
-	if err := c.cmd.Decode(frame); err != nil {
+	if err := c.decoder.Decode(&c.cmd, frame); err != nil {
 		return &frameError{err.Error()}
 	}
 	if !c.cmd.IsResponse() {
@@ -160,7 +160,7 @@ func (c *Conn) flushBurst() error {
 // wait for a slow peer.
 func (c *Conn) flushStreams() error {
 	for _, i := range c.touched {
-		if err := c.flushStream(c.streams[i]); err != nil {
+		if err := c.flushStream(c.streams[i].Flush, &c.w); err != nil {
 			return err
 		}
 	}
@@ -173,14 +173,14 @@ func (c *Conn) flushStreams() error {
 
 // flushStream cannot know which answers a panic swallowed, so it ends the
 // connection.
-func (c *Conn) flushStream(s Stream) (err error) {
+func (c *Conn) flushStream(flush func(*Writer), w *Writer) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.logPanic(r, "flush")
 			err = errFlushPanic
 		}
 	}()
-	s.Flush(&c.w)
+	flush(w)
 	return nil
 }
 

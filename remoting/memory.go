@@ -75,6 +75,9 @@ func (c *Conn) leaseRequest(rt *route, req *protocol.Command, size int) bool {
 			return false
 		}
 	}
+	if decoded == 0 {
+		return true
+	}
 	if err := c.ep.budget.CheckRequest(decoded); err != nil {
 		c.refuse(req, protocol.InvalidParameter, err.Error())
 		return false
@@ -173,7 +176,10 @@ func (w *Writer) borrow(size int) {
 
 // acquire waits for size bytes of output, also while the server stops, because responses are still
 // owed then. If the connection ends first it returns without a lease, and the write will fail.
-func (w *Writer) acquire(size int) { _ = w.lease.Acquire(w.c.open, size) }
+func (w *Writer) acquire(size int) {
+	w.awaitDeferred() // before the lease, which must not wait for a commit
+	_ = w.lease.Acquire(w.c.open, size)
+}
 
 // cover accounts for a buffer that has grown without Reserve.
 func (w *Writer) cover() {
@@ -257,14 +263,19 @@ func (c *Conn) writeInTurn(p []byte, chunk int) error {
 	queued := o.takeLocked()
 	o.accepted, o.handed = o.accepted+uint64(len(p)), o.handed+uint64(len(p))
 	o.mu.Unlock()
-	if !c.writeTaken(queued) {
+	if !c.writeTaken(queued) || !c.writeChunks(p, chunk) {
 		return o.cause()
-	}
-	for part := range slices.Chunk(p, chunk) {
-		if !c.writeTaken(part) {
-			return o.cause()
-		}
 	}
 	c.finishWriting(queued)
 	return nil
+}
+
+// writeChunks is writeTaken in several writes, so that a watchdog sees their progress.
+func (c *Conn) writeChunks(p []byte, chunk int) bool {
+	for part := range slices.Chunk(p, chunk) {
+		if !c.writeTaken(part) {
+			return false
+		}
+	}
+	return true
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"syscall"
 	"time"
 
@@ -34,6 +35,7 @@ func (c *Conn) run(upgrade func() error) {
 	if err == nil {
 		err = c.readLoop()
 	}
+	c.w.awaitDeferred() // a peer that has stopped sending may still wait for its responses
 	if errors.Is(err, errStopping) {
 		<-c.tasks.shut()
 		c.out.close(ErrClosed)
@@ -90,8 +92,16 @@ func (c *Conn) readLoop() error {
 	}
 }
 
+// decoders are shared, because the headers of different connections are similar too.
+var decoders = sync.Pool{New: func() any { return new(protocol.Decoder) }}
+
 // handleReceived handles the complete frames in the read buffer.
 func (c *Conn) handleReceived() error {
+	c.decoder = decoders.Get().(*protocol.Decoder)
+	defer func() {
+		decoders.Put(c.decoder)
+		c.decoder = nil
+	}()
 	for {
 		frame, err := c.in.next()
 		if err == nil && frame != nil {

@@ -7,6 +7,7 @@
 //
 //	socket ─read─▶ frames ─┬─ response ──────────▶ call table ─▶ done / waiting Call
 //	                       ├─ request, Stream ───▶ Request … Request, Flush ─▶ one write
+//	                       │                      or Flush defers ────────────▶ Deferred.Respond
 //	                       ├─ request, Inline ───▶ answer ────────────────────▶ same write
 //	                       └─ request, Handler ──▶ own goroutine ─────────────▶ own write
 //
@@ -45,7 +46,7 @@ type Stream interface {
 	// early when the answers in w have grown large. It appends the answers
 	// that are still owed and may wait for what they promise. The connection then
 	// writes w out at once. While Flush waits, nothing is read from this
-	// connection.
+	// connection; Writer.Defer avoids that.
 	//
 	// Conn.Context ends when the server begins to stop; an answer that only
 	// waits for durability should not give up then.
@@ -107,9 +108,10 @@ func (w *Writer) Drain() error {
 }
 
 func (w *Writer) send() error {
-	switch {
-	case len(w.Buf) == 0:
+	if len(w.Buf) == 0 {
 		return nil
+	}
+	switch w.awaitDeferred(); {
 	case w.c.ep.budget == nil || len(w.Buf) <= membudget.Allowance && w.lease.Size() == 0:
 		return w.c.sendBytes(w.Buf)
 	case w.lease.Size() == 0:

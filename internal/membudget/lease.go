@@ -134,7 +134,11 @@ func (l *Lease) Shrink(size int) {
 }
 
 // Release gives back all bytes. The lease can be used again.
-func (l *Lease) Release() { l.Shrink(0) }
+func (l *Lease) Release() {
+	if l.main|l.reserve != 0 || l.huge {
+		l.Shrink(0)
+	}
+}
 
 // Move returns a lease with the bytes of l, and leaves l empty.
 func (l *Lease) Move() Lease {

@@ -16,7 +16,7 @@ const maxTransfer = 512 << 10
 
 // Wrap returns a reader and writer with the behavior of conn, including its deadlines and errors. One Read
 // and one Write may run at a time. Buffers must not be mapped files, whose page faults can block. Anything
-// but a TCP or unix stream connection is returned unchanged.
+// but a TCP or unix stream connection is returned unchanged, and so lacks the method TryWrite.
 func Wrap(conn net.Conn) io.ReadWriter {
 	var raw syscall.RawConn
 	var err error
@@ -31,6 +31,7 @@ func Wrap(conn net.Conn) io.ReadWriter {
 	}
 	s := &socket{conn: conn, raw: raw}
 	s.in.attempt, s.out.attempt = s.in.read, s.out.write
+	s.writeOnce = func(fd uintptr) { s.out.write(fd) }
 	return s
 }
 
@@ -38,6 +39,8 @@ type socket struct {
 	conn    net.Conn
 	raw     syscall.RawConn
 	in, out transfer
+
+	writeOnce func(fd uintptr)
 }
 
 // A transfer is the state of the current Read or Write. It is kept here so that a call allocates no closure.
@@ -64,6 +67,15 @@ func (s *socket) Write(p []byte) (int, error) {
 	s.out.buf, s.out.done, s.out.errno = p, 0, 0
 	err := s.finish("write", &s.out, s.raw.Write(s.out.attempt))
 	return s.out.done, err
+}
+
+// TryWrite writes as much of p as the socket accepts without waiting, whatever its deadline. It counts as
+// a Write. It reports no error: a Write of the rest does.
+func (s *socket) TryWrite(p []byte) (n int) {
+	s.out.buf, s.out.done = p, 0
+	_ = s.raw.Control(s.writeOnce)
+	s.out.buf = nil
+	return s.out.done
 }
 
 // finish releases the buffer and returns the error that package net would.

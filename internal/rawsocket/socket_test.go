@@ -53,6 +53,25 @@ func TestWriteLargerThanTheSocketBuffersArrivesWhole(t *testing.T) {
 	})
 }
 
+func TestTryWriteIgnoresTheDeadlineAndNeverWaits(t *testing.T) {
+	eachPair(t, func(t *testing.T, near, far net.Conn) {
+		s, ok := Wrap(near).(interface{ TryWrite([]byte) int })
+		if !ok {
+			return // this build uses package net
+		}
+		must(t, near.SetWriteDeadline(time.Unix(1, 0)))
+		sent := make([]byte, 32<<20)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
+		n := s.TryWrite(sent)
+		must(t, near.Close())
+		got, err := io.ReadAll(far)
+		must(t, err)
+		if n == 0 || n == len(sent) || !bytes.Equal(got, sent[:n]) || s.TryWrite(sent) != 0 {
+			t.Fatalf("wrote %d of %d bytes, and %d arrived", n, len(sent), len(got))
+		}
+	})
+}
+
 func TestDeadlinesEndReadsAndPartialWrites(t *testing.T) {
 	eachPair(t, func(t *testing.T, near, far net.Conn) {
 		s := Wrap(near)
