@@ -62,6 +62,12 @@ func (a *admission) admit(name, defaultTopic []byte, queueID, askedQueues int32,
 			return nil, 0, err
 		}
 	}
+	return a.admitTo(topic, queueID)
+}
+
+// admitTo is admit for a topic that is known.
+func (a *admission) admitTo(topic *topics.Topic, queueID int32) (*topics.Topic, int32, error) {
+	name := topic.Name
 	if topic.SendForbidden {
 		return nil, 0, protocol.Errorf(protocol.NoPermission, "Sending message to topic[%s] is forbidden.", name)
 	}
@@ -113,7 +119,7 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 
 // setAside lets a message wait that may not be read yet. The caller must store local, unless it
 // is nil, together with m.
-func (a *admission) setAside(m *message.Message, t traits) (local *message.Message, err error) {
+func (a *admission) setAside(m *message.Message, t *traits) (local *message.Message, err error) {
 	switch {
 	case t.half:
 		return nil, a.setHalfAside(m, t)
@@ -125,7 +131,7 @@ func (a *admission) setAside(m *message.Message, t traits) (local *message.Messa
 
 // setHalfAside lets a message wait for the end of its transaction. One that is to wait again then
 // must be able to: its producer hears of an error now, and nobody would later.
-func (a *admission) setHalfAside(m *message.Message, t traits) error {
+func (a *admission) setHalfAside(m *message.Message, t *traits) error {
 	if t.checked { // a republished message must not pass for a copy of its earlier half message
 		m.Properties = message.AppendPropertiesIf(nil, m.Properties, func(name []byte) bool {
 			return string(name) != message.PropertyTransactionCheckTimes && string(name) != message.PropertyTransactionPreparedOffset
@@ -143,7 +149,7 @@ func (a *admission) setHalfAside(m *message.Message, t traits) error {
 // stamp appends props as they are stored: with this broker's own properties,
 // and a unique key where the client gave none. Properties so long that these
 // would not fit stay as the client wrote them.
-func (a *admission) stamp(dst, props []byte, t traits) []byte {
+func (a *admission) stamp(dst, props []byte, t *traits) []byte {
 	if t.restamp {
 		message.EachProperty(props, func(name, value []byte) bool {
 			switch string(name) {
@@ -156,7 +162,7 @@ func (a *admission) stamp(dst, props []byte, t traits) []byte {
 	} else {
 		dst = append(dst, props...)
 	}
-	if t.key == nil {
+	if t.keys.Unique == nil {
 		dst = a.identify(dst)
 	}
 	if len(dst)+len(a.stamps) < message.MaxPropertiesLen-message.CRCSuffixLen {

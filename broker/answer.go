@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,28 +15,28 @@ import (
 )
 
 // answerAll answers what a burst asked, and counts what it stored.
-func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushErr error) {
+func (s *sendStream) answerAll(st *staging, w *remoting.Writer, level protocol.Level, flushErr error) {
 	var late []lateReceipt
 	var stored tally
-	burst := &s.staged.burst
+	burst := &st.burst
 	for i := range burst.owed {
 		o := &burst.owed[i]
-		send := s.outcome(o)
-		err := cmp.Or(send.Err, flushErr)
+		send := st.outcome(o)
+		err := send.Err
+		if err == nil {
+			err = flushErr
+		}
 		switch {
 		case o.oneWay:
 			s.drops.failed(send, o.bodies)
-		case errors.Is(err, spool.ErrUnconfirmed) && s.replicatedBroker() && !s.elected:
-			w.Buf, err = s.appendReceipt(w.Buf, s.receipt(o, send), protocol.FlushSlaveTimeout, level), nil
+		case err != nil && errors.Is(err, spool.ErrUnconfirmed) && s.replicatedBroker() && !s.elected:
+			w.Buf, err = s.appendReceipt(w.Buf, s.receipt(st, o, send), protocol.FlushSlaveTimeout, level), nil
 		case err != nil:
 			w.Buf = appendSendRefusal(w.Buf, o.coding, o.opaque, sendFailure(err, send.Err == nil), s.region)
 		case send.Wanted == protocol.LevelUpstream:
-			late = append(late, s.lateReceipt(*o, send, burst.began.Add(send.Patience)))
+			late = append(late, s.lateReceipt(st, *o, send, burst.began.Add(send.Patience)))
 		default:
-			if size := o.messages() * s.idSize(); size > membudget.Allowance {
-				w.Reserve(size + membudget.Allowance)
-			}
-			w.Buf = s.appendReceipt(w.Buf, s.receipt(o, send), protocol.Success, level)
+			s.answerStored(st, w, o, send, level)
 		}
 		if err != nil {
 			s.counters.refused.Add(int64(o.count))
@@ -59,6 +58,19 @@ func (s *sendStream) answerAll(w *remoting.Writer, level protocol.Level, flushEr
 	}
 }
 
+// answerStored appends the response to a send that has reached its level.
+func (s *sendStream) answerStored(st *staging, w *remoting.Writer, o *owed, send *Send, level protocol.Level) {
+	if form := s.forms.of(o, level); form != nil {
+		stored := st.batch.Result(o.first)
+		w.Buf = form.append(w.Buf, o, stored.PhysicalOffset, stored.QueueOffset)
+		return
+	}
+	if size := o.messages() * s.idSize(); size > membudget.Allowance {
+		w.Reserve(size + membudget.Allowance)
+	}
+	w.Buf = s.appendReceipt(w.Buf, s.receipt(st, o, send), protocol.Success, level)
+}
+
 // sendFailure returns the response to a failed send. If its records were appended, a restart may find them.
 func sendFailure(err error, appended bool) *protocol.Error {
 	e := protocol.AsError(storeError(err))
@@ -69,11 +81,11 @@ func sendFailure(err error, appended bool) *protocol.Error {
 }
 
 // outcome returns the Send of a request.
-func (s *sendStream) outcome(o *owed) *Send {
+func (s *staging) outcome(o *owed) *Send {
 	if o.send < 0 {
 		return new(s.repeatedSend(o.topic))
 	}
-	return &s.staged.sends[o.send]
+	return &s.sends[o.send]
 }
 
 func (o *owed) repeated() int { return o.repeats[1] - o.repeats[0] }
@@ -91,13 +103,13 @@ type receipt struct {
 }
 
 // receipt is valid until the burst ends.
-func (s *sendStream) receipt(o *owed, send *Send) receipt {
-	r := receipt{owed: o, transactionID: s.staged.burst.transactionIDs[o.transaction[0]:o.transaction[1]]}
+func (s *sender) receipt(st *staging, o *owed, send *Send) receipt {
+	r := receipt{owed: o, transactionID: st.burst.transactionIDs[o.transaction[0]:o.transaction[1]]}
 	if o.repeated() == 0 {
-		r.batch, r.offset = &s.staged.batch, s.staged.batch.Result(o.first).QueueOffset
+		r.batch, r.offset = &st.batch, st.batch.Result(o.first).QueueOffset
 		return r
 	}
-	r.places = slices.Collect(s.staged.places(send, o.repeats[0], o.repeats[1]))
+	r.places = slices.Collect(st.places(send, o.repeats[0], o.repeats[1]))
 	for i := range r.places {
 		if i > 0 {
 			r.ids = append(r.ids, ',')
@@ -165,13 +177,13 @@ type lateReceipt struct {
 	deadline time.Time
 }
 
-func (s *sendStream) lateReceipt(o owed, send *Send, deadline time.Time) lateReceipt {
-	r := s.receipt(&o, send)
+func (s *sender) lateReceipt(st *staging, o owed, send *Send, deadline time.Time) lateReceipt {
+	r := s.receipt(st, &o, send)
 	r.ids = s.appendIDs(make([]byte, 0, o.messages()*s.idSize()), &r)
 	r.batch, r.transactionID = nil, slices.Clone(r.transactionID)
 	var q *spool.Queue
 	if r.places == nil {
-		q, _ = s.staged.batch.Record(o.first)
+		q, _ = st.batch.Record(o.first)
 	}
 	return lateReceipt{r, q, deadline}
 }

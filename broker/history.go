@@ -17,7 +17,7 @@ import (
 // Properties that would become too long stay unchanged.
 func (s *staging) restoreHistory(m *message.Message, t *traits, o *stageOptions) {
 	relayed := t.forwarded || o.conn == nil || len(o.extra) > 0
-	committed := relayed && !t.markedHalf && t.transactionID != nil && bytes.Equal(t.transactionID, t.key)
+	committed := relayed && !t.markedHalf && t.transactionID != nil && bytes.Equal(t.transactionID, t.keys.Unique)
 	waited := t.keptLevel != nil && !t.leveled && isLevel(t.keptLevel)
 	if !committed && !waited || message.IsSystemTopic(m.Topic) {
 		return

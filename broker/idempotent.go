@@ -99,7 +99,7 @@ func (s *staging) slotCursor(user, slot []byte) landing.ID {
 // follow its own rollback, and a consumer retries a message by sending it again with a delay or to a retry topic.
 func (s *staging) idMark(m *message.Message, t *traits, o *stageOptions) landing.Mark {
 	fromProducer := (o.kind == newMessage || o.kind == batchEntry) && len(o.extra) == 0 && o.mark.Kind != landing.Position
-	if !fromProducer || t.key == nil || t.half || t.delayed && t.diverted || isGroupTopic(m.Topic) {
+	if !fromProducer || t.keys.Unique == nil || t.half || t.delayed && t.diverted || isGroupTopic(m.Topic) {
 		return landing.Mark{}
 	}
 	var content [17]byte
@@ -108,7 +108,7 @@ func (s *staging) idMark(m *message.Message, t *traits, o *stageOptions) landing
 	if t.delayed {
 		content[16] = 1
 	}
-	return landing.Mark{Kind: landing.Key, Cursor: landing.Name("id", []byte(m.Topic), t.key, content[:])}
+	return landing.Mark{Kind: landing.Key, Cursor: landing.Name("id", []byte(m.Topic), t.keys.Unique, content[:])}
 }
 
 // checkRepeat claims the cursors of the current message's marks, and notes it if it is a repeat.

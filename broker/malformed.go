@@ -86,7 +86,7 @@ func checkForwardable(m *message.Message, t *traits) error {
 		limit = message.MaxPropertiesLen - divertReserve
 	}
 	if t.half {
-		size += len(t.key) // it is repeated as the transaction id
+		size += len(t.keys.Unique) // it is repeated as the transaction id
 	}
 	if t.forwarded {
 		limit += relayAllowance

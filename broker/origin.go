@@ -48,7 +48,7 @@ func (a *admission) verifyOrigin(conn *remoting.Conn, m *message.Message, t *tra
 	default:
 		return nil
 	}
-	*t = traitsOf(m.SysFlag, m.Properties)
+	t.scan(m.SysFlag, m.Properties)
 	return nil
 }
 

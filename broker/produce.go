@@ -50,6 +50,7 @@ type staging struct {
 	sends []Send // one for each staged request
 
 	message message.Message    // input of stage; a field, so that it is not allocated per message
+	traits  traits             // of message
 	props   []byte             // backs message.Properties
 	extra   []byte             // backs stageOptions.extra
 	copies  []*message.Message // local copies of the current request's delayed messages
@@ -107,13 +108,19 @@ func (s *staging) grow(f footprint) {
 	membudget.Allocate(f.memory(), func() { s.batch.Grow(f.messages, f.records) })
 }
 
-// reset empties s and drops its references to the buffers of requests.
+// forgetRequest drops the references to the buffer of the last request.
+func (s *staging) forgetRequest() {
+	s.message, s.traits, s.burst.header = message.Message{}, traits{}, protocol.SendMessageRequest{}
+}
+
+// reset empties s.
 func (s *staging) reset() {
 	s.batch.Reset()
 	s.burst.reset()
 	s.claims.Reset()
 	s.repeats.truncate(0)
-	s.sends, s.message = s.sends[:0], message.Message{}
+	s.sends = s.sends[:0]
+	s.forgetRequest()
 }
 
 var errStagingPanicked = errors.New("staging panicked")
@@ -162,10 +169,12 @@ func (s *staging) write(ctx context.Context) {
 		s.gate.Append(ctx, &s.batch, s.sends)
 		return
 	}
-	_ = commit.Append(s.spool, &s.batch, 0, s.batch.Len()) // each record has its own result
+	failed := commit.Append(s.spool, &s.batch, 0, s.batch.Len()) != nil
 	for i := range s.sends {
 		send := &s.sends[i]
-		send.Err, send.Wanted = s.batch.Result(send.First).Err, send.UsualLevel(s.spool)
+		if send.Wanted = send.UsualLevel(s.spool); failed { // each record has its own result
+			send.Err = s.batch.Result(send.First).Err
+		}
 	}
 }
 
@@ -176,18 +185,27 @@ func (s *staging) wait(ctx context.Context) (protocol.Level, error) {
 		s.counters.repeated.Add(int64(s.repeats.len()))
 		return protocol.LevelFlushed, commit.WaitForResponse(ctx, s.spool, s.spool.End(), commit.Flushed)
 	}
-	needsSlaves := false
+	rule, waits := s.commitRule()
+	level := protocol.LevelWritten
+	if rule == commit.Flushed {
+		level = protocol.LevelFlushed
+	}
+	if !waits {
+		return level, nil
+	}
+	return level, commit.WaitForResponse(ctx, s.spool, s.batch.End(), rule)
+}
+
+// commitRule returns the strictest rule that an appended request needs, and whether any needs one.
+func (s *staging) commitRule() (rule commit.Rule, waits bool) {
 	for i := range s.sends {
 		send := &s.sends[i]
 		if send.Err == nil && send.Wanted >= protocol.LevelFlushed {
-			return protocol.LevelFlushed, commit.WaitForResponse(ctx, s.spool, s.batch.End(), commit.Flushed)
+			return commit.Flushed, true
 		}
-		needsSlaves = needsSlaves || send.Err == nil && !send.NoWait
+		waits = waits || send.Err == nil && !send.NoWait
 	}
-	if needsSlaves && s.replicatedBroker() { // under FlushAsync, as Apache's SYNC_MASTER with ASYNC_FLUSH
-		return protocol.LevelWritten, commit.WaitForResponse(ctx, s.spool, s.batch.End(), commit.AsConfigured)
-	}
-	return protocol.LevelWritten, nil
+	return commit.AsConfigured, waits && s.replicatedBroker() // under FlushAsync, as Apache's SYNC_MASTER with ASYNC_FLUSH
 }
 
 // replicatedBroker reports whether the store is replicated and the engine is not a sidecar's. A sidecar's

@@ -100,7 +100,7 @@ func TestFailedRequestStagesNothing(t *testing.T) {
 			defer func() { _ = recover() }()
 			_, _ = s.request("t", func() error {
 				s.message = message.Message{Topic: "t", Body: []byte(body)}
-				_, err := s.stage(&stageOptions{kind: newMessage})
+				err := s.stage(&stageOptions{kind: newMessage})
 				return errors.Join(err, finish())
 			})
 		}

@@ -111,7 +111,7 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 		if r.marks != nil {
 			o.mark = r.marks[i]
 		}
-		if _, err := s.stage(&o); err != nil {
+		if err := s.stage(&o); err != nil {
 			return err
 		}
 		key, ok := message.Property(m.Properties, message.PropertyUniqueKey)

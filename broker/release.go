@@ -107,6 +107,6 @@ func (s *staging) stageReleased() (err error) {
 	if m.QueueID < 0 || m.QueueID >= max(topic.WriteQueueNums, topic.ReadQueueNums) {
 		m.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	}
-	_, err = s.stage(&stageOptions{kind: releasedMessage})
+	err = s.stage(&stageOptions{kind: releasedMessage})
 	return err
 }

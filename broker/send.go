@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -28,12 +30,15 @@ type sender struct {
 	broker string // its name, for recall handles
 	screen Screen // may be nil
 	drops  *dropReporter
+
+	committer committer
 }
 
 // streams makes a sendStream for each connection that sends.
 func (s *sender) streams() *remoting.StreamFactory {
+	forms := sync.OnceValue(s.newReceiptForms)
 	return &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
-		return &sendStream{sender: s, conn: c, born: c.RemoteAddr()}
+		return &sendStream{sender: s, conn: c, born: c.RemoteAddr(), forms: forms()}
 	}}
 }
 
@@ -43,6 +48,7 @@ type sendStream struct {
 	*sender
 	conn   *remoting.Conn
 	born   netip.AddrPort
+	forms  *receiptForms
 	asker  string       // the client that was last noted to wait for replies over conn
 	late   atomic.Int64 // messages whose responses wait for an upstream
 	staged *staging     // nil between bursts
@@ -55,6 +61,7 @@ type sendStream struct {
 // sendBurst is the part of a staging that only remoting sends use.
 type sendBurst struct {
 	header         protocol.SendMessageRequest // of the current request
+	topic          *topics.Topic               // of the last request that was admitted
 	mark           landing.Mark                // of its next message; zero if it has no numbers
 	owed           []owed                      // one for each request that was not rejected
 	began          time.Time                   // when the first of owed arrived
@@ -63,7 +70,7 @@ type sendBurst struct {
 }
 
 func (b *sendBurst) reset() {
-	b.header, b.owed, b.transactionIDs = protocol.SendMessageRequest{}, b.owed[:0], b.transactionIDs[:0]
+	b.topic, b.owed, b.transactionIDs = nil, b.owed[:0], b.transactionIDs[:0]
 }
 
 // owed is a response that waits for the burst's append.
@@ -91,7 +98,9 @@ func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 	err := s.stageRequest(req)
 	for errors.Is(err, landing.ErrBusy) {
 		wait := s.staged.claims.Waiter()
-		s.Flush(w)
+		if st := s.appendBurst(); st != nil { // not deferred, because the burst's memory is also that of req
+			s.complete(st, w)
+		}
 		if err = errRepeatInFlight; wait(s.conn.Context()) == nil {
 			err = s.stageRequest(req)
 		}
@@ -106,20 +115,42 @@ func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 	}
 }
 
-// Flush stores the burst and appends its responses to w.
+// Flush stores the burst and appends its responses to w, or leaves them to the committer.
 func (s *sendStream) Flush(w *remoting.Writer) {
-	st := s.staged
+	st := s.appendBurst()
 	if st == nil {
 		return
 	}
+	if st.deferrable() {
+		if d, ok := w.Defer(); ok {
+			s.committer.add(deferredBurst{d, s, st})
+			return
+		}
+	}
+	s.complete(st, w)
+}
+
+// appendBurst ends the burst and writes it to the log. The caller must complete the result, unless it is nil.
+func (s *sendStream) appendBurst() *staging {
+	const maxRecent = 512 << 10 // more than a burst of small requests; a large request selects its own staging
+	st := s.staged
+	if st == nil {
+		return nil
+	}
+	s.staged, s.recent = nil, min(max(st.batch.Size(), s.recent/8*7), maxRecent)
+	st.append(s.conn.Context())
+	st.forgetRequest()
+	return st
+}
+
+// complete waits for the commit of an appended burst, appends its responses to w and recycles it. The committer
+// calls it too, so it must not use the fields of s that change.
+func (s *sendStream) complete(st *staging, w *remoting.Writer) {
 	if len(st.burst.owed) > 0 {
-		st.append(s.conn.Context())
 		level, err := st.wait(context.Background()) // also during shutdown: the outcome must be definite
 		s.counters.puts.add(time.Since(st.burst.began), st.batch.Len())
-		s.answerAll(w, level, err)
+		s.answerAll(st, w, level, err)
 	}
-	const maxRecent = 512 << 10 // more than a burst of small requests; a large request selects its own staging
-	s.staged, s.recent = nil, min(max(st.batch.Size(), s.recent/8*7), maxRecent)
 	st.recycle()
 }
 
@@ -140,14 +171,13 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	if st.burst.mark, err = st.sequenceMark(req, h); err != nil {
 		return err
 	}
-	topic, queueID, err := s.admit(h.Topic, h.DefaultTopic, h.QueueID, h.DefaultTopicQueueNums, h.UnitMode)
+	topic, queueID, err := st.admitSend(h)
 	if err != nil {
 		return suspensionError(err)
 	}
-	*m = message.Message{
-		Topic: topic.Name, QueueID: queueID, Flag: h.Flag, SysFlag: message.SysFlag(h.SysFlag), BornTimestamp: h.BornTimestamp,
-		BornHost: s.born, ReconsumeTimes: h.ReconsumeTimes, Body: req.Body, Properties: h.Properties,
-	}
+	*m = message.Message{} // a literal with the values would be built on the stack and then copied
+	m.Topic, m.QueueID, m.Flag, m.SysFlag, m.ReconsumeTimes = topic.Name, queueID, h.Flag, message.SysFlag(h.SysFlag), h.ReconsumeTimes
+	m.BornTimestamp, m.BornHost, m.Body, m.Properties = h.BornTimestamp, s.born, req.Body, h.Properties
 	if strings.HasPrefix(topic.Name, message.RetryPrefix) {
 		if h.Batch {
 			return protocol.Errorf(protocol.MessageIllegal, "batch is not supported by retry topics")
@@ -156,7 +186,9 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 			return suspensionError(err)
 		}
 	}
-	o := owed{coding: req.Coding, opaque: req.Opaque, oneWay: req.IsOneWay(), queueID: m.QueueID, topic: topic.Name, numbered: len(h.Sequence) > 0, send: -1}
+	var o owed
+	o.coding, o.opaque, o.oneWay, o.numbered = req.Coding, req.Opaque, req.IsOneWay(), len(h.Sequence) > 0
+	o.topic, o.queueID, o.send = topic.Name, m.QueueID, -1
 	before, repeats, wait := st.batch.Size(), st.repeats.len(), false
 	send, err := st.request(topic.Name, func() (err error) {
 		if h.Batch {
@@ -180,6 +212,15 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	return nil
 }
 
+// admitSend is admit for a request of a burst. It looks up a topic once for all consecutive requests to it.
+func (s *staging) admitSend(h *protocol.SendMessageRequest) (topic *topics.Topic, queueID int32, err error) {
+	if last := s.burst.topic; last != nil && last.Name == string(h.Topic) {
+		return s.admitTo(last, h.QueueID)
+	}
+	s.burst.topic, queueID, err = s.admit(h.Topic, h.DefaultTopic, h.QueueID, h.DefaultTopicQueueNums, h.UnitMode)
+	return s.burst.topic, queueID, err
+}
+
 // noteStaged completes o for the request that was staged last, whose records have the given bytes.
 func (s *sendStream) noteStaged(o *owed, req *protocol.Command, send *Send, bytes int) {
 	st := s.staged
@@ -197,10 +238,10 @@ func (s *sendStream) noteStaged(o *owed, req *protocol.Command, send *Send, byte
 // stageSingle stages a request with one message, and reports whether it asks for a flush.
 func (s *sendStream) stageSingle(req *protocol.Command, o *owed) (wait bool, err error) {
 	m, burst := &s.staged.message, &s.staged.burst
-	t, err := s.screenAndStage(req, newMessage)
-	if err != nil {
+	if err := s.screenAndStage(req, newMessage); err != nil {
 		return false, err
 	}
+	t := &s.staged.traits
 	if t.asker != nil && m.ReconsumeTimes == 0 && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
 		if access.NoteRequest(s.conn, o.topic); string(t.asker) != s.asker {
 			s.asker = string(t.asker)
@@ -223,18 +264,17 @@ func (s *sendStream) stageBatch(req *protocol.Command) (wait bool, err error) {
 		return false, tooLarge(len(req.Body), s.maxMessage)
 	case len(req.Body) == 0:
 		return false, protocol.Errorf(protocol.MessageIllegal, "batch body: the batch holds no message")
-	case traitsOf(0, s.staged.burst.header.Properties).delayed:
+	case new(traits).scan(0, s.staged.burst.header.Properties).delayed:
 		return false, errNotInBatch
 	}
 	for rest := req.Body; len(rest) > 0; {
-		var t traits
 		if rest, err = message.NextBatchEntry(rest, &s.staged.message); err == nil {
-			t, err = s.screenAndStage(req, batchEntry)
+			err = s.screenAndStage(req, batchEntry)
 		}
 		if err != nil {
 			return false, batchError(err)
 		}
-		wait = wait || t.wait
+		wait = wait || s.staged.traits.wait
 	}
 	return wait, nil
 }
@@ -251,16 +291,17 @@ func batchError(err error) error {
 }
 
 // screenAndStage passes the current message through the Screen, if there is one, and stages it.
-func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) (traits, error) {
+func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) error {
 	m, burst := &s.staged.message, &s.staged.burst
 	if s.screen != nil {
 		screened, err := s.screen(burst.screened[:0], burst.header.ProducerGroup, m.Topic, m.Properties)
 		if err != nil {
-			return traits{}, err
+			return err
 		}
 		burst.screened, m.Properties = screened, screened
 	}
-	o := stageOptions{kind: kind, conn: s.conn, req: req, mark: burst.mark}
+	var o stageOptions
+	o.kind, o.conn, o.req, o.mark = kind, s.conn, req, burst.mark
 	burst.mark.Sequence++
 	return s.staged.stage(&o)
 }

@@ -44,25 +44,28 @@ type stageOptions struct {
 var errNotInBatch = protocol.Errorf(protocol.MessageIllegal, "messages of a batch can neither be delayed nor part of a transaction nor in light queues")
 
 // stage validates s.message, completes its properties, diverts it to a system topic if it is delayed
-// or transactional, and encodes it into the batch. Afterwards s.message is the message as stored.
-// A repeat is only validated.
+// or transactional, and encodes it into the batch. Afterwards s.message is the message as stored,
+// and s.traits are those of its original properties. A repeat is only validated.
 // stage must be called within s.request, and does not modify the caller's body or properties.
-func (s *staging) stage(o *stageOptions) (traits, error) {
-	m := &s.message
-	t, err := s.validate(m, o)
+func (s *staging) stage(o *stageOptions) error {
+	m, t := &s.message, &s.traits
+	err := s.validate(m, t, o)
 	if err == nil && o.conn != nil {
-		err = s.verifyOrigin(o.conn, m, &t, len(o.extra) > 0)
+		err = s.verifyOrigin(o.conn, m, t, len(o.extra) > 0)
 	}
 	if err != nil {
-		return t, err
+		return err
 	}
 	marks := [2]landing.Mark{o.mark}
 	if s.deduplicate {
-		marks[1] = s.idMark(m, &t, o)
+		marks[1] = s.idMark(m, t, o)
 	}
-	repeated, err := s.checkRepeat(&marks)
+	repeated, marked := false, marks[0].Kind != 0 || marks[1].Kind != 0
+	if marked {
+		repeated, err = s.checkRepeat(&marks)
+	}
 	if s.index++; repeated || err != nil {
-		return t, err
+		return err
 	}
 	if t.marked {
 		m.Properties = s.withoutMark(m.Properties)
@@ -70,7 +73,7 @@ func (s *staging) stage(o *stageOptions) (traits, error) {
 	m.Properties, m.StoreHost = s.complete(s.props[:0], m.Properties, t, o), s.storeHost
 	local, err := s.setAside(m, t)
 	if err != nil {
-		return t, err
+		return err
 	}
 	s.props = m.Properties
 	if local != nil {
@@ -80,27 +83,27 @@ func (s *staging) stage(o *stageOptions) (traits, error) {
 		// The local copy goes first: recovery takes the message itself as proof that a transaction
 		// was committed, even if a power cut has torn the append after it.
 		if err := s.addCopies(); err != nil {
-			return t, err
+			return err
 		}
 		s.copies = nil
 	}
-	if local == nil {
-		s.restoreHistory(m, &t, o)
-	} else {
+	if local != nil {
 		m.Properties = slices.Clip(m.Properties) // the copy gets no mark
+	} else if t.transactionID != nil || t.keptLevel != nil {
+		s.restoreHistory(m, t, o)
 	}
-	if marks[0].Kind != 0 || marks[1].Kind != 0 {
+	if marked {
 		m.Properties = s.claims.Add(terminate(m.Properties), s.batch.Len(), marks)
 		s.props = m.Properties
 	}
-	return t, s.add(m, t, o.kind)
+	return s.add(m, t, o)
 }
 
-func (s *staging) validate(m *message.Message, o *stageOptions) (t traits, err error) {
-	t = traitsOf(m.SysFlag, m.Properties)
+func (s *staging) validate(m *message.Message, t *traits, o *stageOptions) (err error) {
+	t.scan(m.SysFlag, m.Properties)
 	switch o.kind {
 	case newMessage, batchEntry:
-		err = s.checkNew(m, &t)
+		err = s.checkNew(m, t)
 	case releasedMessage, reservedMessage: // TRAN_MSG is that of an ended transaction
 		t.half = m.SysFlag.Transaction() == message.TransactionPrepared
 	}
@@ -114,15 +117,15 @@ func (s *staging) validate(m *message.Message, o *stageOptions) (t traits, err e
 	if err == nil && o.conn != nil && strings.HasPrefix(m.Topic, "%") {
 		err = s.access.MayClaimOrigin(o.conn, o.req, []byte(m.Topic), m.Properties)
 	}
-	return t, err
+	return err
 }
 
 // complete appends the properties to store to dst.
-func (s *staging) complete(dst, props []byte, t traits, o *stageOptions) []byte {
+func (s *staging) complete(dst, props []byte, t *traits, o *stageOptions) []byte {
 	switch {
 	case o.kind == newMessage, o.kind == reservedMessage:
 		dst = s.stamp(dst, props, t)
-	case o.kind == batchEntry && t.key == nil:
+	case o.kind == batchEntry && t.keys.Unique == nil:
 		dst = s.identify(append(dst, props...))
 	default:
 		dst = append(dst, props...)
@@ -135,17 +138,17 @@ func (s *staging) complete(dst, props []byte, t traits, o *stageOptions) []byte 
 
 // add encodes m for its queue and its light queues. A diverted message enters its light queues
 // when it is released.
-func (s *staging) add(m *message.Message, t traits, kind messageKind) (err error) {
+func (s *staging) add(m *message.Message, t *traits, o *stageOptions) (err error) {
 	q := s.queue(m.Topic, m.QueueID)
 	if !t.light {
-		_, err = s.batch.Add(q, m)
+		_, err = s.batch.AddScanned(q, m, t.storedKeys(o))
 		return err
 	}
 	var also []*spool.Queue
 	if s.light != nil && !topics.Internal(m.Topic) {
 		also, err = s.light.of(m.Properties)
 	}
-	if coded := (*protocol.Error)(nil); kind == releasedMessage && errors.As(err, &coded) {
+	if coded := (*protocol.Error)(nil); o.kind == releasedMessage && errors.As(err, &coded) {
 		// Rejecting it would block all messages that are due after it.
 		s.log.Warn("message released without its light queues", "topic", m.Topic, "err", err)
 		err = nil

@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // propertyFrom marks a message that a sidecar has fetched from an upstream.
@@ -24,7 +25,8 @@ type traits struct {
 	light   bool // it names light queues
 	inner   bool // it claims to be an inner batch
 
-	key           []byte // the unique key
+	keys          spool.Keys
+	twoKeys       bool   // one of the properties in keys occurs twice
 	asker         []byte // the client that waits for a reply to it
 	transactionID []byte
 	markedHalf    bool   // it has TRAN_MSG=true, which stays after the commit
@@ -38,9 +40,10 @@ type traits struct {
 	marked        bool // it has the landing.Mark that an input gave an earlier record
 }
 
-// traitsOf reads the properties that matter to the store.
-func traitsOf(flag message.SysFlag, props []byte) traits {
-	t := traits{wait: true}
+// scan sets t from the properties that matter to the store, and returns t.
+func (t *traits) scan(flag message.SysFlag, props []byte) *traits {
+	*t = traits{}
+	t.wait = true
 	message.EachProperty(props, func(name, value []byte) bool {
 		t.read(name, value)
 		return true
@@ -56,7 +59,11 @@ func (t *traits) read(name, value []byte) {
 	case message.PropertyWait:
 		t.wait = string(value) != "false"
 	case message.PropertyUniqueKey:
-		t.key = value
+		t.setKey(&t.keys.Unique, value)
+	case message.PropertyKeys:
+		t.setKey(&t.keys.Others, value)
+	case message.PropertyTags:
+		t.setKey(&t.keys.Tags, value)
 	case message.PropertyMessageRegion, message.PropertyTraceOn, message.PropertyCluster, message.PropertyPopCheckPoint:
 		t.restamp = true
 	case message.PropertyTransactionPrepared:
@@ -91,4 +98,14 @@ func (t *traits) read(name, value []byte) {
 	case propertyFrom:
 		t.downlinked = true
 	}
+}
+
+func (t *traits) setKey(key *[]byte, value []byte) { *key, t.twoKeys = value, t.twoKeys || *key != nil }
+
+// storedKeys returns the keys that the message has in the log, or nil if staging may have changed them.
+func (t *traits) storedKeys(o *stageOptions) *spool.Keys {
+	if t.keys.Unique == nil || t.twoKeys || t.half || t.delayed || len(o.extra) > 0 {
+		return nil
+	}
+	return &t.keys
 }

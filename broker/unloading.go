@@ -107,7 +107,7 @@ func (u *unloading) stageNext(entries []byte) (rest []byte, err error) {
 	mark := landing.Mark{Cursor: u.last.Cursor, Sequence: m.QueueOffset, Fingerprint: fingerprint}
 	m.Topic, m.QueueID, m.BornHost = u.topic, u.queueID, u.conn.RemoteAddr()
 	s.extra = u.cursors.AppendMark(message.AppendProperty(s.extra[:0], cargo.PropertyEdge, u.header.Edge), mark, u.last.Sequence+1)
-	if _, err := s.stage(&stageOptions{kind: newMessage, conn: u.conn, req: u.req, extra: s.extra}); err != nil {
+	if err := s.stage(&stageOptions{kind: newMessage, conn: u.conn, req: u.req, extra: s.extra}); err != nil {
 		return nil, err
 	}
 	u.last = mark
