@@ -170,13 +170,13 @@ body, so the default segment holds one default run of 'sluice bench send'. When 
 a restart. Memory is about 1 MiB per connection, more for requests above 256 KiB, and at most 24 bytes per message.
 
 Exit codes: 0 stopped by a signal, 1 the port or the disk failed, 2 wrong arguments.`,
-		Example: `  sluice bench floor --dir /var/tmp &
+		Example: `  sluice bench floor --dir /var/tmp &    # wait until it prints its address
   sluice bench send load --broker 127.0.0.1:19701
   sluice bench pull load --broker 127.0.0.1:19701`,
 	}
 	f := cmd.Flags()
-	dir := f.String("dir", ".", "existing `DIR` on the disk to measure; on a tmpfs a flush costs nothing")
-	flush := f.String("flush", "sync", "`sync|async`: flush before each acknowledgement, or every 500 ms")
+	dir := f.String("dir", ".", "existing `DIR` on the disk to measure; a tmpfs uses memory and never flushes")
+	flush := f.String("flush", "sync", "when to flush, `sync|async`: before each acknowledgement, or every 500 ms")
 	size := f.String("segment", "1280MiB", "`BYTES` of disk space for messages")
 	return withBenchServer(cmd, "127.0.0.1:19701", func(ctx context.Context, l net.Listener, ready func() error) error {
 		if *flush != "sync" && *flush != "async" {
@@ -217,8 +217,10 @@ func withBenchServer(cmd *cobra.Command, address string, serve func(ctx context.
 			return usagef("--listen must be host:port or unix:/path, not %q", address)
 		}
 		listener, err := new(sockets.Set).Listen(address)
-		if err != nil {
-			return fmt.Errorf("%w; choose another address with --listen", err)
+		if errors.Is(err, syscall.EADDRINUSE) {
+			return fmt.Errorf("%w; stop the other server, or change --listen", err)
+		} else if err != nil {
+			return err
 		}
 		defer func() { _ = listener.Close() }()
 		err = serve(cmd.Context(), listener, func() error {

@@ -184,7 +184,9 @@ func TestFloorLeavesItsDirectoryAsItWas(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
 	log, err := openFloorLog(t.Context(), segment.OS(), dir, minSegmentBytes)
 	must(t, err)
-	_, err = openFloorLog(t.Context(), segment.OS(), dir, math.MaxInt)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel() // so that a missing check cannot fill the disk
+	_, err = openFloorLog(ended, segment.OS(), dir, math.MaxInt)
 	expectError(t, err, "lower --segment")
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
 		t.Errorf("%v, %v", entries, err)

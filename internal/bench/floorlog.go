@@ -52,7 +52,7 @@ func openFloorLog(ctx context.Context, fsys segment.FS, dir string, size int64) 
 	}
 	l := &floorLog{fs: fsys, file: file, topics: map[string][]floorQueue{}}
 	if err := l.prepare(ctx, dir, size); err != nil {
-		return nil, errors.Join(fmt.Errorf("cannot prepare the segment in %s: %w", dir, withoutPath(err)), file.Close())
+		return nil, errors.Join(fmt.Errorf("cannot prepare the segment in --dir %s: %w", dir, withoutPath(err)), file.Close())
 	}
 	return l, nil
 }
@@ -81,7 +81,7 @@ func withoutPath(err error) error {
 func (l *floorLog) prepare(ctx context.Context, dir string, size int64) (err error) {
 	// Filling the disk to find this out would harm its other users.
 	if free, total, err := l.fs.Space(dir); err == nil && total > 0 && free < size {
-		return fmt.Errorf("it needs %d KiB, and the disk has %d KiB free; lower --segment or change --dir", size>>10, free>>10)
+		return fmt.Errorf("it needs %d MiB, and the disk has %d MiB free; lower --segment or change --dir", (size-1)>>20+1, free>>20)
 	}
 	zeros := make([]byte, fillBytes)
 	for at := int64(0); at < size; at += fillBytes {

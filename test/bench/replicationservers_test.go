@@ -38,7 +38,9 @@ func replicationServers(b *testing.B, p programs, loads []load) []speedServer {
 		return servers
 	}
 	if script := apacheScript(b); script != "" {
-		servers = append(servers, speedServer{"apache-pair", overRemoting, syncFlush, 0.15, keepWarm(b, startApachePair(b, p, script), loadsWith(syncFlush, loads), 0.4)})
+		pair := startApachePair(b, p, script)
+		servers = append(servers, speedServer{"apache-pair", overRemoting, syncFlush, 0.15, resumer(pair)})
+		warmUpAndSuspend(b, map[flushMode]*runningServer{syncFlush: &pair}, loads)
 	}
 	return servers
 }

@@ -60,7 +60,7 @@ func BenchmarkSpeed(b *testing.B) {
 	}
 }
 
-func speedBaselines(string) []string { return []string{"Floor", "mosquitto"} }
+func speedBaselines(string) []string { return []string{"floor", "mosquitto"} }
 
 // measure runs each load that the server supports: a warm-up, then the measured run.
 func (s *speedRun) measure(b *testing.B, server speedServer) {
@@ -138,7 +138,11 @@ func (s *speedRun) markdown(baseline string) string {
 		return ""
 	}
 	servers := slices.DeleteFunc(slices.Clone(s.servers), func(name string) bool { return s.results[series{loads[0].name, name}] == nil })
-	table := "\n| Load | " + strings.Join(servers, " | ") + " |\n|---|" + strings.Repeat("---|", len(servers)) + "\n"
+	table := "\n| Load |"
+	for _, name := range servers {
+		table += " " + strings.ToUpper(name[:1]) + name[1:] + " |"
+	}
+	table += "\n|---|" + strings.Repeat("---|", len(servers)) + "\n"
 	for _, l := range loads {
 		cells := []string{l.title}
 		for _, server := range servers {
