@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -57,6 +58,7 @@ func (r *Replica) accept(raw net.Conn) (serve func(), err error) {
 		return nil, nil // a port check
 	}
 	socket := raw
+	raw = rawsocket.WrapConn(raw)
 	raw = &prefixedConn{raw, io.MultiReader(bytes.NewReader(first), raw)}
 	if first[0] == 0 {
 		return r.acceptApache(raw)

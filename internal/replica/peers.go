@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/internal/replica/wire"
 )
 
@@ -98,7 +99,7 @@ func (r *Replica) dial(ctx context.Context, address string, ours wire.Hello) (co
 		return nil, theirs, err
 	}
 	err = wire.CloseOnFailure(ctx, raw, func() (err error) {
-		if conn, err = r.security.Client(raw); err != nil {
+		if conn, err = r.security.Client(rawsocket.WrapConn(raw)); err != nil {
 			return err
 		}
 		if err := conn.SendHello(ours); err != nil {

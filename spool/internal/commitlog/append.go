@@ -28,6 +28,8 @@ type writer struct {
 	storeTime int64 // of the newest record, ms
 	rawBuf    []byte
 	sharedBuf []byte // for writeMembers
+
+	summarizer rawSummarizer
 }
 
 // free returns the bytes of records that still fit into the active segment's quota. It may be negative.

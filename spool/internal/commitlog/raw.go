@@ -122,6 +122,7 @@ func (w *writer) appendRawLocked(run *rawRun) error {
 		}
 		w.storeTime = run.lastTime
 	}
+	w.summarizer.addRun(run.data, &w.log.recent)
 	w.setEnd(end)
 	return nil
 }

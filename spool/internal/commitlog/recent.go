@@ -73,6 +73,14 @@ func (r *recentRecords) addRun(b *Batch, from, to int) {
 	}
 }
 
+func (r *recentRecords) add(summaries []Summary) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range summaries {
+		*r.pushLocked() = summaries[i]
+	}
+}
+
 func (r *recentRecords) addBlank(from, to int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

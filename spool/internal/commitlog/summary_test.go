@@ -54,8 +54,27 @@ func TestSummariesMatchTheLog(t *testing.T) {
 	if err := s.Log.WaitDurable(t.Context(), b.End()); err != nil {
 		t.Fatal(err)
 	}
+	if n := checkSummaries(t, s); n < 300 {
+		t.Errorf("only %d summaries", n)
+	}
+	follower := openFollower(t, testfs.New(), t.TempDir())
+	follower.Log.SetQueues(func(topic []byte, id int32) *commitlog.Target { return follower.queue(string(topic), id) })
+	for at := int64(0); at < s.Log.End(); at = follower.Log.End() {
+		data, _, err := s.Log.Reader.ReadRaw(nil, at, 1<<20)
+		must(t, err)
+		_, err = follower.Log.AppendRaw(at, data)
+		must(t, err)
+	}
+	must(t, follower.Log.Flush(t.Context()))
+	must(t, follower.Log.Commit(s.Log.End()))
+	if n := checkSummaries(t, follower); n < 200 {
+		t.Errorf("only %d summaries of raw records", n)
+	}
+}
+
+// checkSummaries compares the summaries of a log with its records, and returns their number.
+func checkSummaries(t *testing.T, s *store) (summarized int) {
 	var reader commitlog.SummaryReader
-	summarized := 0
 	must(t, s.Log.Reader.EachRecord(0, func(v *message.View) bool {
 		found := reader.Read(s.Log, v.PhysicalOffset(), v.PhysicalOffset()+int64(v.Size()))
 		if len(found) == 0 {
@@ -76,7 +95,5 @@ func TestSummariesMatchTheLog(t *testing.T) {
 		}
 		return true
 	}))
-	if summarized < 300 {
-		t.Errorf("only %d summaries", summarized)
-	}
+	return summarized
 }

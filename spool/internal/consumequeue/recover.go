@@ -29,6 +29,7 @@ func Open(dir *storedir.Dir, log *commitlog.Log, st checkpoint.State, last store
 	if err != nil {
 		return nil, recovered, errors.Join(err, s.Close())
 	}
+	log.SetQueues(s.findTarget)
 	return s, recovered, nil
 }
 

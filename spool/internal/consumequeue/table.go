@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
 // A table maps names to queues. Queues are never removed: deleting a topic empties them in place, so
@@ -92,6 +93,14 @@ func (tp *topic) queue(id int32) *Queue {
 
 // Queue returns a queue, creating it in memory if necessary.
 func (s *Store) Queue(topic string, id int32) *Queue { return topicNamed(s, topic).queue(id) }
+
+// findTarget returns the append position of an existing queue, or nil.
+func (s *Store) findTarget(topic []byte, id int32) *commitlog.Target {
+	if q := s.Lookup(topic, id); q != nil {
+		return &q.target
+	}
+	return nil
+}
 
 // Lookup returns a queue, or nil. It does not allocate.
 func (s *Store) Lookup(topic []byte, id int32) *Queue {
