@@ -16,7 +16,6 @@ import (
 	"unicode"
 
 	"github.com/knadh/koanf/providers/confmap"
-	"github.com/knadh/koanf/v2"
 
 	"github.com/sluicemq/sluice/internal/javaprops"
 )
@@ -113,7 +112,7 @@ func (b *layers) brokerConf(data []byte, at Origin) error {
 		r.at = Origin{Source: FromEnv, Name: variable}
 		r.set("broker.namesrv", b.env.values[variable], 0)
 	}
-	if err := b.tree.Load(confmap.Provider(r.flat, "."), nil, koanf.WithMergeFunc(r.merge)); err != nil {
+	if err := b.load(confmap.Provider(r.flat, "."), nil, r.source); err != nil {
 		return err
 	}
 	b.took(r.source)

@@ -43,13 +43,14 @@ func (b *layers) variables() variables {
 			v.byName[name] = append(v.byName[name], variable{name, key, n})
 		}
 	}
+	tree := b.merged()
 	b.schema.walk("", func(key string, n *node) {
 		add(key, n)
 		if n.kind != table {
 			return
 		}
 		v.tables = append(v.tables, variable{variableName(key), key, n})
-		for _, name := range b.tree.MapKeys(key) {
+		for _, name := range tree.MapKeys(key) {
 			add(join(key, name), n.element)
 			n.element.walk(join(key, name), add)
 		}

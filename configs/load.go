@@ -67,7 +67,7 @@ func DataOf(file string) (string, error) {
 	if b.origins["data"].Source == FromDefault {
 		err = b.problems.err()
 	}
-	return b.tree.String("data"), err
+	return b.merged().String("data"), err
 }
 
 // underlying drops the operation and the path from a file error, which the caller says better.
@@ -81,7 +81,7 @@ func underlying(err error) error {
 // fileLayers merges the defaults and the file.
 func (l Loader) fileLayers(file []byte) (*layers, error) {
 	b := &layers{
-		schema: newSchema(), tree: koanf.New("."), env: newEnvironment(l.Environ),
+		schema: newSchema(), tree: map[string]any{}, env: newEnvironment(l.Environ),
 		origins: map[string]Origin{}, expansions: map[string]expansion{},
 	}
 	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}); err != nil {
@@ -138,7 +138,7 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 type layers struct {
 	schema           *node
 	env              *environment
-	tree             *koanf.Koanf
+	tree             map[string]any
 	origins          map[string]Origin
 	expansions       map[string]expansion
 	unknownVariables Problems
@@ -168,9 +168,26 @@ func (b *layers) reportExpansions(outside bool) {
 	}
 }
 
+// load lays a source over the tree. The tree is not kept in a Koanf, which would copy and index it for
+// every source; that took a third of a start.
+func (b *layers) load(provider koanf.Provider, parser koanf.Parser, s *source) error {
+	merge := func(src, _ map[string]any) error { return s.merge(src, b.tree) }
+	return koanf.New(".").Load(provider, parser, koanf.WithMergeFunc(merge))
+}
+
+// merged returns a reader of the tree, which is valid until the next load.
+func (b *layers) merged() *koanf.Koanf {
+	k := koanf.New(".")
+	_ = k.Load(confmap.Provider(nil, ""), nil, koanf.WithMergeFunc(func(_, dest map[string]any) error { // nothing can fail
+		maps.Copy(dest, b.tree)
+		return nil
+	}))
+	return k
+}
+
 func (b *layers) yaml(data []byte, at Origin) error {
 	s := b.newSource(at)
-	if err := b.tree.Load(rawbytes.Provider(data), s, koanf.WithMergeFunc(s.merge)); err != nil {
+	if err := b.load(rawbytes.Provider(data), s, s); err != nil {
 		return err
 	}
 	b.took(s)
@@ -223,7 +240,7 @@ func (b *layers) environ(environ []string) error {
 			return key, v
 		},
 	})
-	if err := b.tree.Load(provider, nil, koanf.WithMergeFunc(s.merge)); err != nil {
+	if err := b.load(provider, nil, s); err != nil {
 		return fmt.Errorf("read the environment: %w", err)
 	}
 	b.took(s)
@@ -244,7 +261,7 @@ func (b *layers) set(flags []string) error {
 				flat[key] = v
 			}
 		}
-		if err := b.tree.Load(confmap.Provider(flat, "."), nil, koanf.WithMergeFunc(s.merge)); err != nil {
+		if err := b.load(confmap.Provider(flat, "."), nil, s); err != nil {
 			return fmt.Errorf("apply --set %s: %w", flag, err)
 		}
 		b.took(s)
@@ -276,12 +293,9 @@ func (s *source) find(key string) *node {
 
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
-	fill := koanf.WithMergeFunc(func(_, tree map[string]any) error {
-		b.schema.fillDefaults(tree, "", "", b.origins)
-		return nil
-	})
+	b.schema.fillDefaults(b.tree, "", "", b.origins)
 	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}}
-	if err := errors.Join(b.tree.Load(confmap.Provider(nil, ""), nil, fill), b.tree.Unmarshal("", c)); err != nil {
+	if err := b.merged().Unmarshal("", c); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}
 	for key, e := range b.expansions {

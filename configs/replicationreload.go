@@ -40,10 +40,11 @@ func (c *Config) liveReplicationKeys(role string) []string {
 func (l Loader) CheckFallback(file []byte, fallback *Config) error {
 	var problems Problems
 	if b, err := l.fileLayers(file); err == nil && b.environ(l.Environ) == nil && b.set(l.Set) == nil {
+		tree := b.merged()
 		for _, role := range storeRoles {
 			for _, setting := range fallback.liveReplicationKeys(role) {
 				key, kept, _ := strings.Cut(setting, "=")
-				if asked := b.tree.String(key); fallback.Has(role) && b.origins[key].Source == FromFile && asked != kept && !b.problems.concern(key) {
+				if asked := tree.String(key); fallback.Has(role) && b.origins[key].Source == FromFile && asked != kept && !b.problems.concern(key) {
 					problems = append(problems, Problem{key, b.origins[key], fmt.Sprintf("is %q, so the last good configuration, which has %q, cannot be used", asked, kept)})
 				}
 			}

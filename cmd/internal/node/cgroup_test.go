@@ -3,6 +3,7 @@ package node
 import (
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
 
@@ -75,7 +76,7 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 	} {
 		c := &configs.Config{Roles: []string{tt.role}}
 		c.Broker.MaxMessage, c.Sidecar.MaxMessage = 4*mib, 4*mib
-		budget, restore, err := limitMemory(c, unset, cgroupLimit{tt.cgroup * mib, "memory.max"})
+		budget, restore, err := limitMemory(c, unset, cgroupLimit{tt.cgroup * mib, "memory.max"}, new(atomic.Bool))
 		if err != nil {
 			if tt.refusal == "" || !strings.Contains(err.Error(), tt.refusal) {
 				t.Errorf("%+v: %v", tt, err)
@@ -95,7 +96,7 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 
 func TestGOMEMLIMITOverridesTheCgroup(t *testing.T) {
 	set := func(string) (string, bool) { return "20MiB", true }
-	if _, _, err := limitMemory(&configs.Config{Roles: []string{"sidecar"}}, set, cgroupLimit{bytes: 1}); err != nil {
+	if _, _, err := limitMemory(&configs.Config{Roles: []string{"sidecar"}}, set, cgroupLimit{bytes: 1}, new(atomic.Bool)); err != nil {
 		t.Error(err)
 	}
 }

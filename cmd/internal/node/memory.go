@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -121,10 +122,29 @@ func hasOwnMemoryLimit(lookupEnv func(string) (string, bool)) bool {
 	return value != ""
 }
 
+// startGrowth is the factor by which the heap may grow between two collections of a start. Most of what
+// a start allocates stays live, so collecting at every doubling would cost time and free little.
+const startGrowth = 5
+
+// beginStart applies startGrowth, unless GOGC is set. starting is set until the first call of end.
+func beginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, end func()) {
+	starting = new(atomic.Bool)
+	if value, _ := lookupEnv("GOGC"); value != "" {
+		return starting, func() {}
+	}
+	starting.Store(true)
+	previous := debug.SetGCPercent((startGrowth - 1) * 100)
+	return starting, func() {
+		if starting.Swap(false) {
+			debug.SetGCPercent(previous)
+		}
+	}
+}
+
 // limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
 // budget that fits it. Both stay within the cgroup's limit. If GOMEMLIMIT is set, the limit stays
 // and the budget follows it.
-func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgroup cgroupLimit) (budget budgets, restore func(), err error) {
+func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgroup cgroupLimit, starting *atomic.Bool) (budget budgets, restore func(), err error) {
 	if hasOwnMemoryLimit(lookupEnv) {
 		return newBudgets(c, debug.SetMemoryLimit(-1)), func() {}, nil
 	}
@@ -144,7 +164,13 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 	case c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv):
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
-	stop := afterEachGC(func() { debug.SetMemoryLimit(min(limit(floor, budget.lasting(liveMemory())), ceiling)) })
+	stop := afterEachGC(func() {
+		live := budget.lasting(liveMemory())
+		if starting.Load() && c.Has(configs.RoleBroker) {
+			live *= startGrowth
+		}
+		debug.SetMemoryLimit(min(limit(floor, live), ceiling))
+	})
 	return budget, func() {
 		stop()
 		debug.SetMemoryLimit(previous)

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +18,7 @@ func TestMemoryLimit(t *testing.T) {
 	limit := func(maxMessage configs.Size, inEnvironment bool) int64 {
 		var c configs.Config
 		c.Sidecar.MaxMessage = maxMessage
-		_, restore, err := limitMemory(&c, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit)
+		_, restore, err := limitMemory(&c, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit, new(atomic.Bool))
 		if err != nil {
 			t.Fatal(err)
 		}

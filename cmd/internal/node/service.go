@@ -23,11 +23,13 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	signal.Notify(hangups, syscall.SIGHUP) // first, because an unhandled SIGHUP would kill a recovery
 	defer signal.Stop(hangups)
 
+	starting, endStart := beginStart(os.LookupEnv)
+	defer endStart()
 	n, err := load(o)
 	if err != nil {
 		return err
 	}
-	budget, restoreLimit, err := limitMemory(n.Config(), os.LookupEnv, readCgroupLimit(os.DirFS("/")))
+	budget, restoreLimit, err := limitMemory(n.Config(), os.LookupEnv, readCgroupLimit(os.DirFS("/")), starting)
 	if err != nil {
 		return ConfigError{err} // a restart would not help
 	}
@@ -37,6 +39,7 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	stopExtending := systemd.extendStartTimeout()
 	err = n.openWithInheritedSockets()
 	stopExtending()
+	endStart()
 	if err != nil {
 		return err
 	}
