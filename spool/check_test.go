@@ -3,6 +3,7 @@ package spool
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"sort"
@@ -157,6 +158,11 @@ func checkUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[in
 	if _, err := os.Stat(filepath.Join(dir, consumequeue.PackedDir)); err == nil {
 		return checkPackedUnits(t, dir, log)
 	}
+	return checkFileUnits(t, dir, entries, log)
+}
+
+func checkFileUnits(t testing.TB, dir string, entries int64, log map[queueKey]map[int64]logRecord) map[queueKey]map[int64]bool {
+	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "consumequeue", "*", "*", "*"))
 	if err != nil {
 		t.Fatal(err)
@@ -221,6 +227,14 @@ func checkPackedUnits(t testing.TB, dir string, log map[queueKey]map[int64]logRe
 		}
 	}
 	if cp.Slot == nil {
+		return have
+	}
+	if cp.Slot.FileEntries > 0 { // packing has not reached a checkpoint, so the files count
+		for k, units := range checkFileUnits(t, dir, cp.Slot.FileEntries, log) {
+			if have[k] != nil {
+				maps.Copy(have[k], units)
+			}
+		}
 		return have
 	}
 	r, err := pack.OpenReader(filepath.Join(dir, consumequeue.PackedDir), cp.Slot.Sequence)

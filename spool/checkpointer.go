@@ -31,6 +31,8 @@ type checkpointer struct {
 	log    *commitlog.Log
 	queues *consumequeue.Store
 	index  *keyindex.Index
+	// overdue is set if Open has left the checkpoint after a recovery to run.
+	overdue bool
 
 	mu      sync.Mutex // one save at a time
 	offset  atomic.Int64
@@ -89,23 +91,25 @@ func (c *checkpointer) trimDerived() {
 
 // run saves checkpoints while the log grows, until ctx ends.
 func (c *checkpointer) run(ctx context.Context) {
+	ticker := c.dir.Activity.NewTicker(time.Second) // as often as retention wakes
+	defer ticker.Stop()
 	for last := time.Now(); ; {
-		poll := time.Second // as often as retention wakes
+		tick := ticker.Next()
 		if c.log.End()-c.Offset() >= slowCheckpointBelow {
-			poll /= 2
+			tick = wake.Tick(checkpointInterval / 10)
 		}
 		select {
-		case <-wake.Tick(poll):
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
-		if !checkpointDue(c.queues.Dispatched()-c.Offset(), time.Since(last)) {
+		if !c.overdue && !checkpointDue(c.queues.Dispatched()-c.Offset(), time.Since(last)) {
 			continue
 		}
 		if err := c.save(); err != nil {
 			c.dir.Logger.Error("queues are not durable", "err", err)
 		}
-		last = time.Now()
+		last, c.overdue = time.Now(), false
 	}
 }
 

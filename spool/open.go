@@ -86,7 +86,7 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	if st.Truncation != nil {
 		err = s.completeTruncation()
 	} else {
-		err = s.saveRecovery(recovered, st.Slot)
+		err = s.saveRecovery(recovered, st)
 	}
 	if err != nil {
 		return err
@@ -124,13 +124,14 @@ func (s *Spool) startRun() (file *checkpoint.File, st checkpoint.State, err erro
 }
 
 // saveRecovery saves a checkpoint if recovery changed something, and claims the store.
-func (s *Spool) saveRecovery(r commitlog.Recovered, saved *checkpoint.Slot) error {
+func (s *Spool) saveRecovery(r commitlog.Recovered, st checkpoint.State) error {
 	if r.Unchanged {
 		s.checkpoints.offset.Store(r.End)
 		return s.dir.Claim(s.lastRun)
 	}
-	if s.log.Flushed() < r.End && !r.Rebuilt && saved != nil && r.From == saved.Dispatched {
-		return nil // it would wait for a long flush, and the old checkpoint is still valid
+	if s.checkpointStillValid(r, st) {
+		s.checkpoints.overdue = true
+		return s.dir.Claim(s.lastRun)
 	}
 	err := s.checkpoints.save()
 	if segment.NoSpace(err) && !s.lastRun.Foreign && r.End >= r.From {
@@ -141,6 +142,24 @@ func (s *Spool) saveRecovery(r commitlog.Recovered, saved *checkpoint.Slot) erro
 		return err
 	}
 	return s.dir.Claim(s.lastRun)
+}
+
+// checkpointStillValid reports whether recovery has only repeated what the crashed process did after its
+// last checkpoint. The files are then as if that process were still running, and a power cut leaves what
+// it would have left: the next start clears the same entries and replays from the same offset. So the start
+// need not wait for a sync of every replayed queue.
+func (s *Spool) checkpointStillValid(r commitlog.Recovered, st checkpoint.State) bool {
+	saved := st.Slot
+	switch {
+	case s.lastRun.Shutdown != storedir.Crash || s.lastRun.Foreign:
+		return false
+	case saved == nil: // valid only if there has never been one
+		return r.Intact && s.o.Role == Standalone && !st.Ours && st.LogicsTime == 0 && s.log.Base() == 0 && s.log.CRCFrom() == 0
+	case r.Rebuilt || r.From != saved.Dispatched:
+		return false
+	}
+	// With an unflushed tail, a checkpoint would also wait for a long flush.
+	return s.log.Flushed() < r.End || r.Intact && s.o.Role == Standalone && saved.CRCFrom == s.log.CRCFrom()
 }
 
 // allowPlainRecords saves in the checkpoint that records may lack their CRC, before one does.

@@ -34,6 +34,8 @@ func TestPowerCutBeforeEveryCallOfReclaiming(t *testing.T) { powerCutWhileReclai
 
 func TestPowerCutWhilePunchingHoles(t *testing.T) { powerCutWhilePunchingHoles(t, 1) }
 
+func TestPowerCutAfterAKill(t *testing.T) { powerCutAfterAKill(t, 1) }
+
 func TestAnyCallOfReclaimingFails(t *testing.T) { anyCallOfReclaimingFails(t, 1) }
 
 func TestPowerCut(t *testing.T) {

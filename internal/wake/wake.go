@@ -41,16 +41,3 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
-
-// origin is the last full hour before the process started. It has a reading of the monotonic clock.
-var origin = func() time.Time {
-	now := time.Now()
-	return now.Add(-now.Sub(now.Truncate(time.Hour)))
-}()
-
-// Tick returns a channel that receives once, at the next multiple of d. Housekeeping waits for it instead of a
-// ticker of its own, so that an idle process wakes once for all of it. It is not for requests to other hosts,
-// which a whole fleet would then send at once.
-func Tick(d time.Duration) <-chan time.Time {
-	return time.After(d - (time.Since(origin)%d+d)%d) // the time since origin is negative under testing/synctest
-}

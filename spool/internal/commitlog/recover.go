@@ -34,6 +34,7 @@ type Recovered struct {
 	StoreTime int64 // of the newest record, ms
 	Unchanged bool  // the checkpoint of a clean shutdown is still exact
 	Rebuilt   bool  // the Replayer was reset
+	Intact    bool  // the log has all that was once durable
 }
 
 // Recover finds the log's end, repairs damage, replays the records that the checkpoint does not
@@ -75,7 +76,7 @@ func (l *Log) Recover(st checkpoint.State, last storedir.LastRun, queues Replaye
 	}
 	return Recovered{
 		From: w.from, Committed: committed, End: w.pos, StoreTime: l.writer.storeTime,
-		Unchanged: w.clean && w.pos == w.from, Rebuilt: w.rebuilt,
+		Unchanged: w.clean && w.pos == w.from, Rebuilt: w.rebuilt, Intact: w.holes == 0 && w.pos >= max(w.from, w.flushed),
 	}, nil
 }
 

@@ -294,13 +294,15 @@ func (d *dispatcher) add(q *Queue, e Entry) {
 func (s *Store) publishLocked() error {
 	d := &s.dispatcher
 	var errs []error
-	failed := d.touched[:0]
+	failed, written := d.touched[:0], s.writeTogether(d.touched)
 	for _, q := range d.touched {
 		from, to := q.max.Load(), q.next()
-		if err := s.files().write(q, from, q.pending); err != nil {
-			errs = append(errs, fmt.Errorf("%s queue %d: %w", q.Topic(), q.id, err))
-			failed = append(failed, q)
-			continue
+		if !written {
+			if err := s.files().write(q, from, q.pending); err != nil {
+				errs = append(errs, fmt.Errorf("%s queue %d: %w", q.Topic(), q.id, err))
+				failed = append(failed, q)
+				continue
+			}
 		}
 		if from == 0 {
 			s.totals.nonEmpty++

@@ -25,9 +25,13 @@ type fileLayout struct {
 	packTried bool
 }
 
+func (s *Store) newFileLayout() *fileLayout {
+	return &fileLayout{fileCache: newFileCache(s.dir.FS, s.dir.Path(FilesDir), s.o.FileEntries, s.o.MaxOpenFiles), store: s}
+}
+
 // openFileLayout chooses the size of the queue files. An existing store keeps its own.
 func (s *Store) openFileLayout(saved *checkpoint.Slot) (*fileLayout, error) {
-	f := &fileLayout{fileCache: newFileCache(s.dir.FS, s.dir.Path(FilesDir), s.o.FileEntries, s.o.MaxOpenFiles), store: s}
+	f := s.newFileLayout()
 	if err := f.fs.MkdirAll(f.dir); err != nil {
 		return nil, err
 	}

@@ -76,12 +76,14 @@ func (s *Store) openLayout(saved *checkpoint.Slot, last storedir.LastRun) error 
 	if err != nil {
 		return err
 	}
+	var replaced *fileLayout
 	switch files := len(topics) > 0; {
 	case !packed || !files:
 		packed = packed || !files && s.o.Packed
-	case saved != nil && saved.FileEntries == 0 && (last.Shutdown == storedir.Crash || last.Foreign):
-		// Packing had not yet removed the files, or RocketMQ's broker created them.
+	case saved != nil && saved.FileEntries == 0 && last.Foreign: // RocketMQ's broker created the files
 		err = s.dir.FS.RemoveAll(s.dir.Path(FilesDir))
+	case saved != nil && saved.FileEntries == 0 && last.Shutdown == storedir.Crash: // packing had not yet removed them
+		replaced = s.newFileLayout()
 	case saved != nil && saved.FileEntries > 0: // packing did not reach a checkpoint
 		packed, err = false, s.dir.FS.RemoveAll(s.dir.Path(PackedDir))
 	default: // in doubt, keep the layout that RocketMQ's broker can use
@@ -91,7 +93,7 @@ func (s *Store) openLayout(saved *checkpoint.Slot, last storedir.LastRun) error 
 		return err
 	}
 	if packed {
-		s.setLayout(&packedLayout{store: s, foreign: last.Foreign})
+		s.setLayout(&packedLayout{store: s, foreign: last.Foreign, replaced: replaced})
 		return nil
 	}
 	files, err := s.openFileLayout(saved)

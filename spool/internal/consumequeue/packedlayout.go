@@ -23,9 +23,22 @@ type packedLayout struct {
 	replaced *fileLayout // removed after the next checkpoint
 }
 
-// packIfLargeLocked changes to the packed layout once there are more than PackAbove queues.
+// packIfLargeLocked changes to the packed layout once more than PackAbove queues have entries, written or pending.
 func (s *Store) packIfLargeLocked() {
-	if files, ok := s.files().(*fileLayout); ok && !files.packTried && s.totals.nonEmpty > PackAbove {
+	files, ok := s.files().(*fileLayout)
+	if !ok || files.packTried {
+		return
+	}
+	queues := s.totals.nonEmpty
+	for _, q := range s.dispatcher.touched {
+		if q.StoredMin() > q.Max() { // its pending entries pad a file
+			return
+		}
+		if q.Max() == 0 {
+			queues++
+		}
+	}
+	if queues > PackAbove {
 		s.packLocked(files, "too many queues")
 	}
 }
@@ -210,6 +223,23 @@ func (p *packedLayout) afterMissing(q *Queue, at int64) int64 { return max(at+1,
 
 func (p *packedLayout) write(q *Queue, at int64, entries []byte) error {
 	return p.pack.Write(p.packedQueue(q), at, entries)
+}
+
+// manyQueues is the number of queues from which their blocks are likely to be neighbors.
+const manyQueues = 64
+
+// writeTogether writes the pending entries of many packed queues with few system calls, and reports whether
+// it has. If not, the caller writes each queue, and learns which ones fail.
+func (s *Store) writeTogether(queues []*Queue) bool {
+	p, ok := s.files().(*packedLayout)
+	if !ok || len(queues) < manyQueues {
+		return false
+	}
+	writes := make([]pack.Write, len(queues))
+	for i, q := range queues {
+		writes[i] = pack.Write{Queue: p.packedQueue(q), Offset: q.Max(), Units: q.pending}
+	}
+	return p.pack.WriteAll(writes) == nil
 }
 
 func (p *packedLayout) restart(q *Queue, at int64) (first int64, err error) {

@@ -68,7 +68,12 @@ type replay struct {
 	reserved map[*Queue]int64
 	// restarted is set if an uncommitted record implies a tombstone; see buryOnRestart.
 	restarted bool
+	replayed  int64 // records
 }
+
+// replayBatch is the number of records whose entries a replay writes together. It is far above PackAbove,
+// so that a replay seldom creates queue files only to pack them.
+const replayBatch = 64 << 10
 
 func (r *replay) Load(limit int64) (complete bool, err error) {
 	s := r.store
@@ -102,7 +107,7 @@ func (r *replay) Replay(v *message.View) error {
 	if err := r.store.addRecord(v); err != nil {
 		return err
 	}
-	if v.PhysicalOffset()%passBytes < int64(v.Size()) {
+	if r.replayed++; r.replayed%replayBatch == 0 {
 		return r.Publish()
 	}
 	return nil
@@ -123,6 +128,7 @@ func (r *replay) Reserve(v *message.View) {
 
 // Publish leaves the entries that a full disk rejects to the dispatcher.
 func (r *replay) Publish() error {
+	r.store.packIfLargeLocked()
 	if err := r.store.publishLocked(); !segment.NoSpace(err) {
 		return err
 	}
@@ -181,7 +187,7 @@ func (r *replay) finish(log commitlog.Recovered) error {
 	if err := r.restoreEnds(); err != nil {
 		return err
 	}
-	d.rebuilding, d.started, d.storeTime = false, nil, log.StoreTime
+	d.rebuilding, d.started, d.buffers, d.storeTime = false, nil, nil, log.StoreTime
 	if log.End < log.From {
 		if err := s.cutQueues(log.End); err != nil {
 			return err

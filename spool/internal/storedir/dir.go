@@ -27,6 +27,8 @@ type Dir struct {
 	State  *state.Store
 	// SpaceCheck asks retention for a pass. Parts notify it when space is short or may have become free.
 	SpaceCheck wake.Signal
+	// Activity paces the housekeeping of the store and of the parts that are built on it.
+	Activity wake.Activity
 	// HasBallast is set while the ballast is known to exist.
 	HasBallast atomic.Bool
 	// RanFull is set when a write fails for lack of space, and cleared by retention.
