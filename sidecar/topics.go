@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -53,11 +52,13 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 
 // run maintains the topics until ctx ends.
 func (k *topicKeeper) run(ctx context.Context) error {
+	ticker := k.growth.spool.Activity().NewTicker(topicInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-wake.Tick(topicInterval):
+		case <-ticker.Next():
 		}
 		k.unrouted.logNew(ctx)
 		k.growth.pass(ctx)

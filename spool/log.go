@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -12,11 +13,20 @@ import (
 // durable only after WaitDurable(b.End()).
 //
 // A failed message leaves no record and takes no queue offset, and the next Append may succeed.
-func (s *Spool) Append(b *Batch) error { return s.log.Append(&b.b) }
+func (s *Spool) Append(b *Batch) error {
+	s.retention.BeforeAppend()
+	return s.log.Append(&b.b)
+}
 
 // AppendPart is Append for the messages [from, to) of a batch, which must be whole groups. All messages
 // after a failed one fail too, so that a retry keeps their order.
-func (s *Spool) AppendPart(b *Batch, from, to int) error { return s.log.AppendPart(&b.b, from, to) }
+func (s *Spool) AppendPart(b *Batch, from, to int) error {
+	s.retention.BeforeAppend()
+	return s.log.AppendPart(&b.b, from, to)
+}
+
+// Activity paces the housekeeping of the parts that are built on the spool. Appends and moves of cursors count as work.
+func (s *Spool) Activity() *wake.Activity { return &s.dir.Activity }
 
 // Writable returns nil while messages are accepted, or else an error that wraps ErrFull, ErrDisk, ErrBroken,
 // ErrSuspended or ErrClosed.

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -124,12 +123,14 @@ func (s *Scheduler) Close() error { return s.timer.check.close() }
 
 // keep saves progress.
 func (s *Scheduler) keep(ctx context.Context) error {
+	ticker := s.o.Spool.Activity().NewTicker(saveInterval) // all progress follows an append
+	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-wake.Tick(saveInterval):
+		case <-ticker.Next():
 		}
 		s.timer.taken.tick(saveInterval)
 		s.timer.delivered.tick(saveInterval)
@@ -137,7 +138,9 @@ func (s *Scheduler) keep(ctx context.Context) error {
 		if err != nil && !failing {
 			s.o.Logger.Error("progress of delayed messages cannot be saved; trying on", "err", err)
 		}
-		failing = err != nil
+		if failing = err != nil; failing {
+			s.o.Spool.Activity().Note()
+		}
 	}
 }
 

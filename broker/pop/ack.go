@@ -118,7 +118,7 @@ func (s *Service) ackOrdered(p place, popTime, offset int64) error {
 	if !s.Offsets.Advance(p.topic, p.group, p.queue, committed, next) {
 		return nil
 	}
-	s.moved.Store(true)
+	s.noteMove()
 	if after != nil {
 		after.next = next
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -12,6 +13,8 @@ import (
 // acknowledged nor given back. One clock, one agenda and one lock are for all of them;
 // nothing under the lock waits.
 type inflight struct {
+	activity *wake.Activity // told of changes to save
+
 	epoch time.Time // its monotonic reading counts
 	limit int       // most check points; a single group may have half of them
 
@@ -26,9 +29,10 @@ type inflight struct {
 	sooner chan struct{}
 }
 
-func newInflight(limit int) *inflight {
+func newInflight(limit int, activity *wake.Activity) *inflight {
 	return &inflight{
-		epoch: time.Now(), limit: limit, lanes: map[place]*lane{}, checks: map[delivery]*check{},
+		activity: activity,
+		epoch:    time.Now(), limit: limit, lanes: map[place]*lane{}, checks: map[delivery]*check{},
 		groups: map[string]int{}, sooner: make(chan struct{}, 1),
 	}
 }
@@ -116,6 +120,7 @@ func (t *inflight) touchLocked(c *check) {
 	if !c.stale {
 		c.stale = true
 		t.stale = append(t.stale, c)
+		t.activity.Note()
 	}
 }
 

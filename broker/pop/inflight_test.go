@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -57,7 +58,7 @@ func popped(t *inflight, p place, start int64, popTime int64, n int, invisible t
 
 // TestNothingStaysOfWhatEnds (fault F74): hundreds of thousands of deliveries leave a table as it was.
 func TestNothingStaysOfWhatEnds(t *testing.T) {
-	table := newInflight(1000)
+	table := newInflight(1000, new(wake.Activity))
 	k := keeper{inflight: table, now: time.Now}
 	if err := k.open(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), nil); err != nil {
 		t.Fatal(err)
@@ -98,7 +99,7 @@ func TestFullDiskWhileGroupsReadOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, p := newInflight(1000), place{"T", "g", 0}
+	table, p := newInflight(1000, new(wake.Activity)), place{"T", "g", 0}
 	k := keeper{inflight: table, now: time.Now}
 	if err := k.open(disk, filepath.Join(dir, "f"), slog.New(slog.DiscardHandler), nil); err != nil {
 		t.Fatal(err)
@@ -129,7 +130,7 @@ func TestFullDiskWhileGroupsReadOn(t *testing.T) {
 	if err := k.save(); err != nil {
 		t.Fatal(err)
 	}
-	again := newInflight(1000)
+	again := newInflight(1000, new(wake.Activity))
 	k = keeper{inflight: again, now: time.Now}
 	if err := k.open(disk, filepath.Join(dir, "f"), slog.New(slog.DiscardHandler), func(place) int64 { return 1 << 20 }); err != nil {
 		t.Fatal(err)
@@ -141,7 +142,7 @@ func TestFullDiskWhileGroupsReadOn(t *testing.T) {
 
 // TestOneGroupCannotTakeAllRoom: each may have half of the check points.
 func TestOneGroupCannotTakeAllRoom(t *testing.T) {
-	table := newInflight(10)
+	table := newInflight(10, new(wake.Activity))
 	for i := range int64(5) {
 		if err := table.room("a"); err != nil {
 			t.Fatalf("after %d: %v", i, err)
@@ -177,7 +178,7 @@ func TestTimeOfChecks(t *testing.T) {
 		step := time.Duration(0)
 		wall := func() time.Time { return time.Now().Add(step) }
 		open := func() (*inflight, *keeper) {
-			table := newInflight(10)
+			table := newInflight(10, new(wake.Activity))
 			k := &keeper{inflight: table, now: wall}
 			if err := k.open(segment.OS(), path, slog.New(slog.DiscardHandler), func(place) int64 { return 100 }); err != nil {
 				t.Fatal(err)

@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // TestOrderOutlivesLongTimes: messages that are hidden for days stay so, and the group gets
 // no others.
 func TestOrderOutlivesLongTimes(t *testing.T) {
-	table, err := openOrders(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), time.Now(), nil)
+	table, err := openOrders(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), time.Now(), nil, new(wake.Activity))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestOrderBehindTheOffset(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	table, err := openOrders(segment.OS(), path, slog.New(slog.DiscardHandler), time.Now(), func(place) int64 { return 2 })
+	table, err := openOrders(segment.OS(), path, slog.New(slog.DiscardHandler), time.Now(), func(place) int64 { return 2 }, new(wake.Activity))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -31,6 +32,8 @@ func (f *orderFile) check() error {
 // orders are those of all groups that pop in order. A group may lose them: it gets the
 // messages again then that it has not acknowledged.
 type orders struct {
+	activity *wake.Activity // told of changes to save
+
 	mu    sync.Mutex
 	table map[groupTopic]map[int32]*order
 	stale map[groupTopic]bool // to be saved
@@ -46,8 +49,8 @@ func (g groupTopic) String() string { return g.topic + "@" + g.group }
 
 // openOrders loads the table. committed tells how far a group has read a queue; now is in
 // ms since 1970.
-func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, committed func(place) int64) (*orders, error) {
-	t := &orders{
+func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, committed func(place) int64, activity *wake.Activity) (*orders, error) {
+	t := &orders{activity: activity,
 		table: map[groupTopic]map[int32]*order{}, stale: map[groupTopic]bool{},
 		file: statefile.New(fsys, path, log, (*orderFile).check),
 	}
@@ -101,6 +104,7 @@ func (t *orders) set(p place, o *order) {
 		queues[p.queue] = o
 	}
 	t.stale[key] = true
+	t.activity.Note()
 }
 
 // expire removes what is older than orderAge at a time in ms since 1970.

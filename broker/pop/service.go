@@ -15,7 +15,6 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -94,7 +93,7 @@ func (c clock) now() int64 { return c.began.UnixMilli() + time.Since(c.began).Mi
 // New opens a Service. What was in flight when the broker ended still is.
 func New(o Options) (*Service, error) {
 	o.setDefaults()
-	s := &Service{Options: o, clock: clock{time.Now()}, inflight: newInflight(o.MaxInFlight), parking: newParking(o.MaxWaiting)}
+	s := &Service{Options: o, clock: clock{time.Now()}, inflight: newInflight(o.MaxInFlight, o.Spool.Activity()), parking: newParking(o.MaxWaiting)}
 	s.takers.New = func() any { return &taker{Service: s} }
 	s.keeper = keeper{inflight: s.inflight, now: o.Now}
 	committed := func(p place) int64 {
@@ -107,7 +106,7 @@ func New(o Options) (*Service, error) {
 		return nil, err
 	}
 	var err error
-	s.orders, err = openOrders(o.FS, filepath.Join(o.Dir, "consumerOrderInfo.json"), o.Logger, o.Now(), committed)
+	s.orders, err = openOrders(o.FS, filepath.Join(o.Dir, "consumerOrderInfo.json"), o.Logger, o.Now(), committed, o.Spool.Activity())
 	return s, err
 }
 
@@ -130,12 +129,14 @@ func (s *Service) Save() error { return errors.Join(s.keeper.save(), s.orders.sa
 // keep saves what is in flight, and then the offsets, so that little of what was
 // acknowledged comes again after a crash.
 func (s *Service) keep(ctx context.Context) error {
+	ticker := s.Spool.Activity().NewTicker(s.SaveEvery)
+	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-wake.Tick(s.SaveEvery):
+		case <-ticker.Next():
 		}
 		s.orders.expire(s.clock.now())
 		save := s.Save
@@ -146,8 +147,16 @@ func (s *Service) keep(ctx context.Context) error {
 		if err != nil && !failing {
 			s.Logger.Error("popped messages cannot be saved; trying on", "err", err)
 		}
-		failing = err != nil
+		if failing = err != nil; failing {
+			s.Spool.Activity().Note()
+		}
 	}
+}
+
+// noteMove makes keep save the offsets.
+func (s *Service) noteMove() {
+	s.moved.Store(true)
+	s.Spool.Activity().Note()
 }
 
 // Settled returns the offset before which a group whose offset is at has nothing in flight.

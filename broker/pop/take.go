@@ -147,7 +147,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 		if next != offset && t.Offsets.Advance(topic, p.group, id, offset, next) {
 			t.inflight.pass(l, next)
 			t.passed = true
-			t.moved.Store(true)
+			t.noteMove()
 		}
 	} else {
 		t.keepSlot(k)
@@ -304,6 +304,6 @@ func (t *taker) hide(l *lane, k *taken, before *order, next int64) bool {
 		t.inflight.undo(c) // an operator moved the group meanwhile
 		return false
 	}
-	t.moved.Store(true)
+	t.noteMove()
 	return true
 }

@@ -59,7 +59,7 @@ func (t *Table) Lookup(name, key string) (sum Summary, ok bool) {
 	if of := brokerFigures[name]; of != nil && key == t.o.Cluster {
 		b := t.followBroker()
 		defer b.mu.Unlock()
-		return t.summary(of(b), messages, 0)
+		return t.summary(of(b), messages, t.began)
 	}
 	return Summary{}, false
 }

@@ -33,7 +33,8 @@ type Options struct {
 type Table struct {
 	o       Options
 	seed    maphash.Seed
-	made    time.Time // on the monotonic clock
+	made    time.Time     // the last wake.Tick before New, so that ticks end steps; on the monotonic clock
+	began   time.Duration // the time of New, since made
 	shards  [shards]shard
 	entries atomic.Int64
 	full    atomic.Bool // and it was logged
@@ -88,7 +89,8 @@ func New(o Options) *Table {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	t := &Table{o: o, seed: maphash.MakeSeed(), made: time.Now()}
+	began := step - wake.Until(step)
+	t := &Table{o: o, seed: maphash.MakeSeed(), made: time.Now().Add(-began), began: began}
 	for i := range t.shards {
 		t.shards[i].topics = map[string]*Topic{}
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -179,11 +178,13 @@ const tick = time.Second
 
 // Run asks about open transactions, and keeps the table's files, until ctx ends.
 func (c *Coordinator) Run(ctx context.Context) error {
+	ticker := c.o.Spool.Activity().NewTicker(tick)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-wake.Tick(tick):
+		case <-ticker.Next():
 			c.round(ctx)
 		}
 	}
@@ -200,6 +201,9 @@ func (c *Coordinator) round(ctx context.Context) {
 		return // no decision could be stored, so each question would only count towards MaxChecks
 	}
 	c.save(ctx, c.check(ctx))
+	if p := &c.progress; p.waiting != nil || p.failing || c.table.anyOpen() {
+		c.o.Spool.Activity().Note()
+	}
 }
 
 // Settle notes all there is, so that the next start, of this broker or of Apache's, finds

@@ -243,6 +243,12 @@ func (t *table) changed() bool {
 	return len(t.changes) > 0
 }
 
+func (t *table) anyOpen() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.open) > 0
+}
+
 // take returns what has changed since it was last called, and the log offset before which
 // nothing is missing then: not the records of decisions under way, nor what the dispatcher
 // has yet to show.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // An orderedKeeper saves notes through a Keeper, at once or deferred, and never replaces a note by an older
@@ -72,7 +74,7 @@ const (
 
 // keepPositions applies the cuts of idle sources and saves the positions, until ctx ends.
 func (l *Ledger) keepPositions(ctx context.Context) {
-	timer := time.NewTimer(SavePositionInterval)
+	timer := time.NewTimer(wake.Until(SavePositionInterval))
 	defer timer.Stop()
 	for {
 		select {
@@ -84,7 +86,7 @@ func (l *Ledger) keepPositions(ctx context.Context) {
 		if l.tails.applyIdleCuts() {
 			timer.Reset(cutRetry)
 		} else {
-			timer.Reset(SavePositionInterval)
+			timer.Reset(wake.Until(SavePositionInterval))
 		}
 		l.SavePositions()
 	}

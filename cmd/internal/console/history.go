@@ -29,7 +29,8 @@ func (c *Console) Run(ctx context.Context) error {
 	for {
 		began := time.Now()
 		c.history.add(sampleOf(c.describe(ctx, c.o.Report())))
-		if !wake.Sleep(ctx, min(max(samplePause*time.Since(began), minSamplePause), maxSamplePause)) {
+		pause := min(max(samplePause*time.Since(began), minSamplePause), maxSamplePause)
+		if !wake.Sleep(ctx, pause.Truncate(minSamplePause)-minSamplePause+wake.Until(minSamplePause)) { // ends at a wake.Tick
 			return nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // OpenWithSockets is Open for a node that has inherited sockets from systemd, and leaves their clients waiting
@@ -16,3 +17,6 @@ func OpenWithSockets(o Options, inherited *sockets.Set, grace time.Duration) (*N
 	n.electionGrace = grace
 	return n, n.open(inherited)
 }
+
+// Stores returns the unreplicated stores, by role.
+func (n *Node) Stores() map[string]*spool.Spool { return n.stores }

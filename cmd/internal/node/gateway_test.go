@@ -185,7 +185,9 @@ func TestMovingAnUpstreamToAGatewayNeitherLosesNorRepeats(t *testing.T) {
 		site := &deafNetwork{Network: s.network}
 		edge := nodetest.Start(t, site, dir, "roles=sidecar")
 		post(t, s.network, edge, "acknowledged")
+		awaitBodies(t, atCore, "demo", "acknowledged")
 		awaitDrained(t, edge)
+		synctest.Wait() // no request may be in flight when the responses stop
 		site.deaf.Store(true)
 		post(t, s.network, edge, "unacknowledged")
 		awaitBodies(t, atCore, "demo", "acknowledged", "unacknowledged")

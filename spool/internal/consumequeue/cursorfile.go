@@ -22,6 +22,7 @@ const (
 func (set *CursorSet) markDirty() {
 	if !set.dirty.Swap(true) {
 		set.moved.Notify()
+		set.store.dir.Activity.Note()
 	}
 }
 

@@ -39,7 +39,7 @@ func (m *Manager) retireExpired() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	expired := m.expired()
+	expired := m.expired(0)
 	m.hookBlocked = len(expired) > 0 && m.hooks.object(expired[len(expired)-1].End()) != nil
 	for range expired {
 		if m.retireOldest() != nil {
@@ -48,9 +48,9 @@ func (m *Manager) retireExpired() {
 	}
 }
 
-// expired returns the segments at the log's start that are too old. The caller holds mu.
-func (m *Manager) expired() []*segment.Segment {
-	now := m.clock.now(m.dir.Now())
+// expired returns the segments at the log's start that are too old, or will be within a time. The caller holds mu.
+func (m *Manager) expired(within time.Duration) []*segment.Segment {
+	now := m.clock.now(m.dir.Now()) + within.Milliseconds()
 	maxAge := m.maxAge(now)
 	segs, n := m.segments.Segments(), 0
 	for i, next := range segs[1:] {
@@ -93,8 +93,8 @@ const topicAgeInterval = 10 * time.Second
 // hideExpiredByTopic hides the messages that are older than their topic's own limit, unless a cursor
 // retains them. They stay in the log until their segment is deleted.
 func (m *Manager) hideExpiredByTopic() {
-	// A follower does not know the cursors.
-	if m.o.TopicMaxAge == nil || m.follower() && m.o.KeepUnread || time.Since(m.topicAgesAt) < topicAgeInterval {
+	// A follower does not know the cursors. Half an Interval allows for the jitter of the passes.
+	if m.o.TopicMaxAge == nil || m.follower() && m.o.KeepUnread || time.Since(m.topicAgesAt) < topicAgeInterval-Interval/2 {
 		return
 	}
 	m.topicAgesAt = time.Now()

@@ -204,7 +204,7 @@ func (m *Manager) blocked(deficit int64) bool {
 	for ; deficit > 0 && n < len(segs)-1; n++ {
 		deficit -= segs[n].Bytes()
 	}
-	if n == 0 && len(m.expired()) > 0 {
+	if n == 0 && len(m.expired(0)) > 0 {
 		n = 1
 	}
 	return n > 0 && m.retainedBy(segs[n-1]) != ""

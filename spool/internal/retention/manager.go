@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// Interval is the longest time between two passes.
+	// Interval is the longest time between two passes, unless the store is idle.
 	Interval = time.Second
 	// RunNow repeats its pass every hookRetry, for at most hookTimeout, while a hook keeps expired segments.
 	hookRetry   = 10 * time.Millisecond
@@ -72,6 +72,7 @@ type Manager struct {
 	hooks  hooks
 	gate   commitlog.Gate
 	runNow chan chan<- struct{}
+	idle   atomic.Pointer[chan struct{}] // nil unless the store is idle; closed after the next pass
 
 	capacity capacity
 	sample   atomic.Pointer[diskSample]
@@ -158,11 +159,20 @@ func (m *Manager) RetireOldest() (err error) {
 
 // Run runs a pass every Interval and on request, until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
+	ticker := m.dir.Activity.NewTicker(Interval)
+	defer ticker.Stop()
+	defer m.setIdle(false)
 	for {
-		m.Pass(ctx)
+		before := m.Stats()
+		if m.Pass(ctx); m.Stats() != before || m.unfinished() {
+			m.dir.Activity.Note()
+		}
+		tick := ticker.Next()
+		m.setIdle(ticker.Slowed())
 		select {
-		case <-wake.Tick(Interval):
+		case <-tick:
 		case <-m.dir.SpaceCheck:
+			m.dir.Activity.Note()
 		case done := <-m.runNow:
 			m.topicAgesAt = time.Time{}
 			start := time.Now()
