@@ -15,20 +15,20 @@ import (
 // retention takes a file off that list before it deletes it. A power cut in between leaves more than is listed.
 
 // reportMissing records a loss for what the checkpoint lists and the store lacks.
-func (l *Log) reportMissing(want checkpoint.Extent) {
+func (ld *loader) reportMissing(want checkpoint.Extent) {
 	report := func(from, to int64, cause string) {
-		l.logger.Error("messages are missing", "cause", cause, "from", from, "to", to)
-		l.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: cause, Seed: true})
+		ld.log.logger.Error("messages are missing", "cause", cause, "from", from, "to", to)
+		ld.log.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: cause, Seed: true})
 	}
-	if want.Known && want.Start < l.Base() {
-		report(want.Start, l.Base(), "the oldest log files were missing")
+	if want.Known && want.Start < ld.log.Base() {
+		report(want.Start, ld.log.Base(), "the oldest log files were missing")
 	}
-	if want.Held != (checkpoint.HeldFiles{}) && want.Held != l.heldFiles() {
+	if want.Held != (checkpoint.HeldFiles{}) && want.Held != ld.log.heldFiles() {
 		report(want.Held.From, want.Held.To, "files in held/ were missing or replaced")
 	}
-	for _, f := range l.retained.Files() {
-		if errors.Is(l.verifier.checkRetained(f), errChanged) {
-			l.verifier.short = append(l.verifier.short, f)
+	for _, f := range ld.log.retained.Files() {
+		if errors.Is(ld.log.verifier.checkRetained(f), errChanged) {
+			ld.log.verifier.short = append(ld.log.verifier.short, f)
 			report(f.From, f.To, "file in held/ was too short")
 		}
 	}
@@ -84,16 +84,16 @@ const maxRecreated = 4096
 // recreateOldest creates an empty file in place of the first segment, if the checkpoint lists one that is gone.
 // The log then keeps its start, so no follower deletes those segments, and they are repaired like any others.
 // After a power cut, the next start finds the file missing or too short again.
-func (l *Log) recreateOldest(want checkpoint.Extent, bases []int64) (recreated bool, err error) {
-	if !l.dir.HasPeers || !want.Known || len(bases) == 0 {
+func (ld *loader) recreateOldest(want checkpoint.Extent, bases []int64) (recreated bool, err error) {
+	if !ld.log.dir.HasPeers || !want.Known || len(bases) == 0 {
 		return false, nil
 	}
-	if gone, size := bases[0]-want.Start, l.o.SegmentBytes; gone <= 0 || gone%size != 0 || gone/size > maxRecreated {
+	if gone, size := bases[0]-want.Start, ld.log.o.SegmentBytes; gone <= 0 || gone%size != 0 || gone/size > maxRecreated {
 		return false, nil
 	}
-	f, err := l.dir.FS.Create(l.dir.Path(segmentName(want.Start)))
+	f, err := ld.log.dir.FS.Create(ld.log.dir.Path(segmentName(want.Start)))
 	if err != nil {
 		return false, fmt.Errorf("cannot replace a missing log file: %w", err)
 	}
-	return true, errors.Join(f.Close(), l.dir.FS.SyncDir(l.dir.Path(DirName)))
+	return true, errors.Join(f.Close(), ld.log.dir.FS.SyncDir(ld.log.dir.Path(DirName)))
 }

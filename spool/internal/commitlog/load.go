@@ -14,8 +14,9 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// findings are what Open passes to Recover.
-type findings struct {
+// A loader opens the log's files, and keeps its findings for Recover.
+type loader struct {
+	log     *Log
 	fresh   bool             // there were no segment files
 	damaged map[int64]string // the cause, by segment base
 }
@@ -24,30 +25,30 @@ func segmentName(base int64) string { return filepath.Join(DirName, segment.File
 
 // loadSegments opens the segment files, after quarantining those that cannot belong to this log.
 // saved is nil without a checkpoint.
-func (l *Log) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) error {
-	bases, err := segment.Bases(l.dir.FS, l.dir.Path(DirName))
+func (ld *loader) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) error {
+	bases, err := segment.Bases(ld.log.dir.FS, ld.log.dir.Path(DirName))
 	if err != nil {
 		return err
 	}
-	if bases, err = l.quarantineMisaligned(saved, bases); err != nil {
+	if bases, err = ld.quarantineMisaligned(saved, bases); err != nil {
 		return err
 	}
-	if bases, err = l.quarantineDistant(saved, bases); err != nil {
+	if bases, err = ld.quarantineDistant(saved, bases); err != nil {
 		return err
 	}
-	if l.o.SegmentBytes, err = l.chooseSegmentSize(saved, bases); err != nil {
+	if ld.log.o.SegmentBytes, err = ld.chooseSegmentSize(saved, bases); err != nil {
 		return err
 	}
-	if err := l.shortenOversized(bases); err != nil {
+	if err := ld.shortenOversized(bases); err != nil {
 		return err
 	}
-	recreated, err := l.recreateOldest(want, bases)
+	recreated, err := ld.recreateOldest(want, bases)
 	if err != nil {
 		return err
 	}
 	var report segment.Loaded
-	l.segments, report, err = segment.Load(segment.Options{
-		FS: l.dir.FS, Dir: l.dir.Path(DirName), SpareDir: l.dir.Path(SpareDir), Size: l.o.SegmentBytes,
+	ld.log.segments, report, err = segment.Load(segment.Options{
+		FS: ld.log.dir.FS, Dir: ld.log.dir.Path(DirName), SpareDir: ld.log.dir.Path(SpareDir), Size: ld.log.o.SegmentBytes,
 	})
 	if err != nil {
 		return err
@@ -55,34 +56,34 @@ func (l *Log) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) error
 	if recreated {
 		report.Missing, report.Extended = append(report.Missing, want.Start), report.Extended[1:]
 	}
-	l.findings = findings{fresh: len(bases) == 0, damaged: make(map[int64]string)}
+	ld.fresh, ld.damaged = len(bases) == 0, make(map[int64]string)
 	for _, base := range report.Extended {
-		l.findings.damaged[base] = "log file was too short"
-		l.logger.Error("log file was too short, extended with zeros", "segment", segment.FileName(base))
+		ld.damaged[base] = "log file was too short"
+		ld.log.logger.Error("log file was too short, extended with zeros", "segment", segment.FileName(base))
 	}
 	for _, base := range report.Missing {
-		l.findings.damaged[base] = "log file was missing"
-		l.logger.Error("log file is missing", "segment", segment.FileName(base))
+		ld.damaged[base] = "log file was missing"
+		ld.log.logger.Error("log file is missing", "segment", segment.FileName(base))
 	}
 	return nil
 }
 
 // chooseSegmentSize returns the size of an existing log's segments, or else one that suits the options.
-func (l *Log) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, error) {
-	size := l.o.SegmentBytes
-	l.wantedSegmentBytes = size
+func (ld *loader) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, error) {
+	size := ld.log.o.SegmentBytes
+	ld.log.wantedSegmentBytes = size
 	// With fewer than four segments, retention would delete in large leaps.
-	if limit := l.o.MaxBytes; limit > 0 && limit/4 < size {
-		l.wantedSegmentBytes = max(limit/4&^(pageSize-1), checkpoint.MinSegmentBytes)
-		l.logger.Info("segments made smaller to fit the limit", "segment_bytes", l.wantedSegmentBytes, "max_bytes", limit)
+	if limit := ld.log.o.MaxBytes; limit > 0 && limit/4 < size {
+		ld.log.wantedSegmentBytes = max(limit/4&^(pageSize-1), checkpoint.MinSegmentBytes)
+		ld.log.logger.Info("segments made smaller to fit the limit", "segment_bytes", ld.log.wantedSegmentBytes, "max_bytes", limit)
 	}
 	if len(bases) == 0 {
 		if bits.UintSize == 32 { // several segments must fit into the address space
-			return min(l.wantedSegmentBytes, 64<<20), nil
+			return min(ld.log.wantedSegmentBytes, 64<<20), nil
 		}
-		return l.wantedSegmentBytes, nil
+		return ld.log.wantedSegmentBytes, nil
 	}
-	found, err := l.segmentSizeOnDisk(bases)
+	found, err := ld.segmentSizeOnDisk(bases)
 	if err != nil {
 		return 0, err
 	}
@@ -94,17 +95,17 @@ func (l *Log) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, e
 		found = size
 	}
 	if found > size {
-		l.logger.Info("the log keeps its file size; segments end early", "file_bytes", found, "configured", size)
+		ld.log.logger.Info("the log keeps its file size; segments end early", "file_bytes", found, "configured", size)
 	} else if found < size {
-		l.logger.Warn("the log keeps the segment size it was made with", "segment_bytes", found, "configured", size)
+		ld.log.logger.Warn("the log keeps the segment size it was made with", "segment_bytes", found, "configured", size)
 	}
 	return found, nil
 }
 
 // segmentSizeOnDisk returns the smallest distance between the files, or the length of the only one.
-func (l *Log) segmentSizeOnDisk(bases []int64) (int64, error) {
+func (ld *loader) segmentSizeOnDisk(bases []int64) (int64, error) {
 	if len(bases) == 1 {
-		info, err := l.dir.FS.Stat(l.dir.Path(segmentName(bases[0])))
+		info, err := ld.log.dir.FS.Stat(ld.log.dir.Path(segmentName(bases[0])))
 		if err != nil {
 			return 0, err
 		}
@@ -118,23 +119,23 @@ func (l *Log) segmentSizeOnDisk(bases []int64) (int64, error) {
 }
 
 // expectedSegmentSize is the best guess before the files have been examined.
-func (l *Log) expectedSegmentSize(saved *checkpoint.Slot) int64 {
+func (ld *loader) expectedSegmentSize(saved *checkpoint.Slot) int64 {
 	if saved != nil {
 		return saved.SegmentBytes
 	}
-	return l.o.SegmentBytes
+	return ld.log.o.SegmentBytes
 }
 
 // quarantineMisaligned removes the files that are not a whole number of segments away from the majority.
-func (l *Log) quarantineMisaligned(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
-	size := l.expectedSegmentSize(saved)
+func (ld *loader) quarantineMisaligned(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
+	size := ld.expectedSegmentSize(saved)
 	count := make(map[int64]int)
 	for _, base := range bases {
 		count[base%size]++
 	}
 	for remainder, n := range count {
 		if 2*n > len(bases) {
-			return l.quarantineSegments(bases, "log file does not fit between the others, moved to quarantine",
+			return ld.quarantineSegments(bases, "log file does not fit between the others, moved to quarantine",
 				func(base int64) bool { return base%size != remainder })
 		}
 	}
@@ -145,8 +146,8 @@ func (l *Log) quarantineMisaligned(saved *checkpoint.Slot, bases []int64) ([]int
 const maxMissing = 16
 
 // quarantineDistant keeps one run of neighbouring files: the one around the checkpoint's offset, or else the longest.
-func (l *Log) quarantineDistant(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
-	size := l.expectedSegmentSize(saved)
+func (ld *loader) quarantineDistant(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
+	size := ld.expectedSegmentSize(saved)
 	var runs [][]int64
 	for i, base := range bases {
 		if i == 0 || base-bases[i-1] > maxMissing*size {
@@ -163,20 +164,20 @@ func (l *Log) quarantineDistant(saved *checkpoint.Slot, bases []int64) ([]int64,
 			keep = run
 		}
 	}
-	return l.quarantineSegments(bases, "log file is far from the others, moved to quarantine",
+	return ld.quarantineSegments(bases, "log file is far from the others, moved to quarantine",
 		func(base int64) bool { return base < keep[0] || base > keep[len(keep)-1] })
 }
 
 // quarantineSegments moves the files for which drop is true, and returns the bases of the others.
-func (l *Log) quarantineSegments(bases []int64, logMessage string, drop func(base int64) bool) ([]int64, error) {
+func (ld *loader) quarantineSegments(bases []int64, logMessage string, drop func(base int64) bool) ([]int64, error) {
 	var kept []int64
 	for _, base := range bases {
 		if !drop(base) {
 			kept = append(kept, base)
 			continue
 		}
-		l.logger.Error(logMessage, "file", segment.FileName(base))
-		if err := l.dir.Quarantine(segmentName(base)); err != nil {
+		ld.log.logger.Error(logMessage, "file", segment.FileName(base))
+		if err := ld.log.dir.Quarantine(segmentName(base)); err != nil {
 			return nil, err
 		}
 	}
@@ -184,31 +185,31 @@ func (l *Log) quarantineSegments(bases []int64, logMessage string, drop func(bas
 }
 
 // shortenOversized truncates files that are longer than a segment, after copying the excess into quarantine.
-func (l *Log) shortenOversized(bases []int64) error {
+func (ld *loader) shortenOversized(bases []int64) error {
 	for _, base := range bases {
-		path := l.dir.Path(segmentName(base))
-		info, err := l.dir.FS.Stat(path)
+		path := ld.log.dir.Path(segmentName(base))
+		info, err := ld.log.dir.FS.Stat(path)
 		if err != nil {
 			return err
 		}
-		if info.Size() <= l.o.SegmentBytes {
+		if info.Size() <= ld.log.o.SegmentBytes {
 			continue
 		}
-		l.logger.Error("log file is too long, the rest is moved to quarantine", "file", path, "bytes", info.Size())
-		if err := l.shorten(path, info.Size()); err != nil {
+		ld.log.logger.Error("log file is too long, the rest is moved to quarantine", "file", path, "bytes", info.Size())
+		if err := ld.shorten(path, info.Size()); err != nil {
 			return fmt.Errorf("shorten %s: %w", path, err)
 		}
 	}
 	return nil
 }
 
-func (l *Log) shorten(path string, size int64) error {
-	f, err := l.dir.FS.Open(path)
+func (ld *loader) shorten(path string, size int64) error {
+	f, err := ld.log.dir.FS.Open(path)
 	if err != nil {
 		return err
 	}
-	keep := l.o.SegmentBytes
-	excess := l.dir.NewCopy(filepath.Join(storedir.QuarantineDir, fmt.Sprintf("%s-rest-%d", filepath.Base(path), size-keep)))
+	keep := ld.log.o.SegmentBytes
+	excess := ld.log.dir.NewCopy(filepath.Join(storedir.QuarantineDir, fmt.Sprintf("%s-rest-%d", filepath.Base(path), size-keep)))
 	buf := make([]byte, 256<<10)
 	for at := keep; at < size && err == nil; at += int64(len(buf)) {
 		part := buf[:min(int64(len(buf)), size-at)]
@@ -227,25 +228,25 @@ func (l *Log) shorten(path string, size int64) error {
 
 // loadRetained lists the files of retained records. Those that are not before the log belong to
 // another one, as when its segments were removed, and are quarantined.
-func (l *Log) loadRetained(saved checkpoint.Extent) (err error) {
-	if l.retained, err = held.Open(l.dir.FS, l.dir.Root); err != nil {
+func (ld *loader) loadRetained(saved checkpoint.Extent) (err error) {
+	if ld.log.retained, err = held.Open(ld.log.dir.FS, ld.log.dir.Root); err != nil {
 		return err
 	}
-	l.reportMissing(saved)
-	end := min(l.Base()+l.o.SegmentBytes, l.segments.Last().Base())
-	if l.CompleteFrom() <= end {
+	ld.reportMissing(saved)
+	end := min(ld.log.Base()+ld.log.o.SegmentBytes, ld.log.segments.Last().Base())
+	if ld.log.CompleteFrom() <= end {
 		return nil
 	}
-	for _, f := range l.retained.Files() {
+	for _, f := range ld.log.retained.Files() {
 		if f.To <= end {
 			continue
 		}
-		l.logger.Error("held records do not fit the log, moved to quarantine", "file", f.Name())
-		l.dir.RecordLoss(storedir.Loss{From: f.From, To: f.To, Cause: "held records do not fit the log"})
-		if err := l.dir.Quarantine(filepath.Join(held.Dir, f.Name())); err != nil {
+		ld.log.logger.Error("held records do not fit the log, moved to quarantine", "file", f.Name())
+		ld.log.dir.RecordLoss(storedir.Loss{From: f.From, To: f.To, Cause: "held records do not fit the log"})
+		if err := ld.log.dir.Quarantine(filepath.Join(held.Dir, f.Name())); err != nil {
 			return err
 		}
 	}
-	l.retained, err = held.Open(l.dir.FS, l.dir.Root)
+	ld.log.retained, err = held.Open(ld.log.dir.FS, ld.log.dir.Root)
 	return err
 }

@@ -70,7 +70,7 @@ type Options struct {
 }
 
 // A Log is an open commit log. Call Recover and SetSpace before using it; after that, its methods
-// may be called concurrently.
+// may be called concurrently. It owns the three positions and the files; its parts do the work on them.
 type Log struct {
 	Reader   Reader
 	Repairs  Repairs
@@ -87,8 +87,8 @@ type Log struct {
 
 	wantedSegmentBytes int64
 
-	findings findings
-	crcFrom  int64 // records from this offset on have a record CRC; set by Recover
+	loader  loader
+	crcFrom int64 // records from this offset on have a record CRC; set by Recover
 
 	failedWrite atomic.Pointer[FailedWrite]
 
@@ -121,18 +121,18 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 		stall:           stallWatch{start: time.Now()},
 		committedSignal: wake.NewSignal(),
 	}
-	l.Reader.log, l.Repairs.log, l.verifier.log, l.writer.log = l, l, l, l
+	l.Reader.log, l.Repairs.log, l.verifier.log, l.writer.log, l.loader.log = l, l, l, l, l
 	l.Flusher = Flusher{log: l, appended: wake.NewSignal(), hurry: wake.NewSignal()}
 	l.Preparer = Preparer{log: l, signal: wake.NewSignal()}
 	if st.Truncation != nil {
-		if err := l.eraseTail(*st.Truncation, st.Slot.SegmentBytes); err != nil {
+		if err := l.loader.eraseTail(*st.Truncation, st.Slot.SegmentBytes); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.loadSegments(st.Slot, st.Extent); err != nil {
+	if err := l.loader.loadSegments(st.Slot, st.Extent); err != nil {
 		return nil, err
 	}
-	if err := l.loadRetained(st.Extent); err != nil {
+	if err := l.loader.loadRetained(st.Extent); err != nil {
 		return nil, errors.Join(err, l.segments.Close())
 	}
 	return l, nil

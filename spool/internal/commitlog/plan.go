@@ -22,7 +22,7 @@ const (
 
 func newWalk(l *Log, st checkpoint.State, last storedir.LastRun, queues Replayer) *walk {
 	w := &walk{log: l, queues: queues, last: last, flushed: st.Flushed, clean: last.Shutdown == storedir.Clean, lastRecord: noRecord}
-	w.flushedUnknown = last.Shutdown != storedir.ForeignCrash && st.Slot == nil && st.Flushed == 0 && !l.findings.fresh
+	w.flushedUnknown = last.Shutdown != storedir.ForeignCrash && st.Slot == nil && st.Flushed == 0 && !l.loader.fresh
 	if s := st.Slot; s != nil {
 		w.flushed = max(w.flushed, s.Dispatched)
 		w.savedStoreTime, w.clockStepAt, w.commitLimit = s.LastStoreTime, s.ClockStepAt, s.Dispatched
@@ -49,7 +49,7 @@ func (w *walk) plan(st checkpoint.State) (err error) {
 	}
 	l, saved := w.log, st.Slot
 	switch {
-	case l.findings.fresh:
+	case l.loader.fresh:
 		err := w.rebuild()
 		w.clean = true // nothing follows the first byte
 		return err
@@ -107,11 +107,11 @@ func (w *walk) checkFirstRecords() error {
 		if err != nil {
 			return err
 		}
-		if ok || l.findings.damaged[seg.Base()] != "" {
+		if ok || l.loader.damaged[seg.Base()] != "" {
 			continue
 		}
 		if size, magic, _ := firstHeader(seg); magic != message.MagicBlank || int64(size) != l.o.SegmentBytes {
-			l.findings.damaged[seg.Base()] = "damaged from its beginning on"
+			l.loader.damaged[seg.Base()] = "damaged from its beginning on"
 		}
 	}
 	return nil
@@ -193,7 +193,7 @@ func (w *walk) start() (start int64, err error) {
 			return nil
 		})
 	}
-	for base := range l.findings.damaged {
+	for base := range l.loader.damaged {
 		start = min(start, max(base, l.Base()))
 	}
 	return start, err

@@ -106,7 +106,7 @@ func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
 	}
 	l.Flusher.oldest = cmp.Or(l.segments.Find(flushed), seg)
 	l.checkpoint.MarkFlushed(flushed)
-	l.findings = findings{}
+	l.loader = loader{}
 }
 
 // makeDurable syncs the records that the walk accepted, and returns the flushed offset. After a crash

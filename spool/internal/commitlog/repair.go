@@ -27,7 +27,7 @@ func (w *walk) repair(next int64) error {
 		if err != nil && !segment.NoSpace(err) {
 			return err
 		}
-		cause := l.findings.damaged[seg.Base()]
+		cause := l.loader.damaged[seg.Base()]
 		if cause == "" && file == "" && err == nil {
 			cause = "zeros where records were"
 		} else if cause == "" {

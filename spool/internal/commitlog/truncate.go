@@ -53,14 +53,14 @@ func (l *Log) BeginTruncation(offset int64) error {
 
 // eraseTail durably removes every byte of the truncated records. Later segments are deleted rather than
 // recycled, because their records would be valid again at the same offsets.
-func (l *Log) eraseTail(t checkpoint.Truncation, segmentBytes int64) error {
-	fsys := l.dir.FS
-	bases, err := segment.Bases(fsys, l.dir.Path(DirName))
+func (ld *loader) eraseTail(t checkpoint.Truncation, segmentBytes int64) error {
+	fsys := ld.log.dir.FS
+	bases, err := segment.Bases(fsys, ld.log.dir.Path(DirName))
 	if err != nil {
 		return err
 	}
 	for _, base := range slices.Backward(bases) {
-		path := l.dir.Path(segmentName(base))
+		path := ld.log.dir.Path(segmentName(base))
 		if base > t.Offset {
 			err = fsys.Remove(path)
 		} else if base+segmentBytes > t.Offset {
@@ -70,7 +70,7 @@ func (l *Log) eraseTail(t checkpoint.Truncation, segmentBytes int64) error {
 			return fmt.Errorf("cannot truncate the log at %d: %w", t.Offset, err)
 		}
 	}
-	return fsys.SyncDir(l.dir.Path(DirName))
+	return fsys.SyncDir(ld.log.dir.Path(DirName))
 }
 
 // zeroRange durably zeroes the bytes [from, to) of a file. It leaves the sparse end of the file unallocated.
