@@ -69,7 +69,7 @@ func (p *Preparer) Run(ctx context.Context) {
 			}
 			wake.Sleep(ctx, prepareBackoff)
 		}
-		if failing = err != nil; filled {
+		if failing = err != nil; failing || filled {
 			continue
 		}
 		p.await(ctx, rate.last > 0 || end != rate.end, end)
