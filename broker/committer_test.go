@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -8,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -71,6 +73,22 @@ func TestFailedFlushFailsOnlyTheSendsThatNeedIt(t *testing.T) {
 		}
 		if totals := e.broker.Totals(); totals.Stored != 1 || totals.Refused != 2 {
 			t.Errorf("totals %+v, want 1 stored and 2 refused", totals)
+		}
+	})
+}
+
+func TestFailedFlushOfAPutSaysThatTheOutcomeIsUnknown(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		disk, onDisk := faultyDisk(t, dir)
+		e := start(t, dir, onDisk)
+		e.storeFails = true
+		e.createTopic("t", 1)
+		synctest.Wait()
+		disk.SetHook(onLog(faultfs.Sync, func(faultfs.Op) error { return syscall.EIO }))
+		_, err := e.broker.Put(t.Context(), "t", somewhere, []message.Message{{Body: []byte("x")}})
+		if !errors.Is(err, ErrAppended) || !strings.HasSuffix(protocol.AsError(err).Remark, protocol.RemarkUnknown) {
+			t.Errorf("error %v", err)
 		}
 	})
 }

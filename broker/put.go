@@ -18,6 +18,13 @@ import (
 // failed. Unlike messages that were rejected with that code, they may be in the log after a restart.
 var ErrAppended = errors.New(protocol.RemarkUnknown)
 
+// An appendedError wraps ErrAppended. Its remark says so too, because inputs show only that to producers.
+type appendedError struct{ coded *protocol.Error }
+
+func (e appendedError) Error() string { return e.coded.Error() }
+
+func (e appendedError) Unwrap() []error { return []error{e.coded, ErrAppended} }
+
 // A PutResult says where a message of a Put stands.
 type PutResult struct {
 	UniqueKey      string
@@ -134,7 +141,7 @@ func (s *staging) commitPut(ctx context.Context, send *Send, began time.Time, re
 	}
 	if err = storeError(err); err != nil {
 		if protocol.AsError(err).Code == protocol.ServiceNotAvailable {
-			return fmt.Errorf("%w; %w", err, ErrAppended)
+			return appendedError{sendFailure(err, true)}
 		}
 		return err
 	}
