@@ -146,6 +146,10 @@ func TestFullFloorRejectsSendsAndServesPulls(t *testing.T) {
 		target := startFloor(t, sync, minSegmentBytes).Target
 		sent, err := Send(t.Context(), sendOptions(target, 300))
 		expectError(t, err, "segment is full")
+		small := sendOptions(target, 1)
+		small.Size = 1
+		_, err = Send(t.Context(), small)
+		expectError(t, err, "segment is full")
 		if r, err := Pull(t.Context(), PullOptions{target, 0, 32}); err != nil || r.Messages != sent.Messages {
 			t.Errorf("sent %v; pulled %v, %v", sent, r, err)
 		}

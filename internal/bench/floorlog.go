@@ -34,6 +34,7 @@ type floorLog struct {
 	mu       sync.Mutex // guards the fields below and all queues; held during a write
 	end      int        // of the last record
 	buffered []byte     // records before end that the next flush or read writes
+	full     bool       // an append has not fitted, so smaller ones are rejected too
 	failure  error      // of the first failed write
 	topics   map[string][]floorQueue
 }
@@ -133,7 +134,7 @@ func (l *floorLog) append(sends []stagedSend, records []byte, buffer bool) error
 	now := time.Now().UnixMilli()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(records) > len(l.mapped)-l.end {
+	if l.full = l.full || len(records) > len(l.mapped)-l.end; l.full {
 		return errSegmentFull
 	}
 	at := 0
