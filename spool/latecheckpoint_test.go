@@ -57,7 +57,7 @@ func (k *killedStore) checkPowerCut(op faultfs.Op) {
 	o.PackQueues, o.QueueFileEntries = k.o.PackQueues, k.o.QueueFileEntries
 	k.must(k.ffs.Crash(newRand(uint64(op.N)), o.Dir))
 	s := mustOpen(k.T, o)
-	defer s.Close()
+	defer func() { k.must(s.Close()) }()
 	all := []string{"0", "1", "2", "3"}
 	for i := range k.topics {
 		got := bodies(k.T, s, s.Queue(fmt.Sprint("T", i), 0))

@@ -17,7 +17,7 @@ func TestWriteAllEqualsWrite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.Close()
+		defer func() { _ = s.Close() }() // the test reads nothing afterwards
 		rng := rand.New(rand.NewPCG(1, 2))
 		var all []*Queue
 		for id := range int32(queues) {
