@@ -142,6 +142,7 @@ func (m *Manager) PrepareSegment() error {
 	err := m.EnsureNext(m.ordinaryReserve())
 	if errors.Is(err, commitlog.ErrFull) {
 		m.noNext.Store(true)
+		m.dir.Activity.Note() // the next pass allows another try
 		return nil
 	}
 	return err
