@@ -288,6 +288,7 @@ func TestPopStartsExactlyAndFindsNewTopicsAndQueues(t *testing.T) {
 		time.Sleep(time.Second)
 		p := e.consumer(client.PopOptions{Subscriptions: []client.Subscription{{Topic: "t"}, {Topic: "u"}}})
 		e.createTopic("t", 2)
+		time.Sleep(time.Second / 2) // between two retries of the consumer, which could find u on only one broker
 		e.createTopic("u", 1)
 		e.send("t", "a", 0, "after")
 		e.send("t", "a", 1, "new queue 1")
