@@ -104,8 +104,8 @@ func TestScaleIdle(t *testing.T) {
 	before := ticksUsed(t, edge.Child.PID())
 	<-time.After(during)
 	percent := float64(ticksUsed(t, edge.Child.PID())-before) / during.Seconds()
-	note(t, "processor time of an idle sidecar", "≤ 0.5 %", "%.2f %%", percent)
-	if percent > 0.5 {
+	note(t, "processor time of an idle sidecar", "≤ 0.2 %", "%.2f %%", percent)
+	if percent > 0.2 {
 		t.Error("the aim is missed")
 	}
 }
