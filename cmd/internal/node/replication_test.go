@@ -59,6 +59,11 @@ func TestRoleChangesKeepAddressesAndLeakNothing(t *testing.T) {
 			// Without collections, no finalizer closes a file that was forgotten.
 			defer debug.SetGCPercent(debug.SetGCPercent(-1))
 			goroutines, descriptors := usage()
+			for range 3 { // a new master serves before all its goroutines have started, so one count may be too low
+				change()
+				started, _ := usage()
+				goroutines = max(goroutines, started)
+			}
 			const changes = 20
 			for range changes {
 				change()
