@@ -211,13 +211,9 @@ func (b *Batch) summarize(e *entry, m *message.Message, keys *Keys, indexKeys bo
 		tags, _ := message.Property(m.Properties, message.PropertyTags)
 		b.keys.setTags(tags)
 	}
-	e.tagsCode = int32(b.keys.TagsCode) // a 32-bit hash
-	switch {
-	case m.SysFlag.Transaction() == message.TransactionRollback: // never indexed
-	case len(b.keys.Hashes) > summaryKeys:
-		e.keyCount = tooManyKeys
-	default:
-		e.keyCount = int8(copy(e.hashes[:], b.keys.Hashes))
+	e.tagsCode = int32(b.keys.TagsCode)                         // a 32-bit hash
+	if m.SysFlag.Transaction() != message.TransactionRollback { // a rollback is never indexed
+		e.keyCount = b.keys.copyHashes(&e.hashes)
 	}
 }
 

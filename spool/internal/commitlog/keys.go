@@ -14,7 +14,7 @@ type KeyScanner struct {
 	Hashes   []int32 // of the record's keys and tag, for the key index
 
 	// All texts in the index begin with their topic, so the hashes of the last topic's prefixes are kept.
-	topic                string
+	topic                []byte
 	keyPrefix, tagPrefix int32
 }
 
@@ -23,10 +23,7 @@ func (k *KeyScanner) setTags(tags []byte) { k.TagsCode, k.Hashes = message.TagHa
 
 // ScanKeys sets the results of k for a record. Each hash is index.Hash of the text from index.AppendKey or index.AppendTag.
 func ScanKeys[T string | []byte](k *KeyScanner, topic T, properties []byte) {
-	if k.topic != string(topic) {
-		k.setTopic(string(topic))
-	}
-	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
+	beginRecord(k, topic)
 	message.EachProperty(properties, func(name, value []byte) bool {
 		switch string(name) {
 		case message.PropertyUniqueKey:
@@ -45,10 +42,7 @@ type Keys struct{ Unique, Others, Tags []byte }
 
 // set is ScanKeys for properties that have been scanned already. The hashes may be in another order.
 func (k *KeyScanner) set(topic string, keys *Keys) {
-	if k.topic != topic {
-		k.setTopic(topic)
-	}
-	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
+	beginRecord(k, topic)
 	if len(keys.Unique) > 0 {
 		k.addKey(keys.Unique)
 	}
@@ -60,11 +54,19 @@ func (k *KeyScanner) set(topic string, keys *Keys) {
 	}
 }
 
-func (k *KeyScanner) setTopic(topic string) {
+// beginRecord clears the results of k, and hashes the prefixes if the topic has changed.
+func beginRecord[T string | []byte](k *KeyScanner, topic T) {
+	k.TagsCode, k.Hashes = 0, k.Hashes[:0]
+	if string(k.topic) != string(topic) {
+		k.topic = append(k.topic[:0], topic...)
+		k.hashPrefixes()
+	}
+}
+
+func (k *KeyScanner) hashPrefixes() {
 	var text [message.MaxTopicLen + 8]byte
-	k.topic = topic
-	k.keyPrefix = javahash.Append(0, index.AppendKey(text[:0], topic, nil))
-	k.tagPrefix = javahash.Append(0, index.AppendTag(text[:0], topic, nil))
+	k.keyPrefix = javahash.Append(0, index.AppendKey(text[:0], k.topic, nil))
+	k.tagPrefix = javahash.Append(0, index.AppendTag(text[:0], k.topic, nil))
 }
 
 func (k *KeyScanner) addKey(key []byte) (more bool) {
@@ -78,6 +80,14 @@ func (k *KeyScanner) addTags(tags []byte) {
 }
 
 func (k *KeyScanner) addHash(h int32) { k.Hashes = append(k.Hashes, max(h, -h, 0)) }
+
+// copyHashes copies the hashes into those of a Summary, and returns its keyCount.
+func (k *KeyScanner) copyHashes(into *[summaryKeys]int32) (keyCount int8) {
+	if len(k.Hashes) > summaryKeys {
+		return tooManyKeys
+	}
+	return int8(copy(into[:], k.Hashes))
+}
 
 // EachKey calls f with each key of a space-separated KEYS property. It stops, and returns false, when f returns false.
 func EachKey(keys []byte, f func(key []byte) bool) bool {

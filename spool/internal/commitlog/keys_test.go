@@ -38,3 +38,11 @@ func TestKeyHashesAreThoseOfQueries(t *testing.T) {
 		}
 	}
 }
+
+func TestScanningAlternatingTopicsAllocatesNothing(t *testing.T) {
+	var k KeyScanner
+	first, second, properties := []byte("first"), []byte("second"), []byte("UNIQ_KEY\x01u\x02TAGS\x01t")
+	if n := testing.AllocsPerRun(100, func() { ScanKeys(&k, first, properties); ScanKeys(&k, second, properties) }); n > 0 {
+		t.Errorf("%v allocations for two records", n)
+	}
+}

@@ -47,9 +47,8 @@ func (z *rawSummarizer) summarize(v *message.View, target *Target) {
 	ScanKeys(&z.keys, v.Topic(), v.Properties())
 	z.buf = append(z.buf, Summary{
 		Target: target, Offset: v.PhysicalOffset(), QueueOffset: v.QueueOffset(), StoreTime: v.StoreTimestamp(),
-		TagsCode: z.keys.TagsCode, Size: int32(v.Size()), keyCount: tooManyKeys, Queued: true,
+		TagsCode: z.keys.TagsCode, Size: int32(v.Size()), Queued: true,
 	})
-	if s := &z.buf[len(z.buf)-1]; len(z.keys.Hashes) <= summaryKeys {
-		s.keyCount = int8(copy(s.hashes[:], z.keys.Hashes))
-	}
+	s := &z.buf[len(z.buf)-1]
+	s.keyCount = z.keys.copyHashes(&s.hashes)
 }
