@@ -29,7 +29,7 @@ func (s *sendStream) answerAll(st *staging, w *remoting.Writer, level protocol.L
 		switch {
 		case o.oneWay:
 			s.drops.failed(send, o.bodies)
-		case err != nil && errors.Is(err, spool.ErrUnconfirmed) && s.replicatedBroker() && !s.elected:
+		case errors.Is(err, spool.ErrUnconfirmed) && s.replicatedBroker() && !s.elected:
 			w.Buf, err = s.appendReceipt(w.Buf, s.receipt(st, o, send), protocol.FlushSlaveTimeout, level), nil
 		case err != nil:
 			w.Buf = appendSendRefusal(w.Buf, o.coding, o.opaque, sendFailure(err, send.Err == nil), s.region)

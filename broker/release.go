@@ -107,6 +107,5 @@ func (s *staging) stageReleased() (err error) {
 	if m.QueueID < 0 || m.QueueID >= max(topic.WriteQueueNums, topic.ReadQueueNums) {
 		m.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	}
-	err = s.stage(&stageOptions{kind: releasedMessage})
-	return err
+	return s.stage(&stageOptions{kind: releasedMessage})
 }

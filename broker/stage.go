@@ -87,10 +87,10 @@ func (s *staging) stage(o *stageOptions) error {
 		}
 		s.copies = nil
 	}
-	if local != nil {
-		m.Properties = slices.Clip(m.Properties) // the copy gets no mark
-	} else if t.transactionID != nil || t.keptLevel != nil {
+	if local == nil {
 		s.restoreHistory(m, t, o)
+	} else {
+		m.Properties = slices.Clip(m.Properties) // the copy gets no mark
 	}
 	if marked {
 		m.Properties = s.claims.Add(terminate(m.Properties), s.batch.Len(), marks)
