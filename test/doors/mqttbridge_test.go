@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/eclipse/paho.mqtt.golang/packets"
@@ -18,8 +19,8 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-// startBridge starts Debian's mosquitto with a bridge that has default settings, and returns its address.
-func startBridge(t *testing.T, remote, version, topic string) string {
+// startBridge starts Debian's mosquitto with a bridge, and returns its address. Other settings keep their defaults.
+func startBridge(t *testing.T, remote, version, topic string, settings ...string) string {
 	port := harness.FreePort(t)
 	// Changing the user would cancel the signal that ends it with the test.
 	config := harness.WriteConfig(t, "mosquitto", `
@@ -30,7 +31,8 @@ connection uplink
 address %s
 bridge_protocol_version %s
 topic %s
-`, port, remote, version, topic)
+%s
+`, port, remote, version, topic, strings.Join(settings, "\n"))
 	harness.Spawn(t, "mosquitto", exec.Command("mosquitto", "-c", config))
 	return fmt.Sprintf("127.0.0.1:%d", port)
 }
@@ -86,7 +88,9 @@ func testBridgeWithAFullStream(t *testing.T, version string, qos byte) {
 	}
 	limit(10)
 	harness.Launch(t, "sidecar", h.Config).Ready(h.answers)
-	bridge := startBridge(t, s.mqtt, version, fmt.Sprint("hall/# out ", qos))
+	// mosquitto 2.0.11 sends its state message outside its window, but counts the PUBACK as a free slot. If that
+	// arrives while the window is in use, a later message overtakes those in the bridge's queue.
+	bridge := startBridge(t, s.mqtt, version, fmt.Sprint("hall/# out ", qos), "notifications_local_only true")
 	awaitBridge(t, bridge)
 
 	sensor := resume(t, bridge, "sensor", false)
@@ -107,7 +111,7 @@ func testBridgeWithAFullStream(t *testing.T, version string, qos byte) {
 	}))
 	limit(100)
 	must(t, h.command(t, harness.Binary(), "reload", "-c", h.Config).Run())
-	expectBridged(t, s, want...)
+	expectSame(t, consume(t, s.rocketMQ, len(want)), want...)
 }
 
 func testBridgeInBothDirections(t *testing.T, version string) {
