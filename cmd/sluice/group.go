@@ -156,7 +156,8 @@ func newGroupDelete(s streams) *cobra.Command {
 		Use:   "delete GROUP",
 		Short: "Delete a group with its offsets, retries and dead letters",
 		Long: `Delete a group with its offsets and its retry and dead-letter topics. The topics that it consumed stay.
-A group with running members is not deleted, nor one with dead letters unless --discard-dead-letters is given.`,
+A group with running members is not deleted, nor one with dead letters unless --discard-dead-letters is given.
+At Apache's broker, wait 20 s after the last member has stopped: its waiting pulls create the group again.`,
 		Example: "  sluice group delete billing --dry-run\n  sluice group delete billing --discard-dead-letters",
 		Args:    firstArgument(cobra.ExactArgs(1), checkUserGroup),
 	}

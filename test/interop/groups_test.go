@@ -8,8 +8,13 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // An operator runs sluice commands against a cluster as its administrator.
@@ -82,6 +87,7 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 	}
 	o.run("group create billing", 0, "created")
 	operateJavaGroup(o)
+	awaitHeldPulls(t, c.brokerAddr(t))
 	o.run("group delete billing", 0, "%RETRY%billing,%DLQ%billing yes")
 	if out := o.run("group list", 0) + o.run("topic list --system", 0); strings.Contains(out, "bil") {
 		t.Errorf("a deleted or misspelt group exists: %s", out)
@@ -94,6 +100,31 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 	o.run("user list", 0, "shop no no broker-a")
 	o.run("user delete shop", 0, "deleted")
 	o.run("user delete shop", 1, "does not exist")
+}
+
+// awaitHeldPulls returns when Apache's broker has released the pulls that it holds. It runs each again at its timeout,
+// also for a consumer that has gone, and that creates a deleted group again. The first pull here times out no earlier
+// than those, and the second in a later pass of the broker's timer.
+func awaitHeldPulls(t *testing.T, broker string) {
+	t.Helper()
+	client := remoting.NewClient(remoting.ClientOptions{Signer: signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: "admin-secret"})})
+	ctx, cancel := context.WithTimeout(t.Context(), bootTime)
+	var running sync.WaitGroup
+	running.Go(func() { _ = client.Run(ctx) })
+	defer running.Wait()
+	defer cancel()
+	for range 2 {
+		response, err := client.Call(ctx, broker, protocol.NewRequest(protocol.PullMessage, &protocol.PullMessageRequest{
+			ConsumerGroup: []byte("audit"), Topic: []byte("orders"), QueueOffset: 4, MaxMsgNums: 1,
+			SysFlag: protocol.PullSuspend | protocol.PullSubscription, Subscription: []byte("*"), SuspendTimeoutMillis: 1000,
+		}, nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if protocol.ResponseCode(response.Code) != protocol.PullNotFound {
+			t.Fatalf("a pull at the end of the queue: %s", describe(response))
+		}
+	}
 }
 
 // changeTopic checks that a change keeps the settings that it does not name, and hides no unread message.
