@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -107,14 +106,11 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 // than those, and the second in a later pass of the broker's timer.
 func awaitHeldPulls(t *testing.T, broker string) {
 	t.Helper()
-	client := remoting.NewClient(remoting.ClientOptions{Signer: signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: "admin-secret"})})
+	admin := remoting.ClientOptions{Signer: signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: "admin-secret"})}
 	ctx, cancel := context.WithTimeout(t.Context(), bootTime)
-	var running sync.WaitGroup
-	running.Go(func() { _ = client.Run(ctx) })
-	defer running.Wait()
 	defer cancel()
 	for range 2 {
-		response, err := client.Call(ctx, broker, protocol.NewRequest(protocol.PullMessage, &protocol.PullMessageRequest{
+		response, err := callOnce(ctx, admin, broker, protocol.NewRequest(protocol.PullMessage, &protocol.PullMessageRequest{
 			ConsumerGroup: []byte("audit"), Topic: []byte("orders"), QueueOffset: 4, MaxMsgNums: 1,
 			SysFlag: protocol.PullSuspend | protocol.PullSubscription, Subscription: []byte("*"), SuspendTimeoutMillis: 1000,
 		}, nil))

@@ -61,8 +61,15 @@ func call(ctx context.Context, addr string, code protocol.RequestCode, h protoco
 
 // exchangeWith is call for any request.
 func exchangeWith(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
-	client := remoting.NewClient(remoting.ClientOptions{})
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	return callOnce(ctx, remoting.ClientOptions{}, addr, req)
+}
+
+// callOnce sends req with a new client, and stops the client before it returns.
+func callOnce(ctx context.Context, options remoting.ClientOptions, addr string, req *protocol.Command) (*protocol.Command, error) {
+	client := remoting.NewClient(options)
+	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
