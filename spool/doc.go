@@ -16,7 +16,7 @@
 //	internal/retention      size, age and disk limits; compaction
 //
 // Locks are taken in this order: Spool.life, the log's append lock, retention, the checkpointer, the
-// queues, the cursors.
+// queues, the cursors. Readers take none of them; they pin the mapped segments that they read.
 //
 // # Preparing segments
 //

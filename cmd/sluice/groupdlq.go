@@ -112,7 +112,12 @@ func newGroupDLQRedeliver(s streams) *cobra.Command {
 		Short: "Deliver a group's dead letters to it again",
 		Long: `Deliver a group's dead letters to that group again, with their original topic, properties and body, and a
 retry count of 0. Other groups do not receive them. Each dead letter is redelivered once, so an interrupted
-run can be repeated. A message that fails again becomes a new dead letter.`,
+run can be repeated. A message that fails again becomes a new dead letter.
+
+The copies go to the group's retry topic, with the property DLQ_REDELIVERY. Only a broker crash can cause duplicates.
+Retention deletes dead letters without waiting for a redelivery. Stop the consumers of an orderly group first, or the
+copies become dead letters again. For a pop group g on topic t, no real group may be named g_t. After kill -9, a run's
+lock lasts a minute.`,
 		Example: "  sluice group dlq redeliver billing\n  sluice group dlq redeliver billing --id 0A00000B1F4018B4AAC2000000000001",
 		Args:    groupArgument,
 	}

@@ -21,7 +21,10 @@ func newGroupReset(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset GROUP --to POSITION",
 		Short: "Move a group's offsets, to skip or repeat messages",
-		Long: `Move a group's offsets in one topic, or in all topics that it consumes. Its consumers may be running.
+		Long: `Move a group's offsets in one topic, or in all topics that it consumes. Retries move only if --topic names their topic.
+Running consumers follow at their next pull, which can take a minute with Apache's broker or Go client. Brokers before
+RocketMQ 5, or with useServerSideResetOffset=false, move them only in all queues of a topic, and not to an offset.
+
 The group continues with the first message stored since TIME, or at OFFSET in each selected queue, which needs --topic.`,
 		Example: `  sluice group reset billing --to 2h --dry-run
   sluice group reset billing --topic orders --to first

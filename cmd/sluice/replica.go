@@ -45,8 +45,11 @@ func newReplicaPromote(s streams) *cobra.Command {
 		Long: `Make this slave the master of its group. A master that is reachable hands over and becomes a slave, and no
 message is lost. The command waits up to 5 s for the new master to accept messages, and prints its status.
 
-With the roles master and slave: if the master is not reachable, the slave must have been in sync at its last
-contact; make sure that the old master is stopped. The new role survives restarts, until the configured role changes.
+With the roles master and slave: if the master is not reachable, make sure that it is stopped. The command fails if
+the slave was not in sync at its last contact, if another slave has a longer log or still reaches the master, or if
+enough replicas are silent to have committed without it. --force skips these checks. It is needed with ack: async, with
+min_in_sync: 1 if the slave has restarted since it last saw the master, and for a former master unless all replicas
+respond. The new role survives restarts, until the configured role changes.
 
 With the role auto: the controllers replace a failed master by themselves, so use this command to move the master.
 It needs a majority of the controllers, and a slave in the in-sync set. --force elects one outside that set,

@@ -37,7 +37,12 @@ func newSimulate(s streams) *cobra.Command {
 or dropped, how long draining takes, and how much is written to flash. Nothing is changed.
 
 Limits come from the configuration. Traffic is given with --rate, or else measured at the running sidecar,
-whose backlog and free disk then count as well.`,
+whose backlog and free disk then count as well.
+
+The model assumes steady traffic, no resending of rejected messages, local groups that keep up, and a link for each
+upstream that resumes at once with a full budget. It ignores filters and the default compression to a Sluice broker.
+Times and losses are within about 10 %. The flash figure is up to 55 % too high, but omits the journal and the
+card's write amplification.`,
 		Example: `  sluice simulate --offline 72h
   sluice simulate --offline 7d --measure 1m --set sidecar.store.max_bytes=20GiB
   sluice simulate -c sluice.yaml --rate telemetry=200/s:300B --rate events=30/m:2KiB --link 250KB`,

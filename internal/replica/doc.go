@@ -4,6 +4,11 @@
 // after a crash. A Replica owns the store. It opens the spool as leader or follower, and runs the full
 // service or a read-only standby on it. A role change stops and rebuilds both.
 //
+// A master's service runs on a file system that records every change of a state file, and those changes are streamed
+// with the log. Each start of a master opens an epoch, and a joining slave keeps its log up to the end of the newest
+// epoch that both have. The term counts elections and promotions; a master that hears of a higher one steps down.
+// With the role auto, the in-sync set is in the controllers' record instead of replica.json.
+//
 // These invariants hold; docs/replicate.md says what they mean for operators.
 //
 //  1. A quorum of the in-sync set durably holds each committed record, and all of it each committed state change.

@@ -1,4 +1,5 @@
-// Package jetstream is the driver for NATS JetStream.
+// Package jetstream is the driver for NATS JetStream. It avoids fast ingest, which skips duplicates silently and
+// does not report every write error.
 package jetstream
 
 import (
