@@ -63,7 +63,7 @@ SWEEPS       = $(call tagged,system && !race,./spool)
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 20m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -121,6 +121,10 @@ lint: vet $(filter $(CURDIR)/%,$(GOLANGCI))
 
 $(CURDIR)/bin/golangci-lint:
 	GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+
+# Generates the messages of the gRPC protocol. Needs npm and protoc.
+protobuf:
+	internal/grpcapi/rmqv2/generate
 
 # Records the golden bytes anew from the real Java client, name server and broker.
 vectors:
