@@ -62,6 +62,8 @@ type staging struct {
 	index    int    // of the current message in its request
 	unmarked []byte // backs the result of withoutMark
 
+	unprioritized []byte // backs properties from which applyPriority has removed the priority
+
 	queueTopic string
 	queues     []*spool.Queue // of queueTopic by id; they stay valid when the topic is deleted
 	statsTopic string

@@ -40,6 +40,11 @@ func decodedSend(t testing.TB, topic string, batch bool, body []byte) *protocol.
 	t.Helper()
 	h := sendHeader(topic, 0, "TAGS\x01a\x02")
 	h.Batch = batch
+	return decodedSendWith(t, h, body)
+}
+
+func decodedSendWith(t testing.TB, h *protocol.SendMessageRequestV2, body []byte) *protocol.Command {
+	t.Helper()
 	f := protocol.BeginFrame(nil, protocol.JSON, int32(protocol.SendMessageV2), 0, 7, "")
 	f.Header(h)
 	req := new(protocol.Command)

@@ -125,6 +125,9 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 		if !ok && r.kind != reservedMessage && s.repeats.len() == repeats { // the properties left no space for the key that the caller is promised
 			return message.ErrPropertiesTooLong
 		}
+		if s.traits.prioritized {
+			queueID = m.QueueID
+		}
 		results[i] = PutResult{UniqueKey: string(key), QueueID: queueID}
 	}
 	return nil

@@ -242,6 +242,9 @@ func (s *sendStream) stageSingle(req *protocol.Command, o *owed) (wait bool, err
 		return false, err
 	}
 	t := &s.staged.traits
+	if t.prioritized {
+		o.queueID = m.QueueID
+	}
 	if t.asker != nil && m.ReconsumeTimes == 0 && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
 		if access.NoteRequest(s.conn, o.topic); string(t.asker) != s.asker {
 			s.asker = string(t.asker)

@@ -43,8 +43,8 @@ type stageOptions struct {
 
 var errNotInBatch = protocol.Errorf(protocol.MessageIllegal, "messages of a batch can neither be delayed nor part of a transaction nor in light queues")
 
-// stage validates s.message, completes its properties, diverts it to a system topic if it is delayed
-// or transactional, and encodes it into the batch. Afterwards s.message is the message as stored,
+// stage validates s.message, applies its priority, completes its properties, diverts it to a system topic if it is
+// delayed or transactional, and encodes it into the batch. Afterwards s.message is the message as stored,
 // and s.traits are those of its original properties. A repeat is only validated.
 // stage must be called within s.request, and does not modify the caller's body or properties.
 func (s *staging) stage(o *stageOptions) error {
@@ -55,6 +55,9 @@ func (s *staging) stage(o *stageOptions) error {
 	}
 	if err != nil {
 		return err
+	}
+	if t.priority != nil {
+		s.applyPriority(m, t, o.kind)
 	}
 	marks := [2]landing.Mark{o.mark}
 	if s.deduplicate {

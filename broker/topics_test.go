@@ -161,7 +161,7 @@ func testTopicSettings(t *testing.T) {
 		"attribute":       func(h *protocol.CreateTopicRequest) { h.Attributes = "+color=red" },
 		"attribute value": func(h *protocol.CreateTopicRequest) { h.Attributes = "+message.type=RED" },
 		"compaction":      func(h *protocol.CreateTopicRequest) { h.Attributes = "+cleanup.policy=COMPACTION" },
-		"priorities":      func(h *protocol.CreateTopicRequest) { h.Attributes = "+message.type=PRIORITY" },
+		"lite topics":     func(h *protocol.CreateTopicRequest) { h.Attributes = "+message.type=LITE" },
 		"batch queues":    func(h *protocol.CreateTopicRequest) { h.Attributes = "+queue.type=BatchCQ" },
 	} {
 		h := topicHeader("bad", 1)

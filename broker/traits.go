@@ -24,6 +24,7 @@ type traits struct {
 	recall  bool // it recalls another message
 	light   bool // it names light queues
 	inner   bool // it claims to be an inner batch
+	ordered bool // it has an ordering key
 
 	keys          spool.Keys
 	twoKeys       bool   // one of the properties in keys occurs twice
@@ -33,6 +34,9 @@ type traits struct {
 	checked       bool   // it has the marks of a half message that was checked
 	diverted      bool   // it has REAL_TOPIC, so a broker has stored it before
 	leveled       bool   // DELAY is neither 0 nor negative
+	hasLevel      bool   // it has DELAY, with any value
+	priority      []byte // nil if it has none
+	prioritized   bool   // staging has moved it to the queue of its priority
 	keptLevel     []byte // see duetime.PropertyLevel
 	forwarded     bool   // a sidecar has forwarded it
 	relayed       bool   // it names the edge that wrote it
@@ -79,6 +83,11 @@ func (t *traits) read(name, value []byte) {
 	case message.PropertyDelay:
 		level, err := strconv.ParseInt(string(value), 10, 32)
 		t.leveled = level > 0 || err != nil // the scheduler rejects a malformed level
+		t.hasLevel = true
+	case message.PropertyShardingKey:
+		t.ordered = true
+	case message.PropertyPriority:
+		t.priority = value
 	case message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis, message.PropertyTimerDeliverMillis:
 		t.timer = true
 	case message.PropertyTimerDeleteUniqueKey:

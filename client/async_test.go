@@ -120,6 +120,24 @@ func TestSendAsyncBatchesWhatArrivesDuringARequest(t *testing.T) {
 	})
 }
 
+func TestSendAsyncDoesNotBatchPriorities(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, p := sending(t, 1, 1, client.ProducerOptions{})
+		release := holdSends(cluster, func(r clienttest.Request) clienttest.Verdict {
+			if r.Command.RequestCode() == protocol.SendBatchMessage {
+				t.Error("a message with a priority is in a batch")
+			}
+			return clienttest.Verdict{}
+		})
+		log := newAsyncLog(t, p)
+		for priority := range 10 {
+			log.send(strings.Repeat("job", priority+1), client.WithPriority(priority))
+		}
+		release()
+		log.flush(10, 0)
+	})
+}
+
 func TestSendAsyncKeepsPlaceAndFieldsOfUnbatchableMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, p := sending(t, 1, 1, client.ProducerOptions{})

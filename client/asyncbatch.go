@@ -40,9 +40,10 @@ func asyncHeaderOf(m *Message, out *outgoing) asyncHeader {
 	wait, set := message.Property(m.Properties, message.PropertyWait)
 	// A broker learns the requester's connection, and stamps its cluster, only for a single message.
 	_, request := message.Property(m.Properties, message.PropertyReplyToClient)
+	_, prioritized := message.Property(m.Properties, message.PropertyPriority) // brokers ignore it in a batch
 	return asyncHeader{
 		sysFlag: out.sysFlag, reconsumed: out.reconsumed, born: out.born, exactBorn: m.BornTimestamp != 0,
-		noWait: set && !bytes.EqualFold(wait, []byte("true")), alone: request || Alone(m), timer: out.timer,
+		noWait: set && !bytes.EqualFold(wait, []byte("true")), alone: request || prioritized || Alone(m), timer: out.timer,
 	}
 }
 

@@ -2,6 +2,8 @@ package client
 
 import (
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -54,6 +56,17 @@ func WithKeys(keys ...string) MessageOption {
 // The empty key means no ordering.
 func WithOrderingKey(key string) MessageOption {
 	return func(m *Message) { setProperty(m, message.PropertyShardingKey, key) }
+}
+
+// WithPriority stores the message in the queue with that id, or in the topic's last one. Pops of a topic of the type
+// PRIORITY serve higher queues first. It has no effect with an ordering key, a delay or a transaction, or in a batch.
+func WithPriority(priority int) MessageOption {
+	return func(m *Message) {
+		if priority < 0 {
+			invalidate(m, fmt.Sprintf("priority %d is negative", priority))
+		}
+		setProperty(m, message.PropertyPriority, strconv.Itoa(min(priority, math.MaxInt32)))
+	}
 }
 
 // WithID sets the message id instead of a generated one, so that consumers can recognize a repeated send.

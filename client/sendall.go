@@ -8,7 +8,7 @@ import (
 // SendAll stores messages of one topic with as few requests as their queues allow, with the retries and
 // the timeout of Send, and returns a result for each. Messages without an ordering key share one queue.
 // The messages of one queue are stored together or not at all. They must not be delayed, must fit
-// into MaxMessageBytes together, and are not compressed; SendAsync has no such limits.
+// into MaxMessageBytes together, and are not compressed, and their priorities have no effect; SendAsync has no such limits.
 //
 // If a message is invalid, nothing is sent. After any other error, the results of the messages that
 // were stored have a MessageID and the others are zero.

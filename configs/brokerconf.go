@@ -44,6 +44,7 @@ var fixedProperties = map[string]struct{ value, otherwise string }{
 	"brokerPermission":      {"6", "set the permission of each topic"},
 	"enableDLegerCommitLog": {"false", "DLedger stores have a different format; copy the messages with a consumer and a producer"},
 	"enableControllerMode":  {"false", "Sluice's brokers use Sluice's own controllers, not Apache's; leave the property out, and set broker.replication.role=auto, broker.replication.id and broker.replication.controllers with --set or in a YAML file"},
+	"priorityOrderAsc":      {"true", "the highest queue of a priority topic is always served first; reverse the producers' priorities"},
 	"storeType":             {"default", "stores in RocksDB have a different format; copy the messages with a consumer and a producer"},
 	"enableConsumeQueueExt": {"false", "consume queue extension files are not written; leave the property out"},
 	"aclEnable":             {"false", "this is the access control of RocketMQ before 5.3; set authenticationEnabled and authorizationEnabled, and create the users and rules of plain_acl.yml with mqadmin createUser and createAcl"},

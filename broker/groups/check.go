@@ -2,7 +2,6 @@ package groups
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -23,7 +22,7 @@ func check(c *protocol.SubscriptionGroupConfig) error {
 	if err := message.ValidateGroup(c.GroupName); err != nil {
 		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	for _, part := range [...]func(*protocol.SubscriptionGroupConfig) error{checkValues, checkPolicy, checkSubscriptions} {
+	for _, part := range [...]func(*protocol.SubscriptionGroupConfig) error{checkValues, checkAttributes, checkPolicy, checkSubscriptions} {
 		if err := part(c); err != nil {
 			return protocol.Errorf(protocol.InvalidParameter, "group[%s]: %v", c.GroupName, err)
 		}
@@ -45,8 +44,6 @@ func checkValues(c *protocol.SubscriptionGroupConfig) error {
 		return fmt.Errorf("consumeTimeoutMinute is %d, want 0 or more", c.ConsumeTimeoutMinute)
 	case c.GroupSysFlag < 0:
 		return fmt.Errorf("groupSysFlag is %d, want 0 or more", c.GroupSysFlag)
-	case len(c.Attributes) > 0:
-		return fmt.Errorf("attribute %.64q is unknown", slices.Min(slices.Collect(maps.Keys(c.Attributes))))
 	}
 	return nil
 }

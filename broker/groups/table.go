@@ -322,8 +322,8 @@ func (t *Table) room(count int) error {
 // Update creates groups or changes those that exist, as an operator asks
 // (request 200 with one, 225 with several): all of them or, when one is refused,
 // none. What already is as asked moves no version. Refusals are *protocol.Error
-// with the code for the wire. Attributes stay as they are: this broker knows
-// none to set.
+// with the code for the wire. Attributes in the configurations are changes, "+name"
+// or "-name"; those not mentioned stay as they are.
 func (t *Table) Update(configs ...protocol.SubscriptionGroupConfig) error {
 	for i := range configs {
 		if err := check(&configs[i]); err != nil {
@@ -336,9 +336,8 @@ func (t *Table) Update(configs ...protocol.SubscriptionGroupConfig) error {
 			old := group(now.Get(c.GroupName))
 			if old == nil {
 				count++
-			} else {
-				c.Attributes = old.Attributes
 			}
+			c.Attributes = changedAttributes(old, c.Attributes)
 			if g := newGroup(c); old == nil || !reflect.DeepEqual(old, g) {
 				put(next, now, g)
 			}

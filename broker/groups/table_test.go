@@ -107,6 +107,12 @@ func TestUpdate(t *testing.T) {
 		"too many retry queues": func(c *protocol.SubscriptionGroupConfig) { c.RetryQueueNums = 1 << 20 },
 		"negative retries":      func(c *protocol.SubscriptionGroupConfig) { c.RetryMaxTimes = -2 },
 		"unknown attribute":     func(c *protocol.SubscriptionGroupConfig) { c.Attributes = map[string]string{"+x": "y"} },
+		"unsigned attribute":    func(c *protocol.SubscriptionGroupConfig) { c.Attributes = map[string]string{"priority.factor": "5"} },
+		"large factor":          func(c *protocol.SubscriptionGroupConfig) { c.Attributes = map[string]string{"+priority.factor": "101"} },
+		"negative factor":       func(c *protocol.SubscriptionGroupConfig) { c.Attributes = map[string]string{"+priority.factor": "-1"} },
+		"malformed factor": func(c *protocol.SubscriptionGroupConfig) {
+			c.Attributes = map[string]string{"+priority.factor": "half"}
+		},
 	} {
 		bad := protocol.NewSubscriptionGroupConfig("bad")
 		edit(&bad)

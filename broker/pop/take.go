@@ -58,6 +58,7 @@ type taker struct {
 	bytes   int
 	rest    int64 // messages that are left
 	passed  bool  // messages that the filter does not want
+	full    bool  // nothing more may be taken, although there is space
 	text    []byte
 	// free is when the next of the queues is free that wait for messages popped in order;
 	// 0 when none does.
@@ -73,6 +74,10 @@ func (t *taker) take(w *want) {
 	}
 	if !w.peek && !t.started(w, topic.ReadQueueNums) {
 		t.fixStart(w, topic.ReadQueueNums)
+	}
+	if t.followsPriorities(topic) {
+		t.takeByPriority(topic)
+		return
 	}
 	early := !w.ordered && rand.IntN(100) < retryFirst
 	if early {
@@ -106,7 +111,7 @@ func (t *taker) release() {
 	for i := range t.taken[:t.used] {
 		t.taken[i].records.Release()
 	}
-	t.used, t.count, t.bytes, t.rest, t.passed, t.free, t.want = 0, 0, 0, 0, false, 0, nil
+	t.used, t.count, t.bytes, t.rest, t.passed, t.full, t.free, t.want = 0, 0, 0, 0, false, false, 0, nil
 }
 
 // takeFrom takes from one queue what there is room for.
@@ -116,7 +121,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 	offset, known := t.Offsets.Query(topic, p.group, id)
 	if end := queue.Max(); end == 0 || known && offset == end {
 		return
-	} else if t.count >= t.want.messages || t.bytes >= maxBytes {
+	} else if t.full || t.count >= t.want.messages || t.bytes >= maxBytes {
 		t.rest += max(end-offset, 0)
 		return
 	}

@@ -116,7 +116,7 @@ func (t *Table) checkStored(c *protocol.TopicConfig) error {
 // attributes lists the topic attributes that this broker knows, with the values
 // it can honour (RocketMQ remoting protocol, "topic attributes").
 var attributes = map[string]attribute{
-	"message.type":   {values: []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "MIXED"}, changeable: true},
+	"message.type":   {values: []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"}, changeable: true},
 	"queue.type":     {values: []string{"SimpleCQ"}},
 	"cleanup.policy": {values: []string{"DELETE"}},
 }

@@ -42,8 +42,6 @@ var topicFeatures = []feature{
 	{"batch topics (queue.type=BatchCQ)", withAttribute("queue.type", "BatchCQ"), drainTopics, true},
 	{"compaction topics (cleanup.policy=COMPACTION)", withAttribute("cleanup.policy", "COMPACTION"), drainTopics, true},
 	{"static topics (topicQueueMapping.json)", func(s *store) []string { return s.static }, drainTopics, false},
-	{"priority topics (message.type=PRIORITY)", withAttribute("message.type", "PRIORITY"),
-		"with Apache's broker, run 'mqadmin updateTopic' with '-a +message.type=NORMAL'", false},
 	{"lite topics (message.type=LITE)", withAttribute("message.type", "LITE"), drainTopics, false},
 }
 

@@ -65,6 +65,7 @@ func TestOrdinaryStoresPass(t *testing.T) {
 		"empty":                 {},
 		"ordinary":              ordinaryStore(),
 		"explicit defaults":     ordinaryStore(files{"config/topics.json": topicWith("queue.type", "SimpleCQ")}),
+		"priority topic":        ordinaryStore(files{"config/topics.json": topicWith("message.type", "PRIORITY")}),
 		"deleted static topic":  ordinaryStore(files{"config/topicQueueMapping.json.bak": staticTopic}),
 		"replaced lost segment": ordinaryStore(files{"commitlog/00000000000000000008": "", "commitlog/00000000000000000012": "1234"}),
 	} {
@@ -85,7 +86,6 @@ func TestUnsupportedFeaturesAreRefused(t *testing.T) {
 		{"BatchCQ): batchconsumequeue", false, files{"batchconsumequeue/b/0/" + firstFile: "x"}},
 		{"COMPACTION): orders", false, files{"config/topics.json": topicWith("cleanup.policy", "COMPACTION")}},
 		{"COMPACTION): compaction/compactionLog", false, files{"config/topics.json": absent, "config/topics.json.bak": absent}},
-		{"PRIORITY): orders", true, files{"config/topics.json": topicWith("message.type", "PRIORITY")}},
 		{"LITE): orders", true, files{"config/topics.json": topicWith("message.type", "LITE")}},
 		{"static topics (topicQueueMapping.json): fixed", true, files{"config/topicQueueMapping.json": staticTopic}},
 		{"DLedger commit log: dledger-n0", false, files{"dledger-n0/data/" + firstFile: "x"}},

@@ -45,6 +45,7 @@ const (
 	PropertyPopCheckPointOffset       = "POP_CK_OFFSET"
 	PropertyFirstPopTime              = "1ST_POP_TIME"
 	PropertyShardingKey               = "__SHARDINGKEY"
+	PropertyPriority                  = "_SYS_MSG_PRIORITY_" // from 0; selects the queue
 	PropertyForwardQueueID            = "PROPERTY_FORWARD_QUEUE_ID"
 	PropertyRedirect                  = "REDIRECT"
 	PropertyInnerMultiDispatch        = "INNER_MULTI_DISPATCH"

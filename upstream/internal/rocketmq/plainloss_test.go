@@ -261,7 +261,7 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 		},
 		"priority": func(f *lossFixture) {
 			storedAt(f, 3, 0)
-			f.send(0, []message.Message{withProperties(20, propertyPriority, "3")})
+			f.send(0, []message.Message{withProperties(20, message.PropertyPriority, "3")})
 		},
 		"another queue": func(f *lossFixture) {
 			storedAt(f, 3, 0)

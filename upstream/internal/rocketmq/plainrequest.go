@@ -225,7 +225,7 @@ func (r *plainRequest) copyProperties(properties []byte, validDelay bool) (found
 			found.uniqueKey = true
 		case message.PropertyShardingKey:
 			found.shardingKey = len(value) > 0
-		case propertyPriority:
+		case message.PropertyPriority:
 			found.priority = len(value) > 0
 		case message.PropertyWait:
 			found.wait = waitValue(value)

@@ -15,8 +15,6 @@ const (
 	typePriority    topicType = "PRIORITY"
 )
 
-const propertyPriority = "_SYS_MSG_PRIORITY_"
-
 // typeMarkers has the property that gives a batch request each type. A broker behind a proxy
 // neither acts on these values nor copies them to the messages of the batch.
 var typeMarkers = map[topicType]struct{ name, value string }{
@@ -24,7 +22,7 @@ var typeMarkers = map[topicType]struct{ name, value string }{
 	typeFIFO:        {message.PropertyShardingKey, "batch"},
 	typeDelay:       {message.PropertyDelay, "0"},
 	typeTransaction: {message.PropertyTransactionPrepared, "true"},
-	typePriority:    {propertyPriority, "0"},
+	typePriority:    {message.PropertyPriority, "0"},
 }
 
 func (t topicType) known() bool {

@@ -1,0 +1,43 @@
+package sidecar
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/sidecar/edge"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// The sidecar has fewer queues than the core, so one local queue feeds several upstream ones.
+func TestForwardedMessagesArriveInTheQueueOfTheirPriority(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, oneQueue(10))
+		s.must("jobs", "first")
+		s.drained("core", "jobs")
+		core.setQueues("jobs", 8)
+		for _, priority := range []string{"5", "9", "6", "5"} {
+			if status, text := s.post("/v1/topics/jobs/messages?property._SYS_MSG_PRIORITY_="+priority, "", priority); status != http.StatusOK {
+				t.Fatal(status, text)
+			}
+		}
+		s.drained("core", "jobs")
+		queues := core.read("jobs")
+		for id, want := range map[int32][]string{5: {"5", "5"}, 6: {"6"}, 7: {"9"}} {
+			var got []string
+			for _, m := range queues[id] {
+				got = append(got, string(m.Body))
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("queue %d has %q, want %q", id, got, want)
+			}
+		}
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"jobs"}`))
+		if c := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues[0]; len(c.Counts) != 1 || c.Counts[edge.Equal] != 5 {
+			t.Errorf("%+v, want 5 equal messages", c)
+		}
+	})
+}
