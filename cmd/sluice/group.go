@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -17,7 +16,8 @@ func newGroup(s streams) *cobra.Command {
 	cmd := group("group", "Inspect and manage consumer groups", `  sluice group list
   sluice group lag billing
   sluice group reset billing --to 2h`)
-	cmd.AddCommand(newGroupList(s), newGroupDescribe(s), newGroupLag(s), newGroupCreate(s), newGroupReset(s), newGroupDelete(s), newGroupDLQ(s))
+	cmd.AddCommand(newGroupList(s), newGroupDescribe(s), newGroupLag(s), newGroupCreate(s), newGroupUpdate(s),
+		newGroupReset(s), newGroupDelete(s), newGroupDLQ(s))
 	return cmd
 }
 
@@ -119,33 +119,6 @@ messages from the group's committed offset on, including those that its filter w
 				lags = append(lags, lagOfGroup(&groups[i]))
 			}
 			return printResults(scope, lags, err, renderTopicLags)
-		})
-	}
-	return cmd
-}
-
-func newGroupCreate(s streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "create GROUP",
-		Short: "Create a group on the masters that lack it",
-		Long: `Create a group on the masters that lack it. This is needed only if brokers do not create groups
-automatically, or for other settings than the defaults.`,
-		Example: "  sluice group create billing\n  sluice group create billing --max-retries 3",
-		Args:    firstArgument(cobra.ExactArgs(1), checkUserGroup),
-	}
-	scope := addGroupScope(cmd, s)
-	config := protocol.NewSubscriptionGroupConfig("")
-	cmd.Flags().Int32Var(&config.RetryMaxTimes, "max-retries", config.RetryMaxTimes,
-		"retries before a message becomes a dead letter, unless the consumer sets its own limit")
-	cmd.Flags().BoolVar(&config.ConsumeMessageOrderly, "ordered", false, "mark the group as consuming in order, for Apache's proxy")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if config.RetryMaxTimes < 0 {
-			return usagef("--max-retries must not be negative")
-		}
-		config.GroupName = args[0]
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			changes, err := a.CreateGroup(ctx, config)
-			return scope.printChanges(changes, err, "created", "already exists; not changed")
 		})
 	}
 	return cmd

@@ -18,9 +18,9 @@ func renderGroupSummaries(w io.Writer, groups []groupSummary) error {
 }
 
 func renderConsumerGroup(w io.Writer, g *clusteradmin.Group) error {
-	settings := [][]any{{"BROKER", "ENABLED", "ORDERED", "MAX RETRIES", "RETRY QUEUES"}}
+	settings := [][]any{{"BROKER", "ENABLED", "ORDERED", "MAX RETRIES", "RETRY QUEUES", "PRIORITY FACTOR"}}
 	for _, s := range g.Settings {
-		settings = append(settings, []any{s.Broker, yesNo(s.Enabled), yesNo(s.Ordered), s.MaxRetries, s.RetryQueues})
+		settings = append(settings, []any{s.Broker, yesNo(s.Enabled), yesNo(s.Ordered), s.MaxRetries, s.RetryQueues, s.PriorityFactor})
 	}
 	members := [][]any{{"MEMBER", "ADDRESS", "LANGUAGE"}}
 	for _, m := range g.Members {

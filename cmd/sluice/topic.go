@@ -42,17 +42,25 @@ func newTopicList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the topics of a cluster or sidecar",
-		Example: "  sluice topic list\n  sluice topic list --system -n 10.0.0.11:9876",
+		Example: "  sluice topic list\n  sluice topic list --long\n  sluice topic list --system -n 10.0.0.11:9876",
 		Args:    cobra.NoArgs,
 	}
 	r := addClientFlags(cmd, s)
 	system := cmd.Flags().Bool("system", false, "include system, retry and dead-letter topics")
+	long := cmd.Flags().BoolP("long", "l", false, "show each topic's type, queues and permission on each master")
 	asJSON := addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
 			topics, err := listTopics(ctx, c, *system)
 			if err != nil {
 				return err
+			}
+			if *long {
+				all, err := listTopicSettings(ctx, c, topics)
+				if *asJSON {
+					return errors.Join(err, printJSON(cmd.OutOrStdout(), all))
+				}
+				return errors.Join(err, renderTopicSettings(cmd.OutOrStdout(), all))
 			}
 			if *asJSON {
 				return printJSON(cmd.OutOrStdout(), topics)
@@ -203,7 +211,7 @@ func (w *where) checkTopic(ctx context.Context, c *client.Client, topic string) 
 func newTopicDescribe(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC",
-		Short:   "Show a topic's queues and their offsets",
+		Short:   "Show a topic's type, its queues and their offsets",
 		Example: "  sluice topic describe orders",
 		Args:    checkTopics(1),
 	}
@@ -217,9 +225,9 @@ func newTopicDescribe(s streams) *cobra.Command {
 			if *asJSON {
 				return printJSON(cmd.OutOrStdout(), queues)
 			}
-			rows := [][]any{{"BROKER", "QUEUE", "MIN", "MAX", "MESSAGES"}}
+			rows := [][]any{{"BROKER", "QUEUE", "MIN", "MAX", "MESSAGES", "TYPE"}}
 			for _, q := range queues {
-				rows = append(rows, []any{q.Broker, q.Queue, q.Min, q.Max, q.Messages})
+				rows = append(rows, []any{q.Broker, q.Queue, q.Min, q.Max, q.Messages, cmp.Or(q.Type, "-")})
 			}
 			return table(cmd.OutOrStdout(), rows)
 		})
@@ -235,6 +243,7 @@ type queueExtent struct {
 	Min      int64  `json:"min_offset"`
 	Max      int64  `json:"max_offset"`
 	Messages int64  `json:"messages"`
+	Type     string `json:"type,omitempty"` // of the topic on that broker
 }
 
 func describeTopic(ctx context.Context, c *client.Client, topic string) (queues []queueExtent, err error) {
@@ -246,6 +255,7 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (queues 
 	if len(readable) == 0 { // a write-only topic has messages too
 		readable = route.Write
 	}
+	types := map[string]string{} // by broker name
 	for _, q := range readable {
 		low, err := c.MinOffset(ctx, q)
 		if err != nil {
@@ -255,7 +265,10 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (queues 
 		if err != nil {
 			return nil, err
 		}
-		queues = append(queues, queueExtent{topic, q.BrokerName, q.QueueID, low, high, high - low})
+		if _, known := types[q.BrokerName]; !known {
+			types[q.BrokerName] = typeOnBroker(ctx, c, route, topic, q.BrokerName)
+		}
+		queues = append(queues, queueExtent{topic, q.BrokerName, q.QueueID, low, high, high - low, types[q.BrokerName]})
 	}
 	return queues, nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,14 +26,14 @@ func newTopicCreate(s streams) *cobra.Command {
 		Short: "Create a topic",
 		Long: `Create a topic on the master brokers, by default with 8 queues and the permission rw.
 On a broker that already has the topic, change only the settings that you name, as 'sluice topic update' does.`,
-		Example: "  sluice topic create orders --queues 16\n  sluice topic create orders --broker 10.0.0.21:10911 --perm r",
+		Example: "  sluice topic create orders --queues 16\n  sluice topic create jobs --type priority --queues 4\n  sluice topic create orders --broker 10.0.0.21:10911 --perm r",
 	})
 }
 
 func newTopicUpdate(s streams) *cobra.Command {
 	return withTopicChange(s, &topicChange{}, &cobra.Command{
 		Use:   "update TOPIC",
-		Short: "Change a topic's queues or permission",
+		Short: "Change a topic's queues, permission or type",
 		Long: `Change the settings that you name on each master broker that has the topic. All other settings and attributes stay.
 
 Consumers cannot read a queue beyond the number of read queues. The command therefore changes nothing if a removed
@@ -50,6 +51,7 @@ type topicChange struct {
 	create, force       bool
 	queues, read, write int32
 	perm                int32
+	topicType           string
 }
 
 func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.Command {
@@ -63,6 +65,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 	f.Int32Var(&change.write, "write-queues", 0, "`N` queues on each broker that producers write to")
 	f.BoolVar(&change.force, "force", false, "apply the change even if it hides messages from consumers")
 	perm := f.String("perm", permission, "permission of clients: `rw|r|w`")
+	f.StringVar(&change.topicType, "type", "", "the topic's message type, in any case: `"+strings.ToLower(strings.Join(topicTypes, "|"))+"`")
 	cmd.Args = checkTopics(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := change.parse(cmd, *perm); err != nil {
@@ -73,7 +76,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 			if len(plans) == 0 {
 				return err
 			}
-			saved, saveErr := saveTopics(ctx, plans)
+			saved, saveErr := saveTopics(ctx, plans, change.topicType)
 			return errors.Join(err, saveErr, printTopicSettings(cmd, *asJSON, saved))
 		})
 	}
@@ -89,10 +92,15 @@ func (c *topicChange) parse(cmd *cobra.Command, perm string) (err error) {
 	if cmd.Flags().Changed("queues") {
 		c.read, c.write = cmp.Or(c.read, c.queues), cmp.Or(c.write, c.queues)
 	}
+	if cmd.Flags().Changed("type") {
+		if c.topicType, err = parseTopicType(c.topicType); err != nil {
+			return err
+		}
+	}
 	if cmd.Flags().Changed("perm") {
 		c.perm, err = permission(perm)
-	} else if !c.create && c.read == 0 && c.write == 0 {
-		err = usagef("nothing to change; give --queues, --read-queues, --write-queues or --perm")
+	} else if !c.create && c.read == 0 && c.write == 0 && c.topicType == "" {
+		err = usagef("nothing to change; give --queues, --read-queues, --write-queues, --perm or --type")
 	}
 	return err
 }
@@ -189,23 +197,26 @@ func (p topicPlan) check(ctx context.Context, old protocol.TopicConfig) error {
 	return nil
 }
 
-// topicSettings are a topic's settings on one broker after a change.
+// topicSettings are a topic's settings on one broker.
 type topicSettings struct {
 	Topic       string `json:"topic"`
 	Address     string `json:"address"`
 	ReadQueues  int32  `json:"read_queues"`
 	WriteQueues int32  `json:"write_queues"`
 	Perm        string `json:"perm"`
+	Type        string `json:"type,omitempty"`
 	Created     bool   `json:"created"`
 }
 
-func saveTopics(ctx context.Context, plans []topicPlan) (saved []topicSettings, failures error) {
+func saveTopics(ctx context.Context, plans []topicPlan, newType string) (saved []topicSettings, failures error) {
 	for _, p := range plans {
-		if err := p.save(ctx, p.config); err != nil {
+		if err := p.save(ctx, p.config, newType); err != nil {
 			failures = errors.Join(failures, err)
 			continue
 		}
-		saved = append(saved, topicSettings{p.name, p.addr, p.config.ReadQueueNums, p.config.WriteQueueNums, permissionText(p.config.Perm), p.isNew})
+		s := p.settings(p.config)
+		s.Type, s.Created = cmp.Or(newType, s.Type), p.isNew
+		saved = append(saved, s)
 	}
 	return saved, failures
 }
@@ -219,7 +230,11 @@ func printTopicSettings(cmd *cobra.Command, asJSON bool, all []topicSettings) er
 		if s.ReadQueues != s.WriteQueues {
 			queues = fmt.Sprintf("%d read and %d write", s.ReadQueues, s.WriteQueues)
 		}
-		if err := printLine(cmd.OutOrStdout(), "%s: %s queues, %s", s.Address, queues, s.Perm); err != nil {
+		line := fmt.Sprintf("%s: %s queues, %s", s.Address, queues, s.Perm)
+		if s.Type != "" {
+			line += ", " + s.Type
+		}
+		if err := printLine(cmd.OutOrStdout(), "%s", line); err != nil {
 			return err
 		}
 	}

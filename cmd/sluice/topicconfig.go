@@ -31,25 +31,44 @@ func (t brokerTopic) config(ctx context.Context) (config protocol.TopicConfig, e
 		return config, false, nil
 	case respondedWith(err, protocol.RequestCodeNotSupported), respondedWith(err, protocol.SystemError):
 		// Older Apache brokers lack the request, or report a missing topic as a system error.
-		var all struct {
-			Topics map[string]protocol.TopicConfig `json:"topicConfigTable"`
-		}
-		err = t.fetch(ctx, protocol.GetAllTopicConfig, nil, &all)
-		config, exists = all.Topics[t.name]
+		all, err := t.allConfigs(ctx)
+		config, exists = all[t.name]
 		return config, exists, err
 	}
 	return config, err == nil, err
 }
 
-// save creates the topic or replaces its settings. The request's attributes are a list of changes, so an
-// empty one keeps them all.
-func (t brokerTopic) save(ctx context.Context, config protocol.TopicConfig) error {
+// allConfigs returns the settings of all topics of the broker.
+func (t brokerTopic) allConfigs(ctx context.Context) (map[string]protocol.TopicConfig, error) {
+	var all struct {
+		Topics map[string]protocol.TopicConfig `json:"topicConfigTable"`
+	}
+	err := t.fetch(ctx, protocol.GetAllTopicConfig, nil, &all)
+	return all.Topics, err
+}
+
+func (t brokerTopic) settings(config protocol.TopicConfig) topicSettings {
+	return topicSettings{
+		Topic: t.name, Address: t.addr, ReadQueues: config.ReadQueueNums, WriteQueues: config.WriteQueueNums,
+		Perm: permissionText(config.Perm), Type: typeOf(config),
+	}
+}
+
+// save creates the topic or replaces its settings. It keeps all attributes, except the type if newType is not empty.
+func (t brokerTopic) save(ctx context.Context, config protocol.TopicConfig, newType string) error {
+	changes := ""
+	if newType != "" {
+		changes = "+" + protocol.AttributeMessageType + "=" + newType
+	}
 	_, err := t.c.CallOK(ctx, t.addr, protocol.NewRequest(protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{
 		Topic: t.name, DefaultTopic: client.DefaultTopic, ReadQueueNums: config.ReadQueueNums, WriteQueueNums: config.WriteQueueNums,
 		Perm: config.Perm, TopicFilterType: cmp.Or(config.TopicFilterType, protocol.SingleTag),
-		TopicSysFlag: protocol.Some(config.TopicSysFlag), Order: config.Order,
+		TopicSysFlag: protocol.Some(config.TopicSysFlag), Order: config.Order, Attributes: changes,
 	}, nil))
-	return err
+	if err != nil || newType == "" {
+		return err
+	}
+	return t.checkType(ctx, newType)
 }
 
 // unread counts the messages in the queues from..to-1 that some consumer group of the topic has not committed.

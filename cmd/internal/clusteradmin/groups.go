@@ -29,11 +29,12 @@ type Group struct {
 
 // Settings are the settings of a group on one broker.
 type Settings struct {
-	Broker      string `json:"broker"`
-	Enabled     bool   `json:"enabled"`
-	Ordered     bool   `json:"ordered"`
-	MaxRetries  int32  `json:"max_retries"`
-	RetryQueues int32  `json:"retry_queues"`
+	Broker         string `json:"broker"`
+	Enabled        bool   `json:"enabled"`
+	Ordered        bool   `json:"ordered"`
+	MaxRetries     int32  `json:"max_retries"`
+	RetryQueues    int32  `json:"retry_queues"`
+	PriorityFactor int    `json:"priority_factor"`
 }
 
 // A Member is a connected consumer.
@@ -110,7 +111,7 @@ func (b *snapshot) group(ctx context.Context, name string, detail Detail) (Group
 	config := b.groups[name]
 	g := Group{Name: name, Mode: modeOf(online), Topics: b.consumedTopics(name, online), Settings: []Settings{{
 		Broker: b.name, Enabled: config.ConsumeEnable, Ordered: config.ConsumeMessageOrderly,
-		MaxRetries: config.RetryMaxTimes, RetryQueues: config.RetryQueueNums,
+		MaxRetries: config.RetryMaxTimes, RetryQueues: config.RetryQueueNums, PriorityFactor: config.PriorityFactor(),
 	}}}
 	for _, c := range online.ConnectionSet {
 		g.Members = append(g.Members, Member{c.ClientID, c.ClientAddr, c.Language})
@@ -239,6 +240,21 @@ func (a *Admin) CreateGroup(ctx context.Context, config protocol.SubscriptionGro
 		if _, exists := groups[config.GroupName]; exists || err != nil {
 			return false, err
 		}
+		return true, put(ctx, s, protocol.UpdateAndCreateSubscriptionGroup, nil, config)
+	})
+}
+
+// UpdateGroup applies edit to a group's settings on each master. A master that lacks the group counts as failed.
+// edit gets no attributes, because a request lists only their changes.
+func (a *Admin) UpdateGroup(ctx context.Context, name string, edit func(*protocol.SubscriptionGroupConfig)) ([]Change, error) {
+	return a.change(nil, func(s server) (bool, error) {
+		groups, err := s.groupTable(ctx)
+		config, exists := groups[name]
+		if err != nil || !exists {
+			return false, cmp.Or(err, fmt.Errorf("group %q does not exist", name))
+		}
+		config.Attributes = nil
+		edit(&config)
 		return true, put(ctx, s, protocol.UpdateAndCreateSubscriptionGroup, nil, config)
 	})
 }
