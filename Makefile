@@ -5,7 +5,7 @@ GOLANGCI ?= $(CURDIR)/bin/golangci-lint
 TARGETS := amd64 arm64 arm riscv64
 CLIENT_TARGETS := windows/amd64 darwin/arm64
 # Largest amd64 binary, in bytes.
-LIMIT   := 30000000
+LIMIT   := 34000000
 OUTAGE  ?= 8s
 FUZZ    ?= 20s
 ROUNDS  ?= 5

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"time"
@@ -190,6 +191,14 @@ func (c *core) serve(ctx context.Context) error {
 		return nil
 	}
 	return c.server.Run(ctx)
+}
+
+// Pipe is remoting.Server.Pipe. It fails if the engine has no listener.
+func (c *core) Pipe(ctx context.Context, client netip.AddrPort) (net.Conn, error) {
+	if c.server == nil {
+		return nil, remoting.ErrClosed
+	}
+	return c.server.Pipe(ctx, client)
 }
 
 // closeServer releases the port of a server that will not be run.

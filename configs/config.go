@@ -19,6 +19,8 @@ type Config struct {
 	Admin Admin `koanf:"admin"`
 	// One port through which sidecars reach the whole cluster. See docs/fleet.md#connect-through-one-port.
 	Gateway Gateway `koanf:"gateway"`
+	// The port for RocketMQ 5's gRPC clients. See docs/grpc.md.
+	GRPC GRPC `koanf:"grpc"`
 	// The name server role.
 	Namesrv Namesrv `koanf:"namesrv"`
 	// The broker role.

@@ -60,6 +60,7 @@ func (c *Config) Validate() error {
 	k.access()
 	k.admin()
 	k.gateway()
+	k.grpc()
 	k.namesrv()
 	k.broker()
 	k.sidecar()
@@ -353,6 +354,7 @@ func (k *checker) listeners() {
 	k.replicationPorts(taken)
 	k.claimPort(taken, "admin.listen", k.c.Admin.Listen)
 	k.claimPort(taken, "gateway.listen", k.c.Gateway.Listen)
+	k.claimPort(taken, "grpc.listen", k.c.GRPC.Listen)
 	k.socketFiles()
 }
 

@@ -73,6 +73,8 @@ type Server struct {
 	o         ServerOptions
 	ep        *endpoint
 	listeners []net.Listener
+	adopted   chan net.Conn
+	leaving   chan struct{} // closed when no more connections are taken
 
 	mu    sync.Mutex
 	conns map[*Conn]struct{}
@@ -112,7 +114,7 @@ func NewServer(o ServerOptions, t Table) (*Server, error) {
 		}
 		listeners = append([]net.Listener{l}, listeners...)
 	}
-	return &Server{o: o, ep: ep, listeners: listeners, conns: make(map[*Conn]struct{})}, nil
+	return &Server{o: o, ep: ep, listeners: listeners, adopted: make(chan net.Conn), leaving: make(chan struct{}), conns: make(map[*Conn]struct{})}, nil
 }
 
 // Addr returns the address that the server listens on: that of Listen, else of the first listener.
@@ -135,7 +137,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stopServing()
 	s.ep.ctx = serving
 	g.Go(func() error {
-		<-ctx.Done()
+		s.adopt(ctx, g)
 		s.leave()
 		s.ep.stopping.Store(true)
 		stopServing()
@@ -162,13 +164,7 @@ func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) 
 			if tcp, ok := nc.(*net.TCPConn); ok {
 				_ = tcp.SetKeepAlive(false) // fails if the peer has gone, which the first read reports
 			}
-			if c := s.admit(nc); c != nil {
-				g.Go(func() error {
-					defer s.remove(c)
-					c.run(func() error { return s.upgrade(c) })
-					return nil
-				})
-			}
+			s.start(g, nc)
 			continue
 		case ctx.Err() != nil:
 			return nil
@@ -182,6 +178,17 @@ func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) 
 		case <-time.After(pause):
 		}
 		pause = min(2*pause, longest)
+	}
+}
+
+// start serves a connection in g, unless there are too many.
+func (s *Server) start(g *errgroup.Group, nc net.Conn) {
+	if c := s.admit(nc); c != nil {
+		g.Go(func() error {
+			defer s.remove(c)
+			c.run(func() error { return s.upgrade(c) })
+			return nil
+		})
 	}
 }
 

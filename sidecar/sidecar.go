@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net"
 	"net/netip"
 	"sync/atomic"
 
@@ -242,6 +243,11 @@ func (s *Sidecar) Run(ctx context.Context) error {
 
 // RocketMQAddr is the address of the RocketMQ door; invalid when it is shut.
 func (s *Sidecar) RocketMQAddr() netip.AddrPort { return s.engine.Addr() }
+
+// RocketMQPipe returns a connection to the RocketMQ input within the process; see remoting.Server.Pipe.
+func (s *Sidecar) RocketMQPipe(ctx context.Context, client netip.AddrPort) (net.Conn, error) {
+	return s.engine.Pipe(ctx, client)
+}
 
 // HTTPAddr is the address of the HTTP door, "" when it is shut.
 func (s *Sidecar) HTTPAddr() string {

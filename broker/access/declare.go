@@ -7,8 +7,12 @@ import (
 
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 )
+
+// declarationOpaque is a number that no call of a client has.
+const declarationOpaque = -1
 
 // errUnverifiedGateway is the response to all requests of a connection whose source address is in doubt.
 var errUnverifiedGateway = protocol.Errorf(protocol.NoPermission,
@@ -67,12 +71,23 @@ func (g *guard) declareEdge(body []byte, verified bool) *protocol.Error {
 	return nil
 }
 
+// DeclareClient returns the frame with which a gateway tells a server the address of its client. It is one-way, so a
+// server that does not know it ignores it.
+func DeclareClient(client netip.AddrPort, signer *signature.Signer) []byte {
+	req := protocol.NewRequest(protocol.DeclareClient, nil, nil)
+	req.AddField(protocol.FieldClientAddress, client.String())
+	req.Flag, req.Opaque = protocol.FlagOneWay, declarationOpaque
+	signer.Sign(req)
+	return req.AppendTo(nil)
+}
+
 // DeclareEdge returns the unsigned request with which a gateway declares an enrolled edge as its client. If a
 // success has a remark, that is the text of an enroll.RenewalDue: the server's table lacks the certificate.
 func DeclareEdge(id *enroll.Identity, client netip.AddrPort) *protocol.Command {
 	body, _ := json.Marshal(id) // strings and numbers cannot fail
 	req := protocol.NewRequest(protocol.DeclareClient, nil, body)
 	req.AddField(protocol.FieldClientAddress, client.String())
+	req.Opaque = declarationOpaque
 	return req
 }
 

@@ -197,7 +197,7 @@ func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte)
 		if n.On != rights.Cluster {
 			name = nameOf(n)
 		}
-		if len(name) == 0 && n.Optional || g.code == protocol.GetRouteInfoByTopic && string(name) == message.TopicAutoCreate {
+		if len(name) == 0 && n.Optional || (g.code == protocol.GetRouteInfoByTopic || g.code == protocol.GetTopicConfig) && string(name) == message.TopicAutoCreate {
 			continue
 		}
 		if group == nil && n.On == rights.Group {

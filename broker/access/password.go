@@ -32,6 +32,15 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 	return err
 }
 
+// Passwords returns those with which a user's clients may sign. There are always two, so that checking them takes as
+// long for a user that does not exist; a missing one is "".
+func (c *Control) Passwords(name string) []string {
+	if u := c.now.Load().users.Get(name); u != nil {
+		return []string{u.password, u.oldPassword}
+	}
+	return make([]string, 2)
+}
+
 // May asks the rules of a user who has passed SignIn, now or earlier.
 func (c *Control) May(user string, from netip.Addr, on rights.Resource, name string, actions rights.Actions) *protocol.Error {
 	if !c.Authenticates() {

@@ -16,10 +16,12 @@ type (
 const (
 	Admin           = node.Admin
 	Broker          = node.Broker
+	BrokerGRPC      = node.BrokerGRPC
 	ControllerPeer  = node.ControllerPeer
 	Gateway         = node.Gateway
 	Namesrv         = node.Namesrv
 	Replication     = node.Replication
+	SidecarGRPC     = node.SidecarGRPC
 	SidecarHTTP     = node.SidecarHTTP
 	SidecarRocketMQ = node.SidecarRocketMQ
 )

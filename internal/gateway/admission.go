@@ -43,7 +43,6 @@ func (a admission) bound(ctx context.Context) (context.Context, context.CancelFu
 // have no table of enrollments, so it need not know the certificate.
 func (s *Server) declareEdge(ctx context.Context, server net.Conn, nameServer bool, id *enroll.Identity, client netip.AddrPort) error {
 	req := access.DeclareEdge(id, client)
-	req.Opaque = declarationOpaque
 	s.o.Signer.Sign(req)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	resp, err := exchange(server, req)

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,7 +21,6 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -34,8 +32,6 @@ const (
 	// so that the edge learns the cause.
 	connectTimeout    = 3 * time.Second
 	nameServerStagger = 250 * time.Millisecond
-	// declarationOpaque is a number that no call of an edge has.
-	declarationOpaque = -1
 )
 
 // keepAlive finds vanished edges. Go's default of 15 s would cost an idle edge megabytes a day.
@@ -226,7 +222,7 @@ func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejec
 	if id != nil {
 		err = s.declareEdge(ctx, server, target == anyNameServer, id, client)
 	} else {
-		_, err = server.Write(s.declaration(client)) // fits into the empty socket buffer
+		_, err = server.Write(access.DeclareClient(client, s.o.Signer)) // fits into the empty socket buffer
 	}
 	if err != nil {
 		_ = server.Close()
@@ -279,16 +275,6 @@ func (s *Server) dialNameServer(ctx context.Context) (net.Conn, *rejection) {
 		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot reach a name server: %w", err)}
 	}
 	return conn, nil
-}
-
-// declaration returns the frame that tells a server who is at the other end of a tunnel. It is one-way, so a
-// server that does not know it ignores it.
-func (s *Server) declaration(client netip.AddrPort) []byte {
-	req := protocol.NewRequest(protocol.DeclareClient, nil, nil)
-	req.AddField(protocol.FieldClientAddress, client.String())
-	req.Flag, req.Opaque = protocol.FlagOneWay, declarationOpaque
-	s.o.Signer.Sign(req)
-	return req.AppendTo(nil)
 }
 
 // A quietListener applies keepAlive to its connections.

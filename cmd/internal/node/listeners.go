@@ -30,6 +30,8 @@ const (
 	Controller          ListenerName = "controller"
 	ControllerPeer      ListenerName = "controller peer"
 	Gateway             ListenerName = "gateway"
+	BrokerGRPC          ListenerName = "broker grpc"
+	SidecarGRPC         ListenerName = "sidecar grpc"
 	Admin               ListenerName = "admin"
 	Pprof               ListenerName = "profiles"
 
@@ -84,6 +86,7 @@ func configuredListeners(c *configs.Config) (all []configuredListener) {
 	add(broker, "broker", "listen", c.Broker.Listen, c.Broker.TLS, c.Broker.Advertise)
 	add(replicated, role+".replication", "listen", replication.Listen, plain, "")
 	add(namesrv || broker, "gateway", "listen", c.Gateway.Listen, c.Gateway.TLS, "")
+	add(c.GRPCRole() != "", "grpc", "listen", c.GRPC.Listen, plain, "")
 	add(sidecar, "sidecar.doors.rocketmq", "listen", d.RocketMQ.Listen, d.RocketMQ.TLS, d.RocketMQ.Advertise)
 	add(sidecar, "sidecar.doors.rocketmq", "unix.path", sockets.UnixPrefix+d.RocketMQ.Unix.Path, d.RocketMQ.TLS, d.RocketMQ.Advertise)
 	add(sidecar, "sidecar.doors.http", "listen", d.HTTP.Listen, d.HTTP.TLS, "")

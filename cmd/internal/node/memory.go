@@ -91,26 +91,30 @@ func budgetSize(limit int64) int64 {
 }
 
 // budgets holds the memory budget of each role.
-type budgets struct{ core, sidecar *membudget.Budget } // core: name server, broker and controller
+type budgets struct {
+	core, sidecar *membudget.Budget // core: name server, broker and controller
+	grpc          *membudget.Budget // of calls that wait for a role
+}
 
 // newBudgets gives all roles one budget, unless a sidecar runs beside a broker. Then each gets half:
 // sends that wait for the sidecar to forward must not hold the memory that the broker needs to
 // receive the forwarded messages.
 func newBudgets(c *configs.Config, limit int64) budgets {
 	size, message := budgetSize(limit), int(maxMessage(c))
+	grpc := membudget.New(size / 2).FitMessages(message)
 	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
 		core, sidecar := membudget.Halves(size)
-		return budgets{core.FitMessages(message), sidecar.FitMessages(message)}
+		return budgets{core.FitMessages(message), sidecar.FitMessages(message), grpc}
 	}
 	one := membudget.New(size).FitMessages(message)
-	return budgets{one, one}
+	return budgets{one, one, grpc}
 }
 
 // lasting returns the part of a collection's live bytes that is not requests in flight. Those are
 // bounded and pass, so they get no headroom. Call it once for each collection: a request that ended
 // after the collector had marked it still counts as live, so it subtracts the peak since the last call.
 func (b budgets) lasting(live int64) int64 {
-	live -= b.core.TakePeak()
+	live -= b.core.TakePeak() + b.grpc.TakePeak()
 	if b.sidecar != b.core {
 		live -= b.sidecar.TakePeak()
 	}

@@ -79,7 +79,10 @@ type Node struct {
 	listeners   []Listener
 	console     *console.Console
 
-	broker atomic.Pointer[broker.Broker] // nil without that role, and while a replica does not serve
+	broker  atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
+	standby atomic.Pointer[broker.Standby] // nil unless a broker's replica is a slave
+
+	grpcFallback string // the gRPC address if the configuration says nothing and that is free; "": none
 
 	admin   http.ServeMux    // the routes of the admin listener; each checks its own callers
 	opened  atomic.Bool      // set once all roles are open; until then the admin listener serves only probes
@@ -189,6 +192,9 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 	}
 	if err := n.openGateway(c); err != nil {
 		return fmt.Errorf("gateway: %w", err)
+	}
+	if err := n.openGRPC(c, inputs); err != nil {
+		return fmt.Errorf("grpc.listen: %w", err)
 	}
 	// The sidecar comes last, because only its Run releases it.
 	if c.Has(configs.RoleSidecar) {

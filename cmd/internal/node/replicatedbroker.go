@@ -94,6 +94,8 @@ type brokerStandby struct {
 func (s brokerStandby) Run(ctx context.Context) error {
 	s.role.source.Attach(s.Standby, s.spool, false)
 	defer s.role.source.Detach()
+	s.role.node.standby.Store(s.Standby)
+	defer s.role.node.standby.Store(nil)
 	return s.run(ctx)
 }
 

@@ -35,6 +35,9 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	}
 	defer restoreLimit()
 	n.budget = budget
+	if o.Loader.File == "" {
+		n.grpcFallback = configs.DefaultGRPCListen
+	}
 	systemd := newNotifier(n.log)
 	stopExtending := systemd.extendStartTimeout()
 	err = n.openWithInheritedSockets()

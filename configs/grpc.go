@@ -1,0 +1,38 @@
+package configs
+
+// DefaultGRPCListen is where `sluice run` serves gRPC clients if it has no configuration file.
+const DefaultGRPCListen = "127.0.0.1:8081"
+
+// GRPC is the listener for RocketMQ 5's gRPC clients.
+type GRPC struct {
+	// Listen address, by convention with port 8081. Empty disables the listener. Without a configuration file, `sluice run`
+	// uses 127.0.0.1:8081 if that is free. The `tls` and users of the role's RocketMQ listener apply.
+	Listen string `koanf:"listen"`
+}
+
+// GRPCRole returns the role that gRPC clients reach, or "" if the process has none for them. A sidecar comes before
+// a broker, unless it only has its default upstream, which is that broker.
+func (c *Config) GRPCRole() string {
+	input := &c.Sidecar.Doors.RocketMQ
+	upstreams, _ := c.firstBelow("sidecar.upstreams")
+	switch {
+	case c.Has(RoleSidecar) && (!c.Has(RoleBroker) || upstreams.Source != FromDefault):
+		if input.Listen == "" && input.Unix.Path == "" {
+			return ""
+		}
+		return RoleSidecar
+	case c.Has(RoleBroker):
+		return RoleBroker
+	}
+	return ""
+}
+
+func (k *checker) grpc() {
+	if k.c.GRPC.Listen == "" {
+		return
+	}
+	k.listen("grpc.listen", k.c.GRPC.Listen)
+	if k.c.Has(RoleSidecar) && k.c.GRPCRole() == "" {
+		k.failf("grpc.listen", "gRPC clients use the sidecar's RocketMQ input, which is disabled; set sidecar.doors.rocketmq.listen or unix.path")
+	}
+}

@@ -1,0 +1,170 @@
+package grpcapi
+
+import (
+	"bufio"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+const (
+	tlsRecord    = 0x16 // the first byte of a TLS handshake
+	http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+)
+
+// An acceptor is a listener whose connections begin with HTTP/2's preface. It ends TLS where a client has chosen it.
+type acceptor struct {
+	socket   net.Listener
+	o        *Options
+	tls      *tls.Config
+	ready    chan net.Conn
+	closed   chan struct{}
+	shut     func()
+	open     atomic.Int64
+	warnings rate.Sometimes
+}
+
+func newAcceptor(socket net.Listener, o *Options) *acceptor {
+	a := &acceptor{socket: socket, o: o, tls: o.TLS.Clone(), ready: make(chan net.Conn), closed: make(chan struct{})}
+	a.shut, a.warnings.Interval = sync.OnceFunc(func() { close(a.closed) }), 10*time.Second
+	if a.tls == nil {
+		certificate := sync.OnceValues(selfSigned)
+		a.tls = &tls.Config{
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate() }, MinVersion: tls.VersionTLS12,
+		}
+	}
+	a.tls.NextProtos = []string{"h2"}
+	return a
+}
+
+// selfSigned returns a certificate for the SDKs that use TLS by default. They verify none.
+func selfSigned() (*tls.Certificate, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "sluice"}, DNSNames: []string{"localhost"},
+		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
+}
+
+// run accepts connections until ctx ends, and then closes the socket.
+func (a *acceptor) run(ctx context.Context) {
+	sockets.Serve(ctx, a.socket, func(socket net.Conn) {
+		conn, err := a.prepare(ctx, socket)
+		if err == nil {
+			select {
+			case a.ready <- conn:
+				return
+			case <-ctx.Done():
+			}
+		} else if !errors.Is(err, io.EOF) && ctx.Err() == nil {
+			a.warnings.Do(func() { a.o.Logger.Warn("connection closed", "remote", socket.RemoteAddr(), "reason", err) })
+		}
+		_ = conn.Close()
+	})
+}
+
+// prepare waits for the start of HTTP/2. The caller must close the result, also after an error.
+func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*bufferedConn, error) {
+	open, release := a.open.Add(1), sync.OnceFunc(func() { a.open.Add(-1) })
+	conn := newBufferedConn(rawsocket.WrapConn(socket), release)
+	if open > remoting.DefaultMaxConns || !fdlimit.AdmitsClient(socket) {
+		return conn, errors.New("as many connections as allowed are open")
+	}
+	ctx, cancel := context.WithTimeout(ctx, remoting.DefaultHandshakeTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
+	first, err := conn.in.Peek(1)
+	switch {
+	case err != nil:
+		return conn, err
+	case first[0] == tlsRecord:
+		encrypted := tls.Server(conn, a.tls)
+		if err := encrypted.HandshakeContext(ctx); err != nil {
+			return conn, fmt.Errorf("TLS handshake failed: %w", err)
+		}
+		conn = newBufferedConn(encrypted, release)
+	case a.o.TLSOnly:
+		return conn, errors.New("plain text, but TLS is required here")
+	}
+	for n := range len(http2Preface) {
+		start, err := conn.in.Peek(n + 1)
+		if err != nil {
+			return conn, err
+		}
+		if start[n] != http2Preface[n] {
+			return conn, errors.New("not HTTP/2: this port is for RocketMQ 5's gRPC clients; remoting clients use the name server's")
+		}
+	}
+	return conn, nil
+}
+
+// Accept implements net.Listener.
+func (a *acceptor) Accept() (net.Conn, error) {
+	select {
+	case conn := <-a.ready:
+		return conn, nil
+	case <-a.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (a *acceptor) Close() error {
+	a.shut()
+	return nil
+}
+
+// Addr implements net.Listener.
+func (a *acceptor) Addr() net.Addr { return a.socket.Addr() }
+
+// A bufferedConn reads ahead. Package http would make two system calls for each frame.
+type bufferedConn struct {
+	net.Conn
+	in      *bufio.Reader
+	release func()
+}
+
+func newBufferedConn(conn net.Conn, release func()) *bufferedConn {
+	return &bufferedConn{conn, bufio.NewReaderSize(conn, 8<<10), release}
+}
+
+func (c *bufferedConn) Read(p []byte) (int, error) { return c.in.Read(p) }
+
+func (c *bufferedConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}
+
+// A peer is the two ends of a connection.
+type peer struct{ remote, local netip.AddrPort }
+
+type peerKey struct{}
+
+func withPeer(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, peerKey{}, &peer{sockets.AddrPort(conn.RemoteAddr()), sockets.AddrPort(conn.LocalAddr())})
+}

@@ -1,0 +1,90 @@
+package grpcapi
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/remoting"
+)
+
+const (
+	cacheFresh = 5 * time.Second  // an older value is loaded again in the background
+	cacheStale = 30 * time.Second // a caller waits for that beyond this age
+	maxCached  = 4096
+)
+
+// A cache has what a session has looked up at servers. While they cannot be reached, it keeps the last values.
+type cache[K comparable, V any] struct {
+	mu      sync.Mutex
+	entries map[K]*cacheEntry[V]
+}
+
+type cacheEntry[V any] struct {
+	value   V
+	err     error
+	loaded  time.Time     // of value; zero if it is not to be used without loading
+	known   bool          // a load has succeeded, and no server has rejected one since
+	loading chan struct{} // nil unless a load runs
+}
+
+// get returns the value of a key. It must be called by one of the session's calls or tasks.
+func (c *cache[K, V]) get(ctx context.Context, s *session, key K, load func(context.Context, K) (V, error)) (value V, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[key]
+	if e == nil {
+		if c.entries == nil || len(c.entries) >= maxCached {
+			c.entries = map[K]*cacheEntry[V]{}
+		}
+		e = new(cacheEntry[V])
+		c.entries[key] = e
+	}
+	age := time.Since(e.loaded)
+	if age >= cacheFresh && e.loading == nil {
+		e.loading = make(chan struct{})
+		s.tasks.Go(func() {
+			value, err := load(s.ctx, key)
+			c.store(e, value, err)
+		})
+	}
+	if age >= cacheStale {
+		loading := e.loading
+		c.mu.Unlock()
+		select {
+		case <-loading:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		c.mu.Lock()
+	}
+	if err != nil {
+		return value, err
+	}
+	return e.value, e.err
+}
+
+func (c *cache[K, V]) store(e *cacheEntry[V], value V, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch _, unreachable := errors.AsType[*remoting.CallError](err); {
+	case err == nil:
+		e.value, e.err, e.known, e.loaded = value, nil, true, time.Now()
+	case unreachable && e.known:
+		e.loaded = time.Now()
+	default:
+		e.value, e.err, e.known, e.loaded = value, err, false, time.Time{}
+	}
+	close(e.loading)
+	e.loading = nil
+}
+
+// invalidate makes the next get wait for a load.
+func (c *cache[K, V]) invalidate(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[key]; e != nil {
+		e.loaded = time.Time{}
+	}
+}

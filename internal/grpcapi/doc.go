@@ -1,0 +1,16 @@
+// Package grpcapi serves apache.rocketmq.v2.MessagingService, the protocol of RocketMQ 5's clients.
+//
+// It stores nothing and decides nothing. Each gRPC client gets a session, which is a remoting client on its behalf:
+//
+//	                                     ┌─ pipe ─▶ this node's broker or sidecar
+//	client ─HTTP/2─▶ call ─▶ session ────┤
+//	                                     └─ TCP ──▶ name servers and other brokers
+//
+// The session's connections have the client's address, and its requests are signed as the client's user. So access
+// rules, rate limits, metrics and the lists of clients treat it like any other client.
+//
+// Receipt handles and transaction ids have everything that a broker needs, and stay valid at any endpoint of the
+// cluster. A session keeps only cached routes, the client's settings and the handles that it renews.
+//
+// Package connect implements gRPC, on package http's HTTP/2. The messages use protobuf-go-lite, which needs no reflection.
+package grpcapi

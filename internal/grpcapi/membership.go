@@ -1,0 +1,143 @@
+package grpcapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/javahash"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// membership is what a session tells brokers about its client. They use it to list clients and to ask producers about
+// transactions. Messages flow without it.
+type membership struct {
+	stream atomic.Pointer[telemetryStream] // the newest; nil if there is none
+
+	mu       sync.Mutex
+	topics   map[string]bool        // that the client sends to
+	consumer *protocol.ConsumerData // nil for a producer
+}
+
+// addTopics reports whether one of the topics is new.
+func (m *membership) addTopics(topics ...string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.topics == nil {
+		m.topics = map[string]bool{}
+	}
+	before := len(m.topics)
+	for _, topic := range topics {
+		if len(m.topics) < maxCached {
+			m.topics[topic] = true
+		}
+	}
+	return len(m.topics) > before
+}
+
+func (m *membership) setConsumer(consumer *protocol.ConsumerData) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.consumer = consumer
+}
+
+// heartbeat returns the remoting heartbeat of a client, and the topics whose brokers get it.
+func (m *membership) heartbeat(clientID string) (beat *protocol.HeartbeatData, topics []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	beat, topics = &protocol.HeartbeatData{ClientID: clientID}, slices.Sorted(maps.Keys(m.topics))
+	for _, topic := range topics {
+		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: producerGroup(topic)})
+	}
+	if m.consumer != nil {
+		beat.ConsumerDataSet = []protocol.ConsumerData{*m.consumer}
+		for _, subscription := range m.consumer.SubscriptionDataSet {
+			topics = append(topics, subscription.Topic)
+		}
+	}
+	return beat, topics
+}
+
+// subscriptionOf translates a filter, which may be nil.
+func subscriptionOf(topic string, filter *rmqv2.FilterExpression) protocol.SubscriptionData {
+	data := protocol.SubscriptionData{Topic: topic, ExpressionType: "SQL92", SubString: filter.GetExpression(), SubVersion: time.Now().UnixMilli()}
+	if filter.GetType() == rmqv2.FilterType_SQL {
+		return data
+	}
+	if data.ExpressionType, data.SubString = "TAG", cmp.Or(data.SubString, "*"); data.SubString != "*" {
+		for tag := range strings.SplitSeq(data.SubString, "||") {
+			if tag = strings.TrimSpace(tag); tag != "" {
+				data.TagsSet, data.CodeSet = append(data.TagsSet, tag), append(data.CodeSet, javahash.Append(0, []byte(tag)))
+			}
+		}
+	}
+	return data
+}
+
+// register sends the client's heartbeat to the masters of its topics. It fails only if none has accepted it.
+func (s *session) register(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*lookupTimeout)
+	defer cancel()
+	beat, topics := s.member.heartbeat(s.clientID)
+	body, err := protocol.Marshal(beat)
+	if err != nil {
+		return err
+	}
+	var masters []string
+	for _, topic := range topics {
+		r, err := s.route(ctx, topic)
+		if err != nil {
+			continue // the client hears of it when it uses the topic
+		}
+		for _, b := range r.brokers {
+			if b.address != "" && !slices.Contains(masters, b.address) {
+				masters = append(masters, b.address)
+			}
+		}
+	}
+	errs := make([]error, len(masters))
+	var sending sync.WaitGroup
+	for i, address := range masters {
+		sending.Go(func() { _, errs[i] = s.request(ctx, address, protocol.Heartbeat, nil, body) })
+	}
+	sending.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	return errors.Join(errs...)
+}
+
+// addTransactionTopic registers the client as a producer of a topic that its settings did not name.
+func (s *session) addTransactionTopic(ctx context.Context, topic string) {
+	if s.member.addTopics(topic) {
+		_ = s.register(ctx) // the next heartbeat repeats it
+	}
+}
+
+func (c *call) heartbeat(req *rmqv2.HeartbeatRequest) (*rmqv2.HeartbeatResponse, error) {
+	var err error
+	if group := req.GetGroup().GetName(); group != "" {
+		err = checkGroup(group)
+	}
+	if err == nil {
+		err = c.session.checkAtEngine(c.ctx, nil)
+	}
+	if err == nil {
+		err = c.session.register(c.ctx)
+	}
+	return &rmqv2.HeartbeatResponse{Status: statusOf(err)}, nil
+}
+
+// terminate ends the client's session once its other calls have ended. Its long polls end at once.
+func (c *call) terminate(*rmqv2.NotifyClientTerminationRequest) (*rmqv2.NotifyClientTerminationResponse, error) {
+	c.sessions.remove(c.session)
+	c.session.terminate()
+	return &rmqv2.NotifyClientTerminationResponse{Status: statusOK}, nil
+}

@@ -1,0 +1,312 @@
+package grpcapi
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/aperturerobotics/protobuf-go-lite/types/known/timestamppb"
+
+	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+const (
+	maxBatch    = 32 // messages of one pop
+	defaultPoll = 20 * time.Second
+	maxPoll     = time.Minute
+	// notifyWait bounds one wait at a broker. A broker notifies one consumer at a time, which may have left.
+	notifyWait = 5 * time.Second
+	// popMemory is leased for a pop, which has at most 256 KiB unless its one message is larger.
+	popMemory = 384 << 10
+)
+
+var errNoMessage = failf(rmqv2.Code_MESSAGE_NOT_FOUND, "no new message")
+
+// A receiver serves one ReceiveMessage. It pops without waiting, and waits for the broker's notification in between.
+// So a long poll holds no memory, and takes no messages after its client has left.
+type receiver struct {
+	*call
+	request   *rmqv2.ReceiveMessageRequest
+	topic     string
+	pop       protocol.PopMessageRequest
+	invisible time.Duration
+	output    membudget.Lease
+
+	// Of the last pop.
+	broker   *brokerRoute
+	received []received
+}
+
+type received struct {
+	delivery
+	message message.Message
+	earlier int32 // deliveries by ordered pops
+}
+
+func (c *call) receive() error {
+	r := &receiver{call: c, request: new(rmqv2.ReceiveMessageRequest), output: c.o.Budget.Lease(membudget.Output)}
+	defer r.output.Release()
+	if err := c.read(r.request); err != nil {
+		return err
+	}
+	c.memory.Release() // others must not wait for a long poll
+	err := r.prepare()
+	if err == nil {
+		err = r.poll()
+	}
+	if err := c.stream.Send(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Status{Status: statusOf(err)}}); err != nil {
+		r.releaseAll()
+		return err
+	}
+	for i := range r.received {
+		if err := r.deliver(&r.received[i]); err != nil {
+			r.releaseAll() // SDKs discard a broken response as a whole
+			return err
+		}
+	}
+	return c.stream.Send(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
+}
+
+// prepare translates the request.
+func (r *receiver) prepare() error {
+	req := r.request
+	r.topic, r.invisible = req.GetMessageQueue().GetTopic().GetName(), req.InvisibleDuration.AsDuration()
+	if req.AutoRenew {
+		if r.invisible = renewedInvisible; r.session.renewals.full() {
+			return failf(rmqv2.Code_TOO_MANY_REQUESTS, "the client has %d messages that it has not acknowledged, as many as it may", maxRenewals)
+		}
+	}
+	filter := subscriptionOf(r.topic, req.FilterExpression)
+	r.pop = protocol.PopMessageRequest{
+		ConsumerGroup: []byte(req.GetGroup().GetName()), Topic: []byte(r.topic), MaxMsgNums: min(req.BatchSize, maxBatch),
+		InvisibleTime: r.invisible.Milliseconds(), InitMode: protocol.PopFromLast,
+		ExpressionType: []byte(filter.ExpressionType), Expression: []byte(filter.SubString), AttemptID: []byte(req.GetAttemptId()),
+	}
+	return errors.Join(checkGroup(req.GetGroup().GetName()), checkInvisible(r.invisible, time.Millisecond))
+}
+
+// pollEnd returns when the client wants to hear that there is no message.
+func (r *receiver) pollEnd() time.Time {
+	wait := defaultPoll
+	if asked := r.request.LongPollingTimeout; asked != nil {
+		wait = min(asked.AsDuration(), maxPoll)
+	}
+	if deadline, limited := r.ctx.Deadline(); limited {
+		left := time.Until(deadline)
+		wait = min(wait, left-min(left/4, time.Second))
+	}
+	return time.Now().Add(wait)
+}
+
+// poll pops until there are messages or the time is over.
+func (r *receiver) poll() error {
+	end := r.pollEnd()
+	for empty := 0; ; {
+		err := r.session.withRoute(r.ctx, r.topic, r.popOnce)
+		switch {
+		case len(r.received) > 0:
+			return nil
+		case err != nil && !errors.Is(err, errTopicPending):
+			return err
+		case !time.Now().Before(end):
+			return errNoMessage
+		}
+		r.output.Release()
+		found, err := r.wait(min(time.Until(end), notifyWait), err != nil, empty)
+		if err != nil {
+			return err
+		}
+		if empty++; !found {
+			empty = 0
+		}
+	}
+}
+
+// errTopicPending means that the first message will create the topic.
+var errTopicPending = errors.New("the topic does not exist yet")
+
+// wait returns after at most d, and earlier with true if the broker has a message. empty is how many of its last
+// notifications have led to none, as happens when a filter rejects them.
+func (r *receiver) wait(d time.Duration, topicPending bool, empty int) (found bool, err error) {
+	ctx, cancel := context.WithTimeout(r.ctx, d+remoting.DefaultCallTimeout)
+	defer cancel()
+	defer context.AfterFunc(r.stopping, cancel)()
+	defer context.AfterFunc(r.session.terminated, cancel)()
+	switch {
+	case topicPending:
+		sleep(ctx, min(d, 250*time.Millisecond))
+	case d < 100*time.Millisecond: // a broker responds 50 ms early
+		sleep(ctx, d)
+	case empty < 4 || sleep(ctx, 10*time.Millisecond):
+		found, err = r.awaitNotification(ctx, d)
+	}
+	if r.ctx.Err() != nil || r.stopping.Err() != nil || r.session.terminated.Err() != nil {
+		return false, errNoMessage
+	}
+	if mayHaveMoved(err) { // the next pop finds the new master, or reports the failure
+		r.session.routes.invalidate(r.topic)
+		sleep(ctx, min(d, 100*time.Millisecond))
+		return false, nil
+	}
+	return found, err
+}
+
+func (r *receiver) awaitNotification(ctx context.Context, d time.Duration) (found bool, err error) {
+	resp, err := r.session.request(ctx, r.broker.address, protocol.Notification, &protocol.NotificationRequest{
+		ConsumerGroup: r.pop.ConsumerGroup, Topic: r.pop.Topic, QueueID: r.pop.QueueID, Order: r.pop.Order, AttemptID: r.pop.AttemptID,
+		PollTime: d.Milliseconds(), BornTime: time.Now().UnixMilli(),
+	}, nil)
+	var notice protocol.NotificationResponse
+	if err == nil {
+		err = resp.DecodeHeader(&notice)
+	}
+	if notice.PollingFull {
+		err = failf(rmqv2.Code_TOO_MANY_REQUESTS, "too many consumers wait at the broker %s", r.broker.name)
+	}
+	return notice.HasMsg, err
+}
+
+// selectQueues sets where the next pop goes. Only a push consumer of a FIFO group reads a single queue: it has
+// one receive open for each. The others would wait at an empty queue while the next has messages.
+func (r *receiver) selectQueues(route *route) (*protocol.SubscriptionGroupConfig, error) {
+	asked := r.request.GetMessageQueue()
+	if r.broker = route.readable(asked.GetBroker().GetName(), rand.Uint32()); r.broker == nil {
+		return nil, errNotReadable(route.topic)
+	}
+	if r.broker.address == "" {
+		return nil, errNoMaster(r.broker.name, route.topic)
+	}
+	group, err := r.session.groupAt(r.ctx, r.request.GetGroup().GetName(), r.broker.address)
+	if err != nil {
+		return nil, err
+	}
+	r.pop.Order, r.pop.QueueID, r.pop.BornTime = group.ConsumeMessageOrderly, protocol.AnyQueue, time.Now().UnixMilli()
+	if r.pop.Order && r.request.AutoRenew && asked.GetId() >= 0 && asked.GetId() < r.broker.read {
+		r.pop.QueueID = asked.GetId()
+	}
+	return group, nil
+}
+
+// popOnce fills r.received with the messages that are there now.
+func (r *receiver) popOnce(route *route) error {
+	group, err := r.selectQueues(route)
+	if err != nil {
+		return err
+	}
+	if err := r.output.Acquire(r.ctx, popMemory); err != nil {
+		return err
+	}
+	// The response is awaited even if the client leaves, so that its messages can be released.
+	ctx, cancel := context.WithTimeout(r.session.ctx, remoting.DefaultCallTimeout)
+	defer cancel()
+	visible := time.Now().Add(r.invisible).UnixMilli()
+	resp, err := r.session.request(ctx, r.broker.address, protocol.PopMessage, &r.pop, nil)
+	switch {
+	case hasCode(err, protocol.PollingTimeout), hasCode(err, protocol.PullNotFound):
+		return nil
+	case hasCode(err, protocol.TopicNotExist) && route.pending:
+		return errTopicPending
+	case err != nil:
+		return err
+	}
+	if err := r.decode(resp, visible); err != nil {
+		r.received = nil
+		return err
+	}
+	r.dropExhausted(ctx, maxAttempts(group))
+	r.reserve(len(resp.Body))
+	return nil
+}
+
+// decode fills r.received from the response to a pop.
+func (r *receiver) decode(resp *protocol.Command, visible int64) error {
+	info, err := newPopInfo(resp)
+	if err != nil {
+		return err
+	}
+	r.received = make([]received, 0, r.pop.MaxMsgNums)
+	var failed error
+	err = message.EachRecord(resp.Body, func(record []byte) bool {
+		next := received{delivery: delivery{topic: r.topic, group: r.request.Group.Name, visible: visible}}
+		m := &next.message
+		if failed = message.Decode(record, m); failed != nil {
+			return false
+		}
+		carried, _ := message.Property(m.Properties, message.PropertyPopCheckPoint)
+		next.PopHandle, next.earlier, failed = info.handleOf(r.broker.name, m.QueueID, m.QueueOffset, carried)
+		next.logOffset, m.ReconsumeTimes = m.PhysicalOffset, m.ReconsumeTimes+next.earlier
+		r.received = append(r.received, next)
+		return failed == nil
+	})
+	return errors.Join(err, failed)
+}
+
+// dropExhausted makes dead letters of the messages that a FIFO group has had too often, which would block their
+// queue. The broker does that for other groups. A message that cannot be moved is delivered once more.
+func (r *receiver) dropExhausted(ctx context.Context, attempts int32) {
+	kept := r.received[:0]
+	for _, next := range r.received {
+		if next.earlier < attempts || r.session.deadLetter(ctx, &next.delivery, next.message.ID()) != nil {
+			kept = append(kept, next)
+		}
+	}
+	r.received = kept
+}
+
+// reserve resizes the lease for a pop's response of size bytes, and for the encoded form of its largest message.
+func (r *receiver) reserve(size int) {
+	largest := 0
+	for i := range r.received {
+		m := &r.received[i].message
+		if largest = max(largest, len(m.Body)); m.SysFlag&message.Compressed != 0 {
+			return // deliver grows the lease
+		}
+	}
+	r.output.Shrink(size + largest)
+	if size+largest <= membudget.Allowance {
+		r.output.Release()
+	}
+}
+
+// deliver sends one message.
+func (r *receiver) deliver(next *received) error {
+	m := next.message // a plain body is dropped after the write
+	size := len(m.Body)
+	if !decompress(&m, popMemory/4) {
+		size = max(size, r.o.MaxMessage)
+	}
+	if missing := 2*size - r.output.Size(); missing > 0 && r.output.Size() >= popMemory {
+		if err := r.output.Grow(r.ctx, missing); err != nil {
+			return err
+		}
+	}
+	decompress(&m, max(r.o.MaxMessage, 4<<20))
+	if err := r.ctx.Err(); err != nil {
+		return err
+	}
+	handle, delivered := next.handle(), fromStored(&m, r.request.MessageQueue.Topic)
+	delivered.SystemProperties.ReceiptHandle = &handle
+	if r.request.AutoRenew {
+		r.session.startRenewing(handle, &next.delivery)
+	}
+	return r.write(&r.output, &rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Message{Message: delivered}})
+}
+
+// releaseAll makes the messages of a response that has failed visible again.
+func (r *receiver) releaseAll() {
+	r.output.Release()
+	ctx, cancel := context.WithTimeout(r.session.ctx, remoting.DefaultCallTimeout)
+	defer cancel()
+	for i := range r.received {
+		d := &r.received[i].delivery
+		if entry := r.session.renewals.find(d.handle()); entry != nil {
+			r.session.renewals.remove(entry)
+		}
+		r.session.release(ctx, d)
+	}
+}

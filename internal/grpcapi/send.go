@@ -1,0 +1,150 @@
+package grpcapi
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// avoidBroker is how long messages without a group go to other brokers after one has failed.
+const avoidBroker = 10 * time.Second
+
+// send stores the messages of a request in one queue, all or none.
+func (c *call) send(req *rmqv2.SendMessageRequest) (*rmqv2.SendMessageResponse, error) {
+	h, body, err := c.sendRequest(req.Messages)
+	if err != nil {
+		return nil, err
+	}
+	s, first, topic := c.session, req.Messages[0].SystemProperties, string(h.Topic)
+	kind, code := typeOf(first), protocol.SendMessageV2
+	if h.Batch {
+		code = protocol.SendBatchMessage
+	}
+	var stored protocol.SendMessageResponse
+	var target queue
+	err = s.withRoute(c.ctx, topic, func(r *route) (err error) {
+		if r.kind != rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED && r.kind != kind {
+			return failf(rmqv2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s has the type %v, and the message the type %v", topic, r.kind, kind)
+		}
+		if target, err = s.selectQueue(r, first.GetMessageGroup()); err != nil {
+			return err
+		}
+		if kind == rmqv2.MessageType_TRANSACTION {
+			s.addTransactionTopic(c.ctx, topic)
+		}
+		h.QueueID, h.DefaultTopicQueueNums = target.id, target.broker.write
+		resp, err := s.request(c.ctx, target.broker.address, code, (*protocol.SendMessageRequestV2)(h), body)
+		if mayHaveMoved(err) {
+			s.failed.Store(target.broker.name, time.Now().Add(avoidBroker))
+		}
+		if err != nil {
+			return err
+		}
+		return resp.DecodeHeader(&stored)
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := &rmqv2.SendMessageResponse{Status: statusOK}
+	for i, m := range req.Messages {
+		resp.Entries = append(resp.Entries, &rmqv2.SendResultEntry{
+			Status: statusOK, MessageId: text(m.SystemProperties.MessageId), Offset: stored.QueueOffset + int64(i), RecallHandle: stored.RecallHandle,
+		})
+	}
+	if kind == rmqv2.MessageType_TRANSACTION {
+		_, logOffset, err := message.ParseOffsetID(stored.MsgID)
+		if err != nil {
+			return nil, err
+		}
+		resp.Entries[0].TransactionId = transactionID{target.broker.name, stored.QueueOffset, logOffset}.String()
+	}
+	return resp, nil
+}
+
+// sendRequest returns the remoting request for some messages, without its queue.
+func (c *call) sendRequest(messages []*rmqv2.Message) (h *protocol.SendMessageRequest, body []byte, err error) {
+	if len(messages) == 0 {
+		return nil, nil, failf(rmqv2.Code_MESSAGE_CORRUPTED, "the request has no message")
+	}
+	first, err := toStored(messages[0], c.o.MaxMessage)
+	if err != nil {
+		return nil, nil, err
+	}
+	h = &protocol.SendMessageRequest{
+		ProducerGroup: []byte(producerGroup(first.Topic)), Topic: []byte(first.Topic), DefaultTopic: []byte(message.TopicAutoCreate),
+		SysFlag: int32(first.SysFlag), BornTimestamp: first.BornTimestamp, Batch: len(messages) > 1,
+	}
+	if !h.Batch {
+		h.Properties = first.Properties
+		return h, first.Body, nil
+	}
+	for _, m := range messages {
+		stored, err := toStored(m, c.o.MaxMessage)
+		if err != nil {
+			return nil, nil, err
+		}
+		kind, group := typeOf(m.SystemProperties), m.SystemProperties.GetMessageGroup()
+		switch {
+		case kind != rmqv2.MessageType_NORMAL && kind != rmqv2.MessageType_FIFO:
+			return nil, nil, failf(rmqv2.Code_MESSAGE_CORRUPTED, "a message of the type %v must be sent alone", kind)
+		case stored.Topic != first.Topic || group != first.OrderingKey():
+			return nil, nil, failf(rmqv2.Code_MESSAGE_CORRUPTED, "the messages of one request must have the same topic and message group")
+		}
+		if body, err = message.AppendBatchEntry(body, stored); err != nil {
+			return nil, nil, failf(rmqv2.Code_MESSAGE_CORRUPTED, "%v", err)
+		}
+		if len(body) > c.o.MaxMessage {
+			return nil, nil, failf(rmqv2.Code_MESSAGE_BODY_TOO_LARGE, "the messages together are over the limit of %d bytes", c.o.MaxMessage)
+		}
+	}
+	return h, body, nil
+}
+
+// selectQueue returns the queue of a message group. Messages without one take the queues in turn.
+func (s *session) selectQueue(r *route, group string) (q queue, err error) {
+	if len(r.queues) == 0 {
+		return q, failf(rmqv2.Code_FORBIDDEN, "the topic %s has no writable queue", r.topic)
+	}
+	if group != "" {
+		q = r.queues[slotOf(group, len(r.queues))]
+	} else {
+		for range r.queues {
+			next := r.queues[s.sends.Add(1)%uint32(len(r.queues))]
+			if q.broker == nil || next.broker.address != "" {
+				q = next
+			}
+			if next.broker.address != "" && !s.avoids(next.broker) {
+				break
+			}
+		}
+	}
+	if q.broker.address == "" {
+		return q, errNoMaster(q.broker.name, r.topic)
+	}
+	return q, nil
+}
+
+func (s *session) avoids(b *brokerRoute) bool {
+	until, failed := s.failed.Load(b.name)
+	return failed && time.Now().Before(until.(time.Time))
+}
+
+// recall takes a delayed message back.
+func (c *call) recall(req *rmqv2.RecallMessageRequest) (*rmqv2.RecallMessageResponse, error) {
+	if c.o.Sidecar {
+		return nil, failf(rmqv2.Code_NOT_IMPLEMENTED, "a sidecar cannot recall a message, because it may have been forwarded")
+	}
+	handle, err := message.ParseRecallHandle(req.RecallHandle)
+	if err != nil {
+		return nil, failf(rmqv2.Code_BAD_REQUEST, "%v", err)
+	}
+	topic := req.GetTopic().GetName()
+	_, err = c.session.requestAt(c.ctx, topic, handle.Broker, protocol.RecallMessage,
+		&protocol.RecallMessageRequest{ProducerGroup: producerGroup(topic), Topic: topic, RecallHandle: req.RecallHandle})
+	if err != nil {
+		return nil, err
+	}
+	return &rmqv2.RecallMessageResponse{Status: statusOK, MessageId: text(handle.UniqueKey)}, nil
+}

@@ -1,0 +1,103 @@
+package grpcapi
+
+import (
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// sessionLinger is how long a session outlives its last call. A running client always has its telemetry stream open.
+const sessionLinger = 10 * time.Second
+
+// A sessionTable has the session of each client.
+type sessionTable struct {
+	mu      sync.Mutex
+	open    map[identity]*session
+	closed  bool
+	running sync.WaitGroup // of sessions and their calls
+}
+
+// sessionUse is the part of a session that its table's mutex guards.
+type sessionUse struct {
+	calls int
+	idle  *time.Timer // runs while there are no calls
+}
+
+// enter returns the session of a call, which it starts if there is none. The caller must call leave.
+func (t *sessionTable) enter(c *call, client identity) (*session, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.open[client]
+	switch {
+	case t.closed:
+		return nil, failf(rmqv2.Code_INTERNAL_SERVER_ERROR, "the server is stopping")
+	case s != nil:
+		s.use.idle.Stop()
+	case len(t.open) >= remoting.DefaultMaxConns:
+		return nil, failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d clients are connected, as many as may be", len(t.open))
+	default:
+		s = newSession(c, client)
+		s.use.idle = time.AfterFunc(sessionLinger, func() { t.expire(s) })
+		s.use.idle.Stop()
+		if t.open == nil {
+			t.open = map[identity]*session{}
+		}
+		t.open[client] = s
+		t.running.Go(s.run)
+	}
+	s.use.calls++
+	t.running.Add(1)
+	return s, nil
+}
+
+func (t *sessionTable) leave(s *session) {
+	defer t.running.Done()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.use.calls--; s.use.calls > 0 {
+		return
+	}
+	if t.open[s.identity] == s {
+		s.use.idle.Reset(sessionLinger)
+	} else {
+		s.end()
+	}
+}
+
+func (t *sessionTable) expire(s *session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.use.calls == 0 {
+		t.removeLocked(s)
+	}
+}
+
+// remove makes a session end with its last call. Further calls of its client get a new one.
+func (t *sessionTable) remove(s *session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeLocked(s)
+}
+
+func (t *sessionTable) removeLocked(s *session) {
+	if t.open[s.identity] == s {
+		delete(t.open, s.identity)
+	}
+	if s.use.calls == 0 {
+		s.use.idle.Stop()
+		s.end()
+	}
+}
+
+// close ends all sessions, and waits for them and their calls.
+func (t *sessionTable) close() {
+	t.mu.Lock()
+	t.closed = true
+	for _, s := range t.open {
+		t.removeLocked(s)
+	}
+	t.mu.Unlock()
+	t.running.Wait()
+}
