@@ -44,7 +44,7 @@ var neighbours = map[string][]string{
 	"cmd/internal/clusteradmin":   {"broker/retry", "client/admin", "internal/query"},
 	"cmd/internal/node":           {"configs", "reload"},
 	"internal/gateway":            {"broker/access", "internal/httpguard"},
-	"internal/grpcapi":            {"broker/access", "broker/pop", "internal/grpcapi/rmqv2"},
+	"internal/grpcapi":            {"broker/access", "broker/pop", "broker/retry", "internal/grpcapi/rmqv2"},
 	"internal/httpguard":          {"broker/access"},
 	"internal/queueepoch":         {"protocol/..."},
 	"internal/metrics":            {"internal/version"},
@@ -124,7 +124,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/memnet", "internal/memfs", "cmd/nodetest", "internal/natstest", "internal/forward/forwardtest", "internal/fixture", "internal/testbin"}
+var outside = []string{"test/...", "internal/memnet", "internal/memfs", "cmd/nodetest", "internal/natstest", "internal/grpcapi/grpctest", "internal/forward/forwardtest", "internal/fixture", "internal/testbin"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {

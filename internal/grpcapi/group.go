@@ -3,10 +3,12 @@ package grpcapi
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
+	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -67,27 +69,46 @@ func maxAttempts(group *protocol.SubscriptionGroupConfig) int32 {
 	return group.RetryMaxTimes + 1
 }
 
-// retryPolicy returns the pauses that a group's push consumers make between attempts.
-func retryPolicy(group *protocol.SubscriptionGroupConfig) *rmqv2.RetryPolicy {
-	policy, pauses := &rmqv2.RetryPolicy{MaxAttempts: maxAttempts(group)}, new(rmqv2.CustomizedBackoff)
-	policy.Strategy = &rmqv2.RetryPolicy_CustomizedBackoff{CustomizedBackoff: pauses}
-	switch own := group.GroupRetryPolicy; {
-	case own != nil && own.Type == protocol.RetryExponential && own.ExponentialRetryPolicy != nil:
-		e := own.ExponentialRetryPolicy
-		policy.Strategy = &rmqv2.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &rmqv2.ExponentialBackoff{
-			Initial: millis(e.Initial), Max: millis(e.Max), Multiplier: float32(e.Multiplier),
-		}}
-	case own != nil && own.Type != protocol.RetryExponential && own.CustomizedRetryPolicy != nil && len(own.CustomizedRetryPolicy.Next) > 0:
-		for _, pause := range own.CustomizedRetryPolicy.Next {
-			pauses.Next = append(pauses.Next, millis(pause))
-		}
-	default:
-		var levels message.DelayLevels
-		for level := range levels.Max() {
-			pauses.Next = append(pauses.Next, durationpb.New(levels.Of(level+1)))
-		}
+// retryPolicy returns the pauses that a group's push consumers make between attempts. The Node.js SDK ignores a
+// list, together with the number of attempts, and the Python SDK an exponential back-off. They get the other form.
+func retryPolicy(group *protocol.SubscriptionGroupConfig, sdk protocol.Language) *rmqv2.RetryPolicy {
+	list, exponential := pausesOf(group.GroupRetryPolicy)
+	policy := &rmqv2.RetryPolicy{MaxAttempts: maxAttempts(group)}
+	if sdk == protocol.LanguageNodeJS && exponential == nil { // it counts whole seconds
+		first, last := max(list[0], 1000), max(slices.Max(list), 1000)
+		exponential = &protocol.ExponentialRetryPolicy{Initial: first, Max: last, Multiplier: 2}
 	}
+	if exponential != nil && sdk != protocol.LanguagePython {
+		policy.Strategy = &rmqv2.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &rmqv2.ExponentialBackoff{
+			Initial: millis(exponential.Initial), Max: millis(exponential.Max), Multiplier: float32(exponential.Multiplier),
+		}}
+		return policy
+	}
+	customized := new(rmqv2.CustomizedBackoff)
+	for _, pause := range list {
+		customized.Next = append(customized.Next, millis(pause))
+	}
+	policy.Strategy = &rmqv2.RetryPolicy_CustomizedBackoff{CustomizedBackoff: customized}
 	return policy
+}
+
+// pausesOf returns the pauses of a policy in ms, and its exponential form if it has one. A nil policy has the default delay levels.
+func pausesOf(own *protocol.GroupRetryPolicy) (list []int64, exponential *protocol.ExponentialRetryPolicy) {
+	var levels message.DelayLevels
+	switch {
+	case own != nil && own.Type == protocol.RetryExponential && own.ExponentialRetryPolicy != nil:
+		for attempt := range int32(32) {
+			pause, _ := retry.Wait(own, attempt)
+			list = append(list, pause)
+		}
+		return list, own.ExponentialRetryPolicy
+	case own != nil && own.Type != protocol.RetryExponential && own.CustomizedRetryPolicy != nil && len(own.CustomizedRetryPolicy.Next) > 0:
+		return own.CustomizedRetryPolicy.Next, nil
+	}
+	for level := range levels.Max() {
+		list = append(list, levels.Of(level+1).Milliseconds())
+	}
+	return list, nil
 }
 
 // millis returns a pause that a consumer can ask for as its invisible duration.

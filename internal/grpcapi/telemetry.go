@@ -131,7 +131,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 		return err
 	}
 	subscription.Fifo, subscription.ReceiveBatchSize = new(group.ConsumeMessageOrderly), new(int32(maxBatch))
-	subscription.LongPollingTimeout, settings.BackoffPolicy = durationpb.New(defaultPoll), retryPolicy(group)
+	subscription.LongPollingTimeout, settings.BackoffPolicy = durationpb.New(defaultPoll), retryPolicy(group, s.language)
 	s.member.setConsumer(consumer)
 	if err := s.register(c.ctx); hasCode(err, protocol.NoPermission) {
 		return err
