@@ -55,14 +55,19 @@ const (
 // the queue. A negative queueID asks for any writable queue; unit says that the
 // sender is one of a unit's, which a new topic remembers.
 func (a *admission) admit(name, defaultTopic []byte, queueID, askedQueues int32, unit bool) (*topics.Topic, int32, error) {
-	topic, ok := a.topics.GetBytes(name)
-	if !ok {
-		var err error
-		if topic, err = a.create(string(name), string(defaultTopic), int(askedQueues), unit); err != nil {
-			return nil, 0, err
-		}
+	topic, err := a.find(name, defaultTopic, askedQueues, unit)
+	if err != nil {
+		return nil, 0, err
 	}
 	return a.admitTo(topic, queueID)
+}
+
+// find returns the topic of a message, creating it where that is allowed.
+func (a *admission) find(name, defaultTopic []byte, askedQueues int32, unit bool) (*topics.Topic, error) {
+	if topic, ok := a.topics.GetBytes(name); ok {
+		return topic, nil
+	}
+	return a.create(string(name), string(defaultTopic), int(askedQueues), unit)
 }
 
 // admitTo is admit for a topic that is known.
@@ -77,6 +82,12 @@ func (a *admission) admitTo(topic *topics.Topic, queueID int32) (*topics.Topic, 
 	if topic.Order && !a.live.writable() {
 		// Others are still taken: their producers leave with the next route.
 		return nil, 0, protocol.Errorf(protocol.NoPermission, "the broker sending message is forbidden (brokerPermission)")
+	}
+	if topic.Mapping != nil { // queueID is logical, and the result physical
+		var err error
+		if queueID, err = topic.Mapping.WriteQueue(queueID); err != nil {
+			return nil, 0, err
+		}
 	}
 	if queueID < 0 {
 		queueID = rand.Int32N(max(topic.WriteQueueNums, 1))

@@ -151,8 +151,14 @@ func (s *sender) appendIDs(dst []byte, r *receipt) []byte {
 func (s *sender) appendReceipt(dst []byte, r receipt, code protocol.ResponseCode, level protocol.Level) []byte {
 	f := protocol.BeginFrame(dst, r.coding, int32(code), protocol.FlagResponse, r.opaque, "")
 	f.PlainFunc("msgId", func(dst []byte) []byte { return s.appendIDs(dst, &r) })
-	f.Int("queueId", int64(r.queueID))
-	f.Int("queueOffset", r.offset)
+	queueID, offset := r.queueID, r.offset
+	if r.mapping != nil {
+		if queueID, offset = r.mapping.Logical(queueID, offset); len(r.transactionID) > 0 {
+			offset = r.offset // among the half messages; the producer ends the transaction with it
+		}
+	}
+	f.Int("queueId", int64(queueID))
+	f.Int("queueOffset", offset)
 	if len(r.transactionID) > 0 {
 		f.Plain("transactionId", r.transactionID)
 	}

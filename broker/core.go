@@ -62,6 +62,7 @@ type core struct {
 	server      *remoting.Server // nil without a listener
 
 	registrar *registrar
+	routes    *readQueues
 	rates     *rates
 	counters  *Counters
 	traffic   *brokerstats.TrafficTable
@@ -74,6 +75,7 @@ type core struct {
 // init creates the parts that have no files, and the directory for the others.
 func (c *core) init(o *Options, sp *spool.Spool) error {
 	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
+	c.routes = &readQueues{registrar: c.registrar}
 	c.rates = &rates{counters: c.counters, now: o.Now}
 	c.traffic, c.missed = new(brokerstats.TrafficTable), new(missedTable)
 	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})
@@ -107,8 +109,7 @@ func (c *core) offsetOptions(o *Options) offsets.Options {
 }
 
 func (c *core) modeOptions(o *Options) assignment.Options {
-	queues := &readQueues{registrar: c.registrar}
-	return assignment.Options{Topics: c.topics, Groups: c.groups, Members: c.clients.Members, Queues: queues.of, Logger: o.Logger, Now: o.Now}
+	return assignment.Options{Topics: c.topics, Groups: c.groups, Members: c.clients.Members, Queues: c.routes.of, Logger: o.Logger, Now: o.Now}
 }
 
 func (c *core) newClients(o *Options) *clients.Table {
@@ -135,11 +136,11 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 	return &parts{
 		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
 			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
-			history: history, commits: commits, missed: c.missed, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
-		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, nearEnd: memoryShare()},
+			history: history, commits: commits, missed: c.missed, brokers: c.routes, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
+		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, brokers: c.routes, nearEnd: memoryShare()},
 		modes:     c.modes,
 		lookup:    &lookup{store: store, access: c.access},
-		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics},
+		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.await},
 		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
 		readers:   &readers{store: store, address: c.advertised},
 		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},

@@ -200,6 +200,11 @@ func (h *heldPull) outdated(found spool.ReadStatus) bool {
 	if h.permit.Outdated() {
 		return true
 	}
+	if h.logical != nil { // the queue may have moved
+		if topic, ok := h.room.topics.Get(h.queue.Topic()); ok && topic.Mapping != h.logical.mapping {
+			return true
+		}
+	}
 	if h.pull.hold <= checkedFor {
 		return false
 	}

@@ -61,9 +61,25 @@ func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Comm
 		}
 		if topic, ok := l.store.Topics.Get(name); ok {
 			l.add(&total, topic, h.ConsumerGroup, topic.ReadQueueNums)
+			l.markUnread(&total, topic, h.ConsumerGroup)
 		}
 	}
 	return protocol.NewJSONResponse(nil, total)
+}
+
+// markUnread sets the consumer offset to -1 in the physical queues of a static topic in which the group has not
+// committed. Apache's tools then look at the older items.
+func (l *lag) markUnread(total *protocol.ConsumeStats, topic *topics.Topic, group string) {
+	if topic.Mapping == nil {
+		return
+	}
+	for id := range topic.ReadQueueNums {
+		if _, ok := l.store.Offsets.Query(topic.Name, group, id); !ok {
+			at := total.OffsetTable[l.queue(topic, id)]
+			at.ConsumerOffset = -1
+			total.OffsetTable[l.queue(topic, id)] = at
+		}
+	}
 }
 
 // asked lists the topics that a request is about: those in its list, else the one that it

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
@@ -55,6 +56,7 @@ type staging struct {
 	extra   []byte             // backs stageOptions.extra
 	copies  []*message.Message // local copies of the current request's delayed messages
 	burst   sendBurst
+	mapping *topics.Mapping // of the topic of a Put
 
 	claims   landing.Claims
 	slots    map[string]landing.ID // see slotCursor

@@ -48,6 +48,7 @@ type puller struct {
 	history  *queueHistory
 	commits  *commits
 	missed   *missedTable
+	brokers  *readQueues
 }
 
 func (p *puller) streams() *remoting.StreamFactory {
@@ -66,6 +67,8 @@ type pullStream struct {
 	// counts is what the last group did with the last topic.
 	topic, group string
 	counts       *stats.Group
+
+	forwarding chan struct{} // has an element for each pull that another broker serves; nil before the first
 }
 
 // pull is a checked request: everything its answer needs.
@@ -86,6 +89,7 @@ type pull struct {
 
 	epoch      protocol.Opt[queueepoch.Epoch] // the request's, until it becomes the response's
 	unconsumed int64                          // see unconsumedOf
+	logical    *logicalPull                   // nil unless the topic is static; queue is then nil for another broker's item
 }
 
 // Flush has nothing to do: pulls are answered one by one.
@@ -100,6 +104,9 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	if err != nil {
 		e := protocol.AsError(err)
 		w.Buf = appendPullAnswer(w.Buf, &p, int32(e.Code), e.Remark, spool.ReadResult{Next: p.offset})
+		return
+	}
+	if p.logical != nil && s.servesElsewhere(&p, w) {
 		return
 	}
 	asked := p.epoch
@@ -189,7 +196,14 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	if !topic.Readable {
 		return p, protocol.Errorf(protocol.NoPermission, "the topic[%s] pulling message is forbidden", h.Topic)
 	}
-	if h.QueueID < 0 || h.QueueID >= topic.ReadQueueNums {
+	local := true
+	if topic.Mapping != nil && !isPhysical(req) {
+		if p.logical, err = mapPull(topic.Mapping, h); err != nil {
+			return p, err
+		}
+		p.offset, local = h.QueueOffset, p.logical.isLocal(p.logical.item)
+	}
+	if local && (h.QueueID < 0 || h.QueueID >= topic.ReadQueueNums) {
 		return p, protocol.Errorf(protocol.InvalidParameter, "queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d]",
 			h.QueueID, h.Topic, topic.ReadQueueNums)
 	}
@@ -200,22 +214,32 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	if s.groups.ReadForbidden(group.Name, topic.Name) {
 		return p, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group.Name, topic.Name)
 	}
-	p.group, p.queue, p.counts = group, s.spool.Queue(topic.Name, h.QueueID), s.countsOf(topic.Name, group.Name)
+	p.group = group
 	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.room.conn, req, group.Name)
 	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.maxMessages.Load())), Bytes: pullMaxBytes}
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		p.hold = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxHold.Milliseconds())) * time.Millisecond
 	}
-	p.unconsumed = s.unconsumedOf(h, p.peer)
-	if p.epoch, err = queueepoch.Of(req); err != nil {
-		return p, err
+	if local {
+		err = s.attach(&p, req, topic.Name)
 	}
-	if h.SysFlag&protocol.PullCommitOffset != 0 && h.CommitOffset >= 0 && !s.commits.mayBeLost(p.queue, h.CommitOffset) {
-		if err := s.commits.store(s.room.conn, req, p.epoch, group.Name, p.queue, h.CommitOffset); err != nil {
-			return p, err
+	return p, err
+}
+
+// attach gives a checked pull its queue, and stores the offset that it commits.
+func (s *pullStream) attach(p *pull, req *protocol.Command, topic string) (err error) {
+	h := &s.header
+	p.queue, p.counts = s.spool.Queue(topic, h.QueueID), s.countsOf(topic, p.group.Name)
+	p.unconsumed = s.unconsumedOf(h, p.peer)
+	if p.logical == nil { // an epoch describes one physical queue
+		if p.epoch, err = queueepoch.Of(req); err != nil {
+			return err
 		}
 	}
-	return p, nil
+	if h.SysFlag&protocol.PullCommitOffset != 0 && h.CommitOffset >= 0 && !s.commits.mayBeLost(p.queue, h.CommitOffset) {
+		return s.commits.store(s.room.conn, req, p.epoch, p.group.Name, p.queue, h.CommitOffset)
+	}
+	return nil
 }
 
 // subscription finds what the consumer wants: the expression that the request
@@ -224,31 +248,41 @@ func (s *pullStream) subscription(h *protocol.PullMessageRequest, group *groups.
 	if h.SysFlag&protocol.PullSubscription != 0 {
 		return s.filters.For(topic.Name, h.ExpressionType, h.Subscription)
 	}
-	members, ok := s.clients.GroupBytes(h.ConsumerGroup)
-	if !ok {
-		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's group info not exist, group: %s", h.ConsumerGroup)
-	}
-	if members.MessageModel == protocol.Broadcasting && !group.ConsumeBroadcastEnable {
-		return nil, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way", group.Name)
-	}
-	sub, ok := members.SubscriptionBytes(h.Topic)
-	if !ok {
-		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's subscription not exist, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
-	}
-	if sub.SubVersion < h.SubVersion {
-		return nil, protocol.Errorf(protocol.SubscriptionNotLatest, "the consumer's subscription not latest, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
-	}
-	wanted := clients.Filter{Type: sub.ExpressionType, Expression: sub.SubString}
-	if members.MessageModel == protocol.Broadcasting { // each member reads for itself
-		if own, ok := s.clients.FilterOf(s.room.conn, group.Name, topic.Name); ok {
-			wanted = own
-		}
+	wanted, err := s.subscribed(h, group, topic.Name)
+	if err != nil {
+		return nil, err
 	}
 	f, err := s.filters.For(topic.Name, []byte(wanted.Type), []byte(wanted.Expression))
 	if e := protocol.AsError(err); err != nil && e.Code == protocol.SubscriptionParseFailed {
 		return nil, protocol.Errorf(protocol.FilterDataNotExist, "the consumer's filter data not exist: %s", e.Remark)
 	}
 	return f, err
+}
+
+// subscribed returns the expression that heartbeats gave.
+func (s *pullStream) subscribed(h *protocol.PullMessageRequest, group *groups.Group, topic string) (clients.Filter, error) {
+	var none clients.Filter
+	members, ok := s.clients.GroupBytes(h.ConsumerGroup)
+	if !ok {
+		return none, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's group info not exist, group: %s", h.ConsumerGroup)
+	}
+	if members.MessageModel == protocol.Broadcasting && !group.ConsumeBroadcastEnable {
+		return none, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way", group.Name)
+	}
+	sub, ok := members.SubscriptionBytes(h.Topic)
+	if !ok {
+		return none, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's subscription not exist, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
+	}
+	if sub.SubVersion < h.SubVersion {
+		return none, protocol.Errorf(protocol.SubscriptionNotLatest, "the consumer's subscription not latest, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
+	}
+	wanted := clients.Filter{Type: sub.ExpressionType, Expression: sub.SubString}
+	if members.MessageModel == protocol.Broadcasting { // each member reads for itself
+		if own, ok := s.clients.FilterOf(s.room.conn, group.Name, topic); ok {
+			wanted = own
+		}
+	}
+	return wanted, nil
 }
 
 // nothingYet says whether a read at an offset found nothing that a later message
@@ -326,7 +360,13 @@ func pullCode(status spool.ReadStatus, asked int64) protocol.ResponseCode {
 }
 
 func beginPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) protocol.FrameWriter {
+	if q.logical != nil {
+		code, r = q.logical.translate(code, r)
+	}
 	f := protocol.BeginFrame(dst, q.coding, code, protocol.FlagResponse, q.opaque, remark)
+	if q.logical != nil { // records keep their physical offsets
+		f.Int("offsetDelta", q.logical.item.LogicOffset-q.logical.item.StartOffset)
+	}
 	f.Int("suggestWhichBrokerId", q.next)
 	f.Int("nextBeginOffset", r.Next)
 	f.Int("minOffset", r.Min)

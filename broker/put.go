@@ -110,8 +110,10 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 		if err != nil {
 			return err
 		}
-		if choose {
-			chosen = queueID
+		if s.mapping = topic.Mapping; choose {
+			if chosen = queueID; s.mapping != nil {
+				chosen, _ = s.mapping.Logical(queueID, 0)
+			}
 		}
 		m.Topic, m.QueueID, m.BornHost = topic.Name, queueID, r.from
 		o, repeats := stageOptions{kind: r.kind}, s.repeats.len()
@@ -155,6 +157,9 @@ func (s *staging) commitPut(ctx context.Context, send *Send, began time.Time, re
 		if at.repeated {
 			key, _ := message.Property(at.properties, message.PropertyUniqueKey)
 			r.QueueID, r.UniqueKey = at.queueID, cmp.Or(string(key), r.UniqueKey)
+		}
+		if s.mapping != nil && r.QueueOffset >= 0 {
+			r.QueueID, r.QueueOffset = s.mapping.Logical(r.QueueID, r.QueueOffset)
 		}
 		switch {
 		case send.Wanted != protocol.LevelUpstream:

@@ -23,6 +23,7 @@ type positions struct {
 	commits *commits
 	spool   *spool.Spool
 	gate    Gate
+	brokers *readQueues
 	// nearEnd is how many bytes behind the log's end still count as in memory.
 	nearEnd int64
 }

@@ -46,7 +46,7 @@ func (l *queueLocks) lock(ctx context.Context, _ *remoting.Conn, req *protocol.C
 	asked := map[locks.Queue]protocol.MessageQueue{}
 	var existing []locks.Queue
 	for _, q := range body.MQSet {
-		if topic, ok := l.topics.Get(q.Topic); ok && q.QueueID >= 0 && q.QueueID < max(topic.ReadQueueNums, topic.WriteQueueNums) {
+		if topic, ok := l.topics.Get(q.Topic); ok && topic.HasQueue(q.QueueID) {
 			queue := locks.Queue{Topic: topic.Name, ID: q.QueueID}
 			if _, repeated := asked[queue]; !repeated {
 				asked[queue], existing = q, append(existing, queue)

@@ -25,8 +25,9 @@ type readQueues struct {
 }
 
 type knownQueues struct {
-	queues []protocol.MessageQueue
-	until  time.Time
+	queues  []protocol.MessageQueue
+	masters map[string]string // addresses by broker name; only of a static topic
+	until   time.Time
 }
 
 // of returns the queues of a topic, none when nobody knows it. While no name server can be
@@ -35,26 +36,41 @@ func (r *readQueues) of(ctx context.Context, topic string) ([]protocol.MessageQu
 	if len(r.servers) == 0 {
 		return r.own(topic), nil
 	}
+	route, err := r.route(ctx, topic)
+	return route.queues, err
+}
+
+// masterOf returns the address of the master of a broker that has a static topic.
+func (r *readQueues) masterOf(ctx context.Context, topic, broker string) (string, error) {
+	route, err := r.route(ctx, topic)
+	if err == nil && route.masters[broker] == "" {
+		err = errors.New("the route has no master of that name")
+	}
+	return route.masters[broker], err
+}
+
+func (r *readQueues) route(ctx context.Context, topic string) (knownQueues, error) {
 	r.mu.Lock()
 	last, known := r.known[topic]
 	r.mu.Unlock()
 	if known && time.Now().Before(last.until) {
-		return last.queues, nil
+		return last, nil
 	}
-	queues, err := r.ask(ctx, topic)
+	route, err := r.ask(ctx, topic)
 	if err != nil {
 		if known {
-			return last.queues, nil
+			return last, nil
 		}
-		return nil, err
+		return route, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.known) >= maxQueuesOf || r.known == nil {
 		r.known = map[string]knownQueues{}
 	}
-	r.known[topic] = knownQueues{queues, time.Now().Add(queuesFresh)}
-	return queues, nil
+	route.until = time.Now().Add(queuesFresh)
+	r.known[topic] = route
+	return route, nil
 }
 
 func (r *readQueues) own(name string) (queues []protocol.MessageQueue) {
@@ -65,7 +81,7 @@ func (r *readQueues) own(name string) (queues []protocol.MessageQueue) {
 }
 
 // ask asks one name server after the other.
-func (r *readQueues) ask(ctx context.Context, topic string) ([]protocol.MessageQueue, error) {
+func (r *readQueues) ask(ctx context.Context, topic string) (knownQueues, error) {
 	var errs []error
 	for _, server := range r.servers {
 		queues, err := r.askOne(ctx, server, topic)
@@ -74,30 +90,45 @@ func (r *readQueues) ask(ctx context.Context, topic string) ([]protocol.MessageQ
 		}
 		errs = append(errs, err)
 	}
-	return nil, errors.Join(errs...)
+	return knownQueues{}, errors.Join(errs...)
 }
 
-func (r *readQueues) askOne(ctx context.Context, server, topic string) (queues []protocol.MessageQueue, err error) {
+func (r *readQueues) askOne(ctx context.Context, server, topic string) (found knownQueues, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	answer, err := r.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic,
 		&protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil))
 	if err != nil {
-		return nil, err
+		return found, err
 	}
 	if answer.ResponseCode() == protocol.TopicNotExist {
-		return nil, nil
+		return found, nil
 	}
 	var route protocol.TopicRouteData
 	if err := errors.Join(answer.Err(), protocol.Unmarshal(answer.Body, &route)); err != nil {
-		return nil, err
+		return found, err
+	}
+	if len(route.TopicQueueMappingByBroker) > 0 {
+		return staticQueues(topic, &route), nil
 	}
 	for _, q := range route.QueueDatas {
 		if q.Perm&protocol.PermRead != 0 {
-			queues = appendQueues(queues, topic, q.BrokerName, q.ReadQueueNums)
+			found.queues = appendQueues(found.queues, topic, q.BrokerName, q.ReadQueueNums)
 		}
 	}
-	return queues, nil
+	return found, nil
+}
+
+// staticQueues returns the logical queues of a static topic as Apache's clients name them, and its masters.
+func staticQueues(topic string, route *protocol.TopicRouteData) knownQueues {
+	found := knownQueues{queues: route.LogicalQueues(topic), masters: map[string]string{}}
+	for i, q := range found.queues {
+		found.queues[i].BrokerName = protocol.LogicalBrokerName(route.TopicQueueMappingByBroker[q.BrokerName].Scope)
+	}
+	for _, b := range route.BrokerDatas {
+		found.masters[b.BrokerName] = b.BrokerAddrs[0]
+	}
+	return found
 }
 
 func appendQueues(list []protocol.MessageQueue, topic, broker string, count int32) []protocol.MessageQueue {

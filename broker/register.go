@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,6 +58,9 @@ type registrar struct {
 	mu       sync.Mutex
 	changed  chan struct{}    // closed and replaced when topics change
 	outcomes map[string]error // of the last registration with each server; no entry before the first
+	// attempted has the topics' version at the start of the last registration with each server.
+	attempted map[string]protocol.DataVersion
+	recorded  chan struct{} // closed and replaced when a registration ends
 
 	encoding   sync.Mutex
 	permission int32  // what clients may do here at most
@@ -114,6 +118,7 @@ type notice struct {
 func newRegistrar(o *Options) *registrar {
 	r := &registrar{
 		servers: o.NameServers, interval: o.registerInterval, log: o.Logger, changed: make(chan struct{}), outcomes: map[string]error{},
+		attempted: map[string]protocol.DataVersion{}, recorded: make(chan struct{}),
 		header: protocol.RegisterBrokerRequest{BrokerName: o.Name, ClusterName: o.Cluster, BrokerID: o.ID},
 	}
 	r.client = remoting.NewClient(remoting.ClientOptions{
@@ -195,10 +200,32 @@ func (r *registrar) change() <-chan struct{} {
 	return r.changed
 }
 
-func (r *registrar) record(server string, err error) {
+func (r *registrar) record(server string, version protocol.DataVersion, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.outcomes[server] = err
+	r.outcomes[server], r.attempted[server] = err, version
+	close(r.recorded)
+	r.recorded = make(chan struct{})
+}
+
+// await waits up to a second until the name servers have the current topics. It skips those that fail.
+func (r *registrar) await(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	version := r.topics.Version()
+	behind := func(server string) bool { return r.outcomes[server] == nil && r.attempted[server].Compare(version) < 0 }
+	for ctx.Err() == nil {
+		r.mu.Lock()
+		pending, recorded := slices.ContainsFunc(r.servers, behind), r.recorded
+		r.mu.Unlock()
+		if !pending {
+			return
+		}
+		select {
+		case <-recorded:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Problems returns a problem for each name server that has not accepted the last registration.
@@ -229,9 +256,10 @@ func (r *registrar) keep(ctx context.Context, server string) error {
 	known := false // the server may have a registration of this broker
 	for pace.Wait(ctx) == nil {
 		changed := r.change() // before the view, so that no change falls between
+		version := r.topics.Version()
 		err := l.update(ctx)
 		if ctx.Err() == nil {
-			r.record(server, err)
+			r.record(server, version, err)
 		}
 		known = known || !errors.Is(err, remoting.ErrNotSent)
 		pause := time.Until(l.completeAt)
@@ -311,7 +339,7 @@ func (l *listing) next(ctx context.Context, now offer) (notice, error) {
 			return notice{}, nil
 		}
 		if l.remembered(ctx, l.version(l.told.topics)) {
-			return l.encode(l.version(now.topics), news, false)
+			return l.encode(now.topics, news, false)
 		}
 	}
 	l.completeAt = time.Now().Add(l.interval)
@@ -341,7 +369,7 @@ func (r *registrar) encodeAll(now offer) (notice, error) {
 	if r.of == now {
 		return r.complete, nil
 	}
-	n, err := r.encode(r.version(now.topics), now.since(new(topics.View)), true)
+	n, err := r.encode(now.topics, now.since(new(topics.View)), true)
 	if err == nil {
 		r.complete, r.of = n, now
 	}
@@ -361,9 +389,16 @@ func (o offer) since(before *topics.View) map[string]protocol.TopicConfig {
 	return configs
 }
 
-func (r *registrar) encode(version protocol.DataVersion, configs map[string]protocol.TopicConfig, complete bool) (notice, error) {
+func (r *registrar) encode(view *topics.View, configs map[string]protocol.TopicConfig, complete bool) (notice, error) {
 	body := protocol.RegisterBrokerBody{FilterServerList: []string{}}
-	body.TopicConfigSerializeWrapper.DataVersion = version
+	body.TopicConfigSerializeWrapper.DataVersion = r.version(view)
+	mappings := map[string]protocol.TopicQueueMappingInfo{}
+	for name := range configs {
+		if mapping := view.Get(name).Mapping; mapping != nil {
+			mappings[name] = mapping.Info()
+		}
+	}
+	body.TopicConfigSerializeWrapper.TopicQueueMappingInfoMap = mappings
 	body.TopicConfigSerializeWrapper.TopicConfigTable = configs
 	n := notice{header: r.header}
 	// A slave's copy may be empty or old, so it must not remove topics from the routes.

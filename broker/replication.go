@@ -121,7 +121,7 @@ func suspensionError(err error) error {
 
 // tableWriters are the requests that cannot succeed without the slaves, and would wait for them under a lock.
 var tableWriters = [...]protocol.RequestCode{
-	protocol.UpdateAndCreateTopic, protocol.UpdateAndCreateTopicList, protocol.DeleteTopicInBroker, protocol.CleanUnusedTopic,
+	protocol.UpdateAndCreateTopic, protocol.UpdateAndCreateTopicList, protocol.UpdateAndCreateStaticTopic, protocol.DeleteTopicInBroker, protocol.CleanUnusedTopic,
 	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
 	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.RecallMessage, protocol.OpenLanding,

@@ -159,6 +159,10 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, p.access.EnrollmentRoutes())
 	}
 	refuse(table)
+	p.positions.mapLogical(table)
+	if p.lander != nil {
+		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: p.topics.updateStatic, Limit: adminLimit}
+	}
 	if p.info != nil && p.info.options.Replication != nil { // 906, 907
 		maps.Copy(table, p.info.replicaRoutes())
 	}

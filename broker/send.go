@@ -91,6 +91,7 @@ type owed struct {
 	recall   string       // handle of a message that waits for its time, else ""
 	// transaction is where the unique key of a half message is in sendBurst.transactionIDs.
 	transaction [2]int
+	mapping     *topics.Mapping // nil unless the response names a logical queue
 }
 
 // Request stages one send, or rejects it at once.
@@ -171,7 +172,7 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	if st.burst.mark, err = st.sequenceMark(req, h); err != nil {
 		return err
 	}
-	topic, queueID, err := st.admitSend(h)
+	topic, queueID, err := st.admitSend(req, h)
 	if err != nil {
 		return suspensionError(err)
 	}
@@ -188,7 +189,7 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	}
 	var o owed
 	o.coding, o.opaque, o.oneWay, o.numbered = req.Coding, req.Opaque, req.IsOneWay(), len(h.Sequence) > 0
-	o.topic, o.queueID, o.send = topic.Name, m.QueueID, -1
+	o.topic, o.queueID, o.mapping, o.send = topic.Name, m.QueueID, topic.Mapping, -1
 	before, repeats, wait := st.batch.Size(), st.repeats.len(), false
 	send, err := st.request(topic.Name, func() (err error) {
 		if h.Batch {
@@ -213,12 +214,17 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 }
 
 // admitSend is admit for a request of a burst. It looks up a topic once for all consecutive requests to it.
-func (s *staging) admitSend(h *protocol.SendMessageRequest) (topic *topics.Topic, queueID int32, err error) {
-	if last := s.burst.topic; last != nil && last.Name == string(h.Topic) {
-		return s.admitTo(last, h.QueueID)
+func (s *staging) admitSend(req *protocol.Command, h *protocol.SendMessageRequest) (topic *topics.Topic, queueID int32, err error) {
+	if topic = s.burst.topic; topic == nil || topic.Name != string(h.Topic) {
+		if topic, err = s.find(h.Topic, h.DefaultTopic, h.DefaultTopicQueueNums, h.UnitMode); err != nil {
+			return nil, 0, err
+		}
+		s.burst.topic = topic
 	}
-	s.burst.topic, queueID, err = s.admit(h.Topic, h.DefaultTopic, h.QueueID, h.DefaultTopicQueueNums, h.UnitMode)
-	return s.burst.topic, queueID, err
+	if topic.Mapping != nil && isPhysical(req) {
+		topic = topic.Unmapped()
+	}
+	return s.admitTo(topic, h.QueueID)
 }
 
 // noteStaged completes o for the request that was staged last, whose records have the given bytes.

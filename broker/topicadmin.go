@@ -18,6 +18,8 @@ type topicAdmin struct {
 	address func() string
 	log     *slog.Logger
 	around  func([]protocol.TopicConfig, func() error) error // Options.UpdateTopics
+
+	registered func(context.Context) // registrar.await
 }
 
 // update answers 17: it creates a topic or changes one.
@@ -26,19 +28,24 @@ func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.C
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
-	attributes, err := topics.ParseAttributes(h.Attributes)
-	if err != nil {
-		return nil, err
+	config, err := configOf(&h)
+	if err == nil {
+		err = a.apply(config)
 	}
-	err = a.apply(protocol.TopicConfig{
-		TopicName: h.Topic, ReadQueueNums: h.ReadQueueNums, WriteQueueNums: h.WriteQueueNums, Perm: h.Perm,
-		TopicFilterType: h.TopicFilterType, TopicSysFlag: h.TopicSysFlag.Or(0), Order: h.Order, Attributes: attributes,
-	})
 	if err != nil {
 		return nil, err
 	}
 	a.showQueues(h.Topic)
 	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+}
+
+// configOf returns the settings that a request asks for. Their attributes are changes.
+func configOf(h *protocol.CreateTopicRequest) (protocol.TopicConfig, error) {
+	attributes, err := topics.ParseAttributes(h.Attributes)
+	return protocol.TopicConfig{
+		TopicName: h.Topic, ReadQueueNums: h.ReadQueueNums, WriteQueueNums: h.WriteQueueNums, Perm: h.Perm,
+		TopicFilterType: h.TopicFilterType, TopicSysFlag: h.TopicSysFlag.Or(0), Order: h.Order, Attributes: attributes,
+	}, err
 }
 
 // showQueues lets who waits for messages of a topic look again, at all queues that it has
@@ -101,11 +108,11 @@ func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		return nil, err
 	}
 	configs, version := a.topics.Snapshot()
-	return protocol.NewJSONResponse(
-		&protocol.GetAllTopicConfigResponse{TotalTopicNum: protocol.Some(int32(len(configs)))},
-		protocol.TopicConfigSerializeWrapper{
-			TopicConfigTable: page(pager{h.TopicSeq, h.DataVersion}, configs, version), DataVersion: version,
-		})
+	table := protocol.TopicConfigSerializeWrapper{TopicConfigTable: page(pager{h.TopicSeq, h.DataVersion}, configs, version), DataVersion: version}
+	if err := a.addMappings(&table); err != nil {
+		return nil, err
+	}
+	return protocol.NewJSONResponse(&protocol.GetAllTopicConfigResponse{TotalTopicNum: protocol.Some(int32(len(configs)))}, table)
 }
 
 // config answers 351.
@@ -118,7 +125,11 @@ func (a *topicAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.C
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic in this broker. topic: %s", h.Topic)
 	}
-	return protocol.NewJSONResponse(nil, topic.TopicConfig)
+	config := protocol.TopicConfigAndQueueMapping{TopicConfig: topic.TopicConfig}
+	if logical, _ := req.Fields.Get(protocol.FieldLogical); string(logical) == "true" {
+		config.MappingDetail = topic.Mapping.Detail()
+	}
+	return protocol.NewJSONResponse(nil, config)
 }
 
 // system answers 305.

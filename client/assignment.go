@@ -186,6 +186,9 @@ func (m *member) allocate(ctx context.Context, sub *subscription, route *Route) 
 	if err != nil {
 		return nil, err
 	}
+	if route.static {
+		return allocateLogical(m.o.strategy, m.c.id, members, route.Read), nil
+	}
 	return m.o.strategy.Allocate(m.c.id, members, route.Read), nil
 }
 

@@ -117,7 +117,9 @@ func (r *Route) withMembers(broker string, members map[int64]string) *Route {
 	c := r.withTopic(r.Topic)
 	c.brokers = maps.Clone(r.brokers)
 	c.brokers[broker] = members
-	if _, had := r.Master(broker); !had {
+	if c.static {
+		c.Write = c.logicalWithMaster()
+	} else if _, had := r.Master(broker); !had {
 		c.Write = rebalance.Sorted(appendQueues(c.Write, c.Topic, broker, r.dormant[broker]))
 		c.dormant = maps.Clone(r.dormant)
 		delete(c.dormant, broker)

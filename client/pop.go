@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -105,6 +106,9 @@ func (p *PopConsumer) useRoute(ctx context.Context, sub *subscription, route *Ro
 	var brokers []string
 	for _, q := range route.Read {
 		brokers = append(brokers, q.BrokerName)
+	}
+	if route.static { // pops read physical queues, and a broker that leads no queue may have older messages
+		brokers = slices.Sorted(maps.Keys(route.brokers))
 	}
 	p.sources.setBrokers(sub.topic, slices.Compact(brokers))
 	return nil

@@ -294,7 +294,7 @@ func retryable(err error) bool {
 	}
 	switch answer.Code {
 	case protocol.TopicNotExist, protocol.ServiceNotAvailable, protocol.SystemError, protocol.SystemBusy,
-		protocol.NoPermission, protocol.NoBuyerID, protocol.NotInCurrentUnit, protocol.GoAway:
+		protocol.NoPermission, protocol.NoBuyerID, protocol.NotInCurrentUnit, protocol.NotLeaderForQueue, protocol.GoAway:
 		return true
 	}
 	return false

@@ -68,6 +68,8 @@ type PullResult struct {
 
 	epoch  protocol.Opt[queueepoch.Epoch] // of Next, if the broker has checked the request's
 	remark string
+
+	offsetDelta protocol.Opt[int64] // present for a static topic
 }
 
 // maxPullSpare is how much longer than the broker's hold a pull waits for its
@@ -101,6 +103,7 @@ func (c *Client) Pull(ctx context.Context, r PullRequest) (PullResult, error) {
 		return PullResult{}, err
 	}
 	result, err := pullResult(r.Queue.Topic, resp)
+	result.toLogical(r.Queue.QueueID)
 	c.unpackBatches(&result, r.Offset)
 	return result, err
 }
@@ -154,6 +157,7 @@ func pullResult(topic string, resp *protocol.Command) (PullResult, error) {
 		return r, fmt.Errorf("pull: %w", err)
 	}
 	r.Next, r.Min, r.Max, r.BrokerID = h.NextBeginOffset, h.MinOffset, h.MaxOffset, h.SuggestWhichBrokerID
+	r.offsetDelta = h.OffsetDelta
 	epoch, err := queueepoch.Of(resp)
 	if err != nil {
 		return r, fmt.Errorf("pull: %w", err)

@@ -32,7 +32,8 @@ type Route struct {
 	Topic string
 
 	// Write holds the queues that masters take messages for, Read those that can
-	// be read, both sorted by broker name and queue id.
+	// be read, both sorted by broker name and queue id. Those of a static topic are
+	// its logical queues, each under the name of the broker that leads it.
 	Write []protocol.MessageQueue
 	Read  []protocol.MessageQueue
 
@@ -43,6 +44,9 @@ type Route struct {
 	brokers map[string]map[int64]string // broker name → broker id → address
 	dormant map[string]int32            // by broker name: write queues that lack only a master
 	terms   map[string]int64            // by broker name, as the name server has told them
+
+	static bool    // the queues are logical; see static.go
+	byID   []Queue // of a static topic: the writable queues, with or without a master, in an order that moves do not change
 }
 
 // Master returns the address of a broker name's master.
@@ -70,6 +74,10 @@ func newRoute(topic string, data *protocol.TopicRouteData) *Route {
 	r := &Route{Topic: topic, brokers: make(map[string]map[int64]string, len(data.BrokerDatas))}
 	for _, b := range data.BrokerDatas {
 		r.brokers[b.BrokerName] = maps.Clone(b.BrokerAddrs)
+	}
+	if len(data.TopicQueueMappingByBroker) > 0 {
+		r.addLogical(data)
+		return r
 	}
 	for _, q := range data.QueueDatas {
 		if q.Perm&protocol.PermRead != 0 {
@@ -142,6 +150,7 @@ func (r *Route) provisional(topic string, queues int32) *Route {
 // equal reports whether two routes lead to the same queues at the same addresses.
 func (r *Route) equal(o *Route) bool {
 	return slices.Equal(r.Write, o.Write) && slices.Equal(r.Read, o.Read) && maps.Equal(r.dormant, o.dormant) &&
+		r.static == o.static && slices.Equal(r.byID, o.byID) &&
 		maps.EqualFunc(r.brokers, o.brokers, maps.Equal[map[int64]string, map[int64]string])
 }
 
@@ -174,8 +183,9 @@ func newRouteTable() *routeTable {
 func (r *Route) withTopic(topic string) *Route {
 	c := &Route{
 		Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers, dormant: r.dormant,
+		static: r.static, byID: slices.Clone(r.byID),
 	}
-	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read} {
+	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read, c.byID} {
 		for i := range queues {
 			queues[i].Topic = topic
 		}

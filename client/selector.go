@@ -53,6 +53,9 @@ func (p *Producer) place(route *Route, m *Message, wish brokerWish) (placement, 
 	if len(queues) == 0 {
 		return placement{}, route.unwritable()
 	}
+	if route.static {
+		queues = route.byID
+	}
 	if p.o.Selector != nil {
 		i := p.o.Selector.Select(m, queues)
 		if i < 0 || i >= len(queues) {
@@ -130,6 +133,9 @@ func (p *Producer) canMove(at *placement, out *outgoing, limit time.Duration) bo
 
 // follow adopts a newer route, unless the queue's broker has left it: the old address may still work.
 func (at *placement) follow(route *Route) {
+	if route.static && route != at.route {
+		at.queue = withLeader(at.queue, route.Write)
+	}
 	if _, ok := route.Master(at.queue.BrokerName); ok {
 		at.route = route
 	}

@@ -35,7 +35,8 @@ func (m *member) sendBack(q *processQueue, it *item, dead bool, delay time.Durat
 	} else if delay > 0 {
 		header.DelayLevel, header.DelayMillis = retryLevel(delay), protocol.Opt[int64]{Value: delay.Milliseconds(), Present: true}
 	}
-	if it.m.SysFlag&message.InnerBatch != 0 || q.replaced.Load() { // the broker would retry the whole batch, or another message
+	route := m.c.routes.get(q.queue.Topic)                                                         // a message of a static topic may be in another broker's log
+	if it.m.SysFlag&message.InnerBatch != 0 || q.replaced.Load() || route != nil && route.static { // the broker would retry the whole batch, or another message
 		return m.sendCopy(ctx, addr, q, it, header.DelayLevel)
 	}
 	req := protocol.NewRequest(protocol.ConsumerSendMsgBack, &header, nil)

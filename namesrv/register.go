@@ -185,7 +185,7 @@ func (t *RouteTable) applyTopicsLocked(r *Registration, all, readOnly bool) (rej
 			rejected++
 		}
 	}
-	if r.Complete && len(r.Mappings) == 0 {
+	if r.Complete {
 		t.dropOthersLocked(r, rejected > 0)
 	}
 	if all {
@@ -197,6 +197,11 @@ func (t *RouteTable) applyTopicsLocked(r *Registration, all, readOnly bool) (rej
 // applyMappingsLocked keeps the layout of static topics. A mapping of a topic
 // without queue data would never be shown.
 func (t *RouteTable) applyMappingsLocked(r *Registration) {
+	for _, c := range r.Topics {
+		if tp := t.topics[c.TopicName]; tp != nil { // it may have been deleted, and created again as an ordinary topic
+			delete(tp.mapping, r.Name)
+		}
+	}
 	for name, m := range r.Mappings {
 		tp := t.topics[name]
 		if tp == nil {

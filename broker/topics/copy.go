@@ -26,7 +26,7 @@ func (t *Table) Reload(fsys segment.FS, path string) error {
 	}
 	rows, _ := t.rowsOf(loaded, path)
 	for name, old := range t.View().All() {
-		if topic := rows[name]; topic != nil && equalConfig(&old.TopicConfig, &topic.TopicConfig) {
+		if topic := rows[name]; topic != nil && equalConfig(&old.TopicConfig, &topic.TopicConfig) && old.Mapping.equal(topic.Mapping) {
 			rows[name] = old // View.Since compares pointers
 		}
 	}

@@ -45,6 +45,9 @@ func (t *Table) repairedRows() changes {
 			t.o.Logger.Warn("topic is known by its messages only", "topic", name, "queues", queues)
 		}
 		repaired[name] = t.newTopic(c)
+		if old := t.View().Get(name); old != nil {
+			repaired[name].Mapping = old.Mapping
+		}
 	}
 	return repaired
 }

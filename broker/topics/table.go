@@ -73,6 +73,7 @@ type Table struct {
 	o        Options
 	template atomic.Pointer[Template]
 	rows     *statefile.Table[Topic, topicsFile]
+	apache   mappingFile
 }
 
 // A View is the topics as of one version.
@@ -84,8 +85,10 @@ type changes = map[string]*Topic
 
 // topicsFile is the text of topics.json.
 type topicsFile struct {
-	DataVersion      protocol.DataVersion             `json:"dataVersion"`
-	TopicConfigTable map[string]*protocol.TopicConfig `json:"topicConfigTable"`
+	DataVersion      protocol.DataVersion                            `json:"dataVersion"`
+	TopicConfigTable map[string]*protocol.TopicConfigAndQueueMapping `json:"topicConfigTable"`
+	// HasMappings says that the rows have the mappings of static topics. Apache's broker drops both.
+	HasMappings bool `json:"hasMappings"`
 }
 
 func (f *topicsFile) check() error {
@@ -96,13 +99,13 @@ func (f *topicsFile) check() error {
 }
 
 func form(version protocol.DataVersion, rows iter.Seq2[string, *Topic]) *topicsFile {
-	file := &topicsFile{DataVersion: version, TopicConfigTable: map[string]*protocol.TopicConfig{}}
+	file := &topicsFile{DataVersion: version, TopicConfigTable: map[string]*protocol.TopicConfigAndQueueMapping{}, HasMappings: true}
 	for name, topic := range rows {
 		if topic == nil {
 			file.TopicConfigTable[name] = nil
 			continue
 		}
-		file.TopicConfigTable[name] = &topic.TopicConfig
+		file.TopicConfigTable[name] = &protocol.TopicConfigAndQueueMapping{TopicConfig: topic.TopicConfig, MappingDetail: topic.Mapping.Detail()}
 	}
 	return file
 }
@@ -113,7 +116,7 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	o.setDefaults()
 	onChange := o.OnChange
 	o.OnChange = nil // nobody has seen the table yet
-	t := &Table{o: o}
+	t := &Table{o: o, apache: mappingFileOf(fsys, path)}
 	t.template.Store(&Template{On: o.AutoCreate, Queues: o.DefaultQueues})
 	file := statefile.New(fsys, path, o.Logger, (*topicsFile).check)
 	loaded, _, err := file.LoadOrSetAside(o.Now())
@@ -128,7 +131,13 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 	damaged = damaged || invalid
 	options := statefile.TableOptions[Topic, topicsFile]{File: file, Form: form, Saved: t.saved, Suspended: o.Suspended, Now: o.Now}
 	t.rows = statefile.NewTable(loaded.DataVersion, rows, options)
-	if o.Stored != nil && (damaged || o.Stale != nil && o.Stale(t.View())) {
+	repair := o.Stored != nil && (damaged || o.Stale != nil && o.Stale(t.View()))
+	if !loaded.HasMappings { // before any other change is saved with that mark
+		if err := t.importMappings(); err != nil {
+			return nil, fmt.Errorf("topics: %w", err)
+		}
+	}
+	if repair {
 		t.repair(options)
 	}
 	if err := t.rows.Change(t.systemChanges); err != nil {
@@ -147,7 +156,7 @@ func (t *Table) rowsOf(loaded *topicsFile, path string) (rows map[string]*Topic,
 		}
 		damaged = damaged || c.TopicName != name // the file has no checksum, but it has each name twice
 		c.TopicName = name
-		if err := t.checkStored(c); err != nil {
+		if err := t.checkStored(&c.TopicConfig); err != nil {
 			if t.o.Broker != "" && strings.TrimPrefix(name, message.SyncMemberPrefix) == t.o.Broker {
 				continue // Apache's broker names two topics after itself, whatever its name is
 			}
@@ -155,7 +164,14 @@ func (t *Table) rowsOf(loaded *topicsFile, path string) (rows map[string]*Topic,
 			damaged = true
 			continue
 		}
-		rows[name] = t.newTopic(*c)
+		topic := t.newTopic(c.TopicConfig)
+		if c.MappingDetail != nil {
+			var err error
+			if topic.Mapping, err = newMapping(*c.MappingDetail); err != nil {
+				t.o.Logger.Error("cannot use the mapping of a static topic; serving its physical queues", "path", path, "topic", name, "err", err)
+			}
+		}
+		rows[name] = topic
 	}
 	return rows, damaged
 }
@@ -169,7 +185,7 @@ func (t *Table) saved() {
 // Settle leaves all topics in topics.json, where another program finds them: for the
 // end of a process.
 func (t *Table) Settle() error {
-	if err := t.rows.Settle(); err != nil {
+	if err := errors.Join(t.rows.Settle(), t.exportMappings()); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
 	return nil

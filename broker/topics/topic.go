@@ -20,6 +20,8 @@ type Topic struct {
 	Writable      bool
 	SendForbidden bool // the broker itself writes here, clients must not
 	System        bool // cannot be updated or deleted by request
+
+	Mapping *Mapping // nil unless the topic is static
 }
 
 // noAttributes is what most topics share. It is never written to.

@@ -68,6 +68,9 @@ func (t *Table) merge(old *Topic, c protocol.TopicConfig) (*Topic, error) {
 	if old != nil && equalConfig(&old.TopicConfig, &topic.TopicConfig) {
 		return nil, nil
 	}
+	if old != nil {
+		topic.Mapping = old.Mapping
+	}
 	return topic, nil
 }
 

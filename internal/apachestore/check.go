@@ -41,7 +41,6 @@ const (
 var topicFeatures = []feature{
 	{"batch topics (queue.type=BatchCQ)", withAttribute("queue.type", "BatchCQ"), drainTopics, true},
 	{"compaction topics (cleanup.policy=COMPACTION)", withAttribute("cleanup.policy", "COMPACTION"), drainTopics, true},
-	{"static topics (topicQueueMapping.json)", func(s *store) []string { return s.static }, drainTopics, false},
 	{"lite topics (message.type=LITE)", withAttribute("message.type", "LITE"), drainTopics, false},
 }
 
@@ -81,7 +80,7 @@ func CheckReadable(fsys FS, dir string) error {
 
 // CheckTopics returns an error if a slave must not copy these topics of its master.
 func CheckTopics(table *protocol.TopicConfigSerializeWrapper) error {
-	return refusal(&store{topics: table.TopicConfigTable, static: keys(table.TopicQueueMappingDetailMap)}, topicFeatures)
+	return refusal(&store{topics: table.TopicConfigTable}, topicFeatures)
 }
 
 func check(fsys FS, dir string, features []feature) error {

@@ -66,7 +66,7 @@ func TestOrdinaryStoresPass(t *testing.T) {
 		"ordinary":              ordinaryStore(),
 		"explicit defaults":     ordinaryStore(files{"config/topics.json": topicWith("queue.type", "SimpleCQ")}),
 		"priority topic":        ordinaryStore(files{"config/topics.json": topicWith("message.type", "PRIORITY")}),
-		"deleted static topic":  ordinaryStore(files{"config/topicQueueMapping.json.bak": staticTopic}),
+		"static topic":          ordinaryStore(files{"config/topicQueueMapping.json": staticTopic}),
 		"replaced lost segment": ordinaryStore(files{"commitlog/00000000000000000008": "", "commitlog/00000000000000000012": "1234"}),
 	} {
 		if err := apachestore.Check(store, "."); err != nil {
@@ -87,7 +87,6 @@ func TestUnsupportedFeaturesAreRefused(t *testing.T) {
 		{"COMPACTION): orders", false, files{"config/topics.json": topicWith("cleanup.policy", "COMPACTION")}},
 		{"COMPACTION): compaction/compactionLog", false, files{"config/topics.json": absent, "config/topics.json.bak": absent}},
 		{"LITE): orders", true, files{"config/topics.json": topicWith("message.type", "LITE")}},
-		{"static topics (topicQueueMapping.json): fixed", true, files{"config/topicQueueMapping.json": staticTopic}},
 		{"DLedger commit log: dledger-n0", false, files{"dledger-n0/data/" + firstFile: "x"}},
 		{"commitlog has none", true, files{"commitlog/" + firstFile: absent, "commitlog/00000000000000000004": absent}},
 		{"commitlog/00000000000000000008 is missing", true, files{"commitlog/00000000000000000012": "1234"}},

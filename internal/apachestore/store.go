@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -21,7 +20,6 @@ type store struct {
 	err error // the first failed read
 
 	topics map[string]protocol.TopicConfig
-	static []string // names of static topics
 }
 
 func (s *store) fail(err error) {
@@ -73,14 +71,9 @@ func loadTable[T any](s *store, name string) (table T, file string) {
 // names is a JSON object of which only the keys matter.
 type names = map[string]struct{}
 
-func keys[V any](m map[string]V) []string { return slices.Collect(maps.Keys(m)) }
-
 func (s *store) loadTables() {
 	topics, _ := loadTable[protocol.TopicConfigSerializeWrapper](s, "config/topics.json")
-	mappings, _ := loadTable[struct {
-		Topics names `json:"topicQueueMappingInfoMap"`
-	}](s, "config/topicQueueMapping.json")
-	s.topics, s.static = topics.TopicConfigTable, keys(mappings.Topics)
+	s.topics = topics.TopicConfigTable
 }
 
 func withAttribute(name, value string) func(*store) []string {

@@ -98,6 +98,7 @@ var specs = []Spec{
 	{Name: "config/subscriptionGroup.json", Class: Replicated, Policy: Report, Effect: "groups or their settings may be missing", Fix: "Check them with 'sluice group list'"},
 	{Name: "config/timercheck", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/timermetrics", Class: Replicated},
+	{Name: "config/topicQueueMapping.json", Class: Replicated}, // a copy for Apache's broker
 	{Name: "config/topics.json", Class: Replicated, Policy: Report, Effect: "topics may lack their permissions and settings, and empty ones may be missing", Fix: "Check them with 'sluice topic list'"},
 
 	{Name: "dead-letters/reserve"},

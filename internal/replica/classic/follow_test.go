@@ -206,7 +206,9 @@ func TestUnsupportedTopicsStopTheSlave(t *testing.T) {
 		"BatchCQ): odd": func(m *scriptedMaster) {
 			m.topics["odd"] = protocol.TopicConfig{TopicName: "odd", Attributes: map[string]string{"queue.type": "BatchCQ"}}
 		},
-		"static topics": func(m *scriptedMaster) { m.static = map[string]protocol.RawBody{"orders": protocol.RawBody("{}")} },
+		"COMPACTION): odd": func(m *scriptedMaster) {
+			m.topics["odd"] = protocol.TopicConfig{TopicName: "odd", Attributes: map[string]string{"cleanup.policy": "COMPACTION"}}
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := startMaster(t)
@@ -222,6 +224,27 @@ func TestUnsupportedTopicsStopTheSlave(t *testing.T) {
 			s.wantLog(m, 0)
 		})
 	}
+}
+
+func TestSlaveCopiesStaticTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := startMaster(t)
+		m.edit(func() {
+			m.log.fill(t, "orders", 3)
+			m.topics["fixed"] = protocol.TopicConfig{TopicName: "fixed"}
+			m.static = map[string]protocol.RawBody{"fixed": protocol.RawBody(`{"epoch":7,"hostedQueues":{3:[{"bname":"a","logicOffset":9}]}}`)}
+		})
+		s := newSlave(t, m)
+		must(t, s.follow())
+		var file struct {
+			Rows        map[string]protocol.TopicConfigAndQueueMapping `json:"topicConfigTable"`
+			HasMappings bool                                           `json:"hasMappings"`
+		}
+		must(t, protocol.Unmarshal([]byte(s.file(topicsFile)), &file))
+		if d := file.Rows["fixed"].MappingDetail; !file.HasMappings || d == nil || d.Epoch != 7 || d.HostedQueues[3][0].LogicOffset != 9 {
+			t.Errorf("the slave has %s", s.file(topicsFile))
+		}
+	})
 }
 
 func TestAnotherLogStopsTheSlave(t *testing.T) {

@@ -48,7 +48,7 @@ func (m *master) tables(ctx context.Context, topics *protocol.TopicConfigSeriali
 	if err != nil {
 		return nil, err
 	}
-	topicsText, topicsErr := protocol.Marshal(topics)
+	topicsText, topicsErr := encodeTopics(topics)
 	groupsText, groupsErr := protocol.Marshal(groups)
 	if err := errors.Join(topicsErr, groupsErr); err != nil {
 		return nil, fmt.Errorf("cannot encode the master's topics and groups: %w", err)
@@ -85,6 +85,25 @@ func (m *master) tables(ctx context.Context, topics *protocol.TopicConfigSeriali
 		tables = append(tables, table{s.name, resp.Body})
 	}
 	return tables, nil
+}
+
+// encodeTopics returns the text of topics.json, in which Sluice keeps each mapping of a static topic in its row.
+func encodeTopics(topics *protocol.TopicConfigSerializeWrapper) ([]byte, error) {
+	rows := make(map[string]protocol.TopicConfigAndQueueMapping, len(topics.TopicConfigTable))
+	for name, config := range topics.TopicConfigTable {
+		row := protocol.TopicConfigAndQueueMapping{TopicConfig: config}
+		if text, static := topics.TopicQueueMappingDetailMap[name]; static {
+			if err := protocol.Unmarshal(text, &row.MappingDetail); err != nil {
+				return nil, fmt.Errorf("mapping of static topic %s: %w", name, err)
+			}
+		}
+		rows[name] = row
+	}
+	return protocol.Marshal(struct {
+		DataVersion protocol.DataVersion                           `json:"dataVersion"`
+		Rows        map[string]protocol.TopicConfigAndQueueMapping `json:"topicConfigTable"`
+		HasMappings bool                                           `json:"hasMappings"`
+	}{topics.DataVersion, rows, true})
 }
 
 // A source is a table whose file is the body of one response.
@@ -173,6 +192,7 @@ func fetchPages[Row any](get func(first protocol.Opt[int32], version string) (pa
 
 // topics returns the master's topics. If Sluice would serve one wrongly, the error wraps ErrMismatch.
 func (m *master) topics(ctx context.Context) (*protocol.TopicConfigSerializeWrapper, error) {
+	mappings := map[string]protocol.RawBody{}
 	all, err := fetchPages(func(first protocol.Opt[int32], version string) (p page[protocol.TopicConfig], err error) {
 		body, resp, err := fetch[protocol.TopicConfigSerializeWrapper](ctx, m, protocol.GetAllTopicConfig,
 			&protocol.GetAllTopicConfigRequest{TopicSeq: first, DataVersion: version, MaxTopicNum: protocol.Some[int32](pageRows)})
@@ -180,6 +200,10 @@ func (m *master) topics(ctx context.Context) (*protocol.TopicConfigSerializeWrap
 		if err == nil {
 			err = cmp.Or(resp.DecodeHeader(&h), apachestore.CheckTopics(&body))
 		}
+		for name := range body.TopicConfigTable { // a page of an older version may have had it
+			delete(mappings, name)
+		}
+		maps.Copy(mappings, body.TopicQueueMappingDetailMap)
 		return page[protocol.TopicConfig]{body.DataVersion, body.TopicConfigTable, h.TotalTopicNum}, err
 	})
 	if errors.Is(err, apachestore.ErrUnsupported) {
@@ -188,7 +212,7 @@ func (m *master) topics(ctx context.Context) (*protocol.TopicConfigSerializeWrap
 	if err != nil {
 		return nil, fmt.Errorf("cannot fetch the master's topics: %w", err)
 	}
-	return &protocol.TopicConfigSerializeWrapper{DataVersion: all.version, TopicConfigTable: all.rows}, nil
+	return &protocol.TopicConfigSerializeWrapper{DataVersion: all.version, TopicConfigTable: all.rows, TopicQueueMappingDetailMap: mappings}, nil
 }
 
 func (m *master) groups(ctx context.Context) (*protocol.SubscriptionGroupWrapper, error) {

@@ -25,8 +25,12 @@ func (s *Driver) Tally(ctx context.Context, n forward.Note, topic string, from, 
 	if err != nil {
 		return false, err
 	}
+	queues, err := s.physicalQueues(ctx, topic, route)
+	if err != nil {
+		return false, err
+	}
 	origin := s.cursorName(&n, topic)
-	for _, q := range slices.Compact(rebalance.Sorted(slices.Concat(route.Read, route.Write))) {
+	for _, q := range queues {
 		addr, _, _ := route.Broker(q.BrokerName, 0)
 		h := protocol.TallyLandedRequest{OpenLandingRequest: origin, QueueID: q.QueueID, From: from, To: to, Singly: !n.Source.Spooled()}
 		oldest, err := s.conn(addr).tally(ctx, h, found)
@@ -36,6 +40,23 @@ func (s *Driver) Tally(ctx context.Context, n forward.Note, topic string, from, 
 		trimmed = trimmed || oldest > 0
 	}
 	return trimmed, nil
+}
+
+// physicalQueues returns the queues that hold a topic's messages. The route of a static topic has its logical ones.
+func (s *Driver) physicalQueues(ctx context.Context, topic string, route *client.Route) (queues []protocol.MessageQueue, err error) {
+	data, err := s.client.QueryRoute(ctx, route.Topic)
+	if err != nil {
+		return nil, err
+	}
+	if len(data.TopicQueueMappingByBroker) == 0 {
+		return rebalance.Sorted(slices.Concat(route.Read, route.Write)), nil
+	}
+	for _, q := range data.QueueDatas {
+		for id := range max(q.ReadQueueNums, q.WriteQueueNums) {
+			queues = append(queues, protocol.MessageQueue{Topic: topic, BrokerName: q.BrokerName, QueueID: id})
+		}
+	}
+	return queues, nil
 }
 
 // tally goes through one queue up to where it ends now, and returns where it begins.

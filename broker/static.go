@@ -1,0 +1,384 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// Clients of a static topic name logical queues and offsets, and ask the queue's leader. A logical queue is a
+// sequence of items, each in a physical queue of some broker. The store, the offsets table and the statistics know
+// only physical queues. This file translates the requests about offsets, and staticpull.go the pulls.
+
+// forwardTimeout bounds a request to the broker of an older item.
+const forwardTimeout = 3 * time.Second
+
+type mappingItem = protocol.LogicQueueMappingItem
+
+// isPhysical reports whether a request names a physical queue even if its topic is static.
+func isPhysical(req *protocol.Command) bool {
+	value, _ := req.Fields.Get(protocol.FieldLogical)
+	return string(value) == "false"
+}
+
+// updateStatic serves 513.
+func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	var h protocol.CreateTopicRequest
+	if err := req.DecodeHeader(&h); err != nil {
+		return nil, err
+	}
+	var detail protocol.TopicQueueMappingDetail
+	if err := protocol.UnmarshalRequest(req.Body, &detail); err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "mapping of a static topic: %v", err)
+	}
+	config, err := configOf(&h)
+	if err == nil {
+		err = a.topics.UpdateStatic(config, detail, h.Force)
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.log.Info("static topic updated", "topic", h.Topic, "epoch", detail.Epoch, "force", h.Force)
+	for id := range h.ReadQueueNums { // long polls may wait for a queue that has moved
+		if queue := a.remover.spool.LookupQueue([]byte(h.Topic), id); queue != nil {
+			queue.Call()
+		}
+	}
+	// The next step of a move stops the old leader, so the route must name the new one by then.
+	a.registered(ctx)
+	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+}
+
+// addMappings adds the mappings of the static topics in a response to 21, for Apache's slaves.
+func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (err error) {
+	mappings := map[string]protocol.RawBody{}
+	for name := range table.TopicConfigTable {
+		if topic, ok := a.topics.Get(name); ok && topic.Mapping != nil {
+			if mappings[name], err = protocol.Marshal(topic.Mapping.Detail()); err != nil {
+				return err
+			}
+		}
+	}
+	if len(mappings) > 0 {
+		table.TopicQueueMappingDetailMap, table.MappingDataVersion = mappings, &table.DataVersion
+	}
+	return nil
+}
+
+// placeReleased moves a message that has waited to another queue if its own has moved to another broker.
+// Consumers that have passed the end of the old physical queue do not return to it.
+func (s *staging) placeReleased(mapping *topics.Mapping) {
+	m := &s.message
+	if id, _ := mapping.Logical(m.QueueID, 0); id >= 0 {
+		return
+	}
+	if queue, err := mapping.WriteQueue(-1); err == nil {
+		m.QueueID = queue
+		return
+	}
+	s.log.Warn("cannot release a message to a current queue, because all queues of its static topic have moved away; storing it in the old one, which consumers may have passed",
+		"topic", m.Topic, "queue", m.QueueID)
+}
+
+// A logicalQueue is a queue of a static topic that this broker leads.
+type logicalQueue struct {
+	mapping *topics.Mapping
+	items   []mappingItem // those whose logical offsets are decided; at least one
+	moving  bool          // a further item is undecided
+}
+
+func logicalQueueOf(mapping *topics.Mapping, id int32) (logicalQueue, error) {
+	items, err := mapping.Items(id)
+	if err != nil {
+		return logicalQueue{}, err
+	}
+	q := logicalQueue{mapping: mapping, items: items, moving: items[len(items)-1].LogicOffset < 0}
+	if q.moving {
+		q.items = items[:len(items)-1]
+	}
+	if len(q.items) == 0 {
+		return q, protocol.Errorf(protocol.SystemError, "queue %d of static topic %s has no logical offsets yet", id, mapping.Topic)
+	}
+	return q, nil
+}
+
+// find returns the index of the item that holds a logical offset, or 0 for an offset before all items.
+func (q *logicalQueue) find(offset int64) int {
+	i := len(q.items) - 1
+	for i > 0 && offset < q.items[i].LogicOffset {
+		i--
+	}
+	return i
+}
+
+func (q *logicalQueue) newest() *mappingItem { return &q.items[len(q.items)-1] }
+
+func (q *logicalQueue) isLocal(item *mappingItem) bool {
+	return item.BrokerName == q.mapping.BrokerName
+}
+
+// forward sends a request about a physical queue to the master of an item's broker. A slave may lack the item's
+// last messages, and a consumer that found its end there would skip them.
+func (r *readQueues) forward(ctx context.Context, topic string, item *mappingItem, req *protocol.Command) (*protocol.Command, error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	if !isPhysical(req) {
+		req.AddField(protocol.FieldLogical, "false")
+	}
+	var resp *protocol.Command
+	addr, err := r.masterOf(ctx, topic, item.BrokerName)
+	if err == nil {
+		resp, err = r.client.Call(ctx, addr, req)
+	}
+	if err == nil && resp.ResponseCode() == protocol.GoAway { // the client would take it for this broker's
+		err = resp.Err()
+	}
+	if err != nil {
+		return nil, protocol.Errorf(protocol.SystemError, "cannot reach broker %s, which has older messages of static topic %s: %v", item.BrokerName, topic, err)
+	}
+	return resp, nil
+}
+
+// A logicalRequest is a request about the offsets of a logical queue.
+type logicalRequest struct {
+	logicalQueue
+	*positions
+	conn     *remoting.Conn
+	req      *protocol.Command
+	physical remoting.Table // serves this broker's items
+	inline   bool           // it runs on the connection's reader, and must not wait for another broker
+}
+
+var errMustWait = errors.New("the request needs another broker")
+
+// mapLogical makes the routes of 14, 15 and 29 to 32 translate requests about static topics.
+func (p *positions) mapLogical(table remoting.Table) {
+	physical := remoting.Table{}
+	for code, serve := range map[protocol.RequestCode]func(*logicalRequest, context.Context) (*protocol.Command, error){
+		protocol.QueryConsumerOffset:     (*logicalRequest).groupOffset,
+		protocol.UpdateConsumerOffset:    (*logicalRequest).commitOffset,
+		protocol.SearchOffsetByTimestamp: (*logicalRequest).searchOffset,
+		protocol.GetMaxOffset:            (*logicalRequest).maxOffset,
+		protocol.GetMinOffset:            (*logicalRequest).minOffset,
+		protocol.GetEarliestMsgStoreTime: (*logicalRequest).earliestTime,
+	} {
+		route := table[code]
+		physical[code] = route
+		route.Handler = func(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			name, _ := req.Fields.Get("topic")
+			topic, ok := p.topics.GetBytes(name)
+			if !ok || topic.Mapping == nil || isPhysical(req) {
+				return physical[code].Handler(ctx, conn, req)
+			}
+			r := &logicalRequest{positions: p, conn: conn, req: req, physical: physical, inline: route.Inline}
+			return r.run(ctx, topic.Mapping, serve)
+		}
+		table[code] = route
+	}
+}
+
+// run calls serve, and calls it again on another goroutine if it must wait. Requests that this broker can serve
+// alone thus keep their order.
+func (r *logicalRequest) run(ctx context.Context, mapping *topics.Mapping, serve func(*logicalRequest, context.Context) (*protocol.Command, error)) (_ *protocol.Command, err error) {
+	var h protocol.GetMinOffsetRequest // the fields that all these requests have
+	if err := r.req.DecodeHeader(&h); err != nil {
+		return nil, err
+	}
+	if r.logicalQueue, err = logicalQueueOf(mapping, h.QueueID); err != nil {
+		return nil, err
+	}
+	if resp, err := serve(r, ctx); !errors.Is(err, errMustWait) {
+		return resp, err
+	}
+	r.req.Body = nil
+	r.req, r.inline = r.req.Clone(), false
+	if !r.conn.Go(func(ctx context.Context) {
+		resp, err := serve(r, ctx)
+		if err != nil {
+			e := protocol.AsError(err)
+			resp = protocol.NewResponse(e.Code, e.Remark, nil, nil)
+		}
+		_ = r.conn.Reply(r.req, resp) // fails only if the client has gone
+	}) {
+		return nil, errTooManyForwards
+	}
+	return nil, nil
+}
+
+var errTooManyForwards = protocol.Busy("too many requests wait for other brokers; try again in a second")
+
+// ask serves a request about an item's physical queue, here or at its broker. A rejection is an error.
+func (r *logicalRequest) ask(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (*protocol.Command, error) {
+	req := protocol.NewRequest(code, h, nil)
+	switch {
+	case r.isLocal(item):
+		return r.physical[code].Handler(ctx, r.conn, req)
+	case r.inline:
+		return nil, errMustWait
+	}
+	resp, err := r.brokers.forward(ctx, r.mapping.Topic, item, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp, forwardedError(item, resp)
+}
+
+// forwardedError returns the error of a response from an item's broker, or nil.
+func forwardedError(item *mappingItem, resp *protocol.Command) error {
+	if resp.ResponseCode() == protocol.Success {
+		return nil
+	}
+	return &protocol.Error{Code: resp.ResponseCode(), Remark: fmt.Sprintf("broker %s: %s", item.BrokerName, resp.Remark)}
+}
+
+// askOffset is ask for a request that returns an offset. The result is logical.
+func (r *logicalRequest) askOffset(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (int64, error) {
+	resp, err := r.ask(ctx, item, code, h)
+	var found protocol.OffsetResponse
+	if err == nil {
+		err = resp.DecodeHeader(&found)
+	}
+	return item.Logical(found.Offset), err
+}
+
+func (r *logicalRequest) endOf(ctx context.Context, item *mappingItem) (int64, error) {
+	return r.askOffset(ctx, item, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
+}
+
+// firstTimeOf returns the store time of an item's oldest message in ms, or -1.
+func (r *logicalRequest) firstTimeOf(ctx context.Context, item *mappingItem) (int64, error) {
+	resp, err := r.ask(ctx, item, protocol.GetEarliestMsgStoreTime, &protocol.GetEarliestMsgStoreTimeRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
+	var found protocol.GetEarliestMsgStoreTimeResponse
+	if err == nil {
+		err = resp.DecodeHeader(&found)
+	}
+	return found.Timestamp, err
+}
+
+func offsetOrError(offset int64, err error) (*protocol.Command, error) {
+	if err != nil {
+		return nil, err
+	}
+	return offsetAnswer(offset)
+}
+
+func hasCode(err error, code protocol.ResponseCode) bool {
+	return err != nil && protocol.AsError(err).Code == code
+}
+
+// groupOffset serves 14 from the newest item in which the group has committed.
+func (r *logicalRequest) groupOffset(ctx context.Context) (*protocol.Command, error) {
+	var h protocol.QueryConsumerOffsetRequest
+	if err := r.req.DecodeHeader(&h); err != nil {
+		return nil, err
+	}
+	if len(r.items) > 1 || r.items[0].LogicOffset > 0 { // the start of an item is not that of the queue
+		h.SetZeroIfNotFound = protocol.Some(false)
+	}
+	for i := len(r.items) - 1; ; i-- {
+		item := &r.items[i]
+		if i > 0 && r.isLocal(item) {
+			if _, ok := r.offsets.Query(h.Topic, h.ConsumerGroup, item.QueueID); !ok {
+				continue // after a loss of the table, the handler would return the item's start
+			}
+		}
+		h.QueueID = item.QueueID
+		offset, err := r.askOffset(ctx, item, protocol.QueryConsumerOffset, &h)
+		if i == 0 || !hasCode(err, protocol.QueryNotFound) {
+			return offsetOrError(offset, err)
+		}
+	}
+}
+
+// commitOffset serves 15 in the item that holds the offset.
+func (r *logicalRequest) commitOffset(ctx context.Context) (*protocol.Command, error) {
+	var h protocol.UpdateConsumerOffsetRequest
+	if err := r.req.DecodeHeader(&h); err != nil {
+		return nil, err
+	}
+	offset := h.CommitOffset
+	item := &r.items[r.find(offset)]
+	if item != r.newest() { // an offset in the gap after an item stands for its end
+		end, err := r.endOf(ctx, item)
+		if err != nil {
+			return nil, err
+		}
+		offset = min(offset, end)
+	}
+	if h.QueueID = item.QueueID; offset >= 0 { // the handler rejects a negative one
+		h.CommitOffset = item.Physical(offset)
+	}
+	resp, err := r.ask(ctx, item, protocol.UpdateConsumerOffset, &h)
+	if err != nil {
+		return nil, err
+	}
+	return protocol.NewResponse(protocol.Success, resp.Remark, nil, nil), nil
+}
+
+// searchOffset serves 29. It asks from the newest item back, so that a recent time needs no other broker.
+func (r *logicalRequest) searchOffset(ctx context.Context) (*protocol.Command, error) {
+	var h protocol.SearchOffsetRequest
+	if err := r.req.DecodeHeader(&h); err != nil {
+		return nil, err
+	}
+	upper, later := h.BoundaryType == "UPPER", int64(-1) // later is the result in the items after the current one
+	for i := len(r.items) - 1; i >= 0; i-- {
+		item := &r.items[i]
+		first, err := r.firstTimeOf(ctx, item)
+		if err != nil {
+			return nil, err
+		}
+		if first < 0 && later >= 0 {
+			continue
+		}
+		h.QueueID = item.QueueID
+		offset, err := r.askOffset(ctx, item, protocol.SearchOffsetByTimestamp, &h)
+		switch {
+		case err != nil:
+			return nil, err
+		case first < 0, first > h.Timestamp, first == h.Timestamp && !upper:
+			later = offset
+			continue
+		case upper || later < 0:
+			return offsetAnswer(offset)
+		}
+		end, err := r.endOf(ctx, item)
+		if offset >= end {
+			offset = later
+		}
+		return offsetOrError(offset, err)
+	}
+	return offsetAnswer(later)
+}
+
+// maxOffset serves 30.
+func (r *logicalRequest) maxOffset(ctx context.Context) (*protocol.Command, error) {
+	resp, err := offsetOrError(r.endOf(ctx, r.newest()))
+	if _, asked := r.req.Fields.Get(protocol.FieldClock); asked && err == nil {
+		resp.AddField(protocol.FieldClock, strconv.FormatInt(time.Now().UnixMilli(), 10))
+	}
+	return resp, err
+}
+
+// minOffset serves 31.
+func (r *logicalRequest) minOffset(ctx context.Context) (*protocol.Command, error) {
+	item := &r.items[0]
+	return offsetOrError(r.askOffset(ctx, item, protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID}))
+}
+
+// earliestTime serves 32 from the oldest item that has a message.
+func (r *logicalRequest) earliestTime(ctx context.Context) (_ *protocol.Command, err error) {
+	found := protocol.GetEarliestMsgStoreTimeResponse{Timestamp: -1}
+	for i := 0; i < len(r.items) && found.Timestamp < 0; i++ {
+		if found.Timestamp, err = r.firstTimeOf(ctx, &r.items[i]); err != nil {
+			return nil, err
+		}
+	}
+	return protocol.NewResponse(protocol.Success, "", &found, nil), nil
+}

@@ -1,0 +1,63 @@
+package client
+
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/client/rebalance"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// The queues of a static topic are its logical ones. Each has the name of the broker that leads it, so a move
+// replaces a queue by one with the same id and offsets.
+
+// addLogical adds the queues of a static topic to a route that has its brokers.
+func (r *Route) addLogical(data *protocol.TopicRouteData) {
+	perms := make(map[string]int32, len(data.QueueDatas))
+	for _, q := range data.QueueDatas {
+		perms[q.BrokerName] = q.Perm
+	}
+	r.static = true
+	for _, q := range data.LogicalQueues(r.Topic) {
+		if perms[q.BrokerName]&protocol.PermRead != 0 {
+			r.Read = append(r.Read, q)
+		}
+		if perms[q.BrokerName]&protocol.PermWrite != 0 {
+			r.byID = append(r.byID, q)
+		}
+	}
+	r.Read, r.Write = rebalance.Sorted(r.Read), r.logicalWithMaster()
+}
+
+func (r *Route) logicalWithMaster() []Queue {
+	return slices.DeleteFunc(rebalance.Sorted(r.byID), func(q Queue) bool { _, ok := r.Master(q.BrokerName); return !ok })
+}
+
+// withLeader returns the queue of queues that has the id of q, or q.
+func withLeader(q Queue, queues []Queue) Queue {
+	if i := slices.IndexFunc(queues, func(other Queue) bool { return other.QueueID == q.QueueID }); i >= 0 {
+		return queues[i]
+	}
+	return q
+}
+
+// allocateLogical allocates the queues of a static topic under the name that Apache's members of the group use.
+func allocateLogical(strategy rebalance.Strategy, self string, members []string, queues []Queue) []Queue {
+	renamed := slices.Clone(queues)
+	for i := range renamed {
+		renamed[i].BrokerName = protocol.LogicalBrokerName(protocol.GlobalScope)
+	}
+	own := slices.Clone(strategy.Allocate(self, members, renamed))
+	for i, q := range own {
+		own[i] = withLeader(q, queues)
+	}
+	return own
+}
+
+// toLogical gives pulled messages of a static topic their logical queue and offsets.
+func (r *PullResult) toLogical(queue int32) {
+	if r.offsetDelta.Present {
+		for _, m := range r.Messages {
+			m.QueueID, m.QueueOffset = queue, m.QueueOffset+r.offsetDelta.Value
+		}
+	}
+}
