@@ -60,6 +60,11 @@ var (
 		"create": {protocol.UpdateAndCreateTopic, func(p *peer, name string) *protocol.Command {
 			return p.call(protocol.UpdateAndCreateTopic, topicHeader(name, 1), nil)
 		}},
+		"create static": {protocol.UpdateAndCreateStaticTopic, func(p *peer, name string) *protocol.Command {
+			body, err := protocol.Marshal(protocol.TopicQueueMappingDetail{Topic: name, BrokerName: "broker-a", Scope: protocol.GlobalScope, TotalQueues: 1})
+			noError(p.t, err)
+			return p.call(protocol.UpdateAndCreateStaticTopic, topicHeader(name, 1), body)
+		}},
 		"create several": {protocol.UpdateAndCreateTopicList, func(p *peer, name string) *protocol.Command {
 			return p.callJSON(protocol.UpdateAndCreateTopicList, protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topicConfig("fine"), topicConfig(name)}})
 		}},

@@ -25,7 +25,7 @@ func (s *staging) applyPriority(m *message.Message, t *traits, kind messageKind)
 		m.Properties = s.unprioritized
 		return
 	}
-	if topic, ok := s.topics.Get(m.Topic); ok && !isGroupTopic(m.Topic) { // retries and dead letters have no order of priority
+	if topic, ok := s.topics.Get(m.Topic); ok && !isGroupTopic(m.Topic) && topic.Mapping == nil { // retries, dead letters and logical queues have no order of priority
 		m.QueueID, t.prioritized = min(int32(priority), max(topic.WriteQueueNums-1, 0)), true
 	}
 }

@@ -10,8 +10,6 @@ import (
 // unserved are requests of Apache's tools for what this broker does not have, each with
 // what the operator is told.
 var unserved = map[protocol.RequestCode]string{
-	protocol.UpdateAndCreateStaticTopic: "a sidecar has no static topics: create them on the upstream brokers",
-
 	protocol.CheckRocksDBCQWriteProgress: noRocksDB,
 	protocol.ExportRocksDBConfigToJSON:   noRocksDB,
 

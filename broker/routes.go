@@ -160,6 +160,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	}
 	refuse(table)
 	p.positions.mapLogical(table)
+	table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Refusal: "a sidecar has no static topics: create them on the upstream brokers"}
 	if p.lander != nil {
 		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: p.topics.updateStatic, Limit: adminLimit}
 	}

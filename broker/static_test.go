@@ -51,10 +51,11 @@ func (p *peer) wantPull(offset int64, code protocol.ResponseCode, next int64, of
 	}
 }
 
+// wantSent sends to logical queue 5, with a priority that must have no effect.
 func (p *peer) wantSent(offset int64) {
 	p.t.Helper()
 	time.Sleep(time.Second) // for searches by time
-	if got := p.mustSend("t", 5, "TAGS\x01a\x02", "body"); got.QueueID != 5 || got.QueueOffset != offset {
+	if got := p.mustSend("t", 5, "TAGS\x01a\x02"+message.PropertyPriority+"\x010\x02", "body"); got.QueueID != 5 || got.QueueOffset != offset {
 		p.t.Errorf("sent to queue %d at %d, want 5 and %d", got.QueueID, got.QueueOffset, offset)
 	}
 	synctest.Wait()
