@@ -81,10 +81,12 @@ func (c *cache[K, V]) store(e *cacheEntry[V], value V, err error) {
 }
 
 // invalidate makes the next get wait for a load.
-func (c *cache[K, V]) invalidate(key K) {
+func (c *cache[K, V]) invalidate(key K) { c.invalidateIf(key, func(V) bool { return true }) }
+
+func (c *cache[K, V]) invalidateIf(key K, outdated func(V) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.entries[key]; e != nil {
+	if e := c.entries[key]; e != nil && e.known && outdated(e.value) {
 		e.loaded = time.Time{}
 	}
 }

@@ -81,7 +81,8 @@ func (s *session) hide(ctx context.Context, d *delivery, duration time.Duration)
 	if changed.PopTime == 0 {
 		return failf(rmqv2.Code_INVALID_RECEIPT_HANDLE, "the message has been acknowledged")
 	}
-	d.PopTime, d.InvisibleTime, d.ReviveQueueID, d.visible = changed.PopTime, changed.InvisibleTime, changed.ReviveQueueID, began.Add(duration).UnixMilli()
+	d.Start, d.visible = d.Offset, began.Add(duration).UnixMilli() // the message is now a pop of its own
+	d.PopTime, d.InvisibleTime, d.ReviveQueueID = changed.PopTime, changed.InvisibleTime, changed.ReviveQueueID
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 // queryRoute lists the queues of a topic. Clients use their ids only to count them.
 func (c *call) queryRoute(req *rmqv2.QueryRouteRequest) (*rmqv2.QueryRouteResponse, error) {
+	c.session.recheckPending(req.GetTopic().GetName())
 	r, err := c.session.route(c.ctx, req.GetTopic().GetName())
 	if err != nil {
 		return nil, err

@@ -148,11 +148,13 @@ func (s *session) route(ctx context.Context, topic string) (*route, error) {
 	if err := message.ValidateTopic(topic); err != nil {
 		return nil, failf(rmqv2.Code_ILLEGAL_TOPIC, "%v", err)
 	}
-	r, err := s.routes.get(ctx, s, topic, s.loadRoute)
-	if err == nil && r.pending {
-		s.routes.invalidate(topic)
-	}
-	return r, err
+	return s.routes.get(ctx, s, topic, s.loadRoute)
+}
+
+// recheckPending makes the next use of a topic look up whether it exists by now. Consumers do without it, because a
+// sidecar asks its upstreams each time.
+func (s *session) recheckPending(topic string) {
+	s.routes.invalidateIf(topic, func(r *route) bool { return r.pending })
 }
 
 func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
@@ -161,7 +163,7 @@ func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
 		return nil, err
 	}
 	data, err := s.lookUpRoute(ctx, topic)
-	if hasCode(err, protocol.TopicNotExist) && !s.o.Sidecar && !message.IsSystemTopic(topic) {
+	if hasCode(err, protocol.TopicNotExist) && !message.IsSystemTopic(topic) {
 		if template, err := s.lookUpRoute(ctx, message.TopicAutoCreate); err == nil {
 			if r := pendingRoute(topic, template); r != nil {
 				return r, nil

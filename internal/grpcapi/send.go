@@ -24,6 +24,7 @@ func (c *call) send(req *rmqv2.SendMessageRequest) (*rmqv2.SendMessageResponse, 
 	}
 	var stored protocol.SendMessageResponse
 	var target queue
+	s.recheckPending(topic)
 	err = s.withRoute(c.ctx, topic, func(r *route) (err error) {
 		if r.kind != rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED && r.kind != kind {
 			return failf(rmqv2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s has the type %v, and the message the type %v", topic, r.kind, kind)

@@ -20,3 +20,13 @@ func OpenWithSockets(o Options, inherited *sockets.Set, grace time.Duration) (*N
 
 // Stores returns the unreplicated stores, by role.
 func (n *Node) Stores() map[string]*spool.Spool { return n.stores }
+
+// OpenWithGRPCFallback is Open for a service without a configuration file.
+func OpenWithGRPCFallback(o Options, address string) (*Node, error) {
+	n, err := load(o)
+	if err != nil {
+		return nil, err
+	}
+	n.grpcFallback = address
+	return n, n.open(sockets.SetOn(o.Network))
+}
