@@ -82,7 +82,7 @@ func TestOnlyAConfiguredGRPCPortMustBeFree(t *testing.T) {
 		}
 	}
 	expect(address)
-	expect("", `grpc.listen=""`)
+	expect("", "grpc.listen=")
 	expect("", "sidecar.doors.http.listen="+address)
 	taken, err := network.Listen(address)
 	must(t, err)
