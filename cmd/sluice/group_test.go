@@ -195,6 +195,19 @@ func TestGroupLagAndResetOnTwoBrokers(t *testing.T) {
 	c.expect("group describe billing", exitFailure, `group "billing" does not exist`)
 }
 
+func TestGroupResetUsesPhysicalQueuesOfAStaticTopic(t *testing.T) {
+	c := newGroupCluster(t, 1)
+	h := &protocol.CreateTopicRequest{Topic: "orders", ReadQueueNums: 1, WriteQueueNums: 1, Perm: permReadWrite, TopicFilterType: protocol.SingleTag}
+	mapping := `{"topic":"orders","bname":"broker-a","totalQueues":4,"hostedQueues":{3:[{"bname":"broker-a","logicOffset":10000}]}}`
+	_, err := c.client.CallOK(t.Context(), c.brokers[0], protocol.NewRequest(protocol.UpdateAndCreateStaticTopic, h, []byte(mapping)))
+	c.must(err)
+	c.send(3)
+	c.expect("topic describe orders", exitOK, "broker-a 3 10000 10003 3")
+	c.expect("group create billing", exitOK)
+	c.expect("group reset billing --topic orders --to -1h", exitOK)
+	c.expect("group lag billing", exitOK, "Lag: 3,")
+}
+
 func TestGroupResetAtBrokerThatAsksTheMembers(t *testing.T) {
 	c := newGroupCluster(t, 1)
 	c.request(0, protocol.UpdateBrokerConfig, nil, []byte("useServerSideResetOffset=false"))

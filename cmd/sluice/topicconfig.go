@@ -111,7 +111,9 @@ func (t brokerTopic) unreadIn(ctx context.Context, queue int32, groups []string)
 }
 
 func (t brokerTopic) offset(ctx context.Context, code protocol.RequestCode, header protocol.Header) (int64, error) {
-	resp, err := t.c.CallOK(ctx, t.addr, protocol.NewRequest(code, header, nil))
+	req := protocol.NewRequest(code, header, nil)
+	req.AddField(protocol.FieldLogical, "false") // the queue counts of a static topic are physical
+	resp, err := t.c.CallOK(ctx, t.addr, req)
 	if err != nil {
 		return 0, err
 	}

@@ -133,7 +133,11 @@ func (s server) call(ctx context.Context, code protocol.RequestCode, header prot
 	if s.addr == "" {
 		return nil, errNoMaster
 	}
-	return s.client.CallOK(ctx, s.addr, protocol.NewRequest(code, header, body))
+	req := protocol.NewRequest(code, header, body)
+	if code == protocol.UpdateConsumerOffset || code == protocol.SearchOffsetByTimestamp {
+		req.AddField(protocol.FieldLogical, "false") // a snapshot has the physical queues of a static topic
+	}
+	return s.client.CallOK(ctx, s.addr, req)
 }
 
 // do sends a request without a body, and discards the response except for its warnings.
