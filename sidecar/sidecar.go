@@ -5,8 +5,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync/atomic"
 

@@ -26,6 +26,7 @@ func newRun(s streams) *cobra.Command {
 		Short: "Run a sidecar, broker, name server or controller",
 		Long: `Run the configured roles until SIGTERM or SIGINT, then stop cleanly within 10 s.
 Without a file, everything runs on loopback: a sidecar, and as its upstream a name server and a broker.
+The broker also serves gRPC clients, if port 8081 is free.
 
 To apply a new configuration, change the file, send SIGHUP or run 'sluice reload'.`,
 		Example: `  sluice run
