@@ -15,6 +15,7 @@
     <module>client440</module>
     <module>client550</module>
     <module>spring</module>
+    <module>grpc522</module>
     <module>apache540</module>
     <module>apache497</module>
     <module>proxy540</module>
