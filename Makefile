@@ -61,9 +61,12 @@ SYSTEM_RACE  = $(call tagged,system,.)
 SYSTEM_PLAIN = $(call tagged,system && !race,./test) $(call tagged,system,./test/crash ./test/scale)
 SWEEPS       = $(call tagged,system && !race,./spool)
 
+# Runs a test in a network namespace that has only loopback.
+ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh"
+
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 20m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -178,8 +181,13 @@ bench-speed:
 bench-replication:
 	$(GO) build -o /dev/null github.com/nats-io/nats-server/v2
 	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
-	$(GO) test -tags interop -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh" \
-		-run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+	$(GO) test -tags interop $(ON_LOOPBACK) -run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+
+# gRPC sends, and receives with acknowledgements, beside Apache's proxy and broker; $(ROUNDS) rounds. Needs what bench-replication
+# needs. For a quick look: ROUNDS=1 SPEED='-messages 10000 -apache-warm-up 0s'.
+bench-grpc:
+	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
+	$(GO) test -tags interop $(ON_LOOPBACK) -run '^$$' -bench GRPC -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # The time until a group is writable after its master has failed, beside a JetStream stream; $(ROUNDS) rounds.
 # Needs root, iproute2 and an idle machine.

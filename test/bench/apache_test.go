@@ -4,12 +4,14 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -47,39 +49,48 @@ func apacheServers(b *testing.B, modes []flushMode, loads []load) (servers []spe
 		running[flush] = &s
 		servers = append(servers, speedServer{"Apache", overRemoting, flush, 0.2, resumer(s)})
 	}
-	warmUpAndSuspend(b, running, loads)
+	warmUpAndSuspend(b, running, overRemoting, loads)
 	return servers
 }
 
 // startApache starts a broker with further properties. namesrv may be empty.
 func startApache(b *testing.B, script, namesrv string, properties ...string) runningServer {
+	return startApacheWithGRPC(b, script, namesrv, "", properties...)
+}
+
+// startApacheWithGRPC starts the broker inside a proxy, unless grpcAddress is empty. The proxy listens on that port of every address.
+func startApacheWithGRPC(b *testing.B, script, namesrv, grpcAddress string, properties ...string) runningServer {
 	dir, address := b.TempDir(), freeAddress(b)
 	portOf := func(address string) string {
 		_, port, err := net.SplitHostPort(address)
 		must(b, err)
 		return port
 	}
+	command := []string{script, "broker"}
+	if grpcAddress != "" {
+		command = []string{"GRPC_PORT=" + portOf(grpcAddress), "REMOTING_PORT=" + portOf(freeAddress(b)), script, "grpcbroker"}
+	}
 	// By default the broker rejects a send that has waited for 200 ms, which a full window can cause. It also spins
 	// until it first saves its transaction metrics. compilerTime needs threads that do not end.
-	argv := append([]string{"env", "HEAP=2g", "PATH=" + os.Getenv("PATH"), "JAVA_TOOL_OPTIONS=-XX:-UseDynamicNumberOfCompilerThreads",
-		script, "broker", dir, portOf(address), namesrv,
-		"haListenPort=" + portOf(freeAddress(b)), "brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=60000",
-		"syncFlushTimeout=60000", "diskMaxUsedSpaceRatio=95", "transactionMetricFlushInterval=500"}, properties...)
-	return runningServer{java: true, address: address, process: startServer(b, dir, address, argv...)}
+	argv := slices.Concat([]string{"env", "HEAP=2g", "PATH=" + os.Getenv("PATH"), "JAVA_TOOL_OPTIONS=-XX:-UseDynamicNumberOfCompilerThreads"},
+		command, []string{dir, portOf(address), namesrv,
+			"haListenPort=" + portOf(freeAddress(b)), "brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=60000",
+			"syncFlushTimeout=60000", "diskMaxUsedSpaceRatio=95", "transactionMetricFlushInterval=500"}, properties)
+	return runningServer{java: true, address: address, grpcAddress: grpcAddress, process: startServer(b, dir, cmp.Or(grpcAddress, address), argv...)}
 }
 
 // warmUpAndSuspend applies the loads to Java servers in rotation, until their warm-up time is over.
-func warmUpAndSuspend(b *testing.B, servers map[flushMode]*runningServer, loads []load) {
+func warmUpAndSuspend(b *testing.B, servers map[flushMode]*runningServer, p wireProtocol, loads []load) {
 	for i, began := 0, time.Now(); time.Since(began) < *apacheWarmUp; i++ {
 		l := loads[i%len(loads)]
 		s, messages := servers[l.flush], l.messages(0.1)
 		if s == nil {
 			continue
 		}
-		if l.warmUp(b, s, overRemoting, messages); l.kind == pulls {
+		if l.warmUp(b, s, p, messages); l.kind == pulls {
 			messages = 0 // all, because a pull is one request for many messages
 		}
-		l.run(overRemoting)(b, s, messages)
+		l.run(p)(b, s, messages)
 	}
 	for _, s := range servers {
 		s.signal(b, syscall.SIGSTOP)

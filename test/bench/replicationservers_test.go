@@ -40,7 +40,7 @@ func replicationServers(b *testing.B, p programs, loads []load) []speedServer {
 	if script := apacheScript(b); script != "" {
 		pair := startApachePair(b, p, script)
 		servers = append(servers, speedServer{"apache-pair", overRemoting, syncFlush, 0.15, resumer(pair)})
-		warmUpAndSuspend(b, map[flushMode]*runningServer{syncFlush: &pair}, loads)
+		warmUpAndSuspend(b, map[flushMode]*runningServer{syncFlush: &pair}, overRemoting, loads)
 	}
 	return servers
 }

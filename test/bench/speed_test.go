@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	speedLoads  = flag.String("loads", "", "loads of BenchmarkSpeed and BenchmarkReplication, separated by commas; empty: the main ones")
+	speedLoads  = flag.String("loads", "", "loads of BenchmarkSpeed, BenchmarkReplication and BenchmarkGRPC, separated by commas; empty: the main ones")
 	speedApache = flag.Bool("apache", true, "measure Apache's broker too, if Java and Maven are installed")
 )
 

@@ -82,6 +82,10 @@ func (l load) run(p wireProtocol) func(b *testing.B, s *runningServer, messages 
 	switch {
 	case p == overMQTT:
 		return l.publish
+	case p == overGRPC && l.kind == pulls:
+		return l.receiveOverGRPC
+	case p == overGRPC:
+		return l.sendOverGRPC
 	case p == overNATS && l.kind == pulls:
 		return l.pullFromStream
 	case p == overNATS:

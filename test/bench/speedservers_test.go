@@ -18,6 +18,7 @@ const (
 	overRemoting wireProtocol = iota
 	overNATS
 	overMQTT
+	overGRPC
 )
 
 // A speedServer is a contender of BenchmarkSpeed in one flush mode.
@@ -36,11 +37,12 @@ func loadsWith(flush flushMode, loads []load) []load {
 // A runningServer serves until the benchmark that started it ends.
 type runningServer struct {
 	process
-	replicas []process // the other nodes of its group
-	java     bool
-	address  string
-	round    int // earlier rounds that this process has served
-	stored   int // messages sent in this round
+	replicas    []process // the other nodes of its group
+	java        bool
+	address     string
+	grpcAddress string
+	round       int // earlier rounds that this process has served
+	stored      int // messages sent in this round
 }
 
 func (s runningServer) nodes() []process { return append([]process{s.process}, s.replicas...) }
