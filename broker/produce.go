@@ -34,6 +34,7 @@ type producePath struct {
 	log      *slog.Logger
 	budget   *membudget.Budget
 	cursors  *landing.Table
+	leaders  *leaderSender
 	pools    [len(stagingClasses)]sync.Pool // of *staging
 
 	deleting sync.RWMutex // locked while the spool deletes a topic; see deletion.go

@@ -26,7 +26,8 @@ type readQueues struct {
 
 type knownQueues struct {
 	queues  []protocol.MessageQueue
-	masters map[string]string // addresses by broker name; only of a static topic
+	masters map[string]string       // addresses by broker name; only of a static topic
+	leaders []protocol.MessageQueue // queues, with the names of their brokers; likewise
 	until   time.Time
 }
 
@@ -121,7 +122,7 @@ func (r *readQueues) askOne(ctx context.Context, server, topic string) (found kn
 
 // staticQueues returns the logical queues of a static topic as Apache's clients name them, and its masters.
 func staticQueues(topic string, route *protocol.TopicRouteData) knownQueues {
-	found := knownQueues{queues: route.LogicalQueues(topic), masters: map[string]string{}}
+	found := knownQueues{queues: route.LogicalQueues(topic), leaders: route.LogicalQueues(topic), masters: map[string]string{}}
 	for i, q := range found.queues {
 		found.queues[i].BrokerName = protocol.LogicalBrokerName(route.TopicQueueMappingByBroker[q.BrokerName].Scope)
 	}

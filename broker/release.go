@@ -107,8 +107,8 @@ func (s *staging) stageReleased() (err error) {
 	if m.QueueID < 0 || m.QueueID >= max(topic.WriteQueueNums, topic.ReadQueueNums) {
 		m.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	}
-	if topic.Mapping != nil {
-		s.placeReleased(topic.Mapping)
+	if topic.Mapping != nil && !s.placeReleased(topic.Mapping) {
+		return nil
 	}
 	return s.stage(&stageOptions{kind: releasedMessage})
 }

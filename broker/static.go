@@ -71,21 +71,6 @@ func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (e
 	return nil
 }
 
-// placeReleased moves a message that has waited to another queue if its own has moved to another broker.
-// Consumers that have passed the end of the old physical queue do not return to it.
-func (s *staging) placeReleased(mapping *topics.Mapping) {
-	m := &s.message
-	if id, _ := mapping.Logical(m.QueueID, 0); id >= 0 {
-		return
-	}
-	if queue, err := mapping.WriteQueue(-1); err == nil {
-		m.QueueID = queue
-		return
-	}
-	s.log.Warn("cannot release a message to a current queue, because all queues of its static topic have moved away; storing it in the old one, which consumers may have passed",
-		"topic", m.Topic, "queue", m.QueueID)
-}
-
 // A logicalQueue is a queue of a static topic that this broker leads.
 type logicalQueue struct {
 	mapping *topics.Mapping

@@ -280,6 +280,37 @@ func TestDelayedMessageLeavesAMovedQueue(t *testing.T) {
 	})
 }
 
+func TestDelayedMessageFollowsTheLastQueueOfItsBroker(t *testing.T) {
+	for name, delay := range map[string]string{"timer": "TIMER_DELAY_MS\x015000\x02", "level": "DELAY\x012\x02"} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				c := startStatic(t)
+				c.a.mustSend("t", 5, delay, "later")
+				c.move("b", 10000)
+				time.Sleep(7 * time.Second)
+				if got := bodies(c.b.pullAll("t", 5, 10000)); !slices.Equal(got, []string{"later"}) {
+					t.Errorf("the new leader has %q", got)
+				}
+				if end, problems := c.a.spool.Queue("t", 1).Max(), c.a.spool.State().Problems(); end != 0 || len(problems) > 0 {
+					t.Errorf("the old queue has %d messages, and the problems are %v", end, problems)
+				}
+			})
+		})
+	}
+}
+
+func TestDelayedMessageThatCannotFollowItsQueueIsReported(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := startStatic(t)
+		c.a.mustSend("t", 5, "TIMER_DELAY_MS\x015000\x02", "later")
+		c.a.mapTopic("a", 1, hostedQueues{5: append(c.items, itemAt(1, "gone", 0, 10000))})
+		c.a.awaitMax("t", 1, 1)
+		if problems := c.a.spool.State().Problems(); len(problems) != 1 || problems[0].Code != messagesStranded.Code {
+			t.Errorf("the problems are %v", problems)
+		}
+	})
+}
+
 func TestStaticTopicInRoutesAndTables(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startStatic(t)
