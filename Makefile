@@ -22,6 +22,8 @@ SCALE_GB ?= 50
 # Of binaries and packages: the tag of this commit, or else one that rises with every commit.
 VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(git rev-list --count HEAD 2>/dev/null || echo 0))
 LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/version.stamp=$(VERSION)
+# Leaves out the gRPC library's tracing pages, which cost 5 MB.
+BUILD_TAGS := grpcnotrace
 PACKAGED := amd64 arm64 arm
 PACKAGE_DIR := bin
 NFPM    := bin/nfpm
@@ -69,7 +71,7 @@ RACE = CGO_ENABLED=1 $(TEST) -race -timeout 20m -exec $(CURDIR)/test/race-exec
 .PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
-	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
+	$(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
 
 test:
 	$(IN_MEMORY) $(TEST) -timeout 10m $(PACKAGES)
@@ -153,7 +155,7 @@ auto-failover:
 
 cross:
 	@for arch in $(TARGETS); do \
-		GOOS=linux GOARCH=$$arch GOARM=7 $(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
+		GOOS=linux GOARCH=$$arch GOARM=7 $(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
 		printf '%-8s %10d bytes\n' $$arch $$(wc -c < bin/sluice-linux-$$arch); \
 	done
 	@test $$(wc -c < bin/sluice-linux-amd64) -le $(LIMIT) || { echo "the amd64 binary is larger than $(LIMIT) bytes"; exit 1; }

@@ -37,6 +37,7 @@ type acceptor struct {
 	o        *Options
 	tls      *tls.Config
 	ready    chan net.Conn
+	used     chan struct{} // has a token once a connection is ready
 	closed   chan struct{}
 	shut     func()
 	open     atomic.Int64
@@ -44,7 +45,7 @@ type acceptor struct {
 }
 
 func newAcceptor(socket net.Listener, o *Options) *acceptor {
-	a := &acceptor{socket: socket, o: o, tls: o.TLS.Clone(), ready: make(chan net.Conn), closed: make(chan struct{})}
+	a := &acceptor{socket: socket, o: o, tls: o.TLS.Clone(), ready: make(chan net.Conn), used: make(chan struct{}, 1), closed: make(chan struct{})}
 	a.shut, a.warnings.Interval = sync.OnceFunc(func() { close(a.closed) }), 10*time.Second
 	if a.tls == nil {
 		certificate := sync.OnceValues(selfSigned)
@@ -77,6 +78,10 @@ func (a *acceptor) run(ctx context.Context) {
 		conn, err := a.prepare(ctx, socket)
 		if err == nil {
 			select {
+			case a.used <- struct{}{}:
+			default:
+			}
+			select {
 			case a.ready <- conn:
 				return
 			case <-ctx.Done():
@@ -89,9 +94,9 @@ func (a *acceptor) run(ctx context.Context) {
 }
 
 // prepare waits for the start of HTTP/2. The caller must close the result, also after an error.
-func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*bufferedConn, error) {
+func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, error) {
 	open, release := a.open.Add(1), sync.OnceFunc(func() { a.open.Add(-1) })
-	conn := newBufferedConn(rawsocket.WrapConn(socket), release)
+	conn := newClientConn(rawsocket.WrapConn(socket), socket, release)
 	if open > remoting.DefaultMaxConns || !fdlimit.AdmitsClient(socket) {
 		return conn, errors.New("as many connections as allowed are open")
 	}
@@ -107,7 +112,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*bufferedConn,
 		if err := encrypted.HandshakeContext(ctx); err != nil {
 			return conn, fmt.Errorf("TLS handshake failed: %w", err)
 		}
-		conn = newBufferedConn(encrypted, release)
+		conn = newClientConn(encrypted, socket, release)
 	case a.o.TLSOnly:
 		return conn, errors.New("plain text, but TLS is required here")
 	}
@@ -142,29 +147,41 @@ func (a *acceptor) Close() error {
 // Addr implements net.Listener.
 func (a *acceptor) Addr() net.Addr { return a.socket.Addr() }
 
-// A bufferedConn reads ahead. Package http would make two system calls for each frame.
-type bufferedConn struct {
+// A clientConn is a connection whose first bytes have been looked at.
+type clientConn struct {
 	net.Conn
-	in      *bufio.Reader
-	release func()
+	in            *bufio.Reader // larger reads bypass it
+	socket        net.Conn      // beneath TLS
+	remote, local netip.AddrPort
+	written       atomic.Int64
+	release       func()
 }
 
-func newBufferedConn(conn net.Conn, release func()) *bufferedConn {
-	return &bufferedConn{conn, bufio.NewReaderSize(conn, 8<<10), release}
+func newClientConn(conn, socket net.Conn, release func()) *clientConn {
+	return &clientConn{
+		Conn: conn, in: bufio.NewReaderSize(conn, len(http2Preface)), socket: socket, release: release,
+		remote: sockets.AddrPort(socket.RemoteAddr()), local: sockets.AddrPort(socket.LocalAddr()),
+	}
 }
 
-func (c *bufferedConn) Read(p []byte) (int, error) { return c.in.Read(p) }
+func (c *clientConn) Read(p []byte) (int, error) { return c.in.Read(p) }
 
-func (c *bufferedConn) Close() error {
+func (c *clientConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	c.written.Add(int64(n))
+	return n, err
+}
+
+func (c *clientConn) Close() error {
 	c.release()
 	return c.Conn.Close()
 }
 
-// A peer is the two ends of a connection.
-type peer struct{ remote, local netip.AddrPort }
+// RemoteAddr returns a connAddr.
+func (c *clientConn) RemoteAddr() net.Addr { return connAddr{c.socket.RemoteAddr(), c} }
 
-type peerKey struct{}
-
-func withPeer(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, peerKey{}, &peer{sockets.AddrPort(conn.RemoteAddr()), sockets.AddrPort(conn.LocalAddr())})
+// A connAddr leads from the peer of a call to its connection.
+type connAddr struct {
+	net.Addr
+	conn *clientConn
 }

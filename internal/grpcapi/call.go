@@ -2,10 +2,13 @@ package grpcapi
 
 import (
 	"context"
-	"errors"
-	"net/http"
+	"runtime/debug"
 
-	"connectrpc.com/connect/v2"
+	"google.golang.org/grpc"
+	grpccodes "google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -14,57 +17,37 @@ import (
 // A call is one RPC in flight.
 type call struct {
 	*Server
-	peer    *peer
-	header  http.Header
-	body    requestBody
-	out     responseWriter
-	control *http.ResponseController
-	memory  membudget.Lease // for the current request message
-
-	// These are set when the method begins.
 	ctx     context.Context
-	stream  connect.ServerStream
+	stream  grpc.ServerStream
+	conn    *clientConn
 	session *session
-}
-
-type callKey struct{}
-
-func (s *Server) newCall(w http.ResponseWriter, r *http.Request) *call {
-	s.calls.Add(1)
-	return &call{
-		Server: s, peer: r.Context().Value(peerKey{}).(*peer), header: r.Header, body: requestBody{source: r.Body},
-		out: responseWriter{ResponseWriter: w}, control: http.NewResponseController(w), memory: s.o.Budget.Lease(membudget.Input),
-	}
-}
-
-func (c *call) end() {
-	c.memory.Release()
-	c.calls.Add(-1)
+	memory  membudget.Lease // for the current request message
 }
 
 // method returns an RPC that runs in the client's session. An error of serve becomes the status of a last response.
-func method(name string, kind connect.StreamType, serve func(*call) error) connect.Method {
-	return connect.Method{
-		Spec: connect.Spec{Procedure: service + name, StreamType: kind},
-		Handler: func(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
-			c := ctx.Value(callKey{}).(*call)
-			c.ctx, c.stream = ctx, stream
-			err := c.inSession(serve)
-			if _, broken := errors.AsType[*connect.Error](err); err == nil || broken {
-				return err
-			}
-			// Every response of the protocol has its status in field 1.
-			status := statusOf(err)
-			if err := stream.Send(&rmqv2.HeartbeatResponse{Status: status}); err != nil || kind != connect.StreamTypeBidi {
-				return err
-			}
-			return connect.NewError(connect.CodeInvalidArgument, status.Message) // SDKs log only this of a telemetry stream
-		},
-	}
+// All RPCs are registered as streams, which are the same on the wire, so that they read their requests themselves.
+func (s *Server) method(name string, serve func(*call) error) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: name, ServerStreams: true, ClientStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+		c := &call{Server: s, ctx: stream.Context(), stream: stream, memory: s.o.Budget.Lease(membudget.Input)}
+		defer c.memory.Release()
+		from, _ := peer.FromContext(c.ctx)
+		c.conn = from.Addr.(connAddr).conn
+		err := c.inSession(serve)
+		if _, broken := status.FromError(err); broken || err == nil {
+			return err
+		}
+		// Every response of the protocol has its status in field 1.
+		failed := statusOf(err)
+		if err := stream.SendMsg(&rmqv2.HeartbeatResponse{Status: failed}); err != nil || name != telemetryMethod {
+			return err
+		}
+		return status.Error(grpccodes.InvalidArgument, failed.Message) // SDKs log only this of a telemetry stream
+	}}
 }
 
 func (c *call) inSession(serve func(*call) error) (err error) {
-	if c.calls.Load() > maxCalls {
+	defer c.calls.Add(-1)
+	if c.calls.Add(1) > maxCalls {
 		return failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d calls are in flight, as many as may be; try again in a second", maxCalls)
 	}
 	client, err := c.identify()
@@ -75,15 +58,29 @@ func (c *call) inSession(serve func(*call) error) (err error) {
 		return err
 	}
 	defer c.sessions.leave(c.session)
+	defer func() {
+		if r := recover(); r != nil {
+			c.o.Logger.Error("panic", "remote", c.conn.remote, "panic", r, "stack", string(debug.Stack()))
+			err = failf(rmqv2.Code_INTERNAL_SERVER_ERROR, "panic: %v", r)
+		}
+	}()
 	return serve(c)
+}
+
+// header returns the first value of a key in the call's metadata, or "".
+func (c *call) header(key string) string {
+	if values := metadata.ValueFromIncomingContext(c.ctx, key); len(values) > 0 {
+		return values[0]
+	}
+	return ""
 }
 
 // unary returns an RPC with one request and one response.
 func unary[Request any, P interface {
 	*Request
 	wireMessage
-}, Response wireMessage](name string, serve func(*call, P) (Response, error)) connect.Method {
-	return method(name, connect.StreamTypeUnary, func(c *call) error {
+}, Response wireMessage](s *Server, name string, serve func(*call, P) (Response, error)) grpc.StreamDesc {
+	return s.method(name, func(c *call) error {
 		request := P(new(Request))
 		if err := c.read(request); err != nil {
 			return err
@@ -92,6 +89,6 @@ func unary[Request any, P interface {
 		if err != nil {
 			return err
 		}
-		return c.write(&c.memory, response)
+		return c.stream.SendMsg(response)
 	})
 }

@@ -1,11 +1,9 @@
 package grpcapi
 
 import (
-	"bytes"
-	"context"
 	"fmt"
-	"io"
 
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
@@ -17,49 +15,37 @@ const maxSendFields = 32 << 10
 
 // A wireMessage is a message of package rmqv2.
 type wireMessage interface {
-	SizeVT() int
-	MarshalToSizedBufferVT([]byte) (int, error)
+	MarshalVT() ([]byte, error)
 	UnmarshalVT([]byte) error
 }
 
-// codec is the connect.Codec of wireMessages. Package connect passes it bytes.Buffers, which it uses in place.
+// codec is package grpc's codec for wireMessages.
 type codec struct{}
 
 func (codec) Name() string { return "proto" }
 
-func (codec) MarshalWrite(_ context.Context, dst io.Writer, msg any) error {
-	m, ok := msg.(wireMessage)
+func (codec) Marshal(v any) (mem.BufferSlice, error) {
+	m, ok := v.(wireMessage)
 	if !ok {
-		return fmt.Errorf("cannot encode a %T", msg)
+		return nil, fmt.Errorf("cannot encode a %T", v)
 	}
-	var data []byte
-	size := m.SizeVT()
-	if buffer, ok := dst.(*bytes.Buffer); ok {
-		buffer.Grow(size)
-		data = buffer.AvailableBuffer()[:size]
-	} else {
-		data = make([]byte, size)
-	}
-	if _, err := m.MarshalToSizedBufferVT(data); err != nil {
-		return err
-	}
-	_, err := dst.Write(data)
-	return err
+	data, err := m.MarshalVT()
+	return mem.BufferSlice{mem.SliceBuffer(data)}, err
 }
 
-func (codec) UnmarshalRead(_ context.Context, src io.Reader, msg any) (err error) {
-	m, ok := msg.(wireMessage)
+func (codec) Unmarshal(parts mem.BufferSlice, v any) error {
+	m, ok := v.(wireMessage)
 	if !ok {
-		return fmt.Errorf("cannot decode a %T", msg)
+		return fmt.Errorf("cannot decode a %T", v)
 	}
 	var data []byte
-	if buffer, ok := src.(*bytes.Buffer); ok {
-		data = buffer.Next(buffer.Len())
-	} else if data, err = io.ReadAll(src); err != nil {
-		return err
+	if len(parts) == 1 {
+		data = parts[0].ReadOnlyData()
+	} else {
+		data = parts.Materialize()
 	}
 	if _, send := m.(*rmqv2.SendMessageRequest); send && len(data) > 2*maxSendFields && countFields(data, sendNesting) > maxSendFields {
-		return fmt.Errorf("the request has more than %d fields; send fewer messages at once", maxSendFields)
+		return fmt.Errorf("it has more than %d fields; send fewer messages at once", maxSendFields)
 	}
 	return m.UnmarshalVT(data)
 }

@@ -12,5 +12,6 @@
 // Receipt handles and transaction ids have everything that a broker needs, and stay valid at any endpoint of the
 // cluster. A session keeps only cached routes, the client's settings and the handles that it renews.
 //
-// Package connect implements gRPC, on package http's HTTP/2. The messages use protobuf-go-lite, which needs no reflection.
+// The messages use protobuf-go-lite, which needs no reflection. Build with the tag grpcnotrace, as the Makefile does:
+// package grpc's tracing imports html/template, which keeps the linker from dropping 5 MB of unused methods.
 package grpcapi

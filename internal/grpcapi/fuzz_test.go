@@ -1,12 +1,13 @@
 package grpcapi
 
 import (
-	"bytes"
 	"crypto/hmac"
 	"crypto/sha1"
 	"reflect"
 	"testing"
 	"unicode/utf8"
+
+	"google.golang.org/grpc/mem"
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 )
@@ -70,7 +71,7 @@ func FuzzSend(f *testing.F) {
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var request rmqv2.SendMessageRequest
-		if (codec{}).UnmarshalRead(t.Context(), bytes.NewReader(data), &request) != nil {
+		if (codec{}).Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, &request) != nil {
 			return
 		}
 		if fields := countFields(data, sendNesting); fields < len(request.Messages) {

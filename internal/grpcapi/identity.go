@@ -23,13 +23,13 @@ type identity struct {
 
 // identify returns the sender of c. It rejects no credentials: the servers do, when the session signs without a password.
 func (c *call) identify() (identity, error) {
-	id := identity{clientID: c.header.Get("X-Mq-Client-Id"), host: c.peer.remote.Addr()}
+	id := identity{clientID: c.header("x-mq-client-id"), host: c.conn.remote.Addr()}
 	if id.clientID == "" || len(id.clientID) > maxClientID {
 		return id, failf(rmqv2.Code_CLIENT_ID_REQUIRED, "x-mq-client-id has %d bytes, want 1 to %d", len(id.clientID), maxClientID)
 	}
-	user, signature := parseAuthorization(c.header.Get("Authorization"))
+	user, signature := parseAuthorization(c.header("authorization"))
 	if id.user = user; user != "" {
-		id.password = provenPassword(c.o.Engine.Passwords(user), c.header.Get("X-Mq-Date-Time"), signature)
+		id.password = provenPassword(c.o.Engine.Passwords(user), c.header("x-mq-date-time"), signature)
 	}
 	return id, nil
 }
@@ -66,7 +66,7 @@ func provenPassword(passwords []string, time string, signature []byte) (proven s
 
 // language returns the SDK's language, for the lists of clients.
 func (c *call) language() protocol.Language {
-	switch name := strings.ToUpper(c.header.Get("X-Mq-Language")); name {
+	switch name := strings.ToUpper(c.header("x-mq-language")); name {
 	case "HTTP": // from Node.js
 		return protocol.LanguageNodeJS
 	case "GOLANG":

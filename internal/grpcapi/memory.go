@@ -1,12 +1,14 @@
 package grpcapi
 
 import (
-	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
-	"net/http"
-	"slices"
-	"time"
+
+	"google.golang.org/grpc"
+	grpccodes "google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -17,38 +19,36 @@ const (
 	maxRequest = 128 << 10
 	// requestCopies is how often a request is in memory: as received, decoded, and as a remoting frame.
 	requestCopies = 3
-	prefixSize    = 5 // a flag and the length, before each gRPC message
+	// maxUnread bounds what the calls that wait for memory have buffered together, in bytes.
+	maxUnread = 128 * streamWindow
+	// readStep is the part of a large request after which a watchdog learns of progress.
+	readStep = 256 << 10
 )
 
 func (s *Server) maxSend() int { return s.o.MaxMessage + maxRequest }
 
-// A requestBody lets package connect read only the message for which the call has memory.
-type requestBody struct {
-	source   io.ReadCloser
-	prefix   [prefixSize]byte
-	admitted io.Reader // nil before the first message
+// A messageReader is package grpc's transport stream. It is the only way to learn the size of a message before
+// that is in memory, but not part of the package's stable API.
+type messageReader interface {
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
 }
-
-func (b *requestBody) Read(p []byte) (int, error) {
-	if b.admitted == nil {
-		return 0, io.EOF
-	}
-	return b.admitted.Read(p)
-}
-
-// Close interrupts a Read, and may be called on any goroutine.
-func (b *requestBody) Close() error { return b.source.Close() }
 
 // read receives the next request message, after it has leased memory for it. It returns io.EOF if there is none.
 func (c *call) read(request wireMessage) error {
-	b := &c.body
 	c.memory.Release()
-	if _, err := io.ReadFull(b.source, b.prefix[:]); err != nil {
+	source, ok := grpc.ServerTransportStreamFromContext(c.ctx).(messageReader)
+	if !ok { // a program that embeds Sluice has another version of the package
+		return c.stream.RecvMsg(request)
+	}
+	var header [5]byte // a flag for compression, and the size
+	if err := source.ReadMessageHeader(header[:]); err != nil {
 		return err
 	}
-	size := int64(binary.BigEndian.Uint32(b.prefix[1:]))
-	_, send := request.(*rmqv2.SendMessageRequest)
-	switch {
+	size := int64(binary.BigEndian.Uint32(header[1:]))
+	switch _, send := request.(*rmqv2.SendMessageRequest); {
+	case header[0] != 0:
+		return status.Error(grpccodes.Unimplemented, "gRPC compression is not supported")
 	case send && size > int64(c.maxSend()):
 		return failf(rmqv2.Code_MESSAGE_BODY_TOO_LARGE, "the request has %d bytes, and the limit for messages is %d", size, c.o.MaxMessage)
 	case !send && size > maxRequest:
@@ -57,52 +57,53 @@ func (c *call) read(request wireMessage) error {
 	if err := c.leaseRequest(int(size)); err != nil {
 		return err
 	}
-	watchdog := c.memory.Watch(func(error) { _ = b.Close() })
-	defer watchdog.Stop()
-	b.admitted = io.MultiReader(bytes.NewReader(b.prefix[:]), watchdog.Reader(io.LimitReader(b.source, size)))
-	return c.stream.Receive(request)
+	data, err := c.readMessage(source, int(size))
+	defer data.Free()
+	if err == nil {
+		err = codec{}.Unmarshal(data, request)
+	}
+	if err != nil {
+		return status.Errorf(grpccodes.InvalidArgument, "cannot read the request: %v", err)
+	}
+	return nil
 }
 
-// leaseRequest waits for the memory of a request. Waiting requests must leave part of their connection's window
-// free, or the ones that have memory could not be read to their end. That also bounds what they buffer.
+// leaseRequest waits for the memory of a request.
 func (c *call) leaseRequest(size int) error {
 	if size*requestCopies <= membudget.Allowance || c.memory.TryGrow(size*requestCopies) {
 		return nil
 	}
 	buffered := int64(min(size, streamWindow))
 	defer c.unread.Add(-buffered)
-	if c.unread.Add(buffered) > connWindow-4*streamWindow {
+	if c.unread.Add(buffered) > maxUnread {
 		return failf(rmqv2.Code_TOO_MANY_REQUESTS, "too many large requests wait for memory; send fewer at once, or raise the server's GOMEMLIMIT")
 	}
 	return c.memory.Acquire(c.ctx, size*requestCopies)
 }
 
-// A responseWriter ignores the flush after each message, so that a whole response leaves together.
-type responseWriter struct {
-	http.ResponseWriter
-	watchdog *membudget.Watchdog // may be nil
-}
-
-// Flush implements http.Flusher.
-func (*responseWriter) Flush() {}
-
-// Write writes in pieces, so that the watchdog sees the progress of a large message.
-func (w *responseWriter) Write(p []byte) (written int, err error) {
-	for piece := range slices.Chunk(p, streamWindow) {
-		n, err := w.ResponseWriter.Write(piece)
-		if written += n; err != nil {
-			return written, err
+// readMessage reads size bytes. The caller must free them, also after an error.
+func (c *call) readMessage(source messageReader, size int) (data mem.BufferSlice, err error) {
+	if c.memory.Size() == 0 {
+		return source.Read(size)
+	}
+	watchdog := c.memory.Watch(c.evict)
+	defer watchdog.Stop()
+	for size > 0 {
+		part, err := source.Read(min(size, readStep))
+		if errors.Is(err, io.EOF) {
+			err = io.ErrUnexpectedEOF
 		}
-		w.watchdog.Progress(n)
+		if err != nil {
+			return data, err
+		}
+		data, size = append(data, part...), size-part.Len()
+		watchdog.Progress(part.Len())
 	}
-	return written, nil
+	return data, nil
 }
 
-// write sends a response message. It fails if the client stalls while others wait for the memory of lease.
-func (c *call) write(lease *membudget.Lease, response wireMessage) error {
-	if lease.Size() > 0 {
-		c.out.watchdog = lease.Watch(func(error) { _ = c.control.SetWriteDeadline(time.Unix(1, 0)) })
-		defer c.out.watchdog.Stop()
-	}
-	return c.stream.Send(response)
+// evict closes the connection of a client that stalls while others wait for its memory.
+func (c *call) evict(reason error) {
+	c.o.Logger.Warn("connection closed", "remote", c.conn.remote, "reason", reason)
+	_ = c.conn.socket.Close()
 }

@@ -57,7 +57,7 @@ var allTypes = []rmqv2.MessageType{rmqv2.MessageType_NORMAL, rmqv2.MessageType_F
 // messageQueue describes a queue. It is at the endpoints that the client has used, which work behind any NAT.
 func (c *call) messageQueue(topic *rmqv2.Resource, endpoints *rmqv2.Endpoints, r *route, b *brokerRoute, id int32) *rmqv2.MessageQueue {
 	if len(endpoints.GetAddresses()) == 0 {
-		local := c.peer.local
+		local := c.conn.local
 		endpoints = &rmqv2.Endpoints{Scheme: rmqv2.AddressScheme_IPv4, Addresses: []*rmqv2.Address{{Host: local.Addr().String(), Port: int32(local.Port())}}}
 		if local.Addr().Is6() {
 			endpoints.Scheme = rmqv2.AddressScheme_IPv6

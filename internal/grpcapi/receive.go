@@ -36,6 +36,7 @@ type receiver struct {
 	pop       protocol.PopMessageRequest
 	invisible time.Duration
 	output    membudget.Lease
+	queued    int // bytes of the response
 
 	// Of the last pop.
 	broker   *brokerRoute
@@ -59,17 +60,31 @@ func (c *call) receive() error {
 	if err == nil {
 		err = r.poll()
 	}
-	if err := c.stream.Send(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Status{Status: statusOf(err)}}); err != nil {
-		r.releaseAll()
+	if err = r.respond(statusOf(err)); err != nil {
+		r.releaseAll() // SDKs discard a broken response as a whole
+	}
+	return err
+}
+
+// respond sends the status and the messages. The last send returns when nearly all of them have left.
+func (r *receiver) respond(status *rmqv2.Status) error {
+	err := r.write(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Status{Status: status}})
+	for i := 0; err == nil && i < len(r.received); i++ {
+		err = r.deliver(&r.received[i])
+	}
+	if err != nil {
 		return err
 	}
-	for i := range r.received {
-		if err := r.deliver(&r.received[i]); err != nil {
-			r.releaseAll() // SDKs discard a broken response as a whole
-			return err
-		}
+	return r.write(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
+}
+
+// write queues a part of the response, once most of the earlier ones have left.
+func (r *receiver) write(part *rmqv2.ReceiveMessageResponse) error {
+	if r.queued >= streamWindow/2 { // until then it does not wait
+		defer r.output.WatchOutput(r.evict, r.conn.written.Load).Stop()
 	}
-	return c.stream.Send(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
+	r.queued += part.SizeVT()
+	return r.stream.SendMsg(part)
 }
 
 // prepare translates the request.
@@ -294,7 +309,7 @@ func (r *receiver) deliver(next *received) error {
 	if r.request.AutoRenew {
 		r.session.startRenewing(handle, &next.delivery)
 	}
-	return r.write(&r.output, &rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Message{Message: delivered}})
+	return r.write(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Message{Message: delivered}})
 }
 
 // releaseAll makes the messages of a response that has failed visible again.

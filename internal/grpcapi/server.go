@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
-	"strings"
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect/v2"
-	"connectrpc.com/connect/v2/connecthttp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/tap"
 
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -21,15 +20,16 @@ import (
 )
 
 const (
-	service = "/apache.rocketmq.v2.MessagingService/"
+	serviceName = "apache.rocketmq.v2.MessagingService"
 
 	maxCalls     = 8192 // of all connections, in flight
 	maxConnCalls = 1024 // a client queues further ones
 	stopGrace    = 3 * time.Second
 
-	// HTTP/2's flow control windows, in bytes. The second is the largest that package http allows.
+	// streamWindow is what a client may send of a request before the server reads it, in bytes.
 	streamWindow = 64 << 10
-	connWindow   = 4<<20 - 1
+	// workers is how many goroutines are kept for calls. A new one spends much of a short call growing its stack.
+	workers = 256
 )
 
 // An Engine is the broker or sidecar of this node.
@@ -66,85 +66,81 @@ type Options struct {
 type Server struct {
 	o        Options
 	listener net.Listener
-	methods  http.ServeMux
 	sessions sessionTable
 	stopping context.Context // set by Run; ends long polls and telemetry streams
 
 	calls  atomic.Int64
-	unread atomic.Int64 // bytes of HTTP/2 windows that calls fill while they wait for memory
+	unread atomic.Int64 // bytes that calls have buffered while they wait for memory
 }
 
 // NewServer returns a server for a bound listener, which Run closes.
-func NewServer(listener net.Listener, o Options) *Server {
-	s := &Server{o: o, listener: listener}
-	methods := connect.NewServer()
-	methods.Register(
-		unary("QueryRoute", (*call).queryRoute),
-		unary("QueryAssignment", (*call).queryAssignment),
-		unary("Heartbeat", (*call).heartbeat),
-		unary("NotifyClientTermination", (*call).terminate),
-		unary("SendMessage", (*call).send),
-		unary("EndTransaction", (*call).endTransaction),
-		unary("RecallMessage", (*call).recall),
-		unary("AckMessage", (*call).ack),
-		unary("ChangeInvisibleDuration", (*call).changeInvisibleDuration),
-		unary("ForwardMessageToDeadLetterQueue", (*call).forwardToDeadLetters),
-		method("ReceiveMessage", connect.StreamTypeServer, (*call).receive),
-		method("Telemetry", connect.StreamTypeBidi, (*call).telemetry),
-	)
-	connecthttp.Mount(&s.methods, methods,
-		connecthttp.WithCodecs(codec{}), connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(s.maxSend()))
-	return s
-}
+func NewServer(listener net.Listener, o Options) *Server { return &Server{o: o, listener: listener} }
 
 // Run serves until ctx ends, and then gives the calls in flight a few seconds. It may be called once.
-func (s *Server) Run(ctx context.Context) error {
+func (s *Server) Run(ctx context.Context) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	s.stopping = ctx
-	server := &http.Server{
-		Handler: http.HandlerFunc(s.serve), Protocols: new(http.Protocols), ConnContext: withPeer,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 8 << 10,
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: maxConnCalls, MaxReadFrameSize: 16 << 10,
-			MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow,
-			SendPingTimeout: time.Minute, PingTimeout: 30 * time.Second, WriteByteTimeout: 30 * time.Second,
-		},
-		ErrorLog: slog.NewLogLogger(s.o.Logger.Handler(), slog.LevelDebug),
-	}
-	server.Protocols.SetUnencryptedHTTP2(true) // the acceptor has ended TLS
 	conns := newAcceptor(s.listener, &s.o)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = server.Serve(conns) // it ends only with Shutdown
+		select {
+		case <-conns.used: // a node without gRPC clients keeps no workers
+			s.serve(ctx, conns)
+		case <-ctx.Done():
+		}
 	}()
-	conns.run(ctx)
-	var err error
-	if ctx.Err() == nil {
+	if conns.run(ctx); ctx.Err() == nil {
 		err = fmt.Errorf("cannot accept connections on %v: the socket is closed", s.listener.Addr())
 	}
 	stop()
-
-	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
-	defer cancel()
-	if server.Shutdown(grace) != nil {
-		_ = server.Close() // its error is about the listener, which is closed
-	}
 	<-served
 	s.sessions.close()
 	return err
 }
 
-// serve passes gRPC calls to package connect, which would also accept the protocols that it has for browsers.
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	if kind := r.Header.Get("Content-Type"); kind != "application/grpc" && !strings.HasPrefix(kind, "application/grpc+") {
-		http.Error(w, "this port speaks RocketMQ's gRPC protocol", http.StatusUnsupportedMediaType)
-		return
+func (s *Server) serve(ctx context.Context, conns net.Listener) {
+	server := grpc.NewServer(
+		grpc.ForceServerCodecV2(codec{}), grpc.MaxRecvMsgSize(s.maxSend()), grpc.MaxHeaderListSize(8<<10),
+		grpc.MaxConcurrentStreams(maxConnCalls), grpc.NumStreamWorkers(workers), grpc.InTapHandle(s.endTelemetryAtStop),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(4<<20),
+		grpc.ReadBufferSize(16<<10), grpc.SharedWriteBuffer(true), grpc.ConnectionTimeout(stopGrace),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 2 * time.Minute, Time: time.Minute, Timeout: 30 * time.Second}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
+	)
+	server.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, Streams: []grpc.StreamDesc{
+		unary(s, "QueryRoute", (*call).queryRoute),
+		unary(s, "QueryAssignment", (*call).queryAssignment),
+		unary(s, "Heartbeat", (*call).heartbeat),
+		unary(s, "NotifyClientTermination", (*call).terminate),
+		unary(s, "SendMessage", (*call).send),
+		unary(s, "EndTransaction", (*call).endTransaction),
+		unary(s, "RecallMessage", (*call).recall),
+		unary(s, "AckMessage", (*call).ack),
+		unary(s, "ChangeInvisibleDuration", (*call).changeInvisibleDuration),
+		unary(s, "ForwardMessageToDeadLetterQueue", (*call).forwardToDeadLetters),
+		s.method("ReceiveMessage", (*call).receive),
+		s.method(telemetryMethod, (*call).telemetry),
+	}}, nil)
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		_ = server.Serve(conns) // it fails only if it has been stopped already
+	}()
+	<-ctx.Done()
+	defer time.AfterFunc(stopGrace, server.Stop).Stop()
+	server.GracefulStop()
+	<-served
+}
+
+// endTelemetryAtStop gives a telemetry stream a context that interrupts its read when the server stops.
+func (s *Server) endTelemetryAtStop(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if info.FullMethodName != "/"+serviceName+"/"+telemetryMethod {
+		return ctx, nil
 	}
-	c := s.newCall(w, r)
-	defer c.end()
-	r = r.WithContext(context.WithValue(r.Context(), callKey{}, c))
-	r.Body = &c.body
-	s.methods.ServeHTTP(&c.out, r)
+	ctx, cancel := context.WithCancel(ctx)
+	forget := context.AfterFunc(s.stopping, cancel)
+	context.AfterFunc(ctx, func() { forget() })
+	return ctx, nil
 }

@@ -50,7 +50,7 @@ type session struct {
 
 func newSession(c *call, client identity) *session {
 	s := &session{
-		identity: client, o: &c.o, from: c.peer.remote, near: access.IsNear(client.host, c.peer.local.Addr()), language: c.language(),
+		identity: client, o: &c.o, from: c.conn.remote, near: access.IsNear(client.host, c.conn.local.Addr()), language: c.language(),
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.terminated, s.terminate = context.WithCancel(s.ctx)

@@ -1,7 +1,6 @@
 package grpcapi
 
 import (
-	"context"
 	"errors"
 	"io"
 	"time"
@@ -15,23 +14,21 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
+const telemetryMethod = "Telemetry"
+
 // A telemetryStream sends commands to a client, from any goroutine.
 type telemetryStream struct {
 	mu   longlock.Mutex
 	call *call // nil once it has ended
 }
 
-// send sends a command at once. A failure ends the stream, which its reader notices.
+// send sends a command. A failure ends the stream, which its reader notices.
 func (t *telemetryStream) send(command *rmqv2.TelemetryCommand) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := t.call
-	if c == nil {
-		return
-	}
-	err := c.control.SetWriteDeadline(time.Now().Add(remoting.DefaultWriteTimeout))
-	if errors.Join(err, c.stream.Send(command), c.control.Flush(), c.control.SetWriteDeadline(time.Time{})) != nil {
-		_ = c.body.Close()
+	if c := t.call; c != nil {
+		defer time.AfterFunc(remoting.DefaultWriteTimeout, func() { c.evict(errors.New("the client reads no telemetry commands")) }).Stop()
+		_ = c.stream.SendMsg(command)
 	}
 }
 
@@ -43,10 +40,9 @@ func (t *telemetryStream) close() {
 
 // telemetry responds to a client's settings, and carries questions about transactions to it.
 func (c *call) telemetry() error {
-	if err := errors.Join(c.stream.SendHeaders(), c.control.Flush()); err != nil { // the Rust SDK waits for them
+	if err := c.stream.SendHeader(nil); err != nil { // the Rust SDK waits for them
 		return err
 	}
-	defer context.AfterFunc(c.stopping, func() { _ = c.body.Close() })()
 	stream, member := &telemetryStream{call: c}, &c.session.member
 	defer stream.close()
 	member.stream.Store(stream)

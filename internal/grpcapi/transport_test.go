@@ -71,7 +71,7 @@ func TestMalformedCalls(t *testing.T) {
 			{"PullMessage", "12", grpctest.Frame(new(rmqv2.PullMessageRequest))},
 			{"SendMessage", "3", []byte{0, 0, 0, 0, 2, 0x0A, 9}},
 			{"SendMessage", "3", emptyMessages},
-			{"SendMessage", "13", []byte{0, 0, 0, 0, 9, 1}},
+			{"SendMessage", "3", []byte{0, 0, 0, 0, 9, 1}},
 		} {
 			if resp, _ := post(bad.method, bad.body); resp.Trailer.Get("Grpc-Status")+resp.Header.Get("Grpc-Status") != bad.status {
 				t.Errorf("%s with %.12x: header %v and trailer %v, want the status %s", bad.method, bad.body, resp.Header, resp.Trailer, bad.status)

@@ -50,7 +50,7 @@ func (p Program) Build(dir string) (path string, err error) {
 		return "", fmt.Errorf("cannot lock %s: %w", lock.Name(), err)
 	}
 	// The go command leaves an executable alone if it matches the source.
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-w", fmt.Sprint("-race=", p.Race), "-o", path, p.Package)
+	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-tags=grpcnotrace", "-ldflags=-w", fmt.Sprint("-race=", p.Race), "-o", path, p.Package)
 	build.Dir, build.Env = p.Dir, append(os.Environ(), cgo)
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("cannot build %s: %w\n%s", p.Package, err, out)

@@ -46,7 +46,7 @@ var ids atomic.Int64
 func New(t testing.TB, dial Dial, address string, config *tls.Config) *Client {
 	c := &Client{t: t, url: "http://" + address, transport: &http.Transport{
 		DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
-		TLSClientConfig: config, Protocols: new(http.Protocols),
+		TLSClientConfig: config, Protocols: new(http.Protocols), HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
 	}}
 	c.Header = http.Header{"Content-Type": {"application/grpc"}, "X-Mq-Client-Id": {fmt.Sprint("client-", ids.Add(1))}, "X-Mq-Language": {"JAVA"}}
 	if c.transport.Protocols.SetUnencryptedHTTP2(config == nil); config != nil {
