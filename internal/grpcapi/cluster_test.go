@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 func receiveAt(broker, topic, group string) *rmqv2.ReceiveMessageRequest {
@@ -42,6 +43,36 @@ func TestOneAddressReachesEveryQueue(t *testing.T) {
 			time.Sleep(2 * time.Minute)
 			c.expect(receiveAt(broker, "t", "g"))
 		}
+	})
+}
+
+func TestStaticTopicsQueueIsFollowedToItsNewLeader(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.startBrokerB()
+		place := func(epoch int64, items ...protocol.LogicQueueMappingItem) {
+			for name, address := range map[string]string{"broker-a": brokerA, "broker-b": brokerB} {
+				manage(c, protocol.UpdateAndCreateStaticTopic, &protocol.CreateTopicRequest{
+					Topic: "t", DefaultTopic: "t", ReadQueueNums: 2, WriteQueueNums: 2, Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: "SINGLE_TAG",
+				}, protocol.TopicQueueMappingDetail{
+					Topic: "t", Scope: protocol.GlobalScope, TotalQueues: 1, BrokerName: name, Epoch: epoch,
+					HostedQueues: map[int32][]protocol.LogicQueueMappingItem{0: items},
+				}, address)
+			}
+		}
+		first := protocol.LogicQueueMappingItem{BrokerName: "broker-a", QueueID: 1, EndOffset: -1}
+		place(1, first)
+		c.send(grpctest.NewMessage("t", "before"))
+		place(2, first, protocol.LogicQueueMappingItem{Gen: 1, BrokerName: "broker-b", LogicOffset: 10000, EndOffset: -1})
+		if entry := c.send(grpctest.NewMessage("t", "after")); entry.Offset != 10000 {
+			t.Errorf("the message has the offset %d", entry.Offset)
+		}
+		half := grpctest.NewMessage("t", "committed")
+		half.SystemProperties.MessageType = rmqv2.MessageType_TRANSACTION
+		expectStatus(t, c.Status("EndTransaction", &rmqv2.EndTransactionRequest{
+			Topic: half.Topic, TransactionId: c.send(half).TransactionId, Resolution: rmqv2.TransactionResolution_COMMIT,
+		}), rmqv2.Code_OK)
+		c.expect(receiveAt("broker-a", "t", "g"), "before")
+		c.expect(receiveAt("broker-b", "t", "g"), "after", "committed")
 	})
 }
 

@@ -191,9 +191,7 @@ func TestConsumerIsAMemberUntilItTerminates(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("t", 2, "")
 		c.createGroup("g", true, 4)
-		running, stop := context.WithCancel(t.Context())
-		defer stop()
-		settings := (<-c.Telemetry(running, consumerSettings("t", "g", nil))).GetSettings()
+		settings := (<-c.Telemetry(t.Context(), consumerSettings("t", "g", nil))).GetSettings()
 		if s := settings.GetSubscription(); !s.GetFifo() || s.GetReceiveBatchSize() != 32 || settings.BackoffPolicy.MaxAttempts != 5 {
 			t.Errorf("the settings are %+v with %+v", s, settings.BackoffPolicy)
 		}
@@ -212,7 +210,6 @@ func TestConsumerIsAMemberUntilItTerminates(t *testing.T) {
 		c.send(grpctest.NewMessage("t", "unfinished"))
 		c.expect(pushReceive("t", "g"), "unfinished")
 		expectStatus(t, c.Status("NotifyClientTermination", &rmqv2.NotifyClientTerminationRequest{}), rmqv2.Code_OK)
-		stop()
 		c.Client = c.newClient()
 		c.expect(grpctest.NewReceive("t", "g"), "unfinished")
 		if time.Sleep(time.Second); len(members.Members("g")) != 0 {

@@ -21,8 +21,9 @@ type sessionTable struct {
 
 // sessionUse is the part of a session that its table's mutex guards.
 type sessionUse struct {
-	calls int
-	idle  *time.Timer // runs while there are no calls
+	calls  int
+	parked int         // calls that do not use the session now, and do not delay its end
+	idle   *time.Timer // runs while there are neither
 }
 
 // enter returns the session of a call, which it starts if there is none. The caller must call leave.
@@ -56,20 +57,38 @@ func (t *sessionTable) leave(s *session) {
 	defer t.running.Done()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.use.calls--; s.use.calls > 0 {
-		return
-	}
-	if t.open[s.identity] == s {
-		s.use.idle.Reset(sessionLinger)
-	} else {
+	t.leaveLocked(s)
+}
+
+func (t *sessionTable) leaveLocked(s *session) {
+	switch s.use.calls--; {
+	case s.use.calls > 0:
+	case t.open[s.identity] != s:
 		s.end()
+	case s.use.parked == 0:
+		s.use.idle.Reset(sessionLinger)
 	}
+}
+
+// park runs wait, during which a call keeps its session from expiring, but not from being removed. If it
+// returns false, that has happened, and the call must not use the session any more.
+func (t *sessionTable) park(s *session, wait func()) bool {
+	t.mu.Lock()
+	s.use.parked++
+	t.leaveLocked(s)
+	t.mu.Unlock()
+	wait()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s.use.parked--
+	s.use.calls++
+	return t.open[s.identity] == s
 }
 
 func (t *sessionTable) expire(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.use.calls == 0 {
+	if s.use.calls+s.use.parked == 0 {
 		t.removeLocked(s)
 	}
 }

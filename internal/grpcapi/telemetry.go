@@ -49,9 +49,11 @@ func (c *call) telemetry() error {
 	defer member.stream.CompareAndSwap(stream, nil)
 	for {
 		var command rmqv2.TelemetryCommand
-		if err := c.read(&command); errors.Is(err, io.EOF) || c.stopping.Err() != nil {
+		var err error
+		if open := c.sessions.park(c.session, func() { err = c.read(&command) }); !open || errors.Is(err, io.EOF) || c.stopping.Err() != nil {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		c.memory.Release() // the response waits for other servers
