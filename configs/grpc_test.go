@@ -28,8 +28,9 @@ func TestRoleOfGRPCClients(t *testing.T) {
 
 func TestUnusableGRPCListenerIsRejected(t *testing.T) {
 	for text, want := range map[string]string{
-		"grpc: {listen: '8081'}":            "grpc.listen",
-		"grpc: {listen: '127.0.0.1:10911'}": "broker.listen",
+		"{roles: [namesrv], grpc: {listen: ':8081'}}": "role broker or sidecar",
+		"grpc: {listen: '8081'}":                      "grpc.listen",
+		"grpc: {listen: '127.0.0.1:10911'}":           "broker.listen",
 		"{roles: [sidecar], grpc: {listen: ':8081'}, sidecar: {doors: {rocketmq: {listen: ''}}}}": "RocketMQ input",
 	} {
 		if _, err := (configs.Loader{}).Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {

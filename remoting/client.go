@@ -36,6 +36,9 @@ type ClientOptions struct {
 	// addresses come from servers, which must not lead a client to the sockets of its host.
 	Unix bool
 
+	// SmallBuffers keeps no large read buffer between frames, for a process that has many clients.
+	SmallBuffers bool
+
 	MaxAsync  int // asynchronous calls under way
 	MaxOneWay int // one-way requests being sent
 	MaxFrame  int // bytes of one frame with its length word
@@ -372,6 +375,7 @@ func (c *Client) dial(ctx context.Context, addr string) (*Conn, error) {
 		return nil, err
 	}
 	conn := newConn(c.ep, nc)
+	conn.in.small = c.o.SmallBuffers
 	if c.o.TLS == nil || unix {
 		return conn, nil
 	}

@@ -20,7 +20,7 @@ func (c *Conn) handleFrame(frame []byte) error {
 	} else if p := c.calls.take(c.cmd.Opaque); p != nil {
 		p.done(c.cmd.Clone(), nil)
 	}
-	if cap(c.cmd.Fields)*fieldBytes > membudget.Allowance {
+	if cap(c.cmd.Fields)*fieldBytes > membudget.Allowance || c.in.small && len(c.in.buf) > smallBuffer {
 		c.cmd = protocol.Command{}
 	}
 	return nil

@@ -26,6 +26,7 @@ type frameBuffer struct {
 	parked [64]byte // buf while the connection waits without a buffer; see park
 
 	filled bool // the last read left no room: there may be more to get at once
+	small  bool // ClientOptions.SmallBuffers
 	calm   int  // bursts in a row that needed no buffer above readMax
 
 	budget   *membudget.Budget // nil: no limit
@@ -59,6 +60,12 @@ func (b *frameBuffer) prepare() bool {
 			b.buf = readBuffers.Get().(*[readStart]byte)[:]
 			copy(b.buf, b.parked[:b.w])
 		}
+	case b.small && b.w == len(b.buf):
+		b.resize(max(b.frameSize(), min(2*len(b.buf), smallBuffer)))
+	case b.small && len(b.buf) >= smallBuffer:
+		if len(b.buf) > smallBuffer && (b.w < 4 || b.frameSize() <= smallBuffer) && b.w < smallBuffer {
+			b.resize(smallBuffer)
+		}
 	case b.w == len(b.buf):
 		size := min(2*len(b.buf), b.max)
 		if b.budget != nil && size > readMax || !b.resize(size) {
@@ -79,6 +86,9 @@ func (b *frameBuffer) prepare() bool {
 	}
 	return true
 }
+
+// smallBuffer is the most that a connection with ClientOptions.SmallBuffers keeps, in bytes.
+const smallBuffer = 64 << 10
 
 var readBuffers = sync.Pool{New: func() any { return new([readStart]byte) }}
 

@@ -1,9 +1,11 @@
 package transaction
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 
 	"github.com/sluicemq/sluice/internal/commit"
@@ -91,6 +93,8 @@ func (s *endStream) take(req *protocol.Command, e *end) error {
 	}
 	group, _ := message.Property(v.Properties(), message.PropertyProducerGroup)
 	switch {
+	case !namedBy(h, &v):
+		err = errOtherMessage
 	case string(group) != string(h.ProducerGroup):
 		err = protocol.Errorf(protocol.SystemError, "The producer group wrong")
 	case e.offset == h.CommitLogOffset && v.QueueOffset() != h.TranStateTableOffset:
@@ -103,6 +107,17 @@ func (s *endStream) take(req *protocol.Command, e *end) error {
 		s.halves = s.halves[:from]
 	}
 	return err
+}
+
+var errOtherMessage = protocol.Errorf(protocol.SystemError,
+	"cannot end the transaction: its message is lost, as after a restore of the store, and another one has its place; send it again")
+
+// namedBy reports whether a request may mean a half message. A store that has lost messages gives their offsets to
+// others. Clients name a message by its unique key in either field, or else by its offset id.
+func namedBy(h *protocol.EndTransactionRequest, half *message.View) bool {
+	key, _ := message.Property(half.Properties(), message.PropertyUniqueKey)
+	return len(key) == 0 || len(h.MsgID) == 0 || bytes.Equal(h.MsgID, key) || bytes.Equal(h.TransactionID, key) ||
+		bytes.HasSuffix(h.MsgID, fmt.Appendf(nil, "%016X", h.CommitLogOffset))
 }
 
 // copyHalf appends the record of a half message to those of the burst.

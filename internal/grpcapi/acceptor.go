@@ -11,7 +11,6 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -86,12 +85,15 @@ func (a *acceptor) run(ctx context.Context) {
 				return
 			case <-ctx.Done():
 			}
-		} else if !errors.Is(err, io.EOF) && ctx.Err() == nil {
+		} else if !errors.Is(err, errSilent) && ctx.Err() == nil {
 			a.warnings.Do(func() { a.o.Logger.Warn("connection closed", "remote", socket.RemoteAddr(), "reason", err) })
 		}
 		_ = conn.Close()
 	})
 }
+
+// errSilent is the end of a connection that has sent nothing, such as a probe of the port.
+var errSilent = errors.New("no data")
 
 // prepare waits for the start of HTTP/2. The caller must close the result, also after an error.
 func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, error) {
@@ -106,11 +108,11 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 	first, err := conn.in.Peek(1)
 	switch {
 	case err != nil:
-		return conn, err
+		return conn, errSilent
 	case first[0] == tlsRecord:
 		encrypted := tls.Server(conn, a.tls)
 		if err := encrypted.HandshakeContext(ctx); err != nil {
-			return conn, fmt.Errorf("TLS handshake failed: %w", err)
+			return conn, fmt.Errorf("TLS handshake failed; the client may not trust the certificate: %w", err)
 		}
 		conn = newClientConn(encrypted, socket, release)
 	case a.o.TLSOnly:
@@ -119,7 +121,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 	for n := range len(http2Preface) {
 		start, err := conn.in.Peek(n + 1)
 		if err != nil {
-			return conn, err
+			return conn, fmt.Errorf("HTTP/2 has not begun; a client with TLS may not trust the certificate: %w", err)
 		}
 		if start[n] != http2Preface[n] {
 			return conn, errors.New("not HTTP/2: this port is for RocketMQ 5's gRPC clients; remoting clients use the name server's")

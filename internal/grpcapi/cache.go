@@ -11,7 +11,7 @@ import (
 
 const (
 	cacheFresh = 5 * time.Second  // an older value is loaded again in the background
-	cacheStale = 30 * time.Second // a caller waits for that beyond this age
+	cacheStale = 30 * time.Second // beyond this age, a caller waits a moment for that
 	maxCached  = 4096
 )
 
@@ -51,9 +51,14 @@ func (c *cache[K, V]) get(ctx context.Context, s *session, key K, load func(cont
 	}
 	if age >= cacheStale {
 		loading := e.loading
+		var useOld <-chan time.Time
+		if e.known {
+			useOld = time.After(lookupTimeout)
+		}
 		c.mu.Unlock()
 		select {
 		case <-loading:
+		case <-useOld:
 		case <-ctx.Done():
 			err = ctx.Err()
 		}

@@ -27,11 +27,8 @@ func checkGroup(name string) error {
 // asks the engine.
 func (s *session) group(ctx context.Context, name string, r *route) (config *protocol.SubscriptionGroupConfig, err error) {
 	if r != nil {
-		for _, b := range r.brokers {
-			if b.address == "" {
-				continue
-			}
-			if config, err = s.groupAt(ctx, name, b.address); err == nil {
+		for _, address := range s.masters(r) {
+			if config, err = s.groupAt(ctx, name, address); err == nil {
 				return config, nil
 			}
 		}
@@ -51,8 +48,6 @@ func (s *session) groupAt(ctx context.Context, name, address string) (*protocol.
 }
 
 func (s *session) loadGroup(ctx context.Context, key groupKey) (*protocol.SubscriptionGroupConfig, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*lookupTimeout)
-	defer cancel()
 	config, err := requestJSON[protocol.SubscriptionGroupConfig](ctx, s, key.address, protocol.GetSubscriptionGroupConfig,
 		&protocol.GetSubscriptionGroupConfigRequest{Group: key.group})
 	if hasCode(err, protocol.SubscriptionGroupNotExist) {

@@ -48,11 +48,35 @@ func (m *membership) setConsumer(consumer *protocol.ConsumerData) {
 	m.consumer = consumer
 }
 
+// noteReceive adds a subscription that no settings have named. After a restart of the server, the Python SDK sends
+// them only minutes later.
+func (m *membership) noteReceive(group string, subscription *protocol.SubscriptionData) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.consumer == nil {
+		m.consumer = newConsumer(group)
+	}
+	known := m.consumer.SubscriptionDataSet
+	if m.consumer.GroupName == group && len(known) < maxCached &&
+		!slices.ContainsFunc(known, func(s protocol.SubscriptionData) bool { return s.Topic == subscription.Topic }) {
+		m.consumer.SubscriptionDataSet = append(known, *subscription)
+	}
+}
+
+func newConsumer(group string) *protocol.ConsumerData {
+	return &protocol.ConsumerData{
+		GroupName: group, ConsumeType: protocol.ConsumePop, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+	}
+}
+
 // heartbeat returns the remoting heartbeat of a client, and the topics whose brokers get it.
 func (m *membership) heartbeat(clientID string) (beat *protocol.HeartbeatData, topics []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	beat, topics = &protocol.HeartbeatData{ClientID: clientID}, slices.Sorted(maps.Keys(m.topics))
+	beat = &protocol.HeartbeatData{ClientID: clientID}
+	if m.stream.Load() != nil { // else questions about transactions would use up their attempts
+		topics = slices.Sorted(maps.Keys(m.topics))
+	}
 	for _, topic := range topics {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: producerGroup(topic)})
 	}
@@ -96,12 +120,10 @@ func (s *session) register(ctx context.Context) error {
 		if err != nil {
 			continue // the client hears of it when it uses the topic
 		}
-		for _, b := range r.brokers {
-			if b.address != "" && !slices.Contains(masters, b.address) {
-				masters = append(masters, b.address)
-			}
-		}
+		masters = append(masters, s.masters(r)...)
 	}
+	slices.Sort(masters)
+	masters = slices.Compact(masters)
 	errs := make([]error, len(masters))
 	var sending sync.WaitGroup
 	for i, address := range masters {

@@ -144,6 +144,9 @@ func inflate(body []byte, limit int) ([]byte, error) {
 // producerGroup returns the group of the producers of a topic, any of which can be asked about its transactions.
 func producerGroup(topic string) string { return topic[:min(len(topic), message.MaxGroupNameLen)] }
 
+// maxPlain is the largest body that is decompressed for a client, in bytes. Remoting clients accept 4 MiB before they compress.
+func (o *Options) maxPlain() int { return max(o.MaxMessage, 4<<20) }
+
 // decompress replaces a compressed body, which not every SDK could read, if it has at most limit bytes.
 // It reports whether the body is plain now.
 func decompress(m *message.Message, limit int) bool {

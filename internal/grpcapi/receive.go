@@ -21,8 +21,10 @@ const (
 	maxPoll     = time.Minute
 	// notifyWait bounds one wait at a broker. A broker notifies one consumer at a time, which may have left.
 	notifyWait = 5 * time.Second
-	// popMemory is leased for a pop, which has at most 256 KiB unless its one message is larger.
-	popMemory = 384 << 10
+	// maxPops is how many pops at one broker may lack a lease. Their size is known only from the response.
+	maxPops = 3
+	// maxInflated is how many bytes of one pop are decompressed at once. The rest is, one body at a time.
+	maxInflated = 1 << 20
 )
 
 var errNoMessage = failf(rmqv2.Code_MESSAGE_NOT_FOUND, "no new message")
@@ -33,6 +35,7 @@ type receiver struct {
 	*call
 	request   *rmqv2.ReceiveMessageRequest
 	topic     string
+	filter    protocol.SubscriptionData
 	pop       protocol.PopMessageRequest
 	invisible time.Duration
 	output    membudget.Lease
@@ -96,11 +99,11 @@ func (r *receiver) prepare() error {
 			return failf(rmqv2.Code_TOO_MANY_REQUESTS, "the client has %d messages that it has not acknowledged, as many as it may", maxRenewals)
 		}
 	}
-	filter := subscriptionOf(r.topic, req.FilterExpression)
+	r.filter = subscriptionOf(r.topic, req.FilterExpression)
 	r.pop = protocol.PopMessageRequest{
 		ConsumerGroup: []byte(req.GetGroup().GetName()), Topic: []byte(r.topic), MaxMsgNums: min(req.BatchSize, maxBatch),
 		InvisibleTime: r.invisible.Milliseconds(), InitMode: protocol.PopFromLast,
-		ExpressionType: []byte(filter.ExpressionType), Expression: []byte(filter.SubString), AttemptID: []byte(req.GetAttemptId()),
+		ExpressionType: []byte(r.filter.ExpressionType), Expression: []byte(r.filter.SubString), AttemptID: []byte(req.GetAttemptId()),
 	}
 	return errors.Join(checkGroup(req.GetGroup().GetName()), checkInvisible(r.invisible, time.Millisecond))
 }
@@ -123,6 +126,9 @@ func (r *receiver) poll() error {
 	end := r.pollEnd()
 	for empty := 0; ; {
 		err := r.session.withRoute(r.ctx, r.topic, r.popOnce)
+		if err == nil {
+			r.session.member.noteReceive(r.request.Group.Name, &r.filter)
+		}
 		switch {
 		case len(r.received) > 0:
 			return nil
@@ -131,7 +137,6 @@ func (r *receiver) poll() error {
 		case !time.Now().Before(end):
 			return errNoMessage
 		}
-		r.output.Release()
 		found, err := r.wait(min(time.Until(end), notifyWait), err != nil, empty)
 		if err != nil {
 			return err
@@ -213,11 +218,18 @@ func (r *receiver) popOnce(route *route) error {
 	if err != nil {
 		return err
 	}
-	if err := r.output.Acquire(r.ctx, popMemory); err != nil {
-		return err
+	slots, known := r.popSlots.Load(r.broker.address)
+	if !known {
+		slots, _ = r.popSlots.LoadOrStore(r.broker.address, make(chan struct{}, maxPops))
+	}
+	select {
+	case slots.(chan struct{}) <- struct{}{}:
+		defer func() { <-slots.(chan struct{}) }()
+	case <-r.ctx.Done():
+		return r.ctx.Err()
 	}
 	// The response is awaited even if the client leaves, so that its messages can be released.
-	ctx, cancel := context.WithTimeout(r.session.ctx, remoting.DefaultCallTimeout)
+	ctx, cancel := context.WithTimeout(r.session.ctx, requestTimeout)
 	defer cancel()
 	visible := time.Now().Add(r.invisible).UnixMilli()
 	resp, err := r.session.request(ctx, r.broker.address, protocol.PopMessage, &r.pop, nil)
@@ -234,7 +246,9 @@ func (r *receiver) popOnce(route *route) error {
 		return err
 	}
 	r.dropExhausted(ctx, maxAttempts(group))
-	r.reserve(len(resp.Body))
+	if size := len(resp.Body) + r.inflate(); size > membudget.Allowance && len(r.received) > 0 {
+		_ = r.output.Acquire(r.ctx, size) // it fails if the client has gone, which deliver notices
+	}
 	return nil
 }
 
@@ -273,34 +287,27 @@ func (r *receiver) dropExhausted(ctx context.Context, attempts int32) {
 	r.received = kept
 }
 
-// reserve resizes the lease for a pop's response of size bytes, and for the encoded form of its largest message.
-func (r *receiver) reserve(size int) {
-	largest := 0
+// inflate decompresses the first bodies, and returns the bytes that the response needs beside the pop's own.
+func (r *receiver) inflate() int {
+	inflated, largest := 0, 0
 	for i := range r.received {
 		m := &r.received[i].message
-		if largest = max(largest, len(m.Body)); m.SysFlag&message.Compressed != 0 {
-			return // deliver grows the lease
+		switch {
+		case m.SysFlag&message.Compressed == 0:
+		case inflated < maxInflated && decompress(m, maxInflated-inflated):
+			inflated += len(m.Body)
+		default:
+			inflated, largest = maxInflated, max(largest, 2*r.o.maxPlain())
 		}
+		largest = max(largest, len(m.Body)) // for its encoded form
 	}
-	r.output.Shrink(size + largest)
-	if size+largest <= membudget.Allowance {
-		r.output.Release()
-	}
+	return inflated + largest
 }
 
 // deliver sends one message.
 func (r *receiver) deliver(next *received) error {
 	m := next.message // a plain body is dropped after the write
-	size := len(m.Body)
-	if !decompress(&m, popMemory/4) {
-		size = max(size, r.o.MaxMessage)
-	}
-	if missing := 2*size - r.output.Size(); missing > 0 && r.output.Size() >= popMemory {
-		if err := r.output.Grow(r.ctx, missing); err != nil {
-			return err
-		}
-	}
-	decompress(&m, max(r.o.MaxMessage, 4<<20))
+	decompress(&m, r.o.maxPlain())
 	if err := r.ctx.Err(); err != nil {
 		return err
 	}

@@ -218,6 +218,22 @@ func TestConsumerIsAMemberUntilItTerminates(t *testing.T) {
 	})
 }
 
+func TestConsumerWithoutSettingsIsAMemberWhileItSendsHeartbeats(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.send(grpctest.NewMessage("t", "slow"))
+		held := c.expect(pushReceive("t", "g"), "slow")
+		for range 5 {
+			time.Sleep(30 * time.Second)
+			expectStatus(t, c.Status("Heartbeat", &rmqv2.HeartbeatRequest{Group: grpctest.Name("g")}), rmqv2.Code_OK)
+		}
+		if members := c.node.Broker().Queries().Clients.Members("g"); len(members) != 1 {
+			t.Errorf("the members are %q", members)
+		}
+		expectStatus(t, c.Ack("g", held...), rmqv2.Code_OK)
+		c.expect(grpctest.NewReceive("t", "g"))
+	})
+}
+
 func TestEachSDKGetsARetryPolicyThatItReads(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		policy := func(language string) *rmqv2.RetryPolicy {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// lookupTimeout bounds one request for a route or a configuration. SDKs wait 3 s for a call that needs several.
+	// lookupTimeout bounds a lookup that has an alternative: another server, or an older result. SDKs wait 3 s for a call.
 	lookupTimeout = time.Second
 	// maxRouteQueues bounds the queues of one broker that a route lists.
 	maxRouteQueues = 1024
@@ -184,8 +184,6 @@ func (s *session) checkAtEngine(ctx context.Context, subscription *protocol.Subs
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, remoting.DefaultCallTimeout)
-	defer cancel()
 	_, err = s.request(ctx, engineAddress, protocol.CheckClientConfig, nil, body)
 	return err
 }
@@ -201,7 +199,11 @@ func (s *session) lookUpRoute(ctx context.Context, topic string) (data *protocol
 	first := int(s.nameServer.Load())
 	for i := range s.o.NameServers {
 		index := (first + i) % len(s.o.NameServers)
-		attempt, cancel := context.WithTimeout(ctx, lookupTimeout)
+		timeout := lookupTimeout
+		if i == len(s.o.NameServers)-1 {
+			timeout = requestTimeout
+		}
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		found, failed := requestJSON[protocol.TopicRouteData](attempt, s, s.o.NameServers[index], protocol.GetRouteInfoByTopic, h)
 		cancel()
 		if failed == nil {
@@ -227,21 +229,30 @@ func (s *session) engineRoute(ctx context.Context, topic string) (*protocol.Topi
 	}, nil
 }
 
-// lookUpType returns the message type of a topic at one of its brokers, this node's if possible. A topic takes all
-// types while that broker does not tell.
-func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
-	address := ""
+// masters returns the addresses of a route's masters, this node's first.
+func (s *session) masters(r *route) (addresses []string) {
 	for _, b := range r.brokers {
-		if b.address != "" && (address == "" || s.o.Engine.Is(b.address)) {
-			address = b.address
+		if b.address != "" && s.o.Engine.Is(b.address) {
+			addresses = slices.Insert(addresses, 0, b.address)
+		} else if b.address != "" {
+			addresses = append(addresses, b.address)
 		}
 	}
-	if address == "" {
+	return addresses
+}
+
+// lookUpType returns the message type of a topic at one of its brokers. A topic takes all types while that does not tell.
+func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
+	masters := s.masters(r)
+	if len(masters) == 0 {
 		return rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	config, err := requestJSON[protocol.TopicConfig](ctx, s, address, protocol.GetTopicConfig, &protocol.TopicRequest{Topic: r.topic})
+	if !s.o.Engine.Is(masters[0]) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+	}
+	config, err := requestJSON[protocol.TopicConfig](ctx, s, masters[0], protocol.GetTopicConfig, &protocol.TopicRequest{Topic: r.topic})
 	if err != nil {
 		return rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED
 	}

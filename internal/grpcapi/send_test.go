@@ -206,6 +206,20 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
+// After a restore, a new half message can have the place that an old transaction id names.
+func TestTransactionIDOfALostMessageEndsNoOther(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		m := grpctest.NewMessage("t", "new")
+		m.SystemProperties.MessageType = rmqv2.MessageType_TRANSACTION
+		entry := c.send(m)
+		end := &rmqv2.EndTransactionRequest{Topic: m.Topic, TransactionId: entry.TransactionId, MessageId: "01LOST", Resolution: rmqv2.TransactionResolution_ROLLBACK}
+		expectStatus(t, c.Status("EndTransaction", end), rmqv2.Code_INTERNAL_SERVER_ERROR, "lost")
+		end.MessageId, end.Resolution = entry.MessageId, rmqv2.TransactionResolution_COMMIT
+		expectStatus(t, c.Status("EndTransaction", end), rmqv2.Code_OK)
+		c.expect(grpctest.NewReceive("t", "g"), "new")
+	})
+}
+
 func TestHigherPriorityIsReceivedFirst(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("jobs", 3, "PRIORITY")

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -67,6 +68,7 @@ type Server struct {
 	o        Options
 	listener net.Listener
 	sessions sessionTable
+	popSlots sync.Map        // broker address → chan struct{}; see receiver.popOnce
 	stopping context.Context // set by Run; ends long polls and telemetry streams
 
 	calls  atomic.Int64

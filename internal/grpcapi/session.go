@@ -21,6 +21,9 @@ import (
 // engineAddress is the address of Options.Engine in a session's remoting client.
 const engineAddress = "this node"
 
+// requestTimeout bounds a request for which its client has set no deadline.
+const requestTimeout = 10 * time.Second
+
 // A session is the remoting client that acts for one gRPC client.
 type session struct {
 	identity
@@ -57,7 +60,7 @@ func newSession(c *call, client identity) *session {
 	s.sends.Store(uint32(s.from.Port()))
 	const unsupported = "a gRPC client does not support this request"
 	s.client = remoting.NewClient(remoting.ClientOptions{
-		Network: sessionNetwork{s}, Logger: c.o.Logger,
+		Network: sessionNetwork{s}, SmallBuffers: true, Logger: c.o.Logger,
 		Signer: signature.NewSigner(signature.Credentials{AccessKey: client.user, SecretKey: cmp.Or(client.password, rand.Text())}),
 		Table: remoting.Table{
 			protocol.CheckTransactionState:       {Handler: s.checkTransaction},
@@ -90,6 +93,11 @@ func (s *session) request(ctx context.Context, address string, code protocol.Req
 	}
 	if address != engineAddress && s.o.Engine.Is(address) {
 		address = engineAddress
+	}
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
 	}
 	resp, err := s.client.Call(ctx, address, req)
 	if err == nil {

@@ -8,8 +8,12 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// sessionLinger is how long a session outlives its last call. A running client always has its telemetry stream open.
-const sessionLinger = 10 * time.Second
+const (
+	// sessionLinger is how long a session outlives its last call. SDKs send a heartbeat at least every 30 s.
+	sessionLinger = 45 * time.Second
+	// streamLinger takes its place for a client whose telemetry stream has ended, as it does when the client crashes.
+	streamLinger = 10 * time.Second
+)
 
 // A sessionTable has the session of each client.
 type sessionTable struct {
@@ -24,6 +28,7 @@ type sessionUse struct {
 	calls  int
 	parked int         // calls that do not use the session now, and do not delay its end
 	idle   *time.Timer // runs while there are neither
+	linger time.Duration
 }
 
 // enter returns the session of a call, which it starts if there is none. The caller must call leave.
@@ -40,6 +45,7 @@ func (t *sessionTable) enter(c *call, client identity) (*session, error) {
 		return nil, failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d clients are connected, as many as may be", len(t.open))
 	default:
 		s = newSession(c, client)
+		s.use.linger = sessionLinger
 		s.use.idle = time.AfterFunc(sessionLinger, func() { t.expire(s) })
 		s.use.idle.Stop()
 		if t.open == nil {
@@ -66,7 +72,7 @@ func (t *sessionTable) leaveLocked(s *session) {
 	case t.open[s.identity] != s:
 		s.end()
 	case s.use.parked == 0:
-		s.use.idle.Reset(sessionLinger)
+		s.use.idle.Reset(s.use.linger)
 	}
 }
 
@@ -75,6 +81,7 @@ func (t *sessionTable) leaveLocked(s *session) {
 func (t *sessionTable) park(s *session, wait func()) bool {
 	t.mu.Lock()
 	s.use.parked++
+	s.use.linger = streamLinger
 	t.leaveLocked(s)
 	t.mu.Unlock()
 	wait()

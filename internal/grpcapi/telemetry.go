@@ -105,10 +105,7 @@ func (c *call) applyProducer(settings *rmqv2.Settings) error {
 
 func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	s, subscription := c.session, settings.GetSubscription()
-	consumer := &protocol.ConsumerData{
-		GroupName: subscription.GetGroup().GetName(), ConsumeType: protocol.ConsumePop,
-		MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
-	}
+	consumer := newConsumer(subscription.GetGroup().GetName())
 	var first *route
 	for _, entry := range subscription.Subscriptions {
 		data := subscriptionOf(entry.GetTopic().GetName(), entry.GetExpression())

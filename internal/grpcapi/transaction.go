@@ -68,7 +68,7 @@ func (s *session) checkTransaction(_ context.Context, _ *remoting.Conn, req *pro
 	if err := message.Decode(req.Body, &half); err != nil {
 		return nil, err
 	}
-	decompress(&half, s.o.MaxMessage)
+	decompress(&half, s.o.maxPlain())
 	if stream := s.member.stream.Load(); stream != nil {
 		stream.send(&rmqv2.TelemetryCommand{Command: &rmqv2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 			RecoverOrphanedTransactionCommand: &rmqv2.RecoverOrphanedTransactionCommand{

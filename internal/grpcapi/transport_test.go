@@ -153,7 +153,9 @@ func TestStalledConsumerLosesItsMessages(t *testing.T) {
 		must(t, err)
 		defer func() { _ = resp.Body.Close() }()
 		time.Sleep(time.Minute)
+		c.send(grpctest.NewMessage("t", body))
 		request.LongPollingTimeout = durationpb.New(10 * time.Second)
+		c.expect(request, body) // it waits for the memory of the first
 		c.expect(request, body)
 	}, largeMessages...)
 }
