@@ -107,7 +107,7 @@ func (s *Server) serve(ctx context.Context, conns net.Listener) {
 		grpc.ForceServerCodecV2(codec{}), grpc.MaxRecvMsgSize(s.maxSend()), grpc.MaxHeaderListSize(8<<10),
 		grpc.MaxConcurrentStreams(maxConnCalls), grpc.NumStreamWorkers(workers), grpc.InTapHandle(s.endTelemetryAtStop),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(4<<20),
-		grpc.ReadBufferSize(16<<10), grpc.SharedWriteBuffer(true), grpc.ConnectionTimeout(stopGrace),
+		grpc.ReadBufferSize(16<<10), grpc.ConnectionTimeout(stopGrace),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 2 * time.Minute, Time: time.Minute, Timeout: 30 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)
