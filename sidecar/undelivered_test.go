@@ -89,6 +89,7 @@ func TestDrainOfAnUpstreamIgnoresOthersAndLaterMessages(t *testing.T) {
 		s.wantUndelivered("[1 backlog for core 1 delayed for other 1 unrouted]")
 		drained := make(chan error)
 		go func() { _, err := s.sidecar.lanes.Drain(t.Context(), "core"); drained <- err }()
+		synctest.Wait() // the drain has noted which messages it waits for
 		s.must("orders", "second")
 		slow.rejudge(func(_ int, _ string, batch []message.Message) verdict {
 			if string(batch[0].Body) == "first" {
