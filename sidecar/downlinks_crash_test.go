@@ -55,7 +55,8 @@ func (c commander) cutPower(t *testing.T, dir string, flush int64, rng *rand.Ran
 
 func TestDownlinkRepeatsNothingAfterPowerCuts(t *testing.T) {
 	withCommanders(t, func(t *testing.T, c commander) {
-		dir, bodies, rng := t.TempDir(), c.publishAll(numbered("c", 150)), rand.New(rand.NewPCG(1, 2))
+		// Each of the nine flushes can keep a batch of 32, and the last cut still needs messages.
+		dir, bodies, rng := t.TempDir(), c.publishAll(numbered("c", 300)), rand.New(rand.NewPCG(1, 2))
 		for _, flush := range []int64{2, 1, 3, 1, 1, 1} {
 			dir = c.cutPower(t, dir, flush, rng)
 		}
