@@ -91,11 +91,11 @@ func (m *membership) heartbeat(clientID string) (beat *protocol.HeartbeatData, t
 
 // subscriptionOf translates a filter, which may be nil.
 func subscriptionOf(topic string, filter *rmqv2.FilterExpression) protocol.SubscriptionData {
-	data := protocol.SubscriptionData{Topic: topic, ExpressionType: "SQL92", SubString: filter.GetExpression(), SubVersion: time.Now().UnixMilli()}
+	data := protocol.SubscriptionData{Topic: topic, ExpressionType: protocol.ExpressionSQL92, SubString: filter.GetExpression(), SubVersion: time.Now().UnixMilli()}
 	if filter.GetType() == rmqv2.FilterType_SQL {
 		return data
 	}
-	if data.ExpressionType, data.SubString = "TAG", cmp.Or(data.SubString, "*"); data.SubString != "*" {
+	if data.ExpressionType, data.SubString = protocol.ExpressionTag, cmp.Or(data.SubString, "*"); data.SubString != "*" {
 		for tag := range strings.SplitSeq(data.SubString, "||") {
 			if tag = strings.TrimSpace(tag); tag != "" {
 				data.TagsSet, data.CodeSet = append(data.TagsSet, tag), append(data.CodeSet, javahash.Append(0, []byte(tag)))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -159,10 +160,10 @@ func (r *receiver) wait(d time.Duration, topicPending bool, empty int) (found bo
 	defer context.AfterFunc(r.session.terminated, cancel)()
 	switch {
 	case topicPending:
-		sleep(ctx, min(d, 250*time.Millisecond))
+		wake.Sleep(ctx, min(d, 250*time.Millisecond))
 	case d < 100*time.Millisecond: // a broker responds 50 ms early
-		sleep(ctx, d)
-	case empty < 4 || sleep(ctx, 10*time.Millisecond):
+		wake.Sleep(ctx, d)
+	case empty < 4 || wake.Sleep(ctx, 10*time.Millisecond):
 		found, err = r.awaitNotification(ctx, d)
 	}
 	if r.ctx.Err() != nil || r.stopping.Err() != nil || r.session.terminated.Err() != nil {
@@ -170,7 +171,7 @@ func (r *receiver) wait(d time.Duration, topicPending bool, empty int) (found bo
 	}
 	if mayHaveMoved(err) { // the next pop finds the new master, or reports the failure
 		r.session.routes.invalidate(r.topic)
-		sleep(ctx, min(d, 100*time.Millisecond))
+		wake.Sleep(ctx, min(d, 100*time.Millisecond))
 		return false, nil
 	}
 	return found, err

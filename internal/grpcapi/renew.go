@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/remoting"
 )
 
@@ -71,7 +72,7 @@ func (s *session) startRenewing(handle string, d *delivery) {
 	if !r.running {
 		r.running = true
 		s.tasks.Go(func() {
-			for sleep(s.ctx, renewInterval) && s.eachRenewal(s.renew) {
+			for wake.Sleep(s.ctx, renewInterval) && s.eachRenewal(s.renew) {
 			}
 		})
 	}

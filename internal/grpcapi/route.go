@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/javahash"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -284,7 +285,7 @@ func (s *session) withRoute(ctx context.Context, topic string, attempt func(*rou
 			}
 		}
 		deadline, limited := ctx.Deadline()
-		if !notReceived(err) || limited && time.Until(deadline) < pause+reserve || time.Since(began) > longest || !sleep(ctx, pause) {
+		if !notReceived(err) || limited && time.Until(deadline) < pause+reserve || time.Since(began) > longest || !wake.Sleep(ctx, pause) {
 			return err
 		}
 	}
@@ -301,16 +302,4 @@ func notReceived(err error) bool {
 func mayHaveMoved(err error) bool {
 	return notReceived(err) || errors.Is(err, remoting.ErrUnknown) || hasCode(err, protocol.SystemError) ||
 		hasCode(err, protocol.ServiceNotAvailable) || hasCode(err, protocol.SlaveNotAvailable) || hasCode(err, protocol.TopicNotExist)
-}
-
-// sleep reports whether d has passed before the end of ctx.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -81,10 +81,12 @@ func (c *call) sendRequest(messages []*rmqv2.Message) (h *protocol.SendMessageRe
 		h.Properties = first.Properties
 		return h, first.Body, nil
 	}
-	for _, m := range messages {
-		stored, err := toStored(m, c.o.MaxMessage)
-		if err != nil {
-			return nil, nil, err
+	for i, m := range messages {
+		stored := first
+		if i > 0 {
+			if stored, err = toStored(m, c.o.MaxMessage); err != nil {
+				return nil, nil, err
+			}
 		}
 		kind, group := typeOf(m.SystemProperties), m.SystemProperties.GetMessageGroup()
 		switch {
