@@ -2,6 +2,12 @@
 //
 // One peer port serves replicas, Raft, and requests between controllers. Consensus is hashicorp/raft's.
 // A controller without state takes no part in it until Init or Replace admits it; see also Options.Bootstrap.
+//
+// A new voter writes its identity to raft.db.tmp, renames that and syncs the directory. Init saves Raft's term and
+// first entry, and then the cluster id. A voter takes a snapshot after 1024 entries, and keeps the last 1024.
+//
+// Every 10 s, an empty transaction tests the disk by writing one page. After a failed operation, or one that lasts 5
+// s, the voter leaves Raft, and reopens the file after each controller.timeout.
 package controller
 
 import (

@@ -48,4 +48,9 @@
 // or lets memory grow: a large backlog of changes is replaced by a snapshot.
 //
 // Locks are taken in this order: Store.group, the caller's own, Store.mu.
+//
+// # The file
+//
+// A frame is synced before the next is written. A snapshot goes to mqttSessions.tmp, which is synced and renamed: at a
+// start, after an I/O error, and when the file has doubled. docs/reference/formats.md#mqtt-sessions has the format.
 package mqttstate

@@ -18,6 +18,17 @@
 //  5. Only an operator discards committed data.
 //  6. Safety depends on no clock.
 //
+// The fields of replica.json are saved at these times:
+//
+//	store, peers          before a slave gets any data; loss_at with a new store id
+//	role, configured      before the new role begins
+//	term, latest_term     with the role, or when it is heard
+//	epochs                a master: before the epoch's first record; a slave: after truncating, before appending
+//	led, in_sync          before anything is committed without a listed slave
+//	drained               at the master's stop or demotion
+//	seeding, incomplete   before anything is deleted
+//	all others            when they change
+//
 // Package wire has the protocol, package mirror copies the state files, and package classic speaks
 // Apache RocketMQ's protocol.
 package replica

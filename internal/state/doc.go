@@ -9,4 +9,14 @@
 //
 // A file finds its Store through its file system; see Store.On. Without one it still has its checksum and policy,
 // but a loss is only logged. A file with a binary format of its own uses a Tracker directly.
+//
+// To replace a file F: sync the directory if the process is new or that failed last time; write and sync F.tmp; rename
+// F.bak to F.old, F to F.bak, F.tmp to F, and F.old to F.tmp; sync the directory. A start finds the old or the new
+// version.
+//
+// To fold a journal into F: append and sync the "whole" line; replace F; rename the journal to F.journal.bak; start a
+// new one with the "whole" line.
+//
+// A generation in the manifest is raised in place after a save, without a sync, and lowered with one before a file is
+// removed, so it can be old but never too high.
 package state

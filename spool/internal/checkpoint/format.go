@@ -17,6 +17,14 @@
 //
 // The slots are written alternately, so one of them is always whole. The flushed offset is written
 // after every flush but synced only with a slot: it can be too low, never too high.
+//
+// To save a checkpoint: sync the queues and the log; append and sync the catalog frame; write and sync the other slot;
+// only then reuse freed blocks. After a failed sync, the data is written again before the next sync is trusted.
+//
+// To stop a store: stop appends; flush; dispatch; save cursors and checkpoint; remove abort; sync the directory.
+//
+// A checkpoint is saved every 5 s while the log grows, after 128 MiB, and before the deletion of a segment that it has
+// not passed. Below 4 MiB of growth it is saved once a minute, to spare flash memory.
 package checkpoint
 
 import (

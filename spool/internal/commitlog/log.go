@@ -12,6 +12,17 @@
 //
 // The log does not know the consume queues or retention. They follow it through SummaryReader and Reader,
 // and decide about its growth through Space.
+//
+// One pwrite stores a burst. A power cut leaves any of its sectors, and recovery keeps the valid prefix. A failed
+// write is overwritten with zeros. Under synchronous flush, an append first flushes if more than 16 MiB are unflushed,
+// which bounds recovery's search.
+//
+// A flush syncs the segments, oldest first, and the directory if a name is new. It then publishes the durable offset,
+// and notes it in the checkpoint without a sync. One waiter flushes for all.
+//
+// Only its blank record says that a segment is short, so a power cut has the same effects as at any other change of
+// segments. While segments are short, retired files are not reused. A prepared segment is released by renaming it to
+// spare/.
 package commitlog
 
 import (

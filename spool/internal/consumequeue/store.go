@@ -4,6 +4,21 @@
 //
 // Queues are derived from the log and are rebuilt from it when they are damaged. They contain only
 // committed records.
+//
+// The dispatcher writes entries without syncing, and retries failed writes. A read rebuilds a bad entry from the log
+// between its neighbours.
+//
+// To delete a topic: flush the log; save the tombstone; remove the queue files; save cursors and checkpoint. To switch
+// to the packed layout: copy all entries; save a checkpoint; remove consumequeue/.
+//
+// A lowered cursor is saved before any append, or it would skip new messages. A leader saves a cursor's "since" beyond
+// the tombstones that it has dropped, because a follower may still have them. Its retention never waits for a save of
+// the cursors, which may wait for followers.
+//
+// The catalog of the packed layout is rewritten at four times its initial size, and at least 1 MiB. Without the
+// checkpoint's frame, or after Apache's broker has had the store, the queues are rebuilt from the log. Recovery
+// removes the layout that the checkpoint does not name. On a full disk, it leaves work to the dispatcher or the next
+// start.
 package consumequeue
 
 import (

@@ -1,6 +1,12 @@
 // Package keyindex finds messages by key, unique key or tag. It follows the dispatcher through the
 // commit log and adds each record's keys to the files of package index. Messages never wait for it,
 // and whatever the files lack is added from the log.
+//
+// Queries compare the real key, topic and time, so collisions and bad entries give no wrong results.
+//
+// With each checkpoint, the entries are synced, then the header, and then the indexed offset is saved. Slots are
+// written when the file is full, idle or closed, and are rebuilt from the entries after a crash. A file that is
+// invalid or failed to sync is quarantined and rebuilt.
 package keyindex
 
 import (

@@ -1,6 +1,19 @@
 // Package retention decides when the commit log may grow and which of its segments are deleted. It
 // enforces the age limit, the size limit and the free space on the disk, and keeps what cursors and
 // retention hooks still need.
+//
+// To delete a segment: save a checkpoint, unless one has passed the segment; flush the rewritten copies of its
+// messages, unless a flush has passed them; sync the new start in the checkpoint; rename the segment to spare/; sync
+// both directories; raise the queues' minimum offsets. Space is freed once readers are done, 64 MiB at a time, because
+// freeing a large file delays flushes.
+//
+// To keep a segment's records in held/: save the checkpoint; add "held" to the needs in format.json; write and sync
+// held/part; rename it and sync the directory; retire the source. A copy omits damaged records. A start reads none of
+// these records, and at most four of the files stay mapped.
+//
+// Space is short when less than an eighth of the store, or one segment, is left, or the disk is above max_used.
+// Retention then frees space in advance, and an append that catches up with it does up to 128 MiB of the work. Copies
+// may use the disk reserve, the spare segment and ballast.held.
 package retention
 
 import (

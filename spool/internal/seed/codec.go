@@ -1,6 +1,11 @@
 // Package seed encodes what a leader sends to a follower besides its log: the seed, with which a
 // follower begins at the log's start, and the description of what the leader retains.
 // Integers are unsigned varints, and a topic is its length followed by its bytes.
+//
+// To apply a seed: remove the checkpoint; remove queues, index and held/; remove log and tombstones; write held/;
+// verify the trailer; save the tombstones; create the first segment; save a checkpoint with units -1; fill the queues
+// from held/ and the bounds; save a checkpoint. A power cut leaves a store that opens and can be seeded again, but
+// only the caller knows that it is incomplete ("seeding" in replica.json).
 package seed
 
 import (
