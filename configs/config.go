@@ -57,6 +57,9 @@ const (
 const (
 	KindRocketMQ = "rocketmq"
 	KindNATS     = "nats"
+	KindKafka    = "kafka"
+	KindMQTT     = "mqtt"
+	KindHTTP     = "http"
 )
 
 // Log says what is logged, on stderr.
@@ -349,12 +352,14 @@ type HTTPDoor struct {
 // only; setting one on an upstream of another kind is an error.
 type Upstream struct {
 	// Protocol of the upstream. Required.
-	Kind string `koanf:"kind" oneof:"rocketmq,nats"`
+	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http"`
 
-	// URLs of NATS servers or, for kind `rocketmq`, of gateways, as a list or separated by commas.
+	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
+	// is a template.
 	URL string `koanf:"url" join:","`
-	// A NATS server's authentication token or, for kind `rocketmq`, a token of `sluice edge token` to join with at the first start.
-	Token string `koanf:"token" secret:"true"`
+	// A NATS server's authentication token, an HTTP bearer token or, for kind `rocketmq`, a token of `sluice edge token` to join
+	// with at the first start.
+	Token string `koanf:"token" kind:"rocketmq,nats,http" secret:"true"`
 
 	// Name server addresses. Required unless `url` is set. If both are, the one from the stronger source applies.
 	Namesrv []string `koanf:"namesrv" kind:"rocketmq"`
@@ -384,19 +389,36 @@ type Upstream struct {
 	Replicas int64 `koanf:"replicas" kind:"nats" default:"1" range:"1,5"`
 	// Duplicate window of a created stream.
 	DuplicateWindow Duration `koanf:"duplicate_window" kind:"nats" default:"2m"`
-	// Send compressed bodies. Set it only if all consumers decompress them according to the `Sluice-Content-Encoding`
-	// header.
-	ContentEncoding bool `koanf:"content_encoding" kind:"nats" default:"false"`
+	// Send compressed bodies. Set it only if all NATS consumers decompress them according to the `Sluice-Content-Encoding`
+	// header, or if the HTTP server accepts gzip.
+	ContentEncoding bool `koanf:"content_encoding" kind:"nats,http" default:"false"`
 	// Credentials file, as written by nsc, or a file that holds only an nkey seed.
 	Credentials string `koanf:"credentials" kind:"nats" format:"path" file:"true"`
 	// User name.
-	User string `koanf:"user" kind:"nats"`
+	User string `koanf:"user" kind:"nats,kafka,mqtt,http"`
 	// Password of `user`.
-	Password string `koanf:"password" kind:"nats" secret:"true"`
+	Password string `koanf:"password" kind:"nats,kafka,mqtt,http" secret:"true"`
 	// Prefix of the subjects on which the sidecar receives responses.
 	InboxPrefix string `koanf:"inbox_prefix" kind:"nats" default:"_INBOX"`
 	// Start with the TLS handshake, for a server with `handshake_first`. Implies TLS.
 	TLSFirst bool `koanf:"tls_first" kind:"nats" default:"false"`
+
+	// Template of the topic upstream. Messages that came in over MQTT keep their MQTT topic unless this is set.
+	Topic string `koanf:"topic" kind:"kafka,mqtt" format:"template"`
+	// SASL mechanism for `user`. `auto` tries those that the broker offers, the strongest first.
+	SASL string `koanf:"sasl" kind:"kafka" default:"auto" oneof:"auto,scram-sha-512,scram-sha-256,plain"`
+
+	// Quality of service of the published messages.
+	QoS int64 `koanf:"qos" kind:"mqtt" default:"1" range:"1,2"`
+	// MQTT client id. Defaults to `sluice-<edge id>-<name>`.
+	ClientID string `koanf:"client_id" kind:"mqtt"`
+	// MQTT version. `auto` tries 5, and then 3.1.1.
+	MQTTVersion string `koanf:"mqtt_version" kind:"mqtt" default:"auto" oneof:"auto,5,3.1.1"`
+
+	// `single` sends each body in its own request, and `lines` batches as JSON lines.
+	Format string `koanf:"format" kind:"http" default:"single" oneof:"single,lines"`
+	// Headers of every request.
+	Headers []Header `koanf:"headers" kind:"http"`
 
 	// TLS for connections to the upstream.
 	TLS ClientTLS `koanf:"tls"`
@@ -427,9 +449,9 @@ type Upstream struct {
 // takes messages one by one, and the pause between two batches is all that a limit costs there.
 type Batch struct {
 	// Messages per batch.
-	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" range:"1,65536" reload:"live"`
+	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" default_kafka:"16384" range:"1,65536" reload:"live"`
 	// Bytes per batch and per request: 4KiB to 4MiB.
-	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB"`
+	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB" default_kafka:"4MiB"`
 }
 
 // Backoff is the exponential delay, with full jitter, between attempts at an upstream that

@@ -82,7 +82,7 @@ func (n *node) fillDefaults(values map[string]any, prefix, upstreamKind string, 
 		key := join(prefix, k.name)
 		value, given := values[k.name]
 		switch {
-		case k.only != "" && k.only != upstreamKind:
+		case !k.appliesTo(upstreamKind):
 		case k.kind == section:
 			if !given {
 				values[k.name] = map[string]any{}

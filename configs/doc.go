@@ -140,7 +140,7 @@
 //
 //	koanf     the key's name
 //	default   its default, written as for --set; on a section, defaults for keys in that section
-//	kind      the only upstream kind that has the key; default_KIND is the default for one kind
+//	kind      the only upstream kinds that have the key; default_KIND is the default for one kind
 //	oneof     the allowed values, separated by ","; synonyms follow a value after "|"
 //	range     "least,most" for a number, size or duration
 //	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;

@@ -37,6 +37,8 @@ func (k *checker) downlinks(s *Sidecar) {
 		case up.Kind == KindNATS:
 			k.natsDownlink(key, d)
 			reads[2] = cmp.Or(d.Stream, up.Stream)
+		case up.Kind != KindRocketMQ && up.Kind != "":
+			k.failf(key+".upstream", "upstream %s is of kind %s; a downlink needs rocketmq or nats", d.Upstream, up.Kind)
 		default:
 			k.rocketDownlink(key, d)
 		}

@@ -24,7 +24,7 @@ var (
 	// secretReference matches a whole value that says where a secret is kept.
 	secretReference = regexp.MustCompile(`^\$\{(?:(file|credential):(.+)|env:([^:{}]+))\}$`)
 	// templateField matches the fields of lane templates, where "${body}" is a dollar sign and the body.
-	templateField = regexp.MustCompile(`^(topic|host|queue|offset|time|id|key|tag|body|property\..+)(\|json)?$`)
+	templateField = regexp.MustCompile(`^(topic|edge|host|queue|offset|time|id|key|tag|body|property\..+)(\|json)?$`)
 	// unbracedVariable matches the variable syntax of shells, Kubernetes and Windows.
 	unbracedVariable = regexp.MustCompile(`\$\(?([A-Za-z]\w+)|%(\w+)%`)
 )

@@ -111,5 +111,5 @@ func (c *Config) completeUpstreams() {
 	}
 }
 
-// encryptedURL includes https, which is rejected, so that it causes no second error.
-var encryptedURL = regexp.MustCompile(`^\s*(wss|tls|https)://`)
+// encryptedURL has the schemes of all kinds, so that one of another kind causes no second error.
+var encryptedURL = regexp.MustCompile(`^\s*(?i:wss|tls|https|mqtts|ssl|sasl_ssl)://`)

@@ -12,12 +12,12 @@ func upstreamSchema() *node { return newSchema().lookup("sidecar.upstreams").ele
 
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
-		k.failf(key+".kind", "must be given: %s or %s", KindRocketMQ, KindNATS)
+		k.failf(key+".kind", "must be given: rocketmq, nats, kafka, mqtt or http")
 		return
 	}
 	upstreamSchema().walk("", func(name string, n *node) {
-		if n.only != "" && n.only != u.Kind && k.c.given(join(key, name)) {
-			k.failf(join(key, name), "applies only to kind %s, but this upstream is of kind %s", n.only, u.Kind)
+		if !n.appliesTo(u.Kind) && k.c.given(join(key, name)) {
+			k.failf(join(key, name), "applies only to kind %s, but this upstream is of kind %s", strings.Join(n.only, " or "), u.Kind)
 		}
 	})
 	switch u.Kind {
@@ -27,6 +27,12 @@ func (k *checker) upstream(key string, u Upstream) {
 		k.secret(key, "access_key", u.AccessKey, "secret_key", u.SecretKey, u.SecretKeyFile)
 	case KindNATS:
 		k.nats(key, u)
+	case KindKafka:
+		k.kafka(key, u)
+	case KindMQTT:
+		k.mqttUpstream(key, u)
+	case KindHTTP:
+		k.httpUpstream(key, u)
 	}
 	k.clientTLS(key+".tls", u.TLS)
 	k.link(key, u)

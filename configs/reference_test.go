@@ -109,8 +109,8 @@ func (d declaration) defaultCell() string {
 }
 
 func (d declaration) row(description string) string {
-	if d.only != "" {
-		description += " Only for " + code("kind: "+d.only) + "."
+	if d.only != nil {
+		description += " Only for " + code("kind: "+strings.Join(d.only, "`, `")) + "."
 	}
 	if d.oneof != nil {
 		description += " Values: " + code(d.choices()...) + "."

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -36,7 +37,7 @@ type node struct {
 	keys      []*node    // of a section, in the order of the struct
 	element   *node      // of a table or a list
 	oneof     [][]string // allowed values, each followed by its synonyms
-	only      string     // the upstream kind that this key belongs to
+	only      []string   // the upstream kinds that have this key; nil: all
 	fallback  string     // the default, as text; hasDef tells "" from none
 	hasDef    bool
 	tag       reflect.StructTag
@@ -118,7 +119,9 @@ func fieldNode(f reflect.StructField) *node {
 	}
 	n.format, n.separator = f.Tag.Get("format"), f.Tag.Get("join")
 	n.reload, n.explicit = reloadRule(f.Tag.Get("reload")), f.Tag.Get("explicit")
-	n.only = f.Tag.Get("kind")
+	if kinds, ok := f.Tag.Lookup("kind"); ok {
+		n.only = strings.Split(kinds, ",")
+	}
 	n.file = f.Tag.Get("file") == "true"
 	n.secret = f.Tag.Get("secret") == "true"
 	n.fallback, n.hasDef = f.Tag.Lookup("default")
@@ -128,6 +131,9 @@ func fieldNode(f reflect.StructField) *node {
 	}
 	return n
 }
+
+// appliesTo reports whether an upstream of a kind has the key.
+func (n *node) appliesTo(kind string) bool { return n.only == nil || slices.Contains(n.only, kind) }
 
 // key finds a section's key by name.
 func (n *node) key(name string) *node {

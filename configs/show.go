@@ -60,7 +60,7 @@ func eachBelow(n *node, key, upstreamKind string, v reflect.Value, f func(string
 	switch n.kind {
 	case section:
 		for i, k := range n.keys {
-			if k.only != "" && k.only != upstreamKind {
+			if !k.appliesTo(upstreamKind) {
 				continue
 			}
 			eachBelow(k, join(key, k.name), upstreamKind, v.Field(i), f)

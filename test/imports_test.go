@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health", "internal/undelivered"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health", "internal/undelivered"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -70,6 +70,10 @@ var neighbours = map[string][]string{
 	"upstream":                    {"internal/fleet", "internal/forward", "upstream/internal/..."},
 	"upstream/internal/rocketmq":  {"internal/fleet", "internal/forward"},
 	"upstream/internal/jetstream": {"internal/forward"},
+	"upstream/internal/kafka":     {"internal/forward"},
+	"upstream/internal/mqtt":      {"internal/forward"},
+	"upstream/internal/http":      {"internal/forward"},
+	"internal/template":           {"protocol/cargo", "protocol/message"},
 	"internal/forward":            {"internal/fleet"},
 	"internal/apachestore":        {"protocol"},
 	"internal/duetime":            {"protocol/message"},

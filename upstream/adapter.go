@@ -15,6 +15,8 @@ func Adapt(s Sender) forward.Sender {
 		return s.driver
 	case *NATS:
 		return s.driver
+	case wrapper:
+		return s.driver
 	}
 	return adapter{s}
 }

@@ -72,6 +72,9 @@ type Batch struct {
 	// OrderingKey names the property whose value groups the messages that must stay in order. Empty
 	// means that the whole source must.
 	OrderingKey string
+	// KeyProperty names the property that is a message's key, also if the whole source must stay in order.
+	// Empty means RocketMQ's sharding key.
+	KeyProperty string
 	// Continues says that the previous batch of the source may still be in flight.
 	Continues bool
 }

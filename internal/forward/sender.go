@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -54,6 +55,9 @@ type Features struct {
 	// Tally calls found with each run of a source's messages in [from, to) that an upstream topic holds. trimmed
 	// means that it has deleted old messages. The error wraps ErrNoCursor where a receiver cannot tell.
 	Tally func(ctx context.Context, n Note, topic string, from, to int64, found func(protocol.LandedRun) error) (trimmed bool, err error)
+
+	// Problems returns what the status must say beyond the results of batches. It does not wait for the network.
+	Problems func(upstream string) health.List
 
 	// Reports takes the edge reports.
 	Reports fleet.Sender

@@ -45,7 +45,8 @@ type Transfer struct {
 	next      int // the first message that is neither accepted nor in a request
 	requests  []request
 	result    Result
-	stopped   error // why the messages after the requests were not sent
+	exported  *message.Message // see Export
+	stopped   error            // why the messages after the requests were not sent
 }
 
 // A request is a Request that has been sent.
@@ -80,7 +81,7 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		t.stopped = t.step()
 	}
 	t.publisher.Close()
-	t.Messages, st.halted = nil, st.halted || t.stopped != nil
+	t.Messages, t.exported, st.halted = nil, nil, st.halted || t.stopped != nil
 	return t
 }
 

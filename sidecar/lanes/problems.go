@@ -23,7 +23,11 @@ func (s *Set) Problems() []health.Problem {
 	var found health.List
 	schedulers := s.plan.Load().schedulers
 	for _, name := range slices.Sorted(maps.Keys(schedulers)) {
-		ranges := schedulers[name].sender.Load().Stats().Ranges
+		sender := schedulers[name].sender.Load()
+		if sender.Problems != nil {
+			found = append(found, sender.Problems(name)...)
+		}
+		ranges := sender.Stats().Ranges
 		found = slices.Concat(found, possibleLoss(name, ranges, s.unreplayable(ranges)), schedulers[name].contactProblems())
 	}
 	return found

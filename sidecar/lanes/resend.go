@@ -48,7 +48,8 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		p.weigh(b.bytes, b.bytes)
 		result = p.start(forward.Batch{
 			Source: p.entry.source(name, topic, letters[0].QueueID, replayTrack),
-			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy), Messages: b.out,
+			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy),
+			KeyProperty: policy.OrderingKey, Messages: b.out,
 		}).Wait()
 		p.complete(result)
 	})

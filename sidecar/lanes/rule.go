@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/filter"
+	"github.com/sluicemq/sluice/internal/template"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -36,7 +37,7 @@ func localOnly(properties []byte) bool {
 // A rule is a Rule with its texts parsed.
 type rule struct {
 	Rule
-	rename    template
+	rename    template.Template
 	filter    *filter.Program
 	transform *transform
 
@@ -57,12 +58,12 @@ func (r Rule) compile() (c *rule, err error) {
 			return nil, fmt.Errorf("filter: %w", err)
 		}
 	}
-	if c.rename, err = parseTemplate(r.Rename); err != nil {
+	if c.rename, err = template.Parse(r.Rename); err != nil {
 		return nil, fmt.Errorf("rename: %w", err)
 	}
-	for _, p := range c.rename {
-		if p.name != "" && p.name != "topic" {
-			return nil, fmt.Errorf("rename: {%s} cannot be part of a topic's name; {topic} and {host} can", p.name)
+	for _, field := range c.rename.Fields() {
+		if field != "topic" {
+			return nil, fmt.Errorf("rename: {%s} cannot be part of a topic's name; {topic} and {host} can", field)
 		}
 	}
 	if _, err = c.nameOf("topic"); err != nil {
@@ -76,7 +77,7 @@ func (r *rule) nameOf(topic string) (string, error) {
 	if r.rename == nil {
 		return topic, nil
 	}
-	name := string(r.rename.appendTo(nil, &message.Message{Topic: topic}))
+	name := string(r.rename.AppendTo(nil, &message.Message{Topic: topic}))
 	if err := message.ValidateTopic(name); err != nil {
 		return "", fmt.Errorf("rename: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/template"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -15,8 +16,14 @@ const mostUnpacked = 4 << 20
 // A transform changes properties and body of the messages that a rule forwards.
 type transform struct {
 	without map[string]bool // properties that are removed, or set anew
-	set     []template      // each makes one whole pair
-	body    template
+	set     []pairTemplate
+	body    template.Template
+}
+
+// A pairTemplate makes the name and value of one property.
+type pairTemplate struct {
+	template.Template
+	emptyLen int // of a result without a value
 }
 
 // newTransform returns nil for a rule that changes nothing.
@@ -35,7 +42,7 @@ func newTransform(r Rule) (t *transform, err error) {
 			return nil, fmt.Errorf("set: %w", err)
 		}
 	}
-	if t.body, err = parseTemplate(r.Body); err != nil {
+	if t.body, err = template.Parse(r.Body); err != nil {
 		return nil, fmt.Errorf("body: %w", err)
 	}
 	return t, nil
@@ -59,14 +66,14 @@ func (t *transform) addPair(pair string) error {
 	if text == "" || strings.ContainsAny(pair, "\x01\x02") {
 		return fmt.Errorf("%q: want name=value", pair)
 	}
-	value, err := parseTemplate(text)
+	value, err := template.Parse(text)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(value, func(p piece) bool { return p.name == "body" }) {
+	if slices.Contains(value.Fields(), "body") {
 		return fmt.Errorf("%s: a property cannot hold {body}", name)
 	}
-	t.set = append(t.set, slices.Concat(template{{text: name + "\x01"}}, value, template{{text: "\x02"}}))
+	t.set = append(t.set, pairTemplate{slices.Concat(template.Literal(name+"\x01"), value, template.Literal("\x02")), len(name) + 2})
 	return t.takeOff(name)
 }
 
@@ -77,7 +84,7 @@ func (t *transform) apply(room []byte, m *message.Message) (_ []byte, err error)
 			return room, fmt.Errorf("unpack the body for the lane's template: %w", err)
 		}
 		at := len(room)
-		room = t.body.appendTo(room, m)
+		room = t.body.AppendTo(room, m)
 		m.Body, m.SysFlag = slices.Clip(room[at:]), m.SysFlag&^(message.Compressed|message.CompressionMask)
 	}
 	// On its own, so that what is before it in room is not taken for an unfinished pair.
@@ -85,7 +92,7 @@ func (t *transform) apply(room []byte, m *message.Message) (_ []byte, err error)
 	at := len(room)
 	room = append(room, message.AppendPropertiesIf(room[at:], m.Properties, func(name []byte) bool { return !t.without[string(name)] })...)
 	for _, pair := range t.set {
-		if longer := pair.appendTo(room, m); len(longer) > len(room)+len(pair[0].text)+1 { // else it has no value
+		if longer := pair.AppendTo(room, m); len(longer) > len(room)+pair.emptyLen { // else it has no value
 			room = longer
 		}
 	}

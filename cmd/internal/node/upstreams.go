@@ -1,7 +1,9 @@
 package node
 
 import (
+	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -33,25 +35,36 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 	if err != nil {
 		return nil, err
 	}
-	if u.Kind == configs.KindRocketMQ {
-		signer, err := n.auth.upstreamSigner(c, u)
-		if err != nil {
+	switch u.Kind {
+	case configs.KindRocketMQ:
+		return n.newRocketMQ(c, u, tlsConfig, log)
+	default:
+		return n.newNATS(c, name, tlsConfig, log)
+	}
+}
+
+func (n *Node) newRocketMQ(c *configs.Config, u configs.Upstream, tlsConfig *tls.Config, log *slog.Logger) (upstream.Sender, error) {
+	signer, err := n.auth.upstreamSigner(c, u)
+	if err != nil {
+		return nil, err
+	}
+	o := upstream.RocketMQOptions{
+		NameServers: u.Namesrv, TLS: tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
+		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
+	}
+	if tlsConfig == nil && slices.ContainsFunc(u.Namesrv, n.isOwnNameServer) {
+		o.Network = n.clusterNetwork(c, o.Network)
+	}
+	if u.URL != "" {
+		if err := n.throughGateways(&o, u); err != nil {
 			return nil, err
 		}
-		o := upstream.RocketMQOptions{
-			NameServers: u.Namesrv, TLS: tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
-			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
-		}
-		if tlsConfig == nil && slices.ContainsFunc(u.Namesrv, n.isOwnNameServer) {
-			o.Network = n.clusterNetwork(c, o.Network)
-		}
-		if u.URL != "" {
-			if err := n.throughGateways(&o, u); err != nil {
-				return nil, err
-			}
-		}
-		return upstream.NewRocketMQ(o)
 	}
+	return upstream.NewRocketMQ(o)
+}
+
+func (n *Node) newNATS(c *configs.Config, name string, tlsConfig *tls.Config, log *slog.Logger) (upstream.Sender, error) {
+	u := c.Sidecar.Upstreams[name]
 	o := upstream.NATSOptions{
 		URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
 		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,

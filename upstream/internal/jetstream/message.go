@@ -7,17 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/identity"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -129,8 +126,8 @@ func (s *Driver) newEnvelope(b *forward.Batch, maxPayload int) envelope {
 // encode prepares the headers and body of m; finish completes them. It returns a *RejectedError for
 // a message that must not be published.
 func (e *encoder) encode(v *envelope, m *message.Message) error {
-	if due, ok := duetime.Of(m); ok && time.Now().Before(due) {
-		return &forward.RejectedError{Reason: "JetStream cannot delay it until " + due.UTC().Format(time.RFC3339), NotBefore: due}
+	if err := forward.Undue(m, "JetStream"); err != nil {
+		return err
 	}
 	e.envelope, e.text, e.fields, e.rest, e.key, e.downlinked = v, e.text[:0], e.fields[:0], nil, nil, false
 	message.EachProperty(m.Properties, e.property)
@@ -209,11 +206,11 @@ func (e *encoder) release() { e.envelope, e.key, e.msg.Data = nil, nil, nil }
 // addProperty makes the header of a property that not only the local broker and
 // its clients know about.
 func (e *encoder) addProperty(name, value []byte) bool {
+	if forward.IsLocalProperty(name) {
+		return true
+	}
 	var header string
 	switch string(name) {
-	case message.PropertyWait, message.PropertyMessageRegion, message.PropertyTransactionPrepared, message.PropertyRealTopic, message.PropertyRealQueueID,
-		message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32, forward.PropertyEdge, cargo.PropertyMark:
-		return true
 	case message.PropertyUniqueKey:
 		if e.key != nil || len(value) == 0 {
 			return true
@@ -255,14 +252,11 @@ func (e *encoder) propertyHeader(name []byte) string {
 	return header
 }
 
-// maxPlainBody bounds decompression where a server's max_payload is larger still.
-const maxPlainBody = 64 << 20
-
 // setBody sets the body for readers who know nothing of RocketMQ's flags: plain, or compressed as
 // the batch asks. A damaged body goes as it is. So does one that would expand beyond max_payload, if
 // readers decompress; otherwise setBody returns false.
 func (e *encoder) setBody(m *message.Message) bool {
-	plain, err := message.Decompress(m.SysFlag, m.Body, min(e.maxPayload, maxPlainBody))
+	plain, err := message.Decompress(m.SysFlag, m.Body, min(e.maxPayload, forward.MaxPlainBody))
 	if err != nil {
 		e.add(HeaderEncoding, encodingName(m.SysFlag))
 		e.msg.Data = m.Body
