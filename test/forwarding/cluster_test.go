@@ -22,7 +22,7 @@ type cluster interface {
 	stored() []record
 	// crashDuring stops a server during work, and starts it again after downtime.
 	crashDuring(rng *rand.Rand, work func(), downtime time.Duration)
-	// backUp returns a function that puts a server back into its present state.
+	// backUp returns a function that puts a server back into its present state. It is not called if the kind hides losses.
 	backUp(rng *rand.Rand) (restore func())
 	// degrade makes the cluster fail requests transiently until the returned function is called.
 	degrade(rng *rand.Rand) (repair func())
@@ -53,6 +53,8 @@ type kind struct {
 	deduplicates, keepsOrder bool
 	// acknowledgesUnflushed is set if a crash may lose what a degraded server has acknowledged.
 	acknowledgesUnflushed bool
+	// hidesLoss is set if the protocol cannot show that a server has lost what it acknowledged.
+	hidesLoss bool
 }
 
 var kinds = []kind{

@@ -81,6 +81,9 @@ var contractFaults = []contractFault{
 func TestContract(t *testing.T) {
 	for _, k := range kinds {
 		for i, fault := range contractFaults {
+			if fault.loses && k.hidesLoss {
+				continue
+			}
 			t.Run(k.name+"/"+fault.name, func(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) {
 					c := newContract(t, k, rand.New(rand.NewPCG(uint64(*seeds), uint64(i))))

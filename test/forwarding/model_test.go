@@ -80,7 +80,7 @@ func runModel(t *testing.T, k kind, seed uint64) {
 		return rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(k.name)))<<32|uint64(step)))
 	}
 	m := newModel(t, k, generator(0))
-	enabled := selectSteps(seed, generator(0))
+	enabled := selectSteps(k, seed, generator(0))
 	skipped := strings.Split(*without, ",")
 	for n := 1; n <= *stepCount; n++ {
 		rng := generator(n)

@@ -53,8 +53,8 @@ var steps = []step{
 
 // selectSteps returns the steps of a seed. The first seed has all, shuffled. Others have about half: after
 // a crash or a transfer wide ranges are reported, which would hide the mistakes of other steps.
-func selectSteps(seed uint64, rng *rand.Rand) []step {
-	all := slices.Clone(steps)
+func selectSteps(k kind, seed uint64, rng *rand.Rand) []step {
+	all := slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return s.name == "restore" && k.hidesLoss })
 	if seed == 1 {
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		return all
