@@ -19,6 +19,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wsstream"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -106,14 +107,11 @@ func dialFirst(ctx context.Context, n, start int, stagger time.Duration, dial fu
 
 // upgrade performs the handshakes of TLS and WebSocket. Closing the socket interrupts it.
 func (g endpoint) upgrade(socket net.Conn, target string) (*websocket.Conn, error) {
-	limited := &handshakeConn{Conn: socket}
 	dialer := websocket.Dialer{
-		NetDial:         func(_, _ string) (net.Conn, error) { return limited, nil },
 		TLSClientConfig: g.tls, Subprotocols: []string{subprotocol},
 		ReadBufferSize: readBuffer, WriteBufferSize: edgeWriteBuffer, WriteBufferPool: &edgeWriteBuffers,
 	}
-	// The empty value leaves out Go's default header.
-	ws, response, err := dialer.Dial(g.withQuery(url.Values{targetParameter: {target}}), http.Header{"User-Agent": {""}}) //nolint:bodyclose // it is in memory
+	ws, response, err := wsstream.Upgrade(socket, dialer, g.withQuery(url.Values{targetParameter: {target}})) //nolint:bodyclose // it is in memory
 	switch {
 	case errors.Is(err, websocket.ErrBadHandshake):
 		return nil, explain(response)
@@ -122,7 +120,6 @@ func (g endpoint) upgrade(socket net.Conn, target string) (*websocket.Conn, erro
 	case ws.Subprotocol() != subprotocol:
 		return nil, errors.New("the server speaks WebSocket, but is not a Sluice gateway")
 	}
-	limited.done = true
 	return ws, nil
 }
 
@@ -160,24 +157,4 @@ func explain(r *http.Response) error {
 		advice = fmt.Sprintf("it redirects to %.200q; correct the URL", r.Header.Get("Location"))
 	}
 	return fmt.Errorf("the server responds %d %s: %s", r.StatusCode, http.StatusText(r.StatusCode), advice)
-}
-
-// maxHandshake bounds the bytes of a server's certificates and response headers.
-const maxHandshake = 256 << 10
-
-// A handshakeConn fails a handshake that exceeds maxHandshake. net/http reads response headers without a limit.
-type handshakeConn struct {
-	net.Conn
-	read int
-	done bool
-}
-
-func (c *handshakeConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if !c.done {
-		if c.read += n; c.read > maxHandshake {
-			return 0, fmt.Errorf("the response to the handshake exceeds %d bytes", maxHandshake)
-		}
-	}
-	return n, err
 }

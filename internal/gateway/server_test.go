@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/wsstream"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -70,7 +71,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		s.startGateway("127.0.0.1:80", nil)
 		for port, response := range map[int]string{
 			403: "403 Forbidden", 404: "404 Not Found", 502: "502 Bad Gateway", 200: "200 OK", 301: "301 Moved\r\nLocation: /sluice/",
-			999: "200 OK\r\nLong: " + strings.Repeat("x", 2*maxHandshake),
+			999: "200 OK\r\nLong: " + strings.Repeat("x", 2*wsstream.MaxHandshake),
 		} {
 			s.respond(fmt.Sprint("127.0.0.1:", port), "HTTP/1.1 "+response+"\r\nContent-Length: 0\r\n\r\n")
 		}

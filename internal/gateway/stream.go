@@ -12,6 +12,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wsstream"
 )
 
 // Buffer sizes in bytes. A tunnel has a write buffer only while it writes.
@@ -21,37 +22,6 @@ const (
 )
 
 var edgeWriteBuffers sync.Pool
-
-// A stream is the bytes of a WebSocket's messages, whose boundaries mean nothing. One Read and one Write may run
-// at a time, and each error is permanent.
-type stream struct {
-	ws      *websocket.Conn
-	message io.Reader // nil between messages
-}
-
-func (s *stream) Read(p []byte) (n int, err error) {
-	for n == 0 && err == nil && len(p) > 0 {
-		if s.message == nil {
-			if _, s.message, err = s.ws.NextReader(); err != nil {
-				break
-			}
-		}
-		if n, err = s.message.Read(p); errors.Is(err, io.EOF) {
-			s.message, err = nil, nil
-		}
-	}
-	if _, closed := errors.AsType[*websocket.CloseError](err); closed { // with or without a close frame
-		err = io.EOF
-	}
-	return n, err
-}
-
-func (s *stream) Write(p []byte) (int, error) {
-	if err := s.ws.WriteMessage(websocket.BinaryMessage, p); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
 
 // socketOf returns the connection below TLS. Closing that one never blocks.
 func socketOf(ws *websocket.Conn) net.Conn {
@@ -66,7 +36,7 @@ func socketOf(ws *websocket.Conn) net.Conn {
 type edgeConn struct {
 	net.Conn // the pipe
 	socket   net.Conn
-	stream   stream
+	stream   wsstream.Stream
 	readErr  error         // why receiving has ended; set before the pipe closes
 	received chan struct{} // closed when the goroutine has ended
 
@@ -77,7 +47,7 @@ type edgeConn struct {
 
 func newEdgeConn(ws *websocket.Conn, socket net.Conn) *edgeConn {
 	near, far := net.Pipe()
-	c := &edgeConn{Conn: near, socket: socket, stream: stream{ws: ws}, received: make(chan struct{})}
+	c := &edgeConn{Conn: near, socket: socket, stream: wsstream.Stream{WS: ws}, received: make(chan struct{})}
 	go func() {
 		defer close(c.received)
 		_, c.readErr = io.Copy(far, &c.stream)
@@ -101,7 +71,7 @@ func (c *edgeConn) Write(p []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.deadlineMu.Lock()
-	_ = c.stream.ws.SetWriteDeadline(c.writeDeadline) // the library applies its own to each write
+	_ = c.stream.WS.SetWriteDeadline(c.writeDeadline) // the library applies its own to each write
 	c.deadlineMu.Unlock()
 	return c.stream.Write(p)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wsstream"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/remoting"
@@ -40,7 +41,7 @@ var errMalformed = errors.New("malformed frame from the edge")
 // A tunnel passes frames between an edge and a server.
 type tunnel struct {
 	gateway *Server
-	edge    stream
+	edge    wsstream.Stream
 	socket  net.Conn // of edge
 	server  net.Conn
 
@@ -50,7 +51,7 @@ type tunnel struct {
 }
 
 func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn) *tunnel {
-	t := &tunnel{gateway: gateway, edge: stream{ws: ws}, socket: socketOf(ws), server: server}
+	t := &tunnel{gateway: gateway, edge: wsstream.Stream{WS: ws}, socket: socketOf(ws), server: server}
 	t.toServer = timedWriter{server, server.SetWriteDeadline, &gateway.received}
 	t.toEdge = timedWriter{&t.edge, ws.SetWriteDeadline, &gateway.sent}
 	return t
@@ -69,7 +70,7 @@ func (t *tunnel) run(ctx context.Context) error {
 		t.sendAll()
 		close(sent)
 		defer time.AfterFunc(linger, cancel).Stop()
-		_ = t.edge.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(linger))
+		_ = t.edge.WS.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(linger))
 		<-ctx.Done()
 	})
 	err := t.receiveAll(ctx)

@@ -12,6 +12,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -21,7 +22,7 @@ import (
 func (s *site) withRoom(err error) *atomic.Int64 {
 	room := new(atomic.Int64)
 	s.Before(func(_ context.Context, batch []message.Message) error {
-		if name, _ := message.Property(batch[0].Properties, propertyTopic); bytes.HasPrefix(name, []byte("alarm/")) {
+		if name, _ := message.Property(batch[0].Properties, mqttprops.Topic); bytes.HasPrefix(name, []byte("alarm/")) {
 			return nil
 		}
 		if room.Load() < int64(len(batch)) {

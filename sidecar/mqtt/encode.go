@@ -6,6 +6,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/mqttprops"
 )
 
 // A dialect is what a client's CONNECT says about the packets that it may be sent.
@@ -20,7 +22,7 @@ func (d dialect) accepts(size int) bool { return d.maxPacket == 0 || int64(size)
 // explain returns properties with the text of a reason, if the client can be sent that.
 func (d dialect) explain(r reason) *packets.Properties {
 	const otherBytes = 16 // of the packet, at most
-	if !plain(r.text) || !d.accepts(len(r.text)+otherBytes) {
+	if !mqttprops.Plain(r.text) || !d.accepts(len(r.text)+otherBytes) {
 		return nil
 	}
 	return &packets.Properties{ReasonString: r.text}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -110,7 +111,7 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 
 // feed publishes a stored message. next is the position after it.
 func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
-	if mark, _ := message.Property(m.Properties, propertyDoor); string(mark) == d.store.Mark() {
+	if mark, _ := message.Property(m.Properties, mqttprops.Door); string(mark) == d.store.Mark() {
 		return
 	}
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)

@@ -15,6 +15,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/mqttprops"
 )
 
 const maxClientID = 256 // bytes
@@ -110,7 +111,7 @@ func (d *Door) grantedExpiry(seconds uint32) time.Duration {
 func (c *connection) admit(r *connectRequest) error {
 	o := &c.door.o
 	switch {
-	case len(r.ClientID) > maxClientID || !plain(r.ClientID):
+	case len(r.ClientID) > maxClientID || !mqttprops.Plain(r.ClientID):
 		return reasonf(codeBadClientID, "the client id has control characters, noncharacters or more than %d bytes", maxClientID)
 	case r.ClientID == "" && !r.CleanStart && c.version != mqtt5:
 		return reason{codeBadClientID, "a persistent session needs a client id"}

@@ -6,36 +6,16 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/internal/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
-// The properties of a stored message that came by MQTT.
-const (
-	propertyPrefix      = "MQTT_"
-	propertyTopic       = "MQTT_TOPIC"
-	propertyClient      = "MQTT_CLIENT"
-	propertyRetain      = "MQTT_RETAIN"
-	propertyWill        = "MQTT_WILL"
-	propertyEmpty       = "MQTT_EMPTY"
-	propertyContentType = "MQTT_CONTENT_TYPE"
-	propertyResponse    = "MQTT_RESPONSE_TOPIC"
-	propertyCorrelation = "MQTT_CORRELATION"
-	propertyEdgeNode    = "MQTT_SPARKPLUG_NODE"
-	propertyDoor        = "MQTT_DOOR"
-	propertyUser        = "MQTT_USER_" // before a user property's name that is not free
-)
-
 const mostUserProperties = 128
-
-// emptyBody stands for an empty payload, which RocketMQ's clients cannot pass on.
-var emptyBody = []byte{0}
 
 // A publication is an MQTT message. Those that are retained are saved in this form.
 type publication struct {
@@ -85,14 +65,14 @@ func (p *publication) setProperties(props *packets.Properties) {
 // a subscriber may disconnect, at every redelivery. The stored message keeps them.
 func (p *publication) properties(lifetime uint32) packets.Properties {
 	props := packets.Properties{CorrelationData: p.Correlation}
-	if plain(p.ContentType) {
+	if mqttprops.Plain(p.ContentType) {
 		props.ContentType = p.ContentType
 	}
-	if plain(p.Response) && !hasWildcard(p.Response) {
+	if mqttprops.Plain(p.Response) && !hasWildcard(p.Response) {
 		props.ResponseTopic = p.Response
 	}
 	for _, u := range p.User {
-		if plain(u.Key) && plain(u.Val) {
+		if mqttprops.Plain(u.Key) && mqttprops.Plain(u.Val) {
 			props.User = append(props.User, packets.User{Key: u.Key, Value: u.Val})
 		}
 	}
@@ -139,7 +119,7 @@ func (p *publication) appendStored(props []ingest.Property, client, door string)
 	first := len(props)
 	for _, u := range p.User {
 		if !free(u.Key) {
-			u.Key = propertyUser + u.Key
+			u.Key = mqttprops.User + u.Key
 		}
 		if i := slices.IndexFunc(props[first:], func(p ingest.Property) bool { return p.Name == u.Key }); i >= 0 {
 			props[first+i].Value += "," + u.Val // MQTT lets a name repeat, RocketMQ does not
@@ -148,10 +128,10 @@ func (p *publication) appendStored(props []ingest.Property, client, door string)
 		}
 	}
 	for _, own := range [...][2]string{
-		{propertyTopic, p.Name}, {propertyClient, client}, {propertyDoor, door}, {propertyEdgeNode, sparkplugNode(p.Name)},
-		{propertyRetain, flag(p.retain)}, {propertyWill, flag(p.will)}, {propertyEmpty, flag(len(p.Payload) == 0)},
-		{propertyContentType, p.ContentType}, {propertyResponse, p.Response},
-		{propertyCorrelation, base64.StdEncoding.EncodeToString(p.Correlation)},
+		{mqttprops.Topic, p.Name}, {mqttprops.Client, client}, {mqttprops.Door, door}, {mqttprops.EdgeNode, sparkplugNode(p.Name)},
+		{mqttprops.Retain, flag(p.retain)}, {mqttprops.Will, flag(p.will)}, {mqttprops.Empty, flag(len(p.Payload) == 0)},
+		{mqttprops.ContentType, p.ContentType}, {mqttprops.Response, p.Response},
+		{mqttprops.Correlation, base64.StdEncoding.EncodeToString(p.Correlation)},
 	} {
 		if own[1] != "" {
 			props = append(props, ingest.Property{Name: own[0], Value: own[1]})
@@ -175,40 +155,20 @@ func sparkplugNode(name string) string {
 
 // takeStored is the way back, for the properties of a message from another door.
 func (p *publication) takeStored(props []byte) {
+	var f mqttprops.Fields
 	message.EachProperty(props, func(n, v []byte) bool {
-		switch name, value := string(n), string(v); {
-		case name == propertyTopic:
-			p.Name = value
-		case name == propertyRetain:
-			p.retain = value == flag(true)
-		case name == propertyEmpty && bytes.Equal(p.Payload, emptyBody):
-			p.Payload = nil
-		case name == propertyContentType:
-			p.ContentType = value
-		case name == propertyResponse:
-			p.Response = value
-		case name == propertyCorrelation:
-			p.Correlation, _ = base64.StdEncoding.DecodeString(value)
-		case free(name) || strings.HasPrefix(name, propertyUser):
-			p.User = append(p.User, userProperty{Key: strings.TrimPrefix(name, propertyUser), Val: value})
+		if name, value := string(n), string(v); !f.Set(name, value) && (free(name) || strings.HasPrefix(name, mqttprops.User)) {
+			p.User = append(p.User, userProperty{Key: strings.TrimPrefix(name, mqttprops.User), Val: value})
 		}
 		return true
 	})
+	p.Name, p.Payload, p.retain = f.Topic, f.Payload(p.Payload), f.Retain
+	p.ContentType, p.Response, p.Correlation = f.ContentType, f.Response, f.Correlation
 }
 
 // free tells whether the name of a property means nothing to RocketMQ or to Sluice.
 func free(name string) bool {
-	return !ingest.Reserved(name) && !strings.HasPrefix(name, propertyPrefix)
-}
-
-// plain tells whether a text can be both a string of MQTT and a property.
-func plain(text string) bool {
-	return utf8.ValidString(text) && !strings.ContainsFunc(text, disallowed)
-}
-
-// disallowed reports whether r is a control character or a noncharacter (MQTT 5, section 1.5.4).
-func disallowed(r rune) bool {
-	return unicode.IsControl(r) || r >= 0xfdd0 && (r <= 0xfdef || r&0xfffe == 0xfffe)
+	return !ingest.Reserved(name) && !strings.HasPrefix(name, mqttprops.Prefix)
 }
 
 func flag(set bool) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -67,7 +68,7 @@ func (b *topicBatch) fill(arrivals []arrival, client, mark string) {
 			b.properties = a.appendStored(b.properties, client, mark)
 			m := ingest.Message{Body: a.Payload, ID: a.messageID, OrderingKey: a.Name, Properties: b.properties[from:]}
 			if len(m.Body) == 0 {
-				m.Body = emptyBody
+				m.Body = mqttprops.EmptyBody
 			}
 			b.arrivals, b.messages = append(b.arrivals, a), append(b.messages, m)
 		}

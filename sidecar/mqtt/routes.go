@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -93,5 +94,5 @@ func validName(name string) bool { return withinBounds(name) && !hasWildcard(nam
 func hasWildcard(topic string) bool { return strings.ContainsAny(topic, "+#") }
 
 func withinBounds(name string) bool {
-	return name != "" && len(name) <= mostName && strings.Count(name, "/") < mostLevels && plain(name)
+	return name != "" && len(name) <= mostName && strings.Count(name, "/") < mostLevels && mqttprops.Plain(name)
 }

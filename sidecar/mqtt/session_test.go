@@ -8,6 +8,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -170,7 +171,7 @@ func TestWills(t *testing.T) {
 			}
 			l.gets(name)
 			m := s.Expect(t, name)[0]
-			if _, marked := message.Property(m.Properties, propertyWill); !marked || m.Topic != "alarms" || time.Since(began) != tt.after {
+			if _, marked := message.Property(m.Properties, mqttprops.Will); !marked || m.Topic != "alarms" || time.Since(began) != tt.after {
 				t.Errorf("%s: after %s in %s with %q", name, time.Since(began), m.Topic, m.Properties)
 			}
 			l.subscribe("alarm/p", 0)

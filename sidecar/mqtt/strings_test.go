@@ -6,6 +6,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/internal/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -62,7 +63,7 @@ func TestFeedOmitsDisallowedPropertiesAndCountsDisallowedTopics(t *testing.T) {
 		l.subscribe("#", 0)
 		s.door.feed(f, &message.Message{Body: []byte("no"), Properties: message.AppendProperty(nil, message.PropertyKeys, "\uffff")}, nil)
 		var properties []byte
-		for name, value := range map[string]string{"good": "v", "bad": "\ufffe", "\u0085": "v", propertyResponse: "a/#", propertyContentType: "\xff", propertyTopic: "\ufdd0"} {
+		for name, value := range map[string]string{"good": "v", "bad": "\ufffe", "\u0085": "v", mqttprops.Response: "a/#", mqttprops.ContentType: "\xff", mqttprops.Topic: "\ufdd0"} {
 			properties = message.AppendProperty(properties, name, value)
 		}
 		s.door.feed(f, &message.Message{Body: []byte("a"), Properties: properties}, nil)
