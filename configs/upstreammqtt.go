@@ -1,8 +1,23 @@
 package configs
 
-import "github.com/sluicemq/sluice/internal/link"
+import (
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/mqttprops"
+)
 
 func (k *checker) mqttUpstream(key string, u Upstream) {
 	k.servers(key, u, link.MQTT)
-	k.addressTemplate(key+".topic", u.Topic)
+	if t := k.addressTemplate(key+".topic", u.Topic); t != nil {
+		if err := mqttprops.CheckTopic(t.Example()); err != nil {
+			k.failf(key+".topic", "%s", err)
+		}
+	}
+	for _, text := range [...][2]string{{"client_id", u.ClientID}, {"user", u.User}} {
+		if !mqttprops.Plain(text[1]) || len(text[1]) > mqttprops.MaxString {
+			k.failf(key+"."+text[0], "want at most %d bytes of UTF-8 without control characters", mqttprops.MaxString)
+		}
+	}
+	if u.User == "" && u.Password != "" && u.MQTTVersion != "5" {
+		k.failf(key+".password", "needs a user, unless mqtt_version is 5")
+	}
 }

@@ -1,0 +1,340 @@
+package mqtt
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+const (
+	// maxBuffered is the number of unwritten bytes at which senders wait.
+	maxBuffered = 64 << 10
+	// maxIdle is how long a further connection stays open without a message.
+	maxIdle = 30 * time.Second
+)
+
+var errRetired = errors.New("the connection was closed while it was idle")
+
+// A connection publishes within the server's limits. One goroutine reads and one writes, so that the reader never
+// waits for the server to read.
+type connection struct {
+	limits
+	server   *server
+	index    int           // in Driver.conns
+	serial   uint64        // differs among the connections that carry messages
+	lifetime time.Duration // 0: no limit
+	timeout  time.Duration
+	opened   time.Time
+	meter    *link.Meter
+	socket   net.Conn // below TLS, where Close does not block
+	stream   io.ReadWriter
+	in       *bufio.Reader
+
+	sources  int         // number of flows; guarded by Driver.mu
+	unwanted atomic.Bool // it gets no new flows
+
+	turn     chan struct{} // its holder may publish
+	room     wake.Signal   // for the holder of turn
+	buffered wake.Signal   // for the writer
+	closed   chan struct{}
+
+	mu      sync.Mutex
+	out     []byte
+	flights []flight // oldest first
+	lastID  uint16
+	pong    chan struct{} // closed by the next PINGRESP; nil if none is awaited
+	err     error         // why it is closed
+}
+
+// A flight is a message that the server has not acknowledged.
+type flight struct {
+	request  *request
+	slot     int
+	size     int
+	topic    string
+	id       uint16
+	released bool // QoS 2 has sent its PUBREL
+}
+
+func newConnection(s *server, index int, socket net.Conn, meter *link.Meter, timeout time.Duration) *connection {
+	if encrypted, ok := socket.(*tls.Conn); ok {
+		socket = encrypted.NetConn()
+	}
+	return &connection{
+		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket,
+		turn: make(chan struct{}, 1), room: wake.NewSignal(), buffered: wake.NewSignal(), closed: make(chan struct{}),
+	}
+}
+
+// run returns when the connection is closed.
+func (c *connection) run() {
+	var others sync.WaitGroup
+	others.Go(c.write)
+	if c.lifetime > 0 {
+		others.Go(c.expire)
+	}
+	c.close(c.read())
+	others.Wait()
+}
+
+// open reports whether c is neither nil nor closed.
+func (c *connection) open() bool { return c != nil && c.failure() == nil }
+
+// failure returns why the connection is closed, or nil.
+func (c *connection) failure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.err
+}
+
+// close leaves the messages in flight with an unknown outcome.
+func (c *connection) close(cause error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closeLocked(cause)
+}
+
+func (c *connection) closeLocked(cause error) {
+	switch {
+	case c.err != nil:
+		return
+	case c.meter.StalledSince(c.opened):
+		cause = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.server.Address, c.timeout)
+	case closedByPeer(cause):
+		cause = fmt.Errorf("the connection to %s was closed: %w", c.server.Address, cause)
+	}
+	c.err, c.out = cause, nil
+	_ = c.socket.Close()
+	for len(c.flights) > 0 {
+		c.resolveLocked(0, forward.Unknown, cause)
+	}
+	c.endPingLocked()
+	close(c.closed)
+}
+
+// await waits until ready, which runs with mu locked, returns true. The caller holds turn.
+func (c *connection) await(ctx context.Context, ready func() bool) error {
+	for {
+		c.mu.Lock()
+		err := c.err
+		done := err != nil || ready()
+		c.mu.Unlock()
+		if done {
+			return err
+		}
+		select {
+		case <-c.room:
+		case <-c.closed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (c *connection) emptyLocked() bool { return len(c.flights) == 0 }
+
+// reserve takes the turn and waits until no message is in flight. Without an error, the caller releases the turn.
+func (c *connection) reserve(ctx context.Context) error {
+	err := acquire(ctx, c.turn)
+	if err == nil {
+		if err = c.await(ctx, c.emptyLocked); err != nil {
+			release(c.turn)
+		}
+	}
+	return err
+}
+
+// publishLocked sends the message of a request's slot, and returns false if there is no room. Ids rise, so that a
+// repeated acknowledgement fits no later message.
+func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
+	id := c.lastID%math.MaxUint16 + 1
+	if len(c.flights) >= c.window || len(c.out) >= maxBuffered || len(c.flights) > 0 && c.flights[0].id == id {
+		return false
+	}
+	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
+	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, id: id})
+	r.sentLocked(slot)
+	c.meter.Begin(p.size())
+	c.buffered.Notify()
+	return true
+}
+
+// resolveLocked ends a flight.
+func (c *connection) resolveLocked(i int, status forward.Status, err error) {
+	f := c.flights[i]
+	if i == 0 {
+		c.flights[0], c.flights = flight{}, c.flights[1:]
+	} else {
+		c.flights = slices.Delete(c.flights, i, i+1)
+	}
+	c.meter.End(f.size)
+	f.request.resolvedLocked(&f, status, err)
+	c.room.Notify()
+}
+
+// ping returns the time until the server's response.
+func (c *connection) ping(ctx context.Context) (time.Duration, error) {
+	began := time.Now()
+	select {
+	case <-c.startPing():
+		return time.Since(began), c.failure()
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+}
+
+// startPing returns a channel that is closed by the response, or with the connection.
+func (c *connection) startPing() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil {
+		return c.closed
+	}
+	if c.pong == nil {
+		c.pong = make(chan struct{})
+		c.meter.Begin(0)
+	}
+	c.sendLocked(packets.PINGREQ<<4, 0)
+	return c.pong
+}
+
+func (c *connection) endPingLocked() {
+	if c.pong != nil {
+		close(c.pong)
+		c.pong = nil
+		c.meter.End(0)
+	}
+}
+
+func (c *connection) sendLocked(packet ...byte) {
+	c.out = append(c.out, packet...)
+	c.buffered.Notify()
+}
+
+// write sends the buffered bytes, and keeps the connection alive.
+func (c *connection) write() {
+	interval := c.keepAlive * 4 / 5
+	if c.index > 0 {
+		interval = min(interval, maxIdle)
+	}
+	idle := time.NewTimer(interval)
+	defer idle.Stop()
+	var writing []byte
+	for {
+		select {
+		case <-c.closed:
+			return
+		case <-idle.C:
+			if c.index == 0 || !c.retireIfEmpty() {
+				c.startPing()
+			}
+			continue
+		case <-c.buffered:
+		}
+		c.mu.Lock()
+		writing, c.out = c.out, writing[:0]
+		c.mu.Unlock()
+		if c.room.Notify(); len(writing) == 0 {
+			continue
+		}
+		if _, err := c.stream.Write(writing); closedByPeer(err) {
+			return // the reader may still find acknowledgements and a DISCONNECT
+		} else if err != nil {
+			c.close(err)
+		}
+		if idle.Reset(interval); cap(writing) > 4*maxBuffered {
+			writing = nil
+		}
+	}
+}
+
+func (c *connection) retireIfEmpty() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.emptyLocked() {
+		c.closeLocked(errRetired)
+	}
+	return c.err != nil
+}
+
+// expire closes the connection after its lifetime, between two messages.
+func (c *connection) expire() {
+	select {
+	case <-c.closed:
+	case <-time.After(c.lifetime):
+		if c.reserve(context.Background()) == nil {
+			c.close(errRetired)
+			release(c.turn)
+		}
+	}
+}
+
+// read handles the server's packets until one fails.
+func (c *connection) read() error {
+	for {
+		kind, body, err := readPacket(c.in)
+		if err == nil {
+			err = c.handle(kind, body)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *connection) handle(kind byte, body []byte) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case kind == packets.PUBLISH:
+	case kind == packets.PINGRESP:
+		c.endPingLocked()
+	case kind == packets.DISCONNECT:
+		return &disconnectError{decodeReason(kind, body)}
+	case len(body) >= 2 && (c.qos == 1 && kind == packets.PUBACK || c.qos == 2 && (kind == packets.PUBREC || kind == packets.PUBCOMP)):
+		c.acknowledgeLocked(kind, binary.BigEndian.Uint16(body), decodeReason(kind, body[2:]))
+	default:
+		return fmt.Errorf("the server sends an unexpected packet of type %d with %d bytes", kind, len(body))
+	}
+	return nil
+}
+
+// acknowledgeLocked ignores an acknowledgement that no message awaits. With QoS 2 a message counts as stored only at
+// its PUBCOMP: before the PUBREL, a server may drop it with the session.
+func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
+	i := slices.IndexFunc(c.flights, func(f flight) bool { return f.id == id })
+	if i < 0 || c.flights[i].released != (kind == packets.PUBCOMP) {
+		return
+	}
+	// Responses to later messages must not hide that the oldest gets none, unless its PUBREL is queued behind them.
+	if i == 0 || c.flights[0].released {
+		c.meter.Answered()
+	}
+	switch f := &c.flights[i]; {
+	case r.code >= codeFailure && f.released:
+		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
+	case r.code >= codeFailure:
+		c.resolveLocked(i, forward.Refused, r.refusal(f.topic))
+	case kind == packets.PUBREC:
+		f.released = true
+		c.sendLocked(packets.PUBREL<<4|2, 2, byte(id>>8), byte(id))
+	default:
+		c.resolveLocked(i, forward.Stored, nil)
+	}
+}

@@ -1,0 +1,183 @@
+package mqtt
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wsstream"
+)
+
+const (
+	// Some servers reject MQTT 5 by closing the connection, as a broken link does. That is believed after silentRounds
+	// rounds in which 3.1.1 was accepted and 5 was not, and for one connection of at most silentLifetime.
+	silentRounds   = 3
+	silentLifetime = time.Hour
+)
+
+// errNoConnack marks a connection that the peer has closed in place of a response to CONNECT.
+var errNoConnack = errors.New("the server closes the connection without a CONNACK; check whether the port needs TLS or WebSocket")
+
+// A server is one entry of the URL. Its flags are guarded by Driver.dialing.
+type server struct {
+	link.Server
+	tls *tls.Config // nil without TLS
+
+	accepted5 bool // it has accepted MQTT 5, so a closed connection is no rejection of that
+	closes5   bool // it has been shown to close connections of MQTT 5
+}
+
+func newServer(s link.Server, given *tls.Config) *server {
+	config := link.ClientTLS(given, s)
+	// AWS IoT serves HTTP on port 443 unless ALPN names one of these.
+	if config != nil && config.NextProtos == nil && !s.WebSocket && strings.HasSuffix(s.Address, ":443") && strings.Contains(s.Address, ".amazonaws.com") {
+		config = config.Clone()
+		if config.NextProtos = []string{"mqtt"}; len(config.Certificates) > 0 || config.GetClientCertificate != nil {
+			config.NextProtos = []string{"x-amzn-mqtt-ca"}
+		}
+	}
+	return &server{Server: s, tls: config}
+}
+
+// pathWithoutQuery leaves out the query, which may hold a credential.
+func (s *server) pathWithoutQuery() string {
+	path, _, _ := strings.Cut(s.Path, "?")
+	return path
+}
+
+// dialAny opens the first connection, at the first server that accepts it.
+func (d *Driver) dialAny(ctx context.Context, first int) (*connection, error) {
+	var failures error
+	for i := range d.servers {
+		s := d.servers[(first+i)%len(d.servers)]
+		c, err := d.negotiate(ctx, s)
+		if err == nil {
+			d.link.Accepted(s.Address)
+			return c, nil
+		}
+		if refused, ok := errors.AsType[*connectError](err); ok && refused.lasting() || link.IsCertificateError(err) {
+			d.link.Rejected(s.Address, err)
+		}
+		if err = fmt.Errorf("cannot connect to %s: %w", s.Address, err); failures != nil {
+			err = fmt.Errorf("%w; %w", failures, err)
+		}
+		failures = err
+	}
+	return nil, failures
+}
+
+// negotiate connects with the configured version. With auto, each connection tries MQTT 5 first.
+func (d *Driver) negotiate(ctx context.Context, s *server) (*connection, error) {
+	if d.version != 0 {
+		return d.dial(ctx, s, d.version, 0)
+	}
+	for round := 1; ; round++ {
+		c, err := d.dial(ctx, s, mqtt5, 0)
+		if refused, ok := errors.AsType[*connectError](err); ok && refused.wants311 {
+			return d.dial(ctx, s, mqtt311, 0)
+		}
+		if s.accepted5 = s.accepted5 || err == nil; s.accepted5 || !errors.Is(err, errNoConnack) {
+			return c, err
+		}
+		if c, err = d.dial(ctx, s, mqtt311, 0); err != nil {
+			return nil, err
+		}
+		if s.closes5 = s.closes5 || round == silentRounds; s.closes5 {
+			c.lifetime = silentLifetime
+			return c, nil
+		}
+		c.close(errReset)
+	}
+}
+
+// dial returns a connection that the server has accepted. It does not run yet.
+func (d *Driver) dial(ctx context.Context, s *server, v version, index int) (*connection, error) {
+	meter := d.meters[index]
+	connecting, cancel := context.WithTimeout(ctx, d.o.Timeout)
+	defer cancel()
+	conn, err := d.link.Connect(connecting, s.Address, s.tls, meter)
+	if err != nil {
+		return nil, err
+	}
+	c := newConnection(s, index, conn, meter, d.o.Timeout)
+	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
+	meter.Begin(0)
+	defer meter.End(0)
+	if err := d.handshake(c, conn, v); err != nil {
+		c.close(err)
+		return nil, c.failure()
+	}
+	return c, nil
+}
+
+func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) {
+	if c.stream = conn; c.server.WebSocket {
+		if c.stream, err = upgrade(conn, c.server); err != nil {
+			return err
+		}
+		c.meter.Answered()
+	}
+	c.in = bufio.NewReader(c.stream)
+	var body []byte
+	if _, err = c.stream.Write(encodeConnect(v, d.clientID(c.index), d.o.User, d.o.Password)); err == nil {
+		body, err = readConnack(c.in)
+	}
+	if closedByPeer(err) {
+		return errNoConnack
+	} else if err != nil {
+		return err
+	}
+	c.limits, err = decodeConnack(v, body, byte(d.o.QoS))
+	return err
+}
+
+func (d *Driver) clientID(index int) string {
+	if d.o.ClientID != "" {
+		return d.o.ClientID
+	}
+	id := strings.TrimSuffix("sluice-"+d.Ledger().Edge()+"-"+d.o.Name, "-")
+	if index > 0 {
+		id += "." + strconv.Itoa(index+1)
+	}
+	return id
+}
+
+// upgrade performs the handshake of WebSocket on a connection that already has its TLS.
+func upgrade(conn net.Conn, s *server) (io.ReadWriter, error) {
+	host := s.Address
+	if s.tls != nil { // the scheme below would make the default port a part of the Host header
+		host = strings.TrimSuffix(host, ":443")
+	}
+	dialer := websocket.Dialer{Subprotocols: []string{"mqtt"}, WriteBufferSize: 16 << 10}
+	ws, response, err := wsstream.Upgrade(conn, dialer, "ws://"+host+s.Path) //nolint:bodyclose // it is in memory
+	switch {
+	case errors.Is(err, websocket.ErrBadHandshake):
+		status := fmt.Sprintf("%d %s", response.StatusCode, http.StatusText(response.StatusCode))
+		if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
+			return nil, &connectError{reason: reason{code: codeNotAuthorized, text: "HTTP status " + status}}
+		}
+		return nil, fmt.Errorf("the response to the WebSocket handshake is %s; check the URL's path, which is often /mqtt", status)
+	case link.IsCertificateError(err):
+		return nil, err
+	case err != nil:
+		return nil, fmt.Errorf("the WebSocket handshake fails: %s", serverText(err.Error()))
+	}
+	return &wsstream.Stream{WS: ws}, nil
+}
+
+// closedByPeer reports whether err is the end of a connection that this side has not closed.
+func closedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}

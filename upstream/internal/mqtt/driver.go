@@ -1,0 +1,194 @@
+// Package mqtt is the driver for MQTT 3.1.1 and 5. It uses Paho's codecs and not its clients, which retry and store
+// messages on their own.
+//
+// Each connection has a clean session, so a server never recognizes a message that is sent again. A source uses one
+// connection at a time (pool.go), within the server's limits (connection.go). Many servers reject a message by closing
+// the connection; suspects.go finds that message, and oversize.go proves that its size is the cause.
+//
+// Lock order: a source's State, Driver.dialing, a connection's turn, Driver.mu, the connection's mu.
+package mqtt
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/template"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// Options configure a Driver. Only URL is required.
+type Options struct {
+	URL            string // of one or more servers, separated by commas
+	User, Password string
+	TLS            *tls.Config
+	// Topic is the template of the MQTT topic. By default a message keeps the MQTT topic with which it came in, or
+	// else gets the name of its upstream topic.
+	Topic string
+	QoS   int // 1 (the default) or 2
+	// ClientID defaults to sluice-<edge id>-<Name>. Only the default allows further connections.
+	ClientID string
+	Name     string        // of the upstream
+	Version  string        // "5", "3.1.1" or "auto" (the default)
+	Timeout  time.Duration // of a handshake or an acknowledgement; default 10 s
+	Network  sockets.Network
+	Logger   *slog.Logger
+}
+
+// A Driver publishes to an MQTT server. It connects when it is first used, and again after each failure.
+type Driver struct {
+	*forward.Core
+	o       Options
+	version version // 0: auto
+	topic   template.Template
+	servers []*server
+	link    *link.Link
+	meters  [maxConnections]*link.Meter
+
+	dialing chan struct{} // its holder may open a connection
+	crowded wake.Signal   // sources share a full window
+	running sync.WaitGroup
+
+	droppedRetain atomic.Bool
+	sizes         sizeProofs // guarded by dialing
+
+	mu        sync.Mutex
+	stopped   bool
+	conns     [maxConnections]*connection // nil or closed if unused; the others are only opened beside the first
+	preferred int                         // index of the server to try first
+	adopted   uint64                      // number of connections so far
+	dials     uint64                      // number of failed attempts to connect
+	dialErr   error                       // of the last one
+	growAt    time.Time                   // no further connection is opened before
+	flows     map[forward.Source]*flow
+	suspects  suspects
+}
+
+// New checks o; it opens no connection.
+func New(o Options) (*Driver, error) {
+	o.QoS, o.Timeout, o.Logger = cmp.Or(o.QoS, 1), cmp.Or(o.Timeout, 10*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	servers, urlErr := link.MQTT.ParseServers(o.URL)
+	topic, topicErr := template.ParseAddress(o.Topic)
+	if err := cmp.Or(urlErr, topicErr, o.check()); err != nil {
+		return nil, fmt.Errorf("mqtt upstream: %w", err)
+	}
+	d := &Driver{
+		o: o, version: versions[o.Version], topic: topic, link: link.Wrap(o.Network, link.Hosts(servers)),
+		dialing: make(chan struct{}, 1), crowded: wake.NewSignal(),
+		flows: map[forward.Source]*flow{}, suspects: suspects{bySource: map[forward.Source]suspicion{}},
+	}
+	for _, s := range servers {
+		d.servers = append(d.servers, newServer(s, o.TLS))
+	}
+	for i := range d.meters {
+		d.meters[i] = link.NewMeter(o.Timeout)
+	}
+	d.Core = forward.New(d, o.Logger)
+	return d, nil
+}
+
+func (o *Options) check() error {
+	switch _, known := versions[o.Version]; {
+	case !known:
+		return fmt.Errorf("version %q is not auto, 5 or 3.1.1", o.Version)
+	case o.QoS != 1 && o.QoS != 2:
+		return fmt.Errorf("QoS %d is not 1 or 2", o.QoS)
+	case o.Timeout < 0:
+		return errors.New("the timeout is negative")
+	case !mqttprops.Plain(o.ClientID) || !mqttprops.Plain(o.User) || !mqttprops.Plain(o.Name):
+		return errors.New("the client id, user and name must be UTF-8 without control characters")
+	case max(len(o.ClientID), len(o.User), len(o.Password)) > mqttprops.MaxString:
+		return errors.New("the client id, user and password have at most 65535 bytes each")
+	}
+	return nil
+}
+
+// Serve opens further connections when they are needed, and closes all when ctx ends.
+func (d *Driver) Serve(ctx context.Context) error {
+	d.locked(func() { d.stopped = false })
+	for d.crowded.Wait(ctx) {
+		d.grow(ctx)
+	}
+	d.locked(func() { d.stopped = true })
+	d.closeAll(errStopped)
+	d.running.Wait()
+	return nil
+}
+
+func (d *Driver) locked(f func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f()
+}
+
+// Reset closes the connections. With Resolve, the next server is tried first.
+func (d *Driver) Reset(r forward.Remedy) {
+	if r == forward.Resolve {
+		d.locked(func() { d.preferred = (d.preferred + 1) % len(d.servers) })
+	}
+	d.closeAll(errReset)
+}
+
+// Features implements forward.Sender.
+func (d *Driver) Features() forward.Features {
+	return forward.Features{
+		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, Link: d.link,
+		Probe: d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems,
+	}
+}
+
+func (d *Driver) destination() string {
+	var addresses []string
+	for _, s := range d.servers {
+		addresses = append(addresses, strings.ToLower(s.Address)+s.pathWithoutQuery())
+	}
+	slices.Sort(addresses)
+	return fmt.Sprintf("mqtt %s topic=%s", strings.Join(slices.Compact(addresses), ","), d.o.Topic)
+}
+
+// probe uses the sender's own connection, because a second one with its client id would end that. Pings find
+// a dead connection.
+func (d *Driver) probe(ctx context.Context) error {
+	_, err := d.connected(ctx)
+	return err
+}
+
+func (d *Driver) batchLimit() int {
+	if c := d.primary(); c != nil {
+		return c.window
+	}
+	return 0
+}
+
+var downgraded = health.Kind{Code: "mqtt-downgraded", Severity: health.Notice,
+	Fix: "Enable the feature at the server. To accept the limit, set mqtt_version or qos, or remove MQTT_RETAIN in the route."}
+
+func (d *Driver) problems(upstream string) (found health.List) {
+	c := d.primary()
+	if c == nil {
+		return nil
+	}
+	if d.version == 0 && c.version == mqtt311 {
+		found.Addf(downgraded, upstream, "upstream %s rejects MQTT 5; with 3.1.1, messages lose their properties, and the server may acknowledge those that it drops", upstream)
+	}
+	if int(c.qos) < d.o.QoS {
+		found.Addf(downgraded, upstream, "upstream %s does not allow QoS %d; using QoS %d", upstream, d.o.QoS, c.qos)
+	}
+	if !c.retains && d.droppedRetain.Load() {
+		found.Addf(downgraded, upstream, "upstream %s does not allow retained messages; sending them without the flag", upstream)
+	}
+	return found
+}

@@ -1,0 +1,99 @@
+package mqtt
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/bits"
+	"strings"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// A publication is a PUBLISH without its packet id. It shares the payload with its message.
+type publication struct {
+	topic      string
+	properties []byte // with their length; nil under 3.1.1
+	payload    []byte
+	retain     bool
+}
+
+// length returns the bytes after the fixed header.
+func (p *publication) length() int { return 2 + len(p.topic) + 2 + len(p.properties) + len(p.payload) }
+
+// size returns the bytes of the packet.
+func (p *publication) size() int { return 1 + (bits.Len(uint(p.length()))+6)/7 + p.length() }
+
+func (p *publication) appendTo(out []byte, qos byte, id uint16) []byte {
+	out = appendHeader(out, qos, p.retain, p.length())
+	out = append(binary.BigEndian.AppendUint16(out, uint16(len(p.topic))), p.topic...)
+	return append(append(binary.BigEndian.AppendUint16(out, id), p.properties...), p.payload...)
+}
+
+// encode converts an exported message. An error is a *forward.RejectedError.
+func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error) {
+	var fields mqttprops.Fields
+	var others []packets.User
+	message.EachProperty(m.Properties, func(n, v []byte) bool {
+		if name, value := string(n), string(v); !fields.Set(name, value) && name != mqttprops.Door {
+			others = append(others, packets.User{Key: name, Value: value})
+		}
+		return true
+	})
+	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), retain: fields.Retain && l.retains}
+	if d.topic != nil {
+		p.topic = string(d.topic.AppendTo(nil, m))
+	} else if p.topic == "" {
+		p.topic = m.Topic
+	}
+	if err := mqttprops.CheckTopic(p.topic); err != nil {
+		return p, &forward.RejectedError{Reason: fmt.Sprintf("its topic is %.200q, but %s", p.topic, err)}
+	}
+	if l.version == mqtt5 {
+		if fields.Topic != "" && fields.Topic != p.topic {
+			others = append(others, packets.User{Key: mqttprops.Topic, Value: fields.Topic})
+		}
+		if p.properties, err = packProperties(m, &fields, others); err != nil {
+			return p, &forward.RejectedError{Reason: "MQTT cannot carry its properties: " + err.Error()}
+		}
+	}
+	if p.size() > l.maxPacket {
+		return p, &forward.RejectedError{Reason: fmt.Sprintf("its packet has %d bytes, and the server's Maximum Packet Size is %d", p.size(), l.maxPacket)}
+	}
+	if fields.Retain && !p.retain {
+		d.droppedRetain.Store(true)
+	}
+	return p, nil
+}
+
+// packProperties returns the property list with its length. It has no string on which a server may disconnect.
+func packProperties(m *message.Message, fields *mqttprops.Fields, others []packets.User) ([]byte, error) {
+	p := packets.Properties{ContentType: mqttprops.ToPlain(fields.ContentType), CorrelationData: fields.Correlation, User: others[:0]}
+	if mqttprops.CheckTopic(fields.Response) == nil {
+		p.ResponseTopic = fields.Response
+	}
+	for _, u := range others {
+		if u.Key == message.PropertyShardingKey && u.Value == fields.Topic { // the MQTT input has added it
+			continue
+		}
+		// A client's property keeps its prefix where it would pass for one of the message's own, such as SLUICE_EDGE.
+		if name, escaped := strings.CutPrefix(u.Key, mqttprops.User); escaped {
+			if own, _ := message.Property(m.Properties, name); len(own) == 0 {
+				u.Key = name
+			}
+		}
+		p.User = append(p.User, packets.User{Key: mqttprops.ToPlain(u.Key), Value: mqttprops.ToPlain(u.Value)})
+	}
+	longest := max(len(p.ContentType), len(p.CorrelationData))
+	for _, u := range p.User {
+		longest = max(longest, len(u.Key), len(u.Value))
+	}
+	if longest > mqttprops.MaxString {
+		return nil, fmt.Errorf("one has %d bytes, and the limit is %d", longest, mqttprops.MaxString)
+	}
+	list, err := p.Pack(packets.PUBLISH)
+	return append(binary.AppendUvarint(nil, uint64(len(list))), list...), err
+}

@@ -1,0 +1,106 @@
+package mqtt
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// Most servers check a packet's size as soon as they have its fixed header. A header alone names no topic and
+// publishes nothing, so a server that closes the connection at once objects to the size. To rule out a broken link,
+// the connection must first survive for several times as long as the close may take, and that several times in a row.
+
+const (
+	// smallLength is declared by a header that no server closes the connection for.
+	smallLength = 64
+	// acquittalPeriod is how long a length whose header the server has accepted is not tested again.
+	acquittalPeriod = 10 * time.Minute
+)
+
+// survivals are the multiples of the reaction time for which the connections of a proof must stay open. They differ, so
+// that a link which ends each connection at one age cannot pass.
+var survivals = []time.Duration{0, 3, 5, 4}
+
+// sizeProofs are the results of earlier tests, as lengths in a fixed header.
+type sizeProofs struct {
+	tooLarge    int // 0 if none is known
+	acquitted   int
+	acquittedAt time.Time
+}
+
+// provesTooLarge tests the server of a closed connection. No other connection is opened meanwhile.
+func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length int) bool {
+	if length <= smallLength || acquire(ctx, d.dialing) != nil {
+		return false
+	}
+	defer release(d.dialing)
+	s := &d.sizes
+	if length <= s.acquitted && time.Since(s.acquittedAt) < acquittalPeriod {
+		return false
+	}
+	// Another source may have reconnected with the client id that the test needs.
+	if c := d.primary(); c.open() && c.reserve(ctx) == nil {
+		c.close(errRetired)
+		release(c.turn)
+	}
+	known, rounds := s.tooLarge > 0 && length >= s.tooLarge, survivals
+	if known {
+		rounds = survivals[1:2]
+	}
+	for _, survival := range rounds {
+		if closes, err := d.closesAtHeader(ctx, failed, length, survival); err != nil {
+			return false
+		} else if !closes {
+			*s = sizeProofs{acquitted: length, acquittedAt: time.Now()}
+			return false
+		}
+	}
+	if !known {
+		if closes, err := d.closesAtHeader(ctx, failed, smallLength, 0); closes || err != nil {
+			return false
+		}
+		s.tooLarge = length
+	}
+	return true
+}
+
+// closesAtHeader reports whether a new connection like an earlier one is closed in response to a header. The error
+// means that the test has failed for another reason.
+func (d *Driver) closesAtHeader(ctx context.Context, like *connection, length int, survival time.Duration) (bool, error) {
+	c, err := d.dial(ctx, like.server, like.version, 0)
+	if err != nil {
+		return false, err
+	}
+	ended := make(chan struct{})
+	go func() { c.run(); close(ended) }()
+	defer func() { c.close(errRetired); <-ended }()
+	roundTrip, err := c.ping(ctx)
+	if err != nil {
+		return false, err
+	}
+	reaction := roundTrip*3/2 + 100*time.Millisecond
+	if !wake.Sleep(ctx, survival*reaction) {
+		return false, context.Cause(ctx)
+	}
+	c.mu.Lock()
+	err = c.err
+	c.sendLocked(appendHeader(nil, c.qos, false, length)...)
+	c.mu.Unlock()
+	if err != nil {
+		return false, err
+	}
+	select {
+	case <-c.closed:
+	case <-time.After(reaction):
+		return false, nil
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+	err = c.failure()
+	if end, ok := errors.AsType[*disconnectError](err); ok && end.code == codeTooLarge || closedByPeer(err) {
+		return true, nil
+	}
+	return false, err
+}

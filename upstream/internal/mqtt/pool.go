@@ -1,0 +1,214 @@
+package mqtt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+// A server's Receive Maximum bounds the messages of one connection in a round trip. While several sources share a full
+// window, further connections are opened, with the client ids ID.2, ID.3 and so on.
+const (
+	maxConnections = 4
+	// The pauses after a further connection has failed, and after the server has shown that it does not want one.
+	growPause, unwantedPause = time.Minute, time.Hour
+)
+
+var (
+	errStopped = errors.New("the sender has stopped")
+	errReset   = errors.New("the connection was closed as a recovery step")
+	errMoving  = fmt.Errorf("%w: another connection has more room", forward.ErrRestart)
+)
+
+// A flow is the batches of one source that are in flight. They share a connection, which keeps them in order.
+type flow struct {
+	conn    *connection
+	batches int         // guarded by Driver.mu
+	failed  atomic.Bool // a message is not stored, so later ones would be sent twice
+}
+
+// primary returns the first connection, which may be closed, or nil.
+func (d *Driver) primary() *connection {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.conns[0]
+}
+
+func (d *Driver) closeAll(cause error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.conns {
+		if c != nil {
+			c.close(cause)
+		}
+	}
+}
+
+// connected returns the first connection, and opens it if necessary. Concurrent callers share a failed attempt.
+func (d *Driver) connected(ctx context.Context) (*connection, error) {
+	d.mu.Lock()
+	c, dials := d.conns[0], d.dials
+	d.mu.Unlock()
+	if c.open() {
+		return c, nil
+	}
+	if err := acquire(ctx, d.dialing); err != nil {
+		return nil, err
+	}
+	defer release(d.dialing)
+	d.mu.Lock()
+	c, first, failed, err := d.conns[0], d.preferred, d.dials != dials, d.dialErr
+	if d.stopped {
+		failed, err = true, errStopped
+	}
+	d.mu.Unlock()
+	if c.open() {
+		return c, nil
+	} else if failed {
+		return nil, err
+	}
+	if c, err = d.dialAny(ctx, first); err != nil {
+		if ctx.Err() == nil {
+			d.locked(func() { d.dials, d.dialErr = d.dials+1, err })
+		}
+		return nil, err
+	}
+	d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
+	return c, d.adopt(c)
+}
+
+// adopt runs a new connection.
+func (d *Driver) adopt(c *connection) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.stopped {
+		c.close(errStopped)
+		return errStopped
+	}
+	d.adopted++
+	c.serial, d.conns[c.index], d.preferred = d.adopted, c, slices.Index(d.servers, c.server)
+	d.running.Go(c.run)
+	return nil
+}
+
+// join adds a batch to the flow of its source. leave must follow.
+func (d *Driver) join(ctx context.Context, source forward.Source) (*flow, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f := d.flows[source]
+	if f == nil {
+		d.mu.Unlock()
+		primary, err := d.connected(ctx)
+		if d.mu.Lock(); err != nil {
+			return nil, err
+		}
+		f = &flow{conn: d.emptiestLocked(primary)}
+		d.flows[source] = f
+		f.conn.sources++
+	} else if d.emptiestLocked(f.conn).sources+1 < f.conn.sources {
+		return nil, errMoving
+	}
+	f.batches++
+	return f, nil
+}
+
+func (d *Driver) leave(source forward.Source, f *flow) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if f.batches--; f.batches == 0 {
+		delete(d.flows, source)
+		f.conn.sources--
+	}
+}
+
+// emptiestLocked returns best, or an open connection to its server that has fewer sources.
+func (d *Driver) emptiestLocked(best *connection) *connection {
+	for _, c := range d.conns {
+		if c.open() && c.server == best.server && c.sources < best.sources && (c.index == 0 || !c.unwanted.Load()) {
+			best = c
+		}
+	}
+	return best
+}
+
+// windowFull asks for another connection if that would help a source on c. Under 3.1.1 there is none: access rules
+// may depend on the client id, and a server may acknowledge the messages that it denies.
+func (d *Driver) windowFull(c *connection) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.o.ClientID == "" && c.version == mqtt5 && d.emptiestLocked(c).sources > 1 && !time.Now().Before(d.growAt) {
+		d.crowded.Notify()
+	}
+}
+
+// grow opens one further connection.
+func (d *Driver) grow(ctx context.Context) {
+	if acquire(ctx, d.dialing) != nil {
+		return
+	}
+	defer release(d.dialing)
+	d.mu.Lock()
+	primary, index := d.conns[0], slices.IndexFunc(d.conns[:], func(c *connection) bool { return !c.open() })
+	needed := index > 0 && d.emptiestLocked(primary).sources > 1 && !time.Now().Before(d.growAt)
+	d.mu.Unlock()
+	if !needed {
+		return
+	}
+	// A server that takes the user's name as the client id closes the first connection, which must be empty then.
+	if index == 1 {
+		if primary.reserve(ctx) != nil {
+			return
+		}
+		defer release(primary.turn)
+	}
+	c, err := d.dial(ctx, primary.server, mqtt5, index)
+	if err != nil {
+		_, refused := errors.AsType[*connectError](err)
+		d.pauseGrowth(refused, err)
+		return
+	}
+	c.unwanted.Store(true) // until the first connection is known to have survived
+	if d.adopt(c) != nil {
+		return
+	}
+	if _, err := primary.ping(ctx); err != nil {
+		_, alsoFailed := c.ping(ctx)
+		c.close(errReset)
+		d.pauseGrowth(alsoFailed == nil, err)
+		return
+	}
+	c.unwanted.Store(false)
+}
+
+func (d *Driver) pauseGrowth(unwanted bool, cause error) {
+	pause := growPause
+	if unwanted {
+		pause = unwantedPause
+	}
+	d.locked(func() { d.growAt = time.Now().Add(pause) })
+	d.o.Logger.Info("cannot use a further MQTT connection; continuing without it", "pause", pause, "err", cause)
+}
+
+// refusedOn stops the use of a further connection, whose client id may lack the rights of the first.
+func (d *Driver) refusedOn(c *connection, cause error) {
+	if c.index > 0 && !c.unwanted.Swap(true) {
+		d.pauseGrowth(true, cause)
+	}
+}
+
+// acquire locks a channel of capacity 1. Waiters get it in their order.
+func acquire(ctx context.Context, lock chan<- struct{}) error {
+	select {
+	case lock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func release(lock <-chan struct{}) { <-lock }

@@ -1,0 +1,162 @@
+package mqtt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// errOneByOne ends a batch after one message, whose outcome decides whether more may follow.
+var errOneByOne = fmt.Errorf("%w: its first message was sent alone", forward.ErrRestart)
+
+// A request is the Publisher of a batch, and its only Request.
+type request struct {
+	d    *Driver
+	ctx  context.Context
+	t    *forward.Transfer
+	flow *flow
+	ms   []message.Message
+	sent bool // Settle will be called
+
+	// Guarded by the connection's mu until Settle.
+	slots      []forward.Slot // nil once they are settled
+	unanswered int
+	answered   chan struct{} // closed when unanswered reaches 0; nil unless Wait waits
+	largest    int           // size of a stored packet
+}
+
+// Open implements forward.Driver.
+func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
+	return &request{d: d, ctx: ctx, t: t}
+}
+
+func (r *request) Connect([]message.Message) (_ forward.Caps, err error) {
+	r.flow, err = r.d.join(r.ctx, r.t.Source)
+	return forward.Caps{Dedup: forward.DedupNone, Pipelined: true}, err
+}
+
+func (r *request) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	r.ms, r.slots = ms, slots
+	return r, nil
+}
+
+func (r *request) Close() {
+	if r.ms = nil; r.flow != nil && !r.sent {
+		r.d.leave(r.t.Source, r.flow)
+	}
+}
+
+func (r *request) Explain(err error) error { return err }
+
+// Send returns when all messages are in the connection's buffer.
+func (r *request) Send() (n int, err error) {
+	r.sent = true
+	r.t.State.Unlock()
+	defer r.t.State.Lock()
+	for c := r.flow.conn; n < len(r.ms); n++ {
+		m, err := r.t.Export(&r.ms[n])
+		if err != nil {
+			return n, err
+		}
+		p, err := r.d.encode(m, &c.limits)
+		if err != nil {
+			return n, err
+		}
+		suspected, untried := r.d.suspect(r.t.Source, m.QueueOffset, p.size(), c.version)
+		if suspected || untried {
+			err = r.publishAlone(&p, n)
+		} else {
+			err = r.publish(&p, n)
+		}
+		if err != nil {
+			return n, err
+		}
+		r.d.CountWire(p.size())
+		// While the server refuses a message, each attempt would store the later ones again.
+		if suspected || r.t.Retrying {
+			return n + 1, errOneByOne
+		}
+	}
+	return n, nil
+}
+
+// publish waits for room, and sends one message. After an error it is not sent.
+func (r *request) publish(p *publication, slot int) error {
+	c := r.flow.conn
+	if err := acquire(r.ctx, c.turn); err != nil {
+		return err
+	}
+	defer release(c.turn)
+	return r.publishInTurn(p, slot)
+}
+
+func (r *request) publishInTurn(p *publication, slot int) error {
+	c, failed, full := r.flow.conn, false, false
+	err := c.await(r.ctx, func() bool {
+		failed, full = r.flow.failed.Load(), full || len(c.flights) >= c.window
+		return failed || c.publishLocked(p, r, slot)
+	})
+	switch {
+	case err != nil: // a new connection may cure it
+		return &forward.StaleError{Err: err}
+	case failed:
+		return forward.ErrAfterFailure
+	case full:
+		r.d.windowFull(c)
+	}
+	return nil
+}
+
+func (r *request) sentLocked(slot int) {
+	r.unanswered++
+	r.slots[slot].Status = forward.Unknown
+}
+
+func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
+	if r.slots == nil {
+		return
+	}
+	if r.slots[f.slot].Status, r.slots[f.slot].Err = status, err; status == forward.Stored {
+		r.largest = max(r.largest, f.size)
+	} else {
+		r.flow.failed.Store(true)
+	}
+	if r.unanswered--; r.unanswered == 0 && r.answered != nil {
+		close(r.answered)
+	}
+}
+
+func (r *request) Wait() {
+	c := r.flow.conn
+	c.mu.Lock()
+	answered := make(chan struct{})
+	if r.answered = answered; r.unanswered == 0 {
+		close(answered)
+	}
+	c.mu.Unlock()
+	select {
+	case <-answered:
+	case <-r.ctx.Done():
+	}
+}
+
+func (r *request) Settle() forward.Response {
+	c := r.flow.conn
+	c.mu.Lock()
+	slots := r.slots
+	r.slots = nil
+	c.mu.Unlock()
+	for i := range slots {
+		if _, refused := errors.AsType[refusedError](slots[i].Err); refused {
+			r.d.refusedOn(c, slots[i].Err)
+		} else if slots[i].Status == forward.Unknown && slots[i].Err == nil {
+			slots[i].Err = context.Cause(r.ctx)
+		}
+	}
+	r.d.locked(func() { r.d.suspects.record(r.t.Source, c, slots, r.largest) })
+	r.d.leave(r.t.Source, r.flow)
+	return forward.Response{}
+}

@@ -1,0 +1,112 @@
+package mqtt
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/mqttprops"
+)
+
+// A reasonCode is one of MQTT 5 (section 2.4).
+type reasonCode byte
+
+const (
+	codeSuccess            reasonCode = 0x00
+	codeFailure            reasonCode = 0x80 // this and all higher codes are errors
+	codeMalformed          reasonCode = 0x81
+	codeProtocolError      reasonCode = 0x82
+	codeUnsupportedVersion reasonCode = 0x84
+	codeBadClientID        reasonCode = 0x85
+	codeBadCredentials     reasonCode = 0x86
+	codeNotAuthorized      reasonCode = 0x87
+	codeUnavailable        reasonCode = 0x88
+	codeBanned             reasonCode = 0x8A
+	codeBadAuthMethod      reasonCode = 0x8C
+	codeBadTopic           reasonCode = 0x90
+	codeTooLarge           reasonCode = 0x95
+	codeBadPayload         reasonCode = 0x99
+	codeQoSNotSupported    reasonCode = 0x9B
+)
+
+var reasonNames = map[reasonCode]string{
+	codeSuccess: "normal disconnection", codeFailure: "unspecified error", codeMalformed: "malformed packet", codeProtocolError: "protocol error",
+	0x83: "implementation specific error", codeUnsupportedVersion: "unsupported protocol version",
+	codeBadClientID: "client id not valid; set client_id", codeBadCredentials: "bad user name or password", codeNotAuthorized: "not authorized",
+	codeUnavailable: "server unavailable", 0x89: "server busy", codeBanned: "banned", 0x8B: "server shutting down",
+	codeBadAuthMethod: "bad authentication method", 0x8D: "keep alive timeout",
+	0x8E: "session taken over; another client, such as a clone of this edge, has the same client id", codeBadTopic: "topic name invalid",
+	0x91: "packet identifier in use", 0x92: "packet identifier not found", 0x93: "receive maximum exceeded", codeTooLarge: "packet too large",
+	0x96: "message rate too high", 0x97: "quota exceeded", 0x98: "administrative action", codeBadPayload: "payload format invalid",
+	0x9A: "retain not supported", codeQoSNotSupported: "QoS not supported", 0x9C: "use another server", 0x9D: "server moved",
+	0x9F: "connection rate exceeded", 0xA0: "maximum connect time",
+}
+
+// from311 translates the return code of a CONNACK. Success only gets here in response to MQTT 5.
+func from311(code reasonCode) reasonCode {
+	codes := [...]reasonCode{codeUnsupportedVersion, codeUnsupportedVersion, codeBadClientID, codeUnavailable, codeBadCredentials, codeNotAuthorized}
+	if int(code) < len(codes) {
+		return codes[code]
+	}
+	return max(code, codeFailure)
+}
+
+// A reason is a server's reason code and Reason String.
+type reason struct {
+	code reasonCode
+	text string
+}
+
+func (r reason) String() string {
+	s := fmt.Sprintf("%s (0x%02X)", cmp.Or(reasonNames[r.code], "unknown reason"), byte(r.code))
+	if r.text != "" {
+		s += ": " + r.text
+	}
+	return s
+}
+
+// permanent reports whether the reason is a fault of the message itself. Servers use the unspecific codes 0x80 and
+// 0x83 for their own failures too, so those are transient.
+func (r reason) permanent() bool {
+	return r.code == codeBadTopic || r.code == codeTooLarge || r.code == codeBadPayload
+}
+
+// refusal returns the error of a message that the server has refused.
+func (r reason) refusal(topic string) error {
+	text := fmt.Sprintf("the server refuses a message to %q: %s", serverText(topic), r)
+	if r.permanent() {
+		return &forward.RejectedError{Reason: text}
+	}
+	return refusedError(text)
+}
+
+// A refusedError is a transient refusal of a message.
+type refusedError string
+
+func (e refusedError) Error() string { return string(e) }
+
+// A connectError is the rejection of a connection.
+type connectError struct {
+	reason
+	wants311 bool
+}
+
+func (e *connectError) Error() string { return "the server rejects the connection: " + e.String() }
+
+// lasting reports whether the rejection will recur until someone changes credentials or settings.
+func (e *connectError) lasting() bool {
+	switch e.code {
+	case codeUnsupportedVersion, codeBadClientID, codeBadCredentials, codeNotAuthorized, codeBanned, codeBadAuthMethod, codeQoSNotSupported:
+		return true
+	default:
+		return false
+	}
+}
+
+// A disconnectError is a DISCONNECT from the server.
+type disconnectError struct{ reason }
+
+func (e *disconnectError) Error() string { return "the server ends the connection: " + e.String() }
+
+// serverText makes a peer's text safe for errors.
+func serverText(text string) string { return fmt.Sprintf("%.200s", mqttprops.ToPlain(text)) }
