@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wsstream"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -126,7 +127,7 @@ func (g endpoint) dialTLS(ctx context.Context, network sockets.Network, config *
 	}
 	config = config.Clone()
 	config.ServerName, _, _ = net.SplitHostPort(g.Address) // for proxies that route by it
-	conn := tls.Client(&handshakeConn{Conn: socket}, config)
+	conn := tls.Client(wsstream.LimitHandshake(socket), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = socket.Close()
 		return nil, err

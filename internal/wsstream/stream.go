@@ -54,6 +54,9 @@ func Upgrade(socket net.Conn, dialer websocket.Dialer, url string) (*websocket.C
 // MaxHandshake bounds the bytes of a server's certificates and response headers.
 const MaxHandshake = 256 << 10
 
+// LimitHandshake returns a connection whose reads fail after MaxHandshake bytes.
+func LimitHandshake(c net.Conn) net.Conn { return &handshakeConn{Conn: c} }
+
 // A handshakeConn fails a handshake that exceeds MaxHandshake. net/http reads response headers without a limit.
 type handshakeConn struct {
 	net.Conn

@@ -62,4 +62,7 @@ var kinds = []kind{
 	{name: "jetstream", start: startJetStream(false), readFrame: readNATSFrame, deduplicates: true},
 	{name: "jetstream-atomic", start: startJetStream(true), readFrame: readNATSFrame, deduplicates: true, keepsOrder: true},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
+	{name: "mqtt5", start: startMQTT("auto", 1), readFrame: readMQTTFrame, hidesLoss: true},
+	{name: "mqtt311", start: startMQTT("3.1.1", 1), readFrame: readMQTTFrame, hidesLoss: true},
+	{name: "mqtt5-qos2", start: startMQTT("5", 2), readFrame: readMQTTFrame, hidesLoss: true},
 }

@@ -36,6 +36,8 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 		return nil, err
 	}
 	switch u.Kind {
+	case configs.KindMQTT:
+		return n.newMQTT(name, u, tlsConfig, log)
 	case configs.KindRocketMQ:
 		return n.newRocketMQ(c, u, tlsConfig, log)
 	default:

@@ -1,0 +1,292 @@
+// Package mqtttest is an MQTT server for tests under virtual time. It only receives messages, and treats them as
+// mosquitto does unless its Config says otherwise.
+package mqtttest
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/packets"
+	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
+
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// A Message is a PUBLISH.
+type Message struct {
+	packets.Publish
+	Client string
+	Stored time.Time
+}
+
+// A Verdict is the server's reaction to a message. The zero value accepts it.
+type Verdict struct {
+	Code   byte // of the acknowledgement, or with Close of the DISCONNECT; 3.1.1 has neither
+	Close  bool
+	Ignore bool
+}
+
+// A Config is the behavior of a Server. Its functions may be nil, and are called one at a time.
+type Config struct {
+	// Limits are announced under MQTT 5. MaximumPacketSize closes the connection at the fixed header in any version.
+	Limits packets.Properties
+	// Delay is the time from a packet to its response.
+	Delay time.Duration
+	// OneSession gives all connections the same client id, like mosquitto's use_username_as_clientid.
+	OneSession bool
+	// Reject returns the bytes with which a connection is rejected before it is closed.
+	Reject func(version byte, client string) (response []byte, rejected bool)
+	Judge  func(Message) Verdict
+}
+
+// Counts are what a Server has seen.
+type Counts struct{ Connections, Open, Pings, MostInFlight int }
+
+// A Server keeps its messages across restarts.
+type Server struct {
+	t       testing.TB
+	network sockets.Network
+	address string
+	running sync.WaitGroup
+
+	mu       sync.Mutex
+	config   Config
+	listener net.Listener
+	sessions map[*session]bool
+	messages []Message
+	counts   Counts
+}
+
+// Start runs a server until the test ends.
+func Start(t testing.TB, network sockets.Network, config Config) *Server {
+	s := &Server{t: t, network: network, address: "127.0.0.1:0", config: config, sessions: map[*session]bool{}}
+	s.Restart()
+	t.Cleanup(s.Stop)
+	return s
+}
+
+// Address returns host:port.
+func (s *Server) Address() string { return s.address }
+
+// Restart starts a stopped server.
+func (s *Server) Restart() {
+	listener, err := s.network.Listen(s.address)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.address = listener.Addr().String()
+	s.locked(func() { s.listener = listener })
+	s.running.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			c := &session{server: s, conn: conn, responses: make(chan response, 1<<10), unreleased: map[uint16]Message{}}
+			s.locked(func() {
+				if s.sessions[c] = true; s.listener == nil {
+					_ = conn.Close()
+				}
+			})
+			s.running.Go(c.respond)
+			s.running.Go(c.serve)
+		}
+	})
+}
+
+// Stop closes all connections and the listener.
+func (s *Server) Stop() {
+	s.locked(func() {
+		if s.listener != nil {
+			_, s.listener = s.listener.Close(), nil
+		}
+		for c := range s.sessions {
+			_ = c.conn.Close()
+		}
+	})
+	s.running.Wait()
+}
+
+// Configure changes the server's behavior.
+func (s *Server) Configure(change func(*Config)) { s.locked(func() { change(&s.config) }) }
+
+// Messages returns the accepted messages in their order.
+func (s *Server) Messages() (list []Message) {
+	s.locked(func() { list = slices.Clone(s.messages) })
+	return list
+}
+
+// Counts returns the statistics.
+func (s *Server) Counts() (c Counts) {
+	s.locked(func() { c, c.Open = s.counts, len(s.sessions) })
+	return c
+}
+
+func (s *Server) locked(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// A session is one connection. Its fields are guarded by Server.mu.
+type session struct {
+	server    *Server
+	conn      net.Conn
+	responses chan response
+
+	version    byte
+	client     string
+	takenOver  bool
+	inFlight   int
+	unreleased map[uint16]Message
+}
+
+type response struct {
+	packet    []byte
+	due       time.Time
+	completes bool // a message
+}
+
+func (c *session) respond() {
+	for r := range c.responses {
+		if time.Sleep(time.Until(r.due)); r.completes {
+			c.server.locked(func() { c.inFlight-- })
+		}
+		_, _ = c.conn.Write(r.packet)
+	}
+	_ = c.conn.Close()
+	c.server.locked(func() { delete(c.server.sessions, c) })
+}
+
+func (c *session) serve() {
+	defer close(c.responses)
+	s := c.server
+	for in, open := bufio.NewReader(c.conn), true; open; {
+		first, _ := in.ReadByte()
+		length, err := binary.ReadUvarint(in)
+		var config Config
+		if s.locked(func() { config = s.config }); err != nil {
+			return
+		}
+		var r response
+		if most := config.Limits.MaximumPacketSize; most != nil && length >= uint64(*most) {
+			r.packet, open = c.disconnect(packets.DisconnectPacketTooLarge), false
+		} else {
+			body := make([]byte, length)
+			if _, err := io.ReadFull(in, body); err != nil {
+				return
+			}
+			s.locked(func() { r, open = c.handle(first, body) })
+		}
+		r.due = time.Now().Add(config.Delay)
+		c.responses <- r
+	}
+}
+
+func (c *session) disconnect(code byte) []byte {
+	if c.version < 5 || code == 0 {
+		return nil
+	}
+	return []byte{packets.DISCONNECT << 4, 1, code}
+}
+
+func (c *session) handle(first byte, body []byte) (r response, open bool) {
+	switch s := c.server; {
+	case c.takenOver:
+		return r, false
+	case first>>4 == packets.CONNECT:
+		r.packet, open = c.connect(body)
+		return r, open
+	case first>>4 == packets.PUBLISH:
+		return c.publish(first, body)
+	case first == packets.PUBREL<<4|2:
+		id := binary.BigEndian.Uint16(body)
+		c.store(c.unreleased[id])
+		delete(c.unreleased, id)
+		return response{packet: []byte{packets.PUBCOMP << 4, 2, body[0], body[1]}, completes: true}, true
+	case first == packets.PINGREQ<<4:
+		s.counts.Pings++
+		return response{packet: []byte{packets.PINGRESP << 4, 0}}, true
+	default:
+		s.t.Errorf("the client sends the packet %#x %x", first, body)
+		return r, false
+	}
+}
+
+func (c *session) connect(body []byte) (connack []byte, accepted bool) {
+	s := c.server
+	s.counts.Connections++
+	var err error
+	if c.version = body[len("..MQTT")]; c.version == 5 {
+		p := packets.Connect{Properties: new(packets.Properties)}
+		err = p.Unpack(bytes.NewBuffer(body))
+		c.client = p.ClientID
+	} else {
+		var p packets3.ConnectPacket
+		err = p.Unpack(bytes.NewBuffer(body))
+		c.client = p.ClientIdentifier
+	}
+	if err != nil {
+		s.t.Errorf("malformed CONNECT: %v", err)
+	}
+	if s.config.Reject != nil {
+		if response, rejected := s.config.Reject(c.version, c.client); rejected {
+			return response, false
+		}
+	}
+	for other := range s.sessions {
+		if other != c && other.client != "" && (other.client == c.client || s.config.OneSession) {
+			other.takenOver, _ = true, other.conn.Close()
+		}
+	}
+	if c.version < 5 {
+		return []byte{packets.CONNACK << 4, 2, 0, 0}, true
+	}
+	var out bytes.Buffer
+	_, err = (&packets.Connack{Properties: &s.config.Limits}).WriteTo(&out)
+	return out.Bytes(), err == nil
+}
+
+func (c *session) publish(first byte, body []byte) (r response, open bool) {
+	s := c.server
+	if c.version < 5 { // give it an empty property list
+		body = slices.Insert(body, 2+int(binary.BigEndian.Uint16(body))+2, 0)
+	}
+	m := Message{Client: c.client, Publish: packets.Publish{QoS: first >> 1 & 3, Retain: first&1 != 0, Properties: new(packets.Properties)}}
+	if err := m.Unpack(bytes.NewBuffer(body)); err != nil {
+		s.t.Errorf("malformed PUBLISH: %v", err)
+	}
+	c.inFlight++
+	s.counts.MostInFlight = max(s.counts.MostInFlight, c.inFlight)
+	var v Verdict
+	if s.config.Judge != nil {
+		v = s.config.Judge(m)
+	}
+	kind, refused := packets.PUBACK, v.Code >= 0x80
+	switch {
+	case v.Close:
+		return response{packet: c.disconnect(v.Code)}, false
+	case v.Ignore:
+		return r, true
+	case m.QoS == 2:
+		if kind = packets.PUBREC; !refused {
+			c.unreleased[m.PacketID] = m
+		}
+	case !refused:
+		c.store(m)
+	}
+	r = response{packet: []byte{kind << 4, 2, byte(m.PacketID >> 8), byte(m.PacketID)}, completes: m.QoS == 1 || refused}
+	if c.version == 5 && v.Code != 0 {
+		r.packet[1]++
+		r.packet = append(r.packet, v.Code)
+	}
+	return r, true
+}
+
+func (c *session) store(m Message) {
+	m.Stored = time.Now()
+	c.server.messages = append(c.server.messages, m)
+}

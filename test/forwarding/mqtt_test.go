@@ -1,0 +1,83 @@
+package forwarding
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/mqtttest"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// An mqttCluster is one server with mosquitto's default Receive Maximum. Under 3.1.1 it announces no limit, and
+// closes the connection at an oversized message.
+type mqttCluster struct {
+	name, version string
+	qos           int
+	server        *mqtttest.Server
+}
+
+func startMQTT(version string, qos int) startCluster {
+	return func(t *testing.T, network *memnet.Network, name, _ string) cluster {
+		limits := packets.Properties{ReceiveMaximum: new(uint16(20)), MaximumPacketSize: new(uint32(maxBody))}
+		return &mqttCluster{name, version, qos, mqtttest.Start(t, network, mqtttest.Config{Limits: limits})}
+	}
+}
+
+func (c *mqttCluster) settings(host string) object {
+	return object{"kind": "mqtt", "url": "mqtt://" + strings.Replace(c.server.Address(), linkHost, host, 1), "mqtt_version": c.version, "qos": c.qos}
+}
+
+func (c *mqttCluster) newSender(l *link) (upstream.Sender, error) {
+	return upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + c.server.Address(), Version: c.version, QoS: c.qos, Network: l})
+}
+
+func (c *mqttCluster) stored() (records []record) {
+	for _, m := range c.server.Messages() {
+		records = append(records, record{m.Topic, c.name, m.Stored, m.Payload})
+	}
+	return records
+}
+
+func (c *mqttCluster) crashDuring(_ *rand.Rand, work func(), downtime time.Duration) {
+	work()
+	c.server.Stop()
+	time.Sleep(downtime)
+	c.server.Restart()
+}
+
+func (c *mqttCluster) backUp(*rand.Rand) func() { panic("MQTT cannot show a loss") }
+
+// degrade refuses some messages for a quota, and stores the later ones. Under 3.1.1 it can only close the connection.
+func (c *mqttCluster) degrade(rng *rand.Rand) func() {
+	own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+	oneIn, refusal := pick(rng, 1, 3, 30), mqtttest.Verdict{Code: packets.PubackQuotaExceeded, Close: c.version == "3.1.1" || rng.IntN(3) == 0}
+	c.server.Configure(func(config *mqtttest.Config) {
+		config.Judge = func(mqtttest.Message) (v mqtttest.Verdict) {
+			if own.IntN(oneIn) == 0 {
+				v = refusal
+			}
+			return v
+		}
+	})
+	return func() { c.server.Configure(func(config *mqtttest.Config) { config.Judge = nil }) }
+}
+
+func readMQTTFrame(in *bufio.Reader) ([]byte, bool, error) {
+	first, _ := in.ReadByte() // the next read repeats the error
+	length, err := binary.ReadUvarint(in)
+	if err != nil {
+		return nil, false, err
+	}
+	body := make([]byte, length)
+	_, err = io.ReadFull(in, body)
+	kind := first >> 4
+	return append(binary.AppendUvarint([]byte{first}, length), body...), kind >= packets.PUBACK && kind <= packets.PUBCOMP, err
+}
