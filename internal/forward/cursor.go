@@ -23,6 +23,34 @@ func (s *State) Adopt(c *Cursor) {
 	s.Sent, s.inherited, s.reportedTo = s.Acked, 0, 0
 }
 
+// Resume applies a cursor that has just been opened, at a receiver that has one for each source. first is the next
+// offset to send. Of site, only the receiver's name and cluster must be set.
+func (s *State) Resume(site Site, c *Cursor, first int64) {
+	site.Store, site.Cursor, site.Boot, site.First = c.Store, c.Cursor, c.Boot, first
+	switch {
+	case s.Site == Site{}: // any earlier attempts had no cursor
+		s.ReportDuplicates(max(first, s.Acked), CauseUnanswered)
+	case s.Site.Continues(site.Cluster, site.Broker, c):
+		s.CheckLoss(c)
+		site.First = min(s.Site.First, first)
+	default:
+		s.ReportDuplicates(max(first, s.Acked), CauseRerouted)
+	}
+	s.Site, s.Landed, s.Ticket, s.Next = site, c.Next, c.Ticket, c.Next
+	s.Adopt(c)
+	s.CheckClone(first)
+}
+
+// LoseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
+// has one, may still cover them.
+func (s *State) LoseBehindCursor(from int64) {
+	if from = max(from, s.First); from >= s.Acked {
+		return
+	}
+	s.LostElsewhere = s.LostElsewhere || s.Site != Site{} && s.ledger.Repairs()
+	s.lose(from)
+}
+
 // CheckLoss records a loss if the cursor is behind what its broker has acknowledged, and reports that.
 func (s *State) CheckLoss(c *Cursor) bool {
 	from := max(c.Next, s.Site.First)

@@ -22,7 +22,7 @@ type Note struct {
 	// The upstream has lost [LostFrom, LostTo), and the forwarder has not gone back yet.
 	LostFrom int64 `json:"lost_from,omitempty"`
 	LostTo   int64 `json:"lost_to,omitempty"`
-	// LostElsewhere means that PreviousSite has lost them. The cursor at Site would discard them as duplicates.
+	// LostElsewhere means that the cursor at Site does not show the loss, and would discard them as duplicates.
 	LostElsewhere bool `json:"lost_elsewhere,omitempty"`
 
 	// Stream locates the acknowledged messages in a JetStream stream; see Position.

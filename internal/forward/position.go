@@ -141,6 +141,14 @@ func (p *Position) Advance(slots []Slot) {
 	}
 }
 
+// Extend records that all messages before an offset are stored at or before a sequence.
+func (p *Position) Extend(end int64, sequence uint64) {
+	p.Marks = slices.DeleteFunc(p.Marks, func(m Span) bool { return m.End >= end || m.Sequence >= sequence })
+	if p.Marks = append(p.Marks, Span{End: end, Sequence: sequence}); len(p.Marks) > maxMarks {
+		p.thin()
+	}
+}
+
 // thin removes the mark that leaves the smallest gap in proportion to its age. The messages that are
 // sent again after a loss then exceed the lost ones by a bounded factor.
 func (p *Position) thin() {
@@ -156,8 +164,8 @@ func (p *Position) thin() {
 	p.Marks = slices.Delete(p.Marks, best, best+1)
 }
 
-// truncate forgets the sequences above intact. It returns the offset from which messages may be lost.
-func (p *Position) truncate(intact uint64) (from int64) {
+// Truncate forgets the sequences above intact. It returns the offset from which messages may be lost.
+func (p *Position) Truncate(intact uint64) (from int64) {
 	for len(p.Marks) > 0 {
 		m := &p.Marks[len(p.Marks)-1]
 		if m.Sequence <= intact {
@@ -270,7 +278,7 @@ func (s *State) Reconcile(check StreamCheck, destination, stream uint32) {
 		}
 		// After a crash of the sidecar, the current marks may lack the messages that were acknowledged last.
 		top := p.Top()
-		if from := p.truncate(check.Intact); top > check.Intact || p == &current && from < s.inherited {
+		if from := p.Truncate(check.Intact); top > check.Intact || p == &current && from < s.inherited {
 			lostFrom = min(lostFrom, from)
 		}
 		current.Published = max(current.Published, s.Sent)

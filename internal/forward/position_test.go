@@ -20,7 +20,7 @@ func TestFormerPositionsAreBoundedAndFollowARewind(t *testing.T) {
 	}
 	p.MoveTo(9, 0, 85) // which has had the offsets 80 to 90
 	p.Advance([]Slot{{Offset: 85, Sequence: 8, Status: Stored, Tracked: true}})
-	if later, all := p.truncate(7), p.truncate(0); later != 85 || all != 80 {
+	if later, all := p.Truncate(7), p.Truncate(0); later != 85 || all != 80 {
 		t.Errorf("lost from %d and %d, want 85 and 80", later, all)
 	}
 }
@@ -41,7 +41,7 @@ func TestMarksBoundWhatIsSentAgain(t *testing.T) {
 	}
 	for i, lost := range all {
 		copied := DecodePosition(p.Encode())
-		from, end := copied.truncate(lost.Sequence-1), all[len(all)-1].Offset+1
+		from, end := copied.Truncate(lost.Sequence-1), all[len(all)-1].Offset+1
 		if from > lost.Offset || end-from > 4*(end-lost.Offset)+100 {
 			t.Fatalf("message %d at offset %d of %d is lost: sending again from %d", i, lost.Offset, end, from)
 		}
@@ -58,7 +58,7 @@ func FuzzDecodePosition(f *testing.F) {
 			t.Fatalf("%+v became %+v", p, again)
 		}
 		p.Advance([]Slot{{Offset: 5, Sequence: 1 << 40, Status: Stored, Tracked: true}})
-		p.truncate(5)
+		p.Truncate(5)
 	})
 }
 
@@ -72,7 +72,7 @@ func TestPositionSkipsFilteredAndRepeatedMessages(t *testing.T) {
 		intact uint64
 		from   int64
 	}{{13, 12}, {12, 11}, {11, 10}, {8, 10}, {7, 9}, {5, 4}, {2, 2}, {0, 0}} {
-		if from := p.truncate(c.intact); from != c.from {
+		if from := p.Truncate(c.intact); from != c.from {
 			t.Errorf("with %d messages intact the loss starts at %d, want %d", c.intact, from, c.from)
 		}
 	}

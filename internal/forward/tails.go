@@ -154,11 +154,11 @@ func (s *State) ApplyCuts(sent int64) {
 	for _, c := range s.ledger.tails.takeCuts(s) {
 		p := DecodePosition(s.Offsets)
 		if p.RefersTo(c.key) {
-			from = min(from, p.truncate(uint64(c.from)))
+			from = min(from, p.Truncate(uint64(c.from)))
 			s.Offsets = p.Encode()
 		}
 		if former := DecodePosition(s.Former.Offsets); former.RefersTo(c.key) && former.Top() > uint64(c.from) {
-			from = min(from, former.truncate(uint64(c.from)))
+			from = min(from, former.Truncate(uint64(c.from)))
 			s.Former.Offsets = former.Encode()
 			p.Start, p.Marks = min(from, p.Start), nil // all that follows goes to the current target again
 			s.Offsets = p.Encode()

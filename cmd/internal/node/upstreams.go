@@ -40,6 +40,11 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 		return n.newMQTT(name, u, tlsConfig, log)
 	case configs.KindRocketMQ:
 		return n.newRocketMQ(c, u, tlsConfig, log)
+	case configs.KindKafka:
+		return upstream.NewKafka(upstream.KafkaOptions{
+			URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, SASL: u.SASL, Topic: u.Topic,
+			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
+		})
 	default:
 		return n.newNATS(c, name, tlsConfig, log)
 	}

@@ -1,0 +1,260 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/internal/longlock"
+)
+
+// A cursorRecord is one record of CursorTopic.
+type cursorRecord struct {
+	name              string
+	next, fingerprint int64
+	offset            int64 // in its partition
+	producerID        int64
+}
+
+const cursorFormat = "%d %d"
+
+func (r *cursorRecord) value() []byte { return fmt.Appendf(nil, cursorFormat, r.next, r.fingerprint) }
+
+// parseCursor reads a batch of CursorTopic. Compaction leaves empty batches.
+func parseCursor(b *kmsg.RecordBatch) (r cursorRecord, ok bool) {
+	var record kmsg.Record
+	if b.NumRecords != 1 || b.Attributes&(controlFlag|compressionBits) != 0 || record.ReadFrom(b.Records) != nil {
+		return r, false
+	}
+	r = cursorRecord{name: string(record.Key), offset: b.FirstOffset, producerID: b.ProducerID}
+	_, err := fmt.Sscanf(string(record.Value), cursorFormat, &r.next, &r.fingerprint)
+	return r, err == nil && r.next >= 0
+}
+
+// parseMarker reads the batch that ends a transaction in a partition.
+func parseMarker(b *kmsg.RecordBatch) (committed, ok bool) {
+	const abort, commit = 0, 1
+	var record kmsg.Record
+	if b.Attributes&controlFlag == 0 || record.ReadFrom(b.Records) != nil || len(record.Key) < 4 {
+		return false, false
+	}
+	kind := binary.BigEndian.Uint16(record.Key[2:])
+	return kind == commit, kind == commit || kind == abort
+}
+
+// A cursorTable has the cursors of one edge, as far as it has read or written them.
+type cursorTable struct {
+	partition  partition
+	prefix     string // of the edge's names
+	store      string // id of the cluster
+	compressed bool   // the broker has compressed records, so that they were not read
+
+	mu        sync.Mutex
+	committed map[string]cursorRecord
+	undecided map[int64]cursorRecord // by producer id, which has one transaction at a time
+	newest    cursorRecord           // of the committed ones
+	readTo    int64
+}
+
+// apply adds the next batch of the partition.
+func (t *cursorTable) apply(b *kmsg.RecordBatch) bool {
+	if r, ok := parseCursor(b); ok && strings.HasPrefix(r.name, t.prefix) {
+		t.propose(r)
+	} else if committed, ok := parseMarker(b); ok {
+		t.decide(b.ProducerID, b.FirstOffset, committed)
+	}
+	t.compressed = t.compressed || b.Attributes&compressionBits != 0
+	return true
+}
+
+// propose adds a record whose transaction has not ended, unless it is known or older than a known one.
+func (t *cursorTable) propose(r cursorRecord) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last, committed := t.committed[r.name]
+	if (!committed || last.offset < r.offset) && t.undecided[r.producerID].offset <= r.offset {
+		t.undecided[r.producerID] = r
+	}
+}
+
+// decide ends the transaction that a producer had open at an offset.
+func (t *cursorTable) decide(producerID, at int64, committed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, open := t.undecided[producerID]
+	if !open || r.offset > at {
+		return
+	}
+	delete(t.undecided, producerID)
+	if committed && t.committed[r.name].offset <= r.offset {
+		if t.committed[r.name] = r; r.offset >= t.newest.offset {
+			t.newest = r
+		}
+	}
+}
+
+// get returns the committed cursor of a name, and a later one whose transaction is not known to have ended. Each
+// has no name if there is none.
+func (t *cursorTable) get(name string) (committed, undecided cursorRecord) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	committed = t.committed[name]
+	for r := range maps.Values(t.undecided) {
+		if r.name == name && r.offset >= max(committed.offset, undecided.offset) {
+			undecided = r
+		}
+	}
+	return committed, undecided
+}
+
+// cursors keeps the cursorTable of an edge true. A sender reads the edge's partition once. After that, a failure costs
+// a few records: the newest cursor shows that the partition has lost nothing, and a marker how a transaction ended.
+type cursors struct {
+	cluster *cluster
+
+	reading  longlock.Mutex // guards the rest, and the table's readTo and compressed
+	table    *cursorTable   // nil until it is read; another one after a loss
+	verified uint64         // pool.breaks before the last check
+}
+
+// current returns the table, which it checks if a broker may have lost records since the last call.
+func (c *cursors) current(ctx context.Context, edge string) (*cursorTable, error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	breaks := c.cluster.breaks.Load()
+	if c.table != nil && c.verified != breaks {
+		if err := c.checkNewest(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if c.table == nil {
+		if err := c.read(ctx, edge); err != nil {
+			return nil, err
+		}
+	}
+	c.verified = breaks
+	return c.table, nil
+}
+
+// checkNewest drops the table unless the partition still has its newest cursor, which compaction keeps.
+func (c *cursors) checkNewest(ctx context.Context) error {
+	t := c.table
+	t.mu.Lock()
+	newest := t.newest
+	t.mu.Unlock()
+	batches, err := c.cluster.fetch(ctx, t.partition, newest.offset, 1)
+	if _, missing := errors.AsType[*missingError](err); err != nil && !missing && !hasCode(err, kerr.OffsetOutOfRange) {
+		return err
+	}
+	var found cursorRecord
+	if len(batches) > 0 && newest.name != "" {
+		found, _ = parseCursor(&batches[0])
+	}
+	if err != nil || found != newest {
+		// A commit may have let compaction remove that record meanwhile. Reading all is then needless, but harmless.
+		c.table = nil
+	}
+	return nil
+}
+
+// read makes a new table.
+func (c *cursors) read(ctx context.Context, edge string) error {
+	p, err := c.cluster.cursorPartition(ctx, edge)
+	if err != nil {
+		return err
+	}
+	t := &cursorTable{
+		partition: p, prefix: namePrefix(edge), store: c.cluster.clusterID(),
+		committed: map[string]cursorRecord{}, undecided: map[int64]cursorRecord{},
+	}
+	// The leader of a new topic may learn of it after the broker that has created it.
+	err = poll(ctx, creationTime, []*kerr.Error{kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition, kerr.LeaderNotAvailable}, func() error {
+		t.readTo, err = c.cluster.offset(ctx, p, earliest)
+		return err
+	})
+	if err == nil {
+		_, err = c.cluster.fetch(ctx, p, t.readTo, 1) // shows the right to read, also in an empty partition
+	}
+	if err == nil {
+		err = c.catchUp(ctx, t)
+	}
+	if err == nil {
+		c.table = t
+	}
+	return err
+}
+
+// catchUp reads what follows the last read.
+func (c *cursors) catchUp(ctx context.Context, t *cursorTable) error {
+	end, err := c.cluster.offset(ctx, t.partition, latest)
+	if err != nil {
+		return err
+	}
+	if end < t.readTo {
+		return kerr.OffsetOutOfRange
+	}
+	if err := c.cluster.scan(ctx, t.partition, t.readTo, end, t.apply); err != nil {
+		return err
+	}
+	if t.readTo = end; t.compressed {
+		return forbid("the topic " + CursorTopic + " has compressed records; delete it, and create it with compression.type=uncompressed")
+	}
+	return nil
+}
+
+// final returns the cursor of a producer that has just been initialized, and its table. certain is false if the
+// partition lacks the end of the last transaction.
+func (c *cursors) final(ctx context.Context, edge, name string, alone bool) (t *cursorTable, r cursorRecord, certain bool, err error) {
+	if t, err = c.current(ctx, edge); err != nil {
+		return nil, r, false, err
+	}
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	if !alone {
+		err = c.catchUp(ctx, t)
+	}
+	r, undecided := t.get(name)
+	if err == nil && undecided.name != "" {
+		err = c.findMarker(ctx, t, undecided)
+		r, undecided = t.get(name)
+	}
+	if hasCode(err, kerr.OffsetOutOfRange) || err == nil && (undecided.name != "" || t != c.table) {
+		c.table = nil
+		if err = c.read(ctx, edge); err != nil {
+			return nil, r, false, err
+		}
+		t = c.table
+		r, undecided = t.get(name)
+	}
+	return t, r, undecided.name == "", err
+}
+
+// findMarker reads from a record to the end of its transaction. The record stays undecided if either is missing.
+func (c *cursors) findMarker(ctx context.Context, t *cursorTable, r cursorRecord) error {
+	end, err := c.cluster.offset(ctx, t.partition, latest)
+	if err != nil {
+		return err
+	}
+	present := false
+	return c.cluster.scan(ctx, t.partition, r.offset, end, func(b *kmsg.RecordBatch) bool {
+		if !present {
+			found, _ := parseCursor(b)
+			present = found == r
+			return present
+		}
+		if committed, ok := parseMarker(b); ok && b.ProducerID == r.producerID {
+			t.decide(r.producerID, b.FirstOffset, committed)
+		}
+		return b.ProducerID != r.producerID
+	})
+}
+
+// namePrefix begins the transactional ids of an edge.
+func namePrefix(edge string) string { return "sluice/" + edge + "/" }

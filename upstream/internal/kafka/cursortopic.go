@@ -1,0 +1,143 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// CursorTopic holds the cursors of all edges. A record's key is the transactional id of a source, and its value is
+// "NEXT FINGERPRINT" in decimal. Each edge uses one partition.
+const CursorTopic = "SLUICE_CURSORS"
+
+const (
+	cursorPartitions = 32
+	fetchBytes       = 1 << 20
+)
+
+// cursorSettings keep the partitions short, because each start of a sender reads one.
+var cursorSettings = [...][2]string{
+	{"cleanup.policy", "compact"}, {"compression.type", "uncompressed"}, {"segment.bytes", "1048576"},
+	{"segment.ms", "600000"}, {"delete.retention.ms", "600000"}, {"min.cleanable.dirty.ratio", "0.2"},
+}
+
+// cursorPartition returns the partition of an edge's cursors. It creates the topic if that is missing.
+func (c *cluster) cursorPartition(ctx context.Context, edge string) (partition, error) {
+	t, err := c.refresh(ctx, CursorTopic, false)
+	if hasCode(err, kerr.UnknownTopicOrPartition) {
+		if err = c.createCursorTopic(ctx); err == nil {
+			err = poll(ctx, c.timeout, []*kerr.Error{kerr.UnknownTopicOrPartition, kerr.LeaderNotAvailable}, func() error {
+				t, err = c.refresh(ctx, CursorTopic, false)
+				return err
+			})
+		}
+	} else if err == nil {
+		err = c.checkCompaction(ctx)
+	}
+	if err != nil {
+		return partition{}, err
+	}
+	return partition{CursorTopic, partitionOfKey([]byte(edge), min(len(t.leaders), cursorPartitions))}, nil
+}
+
+func (c *cluster) createCursorTopic(ctx context.Context) error {
+	topic := kmsg.CreateTopicsRequestTopic{Topic: CursorTopic, NumPartitions: cursorPartitions, ReplicationFactor: -1}
+	for _, s := range cursorSettings {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: s[0], Value: &s[1]})
+	}
+	c.mu.Lock()
+	if len(c.advertised) >= 3 { // the cluster's default is 1 unless someone has changed it
+		topic.ReplicationFactor = 3
+	}
+	c.mu.Unlock()
+	request := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: int32(c.timeout.Milliseconds() * 3 / 4)}
+	response, err := await[*kmsg.CreateTopicsResponse](ctx, c.ask(ctx, request))
+	if err != nil {
+		return err
+	}
+	created, err := only(response.Topics)
+	if err != nil {
+		return err
+	}
+	switch err := errorOf(created.ErrorCode, created.ErrorMessage); {
+	case err == nil, hasCode(err, kerr.TopicAlreadyExists):
+		return nil
+	case kerr.IsRetriable(err) && !hasCode(err, kerr.NotController):
+		return fmt.Errorf("cannot create the topic %s: %w", CursorTopic, err)
+	default:
+		return forbid(fmt.Sprintf("the topic %s is missing and cannot be created (%v)", CursorTopic, err))
+	}
+}
+
+// checkCompaction makes sure that retention deletes no cursor, if the user may ask.
+func (c *cluster) checkCompaction(ctx context.Context) error {
+	response, err := await[*kmsg.DescribeConfigsResponse](ctx, c.ask(ctx, &kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{
+			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: CursorTopic, ConfigNames: []string{"cleanup.policy"}},
+		},
+	}))
+	if errors.Is(err, errUnsupported) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, resource := range response.Resources {
+		for _, setting := range resource.Configs {
+			if setting.Name == "cleanup.policy" && setting.Value != nil && *setting.Value != "compact" {
+				return forbid(fmt.Sprintf("the topic %s has cleanup.policy=%.40q instead of compact", CursorTopic, *setting.Value))
+			}
+		}
+	}
+	return nil
+}
+
+// fetch returns about maxBytes of batches from an offset on, committed or not, and at least one if there is any.
+// Reading only committed ones would wait for the open transactions of other edges.
+func (c *cluster) fetch(ctx context.Context, p partition, from int64, maxBytes int32) ([]kmsg.RecordBatch, error) {
+	leader, err := c.leader(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	wanted := kmsg.NewFetchRequestTopicPartition()
+	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.index, from, maxBytes
+	request := kmsg.NewPtrFetchRequest()
+	request.MaxBytes, request.Topics = maxBytes, []kmsg.FetchRequestTopic{{Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	response, err := await[*kmsg.FetchResponse](ctx, c.start(ctx, leader, request))
+	if err != nil {
+		return nil, c.failed(p, err)
+	}
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		return nil, c.failed(p, cmp.Or(errorOf(response.ErrorCode, nil), errIncomplete))
+	}
+	fetched := &response.Topics[0].Partitions[0]
+	if fetched.ErrorCode != 0 {
+		return nil, c.failed(p, errorOf(fetched.ErrorCode, nil))
+	}
+	return splitBatches(fetched.RecordBatches)
+}
+
+// scan calls visit with the batches in [from, to) until that returns false. It begins with small fetches.
+func (c *cluster) scan(ctx context.Context, p partition, from, to int64, visit func(*kmsg.RecordBatch) bool) error {
+	for size := int32(4 << 10); from < to; size = min(16*size, fetchBytes) {
+		batches, err := c.fetch(ctx, p, from, size)
+		if err != nil {
+			return err
+		}
+		began := from
+		for i := range batches {
+			b := &batches[i]
+			if b.FirstOffset >= from && (b.FirstOffset >= to || !visit(b)) {
+				return nil
+			}
+			from = max(from, b.FirstOffset+int64(b.LastOffsetDelta)+1)
+		}
+		if from == began {
+			return c.failed(p, kerr.OffsetNotAvailable)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// errorOf returns nil for the code 0. A broker's own text is quoted.
+func errorOf(code int16, text *string) error {
+	if code == 0 {
+		return nil
+	}
+	if text == nil || *text == "" {
+		return kerr.ErrorForCode(code)
+	}
+	return &codeError{kerr.TypedErrorForCode(code), *text}
+}
+
+// A codeError is an error code with a broker's text in place of the general one.
+type codeError struct {
+	code *kerr.Error
+	text string
+}
+
+func (e *codeError) Error() string { return fmt.Sprintf("%s: %.300q", e.code.Message, e.text) }
+func (e *codeError) Unwrap() error { return e.code }
+
+// hasCode reports whether a broker has responded with one of the codes.
+func hasCode(err error, codes ...*kerr.Error) bool {
+	code, ok := errors.AsType[*kerr.Error](err)
+	return ok && slices.Contains(codes, code)
+}
+
+// isResponse reports whether a broker has responded with any error code.
+func isResponse(err error) bool {
+	_, ok := errors.AsType[*kerr.Error](err)
+	return ok
+}
+
+// The classes of error codes, after the brokers' LogValidator, UnifiedLog and TransactionCoordinator.
+var (
+	// tooLarge is about a batch, and so permanent only for a batch of one record.
+	tooLarge = []*kerr.Error{kerr.MessageTooLarge, kerr.RecordListTooLarge}
+	// fenced means that the coordinator has ended the transaction: it took too long, or a clone has the id.
+	fenced = []*kerr.Error{kerr.ProducerFenced, kerr.InvalidProducerEpoch}
+	// outdated is cured by new metadata or a new producer epoch.
+	outdated = append([]*kerr.Error{
+		kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition, kerr.FencedLeaderEpoch, kerr.NotCoordinator, kerr.InvalidTxnState,
+		kerr.InvalidProducerIDMapping, kerr.UnknownProducerID, kerr.OutOfOrderSequenceNumber, kerr.TransactionAbortable,
+	}, fenced...)
+	// mayBeStored can follow an append.
+	mayBeStored = []*kerr.Error{
+		kerr.RequestTimedOut, kerr.NotEnoughReplicasAfterAppend, kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition,
+		kerr.KafkaStorageError, kerr.UnknownServerError, kerr.NetworkException,
+	}
+	// underWay means that the cluster is doing what the request needs.
+	underWay = []*kerr.Error{kerr.ConcurrentTransactions, kerr.CoordinatorLoadInProgress, kerr.OffsetNotAvailable}
+)
+
+// poll repeats a request that changes nothing while the cluster responds with one of the codes, for at most limit.
+func poll(ctx context.Context, limit time.Duration, codes []*kerr.Error, request func() error) error {
+	const firstPause, longestPause = 5 * time.Millisecond, time.Second
+	for pause, end := firstPause, time.Now().Add(limit); ; pause = min(2*pause, longestPause) {
+		if err := request(); !hasCode(err, codes...) || time.Until(end) < pause || !wake.Sleep(ctx, pause) {
+			return err
+		}
+	}
+}
+
+// only returns the element of a list in a response, which must have one for the one of the request.
+func only[T any](list []T) (*T, error) {
+	if len(list) != 1 {
+		return nil, errIncomplete
+	}
+	return &list[0], nil
+}
+
+var errIncomplete = errors.New("a broker's response does not match the request")

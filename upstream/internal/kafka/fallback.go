@@ -1,0 +1,78 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/sluicemq/sluice/internal/health"
+)
+
+var atLeastOnce = health.Kind{Code: "upstream-at-least-once", Severity: health.Notice,
+	Fix: "For exactly once, see docs/reference/forwarding.md#kafka. Transactions are tried again every few minutes."}
+
+// A forbiddenError says why the cluster or the user's rights rule out transactions with a cursor.
+type forbiddenError struct{ reason string }
+
+func (e *forbiddenError) Error() string { return e.reason }
+
+func forbid(reason string) error { return &forbiddenError{reason} }
+
+// forbidden returns what an error of the cursors or a coordinator says about transactions, or nil if it may pass.
+// Falling back in an outage would make duplicates.
+func (d *Driver) forbidden(ctx context.Context, err error, hadCursor bool) *forbiddenError {
+	if known, ok := errors.AsType[*forbiddenError](err); ok {
+		return known
+	}
+	switch {
+	case errors.Is(err, errUnsupported), hasCode(err, kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat):
+		return &forbiddenError{"the cluster has no transactions"}
+	case hasCode(err, kerr.TransactionalIDAuthorizationFailed, kerr.ClusterAuthorizationFailed):
+		return &forbiddenError{"the user may not write with the transactional ids that begin with " + namePrefix(d.Ledger().Edge())}
+	case hasCode(err, kerr.TopicAuthorizationFailed):
+		return &forbiddenError{"the user may not read and write the topic " + CursorTopic}
+	case hasCode(err, kerr.InvalidTransactionTimeout):
+		return &forbiddenError{"the cluster's transaction.max.timeout.ms is too short"}
+	case hasCode(err, kerr.CoordinatorNotAvailable) && !hadCursor:
+		if _, err := d.cluster.refresh(ctx, "__transaction_state", false); hasCode(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed) {
+			return &forbiddenError{"the cluster has no transaction coordinator; it may have fewer brokers than transaction.state.log.replication.factor"}
+		}
+	}
+	return nil
+}
+
+// fallBack sends without transactions from now on, or with them again if cause is nil.
+func (d *Driver) fallBack(cause *forbiddenError) {
+	switch previous := d.fallback.Swap(cause); {
+	case previous == nil && cause != nil:
+		d.o.Logger.Warn("forwarding at least once, without transactions", "cause", cause.reason)
+	case previous != nil && cause == nil:
+		d.o.Logger.Info("forwarding with transactions again")
+	}
+}
+
+// retryTransactions ends the fallback if an empty transaction works.
+func (d *Driver) retryTransactions(ctx context.Context) {
+	p := producer{name: namePrefix(d.Ledger().Edge()) + "probe"}
+	table, err := d.cursors.current(ctx, d.Ledger().Edge())
+	if err == nil {
+		_, err = p.initialize(ctx, d.cluster, d.transactionMillis.Load())
+	}
+	if err == nil {
+		err = p.begin(ctx, d.cluster, []*batch{{partition: table.partition}})
+	}
+	if err == nil {
+		err = p.end(ctx, d.cluster, false)
+	}
+	if cause := d.forbidden(ctx, err, false); cause != nil || err == nil {
+		d.fallBack(cause)
+	}
+}
+
+func (d *Driver) problems(upstream string) (found health.List) {
+	if cause := d.fallback.Load(); cause != nil {
+		found.Addf(atLeastOnce, upstream, "upstream %s gets messages at least once, not exactly once: %s", upstream, cause.reason)
+	}
+	return found
+}

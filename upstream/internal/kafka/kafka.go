@@ -1,0 +1,176 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/template"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// Options configure a Driver. Only URL is required.
+type Options struct {
+	URL     string // kafka://host:port or tls://host:port; several are separated by commas
+	TLS     *tls.Config
+	Network sockets.Network // nil: the operating system's
+
+	User, Password string
+	SASL           string // scram-sha-512, scram-sha-256 or plain; default: those that the broker offers
+
+	Topic string // template; default "{topic}"
+	// Timeout limits a handshake, and the wait for a response while no bytes move; default 10 s.
+	Timeout time.Duration
+	Logger  *slog.Logger // nil: discard
+}
+
+const (
+	// siteName is Site.Broker for all Kafka clusters.
+	siteName = "kafka"
+	// An open transaction holds up the read_committed consumers of its partitions, so its timeout starts short. It
+	// grows on a link that needs more, up to the brokers' default limit.
+	firstTransactionTimeout, longestTransactionTimeout = time.Minute, 15 * time.Minute
+)
+
+// A Driver sends to one Kafka cluster.
+type Driver struct {
+	*forward.Core
+	o       Options
+	topic   template.Template
+	site    forward.Site
+	cluster *cluster
+	cursors cursors
+	tails   tails
+
+	lastTable         atomic.Pointer[cursorTable]
+	fallback          atomic.Pointer[forbiddenError] // nil while transactions are used
+	transactionMillis atomic.Int32
+	uncompressed      atomic.Bool // the cluster has rejected compression
+
+	mu      sync.Mutex
+	sources map[forward.Source]*source
+}
+
+// A source is what the driver keeps between the batches of one. Its State guards it.
+type source struct {
+	producer
+	table *cursorTable // from which the State has its cursor
+
+	batchBytes int // of records for one partition; halved when a broker finds a batch too large
+	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
+	suspectFrom, suspectTo int64
+	untimedUntil           time.Time // a broker has rejected this host's time
+}
+
+// New checks o. It opens no connection.
+func New(o Options) (*Driver, error) {
+	o.Timeout, o.Logger = cmp.Or(o.Timeout, 10*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Topic = cmp.Or(o.Topic, "{topic}")
+	servers, err := link.Kafka.ParseServers(o.URL)
+	if err != nil {
+		return nil, err
+	}
+	mechanisms, err := mechanismsOf(&o)
+	if err != nil {
+		return nil, err
+	}
+	d := &Driver{o: o, sources: map[forward.Source]*source{}}
+	if d.topic, err = template.ParseAddress(o.Topic); err != nil {
+		return nil, fmt.Errorf("topic: %w", err)
+	}
+	d.cluster = &cluster{topics: map[string]*topicState{}, pool: &pool{
+		link: link.Wrap(o.Network, link.Hosts(servers)), tls: link.ClientTLS(o.TLS, servers[0]), timeout: o.Timeout,
+		mechanisms: mechanisms, broken: wake.NewSignal(), brokers: map[string]*broker{}, conns: map[*conn]bool{},
+	}}
+	for _, s := range servers {
+		d.cluster.seeds = append(d.cluster.seeds, strings.ToLower(s.Address))
+	}
+	slices.Sort(d.cluster.seeds)
+	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(strings.Join(d.cluster.seeds, ",")))}
+	d.cursors.cluster = d.cluster
+	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]int64{}
+	d.tails.positions = map[forward.Source]map[partition]*forward.Position{}
+	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
+	d.Core = forward.New(d, o.Logger)
+	return d, nil
+}
+
+// Serve watches for losses until ctx ends, and then closes all connections.
+func (d *Driver) Serve(ctx context.Context) error {
+	d.cluster.setStopped(false)
+	stopped := make(chan struct{})
+	context.AfterFunc(ctx, func() { // at once, because the audit may wait for a sender's dial or write
+		d.cluster.setStopped(true)
+		close(stopped)
+	})
+	d.audit(ctx)
+	<-stopped
+	return nil
+}
+
+// Reset drops all connections, and with Resolve the metadata.
+func (d *Driver) Reset(r forward.Remedy) {
+	if r == forward.Resolve {
+		d.cluster.forget()
+	}
+	d.cluster.closeAll()
+}
+
+// Features implements forward.Sender.
+func (d *Driver) Features() forward.Features {
+	return forward.Features{
+		Destination: fmt.Sprintf("kafka %s topic=%s", strings.Join(d.cluster.seeds, ","), d.o.Topic),
+		Pipelined:   true, UseLedger: d.UseLedger, Link: d.cluster.link, Problems: d.problems,
+		Probe:  d.cluster.verify,
+		Verify: func(ctx context.Context, _ string) error { return d.cluster.verify(ctx) },
+	}
+}
+
+func (d *Driver) source(key forward.Source) *source {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.sources[key] == nil {
+		d.sources[key] = &source{batchBytes: defaultBatchBytes}
+	}
+	return d.sources[key]
+}
+
+// nameOf returns the transactional id of a source.
+func (d *Driver) nameOf(st *forward.State) string {
+	return namePrefix(d.Ledger().Edge()) + d.Ledger().SourceName(&st.Note)
+}
+
+// open fences the earlier requests of a locked source, and gives it its cursor. first is its next offset.
+func (d *Driver) open(ctx context.Context, st *forward.State, first int64) error {
+	s, name := d.source(st.Source), d.nameOf(st)
+	if st.Ticket, s.table = 0, nil; s.name != name {
+		s.producer = producer{name: name}
+	}
+	alone, err := s.initialize(ctx, d.cluster, d.transactionMillis.Load())
+	if err != nil {
+		return err
+	}
+	table, cursor, certain, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone)
+	if err != nil {
+		s.sequences = nil // the next attempt must not trust the table either
+		return err
+	}
+	if !certain {
+		st.ReportDuplicates(max(first, st.Acked, cursor.next), forward.CauseUnanswered)
+	}
+	s.table = table
+	st.Resume(d.site, &forward.Cursor{Store: table.store, Cursor: name, Ticket: 1, Next: cursor.next, Fingerprint: cursor.fingerprint}, first)
+	return nil
+}

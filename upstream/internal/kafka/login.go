@@ -1,0 +1,111 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+// mechanismsOf returns the SASL mechanisms to try, the strongest first.
+func mechanismsOf(o *Options) ([]sasl.Mechanism, error) {
+	if o.User == "" {
+		return nil, nil
+	}
+	hashed := scram.Auth{User: o.User, Pass: o.Password}
+	all := []sasl.Mechanism{hashed.AsSha512Mechanism(), hashed.AsSha256Mechanism(), plain.Auth{User: o.User, Pass: o.Password}.AsMechanism()}
+	if o.SASL == "" || o.SASL == "auto" {
+		return all, nil
+	}
+	if i := slices.IndexFunc(all, func(m sasl.Mechanism) bool { return strings.EqualFold(m.Name(), o.SASL) }); i >= 0 {
+		return all[i : i+1], nil
+	}
+	return nil, fmt.Errorf("there is no SASL mechanism %q", o.SASL)
+}
+
+// A loginError says that a broker has rejected the credentials or their mechanism.
+type loginError struct {
+	error
+	offered []string // mechanisms
+}
+
+func (e *loginError) Unwrap() error { return e.error }
+
+// handshake agrees on versions, and logs in unless mechanism is nil.
+func (c *conn) handshake(ctx context.Context, mechanism sasl.Mechanism) error {
+	response, err := await[*kmsg.ApiVersionsResponse](ctx, c.start(ctx, kmsg.NewPtrApiVersionsRequest()))
+	if wasClosed(err) {
+		return fmt.Errorf("%w; check the port, and whether it needs TLS", err)
+	} else if err != nil {
+		return err
+	}
+	if err := errorOf(response.ErrorCode, nil); err != nil {
+		return err
+	}
+	c.versions = map[int16]int16{}
+	for _, theirs := range response.ApiKeys {
+		ours, known := spoken[kmsg.Key(theirs.ApiKey)]
+		if most := min(ours.most, theirs.MaxVersion); known && most >= max(ours.least, theirs.MinVersion) {
+			c.versions[theirs.ApiKey] = most
+		}
+	}
+	if mechanism != nil {
+		return c.logIn(ctx, mechanism)
+	}
+	// A broker that wants a login closes the connection at the first other request.
+	_, err = await[*kmsg.MetadataResponse](ctx, c.start(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}))
+	if wasClosed(err) {
+		return fmt.Errorf("%w; it may need user and password", err)
+	}
+	return err
+}
+
+func wasClosed(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
+
+func (c *conn) logIn(ctx context.Context, mechanism sasl.Mechanism) error {
+	began := time.Now()
+	offer, err := await[*kmsg.SASLHandshakeResponse](ctx, c.start(ctx, &kmsg.SASLHandshakeRequest{Mechanism: mechanism.Name()}))
+	if err != nil {
+		return err
+	}
+	rejected := func(cause error) error {
+		return &loginError{fmt.Errorf("broker %s rejects the login with %s: %w", c.address, mechanism.Name(), cause), offer.SupportedMechanisms}
+	}
+	switch offer.ErrorCode {
+	case 0:
+	case kerr.IllegalSaslState.Code:
+		return rejected(errors.New("this port takes no user and password"))
+	default:
+		return rejected(fmt.Errorf("it offers %.100q", strings.Join(offer.SupportedMechanisms, ", ")))
+	}
+	session, message, err := mechanism.Authenticate(ctx, c.address)
+	for done := false; err == nil && (!done || len(message) > 0); {
+		var response *kmsg.SASLAuthenticateResponse
+		if response, err = await[*kmsg.SASLAuthenticateResponse](ctx, c.start(ctx, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})); err != nil {
+			return err
+		}
+		if response.ErrorCode != 0 {
+			return rejected(errorOf(response.ErrorCode, response.ErrorMessage))
+		}
+		if lifetime := time.Duration(response.SessionLifetimeMillis) * time.Millisecond; lifetime > 0 {
+			c.expires = began.Add(lifetime - lifetime/4)
+		}
+		if message = nil; !done {
+			done, message, err = session.Challenge(response.SASLAuthBytes)
+		}
+	}
+	if err != nil {
+		return rejected(fmt.Errorf("%.200q", err.Error()))
+	}
+	return nil
+}

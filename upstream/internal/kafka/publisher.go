@@ -1,0 +1,172 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/template"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// HeaderBorn is when the producer made the message, in Unix milliseconds. The record's timestamp is the time of
+// forwarding, because retention would delete an old backlog at once.
+const HeaderBorn = "SLUICE_BORN"
+
+const (
+	// defaultBatchBytes is below the brokers' default message.max.bytes.
+	defaultBatchBytes = 1_000_000
+	// maxRequestBytes bounds the records of one request, whose bodies may have been compressed in the spool.
+	maxRequestBytes = 8 << 20
+	// recordOverhead bounds what a record takes besides its key, value and headers.
+	recordOverhead = 32
+)
+
+// A publisher sends one batch of the core.
+type publisher struct {
+	d             *Driver
+	ctx           context.Context
+	transfer      *forward.Transfer
+	source        *source
+	transactional bool
+
+	topicName, headers, record []byte // reused for each message
+}
+
+// Open implements forward.Driver.
+func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
+	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source)}
+}
+
+func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+	d, st := p.d, p.transfer.State
+	if p.transactional = d.fallback.Load() == nil; p.transactional {
+		table, err := d.table(p.ctx)
+		if err == nil && (st.Ticket == 0 || p.source.table != table) {
+			err = d.open(p.ctx, st, ms[0].QueueOffset)
+		}
+		if cause := d.forbidden(p.ctx, err, st.Site.Broker == siteName); cause != nil {
+			d.fallBack(cause)
+			p.transactional = false
+		} else if err != nil {
+			return forward.Caps{}, err
+		}
+	}
+	st.LoseBehindCursor(d.tails.takeLoss(st.Source))
+	if p.transactional {
+		return forward.Caps{Dedup: forward.DedupCursor}, nil
+	}
+	st.Site, st.Landed, st.Ticket = forward.Site{}, 0, 0
+	return forward.Caps{Dedup: forward.DedupNone}, nil
+}
+
+// Prepare makes records of the messages up to the first that cannot join them.
+func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	r := &request{publisher: p, last: map[partition]*batch{}}
+	for i := range ms {
+		suspect := ms[i].QueueOffset >= p.source.suspectFrom && ms[i].QueueOffset < p.source.suspectTo
+		if i > 0 && (suspect || r.bytes >= maxRequestBytes) {
+			break
+		}
+		added, more, err := r.add(&ms[i], i)
+		if err != nil && i == 0 {
+			return nil, err
+		}
+		if added {
+			r.slots, r.fingerprint = slots[:i+1], cargo.Fingerprint(&ms[i])
+		}
+		if !more || suspect {
+			break
+		}
+	}
+	return r, nil
+}
+
+// add makes a record of the request's ith message, unless it must wait for the next request. more means that others
+// may follow it.
+func (r *request) add(spooled *message.Message, i int) (added, more bool, err error) {
+	m, err := r.transfer.Export(spooled)
+	if err != nil {
+		return false, false, err
+	}
+	key := r.transfer.KeyOf(m)
+	at, err := r.partitionOf(m, key)
+	if err != nil {
+		return false, false, err
+	}
+	r.headers = message.AppendPropertiesIf(r.headers[:0], m.Properties, func(name []byte) bool { return string(name) != HeaderBorn })
+	r.headers = message.AppendProperty(r.headers, HeaderBorn, strconv.FormatInt(m.BornTimestamp, 10))
+	size := len(key) + len(m.Body) + len(r.headers) + len(r.headers)/4 + recordOverhead
+	// A record that the broker may find too large goes alone, so that its rejection aborts no others.
+	alone := size > r.source.batchBytes
+	b := r.last[at]
+	full := b != nil && len(b.records)+size > r.source.batchBytes
+	// Without sequence numbers, a partition's second batch could be stored after its first has failed.
+	if i > 0 && alone || full && !r.transactional {
+		return false, false, nil
+	}
+	if b == nil || full {
+		b = &batch{partition: at, bad: -1}
+		r.last[at], r.batches = b, append(r.batches, b)
+	}
+	b.add(key, m.Body, r.headers, &r.record)
+	b.slots, r.bytes = append(b.slots, i), r.bytes+size
+	return true, !alone, nil
+}
+
+// partitionOf keeps the messages of a local queue that have no key in one partition.
+func (r *request) partitionOf(m *message.Message, key []byte) (partition, error) {
+	r.topicName = r.d.topic.AppendEscaped(r.topicName[:0], m, appendTopicPart)
+	if r.state == nil || r.topic != string(r.topicName) {
+		r.topic, r.state = string(r.topicName), nil
+		if err := template.CheckKafkaTopic(r.topic); err != nil {
+			return partition{}, &forward.RejectedError{Reason: err.Error()}
+		} else if r.topic == CursorTopic {
+			return partition{}, &forward.RejectedError{Reason: "the topic " + CursorTopic + " is reserved"}
+		}
+		state, err := r.d.cluster.topic(r.ctx, r.topic)
+		if _, missing := errors.AsType[*missingError](err); missing && slices.ContainsFunc(r.d.topic.Fields(), variesInQueue) {
+			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
+		} else if err != nil {
+			return partition{}, err
+		}
+		spread := crc32.ChecksumIEEE([]byte(r.d.Ledger().Edge()))>>1 + uint32(r.transfer.Source.Queue)
+		r.state, r.unkeyed = state, int32(spread%uint32(len(state.leaders)))
+	}
+	if key == nil {
+		return partition{r.topic, r.unkeyed}, nil
+	}
+	return partition{r.topic, partitionOfKey(key, len(r.state.leaders))}, nil
+}
+
+// variesInQueue reports whether a template's field can differ between the messages of a queue.
+func variesInQueue(field string) bool {
+	return field != "topic" && field != "queue" && field != "property."+forward.PropertyEdge
+}
+
+// appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.
+func appendTopicPart(dst []byte, value string) []byte {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	for _, c := range value {
+		if !strings.ContainsRune(allowed, c) {
+			c = '_'
+		}
+		dst = append(dst, byte(c))
+	}
+	return dst
+}
+
+func (p *publisher) Close() {}
+
+func (p *publisher) Explain(err error) error {
+	_, broken := errors.AsType[*connError](err)
+	if forward.Rejection(err) == nil && (hasCode(err, outdated...) || broken && !errors.Is(err, forward.ErrUnanswered)) {
+		return &forward.StaleError{Err: err}
+	}
+	return err
+}

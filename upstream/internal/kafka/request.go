@@ -1,0 +1,186 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+// A request is the records that are committed together or, without transactions, sent at once.
+type request struct {
+	*publisher
+	slots       []forward.Slot
+	fingerprint int64 // of the last message
+	batches     []*batch
+	bytes       int
+
+	// While it is prepared.
+	last    map[partition]*batch
+	topic   string
+	state   *topicState
+	unkeyed int32 // partition
+}
+
+var errLost = fmt.Errorf("%w: Kafka has lost records", forward.ErrRestart)
+
+// Send returns when the outcome is known.
+func (r *request) Send() (int, error) {
+	if r.transactional {
+		return len(r.slots), r.transact()
+	}
+	return len(r.slots), r.sendPlain()
+}
+
+func (r *request) Wait()                    {}
+func (r *request) Settle() forward.Response { return forward.Response{} }
+
+func (r *request) end() int64 { return r.slots[len(r.slots)-1].Offset + 1 }
+
+func (r *request) transact() error {
+	d, s, st := r.d, r.source, r.transfer.State
+	cursor := cursorRecord{name: s.name, next: r.end(), fingerprint: r.fingerprint, producerID: s.id}
+	began := time.Now()
+	err := r.stage(&cursor)
+	if err == nil {
+		forward.Mark(r.slots, forward.Unknown)
+		s.table.propose(cursor)
+		err = s.end(r.ctx, d.cluster, true)
+	} else if _, broken := errors.AsType[*connError](err); !broken && s.coordinator != "" {
+		_ = s.end(r.ctx, d.cluster, false) // lets consumers go on; else the next initialization aborts it
+	}
+	if hasCode(err, fenced...) {
+		st.Fenced++
+		if millis := d.transactionMillis.Load(); time.Since(began).Milliseconds() >= int64(millis) {
+			d.transactionMillis.CompareAndSwap(millis, min(2*millis, int32(longestTransactionTimeout.Milliseconds())))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	s.table.decide(s.id, cursor.offset, true)
+	st.Landed = cursor.next
+	forward.Mark(r.slots, forward.Stored)
+	r.watch(r.batches)
+	return nil
+}
+
+// stage writes the records and the cursor in a new transaction, and sets the cursor's offset.
+func (r *request) stage(cursor *cursorRecord) error {
+	d, s := r.d, r.source
+	position := &batch{partition: s.table.partition, bad: -1}
+	position.add([]byte(cursor.name), cursor.value(), nil, &r.record)
+	batches := append(r.batches[:len(r.batches):len(r.batches)], position)
+	err := s.begin(r.ctx, d.cluster, batches)
+	if err != nil && !hasCode(err, kerr.TopicAuthorizationFailed) {
+		if cause := d.forbidden(r.ctx, err, true); cause != nil {
+			d.fallBack(cause)
+			return fmt.Errorf("%w: %w", forward.ErrRestart, err)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	lost := r.produce(&s.name, batches, func(b *batch) stamp {
+		st := s.stamp(b, r.stamp())
+		if b == position {
+			st.compression = forward.Uncompressed
+		}
+		return st
+	})
+	if failed := firstFailed(batches); failed != nil {
+		return r.diagnose(failed)
+	}
+	// A restored cluster may know the producer's epoch, and yet lack the cursor that this one follows.
+	table, err := d.table(r.ctx)
+	if cursor.offset = position.end - 1; err == nil && (lost || table != s.table) {
+		return errLost
+	}
+	return err
+}
+
+func (r *request) sendPlain() error {
+	r.produce(nil, r.batches, func(*batch) stamp { return r.stamp() })
+	var stored []*batch
+	for _, b := range r.batches {
+		status := forward.Refused
+		if b.err == nil {
+			status, stored = forward.Stored, append(stored, b)
+		} else if b.sent && (!isResponse(b.err) || hasCode(b.err, mayBeStored...)) {
+			status = forward.Unknown
+		}
+		for _, i := range b.slots {
+			r.slots[i].Status = status
+		}
+	}
+	r.watch(stored)
+	if failed := firstFailed(r.batches); failed != nil {
+		return r.diagnose(failed)
+	}
+	return nil
+}
+
+// produce sends batches, and reports whether their offsets show that a partition has lost records.
+func (r *request) produce(transactionalID *string, batches []*batch, stampOf func(*batch) stamp) (lost bool) {
+	expected := r.d.tails.ends(batches)
+	r.d.CountWire(r.d.cluster.produce(r.ctx, transactionalID, batches, stampOf))
+	for i, b := range batches {
+		if b.err == nil && r.d.tails.cut(b.partition, expected[i], b.end-int64(b.count)) {
+			lost = true
+			r.d.cluster.broken.Notify()
+		}
+	}
+	return lost
+}
+
+// watch has stored batches checked for losses. A dead letter's replay cannot be sent again.
+func (r *request) watch(batches []*batch) {
+	if r.transfer.Source.Spooled() {
+		r.d.tails.acknowledged(r.transfer.Source, r.slots[0].Offset, r.end(), batches)
+	}
+}
+
+// earliestClock is before any date that a host with a set clock can have.
+var earliestClock = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// stamp returns the stamp of a batch outside a transaction.
+func (r *request) stamp() stamp {
+	now := time.Now()
+	s := stamp{producerID: -1, epoch: -1, sequence: -1, timestamp: now.UnixMilli(), compression: r.transfer.Compression}
+	if now.Before(earliestClock) || now.Before(r.source.untimedUntil) { // retention then goes by the broker's clock
+		s.timestamp = noTimestamp
+	}
+	if r.d.uncompressed.Load() {
+		s.compression = forward.Uncompressed
+	} else if s.compression == forward.Auto {
+		s.compression = forward.Zstd
+	}
+	return s
+}
+
+// diagnose returns the error of a failed batch. If another form of the request can help, it prepares that and
+// returns ErrRestart. A message is rejected only when it has been sent alone.
+func (r *request) diagnose(b *batch) error {
+	s, current := r.source, r.stamp()
+	switch invalid := hasCode(b.err, kerr.InvalidRecord); {
+	case hasCode(b.err, kerr.InvalidTimestamp) && current.timestamp != noTimestamp:
+		s.untimedUntil = time.Now().Add(time.Hour)
+		r.d.o.Logger.Warn("Kafka rejects the time of this host, so records get no timestamp for an hour", "error", b.err)
+	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
+	case b.topic == CursorTopic, !invalid && !hasCode(b.err, tooLarge...):
+		return b.err
+	case len(r.slots) == 1:
+		return &forward.RejectedError{Reason: b.err.Error()}
+	case !invalid && b.count > 1:
+		s.batchBytes = min(s.batchBytes, len(b.records)/2)
+	case b.bad >= 0 && b.bad < b.count:
+		s.suspectFrom = r.slots[b.slots[b.bad]].Offset
+		s.suspectTo = s.suspectFrom + 1
+	default:
+		s.suspectFrom, s.suspectTo = r.slots[b.slots[0]].Offset, r.slots[b.slots[b.count-1]].Offset+1
+	}
+	return fmt.Errorf("%w: %w", forward.ErrRestart, b.err)
+}
