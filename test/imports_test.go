@@ -128,7 +128,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/memnet", "internal/memfs", "cmd/nodetest", "internal/natstest", "internal/mqtttest", "internal/grpcapi/grpctest", "internal/forward/forwardtest", "internal/fixture", "internal/testbin"}
+var outside = []string{"test/...", "internal/memnet", "internal/memfs", "cmd/nodetest", "internal/natstest", "internal/kafkatest", "internal/mqtttest", "internal/grpcapi/grpctest", "internal/forward/forwardtest", "internal/fixture", "internal/testbin"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {

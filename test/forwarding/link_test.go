@@ -221,6 +221,7 @@ func readChunk(in *bufio.Reader) ([]byte, bool, error) {
 	return chunk, false, err
 }
 
+// readRocketMQFrame reads a frame that begins with its length, as Kafka's do too.
 func readRocketMQFrame(in *bufio.Reader) ([]byte, bool, error) {
 	length, err := in.Peek(4)
 	if err != nil {

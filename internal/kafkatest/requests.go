@@ -1,0 +1,275 @@
+package kafkatest
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+func (c *Cluster) handle(broker int, request kmsg.Request) kmsg.Response {
+	c.state.expire()
+	response := request.ResponseKind()
+	switch r := request.(type) {
+	case *kmsg.ApiVersionsRequest:
+		versions := response.(*kmsg.ApiVersionsResponse)
+		for key := range kmsg.CreatePartitions.Int16() {
+			versions.ApiKeys = append(versions.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MaxVersion: kmsg.RequestForKey(key).MaxVersion()})
+		}
+	case *kmsg.MetadataRequest:
+		c.metadata(r, response.(*kmsg.MetadataResponse))
+	case *kmsg.CreateTopicsRequest:
+		response.(*kmsg.CreateTopicsResponse).Topics = []kmsg.CreateTopicsResponseTopic{{ErrorCode: c.create(&r.Topics[0])}}
+	case *kmsg.DescribeConfigsRequest:
+		policy := "delete"
+		if c.state.topics[r.Resources[0].ResourceName].compacted {
+			policy = "compact"
+		}
+		response.(*kmsg.DescribeConfigsResponse).Resources = []kmsg.DescribeConfigsResponseResource{
+			{Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: "cleanup.policy", Value: &policy}}},
+		}
+	case *kmsg.ProduceRequest:
+		c.produce(broker, r, response.(*kmsg.ProduceResponse))
+	case *kmsg.FetchRequest:
+		response.(*kmsg.FetchResponse).Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{c.fetch(broker, &r.Topics[0])}}}
+	case *kmsg.ListOffsetsRequest:
+		wanted, listed := r.Topics[0].Partitions[0], kmsg.ListOffsetsResponseTopicPartition{}
+		p, code := c.led(broker, kmsg.ListOffsets, partitionName{r.Topics[0].Topic, wanted.Partition})
+		if listed.ErrorCode = code; code == 0 && wanted.Timestamp == -1 {
+			listed.Offset = p.end
+		}
+		response.(*kmsg.ListOffsetsResponse).Topics = []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{listed}}}
+	case *kmsg.FindCoordinatorRequest:
+		found := response.(*kmsg.FindCoordinatorResponse)
+		found.ErrorCode, found.Host, found.Port = c.hooked(kmsg.FindCoordinator, r.CoordinatorKey), c.o.Host, c.port(c.coordinator(r.CoordinatorKey))
+	case *kmsg.InitProducerIDRequest:
+		c.initProducer(broker, r, response.(*kmsg.InitProducerIDResponse))
+	case *kmsg.AddPartitionsToTxnRequest:
+		c.addPartitions(broker, r, response.(*kmsg.AddPartitionsToTxnResponse))
+	case *kmsg.EndTxnRequest:
+		t, code := c.coordinated(broker, kmsg.EndTxn, r.TransactionalID, r.ProducerID, r.ProducerEpoch)
+		if code == 0 && t.partitions == nil {
+			code = kerr.InvalidTxnState.Code
+		} else if code == 0 {
+			c.state.finish(t, r.Commit)
+		}
+		response.(*kmsg.EndTxnResponse).ErrorCode = code
+	default:
+		c.t.Errorf("unexpected %T", request)
+	}
+	return response
+}
+
+func (c *Cluster) hooked(key kmsg.Key, name string) int16 {
+	if c.hook == nil {
+		return 0
+	}
+	return c.hook(key, name)
+}
+
+func (c *Cluster) port(broker int) int32 {
+	_, text, _ := net.SplitHostPort(c.addresses[broker])
+	port, _ := strconv.ParseInt(text, 10, 32)
+	return int32(port)
+}
+
+func (c *Cluster) leader(index int32) int { return (int(index) + c.rotation) % Brokers }
+
+func (c *Cluster) coordinator(id string) int {
+	return c.leader(int32(crc32.ChecksumIEEE([]byte(id)) >> 8))
+}
+
+// led returns a partition that a broker leads, or an error code.
+func (c *Cluster) led(broker int, key kmsg.Key, name partitionName) (*partition, int16) {
+	p := c.state.partition(name)
+	switch {
+	case p == nil:
+		return nil, kerr.UnknownTopicOrPartition.Code
+	case c.leader(name.index) != broker:
+		return nil, kerr.NotLeaderForPartition.Code
+	}
+	return p, c.hooked(key, name.topic)
+}
+
+// coordinated returns the transaction of a current producer, or an error code.
+func (c *Cluster) coordinated(broker int, key kmsg.Key, id string, producerID int64, epoch int16) (*transaction, int16) {
+	t := c.state.transactions[id]
+	switch {
+	case c.coordinator(id) != broker:
+		return nil, kerr.NotCoordinator.Code
+	case t == nil || t.producerID != producerID:
+		return nil, kerr.InvalidProducerIDMapping.Code
+	case t.epoch != epoch:
+		return nil, kerr.ProducerFenced.Code
+	}
+	return t, c.hooked(key, id)
+}
+
+func (c *Cluster) metadata(r *kmsg.MetadataRequest, response *kmsg.MetadataResponse) {
+	response.ClusterID = &c.o.ID
+	for broker := range Brokers {
+		response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(broker), Host: c.o.Host, Port: c.port(broker)})
+	}
+	for _, wanted := range r.Topics {
+		described := kmsg.MetadataResponseTopic{Topic: wanted.Topic, ErrorCode: c.hooked(kmsg.Metadata, *wanted.Topic)}
+		t := c.state.topics[*wanted.Topic]
+		if t == nil {
+			described.ErrorCode = cmp.Or(described.ErrorCode, kerr.UnknownTopicOrPartition.Code)
+		}
+		for i := int32(0); described.ErrorCode == 0 && int(i) < len(t.partitions); i++ {
+			described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{Partition: i, Leader: int32(c.leader(i))})
+		}
+		response.Topics = append(response.Topics, described)
+	}
+}
+
+func (c *Cluster) create(t *kmsg.CreateTopicsRequestTopic) int16 {
+	code := c.hooked(kmsg.CreateTopics, t.Topic)
+	if c.state.topics[t.Topic] != nil {
+		return kerr.TopicAlreadyExists.Code
+	} else if code == 0 {
+		c.state.createTopic(t.Topic, t.NumPartitions, slices.ContainsFunc(t.Configs, func(s kmsg.CreateTopicsRequestTopicConfig) bool {
+			return s.Name == "cleanup.policy" && *s.Value == "compact"
+		}))
+	}
+	return code
+}
+
+func (c *Cluster) initProducer(broker int, r *kmsg.InitProducerIDRequest, response *kmsg.InitProducerIDResponse) {
+	id := *r.TransactionalID
+	t := c.state.transactions[id]
+	switch response.ErrorCode = c.hooked(kmsg.InitProducerID, id); {
+	case response.ErrorCode != 0:
+	case c.coordinator(id) != broker:
+		response.ErrorCode = kerr.NotCoordinator.Code
+	case t != nil && t.partitions != nil:
+		c.state.fence(t)
+		response.ErrorCode = kerr.ConcurrentTransactions.Code
+	default:
+		if t == nil {
+			c.state.producers++
+			t = &transaction{producerID: c.state.producers, epoch: -1}
+			c.state.transactions[id] = t
+		}
+		t.epoch++
+		t.timeout = time.Duration(r.TransactionTimeoutMillis) * time.Millisecond
+		response.ProducerID, response.ProducerEpoch = t.producerID, t.epoch
+	}
+}
+
+func (c *Cluster) addPartitions(broker int, r *kmsg.AddPartitionsToTxnRequest, response *kmsg.AddPartitionsToTxnResponse) {
+	t, code := c.coordinated(broker, kmsg.AddPartitionsToTxn, r.TransactionalID, r.ProducerID, r.ProducerEpoch)
+	var names []partitionName
+	failures := map[string]int16{}
+	for _, wanted := range r.Topics {
+		for _, index := range wanted.Partitions {
+			names = append(names, partitionName{wanted.Topic, index})
+			if c.state.partition(partitionName{wanted.Topic, index}) == nil {
+				failures[wanted.Topic] = kerr.UnknownTopicOrPartition.Code
+			}
+		}
+		if failures[wanted.Topic] = cmp.Or(failures[wanted.Topic], c.hooked(kmsg.AddPartitionsToTxn, wanted.Topic)); failures[wanted.Topic] != 0 {
+			code = kerr.OperationNotAttempted.Code
+		}
+	}
+	for _, name := range names {
+		response.Topics = append(response.Topics, kmsg.AddPartitionsToTxnResponseTopic{
+			Topic: name.topic, Partitions: []kmsg.AddPartitionsToTxnResponseTopicPartition{{Partition: name.index, ErrorCode: cmp.Or(failures[name.topic], code)}},
+		})
+		if code == 0 && !slices.Contains(t.partitions, name) {
+			if t.partitions == nil {
+				t.began = time.Now()
+			}
+			t.partitions = append(t.partitions, name)
+		}
+	}
+}
+
+func (c *Cluster) produce(broker int, r *kmsg.ProduceRequest, response *kmsg.ProduceResponse) {
+	for _, t := range r.Topics {
+		results := kmsg.ProduceResponseTopic{Topic: t.Topic}
+		for _, sent := range t.Partitions {
+			result := kmsg.ProduceResponseTopicPartition{Partition: sent.Partition}
+			result.ErrorCode = c.store(broker, r.TransactionID, partitionName{t.Topic, sent.Partition}, sent.Records, &result)
+			results.Partitions = append(results.Partitions, result)
+		}
+		response.Topics = append(response.Topics, results)
+	}
+}
+
+func (c *Cluster) store(broker int, id *string, name partitionName, raw []byte, result *kmsg.ProduceResponseTopicPartition) int16 {
+	p, code := c.led(broker, kmsg.Produce, name)
+	if code != 0 && code != kerr.NotEnoughReplicasAfterAppend.Code {
+		return code
+	}
+	e, ok := decode(raw)
+	if !ok || e.open != (id != nil) {
+		c.t.Errorf("%v got a malformed batch", name)
+		return kerr.CorruptMessage.Code
+	}
+	oversized := func(r kmsg.Record) bool { return c.o.LimitPlain && len(r.Value) > c.o.MaxBytes }
+	if c.o.MaxBytes > 0 && (len(raw) > c.o.MaxBytes || slices.ContainsFunc(e.records, oversized)) {
+		return kerr.MessageTooLarge.Code
+	}
+	if i := slices.IndexFunc(e.records, func(r kmsg.Record) bool { return r.Key == nil }); i >= 0 && c.state.topics[name.topic].compacted {
+		result.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{{RelativeOffset: int32(i), ErrorMessage: new("no key")}}
+		return kerr.InvalidRecord.Code
+	}
+	if b := &e.batch; e.open {
+		t := c.state.transactions[*id]
+		last, known := p.writers[b.ProducerID]
+		switch {
+		case t == nil || t.producerID != b.ProducerID || t.epoch != b.ProducerEpoch:
+			return kerr.InvalidProducerEpoch.Code
+		case !slices.Contains(t.partitions, name):
+			return kerr.InvalidTxnState.Code
+		case known && last.epoch == b.ProducerEpoch && last.sequence != b.FirstSequence, known && last.epoch != b.ProducerEpoch && b.FirstSequence != 0:
+			return kerr.OutOfOrderSequenceNumber.Code
+		}
+		p.writers[b.ProducerID] = writer{b.ProducerEpoch, b.FirstSequence + b.NumRecords}
+	}
+	result.BaseOffset = p.end
+	p.append(e)
+	return code
+}
+
+func decode(raw []byte) (e entry, ok bool) {
+	if e.batch.ReadFrom(raw) != nil || !bytes.Equal(e.appendTo(nil), raw) {
+		return e, false
+	}
+	flags := [8]message.SysFlag{3: message.Compressed | message.CompressionLZ4, 4: message.Compressed | message.CompressionZstd}
+	plain, err := message.Decompress(flags[e.batch.Attributes&7], e.batch.Records, 64<<20)
+	e.records, ok = splitRecords(plain)
+	e.open = e.batch.Attributes&transactionalFlag != 0
+	return e, ok && err == nil && len(e.records) == int(e.batch.NumRecords)
+}
+
+func (c *Cluster) fetch(broker int, t *kmsg.FetchRequestTopic) (result kmsg.FetchResponseTopicPartition) {
+	wanted := t.Partitions[0]
+	p, code := c.led(broker, kmsg.Fetch, partitionName{t.Topic, wanted.Partition})
+	if code == 0 && wanted.FetchOffset > p.end {
+		code = kerr.OffsetOutOfRange.Code
+	}
+	if result.ErrorCode = code; code != 0 {
+		return result
+	}
+	limit := int(wanted.PartitionMaxBytes)
+	for i := 0; i < len(p.entries) && len(result.RecordBatches) < limit; i++ {
+		if e := &p.entries[i]; e.batch.FirstOffset+int64(e.batch.NumRecords) > wanted.FetchOffset {
+			first := result.RecordBatches == nil
+			if result.RecordBatches = e.appendTo(result.RecordBatches); !first { // only the first batch is always whole
+				result.RecordBatches = result.RecordBatches[:min(len(result.RecordBatches), limit)]
+			}
+		}
+	}
+	c.fetched += len(result.RecordBatches)
+	return result
+}

@@ -1,0 +1,83 @@
+package forwarding
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/internal/kafkatest"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A kafkaCluster is a model of Kafka, whose JVM cannot run in virtual time.
+type kafkaCluster struct {
+	*kafkatest.Cluster
+	name   string
+	rights kafkatest.Hook
+}
+
+func startKafka(transactions bool) startCluster {
+	return func(t *testing.T, network *memnet.Network, name, host string) cluster {
+		c := &kafkaCluster{name: name, Cluster: kafkatest.Start(t, network, kafkatest.Options{ID: name, Host: host, Topics: upstreamTopics, MaxBytes: maxBody, LimitPlain: true})}
+		c.rights = func(key kmsg.Key, _ string) int16 {
+			if key == kmsg.FindCoordinator && !transactions {
+				return kerr.TransactionalIDAuthorizationFailed.Code
+			}
+			return 0
+		}
+		c.SetHook(c.rights)
+		return c
+	}
+}
+
+func (c *kafkaCluster) settings(host string) object {
+	return object{"kind": "kafka", "url": strings.Replace(c.URL(), linkHost, host, 1)}
+}
+
+func (c *kafkaCluster) newSender(l *link) (upstream.Sender, error) {
+	return upstream.NewKafka(upstream.KafkaOptions{URL: c.URL(), Network: l})
+}
+
+func (c *kafkaCluster) stored() (records []record) {
+	for _, r := range c.Records(upstreamTopics...) {
+		records = append(records, record{r.Topic, fmt.Sprint(c.name, "/", r.Partition), r.Stored, r.Value})
+	}
+	return records
+}
+
+func (c *kafkaCluster) crashDuring(_ *rand.Rand, work func(), downtime time.Duration) {
+	work()
+	c.Stop()
+	c.MoveLeaders()
+	time.Sleep(downtime)
+	c.Restart()
+}
+
+func (c *kafkaCluster) backUp(*rand.Rand) func() { return c.BackUp() }
+
+// degrade fails half of the requests of one type, after the leaders have moved.
+func (c *kafkaCluster) degrade(rng *rand.Rand) func() {
+	type fault struct {
+		keys []kmsg.Key
+		code *kerr.Error
+	}
+	f := pick(rng,
+		fault{[]kmsg.Key{kmsg.Produce}, kerr.NotEnoughReplicas}, fault{[]kmsg.Key{kmsg.Produce}, kerr.NotEnoughReplicasAfterAppend},
+		fault{[]kmsg.Key{kmsg.InitProducerID, kmsg.EndTxn}, kerr.CoordinatorNotAvailable})
+	own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+	c.MoveLeaders()
+	c.SetHook(func(key kmsg.Key, name string) int16 {
+		if slices.Contains(f.keys, key) && own.IntN(2) == 0 {
+			return f.code.Code
+		}
+		return c.rights(key, name)
+	})
+	return func() { c.SetHook(c.rights) }
+}
