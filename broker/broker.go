@@ -36,6 +36,7 @@ type Broker struct {
 	filters *filter.Table
 	pops    *pop.Service
 	landed  *landing.Table
+	barrier func() error // Replication.Barrier, or nil
 	edges   *fleet.Table
 	// transactions ends and checks those that producers began.
 	transactions *transaction.Coordinator
@@ -237,11 +238,11 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.settings = &operatorSettings{b.settings}
 	answering.upkeep = &upkeep{produce: b.produce, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger}
 	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
+	if o.Replication != nil {
+		b.barrier = o.Replication.Barrier
+	}
 	if !o.ForwardDelayed {
-		answering.lander = &lander{producePath: b.produce, edges: b.edges}
-		if o.Replication != nil {
-			answering.lander.barrier = o.Replication.Barrier
-		}
+		answering.lander = &lander{producePath: b.produce, edges: b.edges, barrier: b.barrier}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil
@@ -340,6 +341,16 @@ func (b *Broker) Put(ctx context.Context, topic string, from netip.AddrPort, mes
 // The error is landing.ErrConflict if a mark was used for another request.
 func (b *Broker) PutMarked(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message, marks []landing.Mark) ([]PutResult, error) {
 	return b.produce.put(ctx, &putRequest{topic, from, messages, marks, newMessage})
+}
+
+// OpenCursor returns the durable position of a landing.Position cursor, and the ticket for its next marks.
+// Messages with an earlier ticket are not stored any more.
+func (b *Broker) OpenCursor(ctx context.Context, id landing.ID) (protocol.OpenLandingResponse, error) {
+	cursor, err := b.landed.Claim(ctx, id)
+	if err == nil && b.barrier != nil { // a deposed master's cursor is out of date
+		err = b.barrier()
+	}
+	return cursor, storeError(err)
 }
 
 // PutReserved is Put for what must be stored so that a full store can be emptied.

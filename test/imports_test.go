@@ -29,7 +29,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
-	{"engines", []string{"internal/link", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
+	{"engines", []string{"internal/link", "internal/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
 	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health", "internal/undelivered"}},
 }
 
@@ -73,6 +73,7 @@ var neighbours = map[string][]string{
 	"upstream/internal/kafka":     {"internal/forward"},
 	"upstream/internal/mqtt":      {"internal/forward"},
 	"upstream/internal/http":      {"internal/forward"},
+	"internal/httpforward":        {"internal/link"},
 	"internal/template":           {"protocol/cargo", "protocol/message"},
 	"internal/forward":            {"internal/fleet"},
 	"internal/apachestore":        {"protocol"},

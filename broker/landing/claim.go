@@ -45,6 +45,7 @@ type claim struct {
 	cursor      ID
 	latest      request // as the cursor will be after the append; only next and fingerprint
 	known       bool    // the cursor has such a request
+	ticket      int64   // the newest of a Position cursor
 	mark        Mark    // of the last added record
 	first, last int     // indexes of the added records in the batch; first is -1 if there is none
 }
@@ -65,6 +66,8 @@ func (c *Claims) Repeated(m Mark) (bool, error) {
 	switch {
 	case err != nil:
 		return false, err
+	case m.Ticket != 0 && (m.Ticket != h.ticket || m.Sequence < h.latest.next):
+		return false, ErrStale
 	case m.Kind == Position || !h.known || m.Sequence >= h.latest.next:
 		return false, nil
 	case m.Fingerprint != h.latest.fingerprint:
@@ -96,7 +99,9 @@ func (c *Claims) claim(m Mark) (*claim, error) {
 		c.from = t.logEnd()
 	}
 	h := claim{cursor: m.Cursor, first: -1}
-	if m.Kind != Position {
+	if m.Kind == Position {
+		h.latest.next, h.ticket = t.cursors[m.Cursor].next, t.cursors[m.Cursor].ticket
+	} else {
 		h.latest, h.known = t.window(m.Kind).get(m.Cursor)
 	}
 	t.holders[m.Cursor] = holder{c, len(c.held)}
@@ -206,28 +211,32 @@ func (c *Claims) release(from int, settle func(*claim)) {
 func (c *Claims) Waiter() func(ctx context.Context) error {
 	t, id := c.table, c.busy
 	return func(ctx context.Context) error {
-		for released := t.whenReleased(id); released != nil; released = t.whenReleased(id) {
-			select {
-			case <-released:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
+		err := t.lockWhenFree(ctx, id)
+		if err == nil {
+			t.mu.Unlock()
 		}
-		return nil
+		return err
 	}
 }
 
-// whenReleased returns a channel that the next release of any cursor closes, or nil if this one is free.
-func (t *Table) whenReleased(id ID) <-chan struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if _, taken := t.holders[id]; !taken {
-		return nil
+// lockWhenFree locks the table at a moment when no request holds a cursor. After an error it is not locked.
+func (t *Table) lockWhenFree(ctx context.Context, id ID) error {
+	for {
+		t.mu.Lock()
+		if _, taken := t.holders[id]; !taken {
+			return nil
+		}
+		if t.released == nil {
+			t.released = make(chan struct{})
+		}
+		released := t.released
+		t.mu.Unlock()
+		select {
+		case <-released:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
-	if t.released == nil {
-		t.released = make(chan struct{})
-	}
-	return t.released
 }
 
 // settledToLocked returns a log offset before which every mark has moved its cursor.

@@ -133,7 +133,7 @@ func (t *Table) Forget(id ID) {
 // The records of its request begin at first, unless the cursor knows earlier ones.
 func (t *Table) moveLocked(m Mark, first, end int64) {
 	if m.Kind == Position {
-		t.putLocked(m.Cursor, cursor{next: m.Sequence + 1, fingerprint: m.Fingerprint, used: end})
+		t.putLocked(m.Cursor, cursor{next: m.Sequence + 1, fingerprint: m.Fingerprint, used: end, ticket: m.Ticket})
 	} else {
 		t.window(m.Kind).advance(m, first, end)
 	}

@@ -52,6 +52,9 @@ type Mark struct {
 	Sequence    int64
 	Fingerprint int64
 	Kind        Kind // zero for a forwarded message; input.go has the form of the others
+	// Ticket, unless it is 0, makes a Position mark fail with ErrStale unless this is the cursor's newest ticket
+	// and Sequence is beyond the cursor. It is not stored.
+	Ticket int64
 }
 
 var text = base64.RawURLEncoding

@@ -83,7 +83,9 @@ func (t *Table) Claim(ctx context.Context, id ID) (protocol.OpenLandingResponse,
 			return protocol.OpenLandingResponse{}, err
 		}
 	}
-	t.mu.Lock()
+	if err := t.lockWhenFree(ctx, id); err != nil {
+		return protocol.OpenLandingResponse{}, err
+	}
 	if t.tickets == 0 {
 		t.tickets = rand.Int64N(1 << 48)
 	}

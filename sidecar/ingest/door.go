@@ -47,19 +47,29 @@ var drafts = sync.Pool{New: func() any { return new(draft) }}
 // Put stores messages of one topic, all or none, and returns when they have reached the level of
 // their stream. It keeps nothing of its arguments. See Permanent and RetryAfter for its errors.
 func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Message) ([]Stored, error) {
+	return d.put(ctx, c, topic, messages, nil)
+}
+
+// put implements Put. origins has one entry for each message if another sidecar has forwarded them, and is nil otherwise.
+func (d *Door) put(ctx context.Context, c Client, topic string, messages []Message, origins [][]byte) ([]Stored, error) {
 	if err := message.ValidateTopic(topic); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
 	if err := d.MaySend(c, topic); err != nil || len(messages) == 0 {
 		return nil, err
 	}
-	if topic == streams.GapTopic {
+	if topic == streams.GapTopic && origins == nil {
 		return nil, d.deny(errGapTopic)
 	}
 	t := drafts.Get().(*draft)
 	defer func() { clear(t.messages); drafts.Put(t) }()
 	if err := t.fill(messages); err != nil {
 		return nil, err
+	}
+	if origins != nil {
+		if err := d.screenForwarded(topic, t); err != nil {
+			return nil, err
+		}
 	}
 	if err := d.mayReachLightQueues(c, t.messages); err != nil {
 		return nil, err
@@ -70,7 +80,7 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.limit(d.rules.Load(), &c, int64(len(messages)), t.bytes); err != nil {
 		return nil, err
 	}
-	d.chooseQueues(topic, t)
+	d.chooseQueues(topic, t, origins)
 	stored, err := d.store(ctx, topic, c.Addr, t)
 	if err == nil { // inputs that wait for free space try again and again
 		d.count(int64(len(messages)), t.bytes)
@@ -151,8 +161,8 @@ func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
 
 // chooseQueues gives messages of one key one queue, so that they keep their order. The key is the
 // property that the stream names, or else the sharding key. Those without any go together to a
-// queue that the engine chooses.
-func (d *Door) chooseQueues(topic string, t *draft) {
+// queue that the engine chooses, unless they are forwarded: their origin is their key then.
+func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
 	property := message.PropertyShardingKey
 	if d.o.OrderingKey != nil {
 		property = cmp.Or(d.o.OrderingKey(topic), property)
@@ -163,6 +173,9 @@ func (d *Door) chooseQueues(topic string, t *draft) {
 		key, ok := message.Property(props, property)
 		if !ok {
 			key, ok = message.Property(props, message.PropertyShardingKey)
+		}
+		if !ok && origins != nil {
+			key, ok = origins[i], true
 		}
 		if ok {
 			t.keyed, t.keys = append(t.keyed, i), append(t.keys, key)

@@ -50,6 +50,8 @@ type Options struct {
 	// OrderingKey names the property that is the key of a topic's messages. Nil or "": the
 	// sharding key.
 	OrderingKey func(topic string) string
+	// Screen checks the messages that another sidecar forwards. Nil: the function Screen.
+	Screen broker.Screen
 	// Visible selects the records that local consumers get. Nil: all.
 	Visible spool.Filter
 	// Gaps (may be nil) receives the skips of all inputs.

@@ -115,7 +115,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if ingest.IsUnavailable(err) {
 		status, wait = http.StatusServiceUnavailable, time.Second
 	}
-	if ingest.Unauthenticated(err) && clientOf(r).User == "" {
+	if ingest.Unauthenticated(err) && (clientOf(r).User == "" || fromSidecar(r)) { // a sidecar slows down after 401
 		status = http.StatusUnauthorized
 		w.Header().Set("WWW-Authenticate", `Basic realm="sluice"`)
 	}
@@ -137,7 +137,7 @@ func statusOf(code protocol.ResponseCode) (int, time.Duration) {
 		return http.StatusForbidden, 0
 	case protocol.TopicNotExist, protocol.SubscriptionGroupNotExist:
 		return http.StatusNotFound, 0
-	case protocol.PullOffsetMoved:
+	case protocol.PullOffsetMoved, protocol.LandingStale:
 		return http.StatusConflict, 0
 	case protocol.ServiceNotAvailable:
 		return http.StatusServiceUnavailable, 5 * time.Second

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -31,6 +32,9 @@ type body struct {
 	spare, input, staging membudget.Lease
 	buffer                *membudget.Buffer
 	text                  []byte // in buffer
+	// unhurried means that the time limit applies to each slowPart of the body, and not to the whole.
+	unhurried bool
+	evicted   atomic.Bool
 }
 
 func newBody(b *membudget.Budget) body {
@@ -44,6 +48,9 @@ func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte
 		return nil, &http.MaxBytesError{Limit: limit}
 	}
 	in, longest := http.MaxBytesReader(w, r.Body, limit), int(limit)
+	if b.unhurried {
+		in = &unhurriedReader{ReadCloser: in, control: http.NewResponseController(w), evicted: &b.evicted}
+	}
 	size := firstBuffer
 	if r.ContentLength >= 0 {
 		longest = int(r.ContentLength)
@@ -72,19 +79,20 @@ func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte
 		if size > longest {
 			return nil, errors.New("it is longer than its Content-Length")
 		}
-		left -= time.Since(began)
+		if !b.unhurried {
+			left -= time.Since(began)
+		}
 	}
 }
 
 // fillWatched is fill for a leased buffer.
 func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) (ended bool, err error) {
-	evicted := false
 	watchdog := b.input.Watch(func(error) {
-		evicted = true
+		b.evicted.Store(true)
 		_ = control.SetReadDeadline(time.Now())
 	})
 	ended, err = b.fill(watchdog.Reader(in), size)
-	if watchdog.Stop(); evicted {
+	if watchdog.Stop(); b.evicted.Load() {
 		return false, errTooSlow
 	}
 	return ended, err

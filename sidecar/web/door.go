@@ -1,6 +1,7 @@
 // Package web is a sidecar's HTTP door:
 //
 //	POST /v1/topics/{topic}/messages                  one message, an NDJSON batch, or records to split
+//	OPTIONS on that path                              the cursor of a sidecar that forwards; see package httpforward
 //	GET  /v1/topics/{topic}/events                    messages as server-sent events
 //	POST /v1/topics/{topic}/groups/{group}/position   how far a group has consumed them
 //	GET  /healthz  /readyz  /v1/status  /metrics  /console/
@@ -22,6 +23,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/httpforward"
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
@@ -98,6 +100,7 @@ func New(o Options) *Door {
 	d.ingest.Show(d.figures)
 	d.conns.Limit, d.conns.Clients = fdlimit.Share(httpguard.MaxConnections), true
 	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postMessages))
+	d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
 	mount := func(pattern string, guard func(http.Handler) http.HandlerFunc, h http.Handler) {
@@ -119,6 +122,9 @@ func New(o Options) *Door {
 // aboutTopic checks what all requests about a topic have in common, and answers with f's error.
 func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		if fromSidecar(r) {
+			w.Header().Set(httpforward.HeaderInput, "1")
+		}
 		topic := r.PathValue("topic")
 		err := message.ValidateTopic(topic)
 		switch {

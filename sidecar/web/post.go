@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/httpforward"
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol"
@@ -45,6 +46,8 @@ func (d *Door) postMessages(w http.ResponseWriter, r *http.Request, c ingest.Cli
 	p := submission{Door: d, w: w, r: r, client: c, topic: topic, format: f, body: newBody(d.o.Budget)}
 	defer p.body.release()
 	switch {
+	case r.Header[httpforward.HeaderTicket] != nil:
+		return p.storeForwarded()
 	case f.split != nil:
 		return p.storeRecords()
 	case f.batch:
@@ -79,21 +82,30 @@ func (p *submission) storeSingle() error {
 }
 
 func (p *submission) storeBatch() error {
-	text, err := p.receiveText()
+	messages, err := p.receiveLines()
 	if err != nil {
 		return err
+	}
+	return p.store(messages)
+}
+
+// receiveLines returns the messages of a batch.
+func (p *submission) receiveLines() ([]ingest.Message, error) {
+	text, err := p.receiveText()
+	if err != nil {
+		return nil, err
 	}
 	size := len(text) + min(bytes.Count(text, []byte{'\n'})+1, maxBatchLines)*perMessage +
 		min(bytes.Count(text, []byte(`":`)), maxBatchProperties)*perProperty
 	if err := p.body.stage(p.r.Context(), size); err != nil {
-		return err
+		return nil, err
 	}
 	p.identify(text)
 	messages, err := parseLines(text)
 	if err != nil {
-		return malformed("%v", err)
+		return nil, malformed("%v", err)
 	}
-	return p.store(messages)
+	return messages, nil
 }
 
 // store stores all messages or none, and responds with their receipts.
