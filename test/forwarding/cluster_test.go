@@ -67,4 +67,7 @@ var kinds = []kind{
 	{name: "mqtt5", start: startMQTT("auto", 1), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt311", start: startMQTT("3.1.1", 1), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt5-qos2", start: startMQTT("5", 2), readFrame: readMQTTFrame, hidesLoss: true},
+	{name: "webhook", start: startWebhook("single"), readFrame: readChunk, hidesLoss: true},
+	{name: "webhook-lines", start: startWebhook("lines"), readFrame: readChunk, hidesLoss: true},
+	{name: "http-input", start: startInput, readFrame: readChunk, deduplicates: true, keepsOrder: true},
 }

@@ -45,6 +45,8 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 			URL: u.URL, TLS: tlsConfig, User: u.User, Password: u.Password, SASL: u.SASL, Topic: u.Topic,
 			Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: log,
 		})
+	case configs.KindHTTP:
+		return n.newHTTP(u, tlsConfig, log)
 	default:
 		return n.newNATS(c, name, tlsConfig, log)
 	}

@@ -1,0 +1,24 @@
+# An edge host that forwards to an HTTP server: here to another sidecar's HTTP input, which stores each message once.
+# Any other server gets one POST for each message, with an Idempotency-Key.
+roles: [sidecar]
+data: /var/lib/sluice
+
+# Metrics, probes and the console. See docs/operate.md.
+admin: {listen: 127.0.0.1:9880}
+
+sidecar:
+  store: {segment: 64MiB, max_bytes: 10GiB}
+  doors:
+    rocketmq: {listen: 127.0.0.1:9800}
+    http: {listen: 127.0.0.1:9801}
+  upstreams:
+    hub:
+      kind: http
+      url: "http://127.0.0.1:19801/v1/topics/{topic}/messages"
+      content_encoding: true # gzip
+      # For a service of your own:
+      # url: "https://example.com/events/{topic}"
+      # format: lines # batches as JSON lines
+      # headers: [{name: X-Api-Key, value: "${file:/etc/sluice/api-key}"}]
+  lanes:
+    - {topics: ["*"], upstream: hub}

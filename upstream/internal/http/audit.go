@@ -1,0 +1,79 @@
+package http
+
+import (
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+// An input can lose acknowledged messages only across a restart. A source that sends finds that out by its stale
+// ticket. This file checks the idle ones, once any request has shown a new process.
+
+// runAudits checks cursors until ctx ends.
+func (d *Driver) runAudits(ctx context.Context) {
+	for d.audit.Wait(ctx) {
+		for pause := time.Second; d.Ledger().Repairs() && !d.checkIdle(ctx); pause = min(2*pause, verifyInterval) {
+			select {
+			case <-time.After(pause):
+			case <-d.audit:
+				pause = time.Second
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// checkIdle checks the cursors that the input's current process has not confirmed, and reports whether none is left.
+func (d *Driver) checkIdle(ctx context.Context) (done bool) {
+	d.input.mu.Lock()
+	boot := d.input.boot
+	d.input.mu.Unlock()
+	done = true
+	for st := range d.Ledger().AllStates() {
+		st.Lock()
+		var err error
+		if st.Site.Broker == siteName && st.Site.Boot != boot {
+			done = done && st.InFlight() == 0
+			err = d.check(ctx, st)
+		}
+		if st.Unlock(); err != nil {
+			return false
+		}
+	}
+	return done
+}
+
+// check compares the cursor of a locked source with what the input has acknowledged, if the source is idle.
+func (d *Driver) check(ctx context.Context, st *forward.State) error {
+	if !st.Idle() || st.Site.Broker != siteName || !d.mayKeepCursors() {
+		return nil
+	}
+	st.Ticket = 0
+	c, err := d.openCursor(ctx, d.Ledger().SourceName(&st.Note))
+	if err == nil {
+		err = d.Ledger().AfterClaim()
+	}
+	if err != nil {
+		return err
+	}
+	if st.Site.Continues(d.cluster(), siteName, &c) && !st.CheckLoss(&c) {
+		st.Landed = c.Next
+		st.Adopt(&c)
+	}
+	st.Site.Boot = c.Boot
+	return nil
+}
+
+// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
+// letter has been sent and removed, its offset would look like a message that those cursors have lost.
+func (d *Driver) checkInherited(ctx context.Context, letters forward.Source) {
+	for source := (forward.Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
+		d.Ledger().WithState(source, func(st *forward.State) {
+			if st.Unchecked() {
+				_ = d.check(ctx, st) // the letter's own request will fail too
+			}
+		})
+	}
+}

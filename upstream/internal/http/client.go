@@ -1,0 +1,169 @@
+package http
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/sluicemq/sluice/internal/httpforward"
+)
+
+const maxRedirects = 3
+
+// A client makes requests with the configured credentials and headers, to the configured server only.
+type client struct {
+	url     *httpforward.URL
+	pool    *pool
+	headers http.Header
+	secrets *strings.Replacer // masks them in text from the server
+}
+
+func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
+	c := &client{url: u, pool: conns, headers: http.Header{}}
+	secrets := []string{o.Password, o.Token}
+	add := func(name, value string) error {
+		c.headers.Add(name, value)
+		_, credential, _ := strings.Cut(value, " ")
+		secrets = append(secrets, value, credential)
+		if err := httpforward.CheckHeaderValue(value); err != nil {
+			return fmt.Errorf("header %s: %w", name, err)
+		}
+		return nil
+	}
+	var errs []error
+	for name, values := range o.Headers {
+		if err := httpforward.CheckHeaderName(name); err != nil {
+			return nil, err
+		}
+		for _, value := range values {
+			errs = append(errs, add(name, value))
+		}
+	}
+	if o.User != "" {
+		errs = append(errs, add("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(o.User+":"+o.Password))))
+	}
+	if o.Token != "" {
+		errs = append(errs, add("Authorization", "Bearer "+o.Token))
+	}
+	if len(c.headers["Authorization"]) > 1 {
+		errs = append(errs, errors.New("want only one of a user, a token and an Authorization header"))
+	}
+	for pair := range strings.SplitSeq(u.Example.RawQuery, "&") {
+		value := pair[strings.IndexByte(pair, '=')+1:]
+		plain, _ := url.QueryUnescape(value)
+		secrets = append(secrets, value, plain)
+	}
+	c.secrets = newMask(secrets)
+	return c, errors.Join(errs...)
+}
+
+// newMask leaves out secrets so short that they occur in any text.
+func newMask(secrets []string) *strings.Replacer {
+	const shortest = 4
+	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	var pairs []string
+	for _, secret := range secrets {
+		if len(secret) >= shortest {
+			pairs = append(pairs, secret, "****")
+		}
+	}
+	return strings.NewReplacer(pairs...)
+}
+
+// A call is a request before the configured headers are added.
+type call struct {
+	method string
+	url    *url.URL
+	header http.Header
+	body   []byte
+}
+
+// A response is also the error of a call that has failed with it.
+type response struct {
+	status int
+	header http.Header
+	text   string // safe to show
+}
+
+func (r *response) Error() string { return r.text }
+
+func (r *response) ok() bool { return r.status < http.StatusMultipleChoices }
+
+// fromInput reports whether a sidecar's HTTP input with cursors has responded.
+func (r *response) fromInput() bool { return r.header.Get(httpforward.HeaderInput) != "" }
+
+// do makes a call, and never repeats it after a failure. It follows only redirects that keep the method, the scheme, the host
+// and the port. sent counts the requests that the server may have received.
+func (c *client) do(ctx context.Context, call call) (r *response, sent int, err error) {
+	for {
+		conn, err := c.pool.get(ctx)
+		if err != nil {
+			return nil, sent, err
+		}
+		resp, body, err := conn.exchange(ctx, c.newRequest(call))
+		if err == nil && resp.StatusCode == http.StatusUnauthorized {
+			conn.close() // the next attempt must dial, which the Link slows down
+		}
+		c.pool.put(conn)
+		if sent++; err != nil {
+			return nil, sent, c.pool.explain(err)
+		}
+		next, err := resp.Location()
+		keepsMethod := resp.StatusCode == http.StatusTemporaryRedirect || resp.StatusCode == http.StatusPermanentRedirect
+		if err != nil || !keepsMethod || !c.url.Has(next) || sent > maxRedirects {
+			return c.finish(resp, body, next), sent, nil
+		}
+		call.url = next
+	}
+}
+
+func (c *client) newRequest(call call) *http.Request {
+	header := http.Header{"User-Agent": {"sluice"}}
+	maps.Copy(header, call.header)
+	maps.Copy(header, c.headers)
+	if call.header[httpforward.HeaderTicket] != nil { // the format is not the configured one
+		header["Content-Type"] = call.header["Content-Type"]
+	}
+	req := &http.Request{Method: call.method, URL: call.url, Host: header.Get("Host"), Header: header, ContentLength: int64(len(call.body))}
+	if len(call.body) > 0 {
+		req.Body = io.NopCloser(bytes.NewReader(call.body))
+	}
+	return req
+}
+
+// finish describes a response, and tells the Link whether the credentials work. location may be nil.
+func (c *client) finish(resp *http.Response, body []byte, location *url.URL) *response {
+	r := &response{status: resp.StatusCode, header: resp.Header}
+	r.text = strings.TrimSpace(fmt.Sprintf("%s responds with %d %s", c.pool.address, r.status, http.StatusText(r.status)))
+	switch {
+	case r.ok():
+		c.pool.link.Accepted(c.pool.address)
+	case r.status < http.StatusBadRequest && location != nil: // its path and query may repeat the secrets of ours
+		r.text += fmt.Sprintf(" to %s, which is not followed; if that is no login page, set url to the new address",
+			c.printable(location.Scheme+"://"+location.Host))
+	case len(body) > 0 && !isHTML(r.header):
+		r.text += ": " + c.printable(string(body))
+	}
+	if r.status == http.StatusUnauthorized {
+		c.pool.link.Revoked(c.pool.address, r)
+	}
+	return r
+}
+
+func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type"), "text/html") }
+
+// printable returns the start of a text from the server, on one line and without secrets.
+func (c *client) printable(text string) string {
+	words := strings.FieldsFunc(strings.ToValidUTF8(c.secrets.Replace(text), "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+	return fmt.Sprintf("%.300s", strings.Join(words, " "))
+}

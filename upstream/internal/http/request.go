@@ -1,0 +1,73 @@
+package http
+
+import (
+	"fmt"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+// A request is the forward.Request of one POST.
+type request struct {
+	*publisher
+	call       call
+	slots      []forward.Slot
+	plainBytes int  // of the body before compression
+	ticketed   bool // it moves a cursor
+	ownType    bool // the body has chosen a media type that a server for JSON rejects
+}
+
+// Send waits for the response. If the server rejects several messages, it leaves them for smaller requests.
+func (r *request) Send() (n int, err error) {
+	d := r.d
+	resp, sent, err := d.client.do(r.ctx, r.call)
+	d.CountWire(sent * len(r.call.body))
+	if err == nil && r.ticketed && resp.ok() && !resp.fromInput() {
+		err = fmt.Errorf("%w, but is not the sidecar that has opened the cursor", resp)
+	}
+	if err == nil {
+		return len(r.slots), r.judge(resp)
+	}
+	if sent > 0 {
+		forward.Mark(r.slots, forward.Unknown)
+	}
+	d.verified.record(err)
+	return len(r.slots), err
+}
+
+// judge completes the slots, and returns the error that ends the batch, or nil.
+func (r *request) judge(resp *response) error {
+	d, source := r.d, r.t.Source
+	v := verdictOf(resp, d.url.PerMessage && !resp.fromInput(), r.ownType)
+	d.size.record(v, len(r.slots), r.plainBytes)
+	forward.Mark(r.slots, forward.Refused)
+	switch {
+	case v == stored:
+		forward.Mark(r.slots, forward.Stored)
+		d.suspects.clear(source.Topic)
+		d.verified.record(nil)
+		return nil
+	case v == unknown:
+		forward.Mark(r.slots, forward.Unknown)
+		return resp
+	case v == refused:
+		return resp
+	case len(r.slots) > 1:
+		r.lines = len(r.slots) / 2
+		return nil
+	case v == tooLarge, !source.Spooled(), d.suspects.blame(source.Topic): // a dead letter that is replayed was rejected before
+		return &forward.RejectedError{Reason: resp.text}
+	}
+	return fmt.Errorf("the last %d or more messages of %s were all rejected, so the others wait; check url, format, content_encoding and headers: %w",
+		maxSuspects, source.Topic, resp)
+}
+
+// Wait implements forward.Request. Send has the response.
+func (r *request) Wait() {}
+
+// Settle implements forward.Request.
+func (r *request) Settle() forward.Response {
+	if n := r.t.Accepted(r.slots); n > 0 && r.ticketed {
+		r.t.State.Landed = r.slots[n-1].Offset + 1
+	}
+	return forward.Response{}
+}
