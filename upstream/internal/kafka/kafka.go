@@ -164,7 +164,7 @@ func (d *Driver) open(ctx context.Context, st *forward.State, first int64) error
 	}
 	table, cursor, certain, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone)
 	if err != nil {
-		s.sequences = nil // the next attempt must not trust the table either
+		s.distrust()
 		return err
 	}
 	if !certain {

@@ -54,6 +54,7 @@ func (r *request) transact() error {
 	}
 	if hasCode(err, fenced...) {
 		st.Fenced++
+		s.distrust()
 		if millis := d.transactionMillis.Load(); time.Since(began).Milliseconds() >= int64(millis) {
 			d.transactionMillis.CompareAndSwap(millis, min(2*millis, int32(longestTransactionTimeout.Milliseconds())))
 		}

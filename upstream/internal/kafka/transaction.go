@@ -76,6 +76,9 @@ func (p *producer) initialize(ctx context.Context, c *cluster, timeoutMillis int
 	return alone, err
 }
 
+// distrust makes the next initialization assume that another producer has used the name.
+func (p *producer) distrust() { p.id = -1 }
+
 // begin opens a transaction on the partitions of the batches.
 func (p *producer) begin(ctx context.Context, c *cluster, batches []*batch) error {
 	request := &kmsg.AddPartitionsToTxnRequest{TransactionalID: p.name, ProducerID: p.id, ProducerEpoch: p.epoch}

@@ -1,0 +1,95 @@
+package kafka
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/kafkatest"
+	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+func TestMain(m *testing.M) {
+	// The shared zstd encoder creates channels on first use, which must not belong to a bubble.
+	if _, err := cargo.Compress(nil, cargo.Zstd, []byte("x")); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+var orders = forward.Source{Topic: "orders"}
+
+// A rig is a cluster with the topic orders.
+type rig struct {
+	*kafkatest.Cluster
+	t       *testing.T
+	network *memnet.Network
+}
+
+func newRig(t *testing.T) *rig {
+	time.Sleep(time.Until(earliestClock.AddDate(6, 0, 0)))
+	network := memnet.New()
+	return &rig{kafkatest.Start(t, network, kafkatest.Options{ID: "cluster", Topics: []string{"orders"}, MaxBytes: 64 << 10}), t, network}
+}
+
+// start runs a driver with the saved notes.
+func (r *rig) start(notes *forwardtest.NoteStore, topic string) *Driver {
+	r.t.Helper()
+	d, err := New(Options{URL: r.URL(), Network: r.network, Topic: topic})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	d.UseLedger(notes.Open("edge"))
+	forwardtest.Run(r.t, d)
+	return d
+}
+
+// fail makes the requests of a type fail, for one name or for all.
+func (r *rig) fail(key kmsg.Key, name string, code *kerr.Error) {
+	r.SetHook(func(k kmsg.Key, n string) int16 {
+		if k == key && (name == "" || n == name) {
+			return code.Code
+		}
+		return 0
+	})
+}
+
+// requireBodies compares the committed records of a topic with ms.
+func (r *rig) requireBodies(topic string, ms ...[]message.Message) {
+	r.t.Helper()
+	var bodies []string
+	for _, record := range r.Records(topic) {
+		bodies = append(bodies, string(record.Value))
+	}
+	if want := forwardtest.Bodies(slices.Concat(ms...)); !slices.Equal(bodies, want) {
+		r.t.Fatalf("topic %s has %d records, %.5q; want %d, %.5q", topic, len(bodies), bodies, len(want), want)
+	}
+}
+
+// deliver sends ms as a forwarder does, and returns the offsets of those that are rejected.
+func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
+	t.Helper()
+	for attempts := 0; len(ms) > 0; attempts++ {
+		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		if ms = ms[accepted:]; forward.Rejection(err) != nil {
+			rejected, ms = append(rejected, ms[0].QueueOffset), ms[1:]
+		} else if attempts > 20 {
+			t.Fatalf("no progress: %v", err)
+		}
+	}
+	return rejected
+}
+
+func requireNoRanges(t *testing.T, d *Driver) {
+	t.Helper()
+	if ranges := d.Stats().Ranges; len(ranges) > 0 {
+		t.Errorf("reported: %+v", ranges)
+	}
+}
