@@ -45,6 +45,7 @@ type Cluster struct {
 	state     *state
 	hook      Hook
 	rotation  int // moves all leaders and coordinators
+	starts    int32
 	fetched   int
 }
 
@@ -81,6 +82,7 @@ func (c *Cluster) URL() (url string) {
 func (c *Cluster) Restart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.starts++
 	for broker := range c.addresses {
 		listener, err := c.network.Listen(c.addresses[broker])
 		if err != nil {

@@ -125,7 +125,9 @@ func (c *Cluster) metadata(r *kmsg.MetadataRequest, response *kmsg.MetadataRespo
 			described.ErrorCode = cmp.Or(described.ErrorCode, kerr.UnknownTopicOrPartition.Code)
 		}
 		for i := int32(0); described.ErrorCode == 0 && int(i) < len(t.partitions); i++ {
-			described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{Partition: i, Leader: int32(c.leader(i))})
+			described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{
+				Partition: i, Leader: int32(c.leader(i)), LeaderEpoch: c.starts + int32(c.rotation),
+			})
 		}
 		response.Topics = append(response.Topics, described)
 	}

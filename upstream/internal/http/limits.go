@@ -13,7 +13,9 @@ type sizeLimit struct {
 	bytes int
 }
 
-func newSizeLimit(configured int) *sizeLimit { return &sizeLimit{configured: configured, bytes: configured} }
+func newSizeLimit(configured int) *sizeLimit {
+	return &sizeLimit{configured: configured, bytes: configured}
+}
 
 func (l *sizeLimit) get() int {
 	l.mu.Lock()

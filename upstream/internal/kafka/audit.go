@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -23,73 +24,98 @@ const (
 	auditRequests = 16
 )
 
-// audit makes a pass after each interval and each broken connection. While passes fail, the pause grows to
-// shortPause, and then to a quarter of the time since the last clean one.
+// audit makes a pass after each interval and each broken connection, and soon after one that has met a busy source.
+// While passes fail, the pause grows to shortPause, and then to a quarter of the time since the last good one.
 func (d *Driver) audit(ctx context.Context) {
-	for pause, cleanAt, stored := firstPause, time.Now(), uint64(0); wake.Sleep(ctx, pause); {
-		if !d.pass(ctx) {
-			pause = max(min(2*pause, shortPause), min(time.Since(cleanAt)/4, longestPause))
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-d.cluster.broken:
-		case <-wake.Tick(auditInterval):
+	var stored uint64 // at the last retry of transactions
+	for pause, goodAt, dueAt := firstPause, time.Now(), time.Now().Add(auditInterval); wake.Sleep(ctx, pause); {
+		if !time.Now().Before(dueAt) {
+			dueAt = time.Now().Add(auditInterval)
+			d.cluster.breaks.Add(1)
 			if now := d.Stats().Stored; now != stored && d.fallback.Load() != nil {
 				stored = now
 				d.retryTransactions(ctx)
 			}
-			d.cluster.breaks.Add(1)
 		}
-		pause, cleanAt = firstPause, time.Now()
+		busy, failed := d.pass(ctx)
+		if failed {
+			pause = max(min(2*pause, shortPause), min(time.Since(goodAt)/4, longestPause))
+			continue
+		}
+		wait := time.Until(dueAt)
+		if busy {
+			wait = min(wait, shortPause)
+		}
+		select {
+		case <-ctx.Done():
+		case <-d.cluster.broken:
+		case <-time.After(wait):
+		}
+		pause, goodAt = firstPause, time.Now()
 	}
 }
 
-// pass checks the ends of partitions and the cursors of idle sources. It reports whether it has left nothing out.
-func (d *Driver) pass(ctx context.Context) (clean bool) {
-	clean = d.checkTails(ctx, false)
+// pass checks the ends of partitions and the cursors of idle sources.
+func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
+	complete := d.checkTails(ctx, false)
 	var checks errgroup.Group
-	var incomplete atomic.Bool
+	var skipped, unreachable atomic.Bool
 	checks.SetLimit(auditRequests)
 	for st := range d.Ledger().AllStates() {
-		if ctx.Err() != nil || incomplete.Load() {
+		if ctx.Err() != nil || unreachable.Load() {
 			break
 		}
-		if !st.TryLock() {
-			clean = false
-			continue
-		}
 		checks.Go(func() error {
-			defer st.Unlock()
-			if d.checkSource(ctx, st) != nil {
-				incomplete.Store(true)
+			if err := d.checkSource(ctx, st); errors.Is(err, errBusy) {
+				skipped.Store(true)
+			} else if err != nil {
+				unreachable.Store(true)
 			}
 			return nil
 		})
 	}
 	_ = checks.Wait()
-	return clean && !incomplete.Load()
+	return skipped.Load(), !complete || unreachable.Load()
 }
 
-// checkSource looks for a loss of a locked source. A cursor that seems to be behind may only lack its marker yet.
+var errBusy = errors.New("the source is being sent")
+
+// checkSource looks for a loss of a source. It holds no State across a network call, where a batch that is canceled
+// would have to wait for it.
 func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
-	if st.InFlight() > 0 {
-		return forward.ErrRestart
+	if !st.TryLock() {
+		return errBusy
 	}
-	if st.Idle() && st.Site.Broker == siteName && d.fallback.Load() == nil {
+	before, hasCursor, unchecked := st.Note, st.Idle() && st.Site.Broker == siteName, st.Unchecked()
+	st.Unlock()
+	resume := func(*forward.State, int64) {}
+	if hasCursor && d.fallback.Load() == nil {
 		table, err := d.table(ctx)
-		if err == nil {
-			name := d.nameOf(st)
-			cursor, _ := table.get(name)
-			continues := st.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: table.store, Cursor: name})
-			if continues && (st.Unchecked() || cursor.next < st.Landed) {
-				err = d.open(ctx, st, max(st.Acked, st.First))
+		if name := d.nameOf(&before); err == nil && before.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: table.store, Cursor: name}) {
+			// A cursor that is behind may only lack its marker yet.
+			if cursor, _ := table.get(name); unchecked || cursor.next < before.Landed {
+				s := d.source(before.Source)
+				if err := s.busy.acquire(ctx); err != nil {
+					return err
+				}
+				defer s.busy.release()
+				resume, err = d.open(ctx, s, name)
 			}
 		}
-		if err != nil && d.forbidden(ctx, err, true) == nil {
+		if err != nil && d.forbidden(ctx, err, true) != nil {
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
+	if !st.TryLock() {
+		return errBusy
+	}
+	defer st.Unlock()
+	if st.InFlight() > 0 || st.Note != before {
+		return errBusy
+	}
+	resume(st, max(st.Acked, st.First))
 	st.LoseBehindCursor(d.tails.takeLoss(st.Source))
 	return nil
 }
@@ -120,11 +146,11 @@ func (d *Driver) checkTails(ctx context.Context, all bool) (complete bool) {
 	for p, expected := range due {
 		checks.Go(func() error {
 			end, err := d.cluster.offset(ctx, p, latest)
-			// A deleted topic is its operator's decision. If it returns, its next record shows the loss.
-			if _, missing := errors.AsType[*missingError](err); err != nil && !missing {
-				return err
-			} else if !missing {
+			// A deleted or denied topic is its operator's decision. If it returns, its next record shows the loss.
+			if _, missing := errors.AsType[*missingError](err); err == nil {
 				d.tails.cut(p, expected, end)
+			} else if !missing && !hasCode(err, kerr.TopicAuthorizationFailed) {
+				return err
 			}
 			d.tails.checked(p, breaks)
 			return nil

@@ -35,6 +35,8 @@ func (p partition) String() string { return fmt.Sprintf("partition %d of topic %
 // A topicState is what the cluster has said about a topic. It does not change.
 type topicState struct {
 	leaders []string // addresses, by partition; empty for a partition without one
+	epochs  []int32  // of the leaders; -1 if the broker does not say
+	id      [16]byte
 	err     error
 	at      time.Time
 }
@@ -122,10 +124,11 @@ func (c *cluster) refresh(ctx context.Context, name string, create bool) (*topic
 	if err != nil {
 		return nil, err
 	}
-	t := &topicState{leaders: make([]string, len(described.Partitions)), err: errorOf(described.ErrorCode, nil), at: time.Now()}
+	t := &topicState{id: described.TopicID, err: errorOf(described.ErrorCode, nil), at: time.Now()}
+	t.leaders, t.epochs = make([]string, len(described.Partitions)), make([]int32, len(described.Partitions))
 	for _, p := range described.Partitions {
 		if p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
-			t.leaders[p.Partition] = addresses[p.Leader]
+			t.leaders[p.Partition], t.epochs[p.Partition] = addresses[p.Leader], p.LeaderEpoch
 		}
 	}
 	if len(t.leaders) == 0 {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -53,14 +52,15 @@ type conn struct {
 	versions map[int16]int16 // by request key
 	expires  time.Time       // of the login; zero if it does not
 
-	writing longlock.Mutex // keeps requests in the order of calls
+	writing lock // keeps requests in the order of calls
 
-	mu        sync.Mutex
-	calls     []*call // without a response, oldest first
-	lastID    int32
-	notBefore time.Time // the broker's quota
-	retired   bool      // it closes after its last response
-	err       error     // why it is closed
+	mu         sync.Mutex
+	calls      []*call // without a response, oldest first
+	lastID     int32
+	answeredID int32
+	notBefore  time.Time // the broker's quota
+	retired    bool      // it closes after its last response
+	err        error     // why it is closed
 }
 
 // A call is one request. Its other fields are valid once done is closed.
@@ -99,8 +99,10 @@ func (c *conn) start(ctx context.Context, request kmsg.Request) *call {
 		return failedCall(fmt.Errorf("%w with the key %d", errUnsupported, request.Key()))
 	}
 	request.SetVersion(version)
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	if err := c.writing.acquire(ctx); err != nil {
+		return failedCall(err)
+	}
+	defer c.writing.release()
 	c.mu.Lock()
 	pause := time.Until(c.notBefore)
 	c.lastID++
@@ -177,10 +179,14 @@ func (c *conn) complete(frame []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	body := kbin.Reader{Src: frame}
-	if len(c.calls) == 0 || c.calls[0].id != body.Int32() {
-		return errors.New("a response belongs to no request")
+	id := body.Int32()
+	if id > 0 && id <= c.answeredID { // a repeat
+		return nil
+	} else if len(c.calls) == 0 || c.calls[0].id != id {
+		return errNotKafka
 	}
 	oldest := c.calls[0]
+	c.answeredID = id
 	if oldest.response.IsFlexible() {
 		kmsg.SkipTags(&body)
 	}

@@ -5,14 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // A cursorRecord is one record of CursorTopic.
@@ -54,6 +51,7 @@ type cursorTable struct {
 	partition  partition
 	prefix     string // of the edge's names
 	store      string // id of the cluster
+	boot       int64  // differs after each change of the partition's leader, and so after each loss; 0 if unknown
 	compressed bool   // the broker has compressed records, so that they were not read
 
 	mu        sync.Mutex
@@ -106,7 +104,7 @@ func (t *cursorTable) get(name string) (committed, undecided cursorRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	committed = t.committed[name]
-	for r := range maps.Values(t.undecided) {
+	for _, r := range t.undecided {
 		if r.name == name && r.offset >= max(committed.offset, undecided.offset) {
 			undecided = r
 		}
@@ -119,28 +117,27 @@ func (t *cursorTable) get(name string) (committed, undecided cursorRecord) {
 type cursors struct {
 	cluster *cluster
 
-	reading  longlock.Mutex // guards the rest, and the table's readTo and compressed
-	table    *cursorTable   // nil until it is read; another one after a loss
-	verified uint64         // pool.breaks before the last check
+	reading  attempt      // guards the rest, and the table's readTo and compressed
+	table    *cursorTable // nil until it is read; another one after a loss
+	verified uint64       // pool.breaks before the last check
 }
 
 // current returns the table, which it checks if a broker may have lost records since the last call.
-func (c *cursors) current(ctx context.Context, edge string) (*cursorTable, error) {
-	c.reading.Lock()
-	defer c.reading.Unlock()
-	breaks := c.cluster.breaks.Load()
-	if c.table != nil && c.verified != breaks {
-		if err := c.checkNewest(ctx); err != nil {
-			return nil, err
+func (c *cursors) current(ctx context.Context, edge string) (t *cursorTable, err error) {
+	err = c.reading.do(ctx, func() (err error) {
+		breaks := c.cluster.breaks.Load()
+		if c.table != nil && c.verified != breaks {
+			err = c.checkNewest(ctx)
 		}
-	}
-	if c.table == nil {
-		if err := c.read(ctx, edge); err != nil {
-			return nil, err
+		if c.table == nil {
+			err = c.read(ctx, edge)
 		}
-	}
-	c.verified = breaks
-	return c.table, nil
+		if err == nil {
+			t, c.verified = c.table, breaks
+		}
+		return err
+	})
+	return t, err
 }
 
 // checkNewest drops the table unless the partition still has its newest cursor, which compaction keeps.
@@ -166,12 +163,12 @@ func (c *cursors) checkNewest(ctx context.Context) error {
 
 // read makes a new table.
 func (c *cursors) read(ctx context.Context, edge string) error {
-	p, err := c.cluster.cursorPartition(ctx, edge)
+	p, boot, err := c.cluster.cursorPartition(ctx, edge)
 	if err != nil {
 		return err
 	}
 	t := &cursorTable{
-		partition: p, prefix: namePrefix(edge), store: c.cluster.clusterID(),
+		partition: p, prefix: namePrefix(edge), store: c.cluster.clusterID(), boot: boot,
 		committed: map[string]cursorRecord{}, undecided: map[int64]cursorRecord{},
 	}
 	// The leader of a new topic may learn of it after the broker that has created it.
@@ -215,25 +212,29 @@ func (c *cursors) final(ctx context.Context, edge, name string, alone bool) (t *
 	if t, err = c.current(ctx, edge); err != nil {
 		return nil, r, false, err
 	}
-	c.reading.Lock()
-	defer c.reading.Unlock()
-	if !alone {
-		err = c.catchUp(ctx, t)
-	}
 	r, undecided := t.get(name)
-	if err == nil && undecided.name != "" {
-		err = c.findMarker(ctx, t, undecided)
-		r, undecided = t.get(name)
+	if alone && undecided.name == "" {
+		return t, r, true, nil
 	}
-	if hasCode(err, kerr.OffsetOutOfRange) || err == nil && (undecided.name != "" || t != c.table) {
-		c.table = nil
-		if err = c.read(ctx, edge); err != nil {
-			return nil, r, false, err
+	err = c.reading.do(ctx, func() (err error) {
+		if !alone {
+			err = c.catchUp(ctx, t)
 		}
-		t = c.table
-		r, undecided = t.get(name)
+		if _, undecided = t.get(name); err == nil && undecided.name != "" {
+			err = c.findMarker(ctx, t, undecided)
+		}
+		if _, undecided = t.get(name); hasCode(err, kerr.OffsetOutOfRange) || err == nil && (undecided.name != "" || t != c.table) {
+			c.table = nil
+			err = c.read(ctx, edge)
+			t = c.table
+		}
+		return err
+	})
+	if err != nil {
+		return nil, r, false, err
 	}
-	return t, r, undecided.name == "", err
+	r, undecided = t.get(name)
+	return t, r, undecided.name == "", nil
 }
 
 // findMarker reads from a record to the end of its transaction. The record stays undecided if either is missing.

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -25,8 +26,8 @@ var cursorSettings = [...][2]string{
 	{"segment.ms", "600000"}, {"delete.retention.ms", "600000"}, {"min.cleanable.dirty.ratio", "0.2"},
 }
 
-// cursorPartition returns the partition of an edge's cursors. It creates the topic if that is missing.
-func (c *cluster) cursorPartition(ctx context.Context, edge string) (partition, error) {
+// cursorPartition returns the partition of an edge's cursors, and the value for cursorTable.boot. It creates the topic if that is missing.
+func (c *cluster) cursorPartition(ctx context.Context, edge string) (p partition, boot int64, err error) {
 	t, err := c.refresh(ctx, CursorTopic, false)
 	if hasCode(err, kerr.UnknownTopicOrPartition) {
 		if err = c.createCursorTopic(ctx); err == nil {
@@ -39,9 +40,13 @@ func (c *cluster) cursorPartition(ctx context.Context, edge string) (partition, 
 		err = c.checkCompaction(ctx)
 	}
 	if err != nil {
-		return partition{}, err
+		return p, 0, err
 	}
-	return partition{CursorTopic, partitionOfKey([]byte(edge), min(len(t.leaders), cursorPartitions))}, nil
+	p = partition{CursorTopic, partitionOfKey([]byte(edge), min(len(t.leaders), cursorPartitions))}
+	if epoch := t.epochs[p.index]; epoch >= 0 {
+		boot = int64(binary.BigEndian.Uint32(t.id[:]))<<32 | (int64(epoch) + 1)
+	}
+	return p, boot, nil
 }
 
 func (c *cluster) createCursorTopic(ctx context.Context) error {

@@ -63,17 +63,6 @@ type Driver struct {
 	sources map[forward.Source]*source
 }
 
-// A source is what the driver keeps between the batches of one. Its State guards it.
-type source struct {
-	producer
-	table *cursorTable // from which the State has its cursor
-
-	batchBytes int // of records for one partition; halved when a broker finds a batch too large
-	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
-	suspectFrom, suspectTo int64
-	untimedUntil           time.Time // a broker has rejected this host's time
-}
-
 // New checks o. It opens no connection.
 func New(o Options) (*Driver, error) {
 	o.Timeout, o.Logger = cmp.Or(o.Timeout, 10*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
@@ -99,7 +88,7 @@ func New(o Options) (*Driver, error) {
 	}
 	slices.Sort(d.cluster.seeds)
 	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(strings.Join(d.cluster.seeds, ",")))}
-	d.cursors.cluster = d.cluster
+	d.cursors.cluster, d.cursors.reading.lock = d.cluster, newLock()
 	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]int64{}
 	d.tails.positions = map[forward.Source]map[partition]*forward.Position{}
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
@@ -136,41 +125,4 @@ func (d *Driver) Features() forward.Features {
 		Probe:  d.cluster.verify,
 		Verify: func(ctx context.Context, _ string) error { return d.cluster.verify(ctx) },
 	}
-}
-
-func (d *Driver) source(key forward.Source) *source {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.sources[key] == nil {
-		d.sources[key] = &source{batchBytes: defaultBatchBytes}
-	}
-	return d.sources[key]
-}
-
-// nameOf returns the transactional id of a source.
-func (d *Driver) nameOf(st *forward.State) string {
-	return namePrefix(d.Ledger().Edge()) + d.Ledger().SourceName(&st.Note)
-}
-
-// open fences the earlier requests of a locked source, and gives it its cursor. first is its next offset.
-func (d *Driver) open(ctx context.Context, st *forward.State, first int64) error {
-	s, name := d.source(st.Source), d.nameOf(st)
-	if st.Ticket, s.table = 0, nil; s.name != name {
-		s.producer = producer{name: name}
-	}
-	alone, err := s.initialize(ctx, d.cluster, d.transactionMillis.Load())
-	if err != nil {
-		return err
-	}
-	table, cursor, certain, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone)
-	if err != nil {
-		s.distrust()
-		return err
-	}
-	if !certain {
-		st.ReportDuplicates(max(first, st.Acked, cursor.next), forward.CauseUnanswered)
-	}
-	s.table = table
-	st.Resume(d.site, &forward.Cursor{Store: table.store, Cursor: name, Ticket: 1, Next: cursor.next, Fingerprint: cursor.fingerprint}, first)
-	return nil
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -47,10 +46,8 @@ type pool struct {
 type broker struct {
 	conn atomic.Pointer[conn]
 
-	dialing  longlock.Mutex // guards the rest
-	meter    *link.Meter
-	failures atomic.Uint64
-	err      error // of the last failure
+	dialing attempt // guards meter
+	meter   *link.Meter
 }
 
 // start sends a request to the broker at an address.
@@ -75,31 +72,24 @@ func (p *pool) broker(address string) *broker {
 		if len(p.brokers) >= maxBrokers {
 			maps.DeleteFunc(p.brokers, func(_ string, b *broker) bool { return !p.conns[b.conn.Load()] })
 		}
-		p.brokers[address] = &broker{meter: link.NewMeter(p.timeout)}
+		p.brokers[address] = &broker{dialing: attempt{lock: newLock()}, meter: link.NewMeter(p.timeout)}
 	}
 	return p.brokers[address]
 }
 
 // connect returns the connection to an address. Concurrent callers share one attempt.
-func (p *pool) connect(ctx context.Context, address string) (*conn, error) {
+func (p *pool) connect(ctx context.Context, address string) (c *conn, err error) {
 	b := p.broker(address)
-	failures := b.failures.Load()
-	b.dialing.Lock()
-	defer b.dialing.Unlock()
-	if c := b.conn.Load(); c != nil && c.usable() {
-		return c, nil
-	} else if c != nil && c.retiredOnly() {
-		b.meter = link.NewMeter(p.timeout) // the former one still watches c
-	}
-	if b.failures.Load() != failures {
-		return nil, b.err
-	}
-	c, err := p.logIn(ctx, address, b.meter)
-	if err != nil && ctx.Err() == nil {
-		b.err = err
-		b.failures.Add(1)
-	}
-	b.conn.Store(c)
+	err = b.dialing.do(ctx, func() (err error) {
+		if c = b.conn.Load(); c != nil && c.usable() {
+			return nil
+		} else if c != nil && c.retiredOnly() {
+			b.meter = link.NewMeter(p.timeout) // the former one still watches c
+		}
+		c, err = p.logIn(ctx, address, b.meter)
+		b.conn.Store(c)
+		return err
+	})
 	return c, err
 }
 
@@ -138,7 +128,7 @@ func (p *pool) open(ctx context.Context, address string, meter *link.Meter, mech
 	if cancel(); err != nil {
 		return nil, fmt.Errorf("broker %s: %w", address, err)
 	}
-	c := &conn{address: address, socket: socket, meter: meter, opened: time.Now().Add(1)}
+	c := &conn{address: address, socket: socket, meter: meter, writing: newLock(), opened: time.Now().Add(1)}
 	if err = p.adopt(c); err == nil {
 		err = c.handshake(ctx, mechanism)
 	}

@@ -33,6 +33,7 @@ type publisher struct {
 	ctx           context.Context
 	transfer      *forward.Transfer
 	source        *source
+	busy          bool // it holds source.busy
 	transactional bool
 
 	topicName, headers, record []byte // reused for each message
@@ -45,11 +46,14 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 
 func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	d, st := p.d, p.transfer.State
-	if p.transactional = d.fallback.Load() == nil; p.transactional {
-		table, err := d.table(p.ctx)
-		if err == nil && (st.Ticket == 0 || p.source.table != table) {
-			err = d.open(p.ctx, st, ms[0].QueueOffset)
+	if !p.busy {
+		if err := p.source.busy.acquire(p.ctx); err != nil {
+			return forward.Caps{}, err
 		}
+		p.busy = true
+	}
+	if p.transactional = d.fallback.Load() == nil; p.transactional {
+		err := p.resume(ms[0].QueueOffset)
 		if cause := d.forbidden(p.ctx, err, st.Site.Broker == siteName); cause != nil {
 			d.fallBack(cause)
 			p.transactional = false
@@ -63,6 +67,20 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	}
 	st.Site, st.Landed, st.Ticket = forward.Site{}, 0, 0
 	return forward.Caps{Dedup: forward.DedupNone}, nil
+}
+
+// resume opens the source's cursor unless the State has a valid one.
+func (p *publisher) resume(first int64) error {
+	st := p.transfer.State
+	table, err := p.d.table(p.ctx)
+	if err != nil || st.Ticket != 0 && p.source.table == table {
+		return err
+	}
+	resume, err := p.d.open(p.ctx, p.source, p.d.nameOf(&st.Note))
+	if err == nil {
+		resume(st, first)
+	}
+	return err
 }
 
 // Prepare makes records of the messages up to the first that cannot join them.
@@ -161,7 +179,11 @@ func appendTopicPart(dst []byte, value string) []byte {
 	return dst
 }
 
-func (p *publisher) Close() {}
+func (p *publisher) Close() {
+	if p.busy {
+		p.source.busy.release()
+	}
+}
 
 func (p *publisher) Explain(err error) error {
 	_, broken := errors.AsType[*connError](err)

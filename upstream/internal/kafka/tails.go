@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"maps"
 	"math"
 	"sync"
 	"time"
@@ -107,19 +106,12 @@ func (t *tails) takeLoss(source forward.Source) int64 {
 	return from
 }
 
-// hasLosses reports whether takeLoss has anything to return.
-func (t *tails) hasLosses() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.lost) > 0
-}
-
 // due returns the ends of the partitions that must be checked at a count of breaks.
 func (t *tails) due(breaks uint64, all bool) map[partition]int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	due := map[partition]int64{}
-	for p, known := range maps.All(t.partitions) {
+	for p, known := range t.partitions {
 		if known.breaks != breaks && (all || known.checkedAt.Sub(known.ackedAt) < flushTime) {
 			due[p] = known.end
 		}

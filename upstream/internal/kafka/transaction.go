@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A producer is the transactional producer of one source. The source's State guards it.
+// A producer is the transactional producer of one source. The source's busy guards it.
 type producer struct {
 	name        string // its transactional id, and the key of its cursor
 	coordinator string // address; empty if it must be looked up

@@ -1,0 +1,58 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+// A source is what the driver keeps between the batches of one.
+type source struct {
+	busy lock // guards the rest
+	producer
+	table *cursorTable // from which the State has its cursor; nil if the cursor must be opened
+
+	batchBytes int // of records for one partition; halved when a broker finds a batch too large
+	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
+	suspectFrom, suspectTo int64
+	untimedUntil           time.Time // a broker has rejected this host's time
+}
+
+func (d *Driver) source(key forward.Source) *source {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.sources[key] == nil {
+		d.sources[key] = &source{busy: newLock(), batchBytes: defaultBatchBytes}
+	}
+	return d.sources[key]
+}
+
+// nameOf returns the transactional id of a source.
+func (d *Driver) nameOf(n *forward.Note) string {
+	return namePrefix(d.Ledger().Edge()) + d.Ledger().SourceName(n)
+}
+
+// open fences the earlier requests of a source, and reads its cursor. resume gives that to the locked State, whose
+// next offset is first. The caller holds s.busy for both.
+func (d *Driver) open(ctx context.Context, s *source, name string) (resume func(st *forward.State, first int64), err error) {
+	if s.table = nil; s.name != name {
+		s.producer = producer{name: name}
+	}
+	alone, err := s.initialize(ctx, d.cluster, d.transactionMillis.Load())
+	if err != nil {
+		return nil, err
+	}
+	table, r, certain, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone)
+	if err != nil {
+		s.distrust()
+		return nil, err
+	}
+	return func(st *forward.State, first int64) {
+		if !certain {
+			st.ReportDuplicates(max(first, st.Acked, r.next), forward.CauseUnanswered)
+		}
+		s.table = table
+		st.Resume(d.site, &forward.Cursor{Store: table.store, Cursor: name, Boot: table.boot, Ticket: 1, Next: r.next, Fingerprint: r.fingerprint}, first)
+	}, nil
+}
