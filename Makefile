@@ -68,7 +68,7 @@ ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && e
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 20m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -203,6 +203,10 @@ bench-elections:
 # A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
 bench-wan:
 	$(GO) test -run '^$$' -bench WAN -benchtime 1x -count $(ROUNDS) -timeout 30m ./test/bench
+
+# The same link to Kafka, beside Kafka's Java producer; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
+bench-kafka:
+	$(GO) test -tags interop -run '^$$' -bench Kafka -benchtime 1x -timeout 1h ./test/bench -rounds $(ROUNDS)
 
 # The SDK beside Apache's Go and Java clients; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-sdk:

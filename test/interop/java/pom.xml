@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Programs built against several releases of the client, and class paths for two releases of Apache's servers; see ../README.md. -->
+<!-- Programs built against several releases of the client, and class paths for two releases of Apache's servers and for Kafka; see ../README.md. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.github.sluicemq</groupId>
@@ -19,6 +19,7 @@
     <module>apache540</module>
     <module>apache497</module>
     <module>proxy540</module>
+    <module>kafka440</module>
   </modules>
   <properties>
     <maven.compiler.release>8</maven.compiler.release>
