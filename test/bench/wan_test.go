@@ -80,10 +80,10 @@ func readings() []string {
 	return bodies
 }
 
-// fillSidecar starts a sidecar whose upstream is unreachable, and sends it the bodies. The short back-off
+// fillSidecar starts a sidecar whose upstream is unreachable, sends it the bodies, and returns its HTTP address. The short back-off
 // only shortens the wait for the first arrival.
-func fillSidecar(b *testing.B, p programs, upstreamKeys string, bodies []string) {
-	input := freeAddress(b)
+func fillSidecar(b *testing.B, p programs, upstreamKeys string, bodies []string) (input string) {
+	input = freeAddress(b)
 	p.startSluice(b, input, fmt.Sprintf(`
 roles: [sidecar]
 sidecar:
@@ -103,6 +103,7 @@ sidecar:
 			b.Fatalf("cannot fill the sidecar: %s", resp.Status)
 		}
 	}
+	return input
 }
 
 func sidecarToSluice(b *testing.B, p programs, bodies []string) (*link, func() int) {
