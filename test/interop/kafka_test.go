@@ -129,13 +129,14 @@ func (k *kafkaCluster) testFirstStart(t *testing.T) {
 func (k *kafkaCluster) testRecords(t *testing.T) {
 	k.CreateTopic(t, "site.records.readings", 1)
 	e := startKafkaEdge(t, "records", k.plain+`, topic: "site.{edge}.{topic}"`, "default_queues: 1")
-	before := time.Now().Truncate(time.Millisecond)
+	before := time.Now().UnixMilli()
 	e.mustPost(t, "readings",
 		posted{Body: "ordered ü中", ID: "A", OrderingKey: "pump", Key: "lookup", Tag: "hot", Properties: map[string]string{"unit": "°C"}},
 		posted{Body: "with a lookup key", ID: "B", Key: "lookup"},
 		posted{Body: "without a key", ID: "C"})
-	after := time.Now()
+	stored := time.Now()
 	e.drained(t)
+	forwarded := time.Now()
 	want := []kafka.Record{
 		{Key: []byte("pump"), Value: "ordered ü中", Headers: map[string]string{"UNIQ_KEY": "A", "__SHARDINGKEY": "pump", "KEYS": "lookup", "TAGS": "hot", "unit": "°C"}},
 		{Key: []byte("lookup"), Value: "with a lookup key", Headers: map[string]string{"UNIQ_KEY": "B", "KEYS": "lookup"}},
@@ -147,12 +148,13 @@ func (k *kafkaCluster) testRecords(t *testing.T) {
 	}
 	for i, r := range got {
 		w := want[i]
-		w.Headers["SLUICE_EDGE"] = "records"
+		w.Headers["SLUICE_EDGE"], w.Headers["SLUICE_BORN"] = "records", r.Headers["SLUICE_BORN"]
 		if !slices.Equal(r.Key, w.Key) || (r.Key == nil) != (w.Key == nil) || r.Value != w.Value || !maps.Equal(r.Headers, w.Headers) {
 			t.Errorf("received %+v, want %+v", r, w)
 		}
-		if r.Time.Before(before) || r.Time.After(after) {
-			t.Errorf("%q has the time %v, want %v to %v", r.Value, r.Time, before, after)
+		born, _ := strconv.ParseInt(r.Headers["SLUICE_BORN"], 10, 64)
+		if born < before || born > stored.UnixMilli() || r.Time.UnixMilli() < born || r.Time.After(forwarded) {
+			t.Errorf("%q is born at %d with the timestamp %v; it was posted at %d", r.Value, born, r.Time, before)
 		}
 	}
 }
