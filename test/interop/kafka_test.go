@@ -244,7 +244,7 @@ func (k *kafkaCluster) testUnavailableTopics(t *testing.T) {
 	} {
 		e := startKafkaEdge(t, c.topic, k.relayed+login("edge"))
 		e.send(t, 50)
-		e.awaitProblem(t, c.topic)
+		e.awaitProblem(t, "topic "+c.topic)
 		e.mustPost(t, "data-other", posted{Body: c.topic})
 		k.Await(t, "data-other", i+1)
 		c.repair()

@@ -120,7 +120,9 @@ func (e *kafkaEdge) load(t *testing.T) (stop func()) {
 // await returns the first status that meets a condition.
 func (e *kafkaEdge) await(t *testing.T, what string, met func(*status.Report) bool) (report *status.Report) {
 	t.Helper()
-	err := eventually(bootTime, func(ctx context.Context) error {
+	err := eventually(bootTime, func(context.Context) error {
+		ctx, cancel := context.WithTimeout(t.Context(), bootTime) // of its own, so that the last error is the status
+		defer cancel()
 		text, err := fetch(ctx, e.http+"/v1/status")
 		if err != nil {
 			return err

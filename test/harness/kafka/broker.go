@@ -2,16 +2,18 @@
 package kafka
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
 )
+
+const bootTime = 3 * time.Minute // on a busy machine
 
 // A Broker is a cluster of one process, which is also the controller.
 type Broker struct {
@@ -53,6 +55,7 @@ controller.quorum.voters=1@%s
 log.dirs=%s
 broker.heartbeat.interval.ms=500
 broker.session.timeout.ms=3000
+initial.broker.registration.timeout.ms=180000
 auto.create.topics.enable=false
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
@@ -69,13 +72,20 @@ log.index.size.max.bytes=262144
 func (b *Broker) Start() {
 	b.t.Helper()
 	b.child = harness.SpawnTB(b.t, "kafka", exec.Command(b.script, "kafka", b.config))
-	b.child.Ready(func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", b.Address)
-		if err != nil {
-			return err
+	for late := time.After(bootTime); ; {
+		conn, err := net.Dial("tcp", b.Address)
+		if err == nil {
+			must(b.t, conn.Close())
+			return
 		}
-		return conn.Close()
-	})
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-b.child.Ended():
+			b.t.Fatal("Kafka has ended")
+		case <-late:
+			b.t.Fatalf("Kafka does not listen: %v", err)
+		}
+	}
 }
 
 // Kill ends the broker's process as kill -9 does.
