@@ -4,6 +4,7 @@ package bench
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/kafka"
 )
+
+var kafkaBacklogs = flag.Int("backlogs", 5, "how many backlogs of BenchmarkWAN go to Kafka at once")
 
 const tunedProducer = "batch.size=1000000 linger.ms=100 buffer.memory=268435456 max.request.size=8388608 send.buffer.bytes=-1"
 
@@ -45,7 +48,7 @@ func BenchmarkKafka(b *testing.B) {
 	k := &kafkaBench{programs: buildPrograms(b), relay: harness.FreeAddrTB(b), relayed: harness.FreeAddrTB(b)}
 	broker := kafka.StartBroker(b, script, []kafka.Listener{{Name: "RELAYED", Protocol: "PLAINTEXT", Listen: k.relayed, Advertised: k.relay}})
 	k.client = kafka.StartClient(b, script, broker.Address)
-	bodies := slices.Repeat(readings(), 5)
+	bodies := slices.Repeat(readings(), *kafkaBacklogs)
 	for round := range *rounds + 1 {
 		name := fmt.Sprintf("round-%d", round)
 		if round == 0 {
@@ -63,18 +66,25 @@ func (k *kafkaBench) compare(b *testing.B, partitions int, bodies []string) {
 		topic := k.newTopic(b, partitions)
 		edge := harness.Edge{HTTP: fillSidecar(b, k.programs, fmt.Sprintf(`kind: kafka, url: "kafka://%s", topic: %s`, k.relay, topic), bodies)}
 		sluice = k.measure(b, len(bodies), func() {
-			await(b, "the last acknowledgement", func() bool {
+			for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(25 * time.Millisecond) {
 				text, err := edge.Get(b.Context(), "/v1/status")
 				must(b, err)
 				var report status.Report
 				must(b, json.Unmarshal(text, &report))
-				return report.Drained()
-			})
+				if report.Drained() {
+					return
+				} else if time.Now().After(deadline) {
+					b.Fatalf("the sidecar does not drain: %s", report.Line())
+				}
+			}
 		})
 		if stored := k.client.Load(b, topic); stored != len(bodies) {
 			b.Fatalf("Kafka has %d of %d records", stored, len(bodies))
 		}
 	})
+	if b.Failed() {
+		return
+	}
 	for _, p := range javaProducers {
 		b.Run(p.name, func(b *testing.B) {
 			topic, count := k.newTopic(b, partitions), len(bodies)/p.divisor
