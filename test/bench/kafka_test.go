@@ -88,7 +88,9 @@ func (k *kafkaBench) compare(b *testing.B, partitions int, bodies []string) {
 	for _, p := range javaProducers {
 		b.Run(p.name, func(b *testing.B) {
 			topic, count := k.newTopic(b, partitions), len(bodies)/p.divisor
-			rate := k.measure(b, count, func() { k.client.Produce(b, topic, count, append(strings.Fields(p.settings), "bootstrap.servers="+k.relay)...) })
+			rate := k.measure(b, count, func() {
+				k.client.Produce(b, topic, count, append(strings.Fields(p.settings), "bootstrap.servers="+k.relay)...)
+			})
 			b.ReportMetric(sluice/rate, "sluice/this")
 		})
 	}
