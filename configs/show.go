@@ -95,7 +95,7 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		return quoted(withoutPassword(x))
+		return quoted(withoutPassword(withoutQueryValues(x)))
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
@@ -105,6 +105,23 @@ func shown(n *node, v reflect.Value) string {
 	default:
 		return fmt.Sprint(x)
 	}
+}
+
+var onlyPlaceholder = regexp.MustCompile(`^\{[^{}]+\}$`)
+
+// withoutQueryValues masks the values in the query of an HTTP URL, which may carry a key or a signature.
+func withoutQueryValues(text string) string {
+	address, query, found := strings.Cut(text, "?")
+	if scheme, _, _ := strings.Cut(strings.ToLower(address), "://"); !found || scheme != "http" && scheme != "https" {
+		return text
+	}
+	pairs := strings.Split(query, "&")
+	for i, pair := range pairs {
+		if at := strings.IndexByte(pair, '=') + 1; !onlyPlaceholder.MatchString(pair[at:]) {
+			pairs[i] = pair[:at] + masked
+		}
+	}
+	return address + "?" + strings.Join(pairs, "&")
 }
 
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.

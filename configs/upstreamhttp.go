@@ -42,17 +42,15 @@ func (k *checker) httpUpstream(key string, u Upstream) {
 	if err := httpforward.CheckHeaderValue(u.Token); err != nil {
 		k.failf(key+".token", "%s", err)
 	}
-	authorized := u.User != "" || u.Token != ""
+	given := map[string]bool{"authorization": u.User != "" || u.Token != ""}
 	for i, h := range u.Headers {
 		at := fmt.Sprintf("%s.headers[%d]", key, i)
 		if err := httpforward.CheckHeaderName(h.Name); err != nil {
 			k.failf(at+".name", "%s", err)
-		} else if strings.EqualFold(h.Name, "Authorization") {
-			if authorized {
-				k.failf(at+".name", "want only one of user, token and an Authorization header")
-			}
-			authorized = true
+		} else if given[strings.ToLower(h.Name)] {
+			k.failf(at+".name", "%s is set already, by an earlier header or by user or token", h.Name)
 		}
+		given[strings.ToLower(h.Name)] = true
 		if err := httpforward.CheckHeaderValue(h.Value); err != nil {
 			k.failf(at+".value", "%s", err)
 		} else if h.Value == "" {

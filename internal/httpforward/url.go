@@ -96,7 +96,7 @@ func parseServer(scheme, host string) (link.Server, error) {
 
 // Has reports whether another URL has the same scheme, host and port.
 func (u *URL) Has(other *url.URL) bool {
-	s, err := parseServer(other.Scheme, other.Host)
+	s, err := parseServer(other.Scheme, strings.ReplaceAll(other.Host, "%", "%25")) // before the zone of an IPv6 address
 	return err == nil && other.Scheme == u.Example.Scheme && s == u.Server
 }
 

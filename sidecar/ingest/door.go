@@ -50,7 +50,7 @@ func (d *Door) Put(ctx context.Context, c Client, topic string, messages []Messa
 	return d.put(ctx, c, topic, messages, nil)
 }
 
-// put implements Put. origins has one entry for each message if another sidecar has forwarded them, and is nil otherwise.
+// put implements Put. origins is nil unless another sidecar has forwarded the messages, and names the queue of each there.
 func (d *Door) put(ctx context.Context, c Client, topic string, messages []Message, origins [][]byte) ([]Stored, error) {
 	if err := message.ValidateTopic(topic); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
@@ -161,7 +161,7 @@ func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
 
 // chooseQueues gives messages of one key one queue, so that they keep their order. The key is the
 // property that the stream names, or else the sharding key. Those without any go together to a
-// queue that the engine chooses, unless they are forwarded: their origin is their key then.
+// queue that the engine chooses. The key of a forwarded message is its origin, so the sender's queue keeps its order.
 func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
 	property := message.PropertyShardingKey
 	if d.o.OrderingKey != nil {
@@ -174,7 +174,7 @@ func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
 		if !ok {
 			key, ok = message.Property(props, message.PropertyShardingKey)
 		}
-		if !ok && origins != nil {
+		if origins != nil {
 			key, ok = origins[i], true
 		}
 		if ok {

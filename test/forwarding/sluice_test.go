@@ -107,11 +107,15 @@ func pullAll(t *testing.T, network *memnet.Network, address, topic string, queue
 
 // call sends one request on a connection of its own.
 func call(t *testing.T, network *memnet.Network, address string, code protocol.RequestCode, h protocol.Header) *protocol.Command {
+	return callWithBody(t, network, address, code, h, nil)
+}
+
+func callWithBody(t *testing.T, network *memnet.Network, address string, code protocol.RequestCode, h protocol.Header, body []byte) *protocol.Command {
 	client := remoting.NewClient(remoting.ClientOptions{Network: network})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	done := make(chan error, 1)
 	go func() { done <- client.Run(ctx) }()
-	resp, err := client.Call(ctx, address, protocol.NewRequest(code, h, nil))
+	resp, err := client.Call(ctx, address, protocol.NewRequest(code, h, body))
 	cancel()
 	must(t, <-done)
 	must(t, err)

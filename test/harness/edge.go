@@ -23,16 +23,22 @@ type Edge struct {
 // "flush: async, max_message: 1MiB", upstream those of the upstream.
 func NewEdge(t *testing.T, dir, namesrv, sidecar, upstream string) *Edge {
 	t.Helper()
+	return NewEdgeTo(t, dir, sidecar, fmt.Sprintf(`kind: rocketmq, namesrv: ["%s"], %s`, namesrv, upstream))
+}
+
+// NewEdgeTo is NewEdge for an upstream of any kind, which has all its settings in upstream.
+func NewEdgeTo(t *testing.T, dir, sidecar, upstream string) *Edge {
+	t.Helper()
 	e := &Edge{t: t, RocketMQ: FreeAddr(t), HTTP: FreeAddr(t)}
 	e.Config = WriteConfig(t, "sidecar", `
 roles: [sidecar]
 data: %s
 sidecar: {
   doors: {rocketmq: {listen: "%s"}, http: {listen: "%s"}},
-  upstreams: {up: {kind: rocketmq, namesrv: ["%s"], %s}},
+  upstreams: {up: {%s}},
   lanes: [{topics: ["*"], upstream: up}],
   %s}
-`, dir, e.RocketMQ, e.HTTP, namesrv, upstream, sidecar)
+`, dir, e.RocketMQ, e.HTTP, upstream, sidecar)
 	return e
 }
 

@@ -18,7 +18,11 @@ import (
 	"github.com/sluicemq/sluice/internal/httpforward"
 )
 
-const maxRedirects = 3
+const (
+	maxRedirects = 3
+	// secretSegment is the length from which a segment of the path may be the secret of a webhook.
+	secretSegment = 16
+)
 
 // A client makes requests with the configured credentials and headers, to the configured server only.
 type client struct {
@@ -57,6 +61,11 @@ func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
 	}
 	if len(c.headers["Authorization"]) > 1 {
 		errs = append(errs, errors.New("want only one of a user, a token and an Authorization header"))
+	}
+	for segment := range strings.SplitSeq(u.Example.Path, "/") {
+		if len(segment) >= secretSegment {
+			secrets = append(secrets, segment)
+		}
 	}
 	for pair := range strings.SplitSeq(u.Example.RawQuery, "&") {
 		value := pair[strings.IndexByte(pair, '=')+1:]

@@ -41,14 +41,14 @@ type entry struct {
 	forInput   bool // the URL is that of a sidecar's HTTP input
 }
 
-// newEntry takes an exported message. keyProperty, if not empty, names its ordering key.
+// newEntry takes an exported message. keyProperty, if not empty, names its ordering key if it has no sharding key.
 func newEntry(m *message.Message, keyProperty string, forInput bool) *entry {
 	e := &entry{body: m.Body, properties: map[string]string{}, forInput: forInput}
 	message.EachProperty(m.Properties, func(name, value []byte) bool {
 		e.properties[string(name)] = string(value)
 		return true
 	})
-	if key := e.properties[keyProperty]; key != "" {
+	if key := e.properties[keyProperty]; key != "" && e.properties[message.PropertyShardingKey] == "" {
 		e.properties[message.PropertyShardingKey] = key
 	}
 	for i, a := range attributes {
