@@ -48,7 +48,7 @@ func BenchmarkWAN(b *testing.B) {
 			var rates, linkBytes float64
 			for range b.N {
 				l, stored := c.start(b, p, bodies)
-				rates += drainRate(b, stored)
+				rates += drainRate(b, backlog, stored)
 				linkBytes += float64(l.bytes.Load())
 			}
 			b.ReportMetric(0, "ns/op")
@@ -58,7 +58,7 @@ func BenchmarkWAN(b *testing.B) {
 	}
 }
 
-func drainRate(b *testing.B, stored func() int) float64 {
+func drainRate(b *testing.B, backlog int, stored func() int) float64 {
 	var first, last int
 	await(b, "the first message", func() bool { first = stored(); return first > 0 })
 	began := time.Now()
@@ -83,6 +83,11 @@ func readings() []string {
 // fillSidecar starts a sidecar whose upstream is unreachable, sends it the bodies, and returns its HTTP address. The short back-off
 // only shortens the wait for the first arrival.
 func fillSidecar(b *testing.B, p programs, upstreamKeys string, bodies []string) (input string) {
+	return fillSidecarByKey(b, p, upstreamKeys, bodies, 0)
+}
+
+// fillSidecarByKey is fillSidecar with a number of ordering keys, which the bodies take in turn. 0 means none.
+func fillSidecarByKey(b *testing.B, p programs, upstreamKeys string, bodies []string, keys int) (input string) {
 	input = freeAddress(b)
 	p.startSluice(b, input, fmt.Sprintf(`
 roles: [sidecar]
@@ -93,8 +98,12 @@ sidecar:
 `, freeAddress(b), input, upstreamKeys))
 	for batch := range slices.Chunk(bodies, fillBatch) {
 		var lines bytes.Buffer
-		for _, body := range batch {
-			fmt.Fprintf(&lines, "{\"body\":%q}\n", body)
+		for i, body := range batch {
+			var key string
+			if keys > 0 {
+				key = fmt.Sprintf(`,"ordering_key":"pump-%02d"`, i%keys)
+			}
+			fmt.Fprintf(&lines, "{\"body\":%q%s}\n", body, key)
 		}
 		resp, err := http.Post("http://"+input+"/v1/topics/"+topic+"/messages", "application/x-ndjson", &lines)
 		must(b, err)

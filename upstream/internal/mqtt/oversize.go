@@ -15,8 +15,8 @@ import (
 const (
 	// smallLength is declared by a header that no server closes the connection for.
 	smallLength = 64
-	// acquittalPeriod is how long a length whose header the server has accepted is not tested again.
-	acquittalPeriod = 10 * time.Minute
+	// maxTestPause bounds the pause before a length is tested again whose header has not closed the connection.
+	maxTestPause = 10 * time.Minute
 )
 
 // survivals are the multiples of the reaction time for which the connections of a proof must stay open. They differ, so
@@ -26,8 +26,18 @@ var survivals = []time.Duration{0, 3, 5, 4}
 // sizeProofs are the results of earlier tests, as lengths in a fixed header.
 type sizeProofs struct {
 	tooLarge    int // 0 if none is known
-	acquitted   int
-	acquittedAt time.Time
+	tolerated   int
+	since, next time.Time // of the first test that has found it tolerated, and of the next test
+}
+
+// tolerate records a header that has not closed the connection. A stalled link looks the same, so the test is repeated
+// after as much time as it has had this result.
+func (s *sizeProofs) tolerate(length int) {
+	now := time.Now()
+	if length > s.tolerated || now.Sub(s.next) > maxTestPause {
+		s.tolerated, s.since = length, now
+	}
+	s.next = now.Add(min(now.Sub(s.since), maxTestPause))
 }
 
 // provesTooLarge tests the server of a closed connection. No other connection is opened meanwhile.
@@ -37,7 +47,7 @@ func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length 
 	}
 	defer release(d.dialing)
 	s := &d.sizes
-	if length <= s.acquitted && time.Since(s.acquittedAt) < acquittalPeriod {
+	if length <= s.tolerated && time.Now().Before(s.next) {
 		return false
 	}
 	// Another source may have reconnected with the client id that the test needs.
@@ -45,7 +55,7 @@ func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length 
 		c.close(errRetired)
 		release(c.turn)
 	}
-	known, rounds := s.tooLarge > 0 && length >= s.tooLarge, survivals
+	known, rounds := s.tooLarge > 0 && length >= s.tooLarge && s.tooLarge > d.largestStored(), survivals
 	if known {
 		rounds = survivals[1:2]
 	}
@@ -53,7 +63,7 @@ func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length 
 		if closes, err := d.closesAtHeader(ctx, failed, length, survival); err != nil {
 			return false
 		} else if !closes {
-			*s = sizeProofs{acquitted: length, acquittedAt: time.Now()}
+			s.tolerate(length)
 			return false
 		}
 	}
@@ -63,6 +73,7 @@ func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length 
 		}
 		s.tooLarge = length
 	}
+	s.tolerated = 0
 	return true
 }
 
@@ -80,7 +91,7 @@ func (d *Driver) closesAtHeader(ctx context.Context, like *connection, length in
 	if err != nil {
 		return false, err
 	}
-	reaction := roundTrip*3/2 + 100*time.Millisecond
+	reaction := roundTrip + max(roundTrip/2, 250*time.Millisecond)
 	if !wake.Sleep(ctx, survival*reaction) {
 		return false, context.Cause(ctx)
 	}

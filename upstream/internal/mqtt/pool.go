@@ -141,9 +141,17 @@ func (d *Driver) emptiestLocked(best *connection) *connection {
 func (d *Driver) windowFull(c *connection) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.o.ClientID == "" && c.version == mqtt5 && d.emptiestLocked(c).sources > 1 && !time.Now().Before(d.growAt) {
+	if d.o.ClientID == "" && c.version == mqtt5 && c.sources > 1 && d.nextIndexLocked() > 0 {
 		d.crowded.Notify()
 	}
+}
+
+// nextIndexLocked returns the index of a further connection that may be opened, or at most 0.
+func (d *Driver) nextIndexLocked() int {
+	if time.Now().Before(d.growAt) || slices.ContainsFunc(d.conns[:], func(c *connection) bool { return c.open() && c.sources == 0 }) {
+		return 0
+	}
+	return slices.IndexFunc(d.conns[:], func(c *connection) bool { return !c.open() })
 }
 
 // grow opens one further connection.
@@ -153,10 +161,9 @@ func (d *Driver) grow(ctx context.Context) {
 	}
 	defer release(d.dialing)
 	d.mu.Lock()
-	primary, index := d.conns[0], slices.IndexFunc(d.conns[:], func(c *connection) bool { return !c.open() })
-	needed := index > 0 && d.emptiestLocked(primary).sources > 1 && !time.Now().Before(d.growAt)
+	primary, index := d.conns[0], d.nextIndexLocked()
 	d.mu.Unlock()
-	if !needed {
+	if index <= 0 || primary.version != mqtt5 {
 		return
 	}
 	// A server that takes the user's name as the client id closes the first connection, which must be empty then.
@@ -172,8 +179,8 @@ func (d *Driver) grow(ctx context.Context) {
 		d.pauseGrowth(refused, err)
 		return
 	}
-	c.unwanted.Store(true) // until the first connection is known to have survived
-	if d.adopt(c) != nil {
+	c.unwanted.Store(index == 1) // until the first connection is known to have survived
+	if d.adopt(c) != nil || index > 1 {
 		return
 	}
 	if _, err := primary.ping(ctx); err != nil {

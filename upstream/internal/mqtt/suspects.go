@@ -63,6 +63,12 @@ func (d *Driver) suspect(source forward.Source, offset int64, size int, v versio
 	return s.repeated && s.from <= offset && offset < s.to, v == mqtt311 && size > max(safeSize, d.suspects.largest)
 }
 
+func (d *Driver) largestStored() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.suspects.largest
+}
+
 // publishAlone is publish on an empty connection. It waits for the outcome.
 func (r *request) publishAlone(p *publication, slot int) error {
 	d, c := r.d, r.flow.conn
@@ -94,10 +100,8 @@ func (r *request) publishAlone(p *publication, slot int) error {
 func (r *request) explainClose(p *publication, cause error) (forward.Status, error) {
 	d := r.d
 	if end, ok := errors.AsType[*disconnectError](cause); ok {
-		var acceptsOthers bool
-		d.locked(func() { acceptsOthers = d.suspects.largest > 0 })
-		// mosquitto calls a topic with over 200 levels a protocol error.
-		if end.permanent() || acceptsOthers && (end.code == codeMalformed || end.code == codeProtocolError) {
+		// mosquitto calls a topic with over 200 levels a protocol error. A server that says so of all messages is at fault itself.
+		if end.permanent() || d.largestStored() > 0 && (end.code == codeMalformed || end.code == codeProtocolError) {
 			return forward.Refused, &forward.RejectedError{Reason: fmt.Sprintf("a message to %q: %s", serverText(p.topic), end)}
 		}
 		return forward.Unknown, fmt.Errorf("after a message to %q, %w", serverText(p.topic), cause)

@@ -1,0 +1,93 @@
+package bench
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	paho "github.com/eclipse/paho.mqtt.golang"
+)
+
+const mqttBacklog = 4000
+
+// BenchmarkWANToMosquitto drains a backlog at QoS 1 to a mosquitto, from a sidecar and from a mosquitto bridge. All have
+// their default limits. The readings of 40 devices are in the 4 queues of a topic, or as the worst case in one.
+//
+// The bridge of mosquitto 2.0.11 ignores its window and the server's Receive Maximum: each acknowledgement releases up
+// to 20 messages. To compare with a bridge that keeps to them, put a later release first in PATH.
+func BenchmarkWANToMosquitto(b *testing.B) {
+	p, bodies := buildPrograms(b), readings()[:mqttBacklog]
+	sidecar := func(version string, devices int) func(*testing.B, string) {
+		return func(b *testing.B, relay string) {
+			fillSidecarByKey(b, p, fmt.Sprintf(`kind: mqtt, url: "mqtt://%s", mqtt_version: %q`, relay, version), bodies, devices)
+		}
+	}
+	for _, c := range []struct {
+		name string
+		fill func(b *testing.B, relay string)
+	}{
+		{"bridge-3.1.1", func(b *testing.B, relay string) { fillBridge(b, relay, "mqttv311", bodies) }},
+		{"bridge-5", func(b *testing.B, relay string) { fillBridge(b, relay, "mqttv50", bodies) }},
+		{"sluice-3.1.1", sidecar("3.1.1", 40)},
+		{"sluice-5", sidecar("auto", 40)},
+		{"sluice-5-one-queue", sidecar("auto", 1)},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			var rates float64
+			for range b.N {
+				relay, core := freeAddress(b), runMosquitto(b, "")
+				c.fill(b, relay)
+				var received atomic.Int64
+				awaitToken(b, connectMQTT(b, core).Subscribe(topic, 0, func(paho.Client, paho.Message) { received.Add(1) }))
+				startLink(b, relay, core)
+				rates += drainRate(b, len(bodies), func() int { return int(received.Load()) })
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(rates/float64(b.N), "msg/s")
+		})
+	}
+}
+
+// runMosquitto starts Debian's mosquitto without persistence, and returns its address.
+func runMosquitto(b *testing.B, settings string) string {
+	program, err := exec.LookPath("mosquitto")
+	must(b, err)
+	dir, address := b.TempDir(), freeAddress(b)
+	host, port, _ := net.SplitHostPort(address)
+	// Changing the user would cancel the signal that ends it with the benchmark.
+	config := fmt.Appendf(nil, "listener %s %s\nallow_anonymous true\nuser root\n%s\n", port, host, settings)
+	must(b, os.WriteFile(filepath.Join(dir, "config"), config, 0o600))
+	startServer(b, dir, address, program, "-c", "config")
+	return address
+}
+
+// fillBridge starts a bridge whose remote server is unreachable, and sends it the bodies. Its settings only make room
+// for the backlog, and shorten the wait for the first arrival.
+func fillBridge(b *testing.B, remote, version string, bodies []string) {
+	edge := connectMQTT(b, runMosquitto(b, strings.Join([]string{
+		"max_queued_messages 0", "connection uplink", "address " + remote, "bridge_protocol_version " + version, "topic " + topic + " out 1", "restart_timeout 1",
+	}, "\n")))
+	for _, body := range bodies {
+		awaitToken(b, edge.Publish(topic, 1, false, body))
+	}
+}
+
+func connectMQTT(b *testing.B, address string) paho.Client {
+	client := paho.NewClient(paho.NewClientOptions().AddBroker("tcp://" + address))
+	awaitToken(b, client.Connect())
+	b.Cleanup(func() { client.Disconnect(0) })
+	return client
+}
+
+func awaitToken(b *testing.B, t paho.Token) {
+	if !t.WaitTimeout(time.Minute) {
+		b.Fatal("mosquitto does not respond")
+	}
+	must(b, t.Error())
+}
