@@ -55,7 +55,11 @@ func (s *Store) Status() Status {
 	st := Status{Messages: len(s.index.letters), MaxMessages: s.settings.MaxMessages, Bytes: s.index.bytes,
 		MaxBytes: s.settings.MaxBytes, Full: s.full, Damaged: s.damaged, Upstreams: []UpstreamStatus{}}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		st.Upstreams = append(st.Upstreams, *all[name])
+		u := all[name]
+		if u.Replaying+u.Delayed == 0 { // the letters were dropped or transferred, perhaps with their upstream
+			u.LastError = ""
+		}
+		st.Upstreams = append(st.Upstreams, *u)
 	}
 	return st
 }

@@ -24,8 +24,12 @@ type mqttCluster struct {
 	server        *mqtttest.Server
 }
 
-func startMQTT(version string, qos int) startCluster {
+func startMQTT(version string) startCluster {
 	return func(t *testing.T, network *memnet.Network, name, _ string) cluster {
+		qos := 1
+		if name == "west" && version != "3.1.1" {
+			qos = 2
+		}
 		limits := packets.Properties{ReceiveMaximum: new(uint16(20)), MaximumPacketSize: new(uint32(maxBody))}
 		return &mqttCluster{name, version, qos, mqtttest.Start(t, network, mqtttest.Config{Limits: limits})}
 	}
