@@ -1,9 +1,11 @@
 package offline
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -141,7 +143,7 @@ func (c *checker) behind(q *Queue) error {
 	}
 	last := q.files[len(q.files)-1]
 	stray := int64(-1)
-	_, err := eachUnit(last, max(q.max-last.base/unitSize, 0), func(i int64, u Unit) bool {
+	_, err := eachUnit(last, skipEmptyUnits(last, max(q.max-last.base/unitSize, 0)), func(i int64, u Unit) bool {
 		if u != (Unit{}) {
 			stray = last.base/unitSize + i
 		}
@@ -151,6 +153,26 @@ func (c *checker) behind(q *Queue) error {
 		c.report("queue "+q.Name(), "something is written at offset %d, behind the end at %d", stray, q.max)
 	}
 	return err
+}
+
+// emptyUnits is a run of units that were never written.
+var emptyUnits [2048 * unitSize]byte
+
+// skipEmptyUnits returns the index after the whole runs of empty units that begin at unit i of a file. It stops at
+// an error, which the caller's own read then reports.
+func skipEmptyUnits(file *file, i int64) int64 {
+	in, err := os.Open(file.path)
+	if err != nil {
+		return i
+	}
+	defer in.Close()
+	buf := make([]byte, len(emptyUnits))
+	for ; i*unitSize+int64(len(buf)) <= file.size; i += int64(len(buf)) / unitSize {
+		if _, err := in.ReadAt(buf, i*unitSize); err != nil || !bytes.Equal(buf, emptyUnits[:]) {
+			break
+		}
+	}
+	return i
 }
 
 // A findingRun joins equal findings of offsets in a row.

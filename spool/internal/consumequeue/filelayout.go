@@ -314,9 +314,10 @@ func clearTail(f segment.File, from, to int64) (cleared bool, err error) {
 		if _, err := f.ReadAt(buf[:n], from); err != nil {
 			return cleared, err
 		}
-		written := bytes.TrimRight(buf[:n], "\x00")
-		if end := len(written); end > 0 {
+		if !bytes.Equal(buf[:n], zeros[:n]) { // much faster than trimming a chunk that has only zeros
 			cleared = true
+			written := bytes.TrimRight(buf[:n], "\x00")
+			end := len(written)
 			begin := end - len(bytes.TrimLeft(written, "\x00"))
 			if _, err := f.WriteAt(zeros[begin:end], from+int64(begin)); err != nil {
 				return cleared, err
