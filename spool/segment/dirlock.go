@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 )
@@ -27,6 +28,7 @@ var dirLocks struct {
 // An osLock is a held lock file.
 type osLock struct {
 	*os.File
+	dir string // the clean path of the file's directory
 
 	mu       sync.Mutex
 	closed   bool
@@ -34,7 +36,7 @@ type osLock struct {
 }
 
 func holdLock(f *os.File) *osLock {
-	l := &osLock{File: f}
+	l := &osLock{File: f, dir: filepath.Dir(f.Name())}
 	dirLocks.Lock()
 	defer dirLocks.Unlock()
 	dirLocks.held = append(slices.Clip(dirLocks.held), l)
@@ -58,13 +60,23 @@ func inOwnDir(name string, change func(name string) error) error {
 	dirLocks.Lock()
 	held := dirLocks.held
 	dirLocks.Unlock()
+	clean := filepath.Clean(name)
 	for _, l := range held {
-		dir := filepath.Dir(l.Name())
-		if rel, err := filepath.Rel(dir, name); err == nil && filepath.IsLocal(rel) && l.lost() {
-			return fmt.Errorf("directory %s or its file %s %w", dir, filepath.Base(l.Name()), ErrDirLost)
+		if l.covers(clean) && l.lost() {
+			return fmt.Errorf("directory %s or its file %s %w", l.dir, filepath.Base(l.Name()), ErrDirLost)
 		}
 	}
 	return change(name)
+}
+
+// covers reports whether a clean path is the locked directory or lies below it.
+func (l *osLock) covers(path string) bool {
+	if len(l.dir) > 1 && filepath.IsAbs(l.dir) { // the usual case needs only a comparison
+		rest, ok := strings.CutPrefix(path, l.dir)
+		return ok && (rest == "" || rest[0] == filepath.Separator)
+	}
+	rel, err := filepath.Rel(l.dir, path)
+	return err == nil && filepath.IsLocal(rel)
 }
 
 // lost reports whether the lock's path is known not to lead to the open file.
