@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,11 +41,21 @@ func (f *File) Write(visible io.ReaderAt, p []byte, off int64) error {
 	f.size = max(f.size, off+int64(len(p)))
 	first := off / sectorSize
 	sectors := (off+int64(len(p))+sectorSize-1)/sectorSize - first
-	old := make([]byte, sectors*sectorSize)
-	if _, err := visible.ReadAt(old, first*sectorSize); err != nil && !errors.Is(err, io.EOF) {
+	buf := readBuffers.Get().(*[]byte)
+	defer readBuffers.Put(buf)
+	if int64(len(*buf)) < sectors*sectorSize {
+		*buf = make([]byte, sectors*sectorSize)
+	}
+	read, err := visible.ReadAt((*buf)[:sectors*sectorSize], first*sectorSize)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+	old := (*buf)[:(read+sectorSize-1)/sectorSize*sectorSize]
+	clear(old[read:])
 	for len(p) > 0 {
+		if len(old) == 0 { // after the end of the file
+			old = zeroSector[:]
+		}
 		i, at := off/sectorSize, int(off%sectorSize)
 		before, n := old[:sectorSize], min(len(p), sectorSize-at)
 		if f.sectors[i] != nil || !bytes.Equal(before[at:at+n], p[:n]) {
@@ -56,6 +67,11 @@ func (f *File) Write(visible io.ReaderAt, p []byte, off int64) error {
 	}
 	return nil
 }
+
+var (
+	readBuffers = sync.Pool{New: func() any { return new([]byte) }}
+	zeroSector  [sectorSize]byte
+)
 
 func (f *File) note(i int64, before, after []byte) {
 	s := f.sectors[i]
@@ -229,7 +245,7 @@ func (f *File) choose(o outcome) (size int64, chosen map[int64][]byte) {
 
 // copySparse copies the first size bytes, as far as there are any, and leaves
 // holes where there are some.
-func copySparse(w io.WriterAt, r *os.File, size int64) error {
+func copySparse(w, r *os.File, size int64) error {
 	for at := int64(0); at < size; {
 		from, err := r.Seek(at, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
@@ -245,9 +261,24 @@ func copySparse(w io.WriterAt, r *os.File, size int64) error {
 		if at = min(to, size); from >= at {
 			return nil
 		}
-		if _, err := io.Copy(io.NewOffsetWriter(w, from), io.NewSectionReader(r, from, at-from)); err != nil {
+		if err := copyRange(w, r, from, at); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// copyRange copies the bytes [from, to) of r to the same offsets of w. It lets the kernel copy them if it can,
+// which the race detector need not watch.
+func copyRange(w, r *os.File, from, to int64) error {
+	for from < to {
+		in, out := from, from
+		n, err := unix.CopyFileRange(int(r.Fd()), &in, int(w.Fd()), &out, int(to-from), 0)
+		if err != nil || n == 0 {
+			_, err = io.Copy(io.NewOffsetWriter(w, from), io.NewSectionReader(r, from, to-from))
+			return err
+		}
+		from += int64(n)
 	}
 	return nil
 }
