@@ -2,8 +2,10 @@ package namesrv
 
 import (
 	"bytes"
+	"compress/flate"
 	"compress/zlib"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -170,18 +172,22 @@ func TestMalformedRegistrationsAreRefused(t *testing.T) {
 // bomb unfolds to 100 MiB.
 func bomb(t *testing.T) string {
 	t.Helper()
-	var out bytes.Buffer
-	z := zlib.NewWriter(&out)
+	// The flushed blocks of one MiB of zeros refer to nothing before them, so copies of them form a valid stream.
+	const mebibytes = 100
+	var blocks bytes.Buffer
 	zeros := make([]byte, 1<<20)
-	for range 100 {
-		if _, err := z.Write(zeros); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := z.Close(); err != nil {
+	z, err := flate.NewWriter(&blocks, flate.DefaultCompression)
+	if err != nil {
 		t.Fatal(err)
 	}
-	return out.String()
+	_, err = z.Write(zeros)
+	if err := errors.Join(err, z.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	const header, lastBlock = "\x78\x9c", "\x03\x00"
+	// The Adler-32 of n zeros is n modulo 65521, followed by 1.
+	checksum := binary.BigEndian.AppendUint32(nil, (mebibytes<<20%65521)<<16|1)
+	return header + strings.Repeat(blocks.String(), mebibytes) + lastBlock + string(checksum)
 }
 
 // TestBadTopicsAreSkipped (fault F59): one bad topic does not cost the others.

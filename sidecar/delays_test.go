@@ -193,7 +193,7 @@ func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := start(t, t.TempDir(), core(up), oneQueue(50))
+			s := start(t, t.TempDir(), core(up), slowRetries(oneQueue(50)))
 			due := time.Now().Add(time.Minute)
 			s.mustSendOrder("level", "DELAY=5")
 			s.mustSendOrder("seconds", "TIMER_DELAY_SEC=60")
@@ -245,7 +245,7 @@ func TestGapCountsALocalCopy(t *testing.T) {
 			}
 			return down(call, topic, batch)
 		})
-		s := start(t, t.TempDir(), core(withTimer{up}), withPolicy(streams.Policy{Ack: protocol.LevelUpstream, AckTimeout: time.Second, TTL: time.Minute}))
+		s := start(t, t.TempDir(), core(withTimer{up}), slowRetries(withPolicy(streams.Policy{Ack: protocol.LevelUpstream, AckTimeout: time.Second, TTL: time.Minute})))
 		if _, text := s.post("/v1/topics/orders/messages?delay=2s", "", "later"); !strings.Contains(text, `"upstream"`) {
 			t.Errorf("the forwarded message: %s", text)
 		}

@@ -122,6 +122,18 @@ func start(t testing.TB, dir string, ups map[string]upstream.Sender, change func
 	return i
 }
 
+// slowRetries applies change, and lets a failing upstream be retried every 100 ms instead of every 5 ms. Tests with
+// long outages would otherwise spend their time on failed attempts.
+func slowRetries(change func(*setup)) func(*setup) {
+	return func(s *setup) {
+		change(s)
+		for name, up := range s.Upstreams {
+			up.Backoff.Max = 200 * time.Millisecond
+			s.Upstreams[name] = up
+		}
+	}
+}
+
 func (i *instance) run() {
 	roles, stopRoles := context.WithCancel(context.Background())
 	stores, stopStores := context.WithCancel(context.Background())
@@ -217,7 +229,9 @@ func (i *instance) mustLines(topic, ordering string, bodies ...string) []web.Rec
 // metric reads one series by its name with labels; -1 when it is not there.
 func (i *instance) metric(series string) float64 {
 	i.t.Helper()
-	_, text := i.get("/metrics")
+	req := sure(http.NewRequest(http.MethodGet, i.http+"/metrics", http.NoBody))
+	req.Header.Set("Accept-Encoding", "identity") // tests poll this, and gzip would double its cost
+	_, text := i.do(req)
 	for line := range strings.Lines(text) {
 		var value float64
 		if rest, ok := strings.CutPrefix(line, series+" "); ok {

@@ -50,8 +50,8 @@ func TestLevelAndTransactionShowEverywhere(t *testing.T) {
 	for _, outage := range []time.Duration{0, 40 * time.Second} {
 		bubble(t, func(t *testing.T) {
 			broker := startCluster(t)
-			relay := start(t, t.TempDir(), core(senderTo(t, broker.namesrv)), oneQueue(10))
-			edge := start(t, t.TempDir(), core(senderTo(t, relay.sidecar.RocketMQAddr().String())), oneQueue(10))
+			relay := start(t, t.TempDir(), core(senderTo(t, broker.namesrv)), slowRetries(oneQueue(10)))
+			edge := start(t, t.TempDir(), core(senderTo(t, relay.sidecar.RocketMQAddr().String())), slowRetries(oneQueue(10)))
 			if outage > 0 {
 				broker.stop()
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 
@@ -57,6 +58,7 @@ func TestConcurrent(t *testing.T) {
 		busy.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				f(i)
+				runtime.Gosched() // on one processor, the producers would run only after each loop's whole time slice
 			}
 		})
 	}
