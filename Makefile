@@ -36,14 +36,14 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 IMAGE_TOOL = $(GO) run -C deploy/image . -epoch $(SOURCE_DATE_EPOCH)
 
 # Every target compiles with the product's flags, so all of them share Go's build cache, in whichever directory the clone is.
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# The compiler, the linker and vet live for seconds, so they collect garbage only when they grow large.
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 export CGO_ENABLED := 0
 
 # No result comes from a cache. `make vet` runs all of vet's checks. Tests often wait, so more packages run than there are cores.
-# The compiler is faster with a larger heap.
 JOBS ?= $(shell echo $$((2 * $$(nproc))))
 TESTFLAGS ?=
-TEST = $(GO) test -count=1 -vet=off -toolexec 'env GOGC=400' -p $(JOBS) $(TESTFLAGS)
+TEST = $(GO) test -count=1 -vet=off -p $(JOBS) $(TESTFLAGS)
 # Tests in one process simulate their power cuts, so they can keep their files in memory, if /dev/shm is large enough and
 # TMPDIR does not say otherwise.
 SHM = $(shell findmnt -bnro AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '{ ok = $$1 > 4e9 && $$2 !~ /noexec|^ro/ } END { if (ok) print "/dev/shm" }')
