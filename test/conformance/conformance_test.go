@@ -137,7 +137,8 @@ func runClass(ctx context.Context, classpath, namesrv, class string) (out []byte
 		return nil, err
 	}
 	defer os.RemoveAll(home)
-	cmd := exec.CommandContext(ctx, "java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath,
+	cmd := exec.CommandContext(ctx, "java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		"-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-cp", classpath,
 		"-Duser.home="+home, "-Drocketmq.client.logRoot="+home, "-Dconformance.namesrv="+namesrv, "org.junit.runner.JUnitCore", class)
 	cmd.Dir = home
 	out, err = cmd.CombinedOutput()

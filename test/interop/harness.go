@@ -137,7 +137,9 @@ func startApacheWith(t *testing.T, env []string, dir string, settings ...string)
 		t.Helper()
 		argv := []string{program(t, java), "broker", filepath.Join(dir, "broker"), fmt.Sprint(brokerPort), namesrv,
 			"mappedFileSizeCommitLog=67108864", "mappedFileSizeConsumeQueue=6000000",
-			"mappedFileSizeTimerLog=1048576", "waitTimeMillsInSendQueue=2000", "transactionTimeOut=1000", "transactionCheckInterval=1000", "transactionCheckMax=1000"}
+			"mappedFileSizeTimerLog=1048576", "waitTimeMillsInSendQueue=2000", "transactionTimeOut=1000", "transactionCheckInterval=1000", "transactionCheckMax=1000",
+			// A flush compares all 38 MB of the timer wheel, which takes a third of a core at the default interval.
+			"timerFlushIntervalMs=3600000"}
 		b := start(t, "apache-broker", dir, env, append(argv, settings...)...)
 		if err := b.awaitText(bootTime, "boot success"); err != nil {
 			t.Fatal(err)
@@ -290,3 +292,7 @@ func startNATS(t *testing.T) *natsServer {
 	n.restart(t)
 	return n
 }
+
+// savedTimers makes Apache's broker save the progress of its timers every second, which is its default. Tests that
+// read its store or replicate it need that.
+const savedTimers = "timerFlushIntervalMs=1000"

@@ -98,7 +98,7 @@ func checkWrongProtocolIsHarmless(t *testing.T, slave *node, master string) {
 // delayed messages and open transactions.
 func migration(t *testing.T) {
 	// Apache checks no transaction here: it would commit some twice, whatever its slave does.
-	apache := startApacheAt(t, "apache540", t.TempDir(), "brokerRole=SYNC_MASTER", smallSegments, longLag, patientApache,
+	apache := startApacheAt(t, "apache540", t.TempDir(), savedTimers, "brokerRole=SYNC_MASTER", smallSegments, longLag, patientApache,
 		"messageDelayLevel=1s 20s", "transactionTimeOut=3600000")
 	namesrv, master := apache.namesrv, apache.brokerAddr(t)
 	on := func(topic string, args ...string) []string {
@@ -191,7 +191,7 @@ authorizationEnabled=true
 initAuthenticationUser={"username":"admin","password":"admin-secret"}
 innerClientAuthenticationCredentials={"accessKey":"admin","secretKey":"admin-secret"}`
 	dir := t.TempDir()
-	apache := startApacheAt(t, "apache540", dir, append(strings.Split(access, "\n"), smallSegments,
+	apache := startApacheAt(t, "apache540", dir, append(strings.Split(access, "\n"), savedTimers, smallSegments,
 		"authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
 		"authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider")...)
 	if err := os.Mkdir(filepath.Join(dir, "conf"), 0o755); err != nil {

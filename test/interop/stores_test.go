@@ -31,7 +31,7 @@ func apacheKeeper(release string) keeper {
 	if release == "apache497" {
 		batch = "1" // it gives all messages of a batch of a 5.4.0 client one unique key
 	}
-	return keeper{release, func(t *testing.T, dir string) *cluster { return startApacheAt(t, release, dir) }, filepath.Join("broker", "store"), batch, nil}
+	return keeper{release, func(t *testing.T, dir string) *cluster { return startApacheAt(t, release, dir, savedTimers) }, filepath.Join("broker", "store"), batch, nil}
 }
 
 var sluiceKeeper = keeper{"sluice", startSluiceAt, filepath.Join("broker", "broker"), "8", nil}
