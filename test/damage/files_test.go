@@ -33,10 +33,19 @@ func readImage(t *testing.T, root string) image {
 			return err
 		}
 		data, err := os.ReadFile(filepath.Join(root, name))
-		all[name] = file{bytes.Clone(bytes.TrimRight(data, "\x00")), int64(len(data))}
+		all[name] = file{bytes.Clone(trimZeros(data)), int64(len(data))}
 		return err
 	}))
 	return all
+}
+
+// trimZeros removes trailing zeros. Sparse files end with megabytes of them, so it compares whole pages first.
+func trimZeros(data []byte) []byte {
+	var page [4096]byte
+	for bytes.HasSuffix(data, page[:]) {
+		data = data[:len(data)-len(page)]
+	}
+	return bytes.TrimRight(data, "\x00")
 }
 
 func (im image) write(t *testing.T, root string) {
