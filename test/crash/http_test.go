@@ -42,7 +42,7 @@ func startAckCutter(t *testing.T, server string) *ackCutter {
 }
 
 func (c *ackCutter) relay(ctx context.Context, client net.Conn, address string) {
-	defer client.Close()
+	defer func() { _ = client.Close() }()
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return

@@ -10,6 +10,29 @@ import (
 // An input can lose acknowledged messages only across a restart. A source that sends finds that out by its stale
 // ticket. This file checks the idle ones, once any request has shown a new process.
 
+const (
+	// watchInterval is below maxIdle, so that watching needs no new connection.
+	watchInterval = 45 * time.Second
+	watchProbes   = 6
+)
+
+// watchAfterSends probes the input for some minutes after the last message, when a power cut there can still lose it.
+// Later probes are verifyInterval apart.
+func (d *Driver) watchAfterSends(ctx context.Context) {
+	for d.moved.Wait(ctx) {
+		for left := watchProbes; left > 0; left-- {
+			select {
+			case <-time.After(watchInterval):
+				_ = d.probe(ctx) // Verify reports its result
+			case <-d.moved:
+				left = watchProbes + 1
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
 // runAudits checks cursors until ctx ends.
 func (d *Driver) runAudits(ctx context.Context) {
 	for d.audit.Wait(ctx) {

@@ -68,6 +68,7 @@ func (r *request) Wait() {}
 func (r *request) Settle() forward.Response {
 	if n := r.t.Accepted(r.slots); n > 0 && r.ticketed {
 		r.t.State.Landed = r.slots[n-1].Offset + 1
+		r.d.moved.Notify()
 	}
 	return forward.Response{}
 }

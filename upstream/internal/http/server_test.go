@@ -75,7 +75,7 @@ func newRawServer(t *testing.T, handle func(net.Conn)) *server {
 	go func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 			go func() {
-				defer c.Close()
+				defer func() { _ = c.Close() }()
 				handle(c)
 			}()
 		}
