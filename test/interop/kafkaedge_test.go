@@ -48,7 +48,8 @@ type posted struct {
 // startKafkaEdge starts a sidecar whose upstream has the given keys. more are further keys of the sidecar.
 func startKafkaEdge(t *testing.T, topic, keys string, more ...string) *kafkaEdge {
 	t.Helper()
-	config := fmt.Sprintf("{kind: kafka, %s, backoff: {min: 50ms, max: 500ms}}", keys)
+	// A new transaction coordinator that takes longer than the timeout would count as missing.
+	config := fmt.Sprintf("{kind: kafka, %s, timeout: 1m, backoff: {min: 50ms, max: 500ms}}", keys)
 	return &kafkaEdge{sidecar: startSidecar(t, config, append(more, "edge_id: "+topic)...), topic: topic}
 }
 
