@@ -97,9 +97,7 @@ func (k *kafkaCluster) testKilledBroker(t *testing.T) {
 	k.Start()
 	e.send(t, 50)
 	k.Await(t, e.topic, len(e.places))
-	if duplicates := e.checkArrived(t, k.Read(t, e.topic)); len(duplicates) > 0 {
-		t.Errorf("%d duplicates after the restore", len(duplicates))
-	}
+	e.checkAtLeastOnce(t, k.Client) // the resend after a loss may start before the first lost message
 	ranges := e.drained(t).Upstreams[0].Sender.Ranges
 	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r upstream.Range) bool { return r.Cause != upstream.CauseUpstreamLost || r.Unresolved }) {
 		t.Errorf("the ranges are %+v, want only repaired losses", ranges)
