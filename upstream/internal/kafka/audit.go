@@ -102,7 +102,7 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 				resume, err = d.open(ctx, s, name)
 			}
 		}
-		if err != nil && d.forbidden(ctx, err, true) != nil {
+		if err != nil && d.forbidden(ctx, err) != nil {
 			return nil
 		} else if err != nil {
 			return err

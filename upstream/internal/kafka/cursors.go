@@ -112,6 +112,13 @@ func (t *cursorTable) get(name string) (committed, undecided cursorRecord) {
 	return committed, undecided
 }
 
+// newestRecord returns the last committed cursor, which has no name if there is none.
+func (t *cursorTable) newestRecord() cursorRecord {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.newest
+}
+
 // cursors keeps the cursorTable of an edge true. A sender reads the edge's partition once. After that, a failure costs
 // a few records: the newest cursor shows that the partition has lost nothing, and a marker how a transaction ended.
 type cursors struct {
@@ -143,9 +150,7 @@ func (c *cursors) current(ctx context.Context, edge string) (t *cursorTable, err
 // checkNewest drops the table unless the partition still has its newest cursor, which compaction keeps.
 func (c *cursors) checkNewest(ctx context.Context) error {
 	t := c.table
-	t.mu.Lock()
-	newest := t.newest
-	t.mu.Unlock()
+	newest := t.newestRecord()
 	batches, err := c.cluster.fetch(ctx, t.partition, newest.offset, 1)
 	if _, missing := errors.AsType[*missingError](err); err != nil && !missing && !hasCode(err, kerr.OffsetOutOfRange) {
 		return err

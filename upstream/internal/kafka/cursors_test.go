@@ -161,9 +161,13 @@ func TestOutageOfTheCoordinatorCausesNoFallback(t *testing.T) {
 		d := r.start(new(forwardtest.NoteStore), "")
 		forwardtest.SendAll(t, d, ms[:1])
 		r.MoveLeaders()
-		r.fail(kmsg.FindCoordinator, "", kerr.CoordinatorNotAvailable)
-		if accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms[1:])); accepted != 0 || len(d.problems("core")) > 0 {
-			t.Errorf("accepted %d: %v, %v", accepted, err, d.problems("core"))
+		for _, key := range []kmsg.Key{kmsg.FindCoordinator, kmsg.InitProducerID} {
+			r.fail(key, "", kerr.CoordinatorNotAvailable)
+			for queue := range 2 { // the second has never been sent
+				if accepted, err := d.Send(t.Context(), forwardtest.Orders(queue, ms[1:])); accepted != 0 || len(d.problems("core")) > 0 {
+					t.Errorf("queue %d: accepted %d: %v, %v", queue, accepted, err, d.problems("core"))
+				}
+			}
 		}
 	})
 }

@@ -21,7 +21,7 @@ func forbid(reason string) error { return &forbiddenError{reason} }
 
 // forbidden returns what an error of the cursors or a coordinator says about transactions, or nil if it may pass.
 // Falling back in an outage would make duplicates.
-func (d *Driver) forbidden(ctx context.Context, err error, hadCursor bool) *forbiddenError {
+func (d *Driver) forbidden(ctx context.Context, err error) *forbiddenError {
 	if known, ok := errors.AsType[*forbiddenError](err); ok {
 		return known
 	}
@@ -34,12 +34,18 @@ func (d *Driver) forbidden(ctx context.Context, err error, hadCursor bool) *forb
 		return &forbiddenError{"the user may not read and write the topic " + CursorTopic}
 	case hasCode(err, kerr.InvalidTransactionTimeout):
 		return &forbiddenError{"the cluster's transaction.max.timeout.ms is too short"}
-	case hasCode(err, kerr.CoordinatorNotAvailable) && !hadCursor:
+	case errors.Is(err, errNoCoordinator) && !d.hasCommitted():
 		if _, err := d.cluster.refresh(ctx, "__transaction_state", false); hasCode(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed) {
 			return &forbiddenError{"the cluster has no transaction coordinator; it may have fewer brokers than transaction.state.log.replication.factor"}
 		}
 	}
 	return nil
+}
+
+// hasCommitted reports whether the cluster has a cursor of the edge, which shows that it can run transactions.
+func (d *Driver) hasCommitted() bool {
+	table := d.lastTable.Load()
+	return table != nil && table.newestRecord().name != ""
 }
 
 // fallBack sends without transactions from now on, or with them again if cause is nil.
@@ -65,7 +71,7 @@ func (d *Driver) retryTransactions(ctx context.Context) {
 	if err == nil {
 		err = p.end(ctx, d.cluster, false)
 	}
-	if cause := d.forbidden(ctx, err, false); cause != nil || err == nil {
+	if cause := d.forbidden(ctx, err); cause != nil || err == nil {
 		d.fallBack(cause)
 	}
 }

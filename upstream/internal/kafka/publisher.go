@@ -54,7 +54,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	}
 	if p.transactional = d.fallback.Load() == nil; p.transactional {
 		err := p.resume(ms[0].QueueOffset)
-		if cause := d.forbidden(p.ctx, err, st.Site.Broker == siteName); cause != nil {
+		if cause := d.forbidden(p.ctx, err); cause != nil {
 			d.fallBack(cause)
 			p.transactional = false
 		} else if err != nil {

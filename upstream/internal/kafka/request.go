@@ -77,7 +77,7 @@ func (r *request) stage(cursor *cursorRecord) error {
 	batches := append(r.batches[:len(r.batches):len(r.batches)], position)
 	err := s.begin(r.ctx, d.cluster, batches)
 	if err != nil && !hasCode(err, kerr.TopicAuthorizationFailed) {
-		if cause := d.forbidden(r.ctx, err, true); cause != nil {
+		if cause := d.forbidden(r.ctx, err); cause != nil {
 			d.fallBack(cause)
 			return fmt.Errorf("%w: %w", forward.ErrRestart, err)
 		}

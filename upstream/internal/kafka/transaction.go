@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -24,7 +25,7 @@ type producer struct {
 // findCoordinator waits while the cluster creates its transaction log, which it does at the first request.
 func (p *producer) findCoordinator(ctx context.Context, c *cluster) error {
 	const transactions = 1
-	return poll(ctx, c.timeout, []*kerr.Error{kerr.CoordinatorNotAvailable}, func() error {
+	err := poll(ctx, c.timeout, []*kerr.Error{kerr.CoordinatorNotAvailable}, func() error {
 		response, err := await[*kmsg.FindCoordinatorResponse](ctx, c.ask(ctx, &kmsg.FindCoordinatorRequest{CoordinatorKey: p.name, CoordinatorType: transactions}))
 		if err == nil {
 			err = errorOf(response.ErrorCode, nil)
@@ -34,7 +35,13 @@ func (p *producer) findCoordinator(ctx context.Context, c *cluster) error {
 		}
 		return err
 	})
+	if hasCode(err, kerr.CoordinatorNotAvailable) {
+		return errNoCoordinator
+	}
+	return err
 }
+
+var errNoCoordinator = errors.New("the cluster names no transaction coordinator")
 
 // coordinate sends a request to the coordinator until that has done what must come first. check returns the error
 // in a response.
