@@ -14,35 +14,41 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 )
 
-const mqttBacklog = 4000
-
-// BenchmarkWANToMosquitto drains a backlog at QoS 1 to a mosquitto, from a sidecar and from a mosquitto bridge. All have
-// their default limits. The readings of 40 devices are in the 4 queues of a topic, or as the worst case in one.
+// BenchmarkWANToMosquitto drains a backlog at QoS 1 to a mosquitto, from a sidecar and from a mosquitto bridge. The core has
+// its default Receive Maximum of 20, or a high one. The readings of 40 devices are in the 4 queues of a topic, or as the worst case in one.
 //
 // The bridge of mosquitto 2.0.11 ignores its window and the server's Receive Maximum: each acknowledgement releases up
 // to 20 messages. To compare with a bridge that keeps to them, put a later release first in PATH.
 func BenchmarkWANToMosquitto(b *testing.B) {
-	p, bodies := buildPrograms(b), readings()[:mqttBacklog]
-	sidecar := func(version string, devices int) func(*testing.B, string) {
-		return func(b *testing.B, relay string) {
+	p, all := buildPrograms(b), readings()
+	sidecar := func(version string, devices int) func(*testing.B, string, []string) {
+		return func(b *testing.B, relay string, bodies []string) {
 			fillSidecarByKey(b, p, fmt.Sprintf(`kind: mqtt, url: "mqtt://%s", mqtt_version: %q`, relay, version), bodies, devices)
 		}
 	}
+	bridge := func(version string) func(*testing.B, string, []string) {
+		return func(b *testing.B, relay string, bodies []string) { fillBridge(b, relay, version, bodies) }
+	}
+	const high = "max_inflight_messages 10000"
 	for _, c := range []struct {
-		name string
-		fill func(b *testing.B, relay string)
+		name, core string
+		backlog    int
+		fill       func(b *testing.B, relay string, bodies []string)
 	}{
-		{"bridge-3.1.1", func(b *testing.B, relay string) { fillBridge(b, relay, "mqttv311", bodies) }},
-		{"bridge-5", func(b *testing.B, relay string) { fillBridge(b, relay, "mqttv50", bodies) }},
-		{"sluice-3.1.1", sidecar("3.1.1", 40)},
-		{"sluice-5", sidecar("auto", 40)},
-		{"sluice-5-one-queue", sidecar("auto", 1)},
+		{"bridge-3.1.1", "", 100_000, bridge("mqttv311")},
+		{"sluice-3.1.1", "", 100_000, sidecar("3.1.1", 40)},
+		{"bridge-5", "", 4000, bridge("mqttv50")},
+		{"sluice-5", "", 4000, sidecar("auto", 40)},
+		{"sluice-5-one-queue", "", 4000, sidecar("auto", 1)},
+		{"bridge-5-high", high, 100_000, bridge("mqttv50")},
+		{"sluice-5-high", high, 100_000, sidecar("auto", 40)},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			var rates float64
+			bodies := all[:c.backlog]
 			for range b.N {
-				relay, core := freeAddress(b), runMosquitto(b, "")
-				c.fill(b, relay)
+				relay, core := freeAddress(b), runMosquitto(b, "max_queued_messages 0\n"+c.core)
+				c.fill(b, relay, bodies)
 				var received atomic.Int64
 				awaitToken(b, connectMQTT(b, core).Subscribe(topic, 0, func(paho.Client, paho.Message) { received.Add(1) }))
 				startLink(b, relay, core)

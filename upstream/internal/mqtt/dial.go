@@ -42,7 +42,7 @@ type server struct {
 func newServer(s link.Server, given *tls.Config) *server {
 	config := link.ClientTLS(given, s)
 	// AWS IoT serves HTTP on port 443 unless ALPN names one of these.
-	if config != nil && config.NextProtos == nil && !s.WebSocket && strings.HasSuffix(s.Address, ":443") && strings.Contains(s.Address, ".amazonaws.com") {
+	if config != nil && config.NextProtos == nil && !s.WebSocket && strings.HasSuffix(s.Address, ":443") && isAWS(s.Address) {
 		config = config.Clone()
 		if config.NextProtos = []string{"mqtt"}; len(config.Certificates) > 0 || config.GetClientCertificate != nil {
 			config.NextProtos = []string{"x-amzn-mqtt-ca"}
@@ -140,8 +140,13 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 		return err
 	}
 	c.limits, err = decodeConnack(v, body, byte(d.o.QoS))
+	if isAWS(c.server.Address) {
+		c.window = min(c.window, windowAWS)
+	}
 	return err
 }
+
+func isAWS(address string) bool { return strings.Contains(address, ".amazonaws.com") }
 
 func (d *Driver) clientID(index int) string {
 	if d.o.ClientID != "" {

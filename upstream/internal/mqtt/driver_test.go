@@ -142,7 +142,7 @@ func TestTheWindowIsFilledAndNotExceeded(t *testing.T) {
 	for _, c := range []struct {
 		o    Options
 		want int
-	}{{Options{}, 7}, {Options{QoS: 2}, 7}, {Options{Version: "3.1.1"}, 100}, {Options{Version: "3.1.1", QoS: 2}, 1}} {
+	}{{Options{}, 7}, {Options{QoS: 2}, 7}, {Options{Version: "3.1.1"}, 150}, {Options{Version: "3.1.1", QoS: 2}, 1}} {
 		run(t, fmt.Sprint(c.o.Version, "/", c.o.QoS), mqtttest.Config{Limits: packets.Properties{ReceiveMaximum: new(uint16(7))}}, c.o, func(t *testing.T, s site) {
 			ms := forwardtest.Spooled(0, 150)
 			forwardtest.SendAll(t, s, ms)

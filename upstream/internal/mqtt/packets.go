@@ -34,8 +34,8 @@ const (
 // The numbers of unacknowledged messages on a connection.
 const (
 	maxWindow = 8192
-	// Under 3.1.1 a server announces no limit. This is AWS IoT's; mosquitto has none for QoS 1.
-	window311QoS1 = 100
+	// Under 3.1.1 a server announces no limit. mosquitto has none for QoS 1, and AWS IoT has this one.
+	windowAWS = 100
 	// Beyond its max_inflight_messages, which may be 1, mosquitto acknowledges a QoS 2 message and drops it.
 	window311QoS2 = 1
 )
@@ -103,7 +103,7 @@ func readConnack(in *bufio.Reader) ([]byte, error) {
 
 // decodeConnack returns the limits of a connection that asked for a version and wants to publish with a QoS.
 func decodeConnack(v version, body []byte, qos byte) (limits, error) {
-	l := limits{version: v, window: window311QoS1, maxPacket: maxRemainingLength, qos: qos, retains: true, keepAlive: keepAlive}
+	l := limits{version: v, window: maxWindow, maxPacket: maxRemainingLength, qos: qos, retains: true, keepAlive: keepAlive}
 	if len(body) < 2 {
 		return l, errNotMQTT
 	}
