@@ -3,6 +3,9 @@
 roles: [sidecar]
 data: /var/lib/sluice
 
+# Metrics, probes and the console. See docs/operate.md.
+admin: {listen: 127.0.0.1:9880}
+
 sidecar:
   upstreams:
     core:

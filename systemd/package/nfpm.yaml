@@ -8,7 +8,7 @@ homepage: https://github.com/sluicemq/sluice
 description: |
   Edge gateway with a local spool
   Stores messages from local producers on disk and forwards them in order to
-  RocketMQ or NATS JetStream when the connection allows.
+  RocketMQ, NATS JetStream, Kafka, MQTT or HTTP when the connection allows.
 umask: 0o022
 # /var/lib/sluice is systemd's to make and no part of the package, so no removal takes it along.
 contents:
