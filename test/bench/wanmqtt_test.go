@@ -1,12 +1,16 @@
 package bench
 
 import (
+	"bufio"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -49,8 +53,7 @@ func BenchmarkWANToMosquitto(b *testing.B) {
 			for range b.N {
 				relay, core := freeAddress(b), runMosquitto(b, "max_queued_messages 0\n"+c.core)
 				c.fill(b, relay, bodies)
-				var received atomic.Int64
-				awaitToken(b, connectMQTT(b, core).Subscribe(topic, 0, func(paho.Client, paho.Message) { received.Add(1) }))
+				received := countPublications(b, core)
 				startLink(b, relay, core)
 				rates += drainRate(b, len(bodies), func() int { return int(received.Load()) })
 			}
@@ -58,6 +61,36 @@ func BenchmarkWANToMosquitto(b *testing.B) {
 			b.ReportMetric(rates/float64(b.N), "msg/s")
 		})
 	}
+}
+
+// countPublications subscribes to the topic. It reads seldom and decodes nothing, so that it takes little of the cores.
+func countPublications(b *testing.B, address string) *atomic.Int64 {
+	conn, err := net.Dial("tcp", address)
+	must(b, err)
+	const connect, subscribe = "\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00", "\x82\x06\x00\x01\x00\x01" + topic + "\x00"
+	_, err = io.WriteString(conn, connect+subscribe)
+	must(b, err)
+	in, received := bufio.NewReaderSize(conn, 1<<20), new(atomic.Int64)
+	_, err = in.Discard(4 + 5) // CONNACK and SUBACK
+	must(b, err)
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for ; ; received.Add(1) {
+			if in.Buffered() == 0 {
+				time.Sleep(5 * time.Millisecond)
+			}
+			_, _ = in.ReadByte() // an error recurs below
+			size, err := binary.ReadUvarint(in)
+			if _, cut := in.Discard(int(size)); err != nil || cut != nil {
+				return
+			}
+		}
+	})
+	b.Cleanup(func() {
+		_ = conn.Close()
+		reading.Wait()
+	})
+	return received
 }
 
 // runMosquitto starts Debian's mosquitto without persistence, and returns its address.
