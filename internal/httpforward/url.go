@@ -107,7 +107,7 @@ func (u *URL) For(m *message.Message) (*url.URL, error) {
 	meant := strings.Split(u.Example.EscapedPath(), "/")
 	for i, segment := range strings.Split(filled.RawPath, "/") {
 		if segment != meant[i] && (segment == "" || segment == "." || segment == "..") {
-			return nil, fmt.Errorf("segment %d of the path in url would be %q", i, segment)
+			return nil, fmt.Errorf("segment %d of the path in url would be %q with this message's value", i, segment)
 		}
 	}
 	var err error

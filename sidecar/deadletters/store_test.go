@@ -117,6 +117,19 @@ func TestReplayGoesOnceAndOnlyToTheUpstreamThatRefused(t *testing.T) {
 	})
 }
 
+func TestDroppedLetterLeavesNoWaitingReplay(t *testing.T) {
+	inRig(t, Settings{}, func(t *testing.T, r *rig) {
+		r.park("a0")
+		r.offline = true
+		r.must(r.Replay(Selection{}))
+		r.settle()
+		r.must(r.Drop(t.Context(), Selection{}))
+		if u := r.Status().Upstreams[0]; u.LastError != "" {
+			t.Errorf("the status is %+v", u)
+		}
+	})
+}
+
 func TestLetterRefusedInAFlightIsNotTakenForADoubleLater(t *testing.T) {
 	inRig(t, Settings{}, func(t *testing.T, r *rig) {
 		for _, name := range []string{"a0", "a1"} {

@@ -158,7 +158,7 @@ func (c *client) finish(resp *http.Response, body []byte, location *url.URL) *re
 	case r.ok():
 		c.pool.link.Accepted(c.pool.address)
 	case r.status < http.StatusBadRequest && location != nil: // its path and query may repeat the secrets of ours
-		r.text += fmt.Sprintf(" to %s, which is not followed; if that is no login page, set url to the new address",
+		r.text += fmt.Sprintf(" to a path at %s, which is not followed; if that is no login page, set url to the new address",
 			c.printable(location.Scheme+"://"+location.Host))
 	case len(body) > 0 && !isHTML(r.header):
 		r.text += ": " + c.printable(string(body))
