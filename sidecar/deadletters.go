@@ -26,6 +26,9 @@ func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 			return commit.Barrier(ctx, sp)
 		},
 		Lost: func(ctx context.Context, l deadletters.Loss) error {
+			if l.Topic == streams.GapTopic { // the gap stays listed, and a record of its record would be rejected too
+				return nil
+			}
 			return s.streams.Lost(ctx, streams.Gap{
 				Topic: l.Topic, Queue: l.Queue, From: l.From, To: l.To, Bytes: l.Bytes, Upstream: l.Upstream, Cause: streams.DeadLetter,
 			})

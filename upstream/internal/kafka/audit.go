@@ -116,7 +116,7 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 		return errBusy
 	}
 	resume(st, max(st.Acked, st.First))
-	st.LoseBehindCursor(d.tails.takeLoss(st.Source))
+	d.tails.applyLoss(d.Ledger(), st)
 	return nil
 }
 

@@ -107,6 +107,23 @@ func TestLossOfRecordsBehindTheCursorIsRepaired(t *testing.T) {
 	}
 }
 
+func TestLossFromBeforeARestartIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, notes := newRig(t), forwardtest.Spooled(0, 30), new(forwardtest.NoteStore)
+		forwardtest.SendAll(t, r.start(notes, ""), ms[:10])
+		d := r.start(notes, "")
+		forwardtest.SendAll(t, d, ms[10:20])
+		r.CreateTopic("orders", 4, false)
+		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[20:])); accepted > 0 {
+			t.Errorf("%d messages have overtaken the lost ones", accepted)
+		}
+		n, _ := d.Ledger().Note(orders)
+		if ranges := d.Stats().Ranges; n.LostFrom != 10 || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 10 || !ranges[0].Unresolved {
+			t.Errorf("lost from %d, and reported %+v", n.LostFrom, ranges)
+		}
+	})
+}
+
 func TestFallbackNamesItsCauseAndEnds(t *testing.T) {
 	for _, c := range []struct {
 		key  kmsg.Key

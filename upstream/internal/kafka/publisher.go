@@ -61,7 +61,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 			return forward.Caps{}, err
 		}
 	}
-	st.LoseBehindCursor(d.tails.takeLoss(st.Source))
+	d.tails.applyLoss(d.Ledger(), st)
 	if p.transactional {
 		return forward.Caps{Dedup: forward.DedupCursor}, nil
 	}

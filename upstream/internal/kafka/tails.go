@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"math"
 	"sync"
 	"time"
 
@@ -18,10 +17,18 @@ type tails struct {
 	mu         sync.Mutex
 	partitions map[partition]*tail
 	positions  map[forward.Source]map[partition]*forward.Position // their sequences are ends of the partition
-	lost       map[forward.Source]int64                           // first offsets that takeLoss has not returned
+	lost       map[forward.Source]loss                            // that applyLoss has not passed on
+}
+
+// A loss says from which offset a source's messages may be lost.
+type loss struct {
+	from int64
+	// earlier means that the partition has also lost records from before the driver's first. Whose is not known.
+	earlier bool
 }
 
 type tail struct {
+	begin     int64 // offset of the driver's first record
 	end       int64
 	ackedAt   time.Time
 	checkedAt time.Time
@@ -41,7 +48,7 @@ func (t *tails) acknowledged(source forward.Source, from, to int64, batches []*b
 			if len(t.partitions) >= maxTails {
 				continue
 			}
-			t.partitions[b.partition] = new(tail)
+			t.partitions[b.partition] = &tail{begin: b.end - int64(b.count)}
 		}
 		known := t.partitions[b.partition]
 		known.end, known.ackedAt, ends[b.partition] = max(known.end, b.end), time.Now(), uint64(b.end)
@@ -79,31 +86,38 @@ func (t *tails) cut(p partition, expected, end int64) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.partitions[p].end < expected { // another request has found it
+	known := t.partitions[p]
+	if known.end < expected { // another request has found it
 		return true
 	}
-	t.partitions[p].end = end
+	earlier := end < known.begin
+	known.begin, known.end = min(known.begin, end), end
 	for source, positions := range t.positions {
 		if position := positions[p]; position != nil && position.Top() > uint64(end) {
-			from := position.Truncate(uint64(end))
-			if earlier, ok := t.lost[source]; !ok || from < earlier {
-				t.lost[source] = from
+			l := loss{position.Truncate(uint64(end)), earlier}
+			if other, ok := t.lost[source]; ok {
+				l = loss{min(l.from, other.from), earlier || other.earlier}
 			}
+			t.lost[source] = l
 		}
 	}
 	return true
 }
 
-// takeLoss returns the offset from which a source's messages may be lost, or math.MaxInt64.
-func (t *tails) takeLoss(source forward.Source) int64 {
+// applyLoss has the lost messages of a locked source sent again. Those that an earlier driver has sent are only
+// reported, unless the cursor shows their loss: sending all again could repeat days of messages for a few.
+func (t *tails) applyLoss(ledger *forward.Ledger, st *forward.State) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	from, ok := t.lost[source]
-	if !ok {
-		return math.MaxInt64
+	l, found := t.lost[st.Source]
+	delete(t.lost, st.Source)
+	t.mu.Unlock()
+	if !found {
+		return
 	}
-	delete(t.lost, source)
-	return from
+	if shownByCursor := st.Site != (forward.Site{}) && st.Landed <= l.from; l.earlier && !shownByCursor {
+		ledger.Report(st.Source, st.First, l.from, forward.CauseUpstreamLost)
+	}
+	st.LoseBehindCursor(l.from)
 }
 
 // due returns the ends of the partitions that must be checked at a count of breaks.
