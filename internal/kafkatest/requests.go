@@ -56,9 +56,12 @@ func (c *Cluster) handle(broker int, request kmsg.Request) kmsg.Response {
 		c.addPartitions(broker, r, response.(*kmsg.AddPartitionsToTxnResponse))
 	case *kmsg.EndTxnRequest:
 		t, code := c.coordinated(broker, kmsg.EndTxn, r.TransactionalID, r.ProducerID, r.ProducerEpoch)
-		if code == 0 && t.partitions == nil {
+		switch {
+		case code == 0 && t.partitions != nil:
+			c.state.finish(t, r.Commit)
+		case code == 0 && t.aborted == r.Commit:
 			code = kerr.InvalidTxnState.Code
-		} else if code == 0 {
+		case code == kerr.RequestTimedOut.Code && t.partitions != nil: // only the response fails
 			c.state.finish(t, r.Commit)
 		}
 		response.(*kmsg.EndTxnResponse).ErrorCode = code
@@ -161,7 +164,7 @@ func (c *Cluster) initProducer(broker int, r *kmsg.InitProducerIDRequest, respon
 			t = &transaction{producerID: c.state.producers, epoch: -1}
 			c.state.transactions[id] = t
 		}
-		t.epoch++
+		t.epoch, t.aborted = t.epoch+1, false
 		t.timeout = time.Duration(r.TransactionTimeoutMillis) * time.Millisecond
 		response.ProducerID, response.ProducerEpoch = t.producerID, t.epoch
 	}

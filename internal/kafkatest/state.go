@@ -14,7 +14,8 @@ import (
 type state struct {
 	topics       map[string]*topic
 	transactions map[string]*transaction
-	producers    int64 // ids given out
+	producers    int64    // ids given out
+	leaderless   []string // topics that get no markers
 }
 
 type topic struct {
@@ -53,6 +54,7 @@ type transaction struct {
 	timeout    time.Duration
 	began      time.Time
 	partitions []partitionName // nil unless it is open
+	aborted    bool            // the last one of this epoch
 }
 
 const (
@@ -106,6 +108,9 @@ func (s *state) finish(t *transaction, commit bool) {
 		record.Key[3] = 1
 	}
 	for _, name := range t.partitions {
+		if slices.Contains(s.leaderless, name.topic) {
+			continue
+		}
 		p := s.partition(name)
 		for i := range p.entries {
 			if e := &p.entries[i]; e.open && e.batch.ProducerID == t.producerID {
@@ -116,7 +121,7 @@ func (s *state) finish(t *transaction, commit bool) {
 			Magic: 2, Attributes: transactionalFlag | controlFlag, ProducerID: t.producerID, ProducerEpoch: t.epoch, NumRecords: 1, Records: record.AppendTo(nil),
 		}})
 	}
-	t.partitions = nil
+	t.partitions, t.aborted = nil, !commit
 }
 
 // fence aborts an open transaction under a new epoch.
@@ -165,6 +170,10 @@ func (c *Cluster) Records(topics ...string) (records []Record) {
 	}
 	return records
 }
+
+// OmitMarkers leaves the records of some topics open when their transaction ends, as Kafka 4.4 does in a partition
+// without a leader.
+func (c *Cluster) OmitMarkers(topics ...string) { c.locked(func() { c.state.leaderless = topics }) }
 
 // CreateTopic adds an empty topic.
 func (c *Cluster) CreateTopic(name string, partitions int32, compacted bool) {

@@ -93,8 +93,8 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 		table, err := d.table(ctx)
 		if name := d.nameOf(&before); err == nil && before.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: table.store, Cursor: name}) {
 			// A cursor that is behind may only lack its marker yet.
-			if cursor, _ := table.get(name); unchecked || cursor.next < before.Landed {
-				s := d.source(before.Source)
+			s := d.source(before.Source)
+			if cursor, _ := table.get(name); unchecked || cursor.next < before.Landed || s.unconfirmed(d.cluster.pool) {
 				if err := s.busy.acquire(ctx); err != nil {
 					return err
 				}

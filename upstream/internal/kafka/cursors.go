@@ -16,13 +16,16 @@ import (
 type cursorRecord struct {
 	name              string
 	next, fingerprint int64
-	offset            int64 // in its partition
+	topics            string // of its transaction, separated by spaces
+	offset            int64  // in its partition
 	producerID        int64
 }
 
 const cursorFormat = "%d %d"
 
-func (r *cursorRecord) value() []byte { return fmt.Appendf(nil, cursorFormat, r.next, r.fingerprint) }
+func (r *cursorRecord) value() []byte {
+	return fmt.Appendf(nil, cursorFormat+"\n%s", r.next, r.fingerprint, r.topics)
+}
 
 // parseCursor reads a batch of CursorTopic. Compaction leaves empty batches.
 func parseCursor(b *kmsg.RecordBatch) (r cursorRecord, ok bool) {
@@ -31,7 +34,9 @@ func parseCursor(b *kmsg.RecordBatch) (r cursorRecord, ok bool) {
 		return r, false
 	}
 	r = cursorRecord{name: string(record.Key), offset: b.FirstOffset, producerID: b.ProducerID}
-	_, err := fmt.Sscanf(string(record.Value), cursorFormat, &r.next, &r.fingerprint)
+	position, topics, _ := strings.Cut(string(record.Value), "\n")
+	r.topics = topics
+	_, err := fmt.Sscanf(position, cursorFormat, &r.next, &r.fingerprint)
 	return r, err == nil && r.next >= 0
 }
 
@@ -211,55 +216,60 @@ func (c *cursors) catchUp(ctx context.Context, t *cursorTable) error {
 	return nil
 }
 
-// final returns the cursor of a producer that has just been initialized, and its table. certain is false if the
-// partition lacks the end of the last transaction.
-func (c *cursors) final(ctx context.Context, edge, name string, alone bool) (t *cursorTable, r cursorRecord, certain bool, err error) {
+// final returns a table with the final cursor of a producer that has just been initialized. A record of it that is
+// still undecided has no marker. unconfirmed, unless it is zero, is one whose commit may lack its marker.
+func (c *cursors) final(ctx context.Context, edge, name string, alone bool, unconfirmed cursorRecord) (t *cursorTable, err error) {
 	if t, err = c.current(ctx, edge); err != nil {
-		return nil, r, false, err
+		return nil, err
 	}
-	r, undecided := t.get(name)
-	if alone && undecided.name == "" {
-		return t, r, true, nil
+	if _, undecided := t.get(name); alone && undecided.name == "" && unconfirmed.name == "" {
+		return t, nil
 	}
 	err = c.reading.do(ctx, func() (err error) {
 		if !alone {
 			err = c.catchUp(ctx, t)
 		}
-		if _, undecided = t.get(name); err == nil && undecided.name != "" {
-			err = c.findMarker(ctx, t, undecided)
+		last, undecided := t.get(name)
+		intact := true
+		switch {
+		case err != nil:
+		case undecided.name != "":
+			intact, _, err = c.findMarker(ctx, t, undecided)
+		case last == unconfirmed && last.name != "":
+			_, intact, err = c.findMarker(ctx, t, last)
 		}
-		if _, undecided = t.get(name); hasCode(err, kerr.OffsetOutOfRange) || err == nil && (undecided.name != "" || t != c.table) {
+		if hasCode(err, kerr.OffsetOutOfRange) || err == nil && (!intact || t != c.table) {
 			c.table = nil
 			err = c.read(ctx, edge)
 			t = c.table
 		}
 		return err
 	})
-	if err != nil {
-		return nil, r, false, err
-	}
-	r, undecided = t.get(name)
-	return t, r, undecided.name == "", nil
+	return t, err
 }
 
-// findMarker reads from a record to the end of its transaction. The record stays undecided if either is missing.
-func (c *cursors) findMarker(ctx context.Context, t *cursorTable, r cursorRecord) error {
+// findMarker reads from a record to the end of its transaction, and decides it. found is false if either is missing.
+func (c *cursors) findMarker(ctx context.Context, t *cursorTable, r cursorRecord) (found, committed bool, err error) {
 	end, err := c.cluster.offset(ctx, t.partition, latest)
 	if err != nil {
-		return err
+		return false, false, err
 	}
 	present := false
-	return c.cluster.scan(ctx, t.partition, r.offset, end, func(b *kmsg.RecordBatch) bool {
+	err = c.cluster.scan(ctx, t.partition, r.offset, end, func(b *kmsg.RecordBatch) bool {
 		if !present {
-			found, _ := parseCursor(b)
-			present = found == r
+			first, _ := parseCursor(b)
+			present = first == r
 			return present
 		}
-		if committed, ok := parseMarker(b); ok && b.ProducerID == r.producerID {
+		if b.ProducerID != r.producerID {
+			return true
+		}
+		if committed, found = parseMarker(b); found {
 			t.decide(r.producerID, b.FirstOffset, committed)
 		}
-		return b.ProducerID != r.producerID
+		return false
 	})
+	return found, found && committed, err
 }
 
 // namePrefix begins the transactional ids of an edge.

@@ -124,6 +124,40 @@ func TestLossFromBeforeARestartIsReported(t *testing.T) {
 	})
 }
 
+func TestOmittedMarkersAreWritten(t *testing.T) {
+	for _, c := range []struct {
+		omitted           []string
+		answered, restart bool
+	}{
+		{[]string{CursorTopic, "orders"}, true, false}, {[]string{CursorTopic, "orders"}, false, false}, {[]string{CursorTopic, "orders"}, false, true},
+		{[]string{CursorTopic}, true, false}, {[]string{CursorTopic}, false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, ms, notes := newRig(t), forwardtest.Spooled(0, 20), new(forwardtest.NoteStore)
+			d := r.start(notes, "")
+			forwardtest.SendAll(t, d, ms[:10])
+			if r.OmitMarkers(c.omitted...); !c.answered {
+				r.fail(kmsg.EndTxn, "", kerr.RequestTimedOut)
+			}
+			accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[10:]))
+			r.SetHook(nil)
+			r.OmitMarkers()
+			if c.restart {
+				d = r.start(notes, "")
+			} else {
+				r.Stop()
+				r.Restart()
+			}
+			deliver(t, d, ms[10+accepted:])
+			time.Sleep(time.Minute)
+			r.requireBodies("orders", ms)
+			if reported := len(d.Stats().Ranges) > 0; reported != c.restart {
+				t.Errorf("%+v: reported %+v", c, d.Stats().Ranges)
+			}
+		})
+	}
+}
+
 func TestFallbackNamesItsCauseAndEnds(t *testing.T) {
 	for _, c := range []struct {
 		key  kmsg.Key

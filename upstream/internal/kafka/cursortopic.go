@@ -12,7 +12,7 @@ import (
 )
 
 // CursorTopic holds the cursors of all edges. A record's key is the transactional id of a source, and its value is
-// "NEXT FINGERPRINT" in decimal. Each edge uses one partition.
+// "NEXT FINGERPRINT" in decimal, a newline, and the topics of its transaction. Each edge uses one partition.
 const CursorTopic = "SLUICE_CURSORS"
 
 const (

@@ -4,8 +4,9 @@
 // Each request of a source is one transaction (transaction.go). Besides the records it writes the source's cursor to
 // the compacted topic CursorTopic, which unlike a group's offsets never expires (cursors.go). After any failure the
 // source initializes its transactional id again. That fences its requests that are still in the network and ends
-// its open transaction, so the cursor that it reads next is final. A request is never repeated under one producer
-// epoch, which makes the original transaction protocol safe, and every broker from 2.1 speaks that.
+// its open transaction, so the cursor that it reads next is final (but see markers.go). No transaction follows a failed
+// request under one producer epoch, which makes the original transaction protocol safe.
+// Every broker from 2.1 speaks that.
 //
 // Where the cluster or the user's rights forbid this, records go without a transaction, and the core reports possible
 // duplicates (fallback.go). In both modes, a partition that ends before an acknowledged offset shows a loss (tails.go).

@@ -33,6 +33,7 @@ type pool struct {
 
 	mechanism atomic.Int32  // index of the one that a broker has accepted last
 	breaks    atomic.Uint64 // counts events after which a broker may have lost records
+	ends      atomic.Uint64 // counts the connections that have ended
 	broken    wake.Signal
 	readers   sync.WaitGroup
 
@@ -85,6 +86,9 @@ func (p *pool) connect(ctx context.Context, address string) (c *conn, err error)
 			return nil
 		} else if c != nil && c.retiredOnly() {
 			b.meter = link.NewMeter(p.timeout) // the former one still watches c
+		}
+		if c != nil { // its reader may not have noticed yet
+			p.ends.Add(1)
 		}
 		c, err = p.logIn(ctx, address, b.meter)
 		b.conn.Store(c)
@@ -155,6 +159,7 @@ func (p *pool) adopt(c *conn) error {
 		delete(p.conns, c)
 		if p.brokers[c.address] != nil && p.brokers[c.address].conn.Load() == c {
 			p.breaks.Add(1)
+			p.ends.Add(1)
 			p.broken.Notify()
 		}
 	})

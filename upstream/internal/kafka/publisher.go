@@ -73,7 +73,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 func (p *publisher) resume(first int64) error {
 	st := p.transfer.State
 	table, err := p.d.table(p.ctx)
-	if err != nil || st.Ticket != 0 && p.source.table == table {
+	if err != nil || st.Ticket != 0 && p.source.table == table && !p.source.unconfirmed(p.d.cluster.pool) {
 		return err
 	}
 	resume, err := p.d.open(p.ctx, p.source, p.d.nameOf(&st.Note))

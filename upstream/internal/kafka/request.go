@@ -3,6 +3,8 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -42,12 +44,15 @@ func (r *request) end() int64 { return r.slots[len(r.slots)-1].Offset + 1 }
 
 func (r *request) transact() error {
 	d, s, st := r.d, r.source, r.transfer.State
-	cursor := cursorRecord{name: s.name, next: r.end(), fingerprint: r.fingerprint, producerID: s.id}
-	began := time.Now()
+	cursor := cursorRecord{name: s.name, next: r.end(), fingerprint: r.fingerprint, topics: r.topics(), producerID: s.id}
+	began, ends := time.Now(), d.cluster.ends.Load()
 	err := r.stage(&cursor)
 	if err == nil {
 		forward.Mark(r.slots, forward.Unknown)
 		s.table.propose(cursor)
+		s.last = lastCommit{cursor, unanswered}
+		s.commitEnds.Store(ends + 1)
+		r.watch(r.batches)
 		err = s.end(r.ctx, d.cluster, true)
 	} else if _, broken := errors.AsType[*connError](err); !broken && s.coordinator != "" {
 		_ = s.end(r.ctx, d.cluster, false) // lets consumers go on; else the next initialization aborts it
@@ -63,10 +68,19 @@ func (r *request) transact() error {
 		return err
 	}
 	s.table.decide(s.id, cursor.offset, true)
-	st.Landed = cursor.next
+	st.Landed, s.last.outcome = cursor.next, committed
 	forward.Mark(r.slots, forward.Stored)
-	r.watch(r.batches)
 	return nil
+}
+
+// topics returns the value for cursorRecord.topics.
+func (r *request) topics() string {
+	var topics []string
+	for _, b := range r.batches {
+		topics = append(topics, b.topic)
+	}
+	slices.Sort(topics)
+	return strings.Join(slices.Compact(topics), " ")
 }
 
 // stage writes the records and the cursor in a new transaction, and sets the cursor's offset.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -9,9 +10,12 @@ import (
 
 // A source is what the driver keeps between the batches of one.
 type source struct {
+	commitEnds atomic.Uint64 // 1 + pool.ends before the last commit; 0 if last is empty
+
 	busy lock // guards the rest
 	producer
 	table *cursorTable // from which the State has its cursor; nil if the cursor must be opened
+	last  lastCommit
 
 	batchBytes int // of records for one partition; halved when a broker finds a batch too large
 	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
@@ -37,17 +41,33 @@ func (d *Driver) nameOf(n *forward.Note) string {
 // next offset is first. The caller holds s.busy for both.
 func (d *Driver) open(ctx context.Context, s *source, name string) (resume func(st *forward.State, first int64), err error) {
 	if s.table = nil; s.name != name {
-		s.producer = producer{name: name}
+		s.producer, s.last = producer{name: name}, lastCommit{}
+	}
+	if err := s.askOutcome(ctx, d.cluster); err != nil {
+		return nil, err
 	}
 	alone, err := s.initialize(ctx, d.cluster, d.transactionMillis.Load())
 	if err != nil {
 		return nil, err
 	}
-	table, r, certain, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone)
+	var unconfirmed cursorRecord
+	if s.unconfirmed(d.cluster.pool) {
+		unconfirmed = s.last.cursor
+	}
+	table, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone, unconfirmed)
+	certain := true
+	if err == nil {
+		if _, undecided := table.get(name); undecided.name != "" {
+			certain, err = s.writeMarkers(ctx, d.cluster, table, undecided)
+		}
+	}
 	if err != nil {
 		s.distrust()
 		return nil, err
 	}
+	r, _ := table.get(name)
+	s.last = lastCommit{}
+	s.commitEnds.Store(0)
 	return func(st *forward.State, first int64) {
 		if !certain {
 			st.ReportDuplicates(max(first, st.Acked, r.next), forward.CauseUnanswered)
