@@ -36,7 +36,7 @@ type Broker struct {
 	filters *filter.Table
 	pops    *pop.Service
 	landed  *landing.Table
-	barrier func() error // Replication.Barrier, or nil
+	barrier *func() error // to Replication.Barrier or nil; a pointer keeps a Broker comparable
 	edges   *fleet.Table
 	// transactions ends and checks those that producers began.
 	transactions *transaction.Coordinator
@@ -238,11 +238,11 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.settings = &operatorSettings{b.settings}
 	answering.upkeep = &upkeep{produce: b.produce, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger}
 	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
-	if o.Replication != nil {
-		b.barrier = o.Replication.Barrier
+	if b.barrier = new(func() error); o.Replication != nil {
+		*b.barrier = o.Replication.Barrier
 	}
 	if !o.ForwardDelayed {
-		answering.lander = &lander{producePath: b.produce, edges: b.edges, barrier: b.barrier}
+		answering.lander = &lander{producePath: b.produce, edges: b.edges, barrier: *b.barrier}
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil
@@ -347,8 +347,8 @@ func (b *Broker) PutMarked(ctx context.Context, topic string, from netip.AddrPor
 // Messages with an earlier ticket are not stored any more.
 func (b *Broker) OpenCursor(ctx context.Context, id landing.ID) (protocol.OpenLandingResponse, error) {
 	cursor, err := b.landed.Claim(ctx, id)
-	if err == nil && b.barrier != nil { // a deposed master's cursor is out of date
-		err = b.barrier()
+	if err == nil && *b.barrier != nil { // a deposed master's cursor is out of date
+		err = (*b.barrier)()
 	}
 	return cursor, storeError(err)
 }

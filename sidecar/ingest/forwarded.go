@@ -12,6 +12,12 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
+// A cursorEngine is an Engine that another sidecar can forward to exactly once.
+type cursorEngine interface {
+	markingEngine
+	OpenCursor(ctx context.Context, cursor landing.ID) (protocol.OpenLandingResponse, error)
+}
+
 // A Source is a sequence of messages that another sidecar forwards to this one. Each user has their own cursor for it.
 type Source struct{ Edge, Name string }
 
@@ -22,7 +28,7 @@ func (d *Door) OpenCursor(ctx context.Context, c Client, s Source) (protocol.Ope
 	if err := d.Authenticate(c); err != nil {
 		return protocol.OpenLandingResponse{}, err
 	}
-	engine, ok := d.o.Engine.(markingEngine)
+	engine, ok := d.o.Engine.(cursorEngine)
 	if !ok {
 		return protocol.OpenLandingResponse{}, protocol.Errorf(protocol.SystemError, "the store keeps no cursors")
 	}

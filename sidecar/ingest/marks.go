@@ -7,7 +7,6 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -16,7 +15,6 @@ type markingEngine interface {
 	PutMarked(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message, marks []landing.Mark) ([]broker.PutResult, error)
 	Position(cursor landing.ID) (sequence, fingerprint int64, ok bool)
 	ForgetPosition(cursor landing.ID)
-	OpenCursor(ctx context.Context, cursor landing.ID) (protocol.OpenLandingResponse, error)
 }
 
 var _ markingEngine = (*broker.Broker)(nil)
