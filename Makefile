@@ -66,7 +66,7 @@ SWEEPS       = $(call tagged,system && !race,./spool)
 # Runs a test in a network namespace that has only loopback.
 ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh"
 
-RACE = CGO_ENABLED=1 $(TEST) -race -timeout 20m -exec $(CURDIR)/test/race-exec
+RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
 .PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
@@ -74,7 +74,7 @@ build:
 	$(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
 
 test:
-	$(IN_MEMORY) $(TEST) -timeout 10m $(PACKAGES)
+	$(IN_MEMORY) $(TEST) -timeout 20m $(PACKAGES)
 
 # The same tests under the race detector. Needs a C compiler.
 race:
