@@ -72,7 +72,7 @@ func (e *kafkaEdge) post(topic string, messages ...posted) ([]place, error) {
 		if err != nil {
 			return err
 		}
-		defer resp.Body.Close()
+		defer func() { _ = resp.Body.Close() }()
 		if resp.StatusCode != http.StatusOK {
 			text, _ := io.ReadAll(resp.Body)
 			return fmt.Errorf("%s: %s", resp.Status, text)

@@ -59,12 +59,12 @@ func startKafkaRelay(t *testing.T, listen, broker string) *kafkaRelay {
 
 // serve relays one request and its response at a time, as a broker works.
 func (r *kafkaRelay) serve(ctx context.Context, sidecar net.Conn) {
-	defer sidecar.Close()
+	defer func() { _ = sidecar.Close() }()
 	broker, err := net.Dial("tcp", r.broker)
 	if err != nil {
 		return
 	}
-	defer broker.Close()
+	defer func() { _ = broker.Close() }()
 	defer context.AfterFunc(ctx, func() { _, _ = sidecar.Close(), broker.Close() })()
 	for {
 		request, err := readKafkaFrame(sidecar)

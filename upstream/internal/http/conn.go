@@ -92,7 +92,7 @@ func (c *conn) exchange(ctx context.Context, req *http.Request) (*http.Response,
 	resp, err := c.readResponse(req)
 	if err != nil {
 		c.close()
-		<-written // its error follows from the close
+		<-written //nolint:errcheck // its error follows from the close
 		if c.meter.StalledSince(began) {
 			err = fmt.Errorf("%w after %s", forward.ErrUnanswered, time.Since(began).Round(time.Second))
 		}
