@@ -94,7 +94,7 @@ func TestLossOfRecordsBehindTheCursorIsRepaired(t *testing.T) {
 			forwardtest.SendAll(t, d, ms[10:20])
 			if restore(); idle {
 				time.Sleep(time.Minute)
-			} else if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[20:])); accepted > 0 {
+			} else if accepted := sendAfterRestart(t, d, ms[20:]); accepted > 0 {
 				t.Errorf("%d messages have overtaken the lost ones", accepted)
 			}
 			if n, _ := d.Ledger().Note(orders); n.LostFrom != 10 || n.LostTo != 20 {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -85,6 +86,20 @@ func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
 		}
 	}
 	return rejected
+}
+
+// sendAfterRestart sends ms once over live connections. Until its reader has run, each connection from before the
+// restart can fail one attempt.
+func sendAfterRestart(t *testing.T, d *Driver, ms []message.Message) (accepted int) {
+	t.Helper()
+	for range kafkatest.Brokers + 1 {
+		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		if _, broken := errors.AsType[*connError](err); accepted > 0 || !broken {
+			return accepted
+		}
+	}
+	t.Fatal("new connections fail too")
+	return 0
 }
 
 func requireNoRanges(t *testing.T, d *Driver) {
