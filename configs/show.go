@@ -95,7 +95,7 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		return quoted(withoutPassword(withoutQueryValues(x)))
+		return quoted(withoutURLSecrets(withoutPassword(x)))
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
@@ -107,13 +107,25 @@ func shown(n *node, v reflect.Value) string {
 	}
 }
 
-var onlyPlaceholder = regexp.MustCompile(`^\{[^{}]+\}$`)
+var (
+	onlyPlaceholder = regexp.MustCompile(`^\{[^{}]+\}$`)
+	// pathToken matches what may be the secret of a webhook.
+	pathToken = regexp.MustCompile(`^[^{}]{20,}$`)
+)
 
-// withoutQueryValues masks the values in the query of an HTTP URL, which may carry a key or a signature.
-func withoutQueryValues(text string) string {
-	address, query, found := strings.Cut(text, "?")
-	if scheme, _, _ := strings.Cut(strings.ToLower(address), "://"); !found || scheme != "http" && scheme != "https" {
+// withoutURLSecrets masks what may be a key or a signature in an HTTP URL: long segments of the path, and the
+// values in the query.
+func withoutURLSecrets(text string) string {
+	address, query, hasQuery := strings.Cut(text, "?")
+	if scheme, _, _ := strings.Cut(strings.ToLower(address), "://"); scheme != "http" && scheme != "https" {
 		return text
+	}
+	segments := strings.Split(address, "/")
+	for i := 3; i < len(segments); i++ { // after the scheme, an empty one and the host
+		segments[i] = pathToken.ReplaceAllLiteralString(segments[i], masked)
+	}
+	if address = strings.Join(segments, "/"); !hasQuery {
+		return address
 	}
 	pairs := strings.Split(query, "&")
 	for i, pair := range pairs {

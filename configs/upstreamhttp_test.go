@@ -45,7 +45,7 @@ func TestChangedHeaderFileAndQueryAreMaskedChanges(t *testing.T) {
 		if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c, err := parseFile("sluice.yaml", httpUpstream("url: 'https://h/?t={topic}&sig="+secret+"', headers: [{name: X-Key, value: '${file:"+file+"}'}]"))
+		c, err := parseFile("sluice.yaml", httpUpstream("url: 'https://hooks.in.the.example.com/in/"+strings.Repeat(secret, 3)+"/{property.device_name}?t={topic}&sig="+secret+"', headers: [{name: X-Key, value: '${file:"+file+"}'}]"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestChangedHeaderFileAndQueryAreMaskedChanges(t *testing.T) {
 		t.Errorf("the value is %q, and the watched files are %q", got, after.Files())
 	}
 	changes := Diff(before, after)
-	if len(changes) != 2 || changes[0].New != `"https://h/?t={topic}&sig=********"` || strings.Contains(changes[1].New, "hunter") || changes[1].Restart {
+	if len(changes) != 2 || changes[0].New != `"https://hooks.in.the.example.com/in/********/{property.device_name}?t={topic}&sig=********"` || strings.Contains(changes[1].New, "hunter") || changes[1].Restart {
 		t.Errorf("%+v", changes)
 	}
 }
