@@ -14,10 +14,11 @@ import (
 
 // A Core makes a Sender of a Driver, which embeds it and adds Reset and Features. It is safe for concurrent use.
 type Core struct {
-	driver Driver
-	id     uint64
-	ledger *Ledger
-	clones *identity.Watch
+	driver   Driver
+	id       uint64
+	ledger   *Ledger
+	clones   *identity.Watch
+	suspects suspects
 
 	stored, resent, duplicates, rejected, wire atomic.Uint64
 }

@@ -1,6 +1,10 @@
 package forward
 
-import "github.com/sluicemq/sluice/protocol"
+import (
+	"context"
+
+	"github.com/sluicemq/sluice/protocol"
+)
 
 // A Cursor is a DedupCursor receiver's final statement of what it has stored of a source.
 type Cursor = protocol.OpenLandingResponse
@@ -118,3 +122,20 @@ func (s *State) Idle() bool {
 
 // Unchecked reports whether messages were sent before the process started, and no cursor has settled them yet.
 func (s *State) Unchecked() bool { return s.inherited > s.Acked }
+
+// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
+// letter has been sent and removed, its offset would look like a message that those cursors have lost.
+func (c *Core) checkInherited(ctx context.Context, letters Source) {
+	checker, ok := c.driver.(CursorChecker)
+	for source := (Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); ok && source.Spooled(); source.Track++ {
+		var due *State
+		c.ledger.WithState(source, func(st *State) {
+			if st.Idle() && st.Unchecked() {
+				due = st
+			}
+		})
+		if due != nil {
+			checker.CheckCursor(ctx, due)
+		}
+	}
+}

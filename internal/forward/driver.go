@@ -23,6 +23,13 @@ type Announcer interface {
 	Announce(ctx context.Context, token identity.Token)
 }
 
+// A CursorChecker is a Driver whose receivers may keep cursors.
+type CursorChecker interface {
+	// CheckCursor compares the cursor of an idle, unlocked source with what the receiver has acknowledged. After a
+	// failure the source stays State.Unchecked.
+	CheckCursor(ctx context.Context, st *State)
+}
+
 // A Publisher turns one batch into requests. For each request the Core calls Connect, Prepare and Request.Send,
 // with the source's State locked. ms are the messages that remain; no reference to them may outlast Close.
 type Publisher interface {
@@ -33,8 +40,8 @@ type Publisher interface {
 	Prepare(ms []message.Message, slots []Slot) (Request, error)
 	// Close follows the last Send, or the first error.
 	Close()
-	// Explain classifies the error that ends the batch, as a *RejectedError, *BusyError or *StaleError, or by
-	// wrapping ErrRestart. Any other error is transient. The State is not locked.
+	// Explain classifies the error that ends the batch, as a *RejectedError, *SuspectError, *BusyError or
+	// *StaleError, or by wrapping ErrRestart. Any other error is transient. The State is not locked.
 	Explain(err error) error
 }
 

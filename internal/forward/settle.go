@@ -43,6 +43,7 @@ func (t *Transfer) accept(slots []Slot) {
 	last, duplicates := &slots[len(slots)-1], 0
 	t.State.acknowledgeTo(last.Offset+1, last.fingerprint)
 	t.State.Fenced = 0
+	t.core.suspects.clear(t.Source.Topic)
 	for i := range slots {
 		if slots[i].Status == Duplicate {
 			duplicates++

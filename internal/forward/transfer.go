@@ -62,6 +62,9 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	if len(b.Messages) == 0 {
 		return Result{}
 	}
+	if !b.Source.Spooled() {
+		c.checkInherited(ctx, b.Source)
+	}
 	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
 	t := &Transfer{Batch: b, State: st, core: c, slots: newSlots(b.Messages)}
 	t.publisher = c.driver.Open(ctx, t)
@@ -195,6 +198,9 @@ func (s *State) fail() { s.halted, s.failed, s.Ticket = true, true, 0 }
 
 // classify returns a driver's error as a rejection, or wrapped in ErrRestart or ErrUnavailable.
 func (t *Transfer) classify(err error) error {
+	if suspect, ok := errors.AsType[*SuspectError](err); ok {
+		err = t.core.suspects.judge(t.Source, suspect)
+	}
 	_, stale := errors.AsType[*StaleError](err)
 	retry := stale && !t.Retried
 	t.State.Lock()

@@ -35,8 +35,6 @@ var (
 	pathText  = regexp.MustCompile(`^([\w.~!$&'()*+,;=:@/-]|%[[:xdigit:]]{2})*$`)
 	queryText = regexp.MustCompile(`^([\w.~!$&'()*+,;=:@/?\[\]-]|%[[:xdigit:]]{2})*$`)
 	secondURL = regexp.MustCompile(`,\s*(?i:https?)://`)
-	// messageField matches the placeholders whose values differ within a queue.
-	messageField = regexp.MustCompile(`\{(offset|time|id|key|tag|property\.)`)
 )
 
 // ParseURL reads the url of an upstream.
@@ -67,7 +65,7 @@ func ParseURL(text string) (u *URL, err error) {
 		return nil, errors.New("the path is malformed")
 	}
 	u.Example.RawQuery, u.Input = u.query.Example(), inputPath.MatchString(u.Example.Path)
-	u.PerMessage = messageField.MatchString(path + query)
+	u.PerMessage = u.path.VariesInQueue() || u.query.VariesInQueue()
 	return u, nil
 }
 

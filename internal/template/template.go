@@ -58,6 +58,13 @@ func (t Template) Fields() (names []string) {
 	return names
 }
 
+// VariesInQueue reports whether the messages of one local queue may get different addresses from the template.
+func (t Template) VariesInQueue() bool {
+	return slices.ContainsFunc(t.Fields(), func(field string) bool {
+		return field != "topic" && field != "queue" && field != "property."+cargo.PropertyEdge
+	})
+}
+
 // Parse reads a template.
 func Parse(text string) (Template, error) {
 	var t Template

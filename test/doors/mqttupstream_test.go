@@ -285,7 +285,7 @@ func TestForwardingToMosquittoRespectsItsSettings(t *testing.T) {
 	dir := t.TempDir()
 	passwords, rules := filepath.Join(dir, "passwords"), filepath.Join(dir, "rules")
 	must(t, exec.Command("mosquitto_passwd", "-b", "-c", passwords, "edge", "sesame").Run())
-	fixture.WriteFile(t, rules, "user edge\ntopic write login\n")
+	fixture.WriteFile(t, rules, "user edge\ntopic write login\ntopic write keyed/1\n")
 	ca := fixture.Issue(t, nil, x509.Certificate{Subject: pkix.Name{CommonName: "authority"}})
 	server := fixture.Issue(t, &ca, x509.Certificate{Subject: pkix.Name{CommonName: "server"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	client := fixture.Issue(t, &ca, x509.Certificate{Subject: pkix.Name{CommonName: "edge"}})
@@ -300,6 +300,7 @@ func TestForwardingToMosquittoRespectsItsSettings(t *testing.T) {
 	}, "\n"))
 	f := startForwarder(t, map[string]string{
 		"login":     fmt.Sprintf(`url: "mqtt://%s", user: edge, password: sesame`, guarded),
+		"keyed":     fmt.Sprintf(`url: "mqtt://%s", user: edge, password: sesame, topic: "keyed/{offset}"`, guarded),
 		"intruder":  fmt.Sprintf(`url: "mqtt://%s", user: edge, password: guess`, guarded),
 		"mutual":    fmt.Sprintf(`url: "mqtts://%s", tls: {ca: %q, cert: %q, key: %q}`, mutual, ca.Cert, client.Cert, client.Key),
 		"anonymous": fmt.Sprintf(`url: "mqtts://%s", tls: {ca: %q}`, mutual, ca.Cert),
@@ -310,7 +311,15 @@ func TestForwardingToMosquittoRespectsItsSettings(t *testing.T) {
 	})
 	f.post("login-denied", 1, "waits")
 	f.post("intruder", 1, "waits")
-	want := map[string]string{}
+	f.post("keyed", 1, "denied")
+	f.await(func(r *status.Report) error {
+		if r.DeadLetters.Messages != 1 {
+			return fmt.Errorf("the message with a denied topic of its own is no dead letter: %q", r.Problems)
+		}
+		return nil
+	})
+	f.post("keyed", 1, "allowed")
+	want := map[string]string{"keyed/1": "allowed"}
 	for _, topic := range []string{"login", "mutual", "web", "limited", "v5", "v3"} {
 		bodies := []string{"a", "b", "c", "d"}
 		if want[topic] = "abcd"; topic[0] == 'v' {
@@ -325,8 +334,8 @@ func TestForwardingToMosquittoRespectsItsSettings(t *testing.T) {
 				return fmt.Errorf("the status lacks %q: %q", cause, r.Problems)
 			}
 		}
-		if r.Backlog != 2 || r.Unsorted > 0 || r.DeadLetters.Messages != 2 {
-			return fmt.Errorf("want 2 messages that wait and 2 dead letters, got %d and %+v: %q", r.Backlog, r.DeadLetters, r.Problems)
+		if r.Backlog != 2 || r.Unsorted > 0 || r.DeadLetters.Messages != 3 {
+			return fmt.Errorf("want 2 messages that wait and 3 dead letters, got %d and %+v: %q", r.Backlog, r.DeadLetters, r.Problems)
 		}
 		return nil
 	})

@@ -106,6 +106,7 @@ func TestForwardingToKafka(t *testing.T) {
 	t.Run("compression", k.testCompression)
 	t.Run("invalid records", k.testInvalidRecords)
 	t.Run("missing and denied topics", k.testUnavailableTopics)
+	t.Run("denied topic of a message", k.testDeniedTopicOfAMessage)
 	t.Run("client certificate", k.testClientCertificate)
 	t.Run("SASL", k.testSASL)
 	t.Run("wrong password", k.testWrongPassword)
@@ -249,5 +250,20 @@ func (k *kafkaCluster) testUnavailableTopics(t *testing.T) {
 		k.Await(t, "data-other", i+1)
 		c.repair()
 		e.checkExactlyOnce(t, k.Client)
+	}
+}
+
+// Kafka denies a topic in its metadata, or if the user may read it, in the transaction.
+func (k *kafkaCluster) testDeniedTopicOfAMessage(t *testing.T) {
+	for _, topic := range []string{"data-tagged", "hidden", "readable"} {
+		k.CreateTopic(t, topic, 1)
+	}
+	k.Allow(t, "edge", "read", "topic", "readable")
+	e := startKafkaEdge(t, "tagged", k.relayed+login("edge")+`, topic: "{tag}"`, "default_queues: 1")
+	e.mustPost(t, "tagged", posted{Body: "a", Tag: "data-tagged"}, posted{Body: "x", Tag: "readable"},
+		posted{Body: "b", Tag: "data-tagged"}, posted{Body: "y", Tag: "hidden"}, posted{Body: "c", Tag: "data-tagged"})
+	letters, got := e.drained(t).DeadLetters.Messages, k.Read(t, "data-tagged")
+	if letters != 2 || !slices.EqualFunc(got, []string{"a", "b", "c"}, func(r kafka.Record, body string) bool { return r.Value == body }) {
+		t.Errorf("%d dead letters and the records %v; want 2, and a, b and c", letters, got)
 	}
 }

@@ -89,14 +89,9 @@ func (d *Driver) check(ctx context.Context, st *forward.State) error {
 	return nil
 }
 
-// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
-// letter has been sent and removed, its offset would look like a message that those cursors have lost.
-func (d *Driver) checkInherited(ctx context.Context, letters forward.Source) {
-	for source := (forward.Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
-		d.Ledger().WithState(source, func(st *forward.State) {
-			if st.Unchecked() {
-				_ = d.check(ctx, st) // the letter's own request will fail too
-			}
-		})
-	}
+// CheckCursor implements forward.CursorChecker.
+func (d *Driver) CheckCursor(ctx context.Context, st *forward.State) {
+	st.Lock()
+	defer st.Unlock()
+	_ = d.check(ctx, st)
 }

@@ -17,7 +17,7 @@ const (
 	unknown
 	refused  // not stored, for a cause other than the messages
 	tooLarge // not stored, because of their size
-	suspect  // not stored, because of a message or of the configuration; see suspects
+	suspect  // not stored, because of a message or of the configuration
 )
 
 // verdictOf follows RFC 9110, section 15. A status that is about the URL or the media type is suspect only if

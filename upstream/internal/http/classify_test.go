@@ -85,7 +85,7 @@ func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{})
 		rejected, rest, err := drain(t, d, forwardtest.Spooled(0, 100))
-		if len(rejected) != maxSuspects || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "check url, format") {
+		if len(rejected) != 5 || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "check url, format") {
 			t.Fatalf("%d dead letters, then %v", len(rejected), err)
 		}
 		for range 24 * 60 {

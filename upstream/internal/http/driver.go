@@ -55,7 +55,6 @@ type Driver struct {
 	client      *client
 
 	size     *sizeLimit
-	suspects suspects
 	input    inputState
 	verified verification
 	audit    wake.Signal // the input has a new process

@@ -30,9 +30,6 @@ type publisher struct {
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	if !t.Source.Spooled() {
-		d.checkInherited(ctx, t.Source)
-	}
 	return &publisher{ctx: ctx, d: d, t: t, lines: maxLines}
 }
 

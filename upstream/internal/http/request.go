@@ -36,14 +36,13 @@ func (r *request) Send() (n int, err error) {
 
 // judge completes the slots, and returns the error that ends the batch, or nil.
 func (r *request) judge(resp *response) error {
-	d, source := r.d, r.t.Source
+	d := r.d
 	v := verdictOf(resp, d.url.PerMessage && !resp.fromInput(), r.ownType)
 	d.size.record(v, len(r.slots), r.plainBytes)
 	forward.Mark(r.slots, forward.Refused)
 	switch {
 	case v == stored:
 		forward.Mark(r.slots, forward.Stored)
-		d.suspects.clear(source.Topic)
 		d.verified.record(nil)
 		return nil
 	case v == unknown:
@@ -54,11 +53,10 @@ func (r *request) judge(resp *response) error {
 	case len(r.slots) > 1:
 		r.lines = len(r.slots) / 2
 		return nil
-	case v == tooLarge, !source.Spooled(), d.suspects.blame(source.Topic): // a dead letter that is replayed was rejected before
+	case v == tooLarge:
 		return &forward.RejectedError{Reason: resp.text}
 	}
-	return fmt.Errorf("the last %d or more messages of %s were all rejected, so the others wait; check url, format, content_encoding and headers: %w",
-		maxSuspects, source.Topic, resp)
+	return &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
 }
 
 // Wait implements forward.Request. Send has the response.

@@ -78,6 +78,9 @@ func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
 	return skipped.Load(), !complete || unreachable.Load()
 }
 
+// CheckCursor implements forward.CursorChecker.
+func (d *Driver) CheckCursor(ctx context.Context, st *forward.State) { _ = d.checkSource(ctx, st) }
+
 var errBusy = errors.New("the source is being sent")
 
 // checkSource looks for a loss of a source. It holds no State across a network call, where a batch that is canceled
@@ -95,11 +98,11 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 			// A cursor that is behind may only lack its marker yet.
 			s := d.source(before.Source)
 			if cursor, _ := table.get(name); unchecked || cursor.next < before.Landed || s.unconfirmed(d.cluster.pool) {
-				if err := s.busy.acquire(ctx); err != nil {
+				if err := s.busy.LockContext(ctx); err != nil {
 					return err
 				}
-				defer s.busy.release()
-				resume, err = d.open(ctx, s, name)
+				defer s.busy.Unlock()
+				resume, err = d.open(ctx, s, &before)
 			}
 		}
 		if err != nil && d.forbidden(ctx, err) != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -52,7 +53,7 @@ type conn struct {
 	versions map[int16]int16 // by request key
 	expires  time.Time       // of the login; zero if it does not
 
-	writing lock // keeps requests in the order of calls
+	writing longlock.Mutex // keeps requests in the order of calls
 
 	mu         sync.Mutex
 	calls      []*call // without a response, oldest first
@@ -99,10 +100,10 @@ func (c *conn) start(ctx context.Context, request kmsg.Request) *call {
 		return failedCall(fmt.Errorf("%w with the key %d", errUnsupported, request.Key()))
 	}
 	request.SetVersion(version)
-	if err := c.writing.acquire(ctx); err != nil {
+	if err := c.writing.LockContext(ctx); err != nil {
 		return failedCall(err)
 	}
-	defer c.writing.release()
+	defer c.writing.Unlock()
 	c.mu.Lock()
 	pause := time.Until(c.notBefore)
 	c.lastID++

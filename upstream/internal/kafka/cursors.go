@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // A cursorRecord is one record of CursorTopic.
@@ -129,14 +131,14 @@ func (t *cursorTable) newestRecord() cursorRecord {
 type cursors struct {
 	cluster *cluster
 
-	reading  attempt      // guards the rest, and the table's readTo and compressed
-	table    *cursorTable // nil until it is read; another one after a loss
-	verified uint64       // pool.breaks before the last check
+	reading  longlock.Attempt // guards the rest, and the table's readTo and compressed
+	table    *cursorTable     // nil until it is read; another one after a loss
+	verified uint64           // pool.breaks before the last check
 }
 
 // current returns the table, which it checks if a broker may have lost records since the last call.
 func (c *cursors) current(ctx context.Context, edge string) (t *cursorTable, err error) {
-	err = c.reading.do(ctx, func() (err error) {
+	err = c.reading.Do(ctx, func() (err error) {
 		breaks := c.cluster.breaks.Load()
 		if c.table != nil && c.verified != breaks {
 			err = c.checkNewest(ctx)
@@ -225,7 +227,7 @@ func (c *cursors) final(ctx context.Context, edge, name string, alone bool, unco
 	if _, undecided := t.get(name); alone && undecided.name == "" && unconfirmed.name == "" {
 		return t, nil
 	}
-	err = c.reading.do(ctx, func() (err error) {
+	err = c.reading.Do(ctx, func() (err error) {
 		if !alone {
 			err = c.catchUp(ctx, t)
 		}

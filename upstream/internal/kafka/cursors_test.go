@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -156,6 +157,50 @@ func TestOmittedMarkersAreWritten(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The abort removes the only sign of the doubt, so the report must not depend on what follows it.
+func TestTransactionWithALostOutcomeIsReportedOnceBeforeItsAbort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, notes := newRig(t), forwardtest.Spooled(0, 20), new(forwardtest.NoteStore)
+		d := r.start(notes, "")
+		forwardtest.SendAll(t, d, ms[:10])
+		r.OmitMarkers(CursorTopic)
+		forwardtest.SendAll(t, d, ms[10:])
+		r.OmitMarkers()
+		r.fail(kmsg.EndTxn, "", kerr.RequestTimedOut)
+
+		d = r.start(notes, "")
+		time.Sleep(time.Minute)
+		if ranges := d.Stats().Ranges; len(ranges) != 1 || ranges[0].From != 10 || ranges[0].To != 20 {
+			t.Errorf("reported %+v, want [10, 20)", ranges)
+		}
+	})
+}
+
+// After a crash, a settled offset beyond the cursor counts as a loss, unless it is a dead letter.
+func TestReplayOfADeadLetterAfterACrashIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, notes := newRig(t), forwardtest.Spooled(0, 11), new(forwardtest.NoteStore)
+		forwardtest.SendAll(t, r.start(notes, ""), ms[:10])
+		r.CreateTopic("letters", 1, false)
+		r.Stop()
+		r.MoveLeaders()
+		r.Restart()
+
+		d := r.start(notes, "")
+		var removed atomic.Bool
+		d.Ledger().UseHistory(func(forward.Source, int64, int64) (int64, bool) { return 10, removed.Load() })
+		letter := forward.Batch{Source: forward.Source{Topic: orders.Topic, Track: 2}, Topic: "letters", Messages: ms[10:]}
+		if _, err := d.Send(t.Context(), letter); err != nil {
+			t.Fatal(err)
+		}
+		removed.Store(true)
+		time.Sleep(time.Minute)
+		if n, _ := d.Ledger().Note(orders); n.LostTo != 0 {
+			t.Errorf("lost [%d, %d)", n.LostFrom, n.LostTo)
+		}
+	})
 }
 
 func TestFallbackNamesItsCauseAndEnds(t *testing.T) {

@@ -88,7 +88,7 @@ func New(o Options) (*Driver, error) {
 	}
 	slices.Sort(d.cluster.seeds)
 	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(strings.Join(d.cluster.seeds, ",")))}
-	d.cursors.cluster, d.cursors.reading.lock = d.cluster, newLock()
+	d.cursors.cluster = d.cluster
 	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]loss{}
 	d.tails.positions = map[forward.Source]map[partition]*forward.Position{}
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))

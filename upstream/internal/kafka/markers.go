@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/sluicemq/sluice/internal/forward"
 )
 
 // A coordinator ends a transaction with a marker in each of its partitions. Kafka 4.4 omits the marker of a partition
@@ -55,11 +57,16 @@ func (s *source) askOutcome(ctx context.Context, c *cluster) error {
 }
 
 // writeMarkers ends the transaction of a cursor that has no marker, with an empty one on all partitions of its topics.
-// Without a known outcome it aborts, because some markers may be there; certain is then false.
-func (s *source) writeMarkers(ctx context.Context, c *cluster, t *cursorTable, r cursorRecord) (certain bool, err error) {
-	known := unknown
+// Without a known outcome it aborts. Some partitions may have committed, so it reports the messages first: afterwards
+// nothing shows the doubt.
+func (d *Driver) writeMarkers(ctx context.Context, s *source, n *forward.Note, t *cursorTable, r cursorRecord) error {
+	c, known := d.cluster, unknown
 	if r == s.last.cursor && r.producerID == s.id {
 		known = s.last.outcome
+	}
+	if previous, _ := t.get(r.name); known == unknown && s.reported != r {
+		d.Ledger().Report(n.Source, max(previous.next, n.First), r.next, forward.CauseUnanswered)
+		s.reported = r
 	}
 	partitions := []*batch{{partition: t.partition}}
 	for topic := range strings.FieldsSeq(r.topics) {
@@ -67,18 +74,19 @@ func (s *source) writeMarkers(ctx context.Context, c *cluster, t *cursorTable, r
 		if hasCode(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed) {
 			continue
 		} else if err != nil {
-			return false, err
+			return err
 		}
 		for i := range state.leaders {
 			partitions = append(partitions, &batch{partition: partition{topic, int32(i)}})
 		}
 	}
-	if err = s.begin(ctx, c, partitions); err == nil {
+	err := s.begin(ctx, c, partitions)
+	if err == nil {
 		err = s.end(ctx, c, known == committed)
 	}
 	if err != nil {
-		return false, fmt.Errorf("cannot end a transaction that Kafka has left open: %w", err)
+		return fmt.Errorf("cannot end a transaction that Kafka has left open: %w", err)
 	}
 	t.decide(r.producerID, r.offset, known == committed)
-	return known != unknown, nil
+	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -47,7 +48,7 @@ type pool struct {
 type broker struct {
 	conn atomic.Pointer[conn]
 
-	dialing attempt // guards meter
+	dialing longlock.Attempt // guards meter
 	meter   *link.Meter
 }
 
@@ -73,7 +74,7 @@ func (p *pool) broker(address string) *broker {
 		if len(p.brokers) >= maxBrokers {
 			maps.DeleteFunc(p.brokers, func(_ string, b *broker) bool { return !p.conns[b.conn.Load()] })
 		}
-		p.brokers[address] = &broker{dialing: attempt{lock: newLock()}, meter: link.NewMeter(p.timeout)}
+		p.brokers[address] = &broker{meter: link.NewMeter(p.timeout)}
 	}
 	return p.brokers[address]
 }
@@ -81,7 +82,7 @@ func (p *pool) broker(address string) *broker {
 // connect returns the connection to an address. Concurrent callers share one attempt.
 func (p *pool) connect(ctx context.Context, address string) (c *conn, err error) {
 	b := p.broker(address)
-	err = b.dialing.do(ctx, func() (err error) {
+	err = b.dialing.Do(ctx, func() (err error) {
 		if c = b.conn.Load(); c != nil && c.usable() {
 			return nil
 		} else if c != nil && c.retiredOnly() {
@@ -132,7 +133,7 @@ func (p *pool) open(ctx context.Context, address string, meter *link.Meter, mech
 	if cancel(); err != nil {
 		return nil, fmt.Errorf("broker %s: %w", address, err)
 	}
-	c := &conn{address: address, socket: socket, meter: meter, writing: newLock(), opened: time.Now().Add(1)}
+	c := &conn{address: address, socket: socket, meter: meter, opened: time.Now().Add(1)}
 	if err = p.adopt(c); err == nil {
 		err = c.handshake(ctx, mechanism)
 	}

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
-	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/template"
@@ -47,7 +48,7 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	d, st := p.d, p.transfer.State
 	if !p.busy {
-		if err := p.source.busy.acquire(p.ctx); err != nil {
+		if err := p.source.busy.LockContext(p.ctx); err != nil {
 			return forward.Caps{}, err
 		}
 		p.busy = true
@@ -76,7 +77,7 @@ func (p *publisher) resume(first int64) error {
 	if err != nil || st.Ticket != 0 && p.source.table == table && !p.source.unconfirmed(p.d.cluster.pool) {
 		return err
 	}
-	resume, err := p.d.open(p.ctx, p.source, p.d.nameOf(&st.Note))
+	resume, err := p.d.open(p.ctx, p.source, &st.Note)
 	if err == nil {
 		resume(st, first)
 	}
@@ -148,8 +149,10 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 			return partition{}, &forward.RejectedError{Reason: "the topic " + CursorTopic + " is reserved"}
 		}
 		state, err := r.d.cluster.topic(r.ctx, r.topic)
-		if _, missing := errors.AsType[*missingError](err); missing && slices.ContainsFunc(r.d.topic.Fields(), variesInQueue) {
+		if _, missing := errors.AsType[*missingError](err); missing && r.d.topic.VariesInQueue() {
 			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
+		} else if r.d.deniedToMessage(err) {
+			return partition{}, deniedError(err)
 		} else if err != nil {
 			return partition{}, err
 		}
@@ -162,9 +165,13 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 	return partition{r.topic, partitionOfKey(key, len(r.state.leaders))}, nil
 }
 
-// variesInQueue reports whether a template's field can differ between the messages of a queue.
-func variesInQueue(field string) bool {
-	return field != "topic" && field != "queue" && field != "property."+forward.PropertyEdge
+// deniedToMessage reports whether the user may not write to a topic that one message has chosen.
+func (d *Driver) deniedToMessage(err error) bool {
+	return hasCode(err, kerr.TopicAuthorizationFailed) && d.topic.VariesInQueue()
+}
+
+func deniedError(err error) error {
+	return &forward.SuspectError{Err: err, Settings: "topic and the user's rights"}
 }
 
 // appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.
@@ -181,7 +188,7 @@ func appendTopicPart(dst []byte, value string) []byte {
 
 func (p *publisher) Close() {
 	if p.busy {
-		p.source.busy.release()
+		p.source.busy.Unlock()
 	}
 }
 

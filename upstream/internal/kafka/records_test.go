@@ -98,6 +98,35 @@ func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
 	}
 }
 
+func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
+	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.AddPartitionsToTxn, kmsg.Produce} {
+		synctest.Test(t, func(t *testing.T) {
+			r, ms := newRig(t), forwardtest.Spooled(0, 60)
+			r.CreateTopic("secret", 2, false)
+			r.fail(key, "secret", kerr.TopicAuthorizationFailed)
+			for i := range ms {
+				if ms[i].SetProperty(message.PropertyTags, "orders"); i == 0 || i == 20 || i == 21 || i >= 40 {
+					ms[i].SetProperty(message.PropertyTags, "secret")
+				}
+			}
+			d := r.start(new(forwardtest.NoteStore), "{tag}")
+			if rejected := deliver(t, d, ms[:45]); !slices.Equal(rejected, []int64{0, 20, 21, 40, 41, 42, 43, 44}) {
+				t.Errorf("%v: rejected %v", key, rejected)
+			}
+			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms[45:])); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "the user's rights") {
+				t.Errorf("%v: the sixth in a row gets %v", key, err)
+			}
+			r.SetHook(nil)
+			deliver(t, d, ms[45:])
+			r.requireBodies("orders", ms[1:20], ms[22:40])
+			if got := len(r.Records("secret")); got != 15 {
+				t.Errorf("%v: %d of the 15 that have waited have arrived", key, got)
+			}
+			requireNoRanges(t, d)
+		})
+	}
+}
+
 func TestFailuresOfATopicAreTransient(t *testing.T) {
 	for _, c := range []struct {
 		key  kmsg.Key

@@ -96,7 +96,9 @@ func (r *request) stage(cursor *cursorRecord) error {
 			return fmt.Errorf("%w: %w", forward.ErrRestart, err)
 		}
 	}
-	if err != nil {
+	if failed := firstFailed(batches); failed != nil {
+		return r.diagnose(failed)
+	} else if err != nil {
 		return err
 	}
 	lost := r.produce(&s.name, batches, func(b *batch) stamp {
@@ -185,6 +187,12 @@ func (r *request) diagnose(b *batch) error {
 		s.untimedUntil = time.Now().Add(time.Hour)
 		r.d.o.Logger.Warn("Kafka rejects the time of this host, so records get no timestamp for an hour", "error", b.err)
 	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
+	case b.topic != CursorTopic && r.d.deniedToMessage(b.err):
+		if len(r.slots) == 1 {
+			return deniedError(b.err)
+		}
+		s.suspectFrom = r.slots[b.slots[0]].Offset
+		s.suspectTo = s.suspectFrom + 1
 	case b.topic == CursorTopic, !invalid && !hasCode(b.err, tooLarge...):
 		return b.err
 	case len(r.slots) == 1:

@@ -6,16 +6,18 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // A source is what the driver keeps between the batches of one.
 type source struct {
 	commitEnds atomic.Uint64 // 1 + pool.ends before the last commit; 0 if last is empty
 
-	busy lock // guards the rest
+	busy longlock.Mutex // guards the rest
 	producer
-	table *cursorTable // from which the State has its cursor; nil if the cursor must be opened
-	last  lastCommit
+	table    *cursorTable // from which the State has its cursor; nil if the cursor must be opened
+	last     lastCommit
+	reported cursorRecord // of the last transaction whose outcome was lost
 
 	batchBytes int // of records for one partition; halved when a broker finds a batch too large
 	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
@@ -27,7 +29,7 @@ func (d *Driver) source(key forward.Source) *source {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.sources[key] == nil {
-		d.sources[key] = &source{busy: newLock(), batchBytes: defaultBatchBytes}
+		d.sources[key] = &source{batchBytes: defaultBatchBytes}
 	}
 	return d.sources[key]
 }
@@ -39,7 +41,8 @@ func (d *Driver) nameOf(n *forward.Note) string {
 
 // open fences the earlier requests of a source, and reads its cursor. resume gives that to the locked State, whose
 // next offset is first. The caller holds s.busy for both.
-func (d *Driver) open(ctx context.Context, s *source, name string) (resume func(st *forward.State, first int64), err error) {
+func (d *Driver) open(ctx context.Context, s *source, n *forward.Note) (resume func(st *forward.State, first int64), err error) {
+	name := d.nameOf(n)
 	if s.table = nil; s.name != name {
 		s.producer, s.last = producer{name: name}, lastCommit{}
 	}
@@ -55,10 +58,9 @@ func (d *Driver) open(ctx context.Context, s *source, name string) (resume func(
 		unconfirmed = s.last.cursor
 	}
 	table, err := d.cursors.final(ctx, d.Ledger().Edge(), name, alone, unconfirmed)
-	certain := true
 	if err == nil {
 		if _, undecided := table.get(name); undecided.name != "" {
-			certain, err = s.writeMarkers(ctx, d.cluster, table, undecided)
+			err = d.writeMarkers(ctx, s, n, table, undecided)
 		}
 	}
 	if err != nil {
@@ -69,9 +71,6 @@ func (d *Driver) open(ctx context.Context, s *source, name string) (resume func(
 	s.last = lastCommit{}
 	s.commitEnds.Store(0)
 	return func(st *forward.State, first int64) {
-		if !certain {
-			st.ReportDuplicates(max(first, st.Acked, r.next), forward.CauseUnanswered)
-		}
 		s.table = table
 		st.Resume(d.site, &forward.Cursor{Store: table.store, Cursor: name, Boot: table.boot, Ticket: 1, Next: r.next, Fingerprint: r.fingerprint}, first)
 	}, nil

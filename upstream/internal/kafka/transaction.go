@@ -86,7 +86,7 @@ func (p *producer) initialize(ctx context.Context, c *cluster, timeoutMillis int
 // distrust makes the next initialization assume that another producer has used the name.
 func (p *producer) distrust() { p.id = -1 }
 
-// begin opens a transaction on the partitions of the batches.
+// begin opens a transaction on the partitions of the batches. Those of a denied or unknown topic get its error.
 func (p *producer) begin(ctx context.Context, c *cluster, batches []*batch) error {
 	request := &kmsg.AddPartitionsToTxnRequest{TransactionalID: p.name, ProducerID: p.id, ProducerEpoch: p.epoch}
 	for _, b := range batches {
@@ -106,7 +106,13 @@ func (p *producer) begin(ctx context.Context, c *cluster, batches []*batch) erro
 				case hasCode(failure, kerr.TopicAuthorizationFailed) && t.Topic == CursorTopic:
 					err = cmp.Or[error](err, forbid("the user may not write to the topic "+CursorTopic))
 				case hasCode(failure, kerr.TopicAuthorizationFailed, kerr.UnknownTopicOrPartition):
-					return c.failed(partition{t.Topic, added.Partition}, failure)
+					err = c.failed(partition{t.Topic, added.Partition}, failure)
+					for _, b := range batches {
+						if b.topic == t.Topic {
+							b.err = err
+						}
+					}
+					return err
 				case !hasCode(failure, kerr.OperationNotAttempted):
 					err = cmp.Or(err, failure)
 				}

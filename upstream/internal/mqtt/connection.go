@@ -19,6 +19,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -49,9 +50,9 @@ type connection struct {
 	sources  int         // number of flows; guarded by Driver.mu
 	unwanted atomic.Bool // it gets no new flows
 
-	turn     chan struct{} // its holder may publish
-	room     wake.Signal   // for the holder of turn
-	buffered wake.Signal   // for the writer
+	turn     longlock.Mutex // its holder may publish
+	room     wake.Signal    // for the holder of turn
+	buffered wake.Signal    // for the writer
 	closed   chan struct{}
 
 	mu      sync.Mutex
@@ -68,6 +69,7 @@ type flight struct {
 	slot     int
 	size     int
 	topic    string
+	ownTopic bool // see judgesTopicOf
 	id       uint16
 	released bool // QoS 2 has sent its PUBREL
 }
@@ -78,7 +80,7 @@ func newConnection(s *server, index int, socket net.Conn, meter *link.Meter, tim
 	}
 	return &connection{
 		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket,
-		turn: make(chan struct{}, 1), room: wake.NewSignal(), buffered: wake.NewSignal(), closed: make(chan struct{}),
+		room: wake.NewSignal(), buffered: wake.NewSignal(), closed: make(chan struct{}),
 	}
 }
 
@@ -151,10 +153,10 @@ func (c *connection) emptyLocked() bool { return len(c.flights) == 0 }
 
 // reserve takes the turn and waits until no message is in flight. Without an error, the caller releases the turn.
 func (c *connection) reserve(ctx context.Context) error {
-	err := acquire(ctx, c.turn)
+	err := c.turn.LockContext(ctx)
 	if err == nil {
 		if err = c.await(ctx, c.emptyLocked); err != nil {
-			release(c.turn)
+			c.turn.Unlock()
 		}
 	}
 	return err
@@ -168,12 +170,16 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 		return false
 	}
 	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
-	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, id: id})
+	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, ownTopic: c.judgesTopicOf(p), id: id})
 	r.sentLocked(slot)
 	c.meter.Begin(p.size())
 	c.buffered.Notify()
 	return true
 }
+
+// judgesTopicOf reports whether a denial of a message says that its own topic is denied. A further connection may
+// merely lack the rights of the first.
+func (c *connection) judgesTopicOf(p *publication) bool { return p.ownTopic && c.index == 0 }
 
 // resolveLocked ends a flight.
 func (c *connection) resolveLocked(i int, status forward.Status, err error) {
@@ -280,7 +286,7 @@ func (c *connection) expire() {
 	case <-time.After(c.lifetime):
 		if c.reserve(context.Background()) == nil {
 			c.close(errRetired)
-			release(c.turn)
+			c.turn.Unlock()
 		}
 	}
 }
@@ -330,7 +336,7 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 	case r.code >= codeFailure && f.released:
 		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
 	case r.code >= codeFailure:
-		c.resolveLocked(i, forward.Refused, r.refusal(f.topic))
+		c.resolveLocked(i, forward.Refused, r.refusal(f.topic, f.ownTopic))
 	case kind == packets.PUBREC:
 		f.released = true
 		c.sendLocked(packets.PUBREL<<4|2, 2, byte(id>>8), byte(id))

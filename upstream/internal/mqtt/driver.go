@@ -24,6 +24,7 @@ import (
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/internal/template"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -51,15 +52,16 @@ type Options struct {
 // A Driver publishes to an MQTT server. It connects when it is first used, and again after each failure.
 type Driver struct {
 	*forward.Core
-	o       Options
-	version version // 0: auto
-	topic   template.Template
-	servers []*server
-	link    *link.Link
-	meters  [maxConnections]*link.Meter
+	o           Options
+	version     version // 0: auto
+	topic       template.Template
+	topicVaries bool // within a queue
+	servers     []*server
+	link        *link.Link
+	meters      [maxConnections]*link.Meter
 
-	dialing chan struct{} // its holder may open a connection
-	crowded wake.Signal   // sources share a full window
+	dialing longlock.Attempt // its holder may open a connection
+	crowded wake.Signal      // sources share a full window
 	running sync.WaitGroup
 
 	droppedRetain atomic.Bool
@@ -70,8 +72,6 @@ type Driver struct {
 	conns     [maxConnections]*connection // nil or closed if unused; the others are only opened beside the first
 	preferred int                         // index of the server to try first
 	adopted   uint64                      // number of connections so far
-	dials     uint64                      // number of failed attempts to connect
-	dialErr   error                       // of the last one
 	growAt    time.Time                   // no further connection is opened before
 	flows     map[forward.Source]*flow
 	suspects  suspects
@@ -86,9 +86,9 @@ func New(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("mqtt upstream: %w", err)
 	}
 	d := &Driver{
-		o: o, version: versions[o.Version], topic: topic, link: link.Wrap(o.Network, link.Hosts(servers)),
-		dialing: make(chan struct{}, 1), crowded: wake.NewSignal(),
-		flows: map[forward.Source]*flow{}, suspects: suspects{bySource: map[forward.Source]suspicion{}},
+		o: o, version: versions[o.Version], topic: topic, topicVaries: topic.VariesInQueue(), link: link.Wrap(o.Network, link.Hosts(servers)),
+		crowded: wake.NewSignal(),
+		flows:   map[forward.Source]*flow{}, suspects: suspects{bySource: map[forward.Source]suspicion{}, denied: map[string]bool{}},
 	}
 	for _, s := range servers {
 		d.servers = append(d.servers, newServer(s, o.TLS))

@@ -258,6 +258,36 @@ func TestOnlyFaultsOfTheMessageArePermanent(t *testing.T) {
 	}
 }
 
+func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		config := mqtttest.Config{Judge: func(m mqtttest.Message) (v mqtttest.Verdict) {
+			if m.Topic == "secret" {
+				v = mqtttest.Verdict{Code: 0x87, Close: closes}
+			}
+			return v
+		}}
+		for _, o := range []Options{{}, {Topic: "{property.MQTT_TOPIC}", QoS: 2}} {
+			run(t, fmt.Sprint(closes, o.Topic), config, o, func(t *testing.T, s site) {
+				ms := forwardtest.Spooled(0, 120)
+				for i := range ms {
+					if ms[i].SetProperty(mqttprops.Topic, "open"); i == 3 || i == 60 || i == 70 || i >= 100 {
+						ms[i].SetProperty(mqttprops.Topic, "secret")
+					}
+				}
+				rejected, err := s.deliver(0, ms, 10)
+				if wantError(t, err, "the server's access rules"); !slices.Equal(rejected, []int64{3, 60, 70, 100, 101, 102, 103, 104}) {
+					t.Errorf("rejected %v", rejected)
+				}
+				got := s.payloads()
+				slices.Sort(got)
+				if after := slices.Index(got, "00050"); len(forwardtest.Firsts(got)) != 97 || len(got[after:]) != 48 {
+					t.Errorf("want 97 messages, and no duplicate once the topic is known; got %v", got)
+				}
+			})
+		}
+	}
+}
+
 func TestACloseRejectsAMessageOnlyIfItsHeaderCausesIt(t *testing.T) {
 	ms := forwardtest.Spooled(0, 9)
 	ms[4].Body = append(ms[4].Body, make([]byte, 2000)...)

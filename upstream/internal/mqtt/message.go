@@ -19,6 +19,7 @@ type publication struct {
 	properties []byte // with their length; nil under 3.1.1
 	payload    []byte
 	retain     bool
+	ownTopic   bool // other messages of its queue may have other topics
 }
 
 // length returns the bytes after the fixed header.
@@ -45,8 +46,8 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 	})
 	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), retain: fields.Retain && l.retains}
 	if d.topic != nil {
-		p.topic = string(d.topic.AppendTo(nil, m))
-	} else if p.topic == "" {
+		p.topic, p.ownTopic = string(d.topic.AppendTo(nil, m)), d.topicVaries
+	} else if p.ownTopic = p.topic != ""; !p.ownTopic {
 		p.topic = m.Topic
 	}
 	if err := mqttprops.CheckTopic(p.topic); err != nil {

@@ -42,10 +42,10 @@ func (s *sizeProofs) tolerate(length int) {
 
 // provesTooLarge tests the server of a closed connection. No other connection is opened meanwhile.
 func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length int) bool {
-	if length <= smallLength || acquire(ctx, d.dialing) != nil {
+	if length <= smallLength || d.dialing.LockContext(ctx) != nil {
 		return false
 	}
-	defer release(d.dialing)
+	defer d.dialing.Unlock()
 	s := &d.sizes
 	if length <= s.tolerated && time.Now().Before(s.next) {
 		return false
@@ -53,7 +53,7 @@ func (d *Driver) provesTooLarge(ctx context.Context, failed *connection, length 
 	// Another source may have reconnected with the client id that the test needs.
 	if c := d.primary(); c.open() && c.reserve(ctx) == nil {
 		c.close(errRetired)
-		release(c.turn)
+		c.turn.Unlock()
 	}
 	known, rounds := s.tooLarge > 0 && length >= s.tooLarge && s.tooLarge > d.largestStored(), survivals
 	if known {

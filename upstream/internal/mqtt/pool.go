@@ -50,36 +50,25 @@ func (d *Driver) closeAll(cause error) {
 }
 
 // connected returns the first connection, and opens it if necessary. Concurrent callers share a failed attempt.
-func (d *Driver) connected(ctx context.Context) (*connection, error) {
-	d.mu.Lock()
-	c, dials := d.conns[0], d.dials
-	d.mu.Unlock()
-	if c.open() {
+func (d *Driver) connected(ctx context.Context) (c *connection, err error) {
+	if c = d.primary(); c.open() {
 		return c, nil
 	}
-	if err := acquire(ctx, d.dialing); err != nil {
-		return nil, err
-	}
-	defer release(d.dialing)
-	d.mu.Lock()
-	c, first, failed, err := d.conns[0], d.preferred, d.dials != dials, d.dialErr
-	if d.stopped {
-		failed, err = true, errStopped
-	}
-	d.mu.Unlock()
-	if c.open() {
-		return c, nil
-	} else if failed {
-		return nil, err
-	}
-	if c, err = d.dialAny(ctx, first); err != nil {
-		if ctx.Err() == nil {
-			d.locked(func() { d.dials, d.dialErr = d.dials+1, err })
+	err = d.dialing.Do(ctx, func() (err error) {
+		var first int
+		var stopped bool
+		if d.locked(func() { c, first, stopped = d.conns[0], d.preferred, d.stopped }); c.open() {
+			return nil
+		} else if stopped {
+			return errStopped
 		}
-		return nil, err
-	}
-	d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
-	return c, d.adopt(c)
+		if c, err = d.dialAny(ctx, first); err != nil {
+			return err
+		}
+		d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
+		return d.adopt(c)
+	})
+	return c, err
 }
 
 // adopt runs a new connection.
@@ -156,10 +145,10 @@ func (d *Driver) nextIndexLocked() int {
 
 // grow opens one further connection.
 func (d *Driver) grow(ctx context.Context) {
-	if acquire(ctx, d.dialing) != nil {
+	if d.dialing.LockContext(ctx) != nil {
 		return
 	}
-	defer release(d.dialing)
+	defer d.dialing.Unlock()
 	d.mu.Lock()
 	primary, index := d.conns[0], d.nextIndexLocked()
 	d.mu.Unlock()
@@ -171,7 +160,7 @@ func (d *Driver) grow(ctx context.Context) {
 		if primary.reserve(ctx) != nil {
 			return
 		}
-		defer release(primary.turn)
+		defer primary.turn.Unlock()
 	}
 	c, err := d.dial(ctx, primary.server, mqtt5, index)
 	if err != nil {
@@ -207,15 +196,3 @@ func (d *Driver) refusedOn(c *connection, cause error) {
 		d.pauseGrowth(true, cause)
 	}
 }
-
-// acquire locks a channel of capacity 1. Waiters get it in their order.
-func acquire(ctx context.Context, lock chan<- struct{}) error {
-	select {
-	case lock <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func release(lock <-chan struct{}) { <-lock }

@@ -65,7 +65,7 @@ func (r *request) Send() (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		suspected, untried := r.d.suspect(r.t.Source, m.QueueOffset, p.size(), c.version)
+		suspected, untried := r.d.suspect(r.t.Source, m.QueueOffset, &p, c.version)
 		if suspected || untried {
 			err = r.publishAlone(&p, n)
 		} else {
@@ -86,10 +86,10 @@ func (r *request) Send() (n int, err error) {
 // publish waits for room, and sends one message. After an error it is not sent.
 func (r *request) publish(p *publication, slot int) error {
 	c := r.flow.conn
-	if err := acquire(r.ctx, c.turn); err != nil {
+	if err := c.turn.LockContext(r.ctx); err != nil {
 		return err
 	}
-	defer release(c.turn)
+	defer c.turn.Unlock()
 	return r.publishInTurn(p, slot)
 }
 

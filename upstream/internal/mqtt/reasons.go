@@ -72,13 +72,21 @@ func (r reason) permanent() bool {
 }
 
 // refusal returns the error of a message that the server has refused.
-func (r reason) refusal(topic string) error {
+func (r reason) refusal(topic string, ownTopic bool) error {
 	text := fmt.Sprintf("the server refuses a message to %q: %s", serverText(topic), r)
 	if r.permanent() {
 		return &forward.RejectedError{Reason: text}
 	}
+	if r.code == codeNotAuthorized && ownTopic {
+		return &forward.SuspectError{Err: &deniedError{topic, text}, Settings: "topic and the server's access rules"}
+	}
 	return refusedError(text)
 }
+
+// A deniedError is the refusal of a topic that a message has chosen.
+type deniedError struct{ topic, text string }
+
+func (e *deniedError) Error() string { return e.text }
 
 // A refusedError is a transient refusal of a message.
 type refusedError string

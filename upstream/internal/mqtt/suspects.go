@@ -13,10 +13,13 @@ import (
 // safeSize is a size of packets that hardly any server rejects.
 const safeSize = 4 << 10
 
+const maxDenied = 256
+
 // suspects is guarded by Driver.mu.
 type suspects struct {
 	bySource map[forward.Source]suspicion
-	largest  int // size of a packet that the server has stored
+	denied   map[string]bool // topics whose next message goes alone, so that no later one has to be sent twice
+	largest  int             // size of a packet that the server has stored
 }
 
 // A suspicion covers messages that were in flight when the peer closed a connection.
@@ -31,6 +34,12 @@ func (s *suspects) record(source forward.Source, c *connection, slots []forward.
 	s.largest = max(s.largest, largest)
 	known, exists := s.bySource[source]
 	for i := range slots {
+		if e, ok := errors.AsType[*deniedError](slots[i].Err); ok {
+			if len(s.denied) >= maxDenied {
+				clear(s.denied)
+			}
+			s.denied[e.topic] = true
+		}
 		switch slot := &slots[i]; {
 		case slot.Status == forward.Unknown && endedByServer(slot.Err):
 			if !exists || slot.Offset >= known.to && known.conn != c.serial {
@@ -54,13 +63,13 @@ func endedByServer(err error) bool {
 	return disconnected || closedByPeer(err)
 }
 
-// suspect reports whether a message was in flight at two closes, and whether its size is untried at a server that
-// announces no limit.
-func (d *Driver) suspect(source forward.Source, offset int64, size int, v version) (suspected, untried bool) {
+// suspect reports whether a message was in flight at two closes or has a denied topic, and whether its size is untried
+// at a server that announces no limit.
+func (d *Driver) suspect(source forward.Source, offset int64, p *publication, v version) (suspected, untried bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.suspects.bySource[source]
-	return s.repeated && s.from <= offset && offset < s.to, v == mqtt311 && size > max(safeSize, d.suspects.largest)
+	return s.repeated && s.from <= offset && offset < s.to || d.suspects.denied[p.topic], v == mqtt311 && p.size() > max(safeSize, d.suspects.largest)
 }
 
 func (d *Driver) largestStored() int {
@@ -76,16 +85,19 @@ func (r *request) publishAlone(p *publication, slot int) error {
 		return &forward.StaleError{Err: err}
 	}
 	if err := r.publishInTurn(p, slot); err != nil {
-		release(c.turn)
+		c.turn.Unlock()
 		return err
 	}
 	_ = c.await(r.ctx, c.emptyLocked) // the slot has the outcome
-	release(c.turn)
+	c.turn.Unlock()
 	c.mu.Lock()
 	outcome := r.slots[slot]
 	c.mu.Unlock()
 	if outcome.Stored() {
-		d.locked(func() { d.suspects.largest = max(d.suspects.largest, p.size()) })
+		d.locked(func() {
+			d.suspects.largest = max(d.suspects.largest, p.size())
+			delete(d.suspects.denied, p.topic)
+		})
 	} else if endedByServer(outcome.Err) {
 		outcome.Status, outcome.Err = r.explainClose(p, outcome.Err)
 		c.mu.Lock()
@@ -103,6 +115,9 @@ func (r *request) explainClose(p *publication, cause error) (forward.Status, err
 		// mosquitto calls a topic with over 200 levels a protocol error. A server that says so of all messages is at fault itself.
 		if end.permanent() || d.largestStored() > 0 && (end.code == codeMalformed || end.code == codeProtocolError) {
 			return forward.Refused, &forward.RejectedError{Reason: fmt.Sprintf("a message to %q: %s", serverText(p.topic), end)}
+		}
+		if end.code == codeNotAuthorized && r.flow.conn.judgesTopicOf(p) {
+			return forward.Refused, end.refusal(p.topic, true)
 		}
 		return forward.Unknown, fmt.Errorf("after a message to %q, %w", serverText(p.topic), cause)
 	}

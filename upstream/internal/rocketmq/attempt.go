@@ -28,9 +28,6 @@ type attempt struct {
 
 // Open implements forward.Driver.
 func (s *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	if !t.Source.Spooled() {
-		s.audit.checkInherited(ctx, t.Source)
-	}
 	return &attempt{ctx: ctx, s: s, t: t, state: t.State, topic: t.UpstreamTopic()}
 }
 

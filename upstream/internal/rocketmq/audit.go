@@ -153,22 +153,8 @@ func (a *auditor) checkCursors(ctx context.Context) (asked bool) {
 	return asked
 }
 
-// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
-// letter has been sent and removed, its offset would look like a message that those cursors have lost.
-func (a *auditor) checkInherited(ctx context.Context, letters forward.Source) {
-	for source := (forward.Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
-		st := a.s.Ledger().Lookup(source)
-		if st == nil {
-			continue
-		}
-		st.Lock()
-		due := st.Idle() && st.Unchecked()
-		st.Unlock()
-		if due {
-			a.check(ctx, st, nil)
-		}
-	}
-}
+// CheckCursor implements forward.CursorChecker.
+func (s *Driver) CheckCursor(ctx context.Context, st *forward.State) { s.audit.check(ctx, st, nil) }
 
 // locate returns the address of a broker in the route of a topic.
 func (a *auditor) locate(ctx context.Context, broker, topic string) (addr string, routed bool, err error) {
