@@ -58,14 +58,14 @@ func (s *source) askOutcome(ctx context.Context, c *cluster) error {
 
 // writeMarkers ends the transaction of a cursor that has no marker, with an empty one on all partitions of its topics.
 // Without a known outcome it aborts. Some partitions may have committed, so it reports the messages first: afterwards
-// nothing shows the doubt.
+// nothing shows the doubt. Acknowledged ones will be reported as lost.
 func (d *Driver) writeMarkers(ctx context.Context, s *source, n *forward.Note, t *cursorTable, r cursorRecord) error {
 	c, known := d.cluster, unknown
 	if r == s.last.cursor && r.producerID == s.id {
 		known = s.last.outcome
 	}
 	if previous, _ := t.get(r.name); known == unknown && s.reported != r {
-		d.Ledger().Report(n.Source, max(previous.next, n.First), r.next, forward.CauseUnanswered)
+		d.Ledger().Report(n.Source, max(previous.next, n.First, n.Acked), r.next, forward.CauseUnanswered)
 		s.reported = r
 	}
 	partitions := []*batch{{partition: t.partition}}
