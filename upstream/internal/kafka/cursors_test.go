@@ -76,6 +76,11 @@ func TestReconnectingReadsOnlyAFewCursors(t *testing.T) {
 		r.MoveLeaders()
 		r.Restart()
 		before := r.FetchedBytes()
+		r.fail(kmsg.ListOffsets, CursorTopic, kerr.KafkaStorageError) // after the initialization
+		if accepted := sendAfterRestart(t, d, ms[500:]); accepted > 0 {
+			t.Fatal("accepted without the cursor")
+		}
+		r.SetHook(nil)
 		deliver(t, d, ms[500:])
 		r.requireBodies("orders", ms)
 		if fetched := r.FetchedBytes() - before; fetched > 2000 {

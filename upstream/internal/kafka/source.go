@@ -64,7 +64,9 @@ func (d *Driver) open(ctx context.Context, s *source, n *forward.Note) (resume f
 		}
 	}
 	if err != nil {
-		s.distrust()
+		if !alone || s.open { // the next initialization could miss another producer
+			s.distrust()
+		}
 		return nil, err
 	}
 	r, _ := table.get(name)
