@@ -43,7 +43,7 @@ func (t *Transfer) accept(slots []Slot) {
 	last, duplicates := &slots[len(slots)-1], 0
 	t.State.acknowledgeTo(last.Offset+1, last.fingerprint)
 	t.State.Fenced = 0
-	t.core.suspects.clear(t.Source.Topic)
+	t.core.suspects.stored(t.Source, t.waits)
 	for i := range slots {
 		if slots[i].Status == Duplicate {
 			duplicates++

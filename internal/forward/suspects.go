@@ -3,6 +3,7 @@ package forward
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,6 +11,7 @@ import (
 // into a rejection or a transient error.
 type SuspectError struct {
 	Err      error
+	Address  string // the topic or URL, if the upstream refuses that and the message has chosen it
 	Settings string // what to check if all messages fail
 }
 
@@ -25,10 +27,14 @@ const (
 
 // suspects tells bad messages from a bad configuration, which the same response may mean. While the upstream accepts
 // nothing of a topic, its messages become dead letters ever more slowly. So the backlog survives a wrong format,
-// and a run of bad messages still ends.
+// and a run of bad messages still ends. If one waits for its address while later batches of the topic are stored,
+// that address is at fault, and the messages for it need no pause until their source has one stored.
 type suspects struct {
-	mu   sync.Mutex
-	runs map[string]suspectRun // by local topic
+	waits atomic.Uint64 // that have begun so far
+
+	mu      sync.Mutex
+	runs    map[string]suspectRun // by local topic
+	waiting map[Source]addressWait
 }
 
 // A suspectRun is the messages that were rejected since the last one that was stored.
@@ -38,35 +44,55 @@ type suspectRun struct {
 	until time.Time
 }
 
-// blame reports whether a rejected message counts as bad.
-func (s *suspects) blame(topic string) bool {
+// An addressWait is the address for which a source's next message has had to wait.
+type addressWait struct {
+	address string
+	number  uint64 // suspects.waits after it began
+	atFault bool
+}
+
+// blame reports whether a refused message counts as bad.
+func (s *suspects) blame(source Source, address string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	run := s.runs[topic]
+	if s.runs == nil {
+		s.runs, s.waiting = map[string]suspectRun{}, map[Source]addressWait{}
+	}
+	run, wait := s.runs[source.Topic], s.waiting[source]
+	if wait.atFault && wait.address == address {
+		return true
+	}
 	if time.Now().Before(run.until) {
+		if address != "" && wait.address != address {
+			s.waiting[source] = addressWait{address: address, number: s.waits.Add(1)}
+		}
 		return false
 	}
 	if run.count++; run.count >= maxSuspects {
 		run.pause = min(max(2*run.pause, firstSuspectPause), maxSuspectPause)
 		run.until = time.Now().Add(run.pause)
 	}
-	if s.runs == nil {
-		s.runs = map[string]suspectRun{}
-	}
-	s.runs[topic] = run
+	s.runs[source.Topic] = run
 	return true
 }
 
-// clear records that the upstream has stored a message of a topic.
-func (s *suspects) clear(topic string) {
+// stored records that the upstream has stored a message of a batch that began at a number of waits.
+func (s *suspects) stored(source Source, waits uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.runs, topic)
+	delete(s.runs, source.Topic)
+	delete(s.waiting, source)
+	for other, wait := range s.waiting {
+		if other.Topic == source.Topic && wait.number <= waits {
+			wait.atFault = true
+			s.waiting[other] = wait
+		}
+	}
 }
 
 // judge returns a *RejectedError if a source's next message counts as bad. A dead letter was rejected before.
 func (s *suspects) judge(source Source, e *SuspectError) error {
-	if !source.Spooled() || s.blame(source.Topic) {
+	if !source.Spooled() || s.blame(source, e.Address) {
 		return &RejectedError{Reason: e.Error()}
 	}
 	return fmt.Errorf("the last %d or more messages of %s were all rejected, so the others wait; check %s: %w", maxSuspects, source.Topic, e.Settings, e.Err)

@@ -41,6 +41,7 @@ type Transfer struct {
 
 	core      *Core
 	publisher Publisher
+	waits     uint64 // suspects.waits at the start
 	slots     []Slot
 	next      int // the first message that is neither accepted nor in a request
 	requests  []request
@@ -66,7 +67,7 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		c.checkInherited(ctx, b.Source)
 	}
 	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
-	t := &Transfer{Batch: b, State: st, core: c, slots: newSlots(b.Messages)}
+	t := &Transfer{Batch: b, State: st, core: c, waits: c.suspects.waits.Load(), slots: newSlots(b.Messages)}
 	t.publisher = c.driver.Open(ctx, t)
 	st.Lock()
 	defer st.Unlock()

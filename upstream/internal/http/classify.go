@@ -33,10 +33,14 @@ func verdictOf(r *response, ownURL, ownType bool) verdict {
 	case s == http.StatusRequestEntityTooLarge:
 		return tooLarge
 	case s == http.StatusBadRequest, s == http.StatusUnprocessableEntity, s == http.StatusRequestURITooLong, s == http.StatusRequestHeaderFieldsTooLarge,
-		ownURL && (s == http.StatusForbidden || s == http.StatusNotFound || s == http.StatusGone), ownType && s == http.StatusUnsupportedMediaType:
+		ownURL && r.aboutURL(), ownType && s == http.StatusUnsupportedMediaType:
 		return suspect
 	}
 	return refused
+}
+
+func (r *response) aboutURL() bool {
+	return r.status == http.StatusForbidden || r.status == http.StatusNotFound || r.status == http.StatusGone
 }
 
 // withPause returns err as a *forward.BusyError if it is a response that asks for a pause.

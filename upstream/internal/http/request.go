@@ -56,7 +56,11 @@ func (r *request) judge(resp *response) error {
 	case v == tooLarge:
 		return &forward.RejectedError{Reason: resp.text}
 	}
-	return &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
+	refusal := &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
+	if resp.aboutURL() {
+		refusal.Address = r.call.url.RequestURI()
+	}
+	return refusal
 }
 
 // Wait implements forward.Request. Send has the response.

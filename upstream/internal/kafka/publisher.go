@@ -152,7 +152,7 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 		if _, missing := errors.AsType[*missingError](err); missing && r.d.topic.VariesInQueue() {
 			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
 		} else if r.d.deniedToMessage(err) {
-			return partition{}, deniedError(err)
+			return partition{}, deniedError(r.topic, err)
 		} else if err != nil {
 			return partition{}, err
 		}
@@ -170,8 +170,8 @@ func (d *Driver) deniedToMessage(err error) bool {
 	return hasCode(err, kerr.TopicAuthorizationFailed) && d.topic.VariesInQueue()
 }
 
-func deniedError(err error) error {
-	return &forward.SuspectError{Err: err, Settings: "topic and the user's rights"}
+func deniedError(topic string, err error) error {
+	return &forward.SuspectError{Err: err, Address: topic, Settings: "topic and the user's rights"}
 }
 
 // appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.

@@ -189,7 +189,7 @@ func (r *request) diagnose(b *batch) error {
 	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
 	case b.topic != CursorTopic && r.d.deniedToMessage(b.err):
 		if len(r.slots) == 1 {
-			return deniedError(b.err)
+			return deniedError(b.topic, b.err)
 		}
 		s.suspectFrom = r.slots[b.slots[0]].Offset
 		s.suspectTo = s.suspectFrom + 1

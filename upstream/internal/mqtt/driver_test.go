@@ -261,7 +261,7 @@ func TestOnlyFaultsOfTheMessageArePermanent(t *testing.T) {
 func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 	for _, closes := range []bool{false, true} {
 		config := mqtttest.Config{Judge: func(m mqtttest.Message) (v mqtttest.Verdict) {
-			if m.Topic == "secret" {
+			if m.Topic != "open" {
 				v = mqtttest.Verdict{Code: 0x87, Close: closes}
 			}
 			return v
@@ -270,8 +270,10 @@ func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 			run(t, fmt.Sprint(closes, o.Topic), config, o, func(t *testing.T, s site) {
 				ms := forwardtest.Spooled(0, 120)
 				for i := range ms {
-					if ms[i].SetProperty(mqttprops.Topic, "open"); i == 3 || i == 60 || i == 70 || i >= 100 {
+					if ms[i].SetProperty(mqttprops.Topic, "open"); i == 3 || i == 60 || i == 70 {
 						ms[i].SetProperty(mqttprops.Topic, "secret")
+					} else if i >= 100 {
+						ms[i].SetProperty(mqttprops.Topic, "private")
 					}
 				}
 				rejected, err := s.deliver(0, ms, 10)
@@ -282,6 +284,12 @@ func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 				slices.Sort(got)
 				if after := slices.Index(got, "00050"); len(forwardtest.Firsts(got)) != 97 || len(got[after:]) != 48 {
 					t.Errorf("want 97 messages, and no duplicate once the topic is known; got %v", got)
+				}
+				if _, err := s.deliver(1, with(mqttprops.Topic, "open"), 1); err != nil {
+					t.Fatal(err)
+				}
+				if rejected, err = s.deliver(0, ms[105:], 0); len(rejected) != 15 {
+					t.Errorf("after another queue's message has arrived, %v are rejected, then %v", rejected, err)
 				}
 			})
 		}

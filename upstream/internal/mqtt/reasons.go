@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -78,15 +79,10 @@ func (r reason) refusal(topic string, ownTopic bool) error {
 		return &forward.RejectedError{Reason: text}
 	}
 	if r.code == codeNotAuthorized && ownTopic {
-		return &forward.SuspectError{Err: &deniedError{topic, text}, Settings: "topic and the server's access rules"}
+		return &forward.SuspectError{Err: errors.New(text), Address: topic, Settings: "topic and the server's access rules"}
 	}
 	return refusedError(text)
 }
-
-// A deniedError is the refusal of a topic that a message has chosen.
-type deniedError struct{ topic, text string }
-
-func (e *deniedError) Error() string { return e.text }
 
 // A refusedError is a transient refusal of a message.
 type refusedError string

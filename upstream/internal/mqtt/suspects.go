@@ -34,11 +34,11 @@ func (s *suspects) record(source forward.Source, c *connection, slots []forward.
 	s.largest = max(s.largest, largest)
 	known, exists := s.bySource[source]
 	for i := range slots {
-		if e, ok := errors.AsType[*deniedError](slots[i].Err); ok {
+		if e, ok := errors.AsType[*forward.SuspectError](slots[i].Err); ok {
 			if len(s.denied) >= maxDenied {
 				clear(s.denied)
 			}
-			s.denied[e.topic] = true
+			s.denied[e.Address] = true
 		}
 		switch slot := &slots[i]; {
 		case slot.Status == forward.Unknown && endedByServer(slot.Err):
