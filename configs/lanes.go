@@ -99,7 +99,7 @@ func (k *checker) clientTLS(key string, t ClientTLS) {
 		k.failf(key, "want both cert and key, or neither")
 	}
 	if !t.Enabled && (t.CA != "" || t.Cert != "" || t.Key != "") {
-		k.failf(key+".enabled", "is false, so the files given here have no effect")
+		k.failf(key+".enabled", "is false, so the files given here have no effect; set it, or use a url whose scheme has TLS")
 	}
 }
 

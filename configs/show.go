@@ -7,10 +7,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/link"
 )
 
 // masked stands for a secret wherever values are shown.
-const masked = "********"
+const masked = link.Masked
 
 // A Setting is one key with its value as text and where it came from.
 type Setting struct {
@@ -95,7 +97,10 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		return quoted(withoutURLSecrets(withoutPassword(x)))
+		if x = withoutPassword(x); webURL.MatchString(x) {
+			x = link.MaskResource(x)
+		}
+		return quoted(x)
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
@@ -107,34 +112,8 @@ func shown(n *node, v reflect.Value) string {
 	}
 }
 
-var (
-	onlyPlaceholder = regexp.MustCompile(`^\{[^{}]+\}$`)
-	// pathToken matches what may be the secret of a webhook.
-	pathToken = regexp.MustCompile(`^[^{}]{20,}$`)
-)
-
-// withoutURLSecrets masks what may be a key or a signature in an HTTP URL: long segments of the path, and the
-// values in the query.
-func withoutURLSecrets(text string) string {
-	address, query, hasQuery := strings.Cut(text, "?")
-	if scheme, _, _ := strings.Cut(strings.ToLower(address), "://"); scheme != "http" && scheme != "https" {
-		return text
-	}
-	segments := strings.Split(address, "/")
-	for i := 3; i < len(segments); i++ { // after the scheme, an empty one and the host
-		segments[i] = pathToken.ReplaceAllLiteralString(segments[i], masked)
-	}
-	if address = strings.Join(segments, "/"); !hasQuery {
-		return address
-	}
-	pairs := strings.Split(query, "&")
-	for i, pair := range pairs {
-		if at := strings.IndexByte(pair, '=') + 1; !onlyPlaceholder.MatchString(pair[at:]) {
-			pairs[i] = pair[:at] + masked
-		}
-	}
-	return address + "?" + strings.Join(pairs, "&")
-}
+// webURL matches the values that can have a secret in their path or query.
+var webURL = regexp.MustCompile(`^(?i:http|ws)[sS]?://`)
 
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
 var nextURL = regexp.MustCompile(`,\s*\w+://`)

@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -58,5 +59,22 @@ func TestChangedHeaderFileAndQueryAreMaskedChanges(t *testing.T) {
 	changes := Diff(before, after)
 	if len(changes) != 2 || changes[0].New != `"https://hooks.in.the.example.com/in/********/{property.device_name}?t={topic}&sig=********"` || strings.Contains(changes[1].New, "hunter") || changes[1].Restart {
 		t.Errorf("%+v", changes)
+	}
+}
+
+func TestSecretsInAURLAreNotShownForAnyKind(t *testing.T) {
+	const secret = "SECRET0123456789abcdefgh"
+	for _, kind := range []string{"http", "mqtt", "kafka", "nats"} {
+		for _, scheme := range []string{"https", "wss", "htp"} {
+			url := scheme + "://h/" + secret + "-{topic}?sig=" + secret
+			c, err := parseFile("sluice.yaml", strings.Replace(httpUpstream("url: '"+url+"'"), "kind: http", "kind: "+kind, 1))
+			shown := fmt.Sprint(err)
+			if err == nil {
+				shown = fmt.Sprint(Diff(new(Config), c))
+			}
+			if strings.Contains(shown, secret) {
+				t.Errorf("%s with %s shows %s", kind, scheme, shown)
+			}
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -385,7 +386,7 @@ func natsURLs(list string) ([]string, error) {
 				return nil, fmt.Errorf("%q is not a URL such as nats://127.0.0.1:4222; percent-encode special characters in a password",
 					masked+list[strings.LastIndexByte(list, '@'):])
 			}
-			return nil, fmt.Errorf("%q is not a URL such as nats://127.0.0.1:4222", part)
+			return nil, fmt.Errorf("%q is not a URL such as nats://127.0.0.1:4222", link.MaskResource(part))
 		}
 		out = append(out, part)
 	}

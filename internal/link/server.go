@@ -68,7 +68,7 @@ func (p Protocol) ParseServers(list string) (servers []Server, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		s, err := p.parseServer(strings.TrimSpace(text))
 		if err != nil {
-			return nil, fmt.Errorf("%q is not a URL such as %s: %w", text, p.Example, err)
+			return nil, fmt.Errorf("%q is not a URL such as %s: %w", MaskResource(text), p.Example, err)
 		}
 		if servers = append(servers, s); s.TLS != servers[0].TLS {
 			return nil, errors.New("either all URLs must use TLS, or none")

@@ -16,13 +16,10 @@ import (
 	"unicode"
 
 	"github.com/sluicemq/sluice/internal/httpforward"
+	"github.com/sluicemq/sluice/internal/link"
 )
 
-const (
-	maxRedirects = 3
-	// secretSegment is the length from which a segment of the path may be the secret of a webhook.
-	secretSegment = 16
-)
+const maxRedirects = 3
 
 // A client makes requests with the configured credentials and headers, to the configured server only.
 type client struct {
@@ -62,9 +59,10 @@ func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
 	if len(c.headers["Authorization"]) > 1 {
 		errs = append(errs, errors.New("want only one of a user, a token and an Authorization header"))
 	}
-	for segment := range strings.SplitSeq(u.Example.Path, "/") {
-		if len(segment) >= secretSegment {
-			secrets = append(secrets, segment)
+	for segment := range strings.SplitSeq(u.Example.EscapedPath(), "/") {
+		if len(segment) >= link.SecretLength {
+			plain, _ := url.PathUnescape(segment)
+			secrets = append(secrets, segment, plain)
 		}
 	}
 	for pair := range strings.SplitSeq(u.Example.RawQuery, "&") {
