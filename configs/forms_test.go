@@ -176,7 +176,7 @@ func TestYAMLErrorsNameLineAndCause(t *testing.T) {
 }
 
 func TestPasswordsInURLsAreMasked(t *testing.T) {
-	if got := withoutPassword("nats://u:1/a,b@c@h, tls://i,ws://t@j"); got != "nats://********@h, tls://i,ws://********@j" {
+	if got := withoutSecrets("nats://u:1/a,b@c@h, tls://i,ws://t@j"); got != "nats://********@h, tls://i,ws://********@j" {
 		t.Error(got)
 	}
 }

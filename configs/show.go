@@ -97,10 +97,7 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		if x = withoutPassword(x); webURL.MatchString(x) {
-			x = link.MaskResource(x)
-		}
-		return quoted(x)
+		return quoted(withoutSecrets(x))
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
@@ -112,14 +109,14 @@ func shown(n *node, v reflect.Value) string {
 	}
 }
 
-// webURL matches the values that can have a secret in their path or query.
-var webURL = regexp.MustCompile(`^(?i:http|ws)[sS]?://`)
+// webURL matches the start of a URL that can have a secret in its path or query.
+var webURL = regexp.MustCompile(`(?i)^(,\s*)?(http|ws)s?://`)
 
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
 var nextURL = regexp.MustCompile(`,\s*\w+://`)
 
-// withoutPassword masks the user part of URLs, which may carry a password or a token.
-func withoutPassword(text string) string {
+// withoutSecrets masks the parts of URLs that may carry a password or a token.
+func withoutSecrets(text string) string {
 	scheme, rest, found := strings.Cut(text, "://")
 	if !found {
 		return text
@@ -130,7 +127,10 @@ func withoutPassword(text string) string {
 		if at := strings.LastIndexByte(part, '@'); at >= 0 {
 			part = masked + part[at:]
 		}
-		out.WriteString(starts[i] + part)
+		if part = starts[i] + part; webURL.MatchString(part) {
+			part = link.MaskResource(part)
+		}
+		out.WriteString(part)
 	}
 	return out.String()
 }

@@ -78,3 +78,10 @@ func TestSecretsInAURLAreNotShownForAnyKind(t *testing.T) {
 		}
 	}
 }
+
+func TestEachURLOfAListKeepsItsHost(t *testing.T) {
+	const list = "wss://first.nats.example.com:443, wss://second.nats.example.com/nats?sig="
+	if got := withoutSecrets(list + "hunter2"); got != list+masked {
+		t.Errorf("got %s", got)
+	}
+}
