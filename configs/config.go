@@ -405,7 +405,7 @@ type Upstream struct {
 
 	// Template of the topic upstream. Messages that came in over MQTT keep their MQTT topic unless this is set.
 	Topic string `koanf:"topic" kind:"kafka,mqtt" format:"template"`
-	// SASL mechanism for `user`. `auto` tries those that the broker offers, the strongest first.
+	// SASL mechanism for `user`. `auto` tries those that the broker offers, the strongest first, but `plain` only over TLS.
 	SASL string `koanf:"sasl" kind:"kafka" default:"auto" oneof:"auto,scram-sha-512,scram-sha-256,plain"`
 
 	// Quality of service of the published messages.

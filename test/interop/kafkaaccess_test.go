@@ -44,6 +44,7 @@ func (k *kafkaCluster) testSASL(t *testing.T) {
 func (k *kafkaCluster) testWrongPassword(t *testing.T) {
 	e := k.startEdge(t, "data-password", k.secure+", user: edge, password: mistyped")
 	e.awaitProblem(t, "authentication") // without any message
+	e.awaitProblem(t, "scram-sha-512, scram-sha-256, plain")
 	e.send(t, 50)
 	if report := e.awaitProblem(t, "authentication"); strings.Contains(fmt.Sprint(report, tail(e.process)), "mistyped") {
 		t.Error("the status or the log shows the password")

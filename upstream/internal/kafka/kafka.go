@@ -71,7 +71,8 @@ func New(o Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	mechanisms, err := mechanismsOf(&o)
+	encryption := link.ClientTLS(o.TLS, servers[0])
+	mechanisms, err := mechanismsOf(&o, encryption != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func New(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("topic: %w", err)
 	}
 	d.cluster = &cluster{topics: map[string]*topicState{}, pool: &pool{
-		link: link.Wrap(o.Network, link.Hosts(servers)), tls: link.ClientTLS(o.TLS, servers[0]), timeout: o.Timeout,
+		link: link.Wrap(o.Network, link.Hosts(servers)), tls: encryption, timeout: o.Timeout,
 		mechanisms: mechanisms, broken: wake.NewSignal(), brokers: map[string]*broker{}, conns: map[*conn]bool{},
 	}}
 	for _, s := range servers {

@@ -17,15 +17,18 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// mechanismsOf returns the SASL mechanisms to try, the strongest first.
-func mechanismsOf(o *Options) ([]sasl.Mechanism, error) {
+const plainName = "PLAIN"
+
+// mechanismsOf returns the SASL mechanisms to try, the strongest first. PLAIN shows the password, so without
+// encryption it must be chosen.
+func mechanismsOf(o *Options, encrypted bool) ([]sasl.Mechanism, error) {
 	if o.User == "" {
 		return nil, nil
 	}
 	hashed := scram.Auth{User: o.User, Pass: o.Password}
 	all := []sasl.Mechanism{hashed.AsSha512Mechanism(), hashed.AsSha256Mechanism(), plain.Auth{User: o.User, Pass: o.Password}.AsMechanism()}
 	if o.SASL == "" || o.SASL == "auto" {
-		return all, nil
+		return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !encrypted && m.Name() == plainName }), nil
 	}
 	if i := slices.IndexFunc(all, func(m sasl.Mechanism) bool { return strings.EqualFold(m.Name(), o.SASL) }); i >= 0 {
 		return all[i : i+1], nil
@@ -35,11 +38,20 @@ func mechanismsOf(o *Options) ([]sasl.Mechanism, error) {
 
 // A loginError says that a broker has rejected the credentials or their mechanism.
 type loginError struct {
-	error
-	offered []string // mechanisms
+	address        string
+	tried, offered []string // mechanisms
+	cause          error    // of the last one
 }
 
-func (e *loginError) Unwrap() error { return e.error }
+func (e *loginError) Error() string {
+	text := fmt.Sprintf("broker %s rejects the login with %s: %v", e.address, strings.Join(e.tried, ", "), e.cause)
+	if slices.Contains(e.offered, plainName) && !slices.Contains(e.tried, plainName) {
+		text += "; if the user has PLAIN, set sasl: plain, which without TLS sends the password unencrypted"
+	}
+	return text
+}
+
+func (e *loginError) Unwrap() error { return e.cause }
 
 // handshake agrees on versions, and logs in unless mechanism is nil.
 func (c *conn) handshake(ctx context.Context, mechanism sasl.Mechanism) error {
@@ -58,6 +70,9 @@ func (c *conn) handshake(ctx context.Context, mechanism sasl.Mechanism) error {
 		if most := min(ours.most, theirs.MaxVersion); known && most >= max(ours.least, theirs.MinVersion) {
 			c.versions[theirs.ApiKey] = most
 		}
+	}
+	if _, ok := c.versions[kmsg.Produce.Int16()]; !ok {
+		return fmt.Errorf("%s accepts no records; it is a controller's port, or its Kafka is too old", c.address)
 	}
 	if mechanism != nil {
 		return c.logIn(ctx, mechanism)
@@ -79,7 +94,7 @@ func (c *conn) logIn(ctx context.Context, mechanism sasl.Mechanism) error {
 		return err
 	}
 	rejected := func(cause error) error {
-		return &loginError{fmt.Errorf("broker %s rejects the login with %s: %w", c.address, mechanism.Name(), cause), offer.SupportedMechanisms}
+		return &loginError{address: c.address, offered: offer.SupportedMechanisms, cause: cause}
 	}
 	switch offer.ErrorCode {
 	case 0:

@@ -102,6 +102,7 @@ func (p *pool) connect(ctx context.Context, address string) (c *conn, err error)
 // broker closes the connection after a rejection, so each mechanism takes its own.
 func (p *pool) logIn(ctx context.Context, address string, meter *link.Meter) (c *conn, err error) {
 	var rejection *loginError
+	var tried []string
 	for i, first := 0, int(p.mechanism.Load()); i < max(len(p.mechanisms), 1); i++ {
 		var mechanism sasl.Mechanism
 		index := (first + i) % max(len(p.mechanisms), 1)
@@ -120,6 +121,8 @@ func (p *pool) logIn(ctx context.Context, address string, meter *link.Meter) (c 
 		if rejection, rejected = errors.AsType[*loginError](err); !rejected {
 			break
 		}
+		tried = append(tried, mechanism.Name())
+		rejection.tried = tried
 	}
 	if rejection != nil || link.IsCertificateError(err) {
 		p.link.Rejected(address, err)
