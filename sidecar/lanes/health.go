@@ -30,6 +30,7 @@ type failureState struct {
 	outage        *outage             // nil while the upstream acknowledges
 	resting       map[*entry]struct{} // entries in a back-off of their own
 	quietUntil    time.Time           // as the upstream has asked
+	pauses        *pauseRun           // since the last acknowledgement
 	onlineSince   time.Time
 	lastAccepted  time.Time
 	acceptedTopic string // of the first acknowledged batch
@@ -69,11 +70,29 @@ func (r *retryState) add(began time.Time, err error) {
 func (r *retryState) backOff(b upstream.Backoff) { r.retryAt = time.Now().Add(b.Delay(r.failures - 1)) }
 
 func (r *retryState) condition(stallAfter time.Duration) condition {
-	if errors.Is(r.err, forward.ErrUnanswered) && time.Since(r.since) >= stallAfter {
+	if errors.Is(r.err, forward.ErrUnanswered) && time.Since(r.since) >= stallAfter || forward.RetryAfter(r.err) > 0 {
 		return condition{Stalled, r.since, r.err.Error()}
 	}
 	return condition{Offline, r.since, r.err.Error()}
 }
+
+// A pauseRun is consecutive requests for a pause. nil is an empty run.
+type pauseRun struct {
+	since, last time.Time
+	err         error // the last one
+}
+
+// with returns the run after a further request.
+func (r *pauseRun) with(err error) *pauseRun {
+	if r == nil {
+		r = &pauseRun{since: time.Now()}
+	}
+	r.last, r.err = time.Now(), err
+	return r
+}
+
+// spans reports whether the first and the last request are d apart. One long pause is no stall.
+func (r *pauseRun) spans(d time.Duration) bool { return r != nil && r.last.Sub(r.since) >= d }
 
 // An outage lasts from a failure to the next acknowledgement. Meanwhile one small batch at a time probes
 // the upstream.
@@ -160,6 +179,7 @@ func (e *entry) failures() int {
 
 func (s *scheduler) succeededLocked(e *entry) {
 	s.successes, s.lastAccepted, e.retry = s.successes+1, time.Now(), nil
+	s.pauses, e.pauses = nil, nil
 	s.acceptedTopic = cmp.Or(s.acceptedTopic, e.topic)
 	s.sender.Load().contact.recordLocked(nil)
 	if o := s.outage; o != nil {
@@ -176,7 +196,10 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 	if hint := forward.RetryAfter(err); hint > 0 {
 		// The jitter keeps sidecars that got the same hint from returning together.
 		s.quietUntil = later(s.quietUntil, now.Add(min(hint, maxRetryAfter)+u.Backoff.Delay(0)))
-		return nil
+		s.pauses, e.pauses = s.pauses.with(err), e.pauses.with(err)
+		if !s.pauses.spans(u.StallAfter) { // an upstream that only asks for pauses, as with a full disk, is down
+			return nil
+		}
 	}
 	othersSucceed := s.outage == nil && e.retry != nil && s.successes > e.retry.successes
 	if e.retry == nil {

@@ -186,7 +186,7 @@ func (p *permit) complete(r forward.Result) {
 		}
 		switch {
 		case forward.Rejection(r.Err) != nil:
-			p.entry.retry = nil
+			p.entry.retry, p.entry.pauses = nil, nil
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && p.ctx.Err() == nil && p.reroutes == s.reroutes:
 			remedies = s.failedLocked(p, r.Err)
 		}

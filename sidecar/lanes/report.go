@@ -70,6 +70,8 @@ func (e *entry) condition(backlog bool) condition {
 		c.state = Offline
 	case s.outage == nil && e.retry != nil && !e.retry.retryAt.IsZero():
 		return e.retry.condition(stallAfter)
+	case s.outage == nil && e.pauses.spans(stallAfter):
+		return condition{Stalled, e.pauses.since, e.pauses.err.Error()}
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
 		return condition{Throttled, e.waitingSince, "other streams go first"}
 	}
@@ -79,7 +81,7 @@ func (e *entry) condition(backlog bool) condition {
 func (s *scheduler) conditionLocked() condition {
 	sender := s.sender.Load()
 	switch now, contact := time.Now(), &sender.contact; {
-	case s.outage != nil && !now.Before(s.quietUntil):
+	case s.outage != nil && (!now.Before(s.quietUntil) || s.pauses.spans(s.settings.Load().StallAfter)):
 		return s.outage.condition(s.settings.Load().StallAfter)
 	case now.Before(s.throttleUntil):
 		return s.throttle

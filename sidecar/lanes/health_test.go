@@ -1,0 +1,70 @@
+package lanes
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/upstream"
+)
+
+func askingForAPause(upstream.Batch) (int, int, error) {
+	return 0, 0, &upstream.BusyError{After: time.Second, Err: errRefused}
+}
+
+func TestUpstreamThatOnlyAsksForPausesIsStalled(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start()
+		for outage := 1; outage <= 2; outage++ {
+			s.core.behave(askingForAPause)
+			s.put("t", "", 1)
+			pass(50 * time.Second)
+			want(t, "state", s.lane("t").State, Throttled)
+			pass(20 * time.Second)
+			for range 300 {
+				u := s.Status().Upstreams[0]
+				want(t, "state", u.State, Stalled)
+				want(t, "cause", u.LastError, errRefused.Error())
+				want(t, "state of the lane", s.lane("t").State, Stalled)
+				pass(700 * time.Millisecond)
+			}
+			s.must(s.Progressing())
+			s.core.behave(nil)
+			pass(20 * time.Second)
+			want(t, "messages", s.core.seen().stored, outage)
+			want(t, "state", s.lane("t").State, Online)
+		}
+	})
+}
+
+func TestEndlessPausesCauseAFailover(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		spare := s.add("spare")
+		s.settings.Rules[0].Failover = []string{"spare"}
+		s.core.behave(askingForAPause)
+		s.start()
+		s.put("t", "", 3)
+		pass(time.Minute)
+		want(t, "messages at the failover upstream", spare.seen().stored, 0)
+		pass(time.Minute)
+		want(t, "messages at the failover upstream", spare.seen().stored, 3)
+	})
+}
+
+func TestTopicThatOnlyGetsPausesIsStalled(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.core.behave(func(b upstream.Batch) (int, int, error) {
+			if b.Topic == "full" {
+				return askingForAPause(b)
+			}
+			return len(b.Messages), len(b.Messages), nil
+		})
+		s.start()
+		s.put("full", "", 1)
+		for range 12 {
+			s.put("other", "", 1)
+			pass(10 * time.Second)
+		}
+		want(t, "state", s.lane("full").State, Stalled)
+		want(t, "messages of the other topic", s.core.seen().stored, 12)
+	})
+}
