@@ -13,6 +13,8 @@ type SuspectError struct {
 	Err      error
 	Address  string // the topic or URL, if the upstream refuses that and the message has chosen it
 	Settings string // what to check if all messages fail
+	// Login means that wrong credentials may be the cause, so that only a later success puts Address at fault.
+	Login bool
 }
 
 func (e *SuspectError) Error() string { return e.Err.Error() }
@@ -48,23 +50,24 @@ type suspectRun struct {
 type addressWait struct {
 	address string
 	number  uint64 // suspects.waits after it began
+	login   bool   // as in SuspectError; then a success of any topic counts
 	atFault bool
 }
 
 // blame reports whether a refused message counts as bad.
-func (s *suspects) blame(source Source, address string) bool {
+func (s *suspects) blame(source Source, e *SuspectError) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.runs == nil {
 		s.runs, s.waiting = map[string]suspectRun{}, map[Source]addressWait{}
 	}
 	run, wait := s.runs[source.Topic], s.waiting[source]
-	if wait.atFault && wait.address == address {
+	if wait.atFault && wait.address == e.Address {
 		return true
 	}
-	if time.Now().Before(run.until) {
-		if address != "" && wait.address != address {
-			s.waiting[source] = addressWait{address: address, number: s.waits.Add(1)}
+	if e.Login || time.Now().Before(run.until) {
+		if e.Address != "" && wait.address != e.Address {
+			s.waiting[source] = addressWait{address: e.Address, login: e.Login, number: s.waits.Add(1)}
 		}
 		return false
 	}
@@ -83,7 +86,7 @@ func (s *suspects) stored(source Source, waits uint64) {
 	delete(s.runs, source.Topic)
 	delete(s.waiting, source)
 	for other, wait := range s.waiting {
-		if other.Topic == source.Topic && wait.number <= waits {
+		if (wait.login || other.Topic == source.Topic) && wait.number <= waits {
 			wait.atFault = true
 			s.waiting[other] = wait
 		}
@@ -92,8 +95,11 @@ func (s *suspects) stored(source Source, waits uint64) {
 
 // judge returns a *RejectedError if a source's next message counts as bad. A dead letter was rejected before.
 func (s *suspects) judge(source Source, e *SuspectError) error {
-	if !source.Spooled() || s.blame(source, e.Address) {
+	if !source.Spooled() || s.blame(source, e) {
 		return &RejectedError{Reason: e.Error()}
+	}
+	if e.Login {
+		return fmt.Errorf("%w; check the credentials, or if the message's own address is denied, it becomes a dead letter once another queue has delivered one", e.Err)
 	}
 	return fmt.Errorf("the last %d or more messages of %s were all rejected, so the others wait; check %s: %w", maxSuspects, source.Topic, e.Settings, e.Err)
 }

@@ -13,7 +13,7 @@ func TestOnlyALaterSuccessPutsAnAddressAtFault(t *testing.T) {
 			t.Helper()
 			blamed := 0
 			for range 20 {
-				if s.blame(refused, "secret") {
+				if s.blame(refused, &SuspectError{Address: "secret"}) {
 					blamed++
 				}
 			}

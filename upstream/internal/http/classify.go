@@ -28,7 +28,7 @@ func verdictOf(r *response, ownURL, ownType bool) verdict {
 		return stored
 	case s == http.StatusFound, s == http.StatusSeeOther, s >= http.StatusInternalServerError:
 		return unknown // a server may redirect to the result of a request
-	case r.header["Retry-After"] != nil:
+	case r.header["Retry-After"] != nil, r.needsTLS:
 		return refused
 	case s == http.StatusRequestEntityTooLarge:
 		return tooLarge

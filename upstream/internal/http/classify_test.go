@@ -37,7 +37,8 @@ func TestStatusesAreClassified(t *testing.T) {
 		want     string
 	}{
 		{[]int{400, 413, 414, 422, 431}, "", dead},
-		{[]int{403, 404, 410}, "/{id}", dead},
+		{[]int{404, 410}, "/{id}", dead},
+		{[]int{401, 403}, "/{id}", waits},
 		{[]int{301, 304, 307, 401, 403, 404, 405, 407, 408, 409, 410, 415, 425, 429}, "/{topic}", waits},
 		{[]int{302, 303, 500, 502, 503, 504, 507}, "", inDoubt},
 	} {
@@ -94,6 +95,52 @@ func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
 		}
 		if dead := 100 - len(rest); dead != 33 {
 			t.Errorf("%d dead letters after a day", dead)
+		}
+	})
+}
+
+func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var validKey atomic.Bool
+		d, ms := newServer(t, func(w http.ResponseWriter, r received) {
+			if !validKey.Load() || r.body == "bad" {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		}).driver(Options{URL: "/{offset}"}), forwardtest.Spooled(0, 10)
+		ms[0].Body = []byte("bad")
+		for range 24 {
+			if rejected, _, err := drain(t, d, ms); len(rejected) > 0 || !strings.Contains(err.Error(), "check the credentials") {
+				t.Fatalf("rejected %v, then %v", rejected, err)
+			}
+			time.Sleep(time.Hour)
+		}
+		validKey.Store(true)
+		if _, err := d.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: "events"}, Topic: "events", Messages: ms[1:2]}); err != nil {
+			t.Fatal(err)
+		}
+		if rejected, _, err := drain(t, d, ms); err != nil || !slices.Equal(rejected, []int64{0}) {
+			t.Errorf("rejected %v, then %v; want only the first", rejected, err)
+		}
+	})
+}
+
+func TestPortThatNeedsTLSMakesNoDeadLetters(t *testing.T) {
+	for _, body := range []string{"Client sent an HTTP request to an HTTPS server.", "<html><title>400 The plain HTTP request was sent to HTTPS port</title>"} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newServer(t, func(w http.ResponseWriter, _ received) { http.Error(w, body, http.StatusBadRequest) }).driver(Options{})
+			if rejected, _, err := drain(t, d, forwardtest.Spooled(0, 10)); len(rejected) > 0 || !strings.Contains(err.Error(), "https://") {
+				t.Errorf("rejected %v, then %v", rejected, err)
+			}
+		})
+	}
+}
+
+func TestClosedConnectionNamesALargeMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, ms := newServer(t, func(http.ResponseWriter, received) { panic(http.ErrAbortHandler) }).driver(Options{}), forwardtest.Spooled(7, 8)
+		ms[0].Body = make([]byte, 100_000)
+		if rejected, _, err := drain(t, d, ms); len(rejected) > 0 || !strings.Contains(err.Error(), "100000 bytes from offset 7 of orders") {
+			t.Errorf("rejected %v, then %v", rejected, err)
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -20,6 +21,9 @@ import (
 )
 
 const maxRedirects = 3
+
+// plainToTLSPort matches what Go's server and nginx respond to a request without TLS.
+var plainToTLSPort = regexp.MustCompile(`HTTP request (was sent to|to an) HTTPS`)
 
 // A client makes requests with the configured credentials and headers, to the configured server only.
 type client struct {
@@ -97,9 +101,10 @@ type call struct {
 
 // A response is also the error of a call that has failed with it.
 type response struct {
-	status int
-	header http.Header
-	text   string // safe to show
+	status   int
+	header   http.Header
+	text     string // safe to show
+	needsTLS bool   // the port speaks only HTTPS
 }
 
 func (r *response) Error() string { return r.text }
@@ -158,6 +163,9 @@ func (c *client) finish(resp *http.Response, body []byte, location *url.URL) *re
 	case r.status < http.StatusBadRequest && location != nil: // its path and query may repeat the secrets of ours
 		r.text += fmt.Sprintf(" to a path at %s, which is not followed; if that is no login page, set url to the new address",
 			c.printable(location.Scheme+"://"+location.Host))
+	case r.status == http.StatusBadRequest && c.pool.tls == nil && plainToTLSPort.Match(body):
+		r.needsTLS = true
+		r.text += ": the port needs TLS; begin url with https://"
 	case len(body) > 0 && !isHTML(r.header):
 		r.text += ": " + c.printable(string(body))
 	}

@@ -2,9 +2,13 @@ package http
 
 import (
 	"fmt"
+	"net/http"
 
 	"github.com/sluicemq/sluice/internal/forward"
 )
+
+// largeBody is a size from which a server may close the connection in place of a 413.
+const largeBody = 64 << 10
 
 // A request is the forward.Request of one POST.
 type request struct {
@@ -31,6 +35,9 @@ func (r *request) Send() (n int, err error) {
 		forward.Mark(r.slots, forward.Unknown)
 	}
 	d.verified.record(err)
+	if sent > 0 && len(r.call.body) > largeBody {
+		err = fmt.Errorf("%w, after %d bytes from offset %d of %s; if this recurs, check the server's size limit", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
+	}
 	return len(r.slots), err
 }
 
@@ -58,7 +65,7 @@ func (r *request) judge(resp *response) error {
 	}
 	refusal := &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
 	if resp.aboutURL() {
-		refusal.Address = r.call.url.RequestURI()
+		refusal.Address, refusal.Login = r.call.url.RequestURI(), resp.status == http.StatusForbidden
 	}
 	return refusal
 }
