@@ -46,11 +46,12 @@ func (s *State) Resume(site Site, c *Cursor, first int64) {
 }
 
 // LoseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
-// has one, may still cover them.
+// has one, may still cover them. They may belong to an earlier epoch.
 func (s *State) LoseBehindCursor(from int64) {
-	if from = max(from, s.First); from >= s.Acked {
+	if from >= max(s.Acked, s.First) {
 		return
 	}
+	s.First, s.Sent = min(s.First, from), max(s.Sent, s.First)
 	s.LostElsewhere = s.LostElsewhere || s.Site != Site{} && s.ledger.Repairs()
 	s.lose(from)
 }

@@ -28,7 +28,7 @@ type Note struct {
 	// Stream locates the acknowledged messages in a JetStream stream; see Position.
 	Stream string `json:"stream,omitempty"`
 	// Offsets locates them in Target, if that takes plain sends; it is a Position too. AckedAt is
-	// when it last grew, in Unix milliseconds.
+	// when it last grew, in Unix milliseconds. For Kafka it is a list of positions, which DecodePosition reads as none.
 	Offsets string `json:"offsets,omitempty"`
 	AckedAt int64  `json:"acked_at,omitempty"`
 	// Addr is where the broker of Offsets was last reached.

@@ -149,6 +149,16 @@ func (p *Position) Extend(end int64, sequence uint64) {
 	}
 }
 
+// Thinned returns a copy with at most n marks. n must be positive.
+func (p *Position) Thinned(n int) *Position {
+	c := *p
+	c.Marks = slices.Clone(p.Marks)
+	for len(c.Marks) > n {
+		c.thin()
+	}
+	return &c
+}
+
 // thin removes the mark that leaves the smallest gap in proportion to its age. The messages that are
 // sent again after a loss then exceed the lost ones by a bounded factor.
 func (p *Position) thin() {

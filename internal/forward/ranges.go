@@ -69,7 +69,7 @@ func (r *Range) consequence() string {
 	case r.Cause == CauseNotDurable:
 		return "the upstream has not flushed or replicated messages and may lose them"
 	case r.Unresolved:
-		return "the upstream has lost messages that cannot be sent again"
+		return "the upstream has lost messages that are not sent again automatically"
 	case r.Cause == CauseUpstreamLost:
 		return "the upstream has lost messages; sending them again"
 	case r.Cause == CauseReordered:

@@ -114,6 +114,7 @@ func TestForwardingToKafka(t *testing.T) {
 	t.Run("cuts", k.testCuts)
 	t.Run("late requests", k.testLateRequests)
 	t.Run("killed sidecar", k.testKilledSidecar)
+	t.Run("topic created again", k.testRecreatedTopic)
 	t.Run("killed and restored broker", k.testKilledBroker)
 }
 

@@ -103,3 +103,19 @@ func (k *kafkaCluster) testKilledBroker(t *testing.T) {
 		t.Errorf("the ranges are %+v, want only repaired losses", ranges)
 	}
 }
+
+// SLUICE_CURSORS still covers the records, so only the sidecar's saved positions show their loss.
+func (k *kafkaCluster) testRecreatedTopic(t *testing.T) {
+	e := k.startEdge(t, "data-recreated", k.relayed+login("edge"))
+	e.send(t, 300)
+	e.checkExactlyOnce(t, k.Client)
+	if err := e.process.stop(); err != nil {
+		t.Fatal(err)
+	}
+	k.DeleteTopic(t, e.topic)
+	k.CreateTopic(t, e.topic, 2)
+	e.restart(t)
+	k.Await(t, e.topic, len(e.places))
+	e.send(t, 50)
+	e.checkAtLeastOnce(t, k.Client)
+}

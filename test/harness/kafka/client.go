@@ -64,6 +64,12 @@ func (c *Client) CreateTopic(t testing.TB, name string, partitions int, settings
 	c.call(t, append([]string{"topic", name, strconv.Itoa(partitions)}, settings...)...)
 }
 
+// DeleteTopic deletes a topic, and waits until the broker no longer lists it.
+func (c *Client) DeleteTopic(t testing.TB, name string) {
+	t.Helper()
+	c.call(t, "delete", name)
+}
+
 // CreateUser stores a password for both SCRAM mechanisms.
 func (c *Client) CreateUser(t testing.TB, user, password string) {
 	t.Helper()

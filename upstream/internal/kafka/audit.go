@@ -57,6 +57,9 @@ func (d *Driver) audit(ctx context.Context) {
 
 // pass checks the ends of partitions and the cursors of idle sources.
 func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
+	if d.loadPositions(ctx) != nil {
+		return false, true
+	}
 	complete := d.checkTails(ctx, false)
 	var checks errgroup.Group
 	var skipped, unreachable atomic.Bool
@@ -119,7 +122,7 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 		return errBusy
 	}
 	resume(st, max(st.Acked, st.First))
-	d.tails.applyLoss(d.Ledger(), st)
+	d.tails.applyLoss(st, d.hashes())
 	return nil
 }
 
@@ -149,6 +152,9 @@ func (d *Driver) checkTails(ctx context.Context, all bool) (complete bool) {
 	for p, expected := range due {
 		checks.Go(func() error {
 			end, err := d.cluster.offset(ctx, p, latest)
+			if errors.Is(err, errNoPartition) { // the topic has been created again, with fewer
+				end, err = 0, nil
+			}
 			// A deleted or denied topic is its operator's decision. If it returns, its next record shows the loss.
 			if _, missing := errors.AsType[*missingError](err); err == nil {
 				d.tails.cut(p, expected, end)

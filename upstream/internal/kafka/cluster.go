@@ -39,6 +39,7 @@ type topicState struct {
 	id      [16]byte
 	err     error
 	at      time.Time
+	create  bool // the request allowed its creation
 }
 
 // A cluster knows the brokers and the leaders of the topics in use.
@@ -124,7 +125,7 @@ func (c *cluster) refresh(ctx context.Context, name string, create bool) (*topic
 	if err != nil {
 		return nil, err
 	}
-	t := &topicState{id: described.TopicID, err: errorOf(described.ErrorCode, nil), at: time.Now()}
+	t := &topicState{id: described.TopicID, err: errorOf(described.ErrorCode, nil), at: time.Now(), create: create}
 	t.leaders, t.epochs = make([]string, len(described.Partitions)), make([]int32, len(described.Partitions))
 	for _, p := range described.Partitions {
 		if p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
@@ -141,8 +142,8 @@ func (c *cluster) refresh(ctx context.Context, name string, create bool) (*topic
 	return t, t.err
 }
 
-// topic returns the state of a topic that has partitions.
-func (c *cluster) topic(ctx context.Context, name string) (t *topicState, err error) {
+// topic returns the state of a topic that has partitions. With create, it waits for the cluster to create a missing one.
+func (c *cluster) topic(ctx context.Context, name string, create bool) (t *topicState, err error) {
 	c.mu.Lock()
 	t = c.topics[name]
 	c.mu.Unlock()
@@ -150,11 +151,11 @@ func (c *cluster) topic(ctx context.Context, name string) (t *topicState, err er
 		return t, nil
 	}
 	patience := creationTime
-	if name == CursorTopic || t != nil && t.err != nil && time.Since(t.at) < time.Minute {
+	if !create || t != nil && t.err != nil && t.create && time.Since(t.at) < time.Minute {
 		patience = 0
 	}
 	err = poll(ctx, patience, []*kerr.Error{kerr.UnknownTopicOrPartition, kerr.LeaderNotAvailable}, func() error {
-		t, err = c.refresh(ctx, name, name != CursorTopic)
+		t, err = c.refresh(ctx, name, create)
 		return err
 	})
 	switch {
@@ -173,13 +174,17 @@ func (e *missingError) Error() string {
 	return "topic " + e.topic + " does not exist; create it in Kafka"
 }
 
+var errNoPartition = fmt.Errorf("the topic has fewer partitions: %w", kerr.LeaderNotAvailable)
+
 // leader returns the address of a partition's leader.
 func (c *cluster) leader(ctx context.Context, p partition) (string, error) {
-	t, err := c.topic(ctx, p.topic)
+	t, err := c.topic(ctx, p.topic, false)
 	if err != nil {
 		return "", err
 	}
-	if int(p.index) >= len(t.leaders) || t.leaders[p.index] == "" {
+	if int(p.index) >= len(t.leaders) {
+		return "", c.failed(p, errNoPartition)
+	} else if t.leaders[p.index] == "" {
 		return "", c.failed(p, kerr.LeaderNotAvailable)
 	}
 	return t.leaders[p.index], nil

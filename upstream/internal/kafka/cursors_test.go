@@ -113,7 +113,7 @@ func TestLossOfRecordsBehindTheCursorIsRepaired(t *testing.T) {
 	}
 }
 
-func TestLossFromBeforeARestartIsReported(t *testing.T) {
+func TestLossOfRecordsWithoutASavedPositionIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 30), new(forwardtest.NoteStore)
 		forwardtest.SendAll(t, r.start(notes, ""), ms[:10])
@@ -124,8 +124,8 @@ func TestLossFromBeforeARestartIsReported(t *testing.T) {
 			t.Errorf("%d messages have overtaken the lost ones", accepted)
 		}
 		n, _ := d.Ledger().Note(orders)
-		if ranges := d.Stats().Ranges; n.LostFrom != 10 || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 10 || !ranges[0].Unresolved {
-			t.Errorf("lost from %d, and reported %+v", n.LostFrom, ranges)
+		if ranges := d.Stats().Ranges; n.LostFrom != 0 || n.LostTo != 20 || len(ranges) > 0 {
+			t.Errorf("lost [%d, %d), and reported %+v", n.LostFrom, n.LostTo, ranges)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/template"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
@@ -54,6 +55,9 @@ type Driver struct {
 	cursors cursors
 	tails   tails
 
+	loading longlock.Attempt // guards loaded
+	loaded  uint64           // 1 + Ledger.Handovers before the last loadPositions
+
 	lastTable         atomic.Pointer[cursorTable]
 	fallback          atomic.Pointer[forbiddenError] // nil while transactions are used
 	transactionMillis atomic.Int32
@@ -90,7 +94,7 @@ func New(o Options) (*Driver, error) {
 	slices.Sort(d.cluster.seeds)
 	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(strings.Join(d.cluster.seeds, ",")))}
 	d.cursors.cluster = d.cluster
-	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]loss{}
+	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]int64{}
 	d.tails.positions = map[forward.Source]map[partition]*forward.Position{}
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
 	d.Core = forward.New(d, o.Logger)

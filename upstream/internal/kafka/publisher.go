@@ -34,7 +34,8 @@ type publisher struct {
 	ctx           context.Context
 	transfer      *forward.Transfer
 	source        *source
-	busy          bool // it holds source.busy
+	loadErr       error // of loadPositions
+	busy          bool  // it holds source.busy
 	transactional bool
 
 	topicName, headers, record []byte // reused for each message
@@ -42,11 +43,14 @@ type publisher struct {
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source)}
+	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source), loadErr: d.loadPositions(ctx)}
 }
 
 func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	d, st := p.d, p.transfer.State
+	if p.loadErr != nil {
+		return forward.Caps{}, p.loadErr
+	}
 	if !p.busy {
 		if err := p.source.busy.LockContext(p.ctx); err != nil {
 			return forward.Caps{}, err
@@ -62,7 +66,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 			return forward.Caps{}, err
 		}
 	}
-	d.tails.applyLoss(d.Ledger(), st)
+	d.tails.applyLoss(st, d.hashes())
 	if p.transactional {
 		return forward.Caps{Dedup: forward.DedupCursor}, nil
 	}
@@ -148,7 +152,7 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 		} else if r.topic == CursorTopic {
 			return partition{}, &forward.RejectedError{Reason: "the topic " + CursorTopic + " is reserved"}
 		}
-		state, err := r.d.cluster.topic(r.ctx, r.topic)
+		state, err := r.d.cluster.topic(r.ctx, r.topic, true)
 		if _, missing := errors.AsType[*missingError](err); missing && r.d.topic.VariesInQueue() {
 			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
 		} else if r.d.deniedToMessage(err) {

@@ -147,8 +147,12 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 	for i, b := range batches {
 		if b.err == nil && r.d.tails.cut(b.partition, expected[i], b.end-int64(b.count)) {
 			lost = true
-			r.d.cluster.broken.Notify()
 		}
+	}
+	if lost { // other partitions may have lost earlier messages
+		r.d.cluster.breaks.Add(1)
+		r.d.checkTails(r.ctx, true)
+		r.d.cluster.broken.Notify()
 	}
 	return lost
 }
@@ -156,7 +160,7 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 // watch has stored batches checked for losses. A dead letter's replay cannot be sent again.
 func (r *request) watch(batches []*batch) {
 	if r.transfer.Source.Spooled() {
-		r.d.tails.acknowledged(r.transfer.Source, r.slots[0].Offset, r.end(), batches)
+		r.d.tails.acknowledged(r.transfer.State, r.d.hashes(), r.slots[0].Offset, r.end(), batches)
 	}
 }
 

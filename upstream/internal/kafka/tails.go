@@ -12,54 +12,60 @@ import (
 const flushTime = 15 * time.Minute
 
 // tails knows where the partitions must end, and which messages of each source are lost if one ends earlier.
-// It is not saved.
+// The notes of the sources carry that across restarts; see positions.go.
 type tails struct {
 	mu         sync.Mutex
 	partitions map[partition]*tail
 	positions  map[forward.Source]map[partition]*forward.Position // their sequences are ends of the partition
-	lost       map[forward.Source]loss                            // that applyLoss has not passed on
-}
-
-// A loss says from which offset a source's messages may be lost.
-type loss struct {
-	from int64
-	// earlier means that the partition has also lost records from before the driver's first. Whose is not known.
-	earlier bool
+	lost       map[forward.Source]int64                           // first offsets of the losses that applyLoss has not passed on
 }
 
 type tail struct {
-	begin     int64 // offset of the driver's first record
 	end       int64
 	ackedAt   time.Time
 	checkedAt time.Time
 	breaks    uint64 // pool.breaks before the last check
 }
 
-// acknowledged records where the messages of a source in [from, to) are stored.
-func (t *tails) acknowledged(source forward.Source, from, to int64, batches []*batch) {
+// acknowledged records where the messages of a locked source in [from, to) are stored.
+func (t *tails) acknowledged(st *forward.State, id clusterHashes, from, to int64, batches []*batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	source := st.Source
 	if t.positions[source] == nil {
 		t.positions[source] = map[partition]*forward.Position{}
 	}
 	positions, ends := t.positions[source], map[partition]uint64{}
 	for _, b := range batches {
-		if t.partitions[b.partition] == nil {
-			if len(t.partitions) >= maxTails {
-				continue
-			}
-			t.partitions[b.partition] = &tail{begin: b.end - int64(b.count)}
+		if !t.watchLocked(b.partition, b.end) {
+			continue
 		}
-		known := t.partitions[b.partition]
-		known.end, known.ackedAt, ends[b.partition] = max(known.end, b.end), time.Now(), uint64(b.end)
-		if positions[b.partition] == nil {
-			positions[b.partition] = &forward.Position{Start: from}
+		ends[b.partition] = uint64(b.end)
+		if positions[b.partition] == nil { // earlier records may be the source's too, if their position was not saved
+			positions[b.partition] = &forward.Position{Start: max(st.First, st.Site.First)}
+			positions[b.partition].Extend(from, uint64(b.end-int64(b.count)))
 		}
 	}
 	for p, position := range positions {
 		position.Start = min(position.Start, from)
 		position.Extend(to, max(position.Top(), ends[p]))
 	}
+	if _, pending := t.lost[source]; !pending { // else only the old positions would show that loss after a crash
+		st.Offsets = t.encodeLocked(source, id)
+	}
+}
+
+// watchLocked records that a partition has reached an offset. It returns false if too many are watched.
+func (t *tails) watchLocked(p partition, end int64) bool {
+	if t.partitions[p] == nil {
+		if len(t.partitions) >= maxTails {
+			return false
+		}
+		t.partitions[p] = new(tail)
+	}
+	known := t.partitions[p]
+	known.end, known.ackedAt = max(known.end, end), time.Now()
+	return true
 }
 
 // maxTails bounds the partitions that are watched, since a template can make any number of topics.
@@ -90,34 +96,31 @@ func (t *tails) cut(p partition, expected, end int64) bool {
 	if known.end < expected { // another request has found it
 		return true
 	}
-	earlier := end < known.begin
-	known.begin, known.end = min(known.begin, end), end
+	known.end = end
 	for source, positions := range t.positions {
 		if position := positions[p]; position != nil && position.Top() > uint64(end) {
-			l := loss{position.Truncate(uint64(end)), earlier}
+			from := position.Truncate(uint64(end))
 			if other, ok := t.lost[source]; ok {
-				l = loss{min(l.from, other.from), earlier || other.earlier}
+				from = min(from, other)
 			}
-			t.lost[source] = l
+			t.lost[source] = from
 		}
 	}
 	return true
 }
 
-// applyLoss has the lost messages of a locked source sent again. Those that an earlier driver has sent are only
-// reported, unless the cursor shows their loss: sending all again could repeat days of messages for a few.
-func (t *tails) applyLoss(ledger *forward.Ledger, st *forward.State) {
+// applyLoss has the lost messages of a locked source sent again.
+func (t *tails) applyLoss(st *forward.State, id clusterHashes) {
 	t.mu.Lock()
-	l, found := t.lost[st.Source]
-	delete(t.lost, st.Source)
+	from, found := t.lost[st.Source]
+	if found {
+		delete(t.lost, st.Source)
+		st.Offsets = t.encodeLocked(st.Source, id)
+	}
 	t.mu.Unlock()
-	if !found {
-		return
+	if found {
+		st.LoseBehindCursor(from)
 	}
-	if shownByCursor := st.Site != (forward.Site{}) && st.Landed <= l.from; l.earlier && !shownByCursor {
-		ledger.Report(st.Source, st.First, l.from, forward.CauseUpstreamLost)
-	}
-	st.LoseBehindCursor(l.from)
 }
 
 // due returns the ends of the partitions that must be checked at a count of breaks.
@@ -126,7 +129,7 @@ func (t *tails) due(breaks uint64, all bool) map[partition]int64 {
 	defer t.mu.Unlock()
 	due := map[partition]int64{}
 	for p, known := range t.partitions {
-		if known.breaks != breaks && (all || known.checkedAt.Sub(known.ackedAt) < flushTime) {
+		if known.end > 0 && known.breaks != breaks && (all || known.checkedAt.Sub(known.ackedAt) < flushTime) {
 			due[p] = known.end
 		}
 	}

@@ -56,6 +56,12 @@ public final class KafkaClient {
     StringBuilder out = new StringBuilder();
     switch (words[0]) {
       case "topic" -> createTopic(words[1], Integer.parseInt(words[2]), settings(words, 3));
+      case "delete" -> {
+        admin.deleteTopics(List.of(words[1])).all().get();
+        for (long deadline = deadline(); admin.listTopics().names().get().contains(words[1]); ) {
+          pause(deadline, "the deletion");
+        }
+      }
       case "user" -> {
         for (ScramMechanism m : List.of(ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512)) {
           admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(words[1], new ScramCredentialInfo(m, 4096), words[2]))).all().get();
