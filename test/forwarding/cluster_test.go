@@ -62,7 +62,7 @@ var kinds = []kind{
 	{name: "jetstream", start: startJetStream(false), readFrame: readNATSFrame, deduplicates: true},
 	{name: "jetstream-atomic", start: startJetStream(true), readFrame: readNATSFrame, deduplicates: true, keepsOrder: true},
 	{name: "kafka", start: startKafka(true), readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true},
-	{name: "kafka-plain", start: startKafka(false), readFrame: readRocketMQFrame, hidesLoss: true},
+	{name: "kafka-plain", start: startKafka(false), readFrame: readRocketMQFrame},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
 	{name: "mqtt5", start: startMQTT("auto"), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true},

@@ -60,7 +60,7 @@ func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
 	if d.loadPositions(ctx) != nil {
 		return false, true
 	}
-	complete := d.checkTails(ctx, false)
+	complete := d.checkTails(ctx, recentlyWritten) == nil
 	var checks errgroup.Group
 	var skipped, unreachable atomic.Bool
 	checks.SetLimit(auditRequests)
@@ -130,23 +130,22 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 func (d *Driver) table(ctx context.Context) (*cursorTable, error) {
 	table, err := d.cursors.current(ctx, d.Ledger().Edge())
 	if err == nil && d.lastTable.Load() != table {
-		d.checkTails(ctx, true)
+		_ = d.checkTails(ctx, everyPartition) // each is checked again before its next record
 		d.lastTable.Store(table)
 		d.cluster.broken.Notify()
 	}
 	return table, err
 }
 
-// checkTails compares the ends of the partitions that are due with their acknowledged offsets, and reports whether all
-// have responded.
-func (d *Driver) checkTails(ctx context.Context, all bool) (complete bool) {
+// checkTails compares the ends of the partitions that are due with their acknowledged offsets.
+func (d *Driver) checkTails(ctx context.Context, chosen selection) error {
 	var checks errgroup.Group
 	checks.SetLimit(auditRequests)
 	breaks := d.cluster.breaks.Load()
-	due := d.tails.due(breaks, all)
+	due := d.tails.due(breaks, chosen)
 	if len(due) > 0 {
 		if _, err := d.cluster.anyBroker(ctx); err != nil {
-			return false
+			return err
 		}
 	}
 	for p, expected := range due {
@@ -165,5 +164,5 @@ func (d *Driver) checkTails(ctx context.Context, all bool) (complete bool) {
 			return nil
 		})
 	}
-	return checks.Wait() == nil
+	return checks.Wait()
 }

@@ -109,6 +109,57 @@ func TestAnotherQueueDoesNotHideALoss(t *testing.T) {
 	})
 }
 
+func TestUnacknowledgedRecordsDoNotHideALoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, notes := newRig(t), forwardtest.Spooled(0, 30), new(forwardtest.NoteStore)
+		r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
+		d, restore := r.start(notes, ""), r.BackUp("orders")
+		deliver(t, d, ms[:10])
+		restore()
+		synctest.Wait()
+		r.fail(kmsg.Produce, "", kerr.NotEnoughReplicasAfterAppend)
+		if accepted := sendAfterRestart(t, d, ms[10:]); accepted > 0 {
+			t.Fatalf("%d messages have overtaken the lost ones", accepted)
+		}
+		time.Sleep(time.Minute)
+		requireLoss(t, d, 0, 10)
+	})
+}
+
+func TestLossOfARetryIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms := newRig(t), forwardtest.Spooled(0, 30)
+		r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
+		d := r.start(new(forwardtest.NoteStore), "")
+		deliver(t, d, ms[:10])
+		r.fail(kmsg.Produce, "", kerr.NotEnoughReplicas)
+		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[10:20])); accepted > 0 {
+			t.Fatalf("accepted %d", accepted)
+		}
+		r.SetHook(nil)
+		restore := r.BackUp("orders")
+		deliver(t, d, ms[10:])
+		restore()
+		time.Sleep(time.Minute)
+		requireLoss(t, d, 10, 30)
+	})
+}
+
+// Two requests find the same loss, and the one that was stored second is handled first.
+func TestLowestEndOfAPartitionCounts(t *testing.T) {
+	d, err := New(Options{URL: "kafka://k"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := partition{topic: "orders"}
+	d.tails.adopt(orders, map[partition]*forward.Position{p: {Marks: []forward.Span{{End: 5, Sequence: 5}, {End: 20, Sequence: 20}}}})
+	d.tails.cut(p, 20, 5)
+	d.tails.cut(p, 20, 0)
+	if from, found := d.tails.lost[orders]; !found || from != 0 {
+		t.Errorf("lost from %d (%t), want 0", from, found)
+	}
+}
+
 func TestLossInOnePartitionHasTheOthersChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, ms := newRig(t), keyed(forwardtest.Spooled(0, 30))

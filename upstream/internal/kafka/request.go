@@ -19,9 +19,9 @@ type request struct {
 	fingerprint int64 // of the last message
 	batches     []*batch
 	bytes       int
+	last        map[partition]*batch
 
 	// While it is prepared.
-	last    map[partition]*batch
 	topic   string
 	state   *topicState
 	unkeyed int32 // partition
@@ -31,10 +31,32 @@ var errLost = fmt.Errorf("%w: Kafka has lost records", forward.ErrRestart)
 
 // Send returns when the outcome is known.
 func (r *request) Send() (int, error) {
+	if err := r.checkEnds(); err != nil {
+		return len(r.slots), err
+	}
 	if r.transactional {
 		return len(r.slots), r.transact()
 	}
 	return len(r.slots), r.sendPlain()
+}
+
+// checkEnds looks for a loss in the request's partitions, if a broker may have had one. Their offsets would show it too,
+// but records whose response is lost would fill the place of the missing ones.
+func (r *request) checkEnds() error {
+	err := r.d.checkTails(r.ctx, func(p partition, _ *tail) bool { return r.last[p] != nil })
+	if err == nil && r.d.tails.hasLoss(r.transfer.Source) {
+		r.checkOtherPartitions()
+		return errLost
+	}
+	return err
+}
+
+// checkOtherPartitions follows a loss, so that the resend begins with the first lost message. A partition that fails
+// is checked again before its next record.
+func (r *request) checkOtherPartitions() {
+	r.d.cluster.breaks.Add(1)
+	_ = r.d.checkTails(r.ctx, everyPartition)
+	r.d.cluster.broken.Notify()
 }
 
 func (r *request) Wait()                    {}
@@ -149,10 +171,8 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 			lost = true
 		}
 	}
-	if lost { // other partitions may have lost earlier messages
-		r.d.cluster.breaks.Add(1)
-		r.d.checkTails(r.ctx, true)
-		r.d.cluster.broken.Notify()
+	if lost {
+		r.checkOtherPartitions()
 	}
 	return lost
 }

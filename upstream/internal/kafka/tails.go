@@ -48,6 +48,9 @@ func (t *tails) acknowledged(st *forward.State, id clusterHashes, from, to int64
 	}
 	for p, position := range positions {
 		position.Start = min(position.Start, from)
+		for i := range position.Marks { // a failed request may have stored only some of these messages
+			position.Marks[i].End = min(position.Marks[i].End, from)
+		}
 		position.Extend(to, max(position.Top(), ends[p]))
 	}
 	if _, pending := t.lost[source]; !pending { // else only the old positions would show that loss after a crash
@@ -93,7 +96,7 @@ func (t *tails) cut(p partition, expected, end int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	known := t.partitions[p]
-	if known.end < expected { // another request has found it
+	if known.end <= end { // another request has found it
 		return true
 	}
 	known.end = end
@@ -123,13 +126,27 @@ func (t *tails) applyLoss(st *forward.State, id clusterHashes) {
 	}
 }
 
-// due returns the ends of the partitions that must be checked at a count of breaks.
-func (t *tails) due(breaks uint64, all bool) map[partition]int64 {
+// hasLoss reports whether applyLoss has something to do for a source.
+func (t *tails) hasLoss(source forward.Source) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, found := t.lost[source]
+	return found
+}
+
+// A selection chooses partitions for a check.
+type selection func(partition, *tail) bool
+
+func everyPartition(partition, *tail) bool      { return true }
+func recentlyWritten(_ partition, t *tail) bool { return t.checkedAt.Sub(t.ackedAt) < flushTime }
+
+// due returns the ends of the chosen partitions that have not been checked at a count of breaks.
+func (t *tails) due(breaks uint64, chosen selection) map[partition]int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	due := map[partition]int64{}
 	for p, known := range t.partitions {
-		if known.end > 0 && known.breaks != breaks && (all || known.checkedAt.Sub(known.ackedAt) < flushTime) {
+		if known.end > 0 && known.breaks != breaks && chosen(p, known) {
 			due[p] = known.end
 		}
 	}
