@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -120,11 +121,23 @@ func (s *Set) apply(to Settings, rollBack bool) {
 		}
 	}
 	s.dropLanes(s.reroute(next), rollBack)
+	// After a crash, only a route's current failover upstreams report the messages that its cursor repeats.
+	if before := old.rules.failovers(); len(before) > 0 && !slices.Equal(before, rules.failovers()) {
+		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it
+	}
 	for _, sched := range next.schedulers {
 		sched.sender.Load().contact.due.notify()
 	}
 	s.changed.notify()
 	s.due.notify()
+}
+
+// failovers returns the failover upstreams of all rules, in their order.
+func (rs rules) failovers() (names []string) {
+	for _, r := range rs {
+		names = append(names, r.Failover...)
+	}
+	return names
 }
 
 func (s *Set) saveHistory(change func(records)) {

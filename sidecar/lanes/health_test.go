@@ -68,3 +68,20 @@ func TestTopicThatOnlyGetsPausesIsStalled(t *testing.T) {
 		want(t, "messages of the other topic", s.core.seen().stored, 12)
 	})
 }
+
+func TestRemovingAFailoverUpstreamSavesTheCursors(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		spare := s.add("spare")
+		s.settings.Rules[0].Failover = []string{"spare"}
+		s.core.behave(refusing)
+		s.start()
+		s.put("t", "", 1)
+		pass(time.Minute + 100*time.Millisecond)
+		s.put("t", "", 1)
+		pass(100 * time.Millisecond)
+		want(t, "messages at the failover upstream", spare.seen().stored, 2)
+		s.settings.Rules[0].Failover = nil
+		s.reload()
+		want(t, "saved cursor", cursorOf(s.spool.LookupQueue([]byte("t"), 0), "core").Durable(), 2)
+	})
+}
