@@ -60,7 +60,7 @@ func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
 	if d.loadPositions(ctx) != nil {
 		return false, true
 	}
-	complete := d.checkTails(ctx, recentlyWritten) == nil
+	complete := d.checkTails(ctx, d.tails.watched(false)) == nil
 	var checks errgroup.Group
 	var skipped, unreachable atomic.Bool
 	checks.SetLimit(auditRequests)
@@ -130,7 +130,7 @@ func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
 func (d *Driver) table(ctx context.Context) (*cursorTable, error) {
 	table, err := d.cursors.current(ctx, d.Ledger().Edge())
 	if err == nil && d.lastTable.Load() != table {
-		_ = d.checkTails(ctx, everyPartition) // each is checked again before its next record
+		_ = d.checkTails(ctx, d.tails.watched(true)) // each is checked again before its next record
 		d.lastTable.Store(table)
 		d.cluster.broken.Notify()
 	}
@@ -138,11 +138,11 @@ func (d *Driver) table(ctx context.Context) (*cursorTable, error) {
 }
 
 // checkTails compares the ends of the partitions that are due with their acknowledged offsets.
-func (d *Driver) checkTails(ctx context.Context, chosen selection) error {
+func (d *Driver) checkTails(ctx context.Context, partitions []partition) error {
 	var checks errgroup.Group
 	checks.SetLimit(auditRequests)
 	breaks := d.cluster.breaks.Load()
-	due := d.tails.due(breaks, chosen)
+	due := d.tails.due(breaks, partitions)
 	if len(due) > 0 {
 		if _, err := d.cluster.anyBroker(ctx); err != nil {
 			return err

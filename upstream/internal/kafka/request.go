@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -43,7 +44,7 @@ func (r *request) Send() (int, error) {
 // checkEnds looks for a loss in the request's partitions, if a broker may have had one. Their offsets would show it too,
 // but records whose response is lost would fill the place of the missing ones.
 func (r *request) checkEnds() error {
-	err := r.d.checkTails(r.ctx, func(p partition, _ *tail) bool { return r.last[p] != nil })
+	err := r.d.checkTails(r.ctx, slices.Collect(maps.Keys(r.last)))
 	if err == nil && r.d.tails.hasLoss(r.transfer.Source) {
 		r.checkOtherPartitions()
 		return errLost
@@ -55,7 +56,7 @@ func (r *request) checkEnds() error {
 // is checked again before its next record.
 func (r *request) checkOtherPartitions() {
 	r.d.cluster.breaks.Add(1)
-	_ = r.d.checkTails(r.ctx, everyPartition)
+	_ = r.d.checkTails(r.ctx, r.d.tails.watched(true))
 	r.d.cluster.broken.Notify()
 }
 

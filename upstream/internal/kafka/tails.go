@@ -134,19 +134,25 @@ func (t *tails) hasLoss(source forward.Source) bool {
 	return found
 }
 
-// A selection chooses partitions for a check.
-type selection func(partition, *tail) bool
+// watched returns all partitions, or only those whose last records may not have been flushed at their last check.
+func (t *tails) watched(all bool) (partitions []partition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for p, known := range t.partitions {
+		if all || known.checkedAt.Sub(known.ackedAt) < flushTime {
+			partitions = append(partitions, p)
+		}
+	}
+	return partitions
+}
 
-func everyPartition(partition, *tail) bool      { return true }
-func recentlyWritten(_ partition, t *tail) bool { return t.checkedAt.Sub(t.ackedAt) < flushTime }
-
-// due returns the ends of the chosen partitions that have not been checked at a count of breaks.
-func (t *tails) due(breaks uint64, chosen selection) map[partition]int64 {
+// due returns the ends of those partitions that have not been checked at a count of breaks.
+func (t *tails) due(breaks uint64, partitions []partition) map[partition]int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	due := map[partition]int64{}
-	for p, known := range t.partitions {
-		if known.end > 0 && known.breaks != breaks && chosen(p, known) {
+	for _, p := range partitions {
+		if known := t.partitions[p]; known != nil && known.end > 0 && known.breaks != breaks {
 			due[p] = known.end
 		}
 	}
