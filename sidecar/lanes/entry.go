@@ -24,7 +24,7 @@ type entry struct {
 	claim         *flow
 	waitingSince  time.Time   // zero while it is in no queue
 	retry         *retryState // its own consecutive failures; nil if there are none
-	pauses        *pauseRun   // since its own last acknowledgement
+	pauses        *retryState // requests for a pause since its own last acknowledgement
 	fallback      bool        // a failover upstream serves the client meanwhile
 }
 

@@ -30,7 +30,7 @@ type failureState struct {
 	outage        *outage             // nil while the upstream acknowledges
 	resting       map[*entry]struct{} // entries in a back-off of their own
 	quietUntil    time.Time           // as the upstream has asked
-	pauses        *pauseRun           // since the last acknowledgement
+	pauses        *retryState         // requests for a pause since the last acknowledgement
 	onlineSince   time.Time
 	lastAccepted  time.Time
 	acceptedTopic string // of the first acknowledged batch
@@ -67,6 +67,18 @@ func (r *retryState) add(began time.Time, err error) {
 	r.failures, r.failedAt, r.err = r.failures+1, time.Now(), err
 }
 
+// with is add for a state that is nil until its first failure.
+func (r *retryState) with(began time.Time, err error) *retryState {
+	if r == nil {
+		r = new(retryState)
+	}
+	r.add(began, err)
+	return r
+}
+
+// spans reports whether the first and the last failure are d apart, so one long pause is no stall. r may be nil.
+func (r *retryState) spans(d time.Duration) bool { return r != nil && r.failedAt.Sub(r.since) >= d }
+
 func (r *retryState) backOff(b upstream.Backoff) { r.retryAt = time.Now().Add(b.Delay(r.failures - 1)) }
 
 func (r *retryState) condition(stallAfter time.Duration) condition {
@@ -75,24 +87,6 @@ func (r *retryState) condition(stallAfter time.Duration) condition {
 	}
 	return condition{Offline, r.since, r.err.Error()}
 }
-
-// A pauseRun is consecutive requests for a pause. nil is an empty run.
-type pauseRun struct {
-	since, last time.Time
-	err         error // the last one
-}
-
-// with returns the run after a further request.
-func (r *pauseRun) with(err error) *pauseRun {
-	if r == nil {
-		r = &pauseRun{since: time.Now()}
-	}
-	r.last, r.err = time.Now(), err
-	return r
-}
-
-// spans reports whether the first and the last request are d apart. One long pause is no stall.
-func (r *pauseRun) spans(d time.Duration) bool { return r != nil && r.last.Sub(r.since) >= d }
 
 // An outage lasts from a failure to the next acknowledgement. Meanwhile one small batch at a time probes
 // the upstream.
@@ -196,16 +190,13 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 	if hint := forward.RetryAfter(err); hint > 0 {
 		// The jitter keeps sidecars that got the same hint from returning together.
 		s.quietUntil = later(s.quietUntil, now.Add(min(hint, maxRetryAfter)+u.Backoff.Delay(0)))
-		s.pauses, e.pauses = s.pauses.with(err), e.pauses.with(err)
+		s.pauses, e.pauses = s.pauses.with(now, err), e.pauses.with(now, err)
 		if !s.pauses.spans(u.StallAfter) { // an upstream that only asks for pauses, as with a full disk, is down
 			return nil
 		}
 	}
 	othersSucceed := s.outage == nil && e.retry != nil && s.successes > e.retry.successes
-	if e.retry == nil {
-		e.retry = new(retryState)
-	}
-	e.retry.add(p.since, err)
+	e.retry = e.retry.with(p.since, err)
 	e.retry.reroutes = s.reroutes
 	if e.retry.successes = s.successes; othersSucceed {
 		e.retry.backOff(u.Backoff)

@@ -289,9 +289,7 @@ func TestABusyPreferredUpstreamDoesNotHoldUpItsFailover(t *testing.T) {
 		s.start()
 		s.put("t", "", 1)
 		pass(time.Minute)
-		s.core.behave(func(upstream.Batch) (int, int, error) {
-			return 0, 0, &upstream.BusyError{After: time.Second, Err: errRefused}
-		})
+		s.core.behave(askingForAPause)
 		for range 30 {
 			s.put("t", "", 1)
 			pass(10 * time.Second)

@@ -71,7 +71,7 @@ func (e *entry) condition(backlog bool) condition {
 	case s.outage == nil && e.retry != nil && !e.retry.retryAt.IsZero():
 		return e.retry.condition(stallAfter)
 	case s.outage == nil && e.pauses.spans(stallAfter):
-		return condition{Stalled, e.pauses.since, e.pauses.err.Error()}
+		return e.pauses.condition(stallAfter)
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
 		return condition{Throttled, e.waitingSince, "other streams go first"}
 	}
