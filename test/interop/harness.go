@@ -4,6 +4,7 @@ package interop
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -145,11 +147,37 @@ func startApacheWith(t *testing.T, env []string, dir string, settings ...string)
 			t.Fatal(err)
 		}
 		ready(t, b, namesrv)
+		awaitStatistics(t, loopback(brokerPort), settings)
 		c.broker = b
 		return b
 	}
 	c.restart(t)
 	return c
+}
+
+// awaitStatistics returns when Apache's broker with these settings reports its runtime information. The request fails
+// until the store's first sample, a second after its start. On a fast machine the broker has registered by then.
+func awaitStatistics(t *testing.T, broker string, settings []string) {
+	t.Helper()
+	var options remoting.ClientOptions
+	for _, setting := range settings {
+		if text, found := strings.CutPrefix(setting, "initAuthenticationUser="); found {
+			var user struct{ Username, Password string }
+			if err := json.Unmarshal([]byte(text), &user); err != nil {
+				t.Fatal(err)
+			}
+			options.Signer = signature.NewSigner(signature.Credentials{AccessKey: user.Username, SecretKey: user.Password})
+		}
+	}
+	if err := eventually(bootTime, func(ctx context.Context) error {
+		response, err := callOnce(ctx, options, broker, protocol.NewRequest(protocol.GetBrokerRuntimeInfo, nil, nil))
+		if err != nil {
+			return err
+		}
+		return response.Err()
+	}); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // startSluiceCluster starts our name server and broker, as one process each, so
