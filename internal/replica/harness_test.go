@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -409,7 +410,10 @@ func (l hostListener) Accept() (net.Conn, error) {
 func (n *hostNetwork) wrap(outer net.Conn, dialed string) net.Conn {
 	local, inner := net.Pipe()
 	relay := func(to, from net.Conn) {
-		defer func() { _ = to.Close() }()
+		defer func() {
+			_ = to.Close()
+			_, _ = io.Copy(io.Discard, from) // as with TCP, a write to a broken connection must not block
+		}()
 		for buffer := make([]byte, 32<<10); ; {
 			size, err := from.Read(buffer)
 			if !n.awaitLink(dialed) || err != nil {
