@@ -54,6 +54,7 @@ func (s *securedSite) runCore(settings ...string) {
 		"gateway.listen=127.0.0.1:443", "gateway.authority=" + s.file}, settings...)...)
 	s.admin = connect(s.t, client.Options{Network: s.network, Signer: signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: "secret"})})
 	must(s.t, admin.CreateTopic(s.t.Context(), s.admin, s.core.Addr(node.Broker), oneQueue("orders")))
+	synctest.Wait() // the broker registers
 }
 
 // stopCore leaves nothing running, so that months pass quickly.
