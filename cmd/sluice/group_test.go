@@ -82,12 +82,7 @@ func (c *groupCluster) expect(line string, code int, texts ...string) {
 
 func (c *groupCluster) await(line, text string) {
 	c.t.Helper()
-	c.must(harness.Eventually(func(context.Context) error {
-		if r := c.sluice(line); !strings.Contains(words(r.out), text) {
-			return fmt.Errorf("sluice %s: no %q in\n%s%s", line, text, r.out, r.err)
-		}
-		return nil
-	}))
+	awaitOutput(c.t, c.sluice, line, text)
 }
 
 func decodeOutput[T any](c *groupCluster, line string) (value T) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -52,15 +51,7 @@ func (n *pairNode) sluice(line string) result {
 // await repeats a command until its output has a text.
 func (n *pairNode) await(line, text string) {
 	n.t.Helper()
-	err := harness.Eventually(func(context.Context) error {
-		if r := n.sluice(line); !strings.Contains(words(r.out), text) {
-			return errors.New(r.out + r.err)
-		}
-		return nil
-	})
-	if err != nil {
-		n.t.Fatalf("%s does not say %q: %v", line, text, err)
-	}
+	awaitOutput(n.t, n.sluice, line, text)
 }
 
 // TestOfflineImportIntoAPair imports into each store of a stopped pair. The master's messages reach the slave. The

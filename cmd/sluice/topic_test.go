@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"reflect"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/test/harness"
 )
 
 // A testServer is a node under test, with the flags that reach it.
@@ -34,6 +36,25 @@ func startSidecar(t *testing.T, settings ...string) *testServer {
 func (s *testServer) run(args ...string) result { return call(s.t, nil, append(args, s.flags...)...) }
 
 func (s *testServer) line(line string) result { return s.run(strings.Fields(line)...) }
+
+// awaitOutput repeats a command until its output has a text.
+func awaitOutput(t *testing.T, run func(line string) result, line, text string) {
+	t.Helper()
+	if err := harness.Eventually(func(context.Context) error {
+		if r := run(line); !strings.Contains(words(r.out), text) {
+			return fmt.Errorf("sluice %s: no %q in\n%s%s", line, text, r.out, r.err)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awaitQueued waits for a queue of the topic with one message. A send is acknowledged before its message is there.
+func (s *testServer) awaitQueued(topic string) {
+	s.t.Helper()
+	awaitOutput(s.t, s.line, "topic describe --json "+topic, `"messages": 1`)
+}
 
 func TestTopicChangesKeepWhatIsNotNamed(t *testing.T) {
 	t.Parallel()
@@ -96,6 +117,7 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 		if execute(t.Context(), []string{"send", topic, "-n", r.namesrv, "--timeout", "1m"}, streams{strings.NewReader("a\nb\n"), &out, &out, nil}) != exitOK {
 			t.Fatal(&out)
 		}
+		awaitOutput(t, s.line, "topic describe "+topic, "broker-a 1 0 1 1")
 	}
 	s.line("topic update t --queues 1").want(t, exitFailure, "would hide 1 message", "nothing was changed")
 	s.line("topic create t --queues 1").want(t, exitFailure, "would hide 1 message")
@@ -112,6 +134,7 @@ func TestTopicDeleteAtASidecar(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t)
 	s.line("send t x").want(t, exitOK, "SEND_OK")
+	s.awaitQueued("t")
 	s.line("topic describe t --json").want(t, exitOK, `"messages": 1`)
 	s.line("topic delete t --json").want(t, exitOK, `"address": "`+s.addr)
 	if r := s.line("topic list --json"); r.out != "[]\n" {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
@@ -134,6 +135,7 @@ func (c *core) dial(network sockets.Network, s *signature.Signer) *peer {
 
 func (p *peer) callAt(addr string, req *protocol.Command) *protocol.Command {
 	p.t.Helper()
+	synctest.Wait() // a send is acknowledged before its message is in the queue
 	resp, err := p.client.Call(p.t.Context(), addr, req)
 	if err != nil {
 		p.t.Fatalf("%s: %v", req.RequestCode(), err)
