@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -82,9 +84,17 @@ func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
 	failsWithoutChange(t, dir, exitUsage, "incomplete", "join", token[:100], "-c", file)
 
 	namesrv := harness.FreeAddr(t)
-	nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: core, Set: []string{
+	n := nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: core, Set: []string{
 		"namesrv.listen=" + namesrv, "broker.namesrv=" + namesrv, "broker.listen=" + harness.FreeAddr(t), "broker.store.segment=16MiB", "broker.store.index=false",
 	}}})
+	if err := harness.Eventually(func(context.Context) error {
+		if problems := n.Broker().Problems(); len(problems) > 0 {
+			return fmt.Errorf("the broker has not registered: %v", problems)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
 	fixture.WriteFile(t, file, "roles: [sidecar]\n")
 	failsWithoutChange(t, dir, exitFailure, "exists already", "join", token, "-c", file)
 	for range 2 { // the second time, only the file is missing
