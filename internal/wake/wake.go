@@ -1,8 +1,10 @@
-// Package wake has the ways in which background goroutines wait: for a signal, for a time, and for the next round of housekeeping.
+// Package wake has the ways in which background goroutines wait: for a signal, for a time, between attempts, and for
+// the next round of housekeeping.
 package wake
 
 import (
 	"context"
+	"math"
 	"time"
 )
 
@@ -40,4 +42,25 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// Forever is a duration that never ends.
+const Forever = time.Duration(math.MaxInt64)
+
+// SleepOr blocks for d, or until it receives from event or ctx ends. It reports whether the event came.
+// The event may be a Signal, a channel that gets closed, or nil.
+func SleepOr(ctx context.Context, d time.Duration, event <-chan struct{}) (woken bool) {
+	var elapsed <-chan time.Time
+	if d != Forever {
+		t := time.NewTimer(d)
+		defer t.Stop()
+		elapsed = t.C
+	}
+	select {
+	case <-event:
+		return true
+	case <-elapsed:
+	case <-ctx.Done():
+	}
+	return false
 }
