@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -252,7 +253,7 @@ func (r *registrar) Problems() []health.Problem {
 func (r *registrar) keep(ctx context.Context, server string) error {
 	l := listing{registrar: r, server: server}
 	pace := rate.NewLimiter(rate.Every(newsInterval), 1)
-	failing, retry := false, firstRegisterRetry
+	failing, retry := false, wake.Backoff{Min: firstRegisterRetry, Max: registerRetry}
 	known := false // the server may have a registration of this broker
 	for pace.Wait(ctx) == nil {
 		changed := r.change() // before the view, so that no change falls between
@@ -267,22 +268,16 @@ func (r *registrar) keep(ctx context.Context, server string) error {
 			pause = min(pause, masterPoll)
 		}
 		if err != nil && ctx.Err() == nil {
-			pause, changed, retry = retry, nil, min(2*retry, registerRetry)
+			pause, changed = retry.Next(), nil
 			if !failing {
 				r.log.Warn("cannot register with the name server; trying on", "namesrv", server, "err", err)
 			}
 		} else if failing && err == nil {
-			retry = firstRegisterRetry
+			retry.Reset()
 			r.log.Info("registered with the name server again", "namesrv", server)
 		}
 		failing = err != nil
-		timer := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-timer.C:
-		}
-		timer.Stop()
+		wake.SleepOr(ctx, pause, changed)
 	}
 	if !known {
 		return nil

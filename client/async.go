@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -161,11 +162,15 @@ func (s *sendPipeline) route(ctx context.Context, topic string) (*Route, error) 
 	return s.awaitRoute(ctx, topic)
 }
 
+// asyncBackoff paces the attempts of asynchronous sends. Each loop takes a copy.
+var asyncBackoff = wake.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+
 // awaitRoute looks a route up, and repeats that for AsyncTimeout while no name server responds or the
 // topic has no master.
 func (s *sendPipeline) awaitRoute(ctx context.Context, topic string) (*Route, error) {
 	deadline := time.Now().Add(s.p.o.AsyncTimeout)
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	backoff := asyncBackoff
+	for {
 		changed := s.p.c.MasterChanged()
 		attempt, cancel := context.WithTimeout(ctx, s.p.o.Timeout)
 		route, err := s.p.routeToWrite(attempt, topic)
@@ -173,6 +178,7 @@ func (s *sendPipeline) awaitRoute(ctx context.Context, topic string) (*Route, er
 		if err == nil && len(route.Write) == 0 {
 			err = route.unwritable()
 		}
+		pause := backoff.Next()
 		transient := errors.Is(err, ErrUnavailable) || s.p.c.awaitsMaster(err)
 		if !transient || s.p.c.stateError() != nil || time.Now().Add(pause).After(deadline) {
 			return route, err

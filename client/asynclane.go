@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -149,7 +150,8 @@ func (l *sendLane) send(b *asyncBatch, out *outgoing) (SendResult, error) {
 		defer p.c.slots.release(out)
 	}
 	at, began := l.target(out, ""), time.Now()
-	for pause := 10 * time.Millisecond; l.s.ctx.Err() == nil; pause = min(2*pause, 500*time.Millisecond) {
+	backoff := asyncBackoff
+	for l.s.ctx.Err() == nil {
 		changed := p.c.MasterChanged()
 		result, err := l.attempt(&at, out, b.deadline)
 		if err == nil {
@@ -165,13 +167,9 @@ func (l *sendLane) send(b *asyncBatch, out *outgoing) (SendResult, error) {
 			return SendResult{}, err
 		}
 		stay := p.staysAt(l.s.ctx, &at, out, err, l.s.stayUntil(began, b.deadline))
-		backoff := time.After(min(pause, time.Until(b.deadline)))
+		retryAt := time.Now().Add(min(backoff.Next(), time.Until(b.deadline)))
 		refresh.wait(l.s.ctx, err)
-		select {
-		case <-backoff:
-		case <-changed:
-		case <-l.s.ctx.Done():
-		}
+		wake.SleepOr(l.s.ctx, time.Until(retryAt), changed)
 		if stay {
 			p.followKnownRoute(&at)
 		} else {

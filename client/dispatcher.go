@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // ErrDeadLetter, wrapped in a handler's error, moves the failed messages to the group's dead-letter
@@ -203,7 +205,7 @@ func (d *dispatcher) localDelay(cause error, failures int) time.Duration {
 	case d.m.o.ordered:
 		return d.retryInterval
 	}
-	return max(d.retryInterval, min(d.retryInterval<<min(max(failures-1, 0), 16), maxLocalBackoff))
+	return max(d.retryInterval, wake.Backoff{Min: d.retryInterval, Max: maxLocalBackoff}.Base(failures-1))
 }
 
 // sendBackIfDue reports whether the broker has taken over a failed message. Ordered and broadcasting consumers

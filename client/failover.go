@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -41,7 +42,8 @@ func (c *Client) untilMaster(ctx context.Context, topic string, repeat func(erro
 			return err
 		}
 		c.startRefresh(topic, err)
-		if !pause(ctx, masterPause, changed) {
+		wake.SleepOr(ctx, masterPause, changed)
+		if ctx.Err() != nil {
 			return err
 		}
 	}

@@ -198,18 +198,6 @@ func (c *Client) followMasters(changes []masterChange) {
 // request, and end the pause after a failure when it closes.
 func (c *Client) MasterChanged() <-chan struct{} { return c.masterChanged.next().Done() }
 
-// pause waits for d, or until changed is closed. It reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-changed:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
 // A broadcast tells any number of goroutines of the next event. The zero value is ready for use.
 type broadcast struct{ pending atomic.Pointer[event] }
 

@@ -101,7 +101,8 @@ func (w *masterWatch) reportQuiet(ctx context.Context) {
 func (w *masterWatch) follow(ctx context.Context, server uint32) {
 	var seen uint64
 	reachable := false
-	for backoff := minWatchPause; w.c.awaitUse(ctx); {
+	backoff := wake.Backoff{Min: minWatchPause, Max: w.c.o.RouteInterval}
+	for w.c.awaitUse(ctx) {
 		suspected := w.suspicion.next().Done()
 		err := w.ask(ctx, server, &seen)
 		if reachable != (err == nil) {
@@ -112,7 +113,7 @@ func (w *masterWatch) follow(ctx context.Context, server uint32) {
 			}
 		}
 		if err == nil {
-			backoff = minWatchPause
+			backoff.Reset()
 			continue
 		}
 		wake.Sleep(ctx, minWatchPause)
@@ -120,13 +121,12 @@ func (w *masterWatch) follow(ctx context.Context, server uint32) {
 			w.awaitDoubt(ctx, server, suspected)
 			continue
 		}
-		pause(ctx, backoff-minWatchPause, suspected)
+		wake.SleepOr(ctx, backoff.Next()-minWatchPause, suspected)
 		// While no name server responds, the link may be down and must not be loaded.
-		limit := w.c.o.RouteInterval
+		backoff.Max = w.c.o.RouteInterval
 		if w.reachable.Load() > 0 && !errors.Is(err, errNotHeld) {
-			limit = min(limit, w.c.o.CallTimeout)
+			backoff.Max = min(backoff.Max, w.c.o.CallTimeout)
 		}
-		backoff = min(2*backoff, limit)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -156,7 +157,8 @@ func (b *Outbox) deliver(ctx context.Context, m *message.Message) {
 	}
 	b.p.c.slots.number(&out)
 	defer b.p.c.slots.release(&out)
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	backoff := wake.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	for {
 		changed := b.p.c.MasterChanged()
 		round, cancel := context.WithTimeout(ctx, b.p.o.Timeout)
 		r, err := b.p.sendWithRetries(round, b.p.c.ns.wrap(hooked.Topic), hooked, &out, new(placement))
@@ -166,10 +168,8 @@ func (b *Outbox) deliver(ctx context.Context, m *message.Message) {
 			b.finish(m, r, err)
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-changed:
-		case <-ctx.Done():
+		wake.SleepOr(ctx, backoff.Next(), changed)
+		if ctx.Err() != nil {
 			after(SendResult{}, ErrOutboxClosed)
 			return
 		}

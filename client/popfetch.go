@@ -25,7 +25,8 @@ const (
 
 // watch waits for the pause and then for one notification from a source.
 func (p *PopConsumer) watch(s *popSource, wait popPause) {
-	if !pause(p.m.ctx, wait.d, wait.changed) {
+	wake.SleepOr(p.m.ctx, wait.d, wait.changed)
+	if p.m.ctx.Err() != nil {
 		return
 	}
 	asked, changed := time.Now(), p.m.c.MasterChanged()

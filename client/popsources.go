@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -22,6 +24,7 @@ type popSource struct {
 	popTarget
 	ready, watched bool
 	pause          popPause // before the next notification request
+	emptyPops      int      // since the last progress
 	rest           int64    // messages left after the last pop
 }
 
@@ -103,9 +106,10 @@ func (ss *popSources) popped(s *popSource, found int, rest int64) {
 		progress := found > 0 || rest != s.rest
 		s.ready, s.rest = progress && rest > 0, rest
 		if progress {
-			s.pause = popPause{}
+			s.pause, s.emptyPops = popPause{}, 0
 		} else {
-			s.pause = popPause{d: min(2*s.pause.d+time.Millisecond, maxEmptyPause)}
+			s.pause = popPause{d: wake.Backoff{Min: time.Millisecond, Max: maxEmptyPause}.Delay(s.emptyPops)}
+			s.emptyPops++
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -41,7 +42,7 @@ func (l *pullLoop) run() {
 				l.move(at, r)
 			}
 		} else if wait := l.pull(at); wait > 0 {
-			pause(at.ctx, wait, changed)
+			wake.SleepOr(at.ctx, wait, changed)
 		}
 	}
 }

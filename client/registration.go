@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -123,7 +124,8 @@ func (r *producerRegistration) run() {
 	defer ticker.Stop()
 	var masters []string
 	listed := false
-	for renew, pause := true, minRegisterPause; r.ctx.Err() == nil; {
+	backoff := wake.Backoff{Min: minRegisterPause, Max: maxRegisterPause}
+	for renew := true; r.ctx.Err() == nil; {
 		changed := r.p.c.MasterChanged()
 		if renew || !listed {
 			latest, err := r.p.c.masters(r.ctx)
@@ -135,12 +137,12 @@ func (r *producerRegistration) run() {
 		complete := r.registerAll(masters, renew) && listed
 		tried()
 		var retry <-chan time.Time
-		if pause = min(2*pause, maxRegisterPause); complete || r.requests.Load() > 0 {
-			pause = minRegisterPause
+		if complete || r.requests.Load() > 0 {
+			backoff.Reset()
 		}
-		wake := r.wake
+		woken, pause := r.wake, backoff.Next()
 		if !complete {
-			retry, wake = time.After(pause), nil
+			retry, woken = time.After(pause), nil
 		}
 		renew = false
 		select {
@@ -148,7 +150,7 @@ func (r *producerRegistration) run() {
 			renew = true
 		case <-changed:
 			listed = false
-		case <-wake:
+		case <-woken:
 		case <-retry:
 		case <-r.ctx.Done():
 		}

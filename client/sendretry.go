@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -48,7 +49,7 @@ func (p *Producer) sendWithRetries(ctx context.Context, topic string, m *Message
 			}
 		}
 		if waits && attempt >= p.o.Retries {
-			pause(ctx, min(masterPause, p.o.Timeout/8), changed)
+			wake.SleepOr(ctx, min(masterPause, p.o.Timeout/8), changed)
 		} else {
 			refresh.wait(ctx, err)
 		}

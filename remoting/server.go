@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -153,13 +154,12 @@ func (s *Server) Run(ctx context.Context) error {
 // accept starts a goroutine per connection in g. Errors such as a full table of
 // file descriptors pass; it waits a little longer each time.
 func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) error {
-	const first, longest = 5 * time.Millisecond, time.Second
-	pause := first
+	backoff := wake.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := l.Accept()
 		switch {
 		case err == nil:
-			pause = first
+			backoff.Reset()
 			// IdleTimeout finds a dead peer sooner than Go's probes, which cost a metered one 0.6 MB a day.
 			if tcp, ok := nc.(*net.TCPConn); ok {
 				_ = tcp.SetKeepAlive(false) // fails if the peer has gone, which the first read reports
@@ -171,13 +171,11 @@ func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) 
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept on %v: %w", l.Addr(), err)
 		}
+		pause := backoff.Next()
 		s.ep.warn.Warn("cannot accept a connection", "listen", l.Addr(), "err", err, "pause", pause)
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
-		pause = min(2*pause, longest)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -45,7 +46,7 @@ type growthState struct {
 	forwarded, backlog int64 // summed over the forwarding cursors
 	askedAt            int64 // forwarded at the last query
 	known              bool  // the upstream has given a count
-	pause              time.Duration
+	failures           int
 	notBefore          time.Time
 }
 
@@ -132,11 +133,11 @@ func (g *queueGrowth) start() {
 // follow is grow with a pause after each query that had no result.
 func (g *queueGrowth) follow(ctx context.Context, topic string, state *growthState) {
 	if g.grow(ctx, topic, state) {
-		state.askedAt, state.pause = state.forwarded, 0
+		state.askedAt, state.failures = state.forwarded, 0
 		return
 	}
-	state.pause = min(max(2*state.pause, minGrowthPause), maxGrowthPause)
-	state.notBefore = time.Now().Add(state.pause)
+	state.notBefore = time.Now().Add(wake.Backoff{Min: minGrowthPause, Max: maxGrowthPause}.Delay(state.failures))
+	state.failures++
 }
 
 // grow raises a topic's queue count to its upstream's. It returns false if it has to be repeated.

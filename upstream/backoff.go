@@ -3,6 +3,8 @@ package upstream
 import (
 	"math/rand/v2"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A Backoff says how long to wait before attempt n of something that failed:
@@ -37,12 +39,5 @@ func (b Backoff) Ceiling(failures int) time.Duration {
 	if high <= 0 {
 		high = time.Minute
 	}
-	// Doubling by steps cannot overflow: it stops at high at the latest.
-	for ; failures > 0 && low < high; failures-- {
-		if low > high/2 {
-			return high
-		}
-		low *= 2
-	}
-	return min(low, high)
+	return wake.Backoff{Min: low, Max: high}.Base(failures)
 }

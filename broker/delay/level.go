@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -46,10 +47,10 @@ func (l *level) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		rest, err := l.step(ctx)
 		if pausing := trouble.after(err, "delayed messages cannot be delivered; trying on", "level", l.number); pausing > 0 {
-			pause(ctx, nil, pausing)
+			wake.Sleep(ctx, pausing)
 		} else if rest > 0 {
 			l.shrink()
-			pause(ctx, l.room.wake, rest)
+			wake.SleepOr(ctx, min(rest, recheck), l.room.wake)
 		} else if rest < 0 {
 			l.shrink()
 			_ = l.queue.Wait(ctx, l.at.Load())

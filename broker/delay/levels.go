@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -56,7 +57,7 @@ func openLevels(o *Options, path string) (*levels, error) {
 			continue // there may be messages of levels that are not had any more
 		}
 		l := &level{o: o, releaser: newReleaser(o), number: n + 1, wait: o.Levels.Of(n + 1),
-			queue: o.Spool.Queue(message.TopicSchedule, int32(n)), room: room{wake: make(chan struct{}, 1)}}
+			queue: o.Spool.Queue(message.TopicSchedule, int32(n)), room: room{wake: wake.NewSignal()}}
 		at, known := t.saved[int32(n+1)]
 		begin := min(max(at, l.queue.Min()), l.queue.Max())
 		if known && begin != at {

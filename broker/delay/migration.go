@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -103,7 +104,7 @@ func (g *migration) run(ctx context.Context) {
 			return
 		}
 		if d := trouble.after(err, "cannot copy delayed messages of an earlier version to the timer; retrying"); d > 0 {
-			pause(ctx, nil, d)
+			wake.Sleep(ctx, d)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -58,25 +59,20 @@ func hopeless(err error) bool {
 
 // A backoff is how long to wait after failures in a row.
 type backoff struct {
-	o    *Options
-	last time.Duration
+	o        *Options
+	failures int
 }
-
-const (
-	firstPause = 100 * time.Millisecond
-	maxPause   = 5 * time.Second
-)
 
 // after returns the pause that follows a try, none when it succeeded. The first failure
 // of a row is logged.
 func (b *backoff) after(err error, what string, args ...any) time.Duration {
 	if err == nil {
-		b.last = 0
+		b.failures = 0
 		return 0
 	}
-	if b.last == 0 {
+	if b.failures == 0 {
 		b.o.Logger.Error(what, append(args, "err", err)...)
 	}
-	b.last = min(max(2*b.last, firstPause), maxPause)
-	return b.last
+	b.failures++
+	return wake.Backoff{Min: 100 * time.Millisecond, Max: time.Second}.Delay(b.failures - 1)
 }

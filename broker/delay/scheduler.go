@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -167,7 +168,7 @@ func (s *Scheduler) hold(before int64) error {
 // A room is how far the log is to be freed of messages that wait, and is.
 type room struct {
 	wanted, freed atomicOffset
-	wake          chan struct{}
+	wake          wake.Signal
 }
 
 // ask tells whether it is free up to a log offset, and has it freed otherwise.
@@ -176,7 +177,7 @@ func (r *room) ask(before int64) bool {
 		return true
 	}
 	r.wanted.raise(before)
-	nudge(r.wake)
+	r.wake.Notify()
 	return false
 }
 
@@ -185,28 +186,4 @@ func (r *room) ask(before int64) bool {
 func (r *room) asked() (before int64, ok bool) {
 	before = r.wanted.Load()
 	return before, before > r.freed.Load()
-}
-
-// nudge wakes the receiver of a channel with room for one.
-func nudge(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// pause waits until wake says something, ctx ends or, unless it is negative, d is over, but
-// no longer than recheck.
-func pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
-	var over <-chan time.Time
-	if d >= 0 {
-		t := time.NewTimer(min(d, recheck))
-		defer t.Stop()
-		over = t.C
-	}
-	select {
-	case <-over:
-	case <-wake:
-	case <-ctx.Done():
-	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -62,7 +63,7 @@ type timer struct {
 
 func openTimer(o *Options) (*timer, error) {
 	t := &timer{
-		o: o, releaser: newReleaser(o), room: room{wake: make(chan struct{}, 1)},
+		o: o, releaser: newReleaser(o), room: room{wake: wake.NewSignal()},
 		queue: o.Spool.Queue(message.TopicWheelTimer, 0), dir: filepath.Join(o.Dir, "timer"),
 		recalls: recalls{}, counts: openCounts(o), soon: soon{max: maxSoon},
 	}
@@ -201,7 +202,7 @@ func (t *timer) recount() error {
 func (t *timer) watch(ctx context.Context) error {
 	for ctx.Err() == nil {
 		at := t.queue.Max()
-		nudge(t.room.wake)
+		t.room.wake.Notify()
 		_ = t.queue.Wait(ctx, at)
 	}
 	return nil
@@ -213,9 +214,11 @@ func (t *timer) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		rest, err := t.step(ctx)
 		if pausing := trouble.after(err, "delayed messages cannot be delivered; trying on"); pausing > 0 {
-			pause(ctx, nil, pausing)
-		} else if rest != 0 {
-			pause(ctx, t.room.wake, rest)
+			wake.Sleep(ctx, pausing)
+		} else if rest > 0 {
+			wake.SleepOr(ctx, min(rest, recheck), t.room.wake)
+		} else if rest < 0 {
+			t.room.wake.Wait(ctx)
 		}
 	}
 	return nil

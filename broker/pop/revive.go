@@ -122,7 +122,7 @@ func (b *revival) postpone(ctx context.Context, c *check, err error) {
 		b.Logger.Error("popped messages cannot be given back; trying on", "topic", c.lane.topic, "group", c.lane.group,
 			"queue", c.lane.queue, "offset", c.start, "err", err)
 	}
-	b.inflight.postpone(c, min(reviveRetry<<min(c.tries, 16), reviveRetryMax))
+	b.inflight.postpone(c, wake.Backoff{Min: reviveRetry, Max: reviveRetryMax}.Delay(int(c.tries)))
 	c.tries = min(c.tries+1, 16)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/lanes"
@@ -242,7 +243,8 @@ func awaitReplay(ctx context.Context, ctl *controlFlags, replayed []deadletters.
 	for _, l := range replayed {
 		ours[l.ID] = true
 	}
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	backoff := wake.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
+	for {
 		var left []deadletters.Letter
 		if err := ctl.call(ctx, http.MethodPost, "/v1/dlq/list", deadletters.Selection{}, &left); err != nil {
 			return nil, err
@@ -251,7 +253,7 @@ func awaitReplay(ctx context.Context, ctl *controlFlags, replayed []deadletters.
 		if !time.Now().Before(until) || !slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Replaying }) {
 			return left, nil
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.Next())
 	}
 }
 

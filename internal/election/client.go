@@ -82,7 +82,8 @@ func (c *Client) Notify() {
 }
 
 func (c *Client) maintain(ctx context.Context, l *link) {
-	for pause := minRedialPause; ; pause = min(2*pause, maxRedialPause) {
+	backoff := wake.Backoff{Min: minRedialPause, Max: maxRedialPause}
+	for {
 		began := time.Now()
 		err := c.converse(ctx, l)
 		if ctx.Err() != nil {
@@ -90,9 +91,9 @@ func (c *Client) maintain(ctx context.Context, l *link) {
 		}
 		c.publish(l, nil, err)
 		if time.Since(began) > responseTimeout {
-			pause = minRedialPause
+			backoff.Reset()
 		}
-		wake.Sleep(ctx, pause)
+		wake.Sleep(ctx, backoff.Next())
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A SuspectError is a refusal whose cause may be the message, or a setting that all messages meet. The Core turns it
@@ -42,7 +44,6 @@ type suspects struct {
 // A suspectRun is the messages that were rejected since the last one that was stored.
 type suspectRun struct {
 	count int
-	pause time.Duration
 	until time.Time
 }
 
@@ -71,9 +72,9 @@ func (s *suspects) blame(source Source, e *SuspectError) bool {
 		}
 		return false
 	}
-	if run.count++; run.count >= maxSuspects {
-		run.pause = min(max(2*run.pause, firstSuspectPause), maxSuspectPause)
-		run.until = time.Now().Add(run.pause)
+	run.count++
+	if run.count >= maxSuspects {
+		run.until = time.Now().Add(wake.Backoff{Min: firstSuspectPause, Max: maxSuspectPause}.Base(run.count - maxSuspects))
 	}
 	s.runs[source.Topic] = run
 	return true

@@ -277,7 +277,8 @@ func (s *session) requestAt(ctx context.Context, topic, broker string, code prot
 func (s *session) withRoute(ctx context.Context, topic string, attempt func(*route) error) error {
 	const reserve, longest = 500 * time.Millisecond, 10 * time.Second
 	began := time.Now()
-	for pause := time.Duration(0); ; pause = min(2*pause+20*time.Millisecond, 250*time.Millisecond) {
+	backoff := wake.Backoff{Min: 20 * time.Millisecond, Max: 250 * time.Millisecond}
+	for pause := time.Duration(0); ; pause = backoff.Next() {
 		r, err := s.route(ctx, topic)
 		if err == nil {
 			if err = attempt(r); mayHaveMoved(err) {

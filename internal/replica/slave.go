@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -57,7 +58,8 @@ func (r *Replica) follow(ctx context.Context) error {
 	r.slave.Store(s)
 	defer r.slave.Store(nil)
 	defer s.failResync(errors.New("this replica has been elected or is stopping"))
-	for pause := minRetryPause; ctx.Err() == nil && r.meta.get().Role == Slave; pause = min(2*pause, maxRetryPause) {
+	backoff := wake.Backoff{Min: minRetryPause, Max: maxRetryPause}
+	for ctx.Err() == nil && r.meta.get().Role == Slave {
 		// Nobody may be there to restart the process, and reopening checks the disk just as well.
 		if r.elections != nil && errors.Is(r.store.Load().spool.Writable(), spool.ErrBroken) {
 			r.closeStore()
@@ -70,11 +72,11 @@ func (r *Replica) follow(ctx context.Context) error {
 			return nil
 		}
 		began, term := time.Now(), r.meta.get().LatestTerm
-		if err := s.supervise(ctx, pause); err != nil {
+		if err := s.supervise(ctx, backoff.Next()); err != nil {
 			return err
 		}
 		if time.Since(began) > maxRetryPause+r.silenceTimeout() || r.meta.get().LatestTerm > term {
-			pause = minRetryPause
+			backoff.Reset()
 		}
 	}
 	return nil

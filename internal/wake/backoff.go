@@ -9,13 +9,16 @@ import "time"
 type Backoff struct {
 	Min, Max time.Duration
 
-	pauses int // since the last Reset
+	pauses int // below Max, since the last Reset
 }
 
-// Next returns the next pause.
+// Next returns the next pause. The caller may change Max between calls.
 func (b *Backoff) Next() time.Duration {
-	b.pauses++
-	return b.Delay(b.pauses - 1)
+	pause := b.Delay(b.pauses)
+	if b.Base(b.pauses) < b.Max {
+		b.pauses++
+	}
+	return pause
 }
 
 // Reset makes the pauses start at Min again.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -104,8 +105,8 @@ func (l *link) store(ctx context.Context, part string, arrivals []arrival, now c
 			return nil
 		}
 		l.report(part, Blocked, fmt.Errorf("store in %s: %w", l.To, err))
-		if err := sleep(ctx, upstream.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}.Delay(failures)); err != nil {
-			return err
+		if !wake.Sleep(ctx, upstream.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}.Delay(failures)) {
+			return ctx.Err()
 		}
 	}
 }

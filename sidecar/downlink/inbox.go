@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // An inbox sends pull requests and collects their messages. It has one subscription for the whole
@@ -33,7 +35,8 @@ func (in *inbox) pull(ctx context.Context, n int, expires time.Duration) (expire
 		return false, err
 	}
 	took := time.Since(began)
-	return took < expires+pullGrace, sleep(ctx, minPullInterval-took)
+	wake.Sleep(ctx, minPullInterval-took)
+	return took < expires+pullGrace, ctx.Err()
 }
 
 // minPullInterval keeps an idle downlink from spinning on a consumer with a very short max_expires.

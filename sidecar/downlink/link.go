@@ -100,14 +100,6 @@ func (l *link) persist(ctx context.Context, part string, c *client.Client, attem
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
-}
-
 // lingering returns a context that ends a little later than ctx, so that a clean stop makes no doubles.
 func lingering(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -63,8 +64,8 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 			}
 		}
 		l.answered(whole, 0)
-		if err := sleep(ctx, routeInterval); err != nil {
-			return err
+		if !wake.Sleep(ctx, routeInterval) {
+			return ctx.Err()
 		}
 	}
 }
@@ -117,7 +118,7 @@ func (p *puller) session(ctx context.Context) error {
 		}
 		p.answered(p.part, result.Max-p.next)
 		if request.Suspend > 0 && p.next == request.Offset { // a broker that holds no pulls is not asked without a pause
-			_ = sleep(ctx, time.Second-time.Since(began))
+			wake.Sleep(ctx, time.Second-time.Since(began))
 		}
 		request.Suspend, request.Max = p.hold(ctx, time.Since(connected)), min(2*request.Max, batchSize)
 	}

@@ -126,10 +126,10 @@ func (s *Set) apply(to Settings, rollBack bool) {
 		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it
 	}
 	for _, sched := range next.schedulers {
-		sched.sender.Load().contact.due.notify()
+		sched.sender.Load().contact.due.Notify()
 	}
-	s.changed.notify()
-	s.due.notify()
+	s.changed.Notify()
+	s.due.Notify()
 }
 
 // failovers returns the failover upstreams of all rules, in their order.
@@ -186,7 +186,7 @@ func (s *Set) newScheduler(name string) *scheduler {
 		})
 		sched.deliveries.OnLoss(func(source forward.Source) {
 			s.losses.add(loss{name, source})
-			s.due.notify()
+			s.due.Notify()
 		})
 	}
 	return sched

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 var errBudget = errors.New("the daily budget is used up")
@@ -14,7 +16,7 @@ var errBudget = errors.New("the daily budget is used up")
 // If the sender has a Link, its count then replaces theirs in the budget. The rate stays with the requests: it
 // protects the uplink, and a busy downlink must not stop forwarding.
 type charges struct {
-	due notifier // wakes followLink
+	due wake.Signal // wakes followLink
 
 	wire      uint64    // of Stats.WireBytes
 	link      int64     // of Link.Bytes
@@ -26,7 +28,7 @@ type charges struct {
 // that changes. A backlog must leave the fresh share of the day's remaining hours.
 func (s *scheduler) allowanceLocked() (live, backlog int64, again time.Duration) {
 	if s.limits.DailyBudget == 0 {
-		return math.MaxInt64, math.MaxInt64, forever
+		return math.MaxInt64, math.MaxInt64, wake.Forever
 	}
 	used, left := s.quota.today(s.profile)
 	hours := (left - 1).Truncate(time.Hour)
@@ -50,7 +52,7 @@ func (s *scheduler) followLink(sender *sender) {
 		if budget > 0 {
 			s.quota.cover(profile, budget)
 		}
-		sender.charges.due.wait(sender.life, untilTomorrow)
+		wake.SleepOr(sender.life, untilTomorrow, sender.charges.due)
 	}
 }
 
@@ -79,7 +81,7 @@ func (s *scheduler) enforceBudgetLocked(sender *sender) {
 	switch stopped := !sender.charges.stoppedAt.IsZero(); {
 	case !stopped && left <= 0 && len(s.permits) == 0 && sender.contact.reported:
 		sender.contact.lastReportDue = true
-		sender.contact.due.notify()
+		sender.contact.due.Notify()
 	case !stopped && left <= 0 && len(s.permits) == 0:
 		s.log.Warn("the daily budget is used up; disconnecting until the next day", "profile", s.profile)
 		sender.charges.stoppedAt = time.Now()
@@ -88,7 +90,7 @@ func (s *scheduler) enforceBudgetLocked(sender *sender) {
 		s.log.Info("the daily budget allows traffic again", "profile", s.profile)
 		sender.charges.stoppedAt = time.Time{}
 		sender.Link.Resume()
-		sender.contact.due.notify()
+		sender.contact.due.Notify()
 		s.retryNowLocked()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // firstRetry is the shortest pause after a failed verification.
@@ -12,7 +13,7 @@ const firstRetry = 100 * time.Millisecond
 // A contact is what is known of an upstream apart from the outcome of batches, so that an idle one is not
 // taken to work. It is guarded by scheduler.mu.
 type contact struct {
-	due notifier // wakes keepContact
+	due wake.Signal // wakes keepContact
 
 	pending     bool  // no verification has ended, and no batch was acknowledged
 	err         error // of the last verification; an acknowledged batch clears it
@@ -41,10 +42,10 @@ func (s *Set) keepContact(sched *scheduler, sender *sender) {
 		s.sendLastReport(sched, sender, topics)
 		switch {
 		case sched.verify(sender, topics) != nil:
-			sender.contact.due.wait(sender.life, sched.verifyPause(time.Since(working)))
+			wake.SleepOr(sender.life, sched.verifyPause(time.Since(working)), sender.contact.due)
 			continue
 		case time.Now().Before(reportAt):
-			sender.contact.due.wait(sender.life, time.Until(reportAt))
+			wake.SleepOr(sender.life, time.Until(reportAt), sender.contact.due)
 		default:
 			wait := s.sendReport(sched, sender, topics)
 			if first {

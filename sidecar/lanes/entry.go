@@ -3,6 +3,8 @@ package lanes
 import (
 	"context"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A client has batches to send: a forwarder, or a replay of dead letters.
@@ -53,7 +55,7 @@ func (all entries) enqueue(d demand) (again time.Duration) {
 		again, _ = all[0].enqueue(d, false)
 		return again
 	}
-	healthy, again := len(all), forever
+	healthy, again := len(all), wake.Forever
 	for i := range all {
 		if grace := all[i].grace(); grace > 0 {
 			healthy, again = i, grace
@@ -77,7 +79,7 @@ func (all entries) withdraw() (failing bool) {
 		e := &all[i]
 		e.scheduler.mu.Lock()
 		if e.claim != nil {
-			e.scheduler.changed.notify()
+			e.scheduler.changed.Notify()
 		}
 		e.placeLocked(demand{})
 		delete(e.scheduler.resting, e)
@@ -93,7 +95,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	s, now := e.scheduler, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.changed.notify()
+	defer s.changed.Notify()
 	e.fallback = fallback
 	if e.retry != nil && s.outage == nil {
 		if rest = s.retryAtLocked(e.retry, e).Sub(now); rest > 0 {
@@ -104,7 +106,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	}
 	delete(s.resting, e)
 	e.placeLocked(d)
-	return forever, !now.Before(s.quietUntil) && (s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e)))
+	return wake.Forever, !now.Before(s.quietUntil) && (s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e)))
 }
 
 // placeLocked puts the entry into the queues that d names and removes it from the others.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -132,10 +133,10 @@ func (f *forwarder) planLocked(ctx context.Context) {
 	}
 	f.publishLocked()
 	switch {
-	case again == forever && f.timer != nil:
+	case again == wake.Forever && f.timer != nil:
 		f.timer.Stop()
 		f.timer = nil
-	case again == forever:
+	case again == wake.Forever:
 	case again <= 0:
 		f.wake()
 	case f.timer == nil:
@@ -168,7 +169,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	if f.followLocked(f.lane.route.Load()); f.route == nil || f.paused || !f.current() && !f.idleLocked() {
 		f.entries.withdraw()
 		f.dormant = f.route == nil
-		return forever, nil
+		return wake.Forever, nil
 	}
 	if wait := time.Until(f.notBefore); wait > 0 {
 		return wait, nil
@@ -202,7 +203,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 
 // demandLocked classifies the next batches as live data or backlog, and returns when that may change.
 func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) (d demand, again time.Duration) {
-	d, again, f.liveNext = demand{class: classOf(p)}, forever, false
+	d, again, f.liveNext = demand{class: classOf(p)}, wake.Forever, false
 	switch o := f.overtaking; {
 	case main.empty():
 		d.live, f.liveNext = !live.empty(), true

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -335,9 +336,10 @@ func (f *far) Stats() upstream.Stats                       { return upstream.Sta
 func (f *far) Send(ctx context.Context, b upstream.Batch) (int, error) {
 	accepted, takes, err := f.take(b)
 	if errors.Is(err, errSilence) {
-		takes = forever
+		takes = wake.Forever
 	}
-	if sleep(ctx, takes); ctx.Err() != nil {
+	wake.Sleep(ctx, takes)
+	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
 	return accepted, err

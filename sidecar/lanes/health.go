@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -134,13 +135,13 @@ func (s *scheduler) probeAtLocked(e *entry) time.Time {
 func (s *scheduler) nextProbeLocked(now time.Time) (*permit, time.Duration) {
 	o := s.outage
 	if o.probing {
-		return nil, forever
+		return nil, wake.Forever
 	}
 	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses {
 		return nil, wait
 	}
 	var best *entry
-	wait := forever
+	wait := wake.Forever
 	for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
 		for e := range q.entries {
 			if early := s.probeAtLocked(e).Sub(now); early > 0 {
@@ -263,7 +264,7 @@ func (s *scheduler) retryEverythingLocked() {
 	if sender.Link != nil {
 		sender.Link.RetryNow()
 	}
-	sender.contact.due.notify()
+	sender.contact.due.Notify()
 	s.retryNowLocked()
 }
 
@@ -277,7 +278,7 @@ func (s *scheduler) retryNowLocked() {
 		}
 	}
 	s.wakeAllLocked()
-	s.changed.notify()
+	s.changed.Notify()
 }
 
 // wakeAllLocked has all waiting clients reconsider their demand.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -93,7 +94,7 @@ func (s *Set) retire(ctx context.Context) time.Duration {
 	s.operating.Lock()
 	defer s.operating.Unlock()
 	if len(s.retiring) == 0 {
-		return forever
+		return wake.Forever
 	}
 	due, now := map[string][]*spool.Cursor{}, time.Now()
 	for c := range s.cursors() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -152,7 +153,7 @@ func (f *forwarder) saveSplits(splits []split) error {
 func (f *forwarder) steer(p *streams.Policy, end int64) (again time.Duration, err error) {
 	if f.overtaking == nil {
 		if !f.maySplit(p, end) {
-			return forever, nil
+			return wake.Forever, nil
 		}
 		if !f.lag.behind {
 			return liveAge, nil
@@ -167,7 +168,7 @@ func (f *forwarder) steer(p *streams.Policy, end int64) (again time.Duration, er
 			return 0, err
 		}
 	}
-	again = forever
+	again = wake.Forever
 	if len(f.splits) > 0 && f.splits[0].To <= f.cursor.Offset() {
 		again = 2 * time.Second // for the cursor to be saved
 	}
@@ -222,7 +223,7 @@ func (f *forwarder) splitLifeLeft(open *split, p *streams.Policy, end int64) tim
 	case f.cursor.Offset() >= max(open.From, live.from-fewMessages), !open.fits(p), f.overtaking.newest.full(), f.settings().FreshShare == 0:
 		return 0
 	case live.empty() || len(f.splits) == maxSplits:
-		return forever
+		return wake.Forever
 	case f.via.Load().open(): // live data exceeds its share, and the splits must last for the whole drain
 		return 2*liveAge<<len(f.splits) - waited
 	}

@@ -1,7 +1,6 @@
 package lanes
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"time"
@@ -53,7 +52,7 @@ func suspendReplaced(old *plan, upstreams map[string]Upstream) (resume func()) {
 	}
 	deadline := time.Now().Add(drainPeriod)
 	for slices.ContainsFunc(replaced, (*scheduler).expectsAnswers) && time.Now().Before(deadline) {
-		sleep(context.Background(), 10*time.Millisecond)
+		time.Sleep(10 * time.Millisecond)
 	}
 	return func() {
 		for _, sched := range replaced {
@@ -74,6 +73,6 @@ func awaitIdle(forwarders []*forwarder) bool {
 		if len(busy) == 0 || !time.Now().Before(deadline) {
 			return len(busy) == 0
 		}
-		sleep(context.Background(), 10*time.Millisecond)
+		time.Sleep(10 * time.Millisecond)
 	}
 }

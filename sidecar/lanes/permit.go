@@ -62,7 +62,7 @@ func (p *permit) locked(f func(s *scheduler)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s)
-	s.changed.notify()
+	s.changed.Notify()
 }
 
 func (p *permit) resizeLocked(bytes int64) {

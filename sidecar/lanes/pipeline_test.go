@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -51,7 +52,8 @@ func (p *pipelined) Start(ctx context.Context, b upstream.Batch) upstream.Pendin
 	}
 	due := time.Now().Add(takes + p.roundTrip)
 	return pendingFunc(func() upstream.Result {
-		if sleep(ctx, time.Until(due)); ctx.Err() != nil {
+		wake.Sleep(ctx, time.Until(due))
+		if ctx.Err() != nil {
 			return upstream.Result{Err: ctx.Err()}
 		}
 		return upstream.Result{Accepted: accepted, Unconfirmed: p.unconfirmed, Err: err}

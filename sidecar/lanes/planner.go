@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // plannerWorkers is the number of forwarders that can do disk work outside a batch at once.
@@ -12,7 +14,7 @@ const plannerWorkers = 4
 
 // The planner runs forwarders that have been woken, on a few goroutines.
 type planner struct {
-	woken notifier
+	woken wake.Signal
 	busy  [plannerWorkers]atomic.Pointer[planning]
 
 	mu    sync.Mutex // a leaf
@@ -29,7 +31,7 @@ func (p *planner) push(f *forwarder) {
 	p.mu.Lock()
 	p.queue = append(p.queue, f)
 	p.mu.Unlock()
-	p.woken.notify()
+	p.woken.Notify()
 }
 
 // pop returns nil if no forwarder waits.
@@ -41,7 +43,7 @@ func (p *planner) pop() *forwarder {
 	}
 	f := p.queue[0]
 	if p.queue = p.queue[1:]; len(p.queue) > 0 {
-		p.woken.notify()
+		p.woken.Notify()
 	}
 	return f
 }
@@ -50,7 +52,7 @@ func (p *planner) work(ctx context.Context, worker int) {
 	for ctx.Err() == nil {
 		f := p.pop()
 		if f == nil {
-			p.woken.wait(ctx, forever)
+			p.woken.Wait(ctx)
 			continue
 		}
 		p.busy[worker].Store(&planning{f, time.Now()})

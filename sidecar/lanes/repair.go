@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -64,7 +65,7 @@ func (q *lossQueue) putBack(all map[loss]time.Time) {
 func (s *Set) repairLosses(ctx context.Context) time.Duration {
 	waiting := s.losses.take()
 	if len(waiting) == 0 {
-		return forever
+		return wake.Forever
 	}
 	s.operating.Lock()
 	defer s.operating.Unlock()
@@ -99,7 +100,7 @@ func (s *Set) repairLosses(ctx context.Context) time.Duration {
 		}
 	}
 	if len(waiting) == 0 {
-		return forever
+		return wake.Forever
 	}
 	s.losses.putBack(waiting)
 	return siblingWait

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -61,12 +62,12 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 
 // A waiter is a client that blocks for a single permit.
 type waiter struct {
-	woken   notifier
+	woken   wake.Signal
 	permits chan *permit
 	done    chan struct{} // closed when the waiter has no more use for a permit
 }
 
-func (w *waiter) wake() { w.woken.notify() }
+func (w *waiter) wake() { w.woken.Notify() }
 
 func (w *waiter) use(_ context.Context, p *permit) {
 	select {
@@ -81,11 +82,11 @@ func (w *waiter) use(_ context.Context, p *permit) {
 func withPermit(ctx context.Context, r *route, d demand, send func(*permit)) bool {
 	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
 	defer cancel()
-	w := &waiter{newNotifier(), make(chan *permit, 1), make(chan struct{})}
+	w := &waiter{wake.NewSignal(), make(chan *permit, 1), make(chan struct{})}
 	defer close(w.done)
 	all := newEntries(r, w)
 	for ctx.Err() == nil {
-		w.woken.wait(ctx, all.enqueue(d))
+		wake.SleepOr(ctx, all.enqueue(d), w.woken)
 		select {
 		case p := <-w.permits:
 			all.withdraw()

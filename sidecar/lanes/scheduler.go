@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -20,8 +21,8 @@ type scheduler struct {
 	deliveries *forward.Ledger // nil without Options.Ledger
 	settings   atomic.Pointer[Upstream]
 	sender     atomic.Pointer[sender]
-	changed    notifier // wakes run
-	running    bool     // guarded by Set.mu
+	changed    wake.Signal // wakes run
+	running    bool        // guarded by Set.mu
 
 	mu            sync.Mutex
 	retired       bool
@@ -52,15 +53,15 @@ type sender struct {
 
 func newSender(given upstream.Sender) *sender {
 	s := &sender{Sender: upstream.Adapt(given), given: given}
-	s.Features, s.charges = s.Sender.Features(), charges{wire: s.Stats().WireBytes, due: newNotifier()}
+	s.Features, s.charges = s.Sender.Features(), charges{wire: s.Stats().WireBytes, due: wake.NewSignal()}
 	s.life, s.retire = context.WithCancel(context.Background())
-	s.contact = contact{due: newNotifier(), pending: s.Verify != nil}
+	s.contact = contact{due: wake.NewSignal(), pending: s.Verify != nil}
 	return s
 }
 
 func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *slog.Logger) *scheduler {
 	return &scheduler{
-		name: name, log: log, quota: quota, deliveries: deliveries, changed: newNotifier(),
+		name: name, log: log, quota: quota, deliveries: deliveries, changed: wake.NewSignal(),
 		window: forward.NewWindow(), failureState: newFailureState(), permits: map[*permit]struct{}{},
 		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
 	}
@@ -82,7 +83,7 @@ func (s *scheduler) run(ctx context.Context) {
 		}
 		s.mu.Unlock()
 		if p == nil {
-			s.changed.wait(ctx, wait)
+			wake.SleepOr(ctx, wait, s.changed)
 			continue
 		}
 		batches.Go(func() {
@@ -98,14 +99,14 @@ func (s *scheduler) retire() {
 	defer s.mu.Unlock()
 	s.retired = true
 	s.sender.Load().retire()
-	s.changed.notify()
+	s.changed.Notify()
 }
 
 func (s *scheduler) setSuspended(suspended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.suspended = suspended
-	s.changed.notify()
+	s.changed.Notify()
 }
 
 // expectsAnswers reports whether batches are in flight to an upstream that is not known to be down.
@@ -199,14 +200,14 @@ func (s *scheduler) setProfileLocked(name string) {
 	s.rate.setRate(now, float64(s.limits.Rate))
 	s.share.setRate(now, float64(s.limits.Rate)*u.FreshShare)
 	s.enforceBudgetLocked(sender)
-	sender.charges.due.notify()
-	s.changed.notify()
+	sender.charges.due.Notify()
+	s.changed.Notify()
 }
 
 // nextLocked issues a permit, or returns when time alone may allow one.
 func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 	if s.suspended || s.live.empty() && s.backlog.empty() {
-		return nil, forever
+		return nil, wake.Forever
 	}
 	if wait := s.quietUntil.Sub(now); wait > 0 {
 		return nil, s.throttleLocked(now, wait, "the upstream has asked for a pause")
@@ -240,7 +241,7 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 		s.share.take(now, p.charged)
 		return p, 0
 	case live == nil && backlog == nil:
-		return nil, forever
+		return nil, wake.Forever
 	case wait > 0:
 		if live != nil && s.share.rate > 0 {
 			wait = min(wait, s.share.wait(now))

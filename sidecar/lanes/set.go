@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -88,8 +89,8 @@ type Set struct {
 	planner planner
 	plan    atomic.Pointer[plan]
 	keyed   atomic.Int32 // forwarders that keep keys in memory
-	changed notifier     // wakes Run
-	due     notifier     // wakes maintain
+	changed wake.Signal  // wakes Run
+	due     wake.Signal  // wakes maintain
 	losses  lossQueue
 
 	operating longlock.Mutex // one change of settings or cursors at a time
@@ -109,10 +110,10 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 		o.FS = segment.OS()
 	}
 	s := &Set{
-		o: o, spool: sp, read: sp.Read, pacer: newPacer(o.Accepted), changed: newNotifier(), due: newNotifier(),
+		o: o, spool: sp, read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
 		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{},
 	}
-	s.planner.woken = newNotifier()
+	s.planner.woken = wake.NewSignal()
 	s.plan.Store(&plan{})
 	if err := s.history.open(o.FS, filepath.Join(o.Dir, "upstreams.json"), o.Logger); err != nil {
 		return nil, err
@@ -172,7 +173,7 @@ func (s *Set) stopSenders() {
 	deadline := time.Now().Add(stopPeriod)
 	for _, sched := range s.plan.Load().schedulers {
 		for !sched.idle() && (!s.o.Handover || !sched.down()) && time.Now().Before(deadline) {
-			sleep(context.Background(), time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 		sched.retire()
 	}
@@ -181,7 +182,7 @@ func (s *Set) stopSenders() {
 // maintain repairs losses and removes the cursors of former lanes.
 func (s *Set) maintain(ctx context.Context) {
 	for ctx.Err() == nil {
-		s.due.wait(ctx, min(s.repairLosses(ctx), s.retire(ctx)))
+		wake.SleepOr(ctx, min(s.repairLosses(ctx), s.retire(ctx)), s.due)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A reason code ends a delivery (MQTT 5, section 4.4): a mosquitto bridge deletes the message, and so does
@@ -17,7 +18,7 @@ var errMemoryWanted = reason{codeBusy, "the spool has no room, and other clients
 
 // retryState paces the attempts to store a burst that has been blocked. The zero value sets no limit.
 type retryState struct {
-	pause    time.Duration
+	failures int
 	batch    int                 // arrivals for the next attempt; doubles, because there may be little free space
 	watchdog *membudget.Watchdog // of the blocked arrival's memory
 }
@@ -44,20 +45,22 @@ func (c *connection) postpone(b *burst, done int) (more bool) {
 	}
 	size := b.free(done)
 	a := &b.arrivals[0]
-	if r.pause == 0 {
+	if r.failures == 0 {
 		r.watchdog = a.lease.Watch(func(error) { c.hangUp(errMemoryWanted) })
 	}
-	if r.pause < maxRetryPause && 2*r.pause >= maxRetryPause {
+	backoff := wake.Backoff{Min: firstRetryPause, Max: maxRetryPause}
+	pause := backoff.Delay(r.failures)
+	if pause == maxRetryPause && backoff.Base(r.failures-1) < maxRetryPause {
 		c.door.warn("cannot store an MQTT message yet; withholding its acknowledgement", "client", c.session.id, "topic", a.Name, "err", a.err)
 	}
-	r.pause, r.batch = min(max(2*r.pause, firstRetryPause), maxRetryPause), 1
-	return c.inbox.postpone(b, size, r.pause)
+	r.failures, r.batch = r.failures+1, 1
+	return c.inbox.postpone(b, size, pause)
 }
 
 // resume makes the refused arrivals of a postponed burst due again. If the connection is ending, they are
 // discarded instead: the client sends them again, and would get no acknowledgement of this copy.
 func (c *connection) resume(b *burst) {
-	if b.retry.pause == 0 {
+	if b.retry.failures == 0 {
 		return
 	}
 	if c.inbox.fatal = c.inbox.retriesStopped(); c.inbox.fatal != nil {

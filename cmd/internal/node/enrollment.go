@@ -74,11 +74,12 @@ func (n *Node) openMember(c *configs.Config) error {
 
 // keepSlaveEnrolled has a slave join and renew as its master does, so that a fail-over finds it ready.
 func (n *Node) keepSlaveEnrolled(ctx context.Context) error {
-	const shortest, longest = 5 * time.Second, time.Hour
+	backoff := wake.Backoff{Min: 5 * time.Second, Max: time.Hour}
 	for pause := time.Duration(0); wake.Sleep(ctx, pause); {
-		if pause = min(max(2*pause, shortest), longest); n.Sidecar() == nil && n.visitCore(ctx) == nil {
-			pause = longest
+		if n.Sidecar() == nil && n.visitCore(ctx) == nil {
+			backoff.Min = backoff.Max // once enrolled, it only has to renew
 		}
+		pause = backoff.Next()
 	}
 	return nil
 }

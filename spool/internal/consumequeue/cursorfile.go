@@ -109,19 +109,6 @@ func (set *CursorSet) JustSaved() bool {
 // SaveSoon makes RunSave save moved cursors without waiting for its interval, unless the last save failed.
 func (set *CursorSet) SaveSoon() { set.hurry.Notify() }
 
-// pause waits for d, or until hurry, which may be nil, is notified.
-func pause(ctx context.Context, d time.Duration, hurry wake.Signal) (hurried bool) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-hurry:
-		return true
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return false
-}
-
 // DiskFull reports whether the last save failed for lack of space.
 func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
 
@@ -131,7 +118,7 @@ func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 	hurry := set.hurry // nil after a failure
 	for hurried := false; set.moved.Wait(ctx); {
 		for i := 0; i < SlowSaveFactor && !hurried; i++ {
-			hurried = pause(ctx, set.store.o.CursorInterval, hurry) || set.Unsaved() >= fewMoves || urgent()
+			hurried = wake.SleepOr(ctx, set.store.o.CursorInterval, hurry) || set.Unsaved() >= fewMoves || urgent()
 			if ctx.Err() != nil {
 				return
 			}
@@ -147,7 +134,7 @@ func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 			}
 			set.store.dir.SpaceCheck.Notify()
 		}
-		hurried = pause(ctx, 9*time.Since(start), hurry)
+		hurried = wake.SleepOr(ctx, 9*time.Since(start), hurry)
 	}
 }
 

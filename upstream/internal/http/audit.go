@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // An input can lose acknowledged messages only across a restart. A source that sends finds that out by its stale
@@ -35,14 +36,11 @@ func (d *Driver) watchAfterSends(ctx context.Context) {
 
 // runAudits checks cursors until ctx ends.
 func (d *Driver) runAudits(ctx context.Context) {
+	backoff := wake.Backoff{Min: time.Second, Max: verifyInterval}
 	for d.audit.Wait(ctx) {
-		for pause := time.Second; d.Ledger().Repairs() && !d.checkIdle(ctx); pause = min(2*pause, verifyInterval) {
-			select {
-			case <-time.After(pause):
-			case <-d.audit:
-				pause = time.Second
-			case <-ctx.Done():
-				return
+		for failures := 0; ctx.Err() == nil && d.Ledger().Repairs() && !d.checkIdle(ctx); failures++ {
+			if wake.SleepOr(ctx, backoff.Delay(failures), d.audit) {
+				failures = 0
 			}
 		}
 	}

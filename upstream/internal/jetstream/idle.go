@@ -23,7 +23,8 @@ const (
 
 // maintain finds a dead connection, and losses that no acknowledgement shows, until the connection ends.
 func (s *Driver) maintain(ctx context.Context, c *natsConn) {
-	inspected, retry := time.Now(), firstInspection
+	backoff := wake.Backoff{Min: firstInspection, Max: idleInspectionInterval}
+	inspected, retry := time.Now(), backoff.Next()
 	for {
 		c.reader.renew(s.generation.Load())
 		interval := idleInspectionInterval
@@ -31,7 +32,8 @@ func (s *Driver) maintain(ctx context.Context, c *natsConn) {
 			interval = inspectionInterval
 		}
 		if c.described.Load() {
-			retry = firstInspection
+			backoff.Reset()
+			retry = backoff.Next()
 		} else {
 			interval = min(interval, retry)
 		}
@@ -42,7 +44,7 @@ func (s *Driver) maintain(ctx context.Context, c *natsConn) {
 		case untilInspection <= 0:
 			c.published.Store(false)
 			_ = s.inspect(ctx, c) // fails only with the connection
-			inspected, retry = time.Now(), min(2*retry, idleInspectionInterval)
+			inspected, retry = time.Now(), backoff.Next()
 		case untilPing <= 0:
 			c.ping()
 			wake.Sleep(c.alive, time.Second)

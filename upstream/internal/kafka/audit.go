@@ -28,7 +28,8 @@ const (
 // While passes fail, the pause grows to shortPause, and then to a quarter of the time since the last good one.
 func (d *Driver) audit(ctx context.Context) {
 	var stored uint64 // at the last retry of transactions
-	for pause, goodAt, dueAt := firstPause, time.Now(), time.Now().Add(auditInterval); wake.Sleep(ctx, pause); {
+	backoff := wake.Backoff{Min: firstPause, Max: shortPause}
+	for pause, goodAt, dueAt := backoff.Next(), time.Now(), time.Now().Add(auditInterval); wake.Sleep(ctx, pause); {
 		if !time.Now().Before(dueAt) {
 			dueAt = time.Now().Add(auditInterval)
 			d.cluster.breaks.Add(1)
@@ -39,19 +40,16 @@ func (d *Driver) audit(ctx context.Context) {
 		}
 		busy, failed := d.pass(ctx)
 		if failed {
-			pause = max(min(2*pause, shortPause), min(time.Since(goodAt)/4, longestPause))
+			pause = max(backoff.Next(), min(time.Since(goodAt)/4, longestPause))
 			continue
 		}
 		wait := time.Until(dueAt)
 		if busy {
 			wait = min(wait, shortPause)
 		}
-		select {
-		case <-ctx.Done():
-		case <-d.cluster.broken:
-		case <-time.After(wait):
-		}
-		pause, goodAt = firstPause, time.Now()
+		wake.SleepOr(ctx, wait, d.cluster.broken)
+		backoff.Reset()
+		pause, goodAt = backoff.Next(), time.Now()
 	}
 }
 

@@ -66,8 +66,9 @@ var (
 
 // poll repeats a request that changes nothing while the cluster responds with one of the codes, for at most limit.
 func poll(ctx context.Context, limit time.Duration, codes []*kerr.Error, request func() error) error {
-	const firstPause, longestPause = 5 * time.Millisecond, time.Second
-	for pause, end := firstPause, time.Now().Add(limit); ; pause = min(2*pause, longestPause) {
+	backoff := wake.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
+	for end := time.Now().Add(limit); ; {
+		pause := backoff.Next()
 		if err := request(); !hasCode(err, codes...) || time.Until(end) < pause || !wake.Sleep(ctx, pause) {
 			return err
 		}

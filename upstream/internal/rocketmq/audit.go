@@ -90,6 +90,7 @@ func (a *auditor) process(broker string) brokerProcess {
 func (a *auditor) run(ctx context.Context) error {
 	timer := time.NewTimer(firstAudit)
 	defer timer.Stop()
+	backoff := wake.Backoff{Min: 2 * firstAudit, Max: auditInterval}
 	for pause, cleanAt := firstAudit, time.Now(); ; {
 		select {
 		case <-ctx.Done():
@@ -101,13 +102,14 @@ func (a *auditor) run(ctx context.Context) error {
 			}
 			continue
 		case <-a.wake:
-			pause, cleanAt = firstAudit, time.Now()
+			backoff.Reset()
+			cleanAt = time.Now()
 		case <-timer.C:
 		}
 		if !a.s.Ledger().Repairs() || a.pass(ctx) {
 			cleanAt = time.Now()
 		}
-		pause = max(min(2*pause, auditInterval), min(time.Since(cleanAt)/4, maxAuditPause))
+		pause = max(backoff.Next(), min(time.Since(cleanAt)/4, maxAuditPause))
 		timer.Reset(pause)
 	}
 }

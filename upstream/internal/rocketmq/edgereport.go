@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -14,8 +15,8 @@ import (
 const (
 	// emptyResponseBytes is the frame of a response without fields.
 	emptyResponseBytes = 29
-	// maxReportDoublings bounds the back-off after rejections to 32 minutes.
-	maxReportDoublings = 5
+	// maxReportPause bounds the back-off after rejections.
+	maxReportPause = 32 * time.Minute
 	// noReceiverPause is the time until a cluster that takes no reports is asked again, if its session lasts.
 	noReceiverPause = 6 * time.Hour
 )
@@ -115,7 +116,7 @@ func (r *reportState) record(err error) {
 		r.addr, r.verified = "", false
 		return
 	}
-	r.retryAt = time.Now().Add(fleet.MinInterval << min(r.rejections, maxReportDoublings))
+	r.retryAt = time.Now().Add(wake.Backoff{Min: fleet.MinInterval, Max: maxReportPause}.Base(r.rejections))
 	r.rejections++
 }
 
