@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "internal/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics", "internal/health", "internal/undelivered"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -47,7 +47,7 @@ var neighbours = map[string][]string{
 	"internal/grpcapi":            {"broker/access", "broker/pop", "broker/retry", "internal/grpcapi/rmqv2"},
 	"internal/httpguard":          {"broker/access"},
 	"internal/queueepoch":         {"protocol/..."},
-	"internal/metrics":            {"internal/version"},
+	"internal/metrics/exposition": {"internal/metrics", "internal/version"},
 	"internal/health":             {"internal/longlock", "internal/metrics"},
 	"cmd/internal/monitor":        {"sidecar/status"},
 	"reload":                      {"configs"},

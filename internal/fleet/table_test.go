@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/metrics/exposition"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -202,7 +202,7 @@ func TestListingFetchesAllPages(t *testing.T) {
 func scrape(t *testing.T, table *Table) string {
 	t.Helper()
 	var text strings.Builder
-	if err := metrics.Write(&text, table.Collect); err != nil {
+	if err := exposition.Write(&text, table.Collect); err != nil {
 		t.Fatal(err)
 	}
 	return text.String()

@@ -28,27 +28,44 @@ var laneGauges = []struct {
 
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// writeLaneMetrics writes the lanes' gauges in Prometheus's text format.
-func writeLaneMetrics(w io.Writer, lanes []Lane) error {
-	if len(lanes) == 0 {
-		return nil
-	}
-	out := bufio.NewWriterSize(w, writeBuffer) // keeps the first error for Flush
-	var line []byte
+// writeLaneMetrics writes the gauges of lanes and orphans in Prometheus's text format.
+func writeLaneMetrics(w io.Writer, r *Report) error {
+	out := gaugeWriter{Writer: bufio.NewWriterSize(w, writeBuffer)}
 	for _, g := range laneGauges {
-		_, _ = out.WriteString("# HELP " + g.name + " " + g.help + "\n# TYPE " + g.name + " gauge\n")
-		for i := range lanes {
-			l := &lanes[i]
-			line = append(append(line[:0], g.name...), '{')
+		for i := range r.Lanes {
+			l := &r.Lanes[i]
+			out.begin(g.name, g.help)
 			if g.byState {
-				line = append(appendLabel(line, "state", string(l.State)), ',')
+				out.line = append(appendLabel(out.line, "state", string(l.State)), ',')
 			}
-			line = appendLabel(append(appendLabel(line, "topic", l.Topic), ','), "upstream", l.Upstream)
-			line = append(strconv.AppendFloat(append(line, "} "...), g.value(l), 'g', -1, 64), '\n')
-			_, _ = out.Write(line)
+			out.end(l.Topic, l.Upstream, g.value(l))
 		}
 	}
+	for _, o := range r.Orphans {
+		out.begin("sluice_orphaned_messages", "Messages kept for an upstream that no longer has a lane.")
+		out.end(o.Topic, o.Upstream, float64(o.Backlog))
+	}
 	return out.Flush()
+}
+
+// A gaugeWriter writes one series at a time. It keeps the first error for Flush.
+type gaugeWriter struct {
+	*bufio.Writer
+	name string // of the last series
+	line []byte
+}
+
+func (w *gaugeWriter) begin(name, help string) {
+	if name != w.name {
+		_, _ = w.WriteString("# HELP " + name + " " + help + "\n# TYPE " + name + " gauge\n")
+	}
+	w.name, w.line = name, append(append(w.line[:0], name...), '{')
+}
+
+func (w *gaugeWriter) end(topic, upstream string, value float64) {
+	w.line = appendLabel(append(appendLabel(w.line, "topic", topic), ','), "upstream", upstream)
+	w.line = append(strconv.AppendFloat(append(w.line, "} "...), value, 'g', -1, 64), '\n')
+	_, _ = w.Write(w.line)
 }
 
 func appendLabel(line []byte, name, value string) []byte {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/metrics/exposition"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
@@ -15,10 +16,10 @@ import (
 
 // WriteMetrics writes the report in Prometheus's text format.
 func (r *Report) WriteMetrics(w io.Writer) error {
-	if err := metrics.Write(w, func(s metrics.Series) { r.collect(series{s}) }); err != nil {
+	if err := exposition.Write(w, func(s metrics.Series) { r.collect(series{s}) }); err != nil {
 		return err
 	}
-	return writeLaneMetrics(w, r.Lanes)
+	return writeLaneMetrics(w, r)
 }
 
 // CollectStore writes the series of a report from NewStore. Those of its spool and memory get a prefix.
@@ -28,7 +29,7 @@ func (r *Report) CollectStore(s metrics.Series, prefix string) {
 	series{s}.replication(r.Replication)
 }
 
-// collect writes all series of a report but those of its lanes.
+// collect writes all series of a report but those for each topic.
 func (r *Report) collect(s series) {
 	s.process(r)
 	s.spool(r.Spool)
@@ -43,9 +44,6 @@ func (r *Report) collect(s series) {
 	s.memory(r)
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
-	}
-	for _, o := range r.Orphans {
-		s.with("upstream", o.Upstream).with("topic", o.Topic).Count("orphaned_messages", o.Backlog, "Messages kept for an upstream that no longer has a lane.")
 	}
 	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no lane forwards and no consumer reads, except local topics.")
 	for _, st := range r.Streams {

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/metrics/exposition"
 )
 
 const writeBuffer = 16 << 10
@@ -85,5 +85,5 @@ func (r *Report) WriteJSON(w io.Writer, more json.RawMessage) error {
 
 // Metrics returns the handler for Prometheus. Each scrape makes one Report, and gets the text format.
 func (m *Monitor) Metrics() http.Handler {
-	return metrics.Handler(func(w io.Writer) error { return m.Snapshot().WriteMetrics(w) })
+	return exposition.Handler(func(w io.Writer) error { return m.Snapshot().WriteMetrics(w) })
 }

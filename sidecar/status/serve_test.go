@@ -3,10 +3,12 @@ package status
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"maps"
 	"math"
 	"reflect"
 	"slices"
+	"strconv"
 	"testing"
 
 	dto "github.com/prometheus/client_model/go"
@@ -38,6 +40,24 @@ func TestLaneMetricsEscapeLabels(t *testing.T) {
 	i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "sluice_lane_drain_seconds" })
 	if m := families[i].GetMetric()[0]; m.GetLabel()[1].GetValue() != name || !math.IsInf(m.GetGauge().GetValue(), 1) {
 		t.Errorf("got %v", m)
+	}
+}
+
+func TestScrapeAllocatesNothingPerTopic(t *testing.T) {
+	allocations := func(topics int) float64 {
+		var r Report
+		for i := range topics {
+			r.Lanes = append(r.Lanes, Lane{LaneStatus: lanes.LaneStatus{Upstream: "core", Topic: strconv.Itoa(i)}})
+			r.Orphans = append(r.Orphans, lanes.Orphan{Upstream: "former", Topic: strconv.Itoa(i), Backlog: 1})
+		}
+		return testing.AllocsPerRun(1, func() {
+			if err := r.WriteMetrics(io.Discard); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	if few, many := allocations(10), allocations(10_000); many > few+1000 {
+		t.Errorf("%v allocations with 10,000 topics, and %v with 10", many, few)
 	}
 }
 

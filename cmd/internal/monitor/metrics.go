@@ -6,10 +6,11 @@ import (
 
 	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/metrics/exposition"
 )
 
 func (m *Monitor) metricsHandler(from *Sources) http.Handler {
-	return metrics.Handler(func(w io.Writer) error {
+	return exposition.Handler(func(w io.Writer) error {
 		return m.report(from, brokerstats.Lag|brokerstats.Ages|brokerstats.Traffic).writeMetrics(w, from.Collectors)
 	})
 }
@@ -20,7 +21,7 @@ func (r *Report) writeMetrics(w io.Writer, collectors []func(metrics.Series)) er
 			return err
 		}
 	}
-	return metrics.Write(w, func(s metrics.Series) {
+	return exposition.Write(w, func(s metrics.Series) {
 		r.collect(s)
 		for _, collect := range collectors {
 			collect(s)

@@ -28,6 +28,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/gateway"
 	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/metrics/exposition"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -84,7 +85,7 @@ func scrapeAllRoles(t *testing.T) map[string]*dto.MetricFamily {
 		figures := fleet.Figures{Backlog: 1, OldestAge: time.Second, Undelivered: 2, Gaps: 1, DeadLetters: 1, Interval: time.Minute}
 		_ = edges.Report(fleet.Report{Edge: "edge", Figures: figures}, fleet.Peer{})
 		time.Sleep(time.Hour)
-		metrics.Handler(func(w io.Writer) error {
+		exposition.Handler(func(w io.Writer) error {
 			return fullReport().writeMetrics(w, []func(metrics.Series){edges.Collect})
 		}).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	})

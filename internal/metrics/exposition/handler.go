@@ -1,15 +1,18 @@
-package metrics
+package exposition
 
 import (
 	"compress/gzip"
 	"io"
 	"net/http"
 	"strings"
+
+	"github.com/prometheus/common/expfmt"
 )
 
 const maxScrapes = 8 // at once
 
-// Handler serves what write writes for each scrape, followed by the metrics of the process.
+// Handler serves what write writes for each scrape, followed by the metrics of the process. Unlike the
+// library's handler, it does not hold all series in memory.
 func Handler(write func(io.Writer) error) http.Handler {
 	scrapes := make(chan struct{}, maxScrapes)
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
@@ -20,7 +23,7 @@ func Handler(write func(io.Writer) error) http.Handler {
 			http.Error(w, "too many concurrent scrapes; try again later", http.StatusServiceUnavailable)
 			return
 		}
-		w.Header().Set("Content-Type", contentType)
+		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
 		var out io.Writer = w
 		if acceptsGzip(request) {
 			w.Header().Set("Content-Encoding", "gzip")
@@ -29,7 +32,7 @@ func Handler(write func(io.Writer) error) http.Handler {
 			out = compressor
 		}
 		if write(out) == nil {
-			_ = writePrefixed(out, "", collectProcess) // fails when the client has gone
+			_ = writeRegistry(out, processRegistry()) // fails when the client has gone
 		}
 	})
 }
