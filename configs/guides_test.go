@@ -17,7 +17,7 @@ func TestYAMLOfTheGuidesIsValid(t *testing.T) {
 		must(t, err)
 		for _, block := range yamlBlock.FindAllSubmatch(text, -1) {
 			blocks++
-			if _, err := (Loader{File: "sluice.yaml", Outside: true}).Parse(block[1]); err != nil {
+			if _, err := (Loader{File: "sluice.yaml", Outside: true, Environ: []string{"PWD=/home/reader"}}).Parse(block[1]); err != nil {
 				t.Errorf("%s: %v\n%s", guide, err, block[1])
 			}
 		}

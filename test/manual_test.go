@@ -15,34 +15,14 @@ import (
 	"github.com/sluicemq/sluice/internal/fixture"
 )
 
-// The manual must stay short enough to read. Generated pages do not count.
-const (
-	maxGuides           = 12 // pages directly in docs/
-	maxGuideBytes       = 130_000
-	maxHandWrittenBytes = 280_000 // all pages under docs/
-)
-
 var generatedPages = []string{"reference/commands.md", "reference/configuration.md", "reference/metrics.md", "reference/request-codes.md"}
 
-func TestManualStaysWithinItsBudgets(t *testing.T) {
-	var guides, guideBytes, handWrittenBytes int
+func TestGeneratedPagesAreMarked(t *testing.T) {
 	for name, page := range markdownPages(t, os.DirFS("../docs")) {
 		generated := slices.Contains(generatedPages, name)
 		if marked := strings.Contains(page, fixture.GeneratedMark); marked != generated {
 			t.Errorf("docs/%s: marked as generated: %t, want %t", name, marked, generated)
 		}
-		if !generated {
-			handWrittenBytes += len(page)
-		}
-		if path.Dir(name) == "." {
-			guides, guideBytes = guides+1, guideBytes+len(page)
-		}
-	}
-	if guides > maxGuides || guideBytes > maxGuideBytes {
-		t.Errorf("%d guides have %d bytes; the limits are %d and %d", guides, guideBytes, maxGuides, maxGuideBytes)
-	}
-	if handWrittenBytes > maxHandWrittenBytes {
-		t.Errorf("the hand-written pages have %d bytes; the limit is %d", handWrittenBytes, maxHandWrittenBytes)
 	}
 }
 

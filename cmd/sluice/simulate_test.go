@@ -39,7 +39,7 @@ func TestSimulateSaysWhatItsGuideShows(t *testing.T) {
 	blocks := strings.Split(section, "```")
 	_, args, _ := strings.Cut(blocks[3], "sluice.yaml")
 	r := simulated(t, strings.TrimPrefix(blocks[1], "yaml"), strings.Fields(args)...)
-	if r.code != 0 || "\n"+r.out != blocks[5] {
+	if r.code != 0 || "text\n"+r.out != blocks[5] {
 		t.Errorf("exit code %d, %s\n%s", r.code, r.err, r.out)
 	}
 }

@@ -1,4 +1,4 @@
-# The master of a broker pair; broker-slave.yaml is the other node. See docs/replicate.md.
+# The master of a broker pair; broker-slave.yaml is the other node. See docs/reference/replication.md#manual-fail-over.
 roles: [broker]
 data: /var/lib/sluice
 

@@ -17,5 +17,5 @@ broker:
   store: {segment: 1GiB, max_bytes: 200GiB, max_age: 72h}
   auto_create_topic: false
 
-# To require credentials, add this on every server. See docs/fleet.md.
+# To require credentials, add this on every server. See docs/secure.md.
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}

@@ -1,5 +1,5 @@
 # The slave of a broker pair; broker-master.yaml is the other node. It gets the master's address
-# from the name servers, and serves pulls and queries. See docs/replicate.md.
+# from the name servers, and serves pulls and queries. See docs/reference/replication.md#manual-fail-over.
 roles: [broker]
 data: /var/lib/sluice
 

@@ -1,5 +1,5 @@
 # The master of a pair of edge hosts; edge-slave.yaml is the other node. Replication needs only the
-# LAN. Give producers both addresses, or a virtual IP. See docs/replicate.md.
+# LAN. Give producers both addresses, or a virtual IP. See docs/reference/replication.md#manual-fail-over.
 roles: [sidecar]
 data: /var/lib/sluice
 

@@ -1,5 +1,5 @@
 # The slave of a pair of edge hosts; edge-master.yaml is the other node. It accepts and forwards
-# nothing until it is promoted. See docs/replicate.md.
+# nothing until it is promoted. See docs/reference/replication.md#manual-fail-over.
 roles: [sidecar]
 data: /var/lib/sluice
 

@@ -8,5 +8,5 @@ admin: {listen: 0.0.0.0:9881}
 namesrv:
   listen: 0.0.0.0:9876
 
-# To require credentials, add this on every server. See docs/fleet.md.
+# To require credentials, add this on every server. See docs/secure.md.
 # access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}

@@ -1,3 +1,3 @@
-// Package guides tests what README.md, docs/tutorial.md and docs/fleet.md say: it runs their commands in bash against
-// the built binary, and checks the modes of the files that a node creates.
+// Package guides runs the commands of README.md and of each guide in docs/ in bash against the built binary, and checks
+// the modes of the files that a node creates. CONTRIBUTING.md describes the blocks and marks that a page may have.
 package guides

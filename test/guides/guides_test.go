@@ -1,25 +1,52 @@
-//go:build system
+//go:build system && !race
 
 package guides
 
 import (
-	"os"
+	"fmt"
+	"path/filepath"
 	"testing"
 
-	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testbin"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+// readerSetup gives a session what the pages expect: nats-server, and a "make build" that provides the binary under test.
+// Small segments keep the brokers cheap.
+const readerSetup = `export PATH=$PATH:'%s' EXAMPLES='%s' SLUICE_BROKER_STORE_SEGMENT=32MiB
+make() { [ "$*" = build ] && mkdir bin && ln -s "$(command -v sluice)" bin/sluice; }`
 
-func TestTutorial(t *testing.T) {
-	t.Parallel()
-	startShell(t).follow(readSteps(t, "../../docs/tutorial.md", ports{}))
+// exampleSteps forward a message with the example files for RocketMQ and for JetStream.
+var exampleSteps = []step{
+	{commands: `sluice run --set roles=namesrv,broker --set data=core >core.log 2>&1 &
+nats-server -js -a 127.0.0.1 -sd jetstream >nats.log 2>&1 &
+sluice run -c "$EXAMPLES/sidecar-to-rocketmq.yaml" --set data=a --set sidecar.upstreams.core.namesrv=127.0.0.1:9876 >a.log 2>&1 &`},
+	{"sluice status --data a\n", "Status ok ...\n..."},
+	{`curl -fsS -o /dev/null -d hello http://127.0.0.1:9801/v1/topics/demo/messages
+sluice consume demo --group try --from first --count 1 --data core
+kill $!; wait $!
+sluice run -c "$EXAMPLES/sidecar-to-nats.yaml" --set data=b >b.log 2>&1 &`, "hello"},
+	{"sluice status --data b\n", "Status ok ...\n..."},
+	{`exec 4<>/dev/tcp/127.0.0.1/4222
+printf 'CONNECT {}\r\nSUB EDGE.demo 1\r\nPING\r\n' >&4
+grep -q PONG <&4
+curl -fsS -o /dev/null -d hello http://127.0.0.1:9801/v1/topics/demo/messages
+grep -m 1 ^hello <&4`, "hello"},
 }
 
-func TestFleet(t *testing.T) {
-	t.Parallel()
-	s, free := startShell(t), ports{}
-	s.mustRun(free.replace(t, `export SLUICE_NAMESRV_LISTEN=127.0.0.1:9876 SLUICE_BROKER_NAMESRV=127.0.0.1:9876 SLUICE_BROKER_LISTEN=127.0.0.1:10911 \
-SLUICE_SIDECAR_DOORS_ROCKETMQ_LISTEN=127.0.0.1:9800 SLUICE_SIDECAR_DOORS_HTTP_LISTEN=127.0.0.1:9801 SLUICE_BROKER_STORE_SEGMENT=64MiB`))
-	s.follow(readSteps(t, "../../docs/fleet.md", free))
+func TestGuides(t *testing.T) {
+	natsServer, err := testbin.NATSServer.Build(t.TempDir())
+	fixture.Must(t, err)
+	examples, err := filepath.Abs("../../configs/examples")
+	fixture.Must(t, err)
+	sessions := readGuides(t)
+	sessions["examples"] = exampleSteps
+	for name, steps := range sessions {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startShell(t)
+			s.mustRun(fmt.Sprintf(readerSetup, filepath.Dir(natsServer), examples))
+			s.follow(steps)
+		})
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -46,7 +47,7 @@ func TestFileModes(t *testing.T) {
 	s.mustRun("sluice spool export data/broker saved.sluice && sluice spool import saved.sluice imported --segment 8MiB")
 
 	root := filepath.Join(s.dir, "files")
-	must(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+	fixture.Must(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && path != root && info.Mode().Perm()&^0o750 != 0 {
 			t.Errorf("%s has the mode %v", path, info.Mode())
 		}
@@ -74,7 +75,7 @@ func TestFileModes(t *testing.T) {
 func TestPublicStoreIsReported(t *testing.T) {
 	t.Parallel()
 	public, err := os.MkdirTemp("/tmp", "sluice-public-") // other users may be unable to enter TMPDIR
-	must(t, err)
+	fixture.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(public) })
 	s, steps := startShell(t), allRoles(t)
 	s.mustRun("cd " + public)

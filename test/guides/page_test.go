@@ -1,108 +1,128 @@
-//go:build system
-
 package guides
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/test/harness"
 )
 
-// A step is a "sh" block of a page. Its output is the "text" block that follows it, if there is one.
+// A step is some commands for bash, with the output that the page shows for them.
 type step struct{ commands, output string }
 
+// A block is a fenced block of a page. Its mark is the text of an HTML comment on the line before it.
+type block struct{ mark, language, text string }
+
 var (
-	codeBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
-	// address includes example hosts, so that no test contacts one.
-	address = regexp.MustCompile(`(127\.0\.0\.1|[\w.-]+\.example\.com):\d+`)
-	// variable matches what differs between two runs: durations, sizes and message IDs.
-	variable = regexp.MustCompile(`\b(\d+(\.\d+)?(ms|s|m|h))+\b|\b\d+(\.\d+)? [KMG]?i?B\b|\b[0-9A-F]{32}\b`)
-	// report matches a command that changes nothing, and whose output follows the state of a node with a delay.
-	report = regexp.MustCompile(`\A(sluice (status|cluster list|group lag|edge list) ?|openssl s_client ).*\n\z`)
+	fencedBlock = regexp.MustCompile("(?ms)^(?:<!-- ([^\n]*) -->\n)?```(\\w*)\n(.*?)^```$")
+	// strayBlock matches, outside the fenced blocks, code that is indented or fenced in another way.
+	strayBlock = regexp.MustCompile("```|~~~|\n\n(    |\t)")
+	notRun     = regexp.MustCompile(`^not run: \S`)
+	fileName   = regexp.MustCompile(`\A# ([\w-]+\.\w+)\n`)
+	// listings are the languages of blocks that have no commands.
+	listings = []string{"diagram", "go", "ini", "properties", "python", "yaml"}
 )
 
-// ports maps each address that a page names to the loopback address that the test uses instead.
-type ports map[string]string
-
-// replace returns text with the test's addresses, and allocates a free port for each new one.
-func (p ports) replace(t *testing.T, text string) string {
-	return address.ReplaceAllStringFunc(text, func(named string) string {
-		if p[named] == "" {
-			p[named] = harness.FreeAddr(t)
+// parseSteps returns the steps of a page. It fails for a block that may have commands, but would be left out without a reason.
+func parseSteps(page string) (steps []step, err error) {
+	if strayBlock.MatchString(fencedBlock.ReplaceAllString(page, "")) {
+		return nil, errors.New("a code block is indented, or its fence is not three backticks and a language")
+	}
+	var blocks []block
+	for _, found := range fencedBlock.FindAllStringSubmatch(page, -1) {
+		blocks = append(blocks, block{found[1], found[2], found[3]})
+	}
+	for i := 0; i < len(blocks); i++ {
+		b, output := blocks[i], ""
+		if b.language == "sh" && i+1 < len(blocks) && blocks[i+1].language == "text" {
+			i++
+			output = blocks[i].text
 		}
-		return p[named]
-	})
+		more, err := b.steps(output)
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, more...)
+	}
+	return steps, nil
 }
 
-// read returns the text of a file with the test's addresses.
-func (p ports) read(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	must(t, err)
-	return p.replace(t, string(text))
+// steps returns what a reader does with the block.
+func (b block) steps(output string) ([]step, error) {
+	switch {
+	case notRun.MatchString(b.mark):
+		return nil, nil
+	case slices.Contains(listings, b.language):
+		if name := fileName.FindStringSubmatch(b.text); name != nil {
+			return []step{{commands: fmt.Sprintf("cat >%s <<'END'\n%sEND", name[1], b.text)}}, nil
+		}
+		return nil, nil
+	case b.language != "sh":
+		return nil, fmt.Errorf("this %q block is neither run, nor an output, nor marked with <!-- not run: REASON -->:\n%s", b.language, b.text)
+	case b.mark == "":
+		return []step{{b.text, output}}, nil
+	case b.mark == "fails":
+		return []step{{"if {\n" + b.text + "} 2>&1; then false; fi", output}}, nil
+	case b.mark == "keeps running":
+		return []step{{"{\n" + b.text + "} >terminal.log 2>&1 &", output}, {"sluice status --check\n", "..."}}, nil
+	}
+	return nil, fmt.Errorf("unknown mark %q before:\n%s", b.mark, b.text)
 }
 
-// readSteps returns the steps of a page, with the test's addresses.
-func readSteps(t *testing.T, path string, free ports) (steps []step) {
-	page := free.read(t, path)
-	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
-		switch language, content := block[1], block[2]; {
-		case language == "sh":
-			steps = append(steps, step{commands: content})
-		case language == "text" && len(steps) > 0 && steps[len(steps)-1].output == "":
-			steps[len(steps)-1].output = content
-		case language == "text":
-			t.Fatalf("no command belongs to this output:\n%s", content)
+// readGuides returns the steps of the README and of each guide that has any, by the name of the file.
+func readGuides(t *testing.T) map[string][]step {
+	t.Helper()
+	paths, err := filepath.Glob("../../docs/*.md")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("cannot list the guides: %v", err)
+	}
+	guides := map[string][]step{}
+	for _, path := range append(paths, "../../README.md") {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps, err := parseSteps(string(page))
+		if err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+		if len(steps) > 0 {
+			guides[strings.ReplaceAll(strings.TrimPrefix(path, "../../"), "/", "-")] = steps
 		}
 	}
-	if len(steps) == 0 {
-		t.Fatalf("%s has no commands", path)
-	}
-	return steps
+	return guides
 }
 
-// shows reports whether the step shows this output, apart from spacing and variable parts.
-// A line of "..." stands for any number of lines, and "..." within a line for any text.
-func (s step) shows(output string) bool {
-	pattern := `\A`
-	for line := range strings.Lines(normalize(s.output)) {
-		if line == "...\n" {
-			pattern += `(.*\n)*`
-		} else {
-			pattern += strings.ReplaceAll(regexp.QuoteMeta(line), `\.\.\.`, `.*`)
-		}
+func TestEveryCommandBlockIsRunOrHasAReason(t *testing.T) {
+	if len(readGuides(t)) == 0 {
+		t.Error("no guide has commands")
 	}
-	return regexp.MustCompile(pattern + `\z`).MatchString(normalize(output))
 }
 
-// normalize drops empty lines, reduces spaces and masks variable parts.
-func normalize(text string) string {
-	var b strings.Builder
-	for line := range strings.Lines(variable.ReplaceAllString(text, "#")) {
-		if words := strings.Fields(line); len(words) > 0 {
-			b.WriteString(strings.Join(words, " ") + "\n")
-		}
+func TestBlocksBecomeSteps(t *testing.T) {
+	got, err := parseSteps("```yaml\n# a.yaml\nb: c\n```\n```yaml\nd: e\n```\n```sh\nls\n```\nIt prints:\n```text\na.yaml\n```\n" +
+		"<!-- not run: needs Docker -->\n```sh\ndocker ps\n```\n```text\nnone\n```\n")
+	want := []step{{"cat >a.yaml <<'END'\n# a.yaml\nb: c\nEND", ""}, {"ls\n", "a.yaml\n"}}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
-	return b.String()
 }
 
-func TestShownOutputIsCompared(t *testing.T) {
-	const shown = "Backlog  1000 (233 KiB), oldest 2s\n...\ncore  offline  ...\n"
-	for _, c := range []struct {
-		shown, output string
-		want          bool
-	}{
-		{shown, "Backlog 1000 (1.2 MiB), oldest 1m5s\n\na\nb\ncore offline 7 8\n", true},
-		{shown, "Backlog 1000 (233 KiB), oldest 0s\ncore offline 7\n", true},
-		{shown, "Backlog 999 (233 KiB), oldest 2s\ncore offline 7\n", false},
-		{shown, "Backlog 1000 (233 KiB), oldest 2s\ncore online 7\n", false},
-		{shown, "Backlog 1000 (233 KiB), oldest 2s\ncore offline 7\nmore\n", false},
-		{"", "unexpected\n", false},
+func TestBlocksThatWouldNotRunAreRejected(t *testing.T) {
+	for _, page := range []string{
+		"```console\n$ ls\n```\n",
+		"```\nls\n```\n",
+		"```text\nls\n```\n",
+		"<!-- not run: -->\n```sh\nls\n```\n",
+		"1. Run:\n   ```sh\n   ls\n   ```\n",
+		"Run:\n\n    ls\n",
 	} {
-		if got := (step{output: c.shown}).shows(c.output); got != c.want {
-			t.Errorf("%q shows %q: %v, want %v", c.shown, c.output, got, c.want)
+		if _, err := parseSteps(page); err == nil {
+			t.Errorf("accepted:\n%s", page)
 		}
 	}
 }

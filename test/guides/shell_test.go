@@ -4,21 +4,31 @@ package guides
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-// A shell is one bash session in an empty directory, with the binary under test on its PATH.
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// report matches a command that changes nothing, and whose output follows the state of a node with a delay.
+var report = regexp.MustCompile(`\Asluice (status|gaps|group lag|\w+ (list|status))( -.*)?\n\z`)
+
+// reportPause is the time between two runs of a report, each of which starts a process.
+const reportPause = 250 * time.Millisecond
+
+// A shell is one bash session in an empty directory, with the binary under test on its PATH. It has its own network
+// namespace, so it can use the default ports, and reaches no other host.
 type shell struct {
 	t       *testing.T
 	dir     string // where the session starts
@@ -34,9 +44,9 @@ func startShell(t *testing.T) *shell {
 		t.Skip("starts the binary")
 	}
 	pipe, inherited, err := os.Pipe()
-	must(t, err)
+	fixture.Must(t, err)
 	s := &shell{t: t, dir: t.TempDir(), outputs: t.TempDir(), pipe: pipe, codes: bufio.NewReader(pipe)}
-	bash := exec.Command("bash")
+	bash := exec.Command("unshare", "--net", "--map-root-user", "bash")
 	bash.Dir, bash.ExtraFiles = s.dir, []*os.File{inherited}
 	bash.Env = []string{
 		"PATH=" + filepath.Dir(harness.Binary()) + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LC_ALL=C",
@@ -44,10 +54,13 @@ func startShell(t *testing.T) *shell {
 	}
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	s.input, err = bash.StdinPipe()
-	must(t, err)
-	must(t, errors.Join(bash.Start(), inherited.Close()))
+	fixture.Must(t, err)
+	fixture.Must(t, errors.Join(bash.Start(), inherited.Close()))
 	t.Cleanup(func() { s.stop(bash) })
 	s.mustRun("trap 'kill -KILL -$$' EXIT") // in case the test process is killed, which closes the input
+	// "wait" returns 137 for a process that the page has killed on purpose.
+	s.mustRun(`trap '[[ $?/$BASH_COMMAND = 137/wait* ]] || failed=1' ERR`)
+	s.mustRun("ip link set lo up")
 	return s
 }
 
@@ -72,12 +85,12 @@ func (s *shell) stop(bash *exec.Cmd) {
 	})
 }
 
-// run returns the standard output of commands. It fails if the last of them does.
+// run returns the standard output of commands. It fails if any of them does.
 func (s *shell) run(commands string) (string, error) {
 	s.t.Helper()
 	stdout, stderr := filepath.Join(s.outputs, "stdout"), filepath.Join(s.outputs, "stderr")
-	_, err := fmt.Fprintf(s.input, "{\n%s\n} </dev/null >'%s' 2>'%s'; echo $? >&3\n", commands, stdout, stderr)
-	must(s.t, errors.Join(err, s.pipe.SetReadDeadline(time.Now().Add(harness.Patience))))
+	_, err := fmt.Fprintf(s.input, "failed=0; {\n%s\n} </dev/null >'%s' 2>'%s'; echo $(($? ? $? : failed)) >&3\n", commands, stdout, stderr)
+	fixture.Must(s.t, errors.Join(err, s.pipe.SetReadDeadline(time.Now().Add(harness.Patience))))
 	code, err := s.codes.ReadString('\n')
 	output, _ := os.ReadFile(stdout)
 	problems, _ := os.ReadFile(stderr)
@@ -93,7 +106,7 @@ func (s *shell) run(commands string) (string, error) {
 func (s *shell) mustRun(commands string) string {
 	s.t.Helper()
 	output, err := s.run(commands)
-	must(s.t, err)
+	fixture.Must(s.t, err)
 	return output
 }
 
@@ -102,24 +115,36 @@ func (s *shell) mustRun(commands string) string {
 func (s *shell) follow(steps []step) {
 	s.t.Helper()
 	for _, step := range steps {
-		check := func(context.Context) error {
-			output, err := s.run(step.commands)
-			if err == nil && !step.shows(output) {
-				return fmt.Errorf("%s\nprinted:\n%s\nwant:\n%s", step.commands, output, step.output)
-			}
-			return err
+		deadline := time.Now().Add(harness.Patience)
+		err := s.try(step)
+		for err != nil && report.MatchString(step.commands) && time.Now().Before(deadline) {
+			time.Sleep(reportPause)
+			err = s.try(step)
 		}
-		if report.MatchString(step.commands) {
-			must(s.t, harness.Eventually(check))
-		} else {
-			must(s.t, check(s.t.Context()))
-		}
+		fixture.Must(s.t, err)
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+// try runs a step and compares its output.
+func (s *shell) try(step step) error {
+	s.t.Helper()
+	output, err := s.run(step.commands)
+	if err == nil && !step.shows(output) {
+		return fmt.Errorf("%s\nprinted:\n%s\nwant:\n%s", step.commands, output, step.output)
+	}
+	return err
+}
+
+func TestAnyFailedCommandFailsItsStep(t *testing.T) {
+	s := startShell(t)
+	for commands, fails := range map[string]bool{
+		"false\ntrue":                           true,
+		"false && true":                         true,
+		"false || true":                         false,
+		"sleep 600 & kill -9 $!; wait $!; true": false,
+	} {
+		if _, err := s.run(commands); (err != nil) != fails {
+			t.Errorf("%q: error %v, want one: %t", commands, err, fails)
+		}
 	}
 }

@@ -1,3 +1,3 @@
 // Package proxies runs a sidecar behind Debian's tinyproxy, and a core and a NATS server behind nginx with the
-// configuration that docs/fleet.md gives. It needs the tag system, and root for a private /etc/hosts.
+// configuration that docs/reference/security.md gives. It needs the tag system, and root for a private /etc/hosts.
 package proxies

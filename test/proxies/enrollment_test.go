@@ -84,13 +84,14 @@ func (h *host) startEdge() {
 	h.start("edge.yaml", h.HTTP)
 }
 
-// readmeSetup returns the arguments of the README's commands for a secure set-up.
-func readmeSetup(t *testing.T) (initialize, token, join []string) {
-	readme, err := os.ReadFile("../../README.md")
+// documentedSetup returns the arguments of the guide's commands for a secure set-up, with their files in the working directory.
+func documentedSetup(t *testing.T) (initialize, token, join []string) {
+	guide, err := os.ReadFile("../../docs/install.md")
 	must(t, err)
-	found := regexp.MustCompile(`(?m)^sluice ((?:init|edge token|join) [^#\n]*)`).FindAllStringSubmatch(string(readme), -1)
+	text := strings.ReplaceAll(string(guide), "/etc/sluice/", "")
+	found := regexp.MustCompile(`sudo sluice ((?:init|edge token|join) .*?\.yaml)`).FindAllStringSubmatch(text, -1)
 	if len(found) != 3 {
-		t.Fatalf("the README's set-up has the commands %q", found)
+		t.Fatalf("the guide's set-up has the commands %q", found)
 	}
 	return strings.Fields(found[0][1]), strings.Fields(found[1][1]), strings.Fields(found[2][1])
 }
@@ -122,9 +123,9 @@ func startSecuredCore(t *testing.T, initialize []string) (hosts []*host) {
 	return hosts
 }
 
-func TestSecureFleetFromTheReadme(t *testing.T) {
+func TestSecureFleetFromTheGuide(t *testing.T) {
 	harness.NeedRoot(t)
-	initialize, token, join := readmeSetup(t)
+	initialize, token, join := documentedSetup(t)
 	proxy := harness.FreeAddr(t)
 	startTinyproxy(t, proxy)
 	cores := startSecuredCore(t, initialize)

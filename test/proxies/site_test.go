@@ -72,7 +72,7 @@ func startTinyproxy(t *testing.T, address string) *harness.Child {
 
 // documentedLocation returns the guide's configuration of nginx, for another path and server.
 func documentedLocation(t *testing.T, path, server string) string {
-	guide, err := os.ReadFile("../../docs/fleet.md")
+	guide, err := os.ReadFile("../../docs/reference/security.md")
 	must(t, err)
 	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(guide)
 	if block == nil {
