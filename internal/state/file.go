@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ type File struct {
 	raw        bool
 	generation int64 // including the changes in a journal
 
+	makeDir    bool                           // the directory may not be durable yet
+	useBallast func(write func() error) error // nil unless the file is padded
+	paddedSize int                            // of the loaded version, or of all three once they have grown
+
 	// The outcome of the last load:
 	sealed int64 // the generation in the snapshot, which each save updates; 0 if it has none
 	backup error // why the backup was used
@@ -47,6 +52,13 @@ func NewFile(fsys segment.FS, path string, log *slog.Logger) *File {
 func NewRawFile(fsys segment.FS, path string, log *slog.Logger) *File {
 	f := NewFile(fsys, path, log)
 	f.raw = true
+	return f
+}
+
+// NewFileWithDir is NewFile for a file whose directory the first Save creates.
+func NewFileWithDir(fsys segment.FS, path string, log *slog.Logger) *File {
+	f := NewFile(fsys, path, log)
+	f.makeDir = true
 	return f
 }
 
@@ -73,7 +85,7 @@ func (f *File) read(parse func(data []byte) error, noted int64) (found bool, err
 			err = parse(data)
 		}
 		if err == nil {
-			f.generation = generationOf(data)
+			f.generation, f.paddedSize = generationOf(data), len(data)
 		}
 		return err
 	})
@@ -207,8 +219,28 @@ func LoadJSON[T any](f *File, check func(*T) error) (*T, error) {
 	return loaded, err
 }
 
+// LoadValue is LoadJSON without a check. It returns the zero value if there is no usable file.
+func LoadValue[T any](f *File) (T, error) {
+	loaded, err := LoadJSON[T](f, nil)
+	return *cmp.Or(loaded, new(T)), err
+}
+
 // Save replaces the file. If it returns nil the new version is durable; otherwise a start finds the old or the new one.
 func (f *File) Save(text Text) error {
+	if f.makeDir {
+		dir := filepath.Dir(f.Path())
+		if err := errors.Join(f.fs.MkdirAll(dir), f.fs.SyncDir(filepath.Dir(dir))); err != nil {
+			return err
+		}
+		f.makeDir = false
+	}
+	if f.useBallast != nil {
+		return f.savePadded(text)
+	}
+	return f.replace(text)
+}
+
+func (f *File) replace(text Text) error {
 	next, err := f.Next(text)
 	if err != nil {
 		return err

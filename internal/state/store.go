@@ -2,10 +2,10 @@ package state
 
 import (
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/longlock"
@@ -25,13 +25,14 @@ type Store struct {
 	root     string
 	log      *slog.Logger
 	manifest manifest
-	failures sync.Map // the health.Problem of each file whose last save failed, by name
 
-	saving   longlock.Mutex
-	file     *File // of the problems
-	changing sync.Mutex
-	problems atomic.Pointer[[]savedProblem] // a published list never changes
-	saved    *[]savedProblem                // the list in the file; guarded by saving
+	saving longlock.Mutex
+	file   *File          // of the problems
+	saved  []savedProblem // the list in the file
+
+	changing sync.Mutex                // never held during I/O
+	problems []savedProblem            // replaced, never changed in place
+	failures map[string]health.Problem // of each file whose last save failed, by name
 }
 
 type savedProblem struct {
@@ -49,8 +50,7 @@ type problemList struct {
 // foreign says that another program has used the directory since, which voids the manifest.
 func OpenStore(fsys segment.FS, root string, foreign bool, log *slog.Logger) (*Store, error) {
 	s := &Store{fs: fsys, root: root, log: log, manifest: manifest{fs: fsys, path: filepath.Join(root, manifestName)}}
-	s.saved = new([]savedProblem)
-	s.problems.Store(s.saved)
+	s.failures = map[string]health.Problem{}
 	if err := s.manifest.load(); err != nil {
 		log.Warn("cannot repair the manifest; deleted or restored state files may go unnoticed", "err", err)
 	}
@@ -67,7 +67,7 @@ func OpenStore(fsys segment.FS, root string, foreign bool, log *slog.Logger) (*S
 		return nil, err
 	}
 	if loaded != nil { // the list in memory has at most the loss of this file
-		s.saved = &loaded.Problems
+		s.saved = loaded.Problems
 		s.change(func(list []savedProblem) []savedProblem { return slices.Concat(loaded.Problems, list) })
 	}
 	s.file = file
@@ -115,18 +115,31 @@ func (s *Store) Follow() error { return s.Forget(isReplicated) }
 
 // Problems returns the losses that have not been dismissed, oldest first, and the failed saves. It never waits for the disk.
 func (s *Store) Problems() []health.Problem {
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	var problems []health.Problem
-	for _, p := range *s.problems.Load() {
+	for _, p := range s.problems {
 		kind := health.Kind{Code: p.Code, Severity: health.Degraded, Fix: p.Fix}
 		problems = append(problems, health.Problem{Kind: kind, Subject: p.Subject, Cause: p.Cause})
 	}
-	s.failures.Range(func(_, failure any) bool {
-		if p, ok := failure.(health.Problem); ok {
-			problems = append(problems, p)
-		}
-		return true
-	})
-	return problems
+	return slices.AppendSeq(problems, maps.Values(s.failures))
+}
+
+// noteSave records the result of a file's last save.
+func (s *Store) noteSave(name string, err error) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	if err == nil {
+		delete(s.failures, name)
+	} else {
+		s.failures[name] = NotSaved.Problemf(name, "cannot save %s: %v", name, err)
+	}
+}
+
+func (s *Store) losses() []savedProblem {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	return s.problems
 }
 
 // Report adds a loss in memory, until Save. It replaces an earlier one with the same code and subject.
@@ -149,7 +162,7 @@ func (s *Store) Report(p health.Problem) {
 func (s *Store) change(edit func(copied []savedProblem) []savedProblem) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	s.problems.Store(new(edit(slices.Clone(*s.problems.Load()))))
+	s.problems = edit(slices.Clone(s.problems))
 }
 
 // DismissProblems durably removes the problems of a subject, or all if it is empty, and returns their number.
@@ -159,16 +172,16 @@ func (s *Store) DismissProblems(subject string) (dismissed int, err error) {
 	defer s.saving.Unlock()
 	for _, p := range s.Problems() {
 		if matches(p.Subject) {
-			s.failures.Delete(p.Subject)
+			s.noteSave(p.Subject, nil)
 			dismissed++
 		}
 	}
-	before := *s.problems.Load()
+	before := s.losses()
 	kept := slices.DeleteFunc(slices.Clone(before), func(p savedProblem) bool { return matches(p.Subject) })
 	if len(kept) == len(before) {
 		return dismissed, nil
 	}
-	if err := s.saveLocked(&kept); err != nil {
+	if err := s.saveLocked(kept); err != nil {
 		return 0, err
 	}
 	s.change(func(list []savedProblem) []savedProblem { // which may have grown meanwhile
@@ -184,7 +197,7 @@ func (s *Store) Save() bool {
 	if s.file == nil { // it is being loaded
 		return false
 	}
-	err := s.saveLocked(s.problems.Load())
+	err := s.saveLocked(s.losses())
 	if err != nil {
 		s.log.Error("cannot save the list of problems; after a restart only this log may name the newest", "err", err)
 	}
@@ -193,11 +206,11 @@ func (s *Store) Save() bool {
 
 // saveLocked saves a list unless the file has it. If that fails, as on a full disk, the manifest says that the file
 // has a later generation, which needs no space. The next start then reports that problems are missing.
-func (s *Store) saveLocked(list *[]savedProblem) error {
-	if slices.Equal(*list, *s.saved) {
+func (s *Store) saveLocked(list []savedProblem) error {
+	if slices.Equal(list, s.saved) {
 		return s.manifest.lower(s.file.generation, problemsName)
 	}
-	if err := s.file.Save(JSON(problemList{*list})); err != nil {
+	if err := s.file.Save(JSON(problemList{list})); err != nil {
 		s.manifest.raise(problemsName, s.file.generation+1)
 		s.manifest.flush()
 		return err

@@ -57,14 +57,14 @@ func (t *Tracker) Noted() int64 {
 func (t *Tracker) Saved(generation int64) {
 	if t.store != nil {
 		t.store.manifest.raise(t.name, generation)
-		t.store.failures.Delete(t.name)
+		t.store.noteSave(t.name, nil)
 	}
 }
 
 // failed notes the failure of a save, and returns it.
 func (t *Tracker) failed(err error) error {
 	if t.store != nil && !segment.NoSpace(err) {
-		t.store.failures.Store(t.name, NotSaved.Problemf(t.name, "cannot save %s: %v", t.name, err))
+		t.store.noteSave(t.name, err)
 	}
 	return err
 }
