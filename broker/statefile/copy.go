@@ -57,5 +57,5 @@ func NewCopy[R, T any]() *Table[R, T] {
 
 // Replace sets all rows of a Table from NewCopy.
 func (t *Table[R, T]) Replace(version protocol.DataVersion, rows map[string]*R) {
-	t.saved.Store(new(View[R]).with(rows, version))
+	t.rows.replace(version, t.untypedRows(rows))
 }

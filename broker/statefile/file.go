@@ -2,14 +2,13 @@
 //
 // A File holds one state of a Go type; internal/state saves and verifies it. A Table puts a File behind rows
 // that are read without a lock and changed by group commit.
+//
+// The generic types only convert to and from jsonFile, rowTable and tree, which have no type parameters. Go compiles
+// every method of a generic type again in each package that reaches it through imported types.
 package statefile
 
 import (
-	"bytes"
-	"errors"
-	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"time"
 
@@ -21,10 +20,7 @@ import (
 // A File holds one state of type T as JSON text. T is a struct whose maps have the
 // rows of a table: a change is a T with some of the rows, and those that are nil
 // are removed. Its methods must not run at the same time.
-type File[T any] struct {
-	file  *state.Journaled
-	check func(*T) error
-}
+type File[T any] jsonFile
 
 // A Streamer is a state that writes its own JSON text in pieces, so that a File never holds all of it
 // in memory. The text must have no line ends, and must be the same on each call during a save.
@@ -35,7 +31,13 @@ type Streamer interface {
 // New returns the File at path; it touches nothing. Check tells whether a
 // decoded state is one: text such as "{}" decodes into every struct.
 func New[T any](fsys segment.FS, path string, log *slog.Logger, check func(*T) error) *File[T] {
-	return &File[T]{file: state.NewJournaled(fsys, path, log), check: check}
+	return &File[T]{file: state.NewJournaled(fsys, path, log), decode: func(text []byte) (any, error) {
+		loaded := new(T)
+		if err := protocol.Unmarshal(text, loaded); err != nil {
+			return nil, err
+		}
+		return loaded, check(loaded)
+	}}
 }
 
 // Load reads the last state that was saved, in strict JSON or in Apache's form
@@ -44,10 +46,8 @@ func New[T any](fsys segment.FS, path string, log *slog.Logger, check func(*T) e
 // that was never saved gives fs.ErrNotExist; when something is there and none of it
 // is whole, the error names both files and what is wrong with each.
 func (f *File[T]) Load() (*T, error) {
-	loaded, err := f.open((*state.File).Read)
-	if loaded == nil && err == nil {
-		err = fmt.Errorf("load %s: %w", f.file.File().Path(), fs.ErrNotExist)
-	}
+	content, err := (*jsonFile)(f).load()
+	loaded, _ := content.(*T)
 	return loaded, err
 }
 
@@ -55,8 +55,8 @@ func (f *File[T]) Load() (*T, error) {
 // reports it to the file's store. Damaged files stay beside it under names that end with .damaged and the time.
 // A state that was never saved is nil. So is one of which nothing is left, and lost is then true.
 func (f *File[T]) LoadOrSetAside(now time.Time) (loaded *T, lost bool, err error) {
-	f.file.File().Now = func() time.Time { return now }
-	loaded, err = f.open((*state.File).Load)
+	content, err := (*jsonFile)(f).loadOrSetAside(now)
+	loaded, _ = content.(*T)
 	return loaded, loaded == nil && f.Lost(), err
 }
 
@@ -66,39 +66,11 @@ func (f *File[T]) Lost() bool { return f.file.File().Loss() != nil }
 // Partial reports whether the last load is Lost or came from the backup.
 func (f *File[T]) Partial() bool { return f.Lost() || f.file.File().Backup() != nil }
 
-func (f *File[T]) open(load func(*state.File, func([]byte) error) (bool, error)) (loaded *T, err error) {
-	found, err := f.file.Open(load, func(data []byte) (err error) {
-		loaded, err = f.decode(data)
-		return err
-	}, func(change []byte) error {
-		return protocol.Unmarshal(change, loaded) // which replaces rows, and does not merge them
-	})
-	if !found {
-		return nil, err
-	}
-	return loaded, err
-}
-
-func (f *File[T]) decode(data []byte) (*T, error) {
-	text := bytes.TrimSpace(data)
-	switch {
-	case len(text) == 0:
-		return nil, errors.New("it is empty")
-	case text[0] != '{':
-		return nil, fmt.Errorf("it begins with %q, not with an object", text[0])
-	}
-	loaded := new(T)
-	if err := protocol.Unmarshal(text, loaded); err != nil {
-		return nil, err
-	}
-	return loaded, f.check(loaded)
-}
-
 // Save makes a change durable; whole returns the state that has it, or nil when that must
 // not be written now. When Save returns nil the new state survives a power cut; after an
 // error a start finds the old or the new state.
 func (f *File[T]) Save(change *T, whole func() *T) error {
-	return f.file.Save(func(w io.Writer) error { return encode(change)(w) }, func() state.Text { return encode(whole()) })
+	return (*jsonFile)(f).save(change, func() any { return whole() })
 }
 
 // TakesWhole tells whether the next Save writes the whole state, and no change.
@@ -107,20 +79,9 @@ func (f *File[T]) TakesWhole() bool { return f.file.TakesWhole() }
 // Settle writes the state whole if only the journal has its last changes, so that
 // the file alone is enough for another program.
 func (f *File[T]) Settle(whole func() *T) error {
-	return f.file.Settle(func() state.Text { return encode(whole()) })
+	return (*jsonFile)(f).settle(func() any { return whole() })
 }
 
 // Rewrite makes a state durable by writing all of it, for a change too large for a line of the
 // journal. The backup and the journals do not have that change until the file is written again.
 func (f *File[T]) Rewrite(whole *T) error { return f.file.Rewrite(encode(whole)) }
-
-// encode returns the text of a state, or nil for nil.
-func encode[T any](v *T) state.Text {
-	if v == nil {
-		return nil
-	}
-	if s, ok := any(v).(Streamer); ok {
-		return s.StreamJSON
-	}
-	return state.Encoded(protocol.Marshal(v))
-}

@@ -25,17 +25,21 @@ const (
 //
 // Without TableOptions.Suspended it is Change.
 func (t *Table[R, T]) ChangeUnlessSuspended(timeout time.Duration, edit func(now *View[R]) (map[string]*R, error)) error {
-	if t.o.Suspended == nil {
-		return t.Change(edit)
+	return t.rows.changeUnlessSuspended(timeout, t.untypedEdit(edit))
+}
+
+func (t *rowTable) changeUnlessSuspended(timeout time.Duration, edit editor) error {
+	if t.suspended == nil {
+		return t.change(edit)
 	}
-	if err := t.o.Suspended(); err != nil {
+	if err := t.suspended(); err != nil {
 		return fmt.Errorf("%w: %w", errPending, err)
 	}
 	b, err := t.stage(edit)
-	if err != nil {
+	if b == nil {
 		return err
 	}
-	b.saver.Do(func() { go t.save(b) }) // at most two run: one saves, and one waits with the next batch
+	done := b.Start()
 	poll := time.NewTicker(suspensionPoll)
 	defer poll.Stop()
 	for {
@@ -43,23 +47,25 @@ func (t *Table[R, T]) ChangeUnlessSuspended(timeout time.Duration, edit func(now
 			return errPending
 		}
 		select {
-		case <-b.finished:
-			return b.err
+		case <-done:
+			return b.Flush()
 		case <-poll.C:
 		}
-		if err := t.o.Suspended(); err != nil {
+		if err := t.suspended(); err != nil {
 			return fmt.Errorf("%w: %w", errPending, err)
 		}
 	}
 }
 
 // Delayed reports whether ChangeUnlessSuspended with ShortWait would be postponed at once.
-func (t *Table[R, T]) Delayed() bool {
-	return t.o.File == nil || t.o.Suspended != nil && (t.o.Suspended() != nil || t.savingFor(ShortWait))
+func (t *Table[R, T]) Delayed() bool { return t.rows.delayed() }
+
+func (t *rowTable) delayed() bool {
+	return t.file == nil || t.suspended != nil && (t.suspended() != nil || t.savingFor(ShortWait))
 }
 
 // savingFor reports whether a save has been running for at least d.
-func (t *Table[R, T]) savingFor(d time.Duration) bool {
+func (t *rowTable) savingFor(d time.Duration) bool {
 	began := t.saveBegan.Load()
 	return began != nil && time.Since(*began) >= d
 }

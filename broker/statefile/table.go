@@ -2,9 +2,6 @@ package statefile
 
 import (
 	"iter"
-	"maps"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -15,15 +12,10 @@ import (
 // whoever made it, only once it is saved. Changes made while a save is under way
 // share the next one. All methods may be called at any time from any goroutine.
 type Table[R, T any] struct {
-	o     TableOptions[R, T]
-	saved atomic.Pointer[View[R]]
-
-	mu     sync.Mutex
-	staged *View[R]  // saved plus the changes not yet saved; never handed out
-	latest *batch[R] // of the newest change
-
-	saving    sync.Mutex                // held over a save; taken before mu
-	saveBegan atomic.Pointer[time.Time] // nil while no save runs
+	rows *rowTable
+	// NewTable sets these conversions, so that only its caller compiles them.
+	untypedRows func(map[string]*R) rowChanges
+	untypedEdit func(func(*View[R]) (map[string]*R, error)) editor
 }
 
 // TableOptions are what a Table does not know about its rows.
@@ -39,38 +31,42 @@ type TableOptions[R, T any] struct {
 	Suspended func() error
 }
 
-// batch is a set of changes that one save makes durable.
-type batch[R any] struct {
-	rows  map[string]*R
-	taken bool // a save has begun; later changes go into the next batch (mu)
-	done  bool // (saving)
-	err   error
-
-	finished chan struct{} // closed when done is set
-	saver    sync.Once     // starts a goroutine that saves the batch
-}
-
-func emptyBatch[R any]() *batch[R] {
-	b := &batch[R]{taken: true, finished: make(chan struct{})}
-	b.finish(nil)
-	return b
-}
-
-func (b *batch[R]) finish(err error) {
-	b.done, b.rows, b.err = true, nil, err
-	close(b.finished)
-}
-
 // NewTable returns a Table that has the rows that the file was loaded with.
 func NewTable[R, T any](version protocol.DataVersion, rows map[string]*R, o TableOptions[R, T]) *Table[R, T] {
-	t := &Table[R, T]{o: o, latest: emptyBatch[R]()}
-	t.staged = new(View[R]).with(rows, version)
-	t.saved.Store(t.staged)
-	return t
+	form := func(version protocol.DataVersion, rows iter.Seq2[string, any]) any {
+		return o.Form(version, func(yield func(string, *R) bool) {
+			rows(func(name string, row any) bool {
+				typed, _ := row.(*R)
+				return yield(name, typed)
+			})
+		})
+	}
+	t := &rowTable{file: (*jsonFile)(o.File), form: form, onSaved: o.Saved, now: o.Now, suspended: o.Suspended}
+	t.init(version, untypedRows(rows))
+	return &Table[R, T]{t, untypedRows[R], untypedEdit[R]}
+}
+
+func untypedRows[R any](rows map[string]*R) rowChanges {
+	untyped := make(rowChanges, len(rows))
+	for name, row := range rows {
+		if row == nil {
+			untyped[name] = nil
+		} else {
+			untyped[name] = row
+		}
+	}
+	return untyped
+}
+
+func untypedEdit[R any](edit func(*View[R]) (map[string]*R, error)) editor {
+	return func(now *tree) (rowChanges, error) {
+		rows, err := edit((*View[R])(now))
+		return untypedRows(rows), err
+	}
 }
 
 // View returns the newest saved state.
-func (t *Table[R, T]) View() *View[R] { return t.saved.Load() }
+func (t *Table[R, T]) View() *View[R] { return (*View[R])(t.rows.saved.Load()) }
 
 // Change asks edit what to change of the newest state, saved or not, and returns
 // when that is saved: rows to set, and nil for those to remove. When edit changes
@@ -80,91 +76,9 @@ func (t *Table[R, T]) View() *View[R] { return t.saved.Load() }
 // When a save fails, all changes that are not yet saved are undone and get its
 // error.
 func (t *Table[R, T]) Change(edit func(now *View[R]) (map[string]*R, error)) error {
-	b, err := t.stage(edit)
-	if err != nil {
-		return err
-	}
-	t.save(b)
-	return b.err
-}
-
-// save returns when b is done.
-func (t *Table[R, T]) save(b *batch[R]) {
-	t.saving.Lock()
-	defer t.saving.Unlock()
-	if !b.done {
-		t.saveLocked(b)
-	}
-}
-
-// stage applies edit and returns the batch that its caller must see through.
-func (t *Table[R, T]) stage(edit func(*View[R]) (map[string]*R, error)) (*batch[R], error) {
-	if t.o.File == nil {
-		return nil, ErrReadOnly
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	rows, err := edit(t.staged)
-	if err != nil {
-		return nil, err
-	}
-	if len(rows) == 0 {
-		return t.latest, nil
-	}
-	if t.latest.taken {
-		t.latest = &batch[R]{rows: make(map[string]*R, len(rows)), finished: make(chan struct{})}
-	}
-	maps.Copy(t.latest.rows, rows)
-	t.staged = t.staged.with(rows, t.staged.version.Next(t.o.Now().UnixMilli()))
-	return t.latest, nil
-}
-
-// saveLocked saves and publishes everything staged. The caller holds saving and
-// has found b undone, so b is the latest batch and nobody has taken it.
-func (t *Table[R, T]) saveLocked(b *batch[R]) {
-	t.mu.Lock()
-	b.taken = true
-	next := t.staged
-	t.mu.Unlock()
-
-	began := time.Now()
-	t.saveBegan.Store(&began)
-	err := t.o.File.Save(t.o.Form(next.version, maps.All(b.rows)), func() *T { return t.form(next) })
-	t.saveBegan.Store(nil)
-	defer b.finish(err)
-	if err != nil {
-		t.undoLocked(b, err)
-		return
-	}
-	t.saved.Store(next)
-	if t.o.Saved != nil {
-		t.o.Saved()
-	}
-}
-
-func (t *Table[R, T]) form(v *View[R]) *T { return t.o.Form(v.version, v.All()) }
-
-// undoLocked takes back what is staged after the save of b failed, and with it
-// what was staged on top of b meanwhile.
-func (t *Table[R, T]) undoLocked(b *batch[R], err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.staged = t.saved.Load()
-	if t.latest != b {
-		t.latest.taken = true
-		t.latest.finish(err)
-	}
-	t.latest = emptyBatch[R]()
+	return t.rows.change(t.untypedEdit(edit))
 }
 
 // Settle leaves the table in its file alone, see File.Settle: for the end of a
 // process.
-func (t *Table[R, T]) Settle() error {
-	t.mu.Lock()
-	latest := t.latest
-	t.mu.Unlock()
-	t.save(latest) // its caller may have stopped waiting
-	t.saving.Lock()
-	defer t.saving.Unlock()
-	return t.o.File.Settle(func() *T { return t.form(t.saved.Load()) })
-}
+func (t *Table[R, T]) Settle() error { return t.rows.settle() }

@@ -28,14 +28,14 @@ func mappingFileOf(fsys segment.FS, table string) mappingFile {
 	return mappingFile{fsys, filepath.Join(filepath.Dir(table), "topicQueueMapping.json")}
 }
 
-func (t *Table) openMappingFile() *statefile.File[apacheMappings] {
+func openMappingFile(t *Table) *statefile.File[apacheMappings] {
 	return statefile.New(t.apache.fs, t.apache.path, t.o.Logger, func(*apacheMappings) error { return nil })
 }
 
 // importMappings adds the mappings of Apache's file to a table that another program wrote last. They are saved
 // in one change with topicsFile.HasMappings, so after a power cut a start imports all of them or none.
 func (t *Table) importMappings() error {
-	loaded, err := t.openMappingFile().Load()
+	loaded, err := openMappingFile(t).Load()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (t *Table) exportMappings() error {
 	if _, err := t.apache.fs.Stat(t.apache.path); len(all.Mappings) == 0 && err != nil {
 		return nil
 	}
-	file := t.openMappingFile()
+	file := openMappingFile(t)
 	if _, _, err := file.LoadOrSetAside(t.o.Now()); err != nil {
 		return err
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// repair makes every stored message readable. The repaired rows are in effect even if they cannot be
+// applyRepairs makes every stored message readable. The repaired rows are in effect even if they cannot be
 // saved, because a full disk must not keep consumers from emptying it.
-func (t *Table) repair(options statefile.TableOptions[Topic, topicsFile]) {
+func applyRepairs(t *Table, options statefile.TableOptions[Topic, topicsFile]) {
 	repaired := t.repairedRows()
 	if len(repaired) == 0 {
 		return

@@ -138,7 +138,7 @@ func Open(fsys segment.FS, path string, o Options) (*Table, error) {
 		}
 	}
 	if repair {
-		t.repair(options)
+		applyRepairs(t, options)
 	}
 	if err := t.rows.Change(t.systemChanges); err != nil {
 		return nil, fmt.Errorf("topics: %w", err)

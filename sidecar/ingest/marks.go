@@ -17,8 +17,6 @@ type markingEngine interface {
 	ForgetPosition(cursor landing.ID)
 }
 
-var _ markingEngine = (*broker.Broker)(nil)
-
 // appendMarks appends the mark of each message, unless none has one.
 func appendMarks(dst []landing.Mark, messages []Message) []landing.Mark {
 	if slices.ContainsFunc(messages, func(m Message) bool { return m.Mark.Kind != 0 }) {

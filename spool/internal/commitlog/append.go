@@ -299,7 +299,7 @@ func (w *writer) endSegment() error {
 		return w.log.WriteError(err)
 	}
 	w.log.recent.addBlank(w.end, next.Base())
-	w.log.verifier.full.Store(w.segment.Base(), &fullSegment{blank: w.end})
+	w.log.verifier.full.add(w.segment.Base(), w.end)
 	w.segment = next
 	w.setEnd(next.Base())
 	w.log.Preparer.Notify()

@@ -62,7 +62,7 @@ func (l *Log) RetireFirst() error {
 	if err := l.saveExtent(first.End(), l.checkpoint.Extent().Held); err != nil {
 		return err
 	}
-	l.verifier.full.Delete(first.Base())
+	l.verifier.full.remove(first.Base())
 	return l.segments.RetireFirst()
 }
 

@@ -40,7 +40,7 @@ type verifier struct {
 
 	newest   atomic.Int64 // offset of a record of the last write
 	verified atomic.Int64 // newest at the last check; an older copy of the file lacks it, even after further writes
-	full     sync.Map     // *fullSegment by base, for the segments that this process has ended
+	full     fullSegments
 
 	dueAt int64 // of the next flush's check, in the stallWatch's time; only the running flush uses it
 
@@ -176,9 +176,8 @@ func (v *verifier) checkSegment(seg *segment.Segment) error {
 		if err != nil {
 			return err
 		}
-		value, _ := v.full.Load(seg.Base())
-		full, ok := value.(*fullSegment)
-		if !ok || full.modified.Equal(info.ModTime()) {
+		full := v.full.get(seg.Base())
+		if full == nil || full.modified.Equal(info.ModTime()) {
 			return nil
 		}
 		full.modified = info.ModTime()
@@ -219,4 +218,31 @@ func (v *verifier) statAtLeast(path string, size int64) (fs.FileInfo, error) {
 		err = fmt.Errorf("%s %w", path, errChanged)
 	}
 	return info, err
+}
+
+// fullSegments has the segments that this process has ended. It is safe for concurrent use.
+type fullSegments struct {
+	mu     sync.Mutex
+	byBase map[int64]*fullSegment
+}
+
+func (s *fullSegments) add(base, blank int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byBase == nil {
+		s.byBase = map[int64]*fullSegment{}
+	}
+	s.byBase[base] = &fullSegment{blank: blank}
+}
+
+func (s *fullSegments) get(base int64) *fullSegment {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byBase[base]
+}
+
+func (s *fullSegments) remove(base int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byBase, base)
 }
