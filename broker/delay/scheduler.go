@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -124,25 +125,16 @@ func (s *Scheduler) Close() error { return s.timer.check.close() }
 
 // keep saves progress.
 func (s *Scheduler) keep(ctx context.Context) error {
-	ticker := s.o.Spool.Activity().NewTicker(saveInterval) // all progress follows an append
-	defer ticker.Stop()
-	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.Next():
-		}
+	save := func() error {
 		s.timer.taken.tick(saveInterval)
 		s.timer.delivered.tick(saveInterval)
-		err := errors.Join(s.levels.save(), s.timer.save(false))
-		if err != nil && !failing {
-			s.o.Logger.Error("progress of delayed messages cannot be saved; trying on", "err", err)
-		}
-		if failing = err != nil; failing {
-			s.o.Spool.Activity().Note()
-		}
+		return errors.Join(s.levels.save(), s.timer.save(false))
 	}
+	state.NewSaver(state.SaverOptions{
+		Save: save, Interval: saveInterval, Activity: s.o.Spool.Activity(), // all progress follows an append
+		Logger: s.o.Logger, Subject: "the progress of delayed messages", Effect: "retrying",
+	}).Loop(ctx)
+	return nil
 }
 
 var (

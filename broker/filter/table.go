@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -92,22 +92,14 @@ func OpenTable(fsys segment.FS, path string, o TableOptions) (*Table, error) {
 
 // Run follows the consumers until ctx ends, and leaves the table complete in its file.
 func (t *Table) Run(ctx context.Context) error {
-	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			if err := t.rows.Settle(); err != nil {
-				return fmt.Errorf("filters: %w", err)
-			}
-			return nil
-		case <-wake.Tick(refreshInterval):
-		}
-		err := t.refresh()
-		if err != nil && !failing {
-			t.o.Logger.Error("the consumers' filters cannot be saved; trying on", "err", err)
-		}
-		failing = err != nil
+	state.NewSaver(state.SaverOptions{
+		Save: t.refresh, Interval: refreshInterval,
+		Logger: t.o.Logger, Subject: "the consumers' filters", Effect: "retrying",
+	}).Loop(ctx)
+	if err := t.rows.Settle(); err != nil {
+		return fmt.Errorf("filters: %w", err)
 	}
+	return nil
 }
 
 // subscribers are the groups that filter a topic by expressions.

@@ -253,7 +253,7 @@ func (t *Table) saveFirst() error {
 	if err := commit.WaitForResponse(context.Background(), t.o.Spool, t.logEnd(), commit.Flushed); err != nil {
 		return err
 	}
-	return t.o.Spool.UseBallast(t.save)
+	return t.o.Spool.UseBallast(t.saver.Save)
 }
 
 // maxSearch bounds the bytes of log that Find reads for one cursor.

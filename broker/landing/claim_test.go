@@ -90,7 +90,7 @@ func TestARetryAfterAPowerCutAnywhereStoresOnlyWhatIsMissing(t *testing.T) {
 		for ; from < 60; from += 10 {
 			s.put(numbered(Producer, "slot", from, from+10))
 			if from%30 == 10 {
-				must(t, s.save())
+				must(t, s.saver.Save())
 			}
 			must(t, s.o.Spool.Flush(t.Context()))
 		}
@@ -107,7 +107,7 @@ func TestASnapshotBetweenAnAppendAndItsOutcomeMissesNoMark(t *testing.T) {
 	var b spool.Batch
 	_, err := s.stage(&c, &b, request)
 	must(t, errors.Join(err, s.o.Spool.Append(&b)))
-	must(t, s.save())
+	must(t, s.saver.Save())
 	if repeats := s.restart().put(request); len(repeats) != 3 {
 		t.Errorf("%d of 3 messages are recognized", len(repeats))
 	}
@@ -169,7 +169,7 @@ func TestAPositionIsThatOfTheLastRecordAndMayGoBack(t *testing.T) {
 			t.Errorf("%d is a repeat", sequence)
 		}
 		if i%2 == 1 {
-			must(t, s.save())
+			must(t, s.saver.Save())
 		}
 		s = s.restart()
 		if got, fingerprint, ok := s.Position(id); !ok || got != sequence || fingerprint != int64(i) {
@@ -201,7 +201,7 @@ func TestTheWindowIsBoundedInCountAndTime(t *testing.T) {
 		t.Error("the report stays after the flood")
 	}
 	s.passTime(windowTime)
-	must(t, s.save())
+	must(t, s.saver.Save())
 	s = s.restart()
 	if s.passTime(windowTime - time.Second); !known(Producer, "slot") {
 		t.Error("keys have pushed out a producer, or it is forgotten too early")

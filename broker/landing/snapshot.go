@@ -13,7 +13,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/state"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -46,7 +45,11 @@ const (
 func Open(o Options) (*Table, error) {
 	o.MaxCursors = cmp.Or(o.MaxCursors, 1<<18)
 	o.Window = cmp.Or(o.Window, DefaultWindow)
-	t := &Table{o: o, cursors: map[ID]cursor{}, file: state.NewFile(o.FS, o.Path, o.Logger), wanted: make(chan struct{}, 1)}
+	t := &Table{o: o, cursors: map[ID]cursor{}, file: state.NewFile(o.FS, o.Path, o.Logger)}
+	t.saver = state.NewSaver(state.SaverOptions{
+		Save: t.write, Interval: saveInterval, Due: t.tick,
+		Logger: o.Logger, Subject: "the deduplication cursors", Effect: "retrying",
+	})
 	t.keys.limit, t.producers.limit, t.holders = o.Window, o.Window, map[ID]holder{}
 	_, _, limit := o.Spool.Extent()
 	t.replayBytes = min(cmp.Or(limit/4, maxReplay), maxReplay)
@@ -94,7 +97,7 @@ func (t *Table) replay() error {
 	t.keys.load(&savedWindow{})
 	t.producers.load(&savedWindow{})
 	t.saved.Store(noSnapshot)
-	t.want()
+	t.saver.Soon()
 	return t.o.Spool.EachRecord(0, t.follower())
 }
 
@@ -130,25 +133,17 @@ func (t *Table) follow(v *message.View) bool {
 // when retention is about to delete newer marks. One that fails costs the next start
 // time, and is no error.
 func (t *Table) Run(ctx context.Context) error {
-	for stopping := false; !stopping; {
-		due := true
-		select {
-		case <-t.wanted:
-		case <-wake.Tick(saveInterval):
-			t.passTime(saveInterval)
-			due = t.behind() > max(minReplay, replayPerSize*t.size.Load()) || t.failing.Load()
-		case <-ctx.Done():
-			stopping, due = true, t.behind() > 0
-		}
-		if !due {
-			continue
-		}
-		err := t.save()
-		if failed := t.failing.Swap(err != nil); err != nil && !failed {
-			t.o.Logger.Error("landing cursors not saved; trying again", "err", err)
-		}
+	t.saver.Loop(ctx)
+	if t.behind() > 0 {
+		_ = t.saver.Save() // which logs a failure
 	}
 	return nil
+}
+
+// tick ages the windows, and reports whether the log has grown enough for a snapshot.
+func (t *Table) tick() bool {
+	t.passTime(saveInterval)
+	return t.behind() > max(minReplay, replayPerSize*t.size.Load())
 }
 
 // behind is how many bytes of the log a start would read.
@@ -159,11 +154,9 @@ func (t *Table) behind() int64 {
 	return 0
 }
 
-// save writes a snapshot, after the log that it speaks of: no file may know of a message that a
+// write saves a snapshot, after the log that it speaks of: no file may know of a message that a
 // power cut can take back.
-func (t *Table) save() error {
-	t.saving.Lock()
-	defer t.saving.Unlock()
+func (t *Table) write() error {
 	if t.saved.Load() == t.logEnd() {
 		return nil
 	}
@@ -178,10 +171,7 @@ func (t *Table) save() error {
 		return fmt.Errorf("save the landing cursors: %w", err)
 	}
 	t.saved.Store(s.Log)
-	select {
-	case <-t.wanted: // asked for meanwhile; who still needs one asks again
-	default:
-	}
+	t.saver.Include() // Claim needs any snapshot, and the others ask again if this one is too old
 	return nil
 }
 
@@ -217,16 +207,9 @@ func (t *Table) hold(before int64) error {
 	if saved := t.saved.Load(); saved >= before || saved >= t.landed.Load() {
 		return nil
 	}
-	t.want()
-	if t.failing.Load() {
+	t.saver.Soon()
+	if t.saver.Err() != nil {
 		return nil
 	}
 	return errUnsaved
-}
-
-func (t *Table) want() {
-	select {
-	case t.wanted <- struct{}{}:
-	default:
-	}
 }

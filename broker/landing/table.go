@@ -5,7 +5,7 @@
 // durable as its messages, one by one; a snapshot only spares a start the reading of the whole
 // log. It is saved after a flush of that log, so a power cut leaves no cursor ahead of its messages.
 //
-// Lock order: saving, the table, the spool's append lock. The retention hook reads only atomics.
+// Lock order: the saver, the table, the spool's append lock. The retention hook waits for none of them.
 package landing
 
 import (
@@ -19,7 +19,6 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/commit"
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
@@ -40,7 +39,7 @@ type Options struct {
 }
 
 // A Table is the cursors of one broker. It is safe for concurrent use.
-// Lock order: saving, mu, the spool's.
+// Lock order: the saver, mu, the spool's.
 type Table struct {
 	o      Options
 	secret secret
@@ -57,13 +56,11 @@ type Table struct {
 	released        chan struct{} // nil unless a request waits for a claim
 	short           atomic.Bool   // a window is
 
-	saving  longlock.Mutex
-	file    *state.File
-	saved   atomic.Int64 // log offset of the snapshot; noSnapshot
-	landed  atomic.Int64 // log offset behind the last mark
-	size    atomic.Int64 // bytes of the cursors in the last snapshot
-	failing atomic.Bool  // the last save did not succeed
-	wanted  chan struct{}
+	saver  *state.Saver
+	file   *state.File
+	saved  atomic.Int64 // log offset of the snapshot; noSnapshot
+	landed atomic.Int64 // log offset behind the last mark
+	size   atomic.Int64 // bytes of the cursors in the last snapshot
 }
 
 type cursor struct {
@@ -79,7 +76,7 @@ var ErrStale = protocol.Errorf(protocol.LandingStale, "the cursor is not where t
 // answer is final: what is still on its way with an older ticket will not land.
 func (t *Table) Claim(ctx context.Context, id ID) (protocol.OpenLandingResponse, error) {
 	if t.saved.Load() == noSnapshot { // no seal may be in the log before its secret is on disk
-		if err := t.save(); err != nil {
+		if err := t.saver.Save(); err != nil {
 			return protocol.OpenLandingResponse{}, err
 		}
 	}
@@ -136,8 +133,8 @@ func (t *Table) Append(batch *spool.Batch, ticket, after int64, last Mark) error
 }
 
 func (t *Table) wantIfFarBehind() {
-	if t.landed.Load()-t.saved.Load() > t.replayBytes && !t.failing.Load() {
-		t.want()
+	if t.landed.Load()-t.saved.Load() > t.replayBytes && t.saver.Err() == nil {
+		t.saver.Soon()
 	}
 }
 

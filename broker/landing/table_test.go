@@ -119,7 +119,7 @@ func TestCursorAndMessagesAgreeAfterAPowerCutAnywhere(t *testing.T) {
 		for from := int64(0); from < 60; from += 10 {
 			must(t, s.land(ticket, from, from+10))
 			if from%30 == 10 {
-				must(t, s.save())
+				must(t, s.saver.Save())
 			}
 			must(t, s.o.Spool.Flush(t.Context()))
 			durable = from + 10
@@ -167,7 +167,7 @@ func TestForgedMarksAndThoseBehindAHoleMoveNoCursor(t *testing.T) {
 func TestASnapshotWithoutItsLogIsNotBelieved(t *testing.T) {
 	s, dir := fresh(t), t.TempDir()
 	must(t, s.land(s.claim(mine).Ticket, 0, 2))
-	must(t, s.save())
+	must(t, s.saver.Save())
 	must(t, os.Rename(s.o.Path, filepath.Join(dir, "landing.json")))
 	if c := open(t, segment.OS(), dir, spool.FlushSync).claim(mine); c.Next != 0 {
 		t.Errorf("cursor %+v", c)
@@ -189,10 +189,10 @@ func TestMarksAreHeldUntilTheyAreInASnapshot(t *testing.T) {
 	s := fresh(t)
 	must(t, s.hold(1<<20))
 	must(t, s.land(s.claim(mine).Ticket, 0, 2))
-	if s.hold(1<<20) == nil || len(s.wanted) == 0 {
-		t.Error("the only record of a cursor may be deleted, or no snapshot is asked for")
+	if s.hold(1<<20) == nil {
+		t.Error("the only record of a cursor may be deleted")
 	}
-	must(t, s.save())
+	must(t, s.saver.Flush()) // saves only if a snapshot was asked for
 	must(t, s.hold(1<<20))
 }
 

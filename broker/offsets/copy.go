@@ -9,7 +9,6 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/state"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -37,6 +36,10 @@ type Copy struct {
 func NewCopy(fsys segment.FS, path string, store Store, o Options) (*Copy, error) {
 	c := &Copy{table: newTable(o), fs: fsys, store: store, commits: map[queueKey]slaveCommit{}, file: state.NewRawFile(fsys, path, o.Logger)}
 	c.table.overlay = c
+	c.table.saver = state.NewSaver(state.SaverOptions{
+		Save: c.save, Interval: c.table.o.SaveInterval,
+		Logger: o.Logger, Subject: "the offsets committed to this slave", Effect: "retrying",
+	})
 	saved, _, err := loadSlaveCommits(c.file)
 	for _, commit := range saved {
 		if commit.LogOffset > store.End() { // the log was truncated, so the offset may count messages that are gone
@@ -145,21 +148,7 @@ func (c *Copy) Commits() []byte {
 
 // Run saves the slave's own commits every SaveInterval, and when ctx ends. A failure is only logged:
 // its consequence is that consumers may get messages again.
-func (c *Copy) Run(ctx context.Context) {
-	for stopping, failing := false, false; !stopping; {
-		select {
-		case <-ctx.Done():
-			stopping = true
-		case <-wake.Tick(c.table.o.SaveInterval):
-		case <-c.table.saveSoon:
-		}
-		err := c.save()
-		if err != nil && !failing {
-			c.table.o.Logger.Error("cannot save the offsets committed to this slave; retrying", "err", err)
-		}
-		failing = err != nil
-	}
-}
+func (c *Copy) Run(ctx context.Context) { _ = c.table.saver.Run(ctx) }
 
 func (c *Copy) save() error {
 	c.mu.Lock()

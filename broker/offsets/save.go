@@ -7,43 +7,21 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // Run saves the table every SaveInterval when it has changed. When ctx ends it
 // leaves all of it in consumerOffset.json, and returns the error of that.
-func (t *Table) Run(ctx context.Context) error {
-	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return errors.Join(t.Save(), t.settle())
-		case <-wake.Tick(t.o.SaveInterval):
-		case <-t.saveSoon:
-		}
-		err := t.Save()
-		if err != nil && !failing {
-			t.o.Logger.Error("consumer offsets cannot be saved; trying on", "err", err)
-		} else if err == nil && failing {
-			t.o.Logger.Info("consumer offsets are saved again")
-		}
-		failing = err != nil
-	}
-}
+func (t *Table) Run(ctx context.Context) error { return errors.Join(t.saver.Run(ctx), t.settle()) }
 
 // SaveSoon makes Run save now instead of at its next interval. It does not wait.
-func (t *Table) SaveSoon() {
-	select {
-	case t.saveSoon <- struct{}{}:
-	default:
-	}
-}
+func (t *Table) SaveSoon() { t.saver.Soon() }
 
 // Save makes durable what has changed since the last one.
-func (t *Table) Save() error {
-	t.saving.Lock()
-	defer t.saving.Unlock()
+func (t *Table) Save() error { return t.saver.Save() }
+
+// write is the saver's function.
+func (t *Table) write() error {
 	change := newFile(t.Version())
 	saved, last := t.fences.bounds()
 	var taken [shards][]*progress
@@ -109,8 +87,8 @@ func (s *shard) giveBack(taken []*progress) {
 }
 
 func (t *Table) settle() error {
-	t.saving.Lock()
-	defer t.saving.Unlock()
+	t.saver.Lock()
+	defer t.saver.Unlock()
 	if err := t.saveAfterFirst(t.file.Settle); err != nil {
 		return fmt.Errorf("offsets: %w", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -70,10 +71,8 @@ type Table struct {
 	resets  atomic.Int64 // queues with an offset that waits for its group
 	version versionCell
 
-	saveSoon chan struct{} // one token: save without waiting for the interval
-
-	saving sync.Mutex // held over a save; taken before any shard
-	file   *statefile.File[offsetsFile]
+	saver *state.Saver // locked before any shard
+	file  *statefile.File[offsetsFile]
 }
 
 // key names what a group has read of a topic.
@@ -124,7 +123,10 @@ func newTable(o Options) *Table {
 	}
 	t := &Table{o: o, seed: maphash.MakeSeed()}
 	t.fences.load(nil)
-	t.saveSoon = make(chan struct{}, 1)
+	t.saver = state.NewSaver(state.SaverOptions{
+		Save: t.write, Interval: o.SaveInterval,
+		Logger: o.Logger, Subject: "consumer offsets", Effect: "retrying",
+	})
 	for i := range t.shards {
 		t.shards[i].offsets = map[key]*progress{}
 	}
@@ -444,7 +446,7 @@ func (t *Table) RemoveGroup(group string) error {
 }
 
 func (t *Table) remove(scope string, from []shard, match func(key) bool) error {
-	t.saving.Lock() // so that no save has the fence without the removal
+	t.saver.Lock() // so that no save has the fence without the removal
 	t.addFence(scope, 0)
 	removed, unsaved := false, false
 	for i := range from {
@@ -462,7 +464,7 @@ func (t *Table) remove(scope string, from []shard, match func(key) bool) error {
 		unsaved = unsaved || len(s.changed) > 0
 		s.mu.Unlock()
 	}
-	t.saving.Unlock()
+	t.saver.Unlock()
 	if removed {
 		t.nextVersion()
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -129,28 +130,18 @@ func (s *Service) Save() error { return errors.Join(s.keeper.save(), s.orders.sa
 // keep saves what is in flight, and then the offsets, so that little of what was
 // acknowledged comes again after a crash.
 func (s *Service) keep(ctx context.Context) error {
-	ticker := s.Spool.Activity().NewTicker(s.SaveEvery)
-	defer ticker.Stop()
-	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.Next():
-		}
+	save := func() error {
 		s.orders.expire(s.clock.now())
-		save := s.Save
 		if s.moved.Swap(false) {
-			save = s.Offsets.Save // which saves this first
+			return s.Offsets.Save() // which saves this first
 		}
-		err := save()
-		if err != nil && !failing {
-			s.Logger.Error("popped messages cannot be saved; trying on", "err", err)
-		}
-		if failing = err != nil; failing {
-			s.Spool.Activity().Note()
-		}
+		return s.Save()
 	}
+	state.NewSaver(state.SaverOptions{
+		Save: save, Interval: s.SaveEvery, Activity: s.Spool.Activity(),
+		Logger: s.Logger, Subject: "popped messages", Effect: "retrying",
+	}).Loop(ctx)
+	return nil
 }
 
 // noteMove makes keep save the offsets.

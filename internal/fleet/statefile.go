@@ -52,52 +52,10 @@ func (t *Table) load(data []byte) error {
 }
 
 // Run saves the table until ctx ends, and once more then. A broker without edges writes no file.
-func (t *Table) Run(ctx context.Context) {
-	failing := false
-	for stopping := false; !stopping; {
-		due := t.awaitSave(ctx)
-		stopping = ctx.Err() != nil
-		if !due && !failing && !t.changed() {
-			continue
-		}
-		err := t.save()
-		if err != nil && !failing {
-			t.o.Logger.Warn("cannot save the list of edges; a restart would list an older one", "err", err)
-		}
-		failing = err != nil
-	}
-}
-
-// awaitSave waits until the next save, and reports whether saveSoon has asked for it.
-func (t *Table) awaitSave(ctx context.Context) (requested bool) {
-	timer := time.NewTimer(saveInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return requested || len(t.added) > 0
-		case <-timer.C:
-			return requested
-		case <-t.added:
-			if !requested {
-				timer.Reset(saveDelay)
-			}
-			requested = true
-		}
-	}
-}
-
-func (t *Table) saveSoon() {
-	select {
-	case t.added <- struct{}{}:
-	default:
-	}
-}
+func (t *Table) Run(ctx context.Context) { _ = t.saver.Run(ctx) }
 
 // changed reports whether an edge was in contact, or may have become quiet, since the last save.
 func (t *Table) changed() bool {
-	t.saving.Lock()
-	defer t.saving.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.entries {
@@ -108,9 +66,7 @@ func (t *Table) changed() bool {
 	return t.savedLive
 }
 
-func (t *Table) save() error {
-	t.saving.Lock()
-	defer t.saving.Unlock()
+func (t *Table) write() error {
 	now := time.Now()
 	edges := t.List()
 	if err := t.file.Save(state.JSON(savedTable{SavedAt: now.UTC(), Edges: edges})); err != nil {

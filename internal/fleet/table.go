@@ -45,15 +45,14 @@ type Options struct {
 	Logger      *slog.Logger
 }
 
-// A Table holds the edges of one broker. It is safe for concurrent use. Lock order: saving, mu.
+// A Table holds the edges of one broker. It is safe for concurrent use. Lock order: the saver, mu.
 type Table struct {
 	o        Options
 	opened   time.Time    // all times in the table are durations since this one
 	unlisted atomic.Int64 // requests of edges that the full table could not add
 	losses   atomic.Int64 // reports that showed a new loss
-	added    chan struct{}
 
-	saving    sync.Mutex
+	saver     *state.Saver // its lock guards the fields below
 	file      *state.File
 	savedAt   time.Duration // when the last saved list was taken
 	savedLive bool          // that list has an edge that is not quiet
@@ -65,10 +64,11 @@ type Table struct {
 // Open loads the saved edges. It logs a file that cannot be read and starts empty: edges report again.
 func Open(o Options) *Table {
 	o.MaxEdges = cmp.Or(o.MaxEdges, MaxEdges)
-	t := &Table{
-		o: o, opened: time.Now(), added: make(chan struct{}, 1),
-		file: state.NewFile(o.FS, o.Path, o.Logger), entries: map[string]*entry{},
-	}
+	t := &Table{o: o, opened: time.Now(), file: state.NewFile(o.FS, o.Path, o.Logger), entries: map[string]*entry{}}
+	t.saver = state.NewSaver(state.SaverOptions{
+		Save: t.write, Delay: saveDelay, Interval: saveInterval, Unaligned: true, Due: t.changed,
+		Logger: o.Logger, Subject: "the list of edges", Effect: "a restart would list an older one",
+	})
 	if _, err := t.file.Load(t.load); err != nil {
 		o.Logger.Error("cannot read the list of edges; each edge is listed again at its next request", "err", err)
 	}
@@ -119,13 +119,13 @@ func (t *Table) report(r *Report, from Peer) error {
 		return err
 	}
 	if e.user != from.User {
-		t.saveSoon()
+		t.saver.Changed()
 	}
 	// If a crash comes before the save, the edge's next report shows the loss again.
 	lostRecently := e.hasLost && now-e.lostAt < saveInterval
 	if e.report(now, &r.Figures, from.User) {
 		if t.losses.Add(1); !lostRecently {
-			t.saveSoon()
+			t.saver.Changed()
 		}
 	}
 	return nil
@@ -141,7 +141,7 @@ func (t *Table) admitLocked(id string, from Peer) (*entry, error) {
 		e = new(entry)
 		e.contact.Store(int64(now))
 		t.entries[strings.Clone(id)] = e
-		t.saveSoon()
+		t.saver.Changed()
 	case !e.accepts(from.User):
 		return e, ErrOtherUser
 	}
@@ -218,8 +218,8 @@ func (t *Table) Forget(id string) (found bool, err error) {
 		return false, nil
 	}
 	e.forgotten.Store(true)
-	if err = t.save(); err != nil {
-		t.saveSoon()
+	if err = t.saver.Save(); err != nil {
+		t.saver.Changed()
 	}
 	return true, err
 }

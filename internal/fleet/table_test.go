@@ -99,7 +99,7 @@ func TestAPowerCutLeavesTheOldOrTheNewList(t *testing.T) {
 	table := Open(o)
 	table.Touch("a", site)
 	table.Touch("b", site)
-	if err := table.save(); err != nil {
+	if err := table.saver.Save(); err != nil {
 		t.Fatal(err)
 	}
 	afterCut := func() *Table {
@@ -157,7 +157,7 @@ func TestADamagedFileStartsAnEmptyList(t *testing.T) {
 	}
 	table := Open(o)
 	table.Touch("a", site)
-	if err := table.save(); err != nil {
+	if err := table.saver.Save(); err != nil {
 		t.Fatal(err)
 	}
 	wantStates(t, Open(o), "a:unreported")
@@ -239,7 +239,7 @@ func TestAnIdBelongsToItsUserUntilItIsForgotten(t *testing.T) {
 		dir := t.TempDir()
 		table, owner, other := Open(options(dir)), Peer{site.Addr, "seven"}, Peer{netip.IPv6Loopback(), "eight"}
 		mustReport(t, table, plant7, owner)
-		if err := table.save(); err != nil {
+		if err := table.saver.Save(); err != nil {
 			t.Fatal(err)
 		}
 		table = Open(options(dir))

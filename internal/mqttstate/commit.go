@@ -3,10 +3,7 @@ package mqttstate
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
-
-	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -14,12 +11,6 @@ const (
 	retryDelay    = time.Second      // after a failed commit
 	clockInterval = 10 * time.Minute // an idle store records the time, so that sessions age across crashes
 )
-
-// An outcome is the result of one commit, shared by all callers of Sync.
-type outcome struct {
-	done chan struct{}
-	err  error // set before done is closed
-}
 
 // A commitContent is what one commit writes. If both fields are nil, there is no session and the file is removed.
 type commitContent struct {
@@ -29,58 +20,25 @@ type commitContent struct {
 
 // Run writes changes until ctx ends, and then the remaining ones. End ctx after the last change of a session.
 func (st *Store) Run(ctx context.Context) {
-	var resolving sync.WaitGroup
-	resolving.Go(func() { st.resolveAbsent(ctx) })
-	for st.awaitWork(ctx) {
-		if st.commit() != nil {
-			wake.Sleep(ctx, retryDelay)
-		}
-	}
-	resolving.Wait()
-	if st.commit() == nil {
-		_ = st.commit() // an empty last frame lets Open tell damage in the one before from a torn end; commit logs errors
+	saves, stopSaving := context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer stopSaving()
+		st.resolveAbsent(ctx)
+	}()
+	if st.saver.Run(saves) == nil {
+		_ = st.saver.Save() // an empty last frame lets Open tell damage in the one before from a torn end
 	}
 	st.journal.close()
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if st.stopped = true; st.next != nil {
-		st.next.err = ErrStopped
-		close(st.next.done)
-	}
 }
 
-// awaitWork waits until a commit is due. It returns false once ctx has ended.
-func (st *Store) awaitWork(ctx context.Context) bool {
-	timer := time.NewTimer(clockInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-st.changed:
-			timer.Reset(commitDelay)
-		case <-st.urgent:
-			return true
-		case <-timer.C:
-			return true
-		case <-ctx.Done():
-			return false
-		}
-	}
-}
-
-// commit makes the current state durable and wakes the callers of Sync.
+// commit makes the current state durable. Only the saver calls it.
 func (st *Store) commit() error {
 	w := st.beginCommit()
-	err := st.write(&w)
-	if err != nil {
-		err = fmt.Errorf("cannot save MQTT sessions: %w", err)
+	if err := st.write(&w); err != nil {
+		st.requeue(w.changes)
+		return fmt.Errorf("cannot save MQTT sessions: %w", err)
 	}
-	before := st.endCommit(&w, err)
-	if err != nil && before == nil {
-		st.logger.Error("cannot save MQTT sessions; withholding acknowledgements that depend on them", "err", err)
-	} else if err == nil && before != nil {
-		st.logger.Info("MQTT sessions are saved again")
-	}
-	return err
+	return nil
 }
 
 // beginCommit captures the changes so far.
@@ -89,10 +47,7 @@ func (st *Store) beginCommit() (w commitContent) {
 	defer st.group.Unlock()
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.schedule()
-	st.running, st.next = st.next, nil
-	drain(st.changed)
-	drain(st.urgent)
+	st.saver.Include()
 	changes, complete := st.backlog, !st.needSnapshot
 	st.backlog.reset()
 	if st.needSnapshot = len(st.state.sessions) == 0; st.needSnapshot {
@@ -124,29 +79,15 @@ func (st *Store) write(w *commitContent) error {
 	return j.append(w.changes)
 }
 
-// endCommit publishes the result of the running commit, and returns that of the previous one.
-func (st *Store) endCommit(w *commitContent, err error) (before error) {
+// requeue leaves the changes of a failed commit to the next one.
+func (st *Store) requeue(changes *encoder) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if err != nil {
-		if st.needSnapshot = st.needSnapshot || w.changes == nil || !st.journal.appendable; st.needSnapshot {
-			st.backlog.reset()
-		} else {
-			w.changes.extend(&st.backlog)
-			st.backlog = *w.changes
-		}
-		st.schedule()
-		st.urgent.Notify()
+	st.needSnapshot = st.needSnapshot || changes == nil || !st.journal.appendable
+	if st.needSnapshot {
+		st.backlog.reset()
+		return
 	}
-	st.running.err = err
-	close(st.running.done)
-	before, st.err, st.running = st.err, err, nil
-	return before
-}
-
-func drain(s wake.Signal) {
-	select {
-	case <-s:
-	default:
-	}
+	changes.extend(&st.backlog)
+	st.backlog = *changes
 }

@@ -45,7 +45,7 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 			expectOneOf(before, after)
 			return nil
 		})
-		must(t, st.commit())
+		must(t, st.saver.Save())
 		expectOneOf(after)
 	}
 }
@@ -68,12 +68,12 @@ func failAtEveryStep(t *testing.T, cause error) {
 		w := newWorkload(st, uint64(failing))
 		for n := range 7 {
 			before := current(st)
-			if w.step(n); st.commit() != nil {
+			if w.step(n); st.saver.Save() != nil {
 				if got := saved(t, cutPower(t, fsys, n)); got != before && got != current(st) {
 					t.Fatalf("failure of operation %d left\n%s", failing, got)
 				}
 				w.change(2)
-				must(t, st.commit())
+				must(t, st.saver.Save())
 			}
 			if got := saved(t, cutPower(t, fsys, n)); got != current(st) {
 				t.Fatalf("failure of operation %d, step %d: got\n%swant\n%s", failing, n, got, current(st))
@@ -136,7 +136,7 @@ func TestNearlyFullDiskNeedsNoSnapshot(t *testing.T) {
 	})
 	for _, full = range []bool{false, true, true, false} {
 		enqueue()
-		if err := st.commit(); (err != nil) != full {
+		if err := st.saver.Save(); (err != nil) != full {
 			t.Fatalf("disk full: %v; commit returned %v", full, err)
 		} else if err == nil {
 			before = current(st)
@@ -154,7 +154,7 @@ func sampleFile(t testing.TB) (data []byte, sessions string) {
 	w := newWorkload(st, 3)
 	for _, changes := range []int{8, 8, 8, 0} {
 		w.change(changes)
-		must(t, st.commit())
+		must(t, st.saver.Save())
 	}
 	return readFile(t, dir), current(st)
 }

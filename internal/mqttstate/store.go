@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -18,9 +17,6 @@ import (
 
 // maxBacklog is the size of unwritten changes, in bytes, beyond which a snapshot replaces them.
 const maxBacklog = 8 << 20
-
-// ErrStopped is the error of a Sync after Run has returned.
-var ErrStopped = errors.New("the MQTT session store has stopped")
 
 // Options configure a Store.
 type Options struct {
@@ -36,8 +32,7 @@ type Store struct {
 	logger      *slog.Logger
 	mark        string
 	journal     journal // Run owns it
-	changed     wake.Signal
-	urgent      wake.Signal
+	saver       *statefiles.Saver
 	interrupted wake.Signal // unresolved has grown
 
 	group sync.RWMutex // Atomically holds it shared, and the start of a commit exclusively
@@ -47,10 +42,6 @@ type Store struct {
 	unresolved   map[intent]struct{} // of absent clients; Run resolves them
 	backlog      encoder             // changes since the last commit began
 	needSnapshot bool                // the file and the backlog do not add up to the state
-	next         *outcome            // nil unless there is something to write
-	running      *outcome
-	err          error // of the last commit
-	stopped      bool
 }
 
 // Open reads the saved sessions. It keeps no file open, so a store that is never run needs no cleanup.
@@ -58,9 +49,13 @@ func Open(o Options) (*Store, Restored, error) {
 	now := time.Now()
 	st := &Store{
 		log: cmp.Or[Log](o.Log, noLog{}), logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
-		journal: journal{fs: segment.Private(cmp.Or(o.FS, segment.OS())), path: filepath.Join(o.Dir, fileName)},
-		changed: wake.NewSignal(), urgent: wake.NewSignal(), interrupted: wake.NewSignal(),
+		journal:     journal{fs: segment.Private(cmp.Or(o.FS, segment.OS())), path: filepath.Join(o.Dir, fileName)},
+		interrupted: wake.NewSignal(),
 	}
+	st.saver = statefiles.NewSaver(statefiles.SaverOptions{
+		Save: st.commit, Delay: commitDelay, Retry: retryDelay, Interval: clockInterval, Unaligned: true,
+		Logger: st.logger, Subject: "MQTT sessions", Effect: "withholding acknowledgements that depend on them",
+	})
 	st.journal.tracker = statefiles.Track(st.journal.fs, st.journal.path, st.logger)
 	t, damage, err := st.journal.load(now)
 	if err != nil {
@@ -75,7 +70,7 @@ func Open(o Options) (*Store, Restored, error) {
 	st.state, st.mark = t, t.mark
 	st.backlog.epoch, st.needSnapshot = st.journal.epoch, !st.journal.appendable
 	if st.journal.exists {
-		st.schedule() // a snapshot, which saves the effect of the downtime; also, what was read may not be durable yet
+		st.saver.Changed() // a snapshot, which saves the effect of the downtime; also, what was read may not be durable yet
 	}
 	return st, restored, nil
 }
@@ -107,33 +102,10 @@ func (st *Store) Atomically(f func()) {
 
 // Sync returns nil once all earlier changes are durable, on a master also on its in-sync slaves.
 // Concurrent calls share one flush. It needs Run.
-func (st *Store) Sync(ctx context.Context) error {
-	st.mu.Lock()
-	awaited, stopped := cmp.Or(st.next, st.running), st.stopped
-	if st.next != nil {
-		st.urgent.Notify()
-	}
-	st.mu.Unlock()
-	switch {
-	case awaited == nil:
-		return nil
-	case stopped:
-		return ErrStopped
-	}
-	select {
-	case <-awaited.done:
-		return awaited.err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
+func (st *Store) Sync(ctx context.Context) error { return st.saver.Sync(ctx) }
 
 // Err returns why the last write failed, or nil if it succeeded.
-func (st *Store) Err() error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.err
-}
+func (st *Store) Err() error { return st.saver.Err() }
 
 // record applies a change and queues it for the file. It needs mu.
 func (st *Store) record(c *change) {
@@ -145,15 +117,7 @@ func (st *Store) record(c *change) {
 		st.backlog.reset()
 		st.needSnapshot = true
 	} else if size > maxBacklog/8 {
-		st.urgent.Notify()
+		st.saver.Soon()
 	}
-	st.schedule()
-}
-
-// schedule makes sure that another commit follows. It needs mu.
-func (st *Store) schedule() {
-	if st.next == nil {
-		st.next = &outcome{done: make(chan struct{})}
-		st.changed.Notify()
-	}
+	st.saver.Changed()
 }

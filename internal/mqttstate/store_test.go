@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	statefiles "github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -21,7 +22,7 @@ func TestSessionsAreRestored(t *testing.T) {
 	st, _ := open(t, Options{Dir: dir})
 	st.SetFeed("commands", "7")
 	a, b := st.Create("a", "alice", time.Hour), st.Create("b", "bob", time.Hour)
-	must(t, st.commit()) // the rest is appended
+	must(t, st.saver.Save()) // the rest is appended
 	a.SetPeer("10.0.0.1")
 	a.Subscribe(Subscription{"x/#", 1, 0})
 	a.Subscribe(Subscription{"x/#", 0x2e, 9})
@@ -40,7 +41,7 @@ func TestSessionsAreRestored(t *testing.T) {
 	b.Received(6, Location{})
 	b.EndReceive(6)
 	b.Disconnect(time.Minute)
-	must(t, st.commit())
+	must(t, st.saver.Save())
 
 	const want = `a alice 10.0.0.1 1h0m0s [{x/# 46 9}] map[]
 will w wills gone  1s 1 true
@@ -63,7 +64,7 @@ b bob  1m0s [] map[5:{2 77  {t 2 1099511627776} 0}]
 			t.Errorf("%s: a new delivery has the id %d", form, id)
 		}
 		next.SetFeed("commands", "7")
-		must(t, next.commit())
+		must(t, next.saver.Save())
 	}
 	if n := bytes.Count(readFile(t, dir), m.Payload); n != 1 {
 		t.Errorf("the payload is stored %d times", n)
@@ -96,7 +97,7 @@ func TestNoFileWithoutSessions(t *testing.T) {
 		must(t, st.Sync(t.Context()))
 		expectNoWrites()
 		stop()
-		if st.Create("late", "", time.Hour); !errors.Is(st.Sync(t.Context()), ErrStopped) {
+		if st.Create("late", "", time.Hour); !errors.Is(st.Sync(t.Context()), statefiles.ErrStopped) {
 			t.Error("Sync after the stop did not fail")
 		}
 	})
@@ -196,11 +197,11 @@ func TestBlockedFlushBlocksOnlySync(t *testing.T) {
 func TestCommitNeverSplitsAGroup(t *testing.T) {
 	st, _, _ := openFaulty(t)
 	a, b := st.Create("a", "", time.Hour), st.Create("b", "", time.Hour)
-	must(t, st.commit())
+	must(t, st.saver.Save())
 	committed := make(chan error)
 	st.Atomically(func() {
 		a.Subscribe(Subscription{Filter: "first"})
-		go func() { committed <- st.commit() }()
+		go func() { committed <- st.saver.Save() }()
 		for st.group.TryRLock() { // until the commit waits
 			st.group.RUnlock()
 			time.Sleep(time.Millisecond)
@@ -219,7 +220,7 @@ func TestFileIsCompacted(t *testing.T) {
 	s, payload := st.Create("a", "", time.Hour), make([]byte, 1<<20)
 	for range 12 {
 		id := s.Enqueue(Delivery{Message: &Message{Payload: payload}, QoS: 1})
-		must(t, st.commit())
+		must(t, st.saver.Save())
 		s.Done(id)
 		if st.journal.size > minGrowth+3<<20 || len(st.state.messages) > 0 {
 			t.Fatalf("the file has %d bytes, and %d messages are in memory", st.journal.size, len(st.state.messages))

@@ -69,7 +69,7 @@ func Open(o Options) (*Edge, error) {
 	}
 	e := &Edge{
 		o: o, epoch: was.Epoch, ledgers: map[string]*forward.Ledger{}, senders: map[string]upstream.Sender{},
-		store: &store{log: o.Logger, file: file, state: was, queued: new(table)}, process: identity.NewProcess(o.ID),
+		store: newStore(file, was, o.Logger), process: identity.NewProcess(o.ID),
 	}
 	_, e.opened, _ = o.Spool.Extent()
 	for name, n := range was.Rows.allNotes() {

@@ -26,7 +26,7 @@ func (f fence) AfterClaim() error {
 // BeforeSend tells the two causes of a failed save apart. With a full disk the barrier passes, and
 // forwarding continues because it frees space. On a deposed master the barrier fails too.
 func (f fence) BeforeSend() error {
-	if !f.store.failing.Load() {
+	if f.store.saver.Err() == nil {
 		return nil
 	}
 	return f.AfterClaim()

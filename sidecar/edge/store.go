@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/forward"
+	statefiles "github.com/sluicemq/sluice/internal/state"
 )
 
 // maxChangeTopics is the number of topics above which a change is saved by rewriting the file. A
@@ -18,67 +18,67 @@ const maxChangeTopics = 1000
 // A store makes rows durable in edge.json. Concurrent callers share one flush. It is safe for
 // concurrent use.
 //
-// Lock order: saving, mu.
+// Lock order: the saver, mu.
 type store struct {
 	log *slog.Logger
 
-	saving  sync.Mutex // held across a save; guards the fields below
+	saver   *statefiles.Saver // its lock guards the fields below
 	file    *statefile.File[state]
 	state   *state // includes unsaved rows; changing it also needs mu, so either lock allows reading
 	unsaved table  // rows of failed saves
 	// unsavedCopies is state.Copies until that has been saved.
 	unsavedCopies *copies
-
-	failing atomic.Bool // the last save failed; set under saving
+	rewrite       bool // the next save must leave no change in the journal
 
 	mu     sync.Mutex
-	queued *table // rows for the next save; replaced when that begins
+	queued table // rows for the next save
+}
+
+func newStore(file *statefile.File[state], loaded *state, log *slog.Logger) *store {
+	s := &store{log: log, file: file, state: loaded}
+	s.saver = statefiles.NewSaver(statefiles.SaverOptions{
+		Save: s.write, Logger: log, Subject: "the edge's delivery state",
+		Effect: "forwarding continues, but a crash now can cause duplicates that are not reported",
+	})
+	return s
 }
 
 // keep applies change to the rows of the next save, and returns when that save has succeeded or
 // failed. The rows of a failed save are part of the following one.
 func (s *store) keep(change func(*table)) {
 	s.mu.Lock()
-	batch := s.queued
-	change(batch)
+	change(&s.queued)
+	batch := s.saver.Changed()
 	s.mu.Unlock()
-
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	s.mu.Lock()
-	if s.queued != batch { // another caller has saved it
-		s.mu.Unlock()
-		return
-	}
-	s.queued = new(table)
-	s.state.Rows.merge(batch)
-	s.mu.Unlock()
-	s.unsaved.merge(batch)
-	s.saveLocked(len(s.unsaved.notes) > maxChangeTopics)
+	_ = batch.Flush() // the saver logs a failure, and the fence acts on it
 }
 
 // keepCopies saves a new list of copies. After a failure it is part of the following save.
 func (s *store) keepCopies(c *copies) {
-	s.saving.Lock()
-	defer s.saving.Unlock()
+	s.saver.Lock()
 	s.state.Copies, s.unsavedCopies = c, c
-	s.saveLocked(false)
+	s.saver.Unlock()
+	_ = s.saver.Save()
 }
 
-// saveLocked makes the unsaved rows durable, in the journal unless rewrite is set.
-func (s *store) saveLocked(rewrite bool) {
-	var err error
-	if rewrite {
+// write makes the queued and the unsaved rows durable. Only the saver calls it.
+func (s *store) write() (err error) {
+	s.mu.Lock()
+	s.saver.Include()
+	rows := s.queued
+	s.queued = table{}
+	s.state.Rows.merge(&rows)
+	s.mu.Unlock()
+	s.unsaved.merge(&rows)
+	if s.rewrite || len(s.unsaved.notes) > maxChangeTopics {
 		err = s.file.Rewrite(s.state)
 	} else {
 		err = s.file.Save(&state{ID: s.state.ID, Epoch: s.state.Epoch, Rows: s.unsaved, Copies: s.unsavedCopies}, func() *state { return s.state })
 	}
 	if err == nil {
-		s.unsaved, s.unsavedCopies = table{}, nil
-	} else if !s.failing.Load() {
-		s.log.Error("the edge's ledger is not saved; forwarding goes on, but a crash now can leave doubles that are not reported", "err", err)
+		s.unsaved, s.unsavedCopies, s.rewrite = table{}, nil, false
 	}
-	s.failing.Store(err != nil)
+	return err
 }
 
 // load returns the notes and ranges of an upstream.
@@ -100,16 +100,18 @@ func (s *store) settle(current func(name string, saved forward.Note) forward.Not
 			}
 		}
 	}
-	s.saving.Lock()
-	defer s.saving.Unlock()
+	s.saver.Lock()
 	s.mu.Lock()
 	s.state.Rows.merge(&changed)
 	s.mu.Unlock()
-	if !changed.empty() || !s.unsaved.empty() || s.unsavedCopies != nil {
-		s.saveLocked(true)
+	if !changed.empty() || s.saver.Err() != nil {
+		s.rewrite = true
+		s.saver.Changed()
 	} else if err := s.file.Settle(func() *state { return s.state }); err != nil {
 		s.log.Warn("the edge's ledger stays in its journal", "err", err)
 	}
+	s.saver.Unlock()
+	_ = s.saver.Flush()
 }
 
 func (s *store) topics() []string {

@@ -97,7 +97,7 @@ func openStore(t *testing.T, fsys segment.FS, dir string) *store {
 	if err != nil || lost {
 		t.Fatalf("lost: %v, %v", lost, err)
 	}
-	return &store{log: log, file: file, state: cmp.Or(loaded, &state{ID: "e"}), queued: new(table)}
+	return newStore(file, cmp.Or(loaded, &state{ID: "e"}), log)
 }
 
 // setSent returns a change that sets Sent in the notes of the topics from first on.

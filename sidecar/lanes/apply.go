@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -170,8 +171,8 @@ func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover
 	return next
 }
 
-func (s *Set) quotaFile(name string) *stateFile[page] {
-	return newStateFile[page](s.o.FS, filepath.Join(s.o.Dir, "link-"+url.PathEscape(name)+".json"), s.o.Logger)
+func (s *Set) quotaFile(name string) *state.File {
+	return state.NewFileWithDir(s.o.FS, filepath.Join(s.o.Dir, "link-"+url.PathEscape(name)+".json"), s.o.Logger)
 }
 
 func (s *Set) newScheduler(name string) *scheduler {

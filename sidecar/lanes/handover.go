@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -189,17 +190,17 @@ func (s *Set) moveCursors(h *handover) error {
 
 // copySplits replaces the heir's splits of a queue, so that messages keep their tracks.
 func (s *Set) copySplits(h *handover, q *spool.Queue) error {
-	saved, err := s.splitsFile(h.from, q).load()
+	saved, err := state.LoadValue[splitsFile](s.splitsFile(h.from, q))
 	if err != nil {
 		return err
 	}
 	file := s.splitsFile(h.to, q)
-	stale, err := file.load()
+	stale, err := state.LoadValue[splitsFile](file)
 	if err != nil || len(saved.Splits)+len(stale.Splits) == 0 {
 		return err
 	}
 	saved.Upstream = h.to
-	return file.save(saved)
+	return file.Save(state.JSON(saved))
 }
 
 // divertFailovers reports the messages that failover upstreams may have received for the old name.
@@ -223,9 +224,9 @@ func (s *Set) inheritQuota(old *scheduler, h *handover) {
 	if old != nil {
 		old.quota.settle()
 	}
-	p, err := s.quotaFile(h.from).load()
+	p, err := state.LoadValue[page](s.quotaFile(h.from))
 	if err == nil && p.Used != nil {
-		err = s.quotaFile(h.to).save(p)
+		err = s.quotaFile(h.to).Save(state.JSON(p))
 	}
 	if err != nil {
 		s.o.Logger.Warn("cannot carry the used budget over to a renamed upstream; it starts from zero", "upstream", h.to, "err", err)

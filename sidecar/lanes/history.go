@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -15,7 +16,7 @@ import (
 // history durably holds what is known about each upstream name beyond the current settings. Changes need
 // Set.operating; reading needs no lock.
 type history struct {
-	file    *stateFile[historyFile]
+	file    *state.File
 	current atomic.Pointer[records]
 	unsaved bool
 }
@@ -49,8 +50,8 @@ type filterUse struct {
 const maxFilterUses = 256
 
 func (h *history) open(fs segment.FS, path string, log *slog.Logger) error {
-	h.file = newStateFile[historyFile](fs, path, log)
-	loaded, err := h.file.load()
+	h.file = state.NewFileWithDir(fs, path, log)
+	loaded, err := state.LoadValue[historyFile](h.file)
 	if err != nil {
 		return fmt.Errorf("cannot read the history of upstreams: %w", err)
 	}
@@ -71,7 +72,7 @@ func (h *history) update(change func(records)) error {
 		return nil
 	}
 	h.current.Store(&next)
-	err := h.file.save(historyFile{next})
+	err := h.file.Save(state.JSON(historyFile{next}))
 	h.unsaved = err != nil
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/state"
 )
 
 const (
@@ -23,7 +25,7 @@ type ledger struct {
 	log *slog.Logger
 
 	saving sync.Mutex // taken before mu
-	file   *stateFile[page]
+	file   *state.File
 	failed time.Time // when a save last did
 
 	mu      sync.Mutex
@@ -48,8 +50,8 @@ type page struct {
 }
 
 // openLedger takes the wall clock in Unix seconds.
-func openLedger(file *stateFile[page], wall int64, log *slog.Logger) *ledger {
-	p, err := file.load()
+func openLedger(file *state.File, wall int64, log *slog.Logger) *ledger {
+	p, err := state.LoadValue[page](file)
 	if err != nil {
 		log.Error("what was used of the daily budget is not known", "err", err)
 	}
@@ -144,7 +146,7 @@ func (d *ledger) page() page {
 
 // write is called with saving held.
 func (d *ledger) write(p page) bool {
-	if err := d.file.save(p); err != nil {
+	if err := d.file.Save(state.JSON(p)); err != nil {
 		d.failed = time.Now()
 		d.log.Warn("the link's profile and its use of the daily budget are not durable", "err", err)
 		return false

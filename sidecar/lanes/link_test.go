@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -134,8 +135,8 @@ func TestAWrongClockGivesNoBudgetBack(t *testing.T) {
 		{now, now + 60, 7}, {now, now + 86400, 0}, {now, 5, 7}, {5, now, 7}, {now, now - 86400, 7},
 	} {
 		simulate(t, func(t *testing.T, s *site) {
-			file := newStateFile[page](s.fs, filepath.Join(s.dir, "link.json"), nil)
-			s.must(file.save(page{Used: map[string]int64{"p": 7}, Elapsed: 3600, Wall: c.saved}))
+			file := state.NewFileWithDir(s.fs, filepath.Join(s.dir, "link.json"), nil)
+			s.must(file.Save(state.JSON(page{Used: map[string]int64{"p": 7}, Elapsed: 3600, Wall: c.saved})))
 			used, _ := openLedger(file, c.opened, slog.New(slog.DiscardHandler)).today("p")
 			want(t, fmt.Sprint(c), used, c.used)
 		})

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -44,7 +45,7 @@ const (
 // between, like a lost file, may send messages on both tracks. None is lost, because no track passes an
 // unsettled message.
 type overtaking struct {
-	file       *stateFile[splitsFile]
+	file       *state.File
 	dirty      bool      // the file may differ from the splits in force
 	saveAfter  time.Time // earliest next save
 	splitAfter time.Time // earliest next split
@@ -68,16 +69,16 @@ type splitsFile struct {
 	Splits   []split `json:"splits"`
 }
 
-func (s *Set) splitsFile(upstream string, q *spool.Queue) *stateFile[splitsFile] {
+func (s *Set) splitsFile(upstream string, q *spool.Queue) *state.File {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d", upstream, q.Topic(), q.ID()))
-	return newStateFile[splitsFile](s.o.FS, filepath.Join(s.o.Dir, fmt.Sprintf("splits-%x.json", sum[:12])), s.o.Logger)
+	return state.NewFileWithDir(s.o.FS, filepath.Join(s.o.Dir, fmt.Sprintf("splits-%x.json", sum[:12])), s.o.Logger)
 }
 
 // openSplits creates the overtaking state and returns the content of its file.
 func (f *forwarder) openSplits() (splitsFile, error) {
 	end := f.queue.Max()
 	f.overtaking = &overtaking{file: f.lane.set.splitsFile(f.lane.upstream, f.queue), reach: [2]int64{end, end}}
-	return f.overtaking.file.load()
+	return state.LoadValue[splitsFile](f.overtaking.file)
 }
 
 // loadSplits reads the splits that the cursor has not passed yet.
@@ -138,7 +139,7 @@ func (f *forwarder) setKeyed(keyed bool) {
 // saveSplits puts splits into force if they can be made durable.
 func (f *forwarder) saveSplits(splits []split) error {
 	o := f.overtaking
-	err := o.file.save(splitsFile{f.lane.upstream, f.queue.Topic(), f.queue.ID(), f.cursor.Life(), splits})
+	err := o.file.Save(state.JSON(splitsFile{f.lane.upstream, f.queue.Topic(), f.queue.ID(), f.cursor.Life(), splits}))
 	if err != nil {
 		if !o.dirty {
 			f.log().Warn("cannot save which messages overtake the backlog; keeping the current order", "err", err)

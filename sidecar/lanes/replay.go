@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -110,10 +111,10 @@ func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, fro
 		group.Go(func() error {
 			s.o.Streams.Passed(f.queue)
 			file := s.splitsFile(f.lane.upstream, f.queue)
-			saved, err := file.load()
+			saved, err := state.LoadValue[splitsFile](file)
 			if err == nil && len(saved.Splits) > 0 {
 				saved.Splits = nil
-				err = file.save(saved)
+				err = file.Save(state.JSON(saved))
 			}
 			if err == nil {
 				finish(f, c.Offset())

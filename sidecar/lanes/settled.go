@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -65,7 +66,7 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 // savedTracks returns the saved splits of a cursor's queue. A cursor also passes the messages of the other
 // track, which the upstream does not have under this source.
 func (s *Set) savedTracks(name string, c *spool.Cursor) *position {
-	saved, err := s.splitsFile(name, c.Queue()).load()
+	saved, err := state.LoadValue[splitsFile](s.splitsFile(name, c.Queue()))
 	if err != nil || saved.Life < c.Life() {
 		return &position{}
 	}

@@ -110,7 +110,6 @@ type Door struct {
 	drops                                 drops
 	rejectedConnections, rejectedMessages atomic.Int64
 	fastReaders, smallReaders, receipts   atomic.Int64 // of all connections and sessions
-	problem                               atomic.Value // string
 }
 
 // New loads retained messages and sessions, and binds the socket. Run or Close must follow.
@@ -165,7 +164,7 @@ func (d *Door) Run(ctx context.Context) {
 	d.restoreSessions(d.restored)
 	d.restored = mqttstate.Restored{}
 	running.Go(func() { sockets.Serve(ctx, d.listener, d.accept) })
-	running.Go(func() { d.keepSaving(ctx) })
+	running.Go(func() { d.retained.saver.Loop(ctx) })
 	for i, f := range d.o.Feeds {
 		running.Go(func() { d.follow(ctx, f, d.feedFrom[i]) })
 	}
@@ -209,7 +208,10 @@ func (d *Door) Apply(s Settings) { d.settings.Store(&s) }
 
 // Figures say how the door is doing.
 func (d *Door) Figures() ingest.Figures {
-	problem, _ := d.problem.Load().(string)
+	problem := ""
+	if err := d.retained.saver.Err(); err != nil {
+		problem = "retained MQTT messages are in memory only, until the disk takes them: " + err.Error()
+	}
 	if err := d.store.Err(); err != nil {
 		problem = err.Error()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -30,7 +31,7 @@ func (c *connection) syncSessions() error {
 		if err == nil {
 			return nil
 		}
-		if c.storing.Err() != nil || errors.Is(err, mqttstate.ErrStopped) {
+		if c.storing.Err() != nil || errors.Is(err, state.ErrStopped) {
 			return errNotSaved
 		}
 	}

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,8 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -29,10 +27,9 @@ type retainedFile struct {
 // one save, see statefile: with everything that was acknowledged.
 type retained struct {
 	limit int // bytes
-	wake  wake.Signal
 
-	saving longlock.Mutex // before mu
-	file   *statefile.File[retainedFile]
+	saver *state.Saver // locked before mu
+	file  *statefile.File[retainedFile]
 
 	mu      sync.Mutex
 	byName  map[string]*publication
@@ -42,7 +39,11 @@ type retained struct {
 }
 
 func loadRetained(fsys segment.FS, dir string, limit int, log *slog.Logger) (*retained, error) {
-	r := &retained{limit: limit, wake: wake.NewSignal(), byName: map[string]*publication{}, unsaved: map[string]*publication{}}
+	r := &retained{limit: limit, byName: map[string]*publication{}, unsaved: map[string]*publication{}}
+	r.saver = state.NewSaver(state.SaverOptions{
+		Save: r.write, Delay: saveAfter, Retry: saveAfter,
+		Logger: log, Subject: "retained MQTT messages", Effect: "keeping them in memory",
+	})
 	r.file = statefile.New(fsys, filepath.Join(dir, "mqttRetained.json"), log, func(f *retainedFile) error {
 		if f.Retained == nil {
 			return errors.New("no table of retained messages")
@@ -127,7 +128,7 @@ func (r *retained) setLocked(name string, p *publication) {
 		r.byName[name] = p
 	}
 	r.unsaved[name] = p
-	r.wake.Notify()
+	r.saver.Changed()
 }
 
 // each calls f under the lock, so that a subscriber never gets a retained message after its successor.
@@ -152,10 +153,8 @@ func (r *retained) each(filter string, f func(*publication)) {
 	}
 }
 
-// save makes all changes so far durable. Who waits for a save shares the next one.
-func (r *retained) save() error {
-	r.saving.Lock()
-	defer r.saving.Unlock()
+// write is the saver's function.
+func (r *retained) write() error {
 	r.mu.Lock()
 	change := r.unsaved
 	r.unsaved = map[string]*publication{}
@@ -173,7 +172,6 @@ func (r *retained) save() error {
 		defer r.mu.Unlock()
 		maps.Copy(change, r.unsaved)
 		r.unsaved = change
-		r.wake.Notify()
 	}
 	return err
 }
@@ -199,27 +197,4 @@ func (d *Door) retainIfRoom(p *publication, client string) {
 }
 
 // saveRetained fails nobody: the messages are in the spool, and sending them again would double them.
-func (d *Door) saveRetained() {
-	problem := ""
-	if err := d.retained.save(); err != nil {
-		problem = "retained MQTT messages are in memory only, until the disk takes them: " + err.Error()
-		d.warn("cannot save retained MQTT messages; keeping them in memory", "err", err)
-	}
-	d.problem.Store(problem)
-}
-
-func (d *Door) keepSaving(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-d.retained.wake:
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(saveAfter):
-			d.saveRetained()
-		}
-	}
-}
+func (d *Door) saveRetained() { _ = d.retained.saver.Flush() }

@@ -1,6 +1,8 @@
 package streams
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -18,15 +20,15 @@ const ledgerFile = "streams.json"
 
 // The ledger is the book and its file. It is read by anybody, and changed under Table.work.
 type ledger struct {
-	file    *stateFile
+	file    *state.File
 	book    atomic.Pointer[book]
 	unsaved bool
 }
 
-func openLedger(f *stateFile) (*ledger, error) {
-	b, err := openState[book](f)
-	l := &ledger{file: f, unsaved: f.size == 0} // it takes its room while there is some
-	l.book.Store(&b)
+func openLedger(f *state.File) (*ledger, error) {
+	b, err := state.LoadJSON[book](f, nil)
+	l := &ledger{file: f, unsaved: b == nil} // it takes its room while there is some
+	l.book.Store(cmp.Or(b, new(book)))
 	return l, err
 }
 
@@ -36,11 +38,11 @@ func (l *ledger) read() *book { return l.book.Load() }
 func (l *ledger) write(change func(*book)) error {
 	b := l.read().clone()
 	change(b)
-	err := l.file.save(b)
+	err := l.file.Save(state.JSON(b))
 	for _, shrink := range []func(){func() { b.forget(0) }, b.condense} {
 		if segment.NoSpace(err) {
 			shrink()
-			err = l.file.save(b)
+			err = l.file.Save(state.JSON(b))
 		}
 	}
 	if l.unsaved = err != nil; l.unsaved { // the file may have either version
@@ -106,9 +108,16 @@ func (t *Table) Dropped() (messages int64, newest time.Time) {
 
 // ReadGaps returns what the ledger in a directory says, and changes nothing there.
 func ReadGaps(dir string) (Gaps, error) {
-	f := &stateFile{file: state.NewFile(segment.OS(), filepath.Join(dir, ledgerFile), nil)}
-	b, err := loadState[book](f, f.file.Read)
-	if err == nil && f.size == 0 {
+	var b book
+	found, err := state.NewFile(segment.OS(), filepath.Join(dir, ledgerFile), nil).Read(func(data []byte) error {
+		var parsed book
+		err := json.Unmarshal(data, &parsed)
+		if err == nil {
+			b = parsed
+		}
+		return err
+	})
+	if err == nil && !found {
 		err = fmt.Errorf("%s has no %s: want the store of a sidecar, such as sluice-data/sidecar", dir, ledgerFile)
 	}
 	return b.report(), err

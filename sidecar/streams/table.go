@@ -6,12 +6,14 @@ import (
 	"log/slog"
 	"math"
 	"net/netip"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -88,10 +90,13 @@ func New(o Options) (*Table, error) {
 		shedding: make(chan struct{}, 1),
 	}
 	var err error
-	if t.ledger, err = openLedger(t.stateFile(ledgerFile)); err != nil {
+	file := func(name string) *state.File {
+		return state.NewPaddedFile(t.o.FS, filepath.Join(t.o.Dir, name), t.log, t.spool.UseBallast)
+	}
+	if t.ledger, err = openLedger(file(ledgerFile)); err != nil {
 		return nil, err
 	}
-	if t.timeline, err = openTimeline(t.stateFile(timelineFile), stats.MaxOffset); err != nil {
+	if t.timeline, err = openTimeline(file(timelineFile), stats.MaxOffset, t.log); err != nil {
 		return nil, err
 	}
 	t.restoreFloors()

@@ -1,10 +1,14 @@
 package streams
 
 import (
+	"cmp"
+	"log/slog"
 	"slices"
 	"sort"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/state"
 )
 
 const (
@@ -20,7 +24,7 @@ const (
 // A timeline says how long records have been in the log. Its clock is monotonic, runs while the
 // sidecar does, and goes on after a start where it was saved. It never makes a record older than it is.
 type timeline struct {
-	file   *stateFile
+	file   *state.File
 	opened time.Time
 	base   time.Duration // the clock then
 	saved  time.Duration // the keeper's
@@ -40,21 +44,22 @@ type timelineState struct {
 	Marks []mark        `json:"marks"`
 }
 
-func openTimeline(f *stateFile, logEnd int64) (*timeline, error) {
-	state, err := openState[timelineState](f)
+func openTimeline(f *state.File, logEnd int64, log *slog.Logger) (*timeline, error) {
+	loaded, err := state.LoadJSON[timelineState](f, nil)
 	if err != nil {
 		return nil, err
 	}
-	l := &timeline{file: f, opened: time.Now(), base: state.Clock, saved: state.Clock, marks: state.Marks}
+	saved := cmp.Or(loaded, new(timelineState))
+	l := &timeline{file: f, opened: time.Now(), base: saved.Clock, saved: saved.Clock, marks: saved.Marks}
 	// A log that lost its end gets new records there, which no later start may take for old ones.
 	i := l.after(logEnd)
 	lost := i < len(l.marks)
 	if lost {
 		l.marks[i].End, l.marks = logEnd, l.marks[:i+1]
 	}
-	if lost || f.size == 0 { // a new file takes its room while there is some
+	if lost || loaded == nil { // a new file takes its room while there is some
 		if err := l.save(); err != nil {
-			f.log.Error("residence times are not saved", "err", err)
+			log.Error("residence times are not saved", "err", err)
 		}
 	}
 	return l, nil
@@ -118,8 +123,8 @@ func (l *timeline) keep(oldest time.Duration) error {
 
 func (l *timeline) save() error {
 	l.mu.Lock()
-	state := timelineState{l.now(), slices.Clone(l.marks)}
+	saved := timelineState{l.now(), slices.Clone(l.marks)}
 	l.mu.Unlock()
-	l.saved = state.Clock
-	return l.file.save(state)
+	l.saved = saved.Clock
+	return l.file.Save(state.JSON(saved))
 }
