@@ -3,12 +3,10 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -21,36 +19,27 @@ const probeWithin = 10 * time.Second
 func (s *Sidecar) Vitals(ctx context.Context, chosen func(upstream string) bool) map[string]error {
 	vitals := map[string]error{"the sidecar": s.Progressing()}
 	probed := s.probe(ctx, chosen)
-	note := func(name, upstream string, err error) {
+	note := func(name, upstream string, part health.Part) {
 		if away, ok := probed[upstream]; ok {
-			vitals[name] = cmp.Or(away, err)
+			vitals[name] = cmp.Or(away, health.Gather(part).Failure())
 		}
 	}
+	// Each subject is asked alone: a report leaves out the lanes that share their upstream's problem.
 	status := s.lanes.Status()
-	for _, u := range status.Upstreams {
-		if u.DailyBudget > 0 && u.UsedToday >= u.DailyBudget { // its link is stopped on purpose
+	for i, u := range status.Upstreams {
+		problems := health.Gather(lanes.Status{Upstreams: status.Upstreams[i : i+1]})
+		if problems.Has(health.BudgetUsed) {
 			delete(probed, u.Name)
 		}
-		note("upstream "+u.Name, u.Name, standstill(u.State, u.LastError))
+		note("upstream "+u.Name, u.Name, problems)
 	}
-	for _, l := range status.Lanes {
-		note("upstream "+l.Upstream+" for topic "+l.Topic, l.Upstream, standstill(l.State, l.LastError))
+	for i, l := range status.Lanes {
+		note("upstream "+l.Upstream+" for topic "+l.Topic, l.Upstream, lanes.Status{Lanes: status.Lanes[i : i+1]})
 	}
 	for _, d := range s.downlinks.Status() {
-		var err error
-		if d.State == downlink.Offline {
-			err = errors.New(d.LastError)
-		}
-		note("upstream "+d.Upstream+" for downlink "+d.Name, d.Upstream, err)
+		note("upstream "+d.Upstream+" for downlink "+d.Name, d.Upstream, d)
 	}
 	return vitals
-}
-
-func standstill(state lanes.State, why string) error {
-	if state == lanes.Offline || state == lanes.Stalled {
-		return fmt.Errorf("%s: %s", state, why)
-	}
-	return nil
 }
 
 // probe asks the upstreams themselves: a lane that has nothing to send is online whatever it leads to.

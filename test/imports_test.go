@@ -27,10 +27,10 @@ var rows = []struct {
 	{"console", []string{"cmd/internal/console", "cmd/internal/rescue"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source", "cmd/internal/monitor"}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats"}},
+	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats", "internal/storestatus"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "internal/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered", "internal/units"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -49,6 +49,8 @@ var neighbours = map[string][]string{
 	"internal/queueepoch":         {"protocol/..."},
 	"internal/metrics/exposition": {"internal/metrics", "internal/version"},
 	"internal/health":             {"internal/longlock", "internal/metrics"},
+	"internal/undelivered":        {"internal/health"},
+	"internal/storestatus":        {"internal/replica"},
 	"cmd/internal/monitor":        {"sidecar/status"},
 	"reload":                      {"configs"},
 	"internal/replica":            {"internal/replica/...", "internal/election"},

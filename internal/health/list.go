@@ -21,6 +21,24 @@ const (
 // A List has the problems of a role or of a process. All rules about status and probes are its methods.
 type List []Problem
 
+// Gather returns a new list with the problems of parts in their order, except that leftovers come last.
+func Gather(parts ...Part) List {
+	var current, leftovers List
+	for _, part := range parts {
+		for _, p := range part.Problems() {
+			if p.Leftover {
+				leftovers = append(leftovers, p)
+			} else {
+				current = append(current, p)
+			}
+		}
+	}
+	return append(current, leftovers...)
+}
+
+// Problems implements Part.
+func (l List) Problems() []Problem { return l }
+
 // Addf appends a problem.
 func (l *List) Addf(k Kind, subject, format string, args ...any) {
 	*l = append(*l, k.Problemf(subject, format, args...))
@@ -83,6 +101,14 @@ func (l List) Ready() error {
 	return cmp.Or(
 		l.find(func(p Problem) bool { return p.Role == "" && p.Severity == Stuck }),
 		l.find(func(p Problem) bool { return p.Role == "" && p.Severity == Refusing }))
+}
+
+// Failure returns the first Problem.Failure, or nil.
+func (l List) Failure() error {
+	if i := slices.IndexFunc(l, func(p Problem) bool { return p.Failure != "" }); i >= 0 {
+		return errors.New(l[i].Failure)
+	}
+	return nil
 }
 
 func (l List) find(chosen func(Problem) bool) error {

@@ -38,6 +38,8 @@ type Kind struct {
 	Code     string   `json:"code"` // lower-case words joined by hyphens
 	Severity Severity `json:"severity"`
 	Fix      string   `json:"fix"` // what an operator does about it
+	// Leftover marks the remains of an earlier fault, which Gather lists after the current faults.
+	Leftover bool `json:"-"`
 }
 
 // The kinds that readers treat specially.
@@ -46,6 +48,9 @@ var (
 	Standby = Kind{Code: "standby", Severity: Refusing, Fix: "None is needed: this slave follows its master."}
 	// Starting is reported by a part whose first contact with a peer has neither succeeded nor failed.
 	Starting = Kind{Code: "starting", Severity: Degraded, Fix: "Wait a moment for the first response."}
+	// BudgetUsed is reported for an upstream whose link is stopped on purpose, so that no probe can reach it.
+	BudgetUsed = Kind{Code: "budget-used", Severity: Degraded,
+		Fix: "Wait for the next day, raise daily_budget, or select another profile."}
 )
 
 // A Problem is one thing that is wrong now, or a loss that nobody has dismissed yet.
@@ -54,6 +59,9 @@ type Problem struct {
 	Subject string `json:"subject,omitempty"` // the file, upstream or other object that has it; may be empty
 	Cause   string `json:"cause"`             // what happened and its consequence; it names the subject
 	Role    string `json:"role,omitempty"`    // set by List.Of; empty for the main role and the process
+	// Failure is the cause without the subject's name. It is set only if a configuration may be at fault: a reload
+	// after which a working subject has such a problem is rolled back.
+	Failure string `json:"-"`
 }
 
 // Problemf returns a problem of this kind with a formatted cause.
@@ -67,4 +75,12 @@ func (p Problem) Line() string {
 		return p.Cause
 	}
 	return p.Role + ": " + p.Cause
+}
+
+// Because returns the end of a cause: a colon and the reason, or nothing if the reason is empty.
+func Because(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return ": " + reason
 }

@@ -11,10 +11,12 @@ import (
 // Process is the role of parts that belong to no role, such as certificates. They count as the main role's.
 const Process = ""
 
-// A Part can have problems.
+// A Part can have problems. It is a running component in a Registry, or a snapshot of one. Snapshots are for problems
+// that take a pass over all topics or must agree with a report's statistics. Probes do not see them, so their
+// severity is at most Degraded.
 type Part interface {
-	// Problems returns the current ones. Probes call it, so it must be cheap and wait for neither a disk nor a
-	// peer. A call may still run after the part was removed from its registry.
+	// Problems returns the current ones. Probes call it on registered parts, so there it must be cheap and wait for
+	// neither a disk nor a peer. A call may still run after the part was removed from its registry.
 	Problems() []Problem
 }
 
@@ -71,9 +73,7 @@ func (r *Registry) Roles(roles ...string) Func {
 	return func() (found []Problem) {
 		for _, e := range r.current() {
 			if slices.Contains(roles, e.role) {
-				for _, part := range e.parts {
-					found = append(found, part.Problems()...)
-				}
+				found = append(found, Gather(e.parts...)...)
 			}
 		}
 		return found

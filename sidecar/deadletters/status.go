@@ -3,6 +3,8 @@ package deadletters
 import (
 	"maps"
 	"slices"
+
+	"github.com/sluicemq/sluice/internal/health"
 )
 
 // Status is what a Store has at one moment.
@@ -75,4 +77,37 @@ func (t tallies) of(upstream string) *UpstreamStatus {
 
 func (s *Store) tally(upstream string, count func(*UpstreamStatus)) {
 	s.update(func() { count(s.totals.of(upstream)) })
+}
+
+var (
+	deadLetters = health.Kind{Code: "dead-letters", Severity: health.Degraded, Leftover: true,
+		Fix: "'sluice dlq list' gives the reasons. Correct them and replay the messages, or drop them."}
+	deadLettersFull = health.Kind{Code: "dead-letters-full", Severity: health.Degraded,
+		Fix: "Replay or drop some with 'sluice dlq', or raise the limits in sidecar.dead_letters."}
+	deadLettersDamaged = health.Kind{Code: "dead-letters-damaged", Severity: health.Degraded, Leftover: true,
+		Fix: "Inspect and remove dead-letters/*.damaged in the store's directory, then restart."}
+	replayWaiting = health.Kind{Code: "replay-waiting", Severity: health.Degraded, Leftover: true,
+		Fix: "Correct the upstream's error. The replay continues by itself."}
+)
+
+// Problems returns a lack of room, and the letters and files that wait for an operator.
+func (s Status) Problems() []health.Problem {
+	var found health.List
+	if s.Full {
+		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a lane waits")
+	}
+	for _, u := range s.Upstreams {
+		if u.Refused > 0 && u.Held == 0 {
+			found.Addf(deadLetters, u.Upstream, "dead letters of upstream %s: %d", u.Upstream, u.Refused)
+		} else if u.Refused > 0 {
+			found.Addf(deadLetters, u.Upstream, "dead letters of upstream %s: %d refused, %d held behind them", u.Upstream, u.Refused, u.Held)
+		}
+		if u.LastError != "" {
+			found.Addf(replayWaiting, u.Upstream, "the replay of dead letters to %s waits: %s", u.Upstream, u.LastError)
+		}
+	}
+	if s.Damaged > 0 {
+		found.Addf(deadLettersDamaged, "", "damaged files of dead letters: %d", s.Damaged)
+	}
+	return found
 }

@@ -1,6 +1,11 @@
 package downlink
 
-import "time"
+import (
+	"cmp"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/health"
+)
 
 // A State says in one word how a downlink does.
 type State string
@@ -30,4 +35,23 @@ type Status struct {
 	Looped    int64     `json:"looped"`  // this edge had sent them up
 	Refused   int64     `json:"refused"` // they can never be stored here
 	Missed    int64     `json:"missed"`  // a RocketMQ upstream deleted them before they were fetched
+}
+
+var (
+	downlinkOffline = health.Kind{Code: "downlink-offline", Severity: health.Degraded,
+		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it."}
+	downlinkBlocked = health.Kind{Code: "downlink-blocked", Severity: health.Degraded,
+		Fix: "Make room in the local topic's stream. Messages wait upstream."}
+)
+
+// Problems returns the problem of a downlink that is not online.
+func (s Status) Problems() []health.Problem {
+	if s.State == Online {
+		return nil
+	}
+	p := downlinkBlocked.Problemf(s.Name, "downlink %s is %s%s", s.Name, s.State, health.Because(s.LastError))
+	if s.State != Blocked {
+		p.Kind, p.Failure = downlinkOffline, cmp.Or(s.LastError, string(s.State))
+	}
+	return health.List{p}
 }

@@ -1,5 +1,7 @@
 package ingest
 
+import "github.com/sluicemq/sluice/internal/health"
+
 // Figures are what only a door itself knows. Counts are since the start.
 type Figures struct {
 	Sources      int64            `json:"sources"`           // open connections, or files that are followed
@@ -27,4 +29,15 @@ func (d *Door) shown() *Figures {
 		return new((*figures)())
 	}
 	return nil
+}
+
+var inputFailing = health.Kind{Code: "input-failing", Severity: health.Degraded,
+	Fix: "Correct the permission, limit or full disk that the error names. It is retried."}
+
+// Problems returns the problem that the input shows in its figures, if any.
+func (s DoorStatus) Problems() []health.Problem {
+	if s.Figures == nil || s.Figures.Problem == "" {
+		return nil
+	}
+	return health.List{inputFailing.Problemf(s.Name, "the %s door: %s", s.Name, s.Figures.Problem)}
 }

@@ -11,13 +11,63 @@ import (
 )
 
 var (
+	upstreamOffline = health.Kind{Code: "upstream-offline", Severity: health.Degraded,
+		Fix: "Correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
+	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
+		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
+	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
+		Fix: "Free disk space: forwarding must store something, such as a dead letter."}
+	routeBlocked = health.Kind{Code: "route-blocked", Severity: health.Degraded,
+		Fix: "Replay or drop the dead letters that 'sluice dlq list' shows."}
+	orphanedBacklog = health.Kind{Code: "orphaned-backlog", Severity: health.Degraded, Leftover: true,
+		Fix: "Restore the lane, or use 'sluice upstream transfer' or 'sluice upstream discard'."}
 	upstreamLoss = health.Kind{Code: "upstream-loss", Severity: health.Degraded,
 		Fix: "Send the messages again if you can. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	reportRejected = health.Kind{Code: "edge-report-rejected", Severity: health.Degraded,
 		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or free the id or make room with 'sluice edge forget'. It is retried within 32 minutes."}
 )
 
-// Problems returns the problems of upstreams that their states do not show. Its cost does not depend on the
+// stateKinds has the states that are problems.
+var stateKinds = map[State]health.Kind{Offline: upstreamOffline, Stalled: upstreamStalled, DiskFull: routeDiskFull, Blocked: routeBlocked}
+
+// Problems returns the problems of the listed upstreams, lanes and orphans. An upstream's problem stands for its
+// lanes that are in the same state.
+func (s Status) Problems() []health.Problem {
+	var found health.List
+	reported := map[string]State{}
+	for _, u := range s.Upstreams {
+		if _, bad := stateKinds[u.State]; bad && u.State != Blocked { // keys are blocked in a lane
+			reported[u.Name] = u.State
+			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError))
+		}
+		if u.DailyBudget > 0 && u.UsedToday >= u.DailyBudget {
+			found.Addf(health.BudgetUsed, u.Name, "upstream %s has used up its daily budget", u.Name)
+		}
+	}
+	for _, l := range s.Lanes {
+		if _, bad := stateKinds[l.State]; bad && reported[l.Upstream] != l.State {
+			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the lane of "+l.Topic+" to "+l.Upstream, l.LastError))
+		}
+	}
+	for _, o := range s.Orphans {
+		if o.Backlog > 0 {
+			found.Addf(orphanedBacklog, o.Upstream+"/"+o.Topic,
+				"a backlog of %d in %s is kept for upstream %s, to which no lane leads any more", o.Backlog, o.Topic, o.Upstream)
+		}
+	}
+	return found
+}
+
+// problem returns the problem of an upstream or a lane in one of stateKinds.
+func (s State) problem(subject, name, reason string) health.Problem {
+	p := stateKinds[s].Problemf(subject, "%s is %s%s", name, s, health.Because(reason))
+	if s == Offline || s == Stalled {
+		p.Failure = string(s) + ": " + reason
+	}
+	return p
+}
+
+// Problems returns the problems of upstreams that Status.Problems lacks. Its cost does not depend on the
 // number of lanes.
 func (s *Set) Problems() []health.Problem {
 	var found health.List

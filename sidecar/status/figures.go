@@ -2,35 +2,19 @@ package status
 
 import (
 	"fmt"
-	"strings"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/units"
 )
 
 // Size shows bytes in the largest unit that fits, and less than 0 as unknown.
-func Size(bytes int64) string {
-	if bytes < 0 {
-		return "? B"
-	}
-	value, units := float64(bytes), []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	for value >= 1024 && len(units) > 1 {
-		value, units = value/1024, units[1:]
-	}
-	return figure(value) + " " + units[0]
-}
+func Size(bytes int64) string { return units.Size(bytes) }
 
 func share(bytes, limit int64) string {
 	if limit <= 0 {
 		return Size(bytes)
 	}
 	return Size(bytes) + " of " + Size(limit)
-}
-
-// figure shows a decimal only where it matters.
-func figure(value float64) string {
-	if value >= 100 {
-		return fmt.Sprintf("%.0f", value)
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0")
 }
 
 // Span shows the two largest units of a duration.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
 // ServeStatus answers 200 with the Report, whatever it says.
@@ -44,8 +45,8 @@ func (m *Monitor) Forwarding() error {
 		return nil
 	}
 	for _, l := range m.from.Lanes.Status().Lanes {
-		if l.Backlog > 0 && halted(l.State) {
-			return errors.New(laneProblem(&l).Cause)
+		if halted(&l) {
+			return errors.New(lanes.Status{Lanes: []lanes.LaneStatus{l}}.Problems()[0].Cause)
 		}
 	}
 	if ask(m.from.DeadLetters).Full {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/internal/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/storestatus"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
@@ -24,16 +25,13 @@ func (r *Report) WriteMetrics(w io.Writer) error {
 
 // CollectStore writes the series of a report from NewStore. Those of its spool and memory get a prefix.
 func (r *Report) CollectStore(s metrics.Series, prefix string) {
-	series{s.Prefixed(prefix)}.spool(r.Spool)
-	series{s.Prefixed(prefix)}.memory(r)
-	series{s}.replication(r.Replication)
+	storestatus.Collect(s, prefix, storestatus.Spool(r.Spool), r.Memory, r.Replication)
 }
 
 // collect writes all series of a report but those for each topic.
 func (r *Report) collect(s series) {
 	s.process(r)
-	s.spool(r.Spool)
-	s.replication(r.Replication)
+	r.CollectStore(s.Series, "")
 	if !r.forwards() {
 		return
 	}
@@ -41,7 +39,6 @@ func (r *Report) collect(s series) {
 	s.delayed(r.Delayed)
 	s.undelivered(r.Remaining())
 	s.doors(r)
-	s.memory(r)
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
 	}
@@ -73,20 +70,6 @@ func (s series) process(r *Report) {
 	s.Count("repeated_messages_total", r.Repeated, "Messages that producers sent again, and that were not stored again.")
 	s.Count("gap_records_total", r.Gaps.Records, "Gap records, which describe lost messages, since the store was created.")
 	s.Count("gap_records_waiting", int64(r.Gaps.Waiting), "Gap records that are not in their topic yet.")
-}
-
-func (s series) spool(st Spool) {
-	s.Flag("spool_writable", st.Writable, "1 while the store accepts messages.")
-	s.Count("spool_bytes", st.Bytes, "Bytes of the commit log's segments on disk.")
-	s.Count("spool_limit_bytes", st.MaxBytes, "Configured size limit of the commit log; 0 means none.")
-	s.Count("spool_unflushed_bytes", st.UnflushedBytes, "Bytes appended and not yet flushed.")
-	s.Count("spool_written_bytes_total", st.WrittenBytes, "Bytes written to the store's files. Divide by the appended bytes for the write amplification.")
-	s.Count("spool_appended_bytes_total", st.AppendedBytes, "Bytes of messages appended to the commit log.")
-	s.Count("spool_losses", st.Losses, "Ranges of the store lost to damage, as listed in losses.json.")
-	s.Count("spool_lost_bytes", st.LostBytes, "Bytes of the commit log lost to damage.")
-	s.Count("spool_index_behind_bytes", st.IndexBehind, "Bytes of the log whose keys are not in the index yet.")
-	s.Put("spool_busy_seconds", st.Busy.Seconds(), "Duration so far of the running write or flush.")
-	s.Count("disk_free_bytes", st.DiskFree, "Free bytes of the store's file system; -1 means unknown.")
 }
 
 func (s series) upstream(u Upstream) {
@@ -185,17 +168,6 @@ func (s series) doors(r *Report) {
 				at.with("cause", cause).Count("door_dropped_total", n, "Messages that the input could not store or deliver.")
 			}
 		}
-	}
-}
-
-func (s series) memory(r *Report) {
-	for _, u := range r.Memory {
-		of := s.with("share", u.Share)
-		of.Count("memory_limit_bytes", u.Limit, "Size of this share of the memory budget.")
-		of.Count("memory_used_bytes", u.Used, "Bytes of the share that requests and connections hold.")
-		of.Count("memory_waiting_requests", int64(u.Waiting), "Requests that wait for memory now.")
-		of.Count("memory_waits_total", u.Waits, "Requests that have had to wait for memory.")
-		of.Count("memory_evictions_total", u.Evictions, "Connections closed because they stalled while others waited for their memory.")
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package status says what is true of a sidecar: one Report from all its parts, as
 // JSON and as Prometheus metrics, and whether it is ready and gets on.
-// See docs/operate.md.
+// The parts decide what is a problem; this package only lists them. See docs/operate.md.
 //
 // Probes must answer while the disk hangs, so a part's Status must not wait for a lock that is held across disk
 // I/O.
@@ -8,7 +8,6 @@ package status
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"math"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/storestatus"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -74,23 +74,27 @@ func (s Sources) ownParts() health.Func {
 
 // A Monitor makes reports. Its methods may be called concurrently, and before Run.
 type Monitor struct {
-	from    Sources
-	serving func() bool // false while a replica runs no service
-	booted  time.Time
-	pulse   pulse
-	lanes   laneSharer
-	inflow  atomic.Pointer[map[string]float64] // messages per second, by topic
+	from   Sources
+	booted time.Time
+	store  *storestatus.Watch
+	lanes  laneSharer
+	inflow atomic.Pointer[map[string]float64] // messages per second, by topic
 }
 
 // New makes a Monitor and starts nothing.
-func New(from Sources) *Monitor { return newMonitor(from, from.Spool.Stats) }
+func New(from Sources) *Monitor {
+	return newMonitor(from, storestatus.Sources{Stats: from.Spool.Stats})
+}
 
-func newMonitor(from Sources, stats func() spool.Stats) *Monitor {
+func newMonitor(from Sources, store storestatus.Sources) *Monitor {
+	store.Parts, store.Replication = from.Health, from.Replication
 	if from.Health == nil {
-		from.Health = from.ownParts()
+		store.Parts = from.ownParts()
 	}
-	m := &Monitor{from: from, booted: time.Now(), pulse: pulse{stats: stats, turn: make(chan struct{}, 1)}}
-	m.serving = func() bool { return true }
+	if from.Lanes != nil {
+		store.Progressing = from.Lanes.Progressing
+	}
+	m := &Monitor{from: from, booted: time.Now(), store: storestatus.NewWatch(store)}
 	m.inflow.Store(new(map[string]float64))
 	return m
 }
@@ -148,42 +152,22 @@ func (m *Monitor) ends() map[string]int64 {
 // Progressing returns an error when a restart is the best that can be done: the disk
 // hangs, a flush has failed, or the dispatcher or a lane is wedged. An upstream that is
 // away and a spool that is full are never a reason. A hung disk delays it by 5 s.
-func (m *Monitor) Progressing() error {
-	_, _, found := m.examine()
-	return found.Progressing()
-}
+func (m *Monitor) Progressing() error { return m.store.Progressing() }
 
 // Ready returns nil while the sidecar is progressing and its spool takes messages.
-func (m *Monitor) Ready() error {
-	_, _, found := m.examine()
-	return found.Ready()
-}
-
-// examine reads the store, and returns the problems that need no pass over all topics. Only they decide probes.
-func (m *Monitor) examine() (spool.Stats, *replica.Status, health.List) {
-	st, found := m.pulse.read()
-	// The lanes of a suspended spool wait for the slaves, which a restart does not bring back.
-	if len(found) == 0 && m.from.Lanes != nil && !errors.Is(st.Refusing, spool.ErrSuspended) {
-		if err := m.from.Lanes.Progressing(); err != nil {
-			found.Addf(partStuck, "", "%v", err)
-		}
-	}
-	replication := m.replication()
-	if len(found) == 0 {
-		found = m.rejection(st, replication)
-	}
-	return st, replication, append(found, m.from.Health.Problems()...)
-}
+func (m *Monitor) Ready() error { return m.store.Ready() }
 
 // Report asks all parts.
 func (m *Monitor) Report() *Report { return m.report(m.addLanes) }
 
+// addLanes reads the lanes into r, and sets r.Health to their problems.
 func (m *Monitor) addLanes(r *Report) {
 	var status lanes.Status
 	if m.from.Lanes != nil {
 		status = m.from.Lanes.Status()
 	}
 	r.addLanes(status, *m.inflow.Load())
+	r.Health = status.Problems()
 }
 
 func (m *Monitor) report(addLanes func(*Report)) *Report {
@@ -194,18 +178,14 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		dispatched = m.from.Spool.Dispatched()
 	}
 	delayed, upcoming, table := ask(m.from.Delayed), ask(m.from.Upcoming), ask(m.from.Streams)
-	st, replication, found := m.examine()
-	totals := ask(m.from.Totals)
+	store := m.store.Report()
+	st, totals := store.Stats, ask(m.from.Totals)
+	unrouted, unroutedNames := sumUnrouted(ask(m.from.Unrouted))
 	r := &Report{
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused, Repeated: totals.Repeated,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
-		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: sumUnrouted(ask(m.from.Unrouted)),
-		Memory: ask(m.from.Memory), Replication: replication,
-		Spool: Spool{
-			Writable: st.Refusing == nil && m.serving(), Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
-			UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,
-			Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
-		},
+		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: unrouted,
+		Memory: ask(m.from.Memory), Replication: store.Replication, Spool: Spool(store.Spool),
 	}
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
@@ -213,6 +193,15 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	if r.forwards() {
 		r.Undelivered = new(r.countUndelivered(upcoming, st.MaxOffset > min(dispatched, st.DispatchedOffset)))
 	}
-	r.judge(found)
+	parts := []health.Part{store.Health, table, r.DeadLetters, r.Health, unroutedNames}
+	for _, input := range r.Doors {
+		parts = append(parts, input)
+	}
+	for _, link := range r.Downlinks {
+		parts = append(parts, link)
+	}
+	r.Health = health.Gather(parts...)
+	verdict, reason, lines := r.Health.Summarize()
+	r.Status, r.Reason, r.Problems = Verdict(verdict), reason, lines
 	return r
 }

@@ -84,7 +84,7 @@ func TestProbesAnswerWhileTheFileSystemHangs(t *testing.T) {
 		if m.Ready() == nil || m.Progressing() != nil {
 			t.Error("after seconds it should be progressing and not ready")
 		}
-		if time.Sleep(hungDisk); m.Progressing() == nil {
+		if time.Sleep(time.Minute); m.Progressing() == nil {
 			t.Error("still progressing")
 		}
 		if close(p.hang); m.Ready() != nil {

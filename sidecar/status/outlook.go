@@ -23,6 +23,11 @@ func drain(backlog int64, o Outlook) *time.Duration {
 	return new(time.Duration(seconds * float64(time.Second)))
 }
 
+// halted reports whether a lane has a backlog that does not move. A blocked lane forwards its other keys.
+func halted(l *lanes.LaneStatus) bool {
+	return l.Backlog > 0 && (l.State == lanes.Offline || l.State == lanes.Stalled || l.State == lanes.DiskFull)
+}
+
 func (o *Outlook) add(other Outlook) {
 	o.BacklogBytes += other.BacklogBytes
 	o.OldestAge = max(o.OldestAge, other.OldestAge)
@@ -37,7 +42,7 @@ func (r *Report) addLanes(s lanes.Status, inflow map[string]float64) {
 	sums, never := map[string]Outlook{}, map[string]bool{}
 	for _, l := range s.Lanes {
 		o := Outlook{BacklogBytes: l.BacklogBytes, OldestAge: l.OldestAge, Rate: l.Rate, Inflow: inflow[l.Topic]}
-		if l.Backlog > 0 && halted(l.State) {
+		if halted(&l) {
 			never[l.Upstream] = true
 		} else {
 			o.Drain = drain(l.Backlog, o)

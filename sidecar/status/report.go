@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/storestatus"
 	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -106,19 +107,7 @@ type Gaps struct {
 }
 
 // Spool has the figures of the store; see spool.Stats.
-type Spool struct {
-	Writable       bool          `json:"writable"`
-	Bytes          int64         `json:"bytes"`
-	MaxBytes       int64         `json:"max_bytes"`
-	DiskFree       int64         `json:"disk_free_bytes"`
-	UnflushedBytes int64         `json:"unflushed_bytes"`
-	WrittenBytes   int64         `json:"written_bytes"`
-	AppendedBytes  int64         `json:"appended_bytes"`
-	Losses         int64         `json:"losses"`
-	LostBytes      int64         `json:"lost_bytes"`
-	IndexBehind    int64         `json:"index_behind_bytes"`
-	Busy           time.Duration `json:"busy_ns"`
-}
+type Spool storestatus.Spool
 
 // Line is the report in one line, as for systemd's STATUS.
 func (r *Report) Line() string {

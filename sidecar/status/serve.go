@@ -49,6 +49,7 @@ func (m *Monitor) Snapshot() *Report {
 	return m.report(func(r *Report) {
 		l := m.lanes.read(m.addLanes)
 		r.Lanes, r.Upstreams, r.Orphans, r.Backlog, r.Outlook = l.Lanes, l.Upstreams, l.Orphans, l.Backlog, l.Outlook
+		r.Health = l.Health
 	})
 }
 

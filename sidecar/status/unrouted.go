@@ -3,16 +3,12 @@ package status
 import (
 	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/undelivered"
 )
 
-// maxUnrouted bounds the topics that a report lists, and maxUnroutedNamed those in one problem.
-const maxUnrouted, maxUnroutedNamed = 100, 5
-
-var unroutedTopic = health.Kind{Code: "unrouted-topic", Severity: health.Degraded,
-	Fix: "Check the topic's spelling. Add a lane or a consumer before retention deletes its messages, or delete the topic."}
+// maxUnrouted bounds the topics that a report lists.
+const maxUnrouted = 100
 
 // An UnroutedTopic holds messages that no lane forwards and no consumer reads.
 type UnroutedTopic struct {
@@ -31,36 +27,21 @@ type Unrouted struct {
 	Topics   []UnroutedTopic `json:"topics"`   // at most 100, the local ones last
 }
 
-func sumUnrouted(all []UnroutedTopic) Unrouted {
-	u := Unrouted{Count: len(all), Topics: []UnroutedTopic{}}
+// sumUnrouted also returns the names of all topics that are not local.
+func sumUnrouted(all []UnroutedTopic) (u Unrouted, names undelivered.UnroutedTopics) {
+	u = Unrouted{Count: len(all), Topics: []UnroutedTopic{}}
 	var local []UnroutedTopic
 	for _, t := range all {
 		if t.Local {
 			local = append(local, t)
 		} else {
 			u.Topics, u.Messages = append(u.Topics, t), u.Messages+t.Messages
+			names = append(names, t.Topic)
 		}
 	}
 	u.Local, u.Topics = len(local), append(u.Topics, local...)
 	u.Topics = slices.Clip(u.Topics[:min(len(u.Topics), maxUnrouted)])
-	return u
-}
-
-// noteUnrouted reports the topics whose names are probably misspelt, or missing from the lanes.
-func (r *Report) noteUnrouted() {
-	count := r.Unrouted.Count - r.Unrouted.Local
-	if count == 0 {
-		return
-	}
-	var names []string
-	for _, t := range r.Unrouted.Topics[:min(count, maxUnroutedNamed)] {
-		names = append(names, t.Topic)
-	}
-	list := strings.Join(names, ", ")
-	if more := count - len(names); more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
-	r.Health.Addf(unroutedTopic, names[0], "no lane forwards and no consumer reads the messages of %s", list)
+	return u, names
 }
 
 func (v *View) unrouted(r *Report) {

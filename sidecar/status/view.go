@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/units"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -81,7 +82,7 @@ func (v *View) upstreams(r *Report) {
 		if !u.LastAccepted.IsZero() {
 			last = Span(r.Time.Sub(u.LastAccepted)) + " ago"
 		}
-		rows = append(rows, []any{u.Name, u.State, u.Backlog, figure(u.Inflow), figure(u.Rate), estimate(u.Drain), u.Forwarded, last})
+		rows = append(rows, []any{u.Name, u.State, u.Backlog, units.Number(u.Inflow), units.Number(u.Rate), estimate(u.Drain), u.Forwarded, last})
 		if u.RateLimit > 0 || u.DailyBudget > 0 {
 			rate := "-"
 			if u.RateLimit > 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -76,4 +77,25 @@ func (t *Table) Status() Status {
 		})
 	}
 	return status
+}
+
+var (
+	streamFull = health.Kind{Code: "stream-full", Severity: health.Degraded,
+		Fix: "Repair the upstream or run the group in retain_for; or reload with a higher limit or when_full: drop-oldest."}
+	streamsFailing = health.Kind{Code: "streams-failing", Severity: health.Degraded,
+		Fix: "Free or repair the disk. Limits are not enforced until then."}
+)
+
+// Problems returns the streams that are full, and a failure to enforce the limits.
+func (s Status) Problems() []health.Problem {
+	var found health.List
+	for _, stream := range s.Streams {
+		if stream.Full {
+			found.Addf(streamFull, stream.Name, "stream %s is full and takes no messages", stream.Name)
+		}
+	}
+	if s.Error != "" {
+		found.Addf(streamsFailing, "", "streams: %s", s.Error)
+	}
+	return found
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/storestatus"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -35,7 +36,8 @@ type Engine interface {
 type BrokerSource struct {
 	name       string
 	replicated bool
-	store      *status.Monitor
+	store      *storestatus.Watch
+	memory     func() []membudget.Usage // may be nil
 	serving    atomic.Bool
 	registry   *health.Registry
 	unregister func() // removes engine and spool from registry
@@ -47,10 +49,10 @@ type BrokerSource struct {
 
 // NewBrokerSource returns a source without an engine. replication is nil unless the broker's store is replicated.
 func NewBrokerSource(name string, registry *health.Registry, memory func() []membudget.Usage, replication func() replica.Status) *BrokerSource {
-	b := &BrokerSource{name: name, replicated: replication != nil, registry: registry}
-	from := status.Sources{Memory: memory, Replication: replication, Health: registry.Roles(RoleBroker)}
-	b.store = status.NewStore(from, b.spoolStats, func() bool {
-		return !b.replicated || b.serving.Load() && new(replication()).Ready()
+	b := &BrokerSource{name: name, replicated: replication != nil, registry: registry, memory: memory}
+	b.store = storestatus.NewWatch(storestatus.Sources{
+		Stats: b.spoolStats, Parts: registry.Roles(RoleBroker), Replication: replication,
+		Serving: func() bool { return !b.replicated || b.serving.Load() && new(replication()).Ready() },
 	})
 	return b
 }
@@ -89,7 +91,7 @@ func (b *BrokerSource) spoolStats() spool.Stats {
 }
 
 // read returns the report on the store, and the engine's statistics, which are zero between roles.
-func (b *BrokerSource) read(detail brokerstats.Detail) (*status.Report, *brokerstats.Reading) {
+func (b *BrokerSource) read(detail brokerstats.Detail) (*storestatus.Report, *brokerstats.Reading) {
 	store, reading := b.store.Report(), new(brokerstats.Reading)
 	if store.Spool.Busy >= slowDisk {
 		detail &^= brokerstats.Ages

@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/internal/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/storestatus"
 )
 
 func (m *Monitor) metricsHandler(from *Sources) http.Handler {
@@ -39,7 +40,7 @@ func (r *Report) collect(s metrics.Series) {
 	}
 	if r.Broker != nil {
 		const prefix = "broker_"
-		r.brokerStore.CollectStore(s, prefix)
+		storestatus.Collect(s, prefix, storestatus.Spool(r.Broker.Spool), r.Broker.Memory, r.BrokerReplication)
 		r.brokerReading.Collect(s.Prefixed(prefix))
 	}
 	if r.Controller != nil {

@@ -66,14 +66,13 @@ var metricSections = []metricSection{
 
 // fullReport returns a report of all roles that has a series of every metric.
 func fullReport() *Report {
-	r := &Report{Sidecar: &status.Report{}, brokerStore: &status.Report{}, brokerReading: &brokerstats.Reading{}}
-	for _, part := range []any{r.Sidecar, r.brokerStore, r.brokerReading} {
+	r := &Report{Sidecar: &status.Report{}, brokerReading: &brokerstats.Reading{}}
+	r.Sections = Sections{Roles: []string{RoleSidecar}, Broker: &Broker{}, Controller: &controller.Status{}, Namesrv: &Namesrv{}, Gateway: &gateway.Stats{}}
+	for _, part := range []any{r.Sidecar, r.Broker, r.brokerReading} {
 		fixture.Fill(reflect.ValueOf(part).Elem())
 	}
 	r.Health = r.Sidecar.Health
-	r.brokerStore.Replication = nil // a process replicates only one store
 	r.Sidecar.Replication = &replica.Status{Role: replica.Master, Slaves: []replica.SlaveStatus{{ID: 1}}, Controllers: &replica.ControllerStatus{}}
-	r.Sections = Sections{Roles: []string{RoleSidecar}, Broker: &Broker{}, Controller: &controller.Status{}, Namesrv: &Namesrv{}, Gateway: &gateway.Stats{}}
 	return r
 }
 

@@ -25,7 +25,6 @@ type Report struct {
 	Sidecar *status.Report
 
 	notReady      map[string]error // by role
-	brokerStore   *status.Report
 	brokerReading *brokerstats.Reading
 }
 
@@ -78,8 +77,12 @@ func (m *Monitor) report(from *Sources, detail brokerstats.Detail) *Report {
 	}
 	if from.Broker != nil {
 		store, reading := from.Broker.read(detail)
-		r.Broker = &Broker{Name: from.Broker.name, Status: store.Status, Totals: reading.Totals, Spool: store.Spool, Memory: store.Memory}
-		r.BrokerReplication, r.brokerStore, r.brokerReading = store.Replication, store, reading
+		verdict, _, _ := store.Health.Summarize()
+		r.Broker = &Broker{Name: from.Broker.name, Status: status.Verdict(verdict), Totals: reading.Totals, Spool: status.Spool(store.Spool)}
+		if from.Broker.memory != nil {
+			r.Broker.Memory = from.Broker.memory()
+		}
+		r.BrokerReplication, r.brokerReading = store.Replication, reading
 		r.add(RoleBroker, store.Health)
 	}
 	if from.Controller != nil {

@@ -1,4 +1,4 @@
-package status
+package storestatus
 
 import (
 	"errors"
@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	slowDisk = 5 * time.Second // of one write or flush, from which the sidecar is not ready
+	slowDisk = 5 * time.Second // of one write or flush, from which the store is not ready
 	hungDisk = time.Minute     // and from which it is stuck; flash cards pause for many seconds
 )
 
