@@ -68,6 +68,9 @@ func (l *layout) addImage(r release, b binary) (v1.Manifest, v1.Descriptor) {
 	l.err = errors.Join(l.err, writeTar(io.MultiWriter(zipper, diffID.Hash()), rootFiles(b.content), r.created), zipper.Close())
 
 	platform := v1.Platform{OS: "linux", Architecture: b.arch}
+	if b.arch == "arm" {
+		platform.Variant = "v7"
+	}
 	config := v1.Image{
 		Created: &r.created, Platform: platform, Config: runtimeConfig(r),
 		RootFS:  v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{diffID.Digest()}},

@@ -62,8 +62,8 @@ func readBinaries(args []string) (binaries []binary, _ error) {
 	}
 	for _, arg := range args {
 		arch, path, _ := strings.Cut(arg, "=")
-		if arch != "amd64" && arch != "arm64" {
-			return nil, fmt.Errorf("%q is neither amd64=FILE nor arm64=FILE", arg)
+		if arch != "amd64" && arch != "arm64" && arch != "arm" {
+			return nil, fmt.Errorf("%q is not amd64=FILE, arm64=FILE or arm=FILE", arg)
 		}
 		content, err := os.ReadFile(path)
 		if err != nil {

@@ -4,6 +4,7 @@ package container
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"debug/elf"
 	"net/http"
@@ -20,12 +21,14 @@ import (
 const versionLabel = "org.opencontainers.image.version"
 
 func TestImageHasAStaticBinaryForEachArchitecture(t *testing.T) {
-	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
+	machines := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64, "arm": elf.EM_ARM}
+	// The Makefile exports the architectures that it has built.
+	for arch := range strings.FieldsSeq(cmp.Or(os.Getenv("IMAGE_ARCHS"), "amd64 arm64 arm")) {
 		t.Run(arch, func(t *testing.T) {
 			c := unpack(t, arch)
 			binary, err := elf.NewFile(bytes.NewReader(readFile(t, filepath.Join(c.root, c.Entrypoint[0]))))
 			must(t, err)
-			if binary.Machine != machine {
+			if binary.Machine != machines[arch] {
 				t.Errorf("the binary is for %s", binary.Machine)
 			}
 			if slices.ContainsFunc(binary.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
