@@ -2,7 +2,10 @@
 
 GO      ?= go
 GOLANGCI ?= $(CURDIR)/bin/golangci-lint
-TARGETS := amd64 arm64 arm riscv64
+# The architectures of cross, packages and image.
+ARCHS   ?= amd64 arm64 arm riscv64
+# Those among them whose binaries only have to build. They are not optimized, so do not ship them.
+UNOPTIMIZED_ARCHS ?=
 CLIENT_TARGETS := windows/amd64 darwin/arm64
 # Largest amd64 binary, in bytes. The limit catches accidents; it is no reason to do without a library.
 LIMIT   := 40000000
@@ -24,11 +27,11 @@ VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(
 LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/version.stamp=$(VERSION)
 # Leaves out the gRPC library's tracing pages, which cost 5 MB.
 BUILD_TAGS := grpcnotrace
-PACKAGED := amd64 arm64 arm
+PACKAGED := $(filter amd64 arm64 arm,$(ARCHS))
 PACKAGE_DIR := bin
 NFPM    := bin/nfpm
 IMAGE   := bin/sluice-image.tar
-IMAGE_ARCHS := amd64 arm64
+export IMAGE_ARCHS := $(PACKAGED)
 ROOTFS  := bin/rootfs
 ROOTFS_BINARY := bin/sluice
 # The time of the image and its files.
@@ -36,9 +39,14 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 IMAGE_TOOL = $(GO) run -C deploy/image . -epoch $(SOURCE_DATE_EPOCH)
 
 # Every target compiles with the product's flags, so all of them share Go's build cache, in whichever directory the clone is.
+# No binary keeps debug information, and packages compile side by side, so the compiler needs no threads of its own.
 # The compiler, the linker and vet live for seconds, so they collect garbage only when they grow large.
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
+GCFLAGS := -dwarf=false -c=1
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(BUILD_TAGS) '-gcflags=all=$(GCFLAGS)' -ldflags=-w \
+	'-toolexec=env GOGC=off GOMEMLIMIT=3GiB'
 export CGO_ENABLED := 0
+# $(call unoptimized,PATTERN): the flag for packages that hardly run. They compile in about half the time.
+unoptimized = '-gcflags=$(1)=$(GCFLAGS) -N -l'
 
 # No result comes from a cache. `make vet` runs all of vet's checks. Tests often wait, so more packages run than there are cores.
 JOBS ?= $(shell echo $$((2 * $$(nproc))))
@@ -48,9 +56,11 @@ TEST = $(GO) test -count=1 -vet=off -p $(JOBS) $(TESTFLAGS)
 # TMPDIR does not say otherwise.
 SHM = $(shell findmnt -bnro AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '{ ok = $$1 > 4e9 && $$2 !~ /noexec|^ro/ } END { if (ok) print "/dev/shm" }')
 IN_MEMORY = TMPDIR=$(or $(TMPDIR),$(SHM))
-# What test, race, vet and lint look at.
+# Most test processes have a small heap, which Go's default would collect many times a second.
+FEW_COLLECTIONS := GOGC=400
+# What test, models, race, vet and lint look at.
 PACKAGES ?= ./...
-TAGS := system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container
+TAGS := $(BUILD_TAGS),system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container
 # Modules of their own that vet and lint check too.
 MODULES ?= deploy/image test/console/browser
 
@@ -63,24 +73,44 @@ SYSTEM_RACE  = $(call tagged,system,.)
 SYSTEM_PLAIN = $(call tagged,system && !race,./test) $(call tagged,system,./test/crash ./test/scale)
 SWEEPS       = $(call tagged,system && !race,./spool)
 
+# The tests of `make models`, which `make test` leaves out: those that go through many seeds, many power cuts or a day of virtual time.
+MODELS := Test(Simulation|Model|ModelOfTwoClones|ReplicationModel|PromotedFollowerEqualsLeader|[A-Za-z]*RandomFaults[A-Za-z]*
+MODELS := $(MODELS)|PowerCutWhile[A-Za-z]*|ADayOfTrafficLeavesNothingBehind|AnIdleDayCostsLittle|IdleJetStreamUpstreamIsQuietForADay)
+MODEL_FILES = $(shell $(GO) list -find -f '{{.Dir}}' $(PACKAGES) | while read -r dir; do grep -slE '^func $(MODELS)\(.*\)' "$$dir"/*_test.go; done)
+
+# Go commands that run at the same time compile the same packages twice, and some tests run one to build the binary.
+# So a run of all packages compiles the binary's packages first.
+PRECOMPILE = $(if $(filter ./...,$(PACKAGES)),$(GO) list -export -f '{{""}}' $(1) ./cmd/sluice,true)
+
 # Runs a test in a network namespace that has only loopback.
 ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh"
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build test check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
-	$(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
+	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
+
+# The binaries, the packages and the image, for all architectures.
+dist: cross packages image
 
 test:
-	$(IN_MEMORY) $(TEST) -timeout 20m $(PACKAGES)
+	@$(call PRECOMPILE)
+	$(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -timeout 20m -skip '^$(MODELS)$$' $(PACKAGES)
 
-# The same tests under the race detector. Needs a C compiler.
-race:
+models:
+	@echo $(sort $(dir $(MODEL_FILES))) | $(IN_MEMORY) $(FEW_COLLECTIONS) xargs -r $(TEST) -timeout 20m -run '^$(MODELS)$$'
+
+# The lock makes a second stage wait for the first one's results.
+race-build:
+	@CGO_ENABLED=1 flock Makefile $(call PRECOMPILE,-race)
+
+# The tests of both test and models, under the race detector. Needs a C compiler.
+race: race-build
 	$(IN_MEMORY) $(RACE) $(PACKAGES)
 
-# lint, test and race for the packages that differ from the commit $(BASE), by default those with uncommitted changes.
+# lint, test, models and race for the packages that differ from the commit $(BASE), by default those with uncommitted changes.
 BASE ?= HEAD
 check:
 	@.ci/check '$(BASE)' $(MODULES)
@@ -90,14 +120,14 @@ system: system-plain system-race sweeps
 
 # These load the machine and depend on real time, so only two packages run at once.
 system-plain:
-	@$(TEST) -p 2 -tags system -timeout 15m -run $(call declared,$(SYSTEM_PLAIN)) $(sort $(dir $(SYSTEM_PLAIN)))
+	@$(TEST) -p 2 -tags $(BUILD_TAGS),system -timeout 15m -run $(call declared,$(SYSTEM_PLAIN)) $(sort $(dir $(SYSTEM_PLAIN)))
 
-system-race:
-	@$(RACE) -p 2 -tags system -run $(call declared,$(SYSTEM_RACE)) $(sort $(dir $(SYSTEM_RACE)))
+system-race: race-build
+	@$(RACE) -p 2 -tags $(BUILD_TAGS),system -run $(call declared,$(SYSTEM_RACE)) $(sort $(dir $(SYSTEM_RACE)))
 
 # The spool's fault sweeps. The longest take a fixed sample of the calls, bits and seeds; sweeps-full takes all.
 sweeps:
-	@$(IN_MEMORY) $(TEST) -tags system -timeout $(SWEEP_TIME) -run $(call declared,$(SWEEPS)) $(sort $(dir $(SWEEPS)))
+	@$(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -tags $(BUILD_TAGS),system -timeout $(SWEEP_TIME) -run $(call declared,$(SWEEPS)) $(sort $(dir $(SWEEPS)))
 
 SWEEP_TIME = 30m
 sweeps-full:
@@ -110,7 +140,7 @@ console:
 
 # The API, the interfaces and the stored data of each release against this tree. Needs the git history.
 release-check:
-	$(TEST) -tags release -timeout 15m ./test/release
+	$(TEST) -tags $(BUILD_TAGS),release -timeout 15m ./test/release
 
 # Checks formatting, and type-checks and vets the source with and without build tags. Needs nothing but Go.
 vet:
@@ -121,11 +151,12 @@ vet:
 
 # golangci-lint on the files added since the first release. Needs the git history.
 lint: vet $(filter $(CURDIR)/%,$(GOLANGCI))
-	.ci/lint $(GOLANGCI) --build-tags $(TAGS) $(PACKAGES)
+	$(FEW_COLLECTIONS) GOMEMLIMIT=6GiB .ci/lint $(GOLANGCI) --build-tags $(TAGS) $(PACKAGES)
 	@for module in $(MODULES); do (cd $$module && $(GOLANGCI) run) || exit 1; done
 
+# Most of its packages on github.com are linters that stay disabled.
 $(CURDIR)/bin/golangci-lint:
-	GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	GOBIN=$(CURDIR)/bin $(GO) install $(call unoptimized,github.com/...) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 # Generates the messages of the gRPC protocol. Needs npm and protoc.
 protobuf:
@@ -138,29 +169,31 @@ vectors:
 # Real programs against us and us against real servers. Needs a JDK, Maven and npm. SHORT=-short leaves out
 # what mostly tests Apache's servers, and what takes longest.
 interop:
-	@$(TEST) -tags interop $(SHORT) -parallel 3 -timeout 45m -run $(call declared,$(call tagged,interop,test/interop)) ./test/interop
+	@$(TEST) -tags $(BUILD_TAGS),interop $(SHORT) -parallel 3 -timeout 45m -run $(call declared,$(call tagged,interop,test/interop)) ./test/interop
 
 # Apache's own integration tests against our servers; APACHE selects classes. Needs a JDK and Maven.
 conformance:
-	$(TEST) -tags conformance -timeout 40m -parallel 4 -v -run 'TestApache/$(APACHE)' ./test/conformance
+	$(TEST) -tags $(BUILD_TAGS),conformance -timeout 40m -parallel 4 -v -run 'TestApache/$(APACHE)' ./test/conformance
 
 # The link between a sidecar and its upstream spoilt in many ways, each for $(OUTAGE). Needs root and iproute2.
 faults:
-	$(TEST) ./test/faults -tags faults -parallel 6 -timeout 1h -v -outage $(OUTAGE)
+	$(TEST) ./test/faults -tags $(BUILD_TAGS),faults -parallel 6 -timeout 1h -v -outage $(OUTAGE)
 
 # Automatic fail-over of real processes in network namespaces. The tests mostly wait, so several run at once.
 # Needs root, iproute2 and /dev/fuse.
 auto-failover:
-	$(TEST) ./test/failover -tags failover -parallel 6 -timeout 20m
+	$(TEST) ./test/failover -tags $(BUILD_TAGS),failover -parallel 6 -timeout 20m
 
 cross:
-	@for arch in $(TARGETS); do \
-		GOOS=linux GOARCH=$$arch GOARM=7 $(GO) build -tags $(BUILD_TAGS) -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
+	@for arch in $(ARCHS); do \
+		case ' $(UNOPTIMIZED_ARCHS) ' in *" $$arch "*) set -- $(call unoptimized,all);; *) set --;; esac; \
+		GOOS=linux GOARCH=$$arch GOARM=7 $(GO) build "$$@" -ldflags "$(LDFLAGS)" -o bin/sluice-linux-$$arch ./cmd/sluice || exit 1; \
 		printf '%-8s %10d bytes\n' $$arch $$(wc -c < bin/sluice-linux-$$arch); \
 	done
 	@test $$(wc -c < bin/sluice-linux-amd64) -le $(LIMIT) || { echo "the amd64 binary is larger than $(LIMIT) bytes"; exit 1; }
 
 # Builds and vets the SDK for other systems. Files are named one by one to leave out the tests, which start Linux servers.
+cross-client: GOFLAGS += $(call unoptimized,all)
 cross-client:
 	@set -e; for target in $(CLIENT_TARGETS); do \
 		export GOOS=$${target%/*} GOARCH=$${target#*/}; \
@@ -170,12 +203,12 @@ cross-client:
 	done
 
 bench:
-	$(GO) test -tags system -run '^$$' -bench . -benchmem ./...
+	$(GO) test -tags $(BUILD_TAGS),system -run '^$$' -bench . -benchmem ./...
 
 # Sends and pulls beside the floor, JetStream and, with a JDK and Maven, Apache's broker; $(ROUNDS) rounds.
 # Needs an idle machine and 10 GB in TMPDIR, on a real disk. For a quick look: SPEED='-apache=false -loads 64x1,pull -messages 100000'.
 bench-speed:
-	$(GO) test -tags interop -run '^$$' -bench Speed -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench Speed -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # A synchronous pair beside a single broker, replicated JetStream and, with a JDK and Maven, Apache's pair; then the catch-up of a
 # slave beside a file copy; $(ROUNDS) rounds. Needs an idle machine. Apache's HA port listens on every interface, so the servers run in a
@@ -183,22 +216,22 @@ bench-speed:
 bench-replication:
 	$(GO) build -o /dev/null github.com/nats-io/nats-server/v2
 	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
-	$(GO) test -tags interop $(ON_LOOPBACK) -run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+	$(GO) test -tags $(BUILD_TAGS),interop $(ON_LOOPBACK) -run '^$$' -bench Replication -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # gRPC sends, and receives with acknowledgements, beside Apache's proxy and broker; $(ROUNDS) rounds. Needs what bench-replication
 # needs. For a quick look: ROUNDS=1 SPEED='-messages 10000 -apache-warm-up 0s'.
 bench-grpc:
 	$(if $(findstring -apache=false,$(SPEED)),,if command -v mvn >/dev/null; then test/interop/java/run build; fi)
-	$(GO) test -tags interop $(ON_LOOPBACK) -run '^$$' -bench GRPC -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
+	$(GO) test -tags $(BUILD_TAGS),interop $(ON_LOOPBACK) -run '^$$' -bench GRPC -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS) $(SPEED)
 
 # The time until a group is writable after its master has failed, beside a JetStream stream; $(ROUNDS) rounds.
 # Needs root, iproute2 and an idle machine.
 bench-failover:
-	$(GO) test -tags failover -run '^$$' -bench Failover -benchtime $(ROUNDS)x -timeout 2h ./test/bench $(SPEED)
+	$(GO) test -tags $(BUILD_TAGS),failover -run '^$$' -bench Failover -benchtime $(ROUNDS)x -timeout 2h ./test/bench $(SPEED)
 
 # Fails if a healthy group has an election while all cores are saturated for $(SATURATION). Needs root and iproute2.
 bench-elections:
-	$(GO) test -tags failover -run '^$$' -bench FalseElections -benchtime 1x -timeout 0 ./test/bench -saturation $(SATURATION)
+	$(GO) test -tags $(BUILD_TAGS),failover -run '^$$' -bench FalseElections -benchtime 1x -timeout 0 ./test/bench -saturation $(SATURATION)
 
 # A backlog over a link with a 200 ms round trip, beside a NATS leaf node; $(ROUNDS) rounds. Needs an idle machine.
 bench-wan:
@@ -206,11 +239,11 @@ bench-wan:
 
 # The same link to Kafka, beside Kafka's Java producer; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-kafka:
-	$(GO) test -tags interop -run '^$$' -bench Kafka -benchtime 1x -timeout 1h ./test/bench -rounds $(ROUNDS)
+	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench Kafka -benchtime 1x -timeout 1h ./test/bench -rounds $(ROUNDS)
 
 # The SDK beside Apache's Go and Java clients; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-sdk:
-	$(GO) test -tags interop -run '^$$' -bench SDK -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS)
+	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench SDK -benchtime 1x -timeout 30m ./test/bench -rounds $(ROUNDS)
 
 # Every fuzz target for $(FUZZ).
 fuzz:
@@ -223,15 +256,15 @@ fuzz:
 
 # The binary killed, and the power of its disk cut, $(KILLS) times in each role and flush mode. The cuts need /dev/fuse.
 crash:
-	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Loop|Cuts' -kills $(KILLS)
+	$(GO) test ./test/crash -tags $(BUILD_TAGS),system,crash -count=1 -timeout 3h -v -run 'Loop|Cuts' -kills $(KILLS)
 
 # Master/slave pairs of each role under load: $(FAILOVERS) rounds of kills, power cuts, lost disks and promotions. The cuts need /dev/fuse.
 failover:
-	$(GO) test ./test/crash -tags system,crash -count=1 -timeout 3h -v -run 'Failovers' -failovers $(FAILOVERS)
+	$(GO) test ./test/crash -tags $(BUILD_TAGS),system,crash -count=1 -timeout 3h -v -run 'Failovers' -failovers $(FAILOVERS)
 
 # $(FAILOVERS) random automatic fail-overs, half of them of brokers and half of sidecars. Needs what auto-failover needs.
 auto-failover-long:
-	$(GO) test ./test/failover -tags failover -count=1 -parallel 5 -timeout 3h -v -run RandomFailovers -failovers $(FAILOVERS)
+	$(GO) test ./test/failover -tags $(BUILD_TAGS),failover -count=1 -parallel 5 -timeout 3h -v -run RandomFailovers -failovers $(FAILOVERS)
 
 # Elections and replication under virtual time, with $(SEEDS) schedules of faults.
 simulate:
@@ -239,17 +272,17 @@ simulate:
 
 # Removes one safety mechanism at a time, and demands that the simulation or a named test notices.
 mutations:
-	$(GO) test ./internal/replica/simulation -tags mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
+	$(GO) test ./internal/replica/simulation -tags $(BUILD_TAGS),mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
 
 # $(FLEET_EDGES) edges reconnect to one broker and drain at once, as a table. Needs 16,000 open files for each process.
 FLEET_EDGES ?= 5000
 FLEET_BACKLOG ?= 400
 bench-fleet:
-	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags system -count=1 -timeout 30m -v -run FleetDrains
+	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags $(BUILD_TAGS),system -count=1 -timeout 30m -v -run FleetDrains
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:
-	SCALE_GB=$(SCALE_GB) $(GO) test -p 1 ./test/scale ./test/memory -tags system,scale -count=1 -timeout 1h -v -run Scale
+	SCALE_GB=$(SCALE_GB) $(GO) test -p 1 ./test/scale ./test/memory -tags $(BUILD_TAGS),system,scale -count=1 -timeout 1h -v -run Scale
 
 # A deb and an rpm in $(PACKAGE_DIR) for each of $(PACKAGED), from the binaries there.
 packages: cross $(NFPM)
@@ -267,7 +300,7 @@ bin/nfpm:
 
 # Packages installed, upgraded and removed, and the units run by a systemd in namespaces. Needs root, systemd, dpkg and rpm.
 service: $(NFPM)
-	$(TEST) ./test/service -tags service -timeout 10m -v
+	$(TEST) ./test/service -tags $(BUILD_TAGS),service -timeout 10m -v
 
 # An OCI image for $(IMAGE_ARCHS), as the tar $(IMAGE). Needs nothing but Go.
 image: cross
@@ -282,7 +315,7 @@ rootfs: build
 
 # The image and the pods of deploy/kubernetes run in chroots and network namespaces. Needs root, skopeo, umoci and iproute2.
 container: image
-	$(TEST) ./test/container -tags container -timeout 5m
+	$(TEST) ./test/container -tags $(BUILD_TAGS),container -timeout 5m
 
 # The example configurations are valid.
 examples: build
