@@ -25,7 +25,7 @@ var rows = []struct {
 }{
 	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "reload", "configs"}},
 	{"console", []string{"cmd/internal/console", "cmd/internal/rescue"}},
-	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source", "cmd/internal/monitor"}},
+	{"roles", []string{"sidecar/...", "namesrv/...", "internal/console/source", "cmd/internal/monitor", "cmd/internal/serving"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/fleet", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats", "internal/storestatus"}},
 	{"commit point", []string{"internal/commit"}},
@@ -51,7 +51,8 @@ var neighbours = map[string][]string{
 	"internal/health":             {"internal/longlock", "internal/metrics"},
 	"internal/undelivered":        {"internal/health"},
 	"internal/storestatus":        {"internal/replica"},
-	"cmd/internal/monitor":        {"sidecar/status"},
+	"cmd/internal/monitor":        {"cmd/internal/serving", "sidecar/status"},
+	"cmd/internal/serving":        {"sidecar", "sidecar/ingest", "sidecar/status"},
 	"reload":                      {"configs"},
 	"internal/replica":            {"internal/replica/...", "internal/election"},
 	"internal/controller":         {"internal/controller/...", "internal/election", "internal/replica/wire"},

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/replica"
@@ -144,9 +146,8 @@ func serveMonitor(t *testing.T, from monitor.Sources) func(line string) result {
 
 // brokerSource returns a broker that serves if its replica says so, and is between roles for its statistics.
 func brokerSource(s replica.Status) *monitor.BrokerSource {
-	source := monitor.NewBrokerSource("broker-a", new(health.Registry), nil, func() replica.Status { return s })
-	source.Attach(nil, nil, true)
-	return source
+	slot := &serving.Slot[serving.Broker]{Fallback: serving.Broker{Master: new(broker.Broker)}}
+	return monitor.NewBrokerSource("broker-a", slot, new(health.Registry), nil, func() replica.Status { return s })
 }
 
 func TestStatusOfASidecarWithoutNodeSections(t *testing.T) {

@@ -16,11 +16,8 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
-	"github.com/sluicemq/sluice/internal/console/source"
-	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/query"
-	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 // The values of STORE in a path, which are also the names of roles.
@@ -36,27 +33,18 @@ type Options struct {
 	Roles         []string
 	Replicated    bool // a store is replicated, or the node is a controller
 	Access        *access.Control
-	// Input returns the sidecar's HTTP input, whose password list applies too, or nil.
-	Input    func() *ingest.Door
-	Report   func() *monitor.Report // reads the node
-	Summary  func() *monitor.Report // the same, but shared by concurrent requests
-	Replicas func() Replicas
+	Sidecar       *serving.Slot[serving.Sidecar] // the password list of its HTTP input applies too
+	Broker        *serving.Slot[serving.Broker]
+	Report        func() *monitor.Report // reads the node
+	Summary       func() *monitor.Report // the same, but shared by concurrent requests
+	Replicas      func() Replicas
 	// Unavailable returns why the slot of a store is empty, or a standby has no list of edges.
 	Unavailable func(store string) error
 	Logger      *slog.Logger
 }
 
-// Broker is the parts of a broker or its standby.
-type Broker struct {
-	Store *query.Store
-	Edges *fleet.Table // nil on a standby
-}
-
 // A Console serves any number of listeners. Only its charts need Run.
 type Console struct {
-	Sidecar Slot[*source.Sidecar]
-	Broker  Slot[Broker]
-
 	o       Options
 	api     http.ServeMux
 	page    http.Handler
@@ -64,7 +52,7 @@ type Console struct {
 	history history
 }
 
-// New returns a Console with empty slots.
+// New returns a Console that shows the parts in the slots.
 func New(o Options) *Console {
 	c := &Console{o: o, page: assets()}
 	// Status has its own workers, so that it is shown while the disk or a slave blocks the others.

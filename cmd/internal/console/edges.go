@@ -4,20 +4,21 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // withEdges returns a handler that calls h with the broker's edges, if the user may list them.
 func (c *Console) withEdges(h func(*request, *fleet.Table) (any, error)) handler {
-	return withSlot(c, brokerStore, &c.Broker, func(r *request, b Broker) (any, error) {
+	return withSlot(c, brokerStore, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
 		if err := r.require(protocol.ListEdges, "", ""); err != nil {
 			return nil, err
 		}
-		if b.Edges == nil {
+		if b.Master == nil {
 			return nil, c.unavailable(r, brokerStore)
 		}
-		return h(r, b.Edges)
+		return h(r, b.Master.Edges())
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -29,7 +30,7 @@ func (c *Console) describe(ctx context.Context, report *monitor.Report) *Overvie
 }
 
 func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *BrokerOverview {
-	if open := c.Broker.use(ctx, func(context.Context, Broker) {}); !open {
+	if !c.o.Broker.Use(ctx, func(context.Context, serving.Broker) {}) {
 		return &BrokerOverview{Unavailable: c.o.Unavailable(brokerStore).Error()}
 	}
 	return &BrokerOverview{

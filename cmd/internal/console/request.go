@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/console/source"
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/query"
@@ -126,20 +127,20 @@ func (c *Console) withStore(name string, h func(*request, store) (any, error)) h
 		return c.withSidecar(func(r *request, s *source.Sidecar) (any, error) { return h(r, store{s.Store, s.Lanes}) })
 	}
 	noLanes := func([]string) []status.Lane { return []status.Lane{} }
-	return withSlot(c, name, &c.Broker, func(r *request, b Broker) (any, error) { return h(r, store{b.Store, noLanes}) })
+	return withSlot(c, name, c.o.Broker, func(r *request, b serving.Broker) (any, error) { return h(r, store{b.Engine.Queries(), noLanes}) })
 }
 
 func (c *Console) withSidecar(h func(*request, *source.Sidecar) (any, error)) handler {
-	return withSlot(c, sidecarStore, &c.Sidecar, h)
+	return withSlot(c, sidecarStore, c.o.Sidecar, func(r *request, s serving.Sidecar) (any, error) { return h(r, s.Master.ConsoleSource()) })
 }
 
 // withSlot returns a handler that calls h with the part of a role, or says why there is none.
-func withSlot[T any](c *Console, role string, slot *Slot[T], h func(*request, T) (any, error)) handler {
+func withSlot[T any](c *Console, role string, slot *serving.Slot[T], h func(*request, T) (any, error)) handler {
 	return func(r *request) (body any, err error) {
 		if !slices.Contains(c.o.Roles, role) {
 			return nil, errorf(http.StatusNotFound, "this node has no %s", role)
 		}
-		served := slot.use(r.Context(), func(ctx context.Context, part T) {
+		served := slot.Use(r.Context(), func(ctx context.Context, part T) {
 			r.Request = r.WithContext(ctx)
 			body, err = h(r, part)
 		})

@@ -55,7 +55,7 @@ func checkLoopback(l Listener, r *http.Request, v httpguard.Visitor) error {
 func (c *Console) checkCredentials(v httpguard.Visitor, useInput bool) error {
 	var input *ingest.Door
 	if useInput {
-		input = c.o.Input()
+		input = c.o.Sidecar.Load().HTTPInput
 	}
 	// A browser's first request has no credentials. That is not logged or counted as a denial.
 	if v.User == "" && (c.o.Access.Authenticates() || input != nil && input.WantsCredentials()) {
@@ -76,7 +76,7 @@ func (c *Console) checkCredentials(v httpguard.Visitor, useInput bool) error {
 
 // userName returns the name that signIn has checked, or "" if none is needed.
 func (c *Console) userName(v httpguard.Visitor) string {
-	if input := c.o.Input(); c.o.Access.Authenticates() || input != nil && input.WantsCredentials() {
+	if input := c.o.Sidecar.Load().HTTPInput; c.o.Access.Authenticates() || input != nil && input.WantsCredentials() {
 		return v.User
 	}
 	return ""

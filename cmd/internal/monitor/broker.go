@@ -1,10 +1,9 @@
 package monitor
 
 import (
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -26,67 +25,37 @@ type Broker struct {
 	Memory []membudget.Usage `json:"memory,omitempty"`
 }
 
-// An Engine is a broker.Broker or a broker.Standby.
-type Engine interface {
-	health.Part
-	Statistics(brokerstats.Detail) *brokerstats.Reading
-}
-
 // A BrokerSource watches the broker role across role changes, which replace its engine and its spool.
 type BrokerSource struct {
 	name       string
 	replicated bool
 	store      *storestatus.Watch
 	memory     func() []membudget.Usage // may be nil
-	serving    atomic.Bool
-	registry   *health.Registry
-	unregister func() // removes engine and spool from registry
-
-	mu     sync.RWMutex // read-locked while engine or spool is in use; readers never wait for it
-	engine Engine       // nil between roles
-	spool  *spool.Spool
+	slot       *serving.Slot[serving.Broker]
 }
 
-// NewBrokerSource returns a source without an engine. replication is nil unless the broker's store is replicated.
-func NewBrokerSource(name string, registry *health.Registry, memory func() []membudget.Usage, replication func() replica.Status) *BrokerSource {
-	b := &BrokerSource{name: name, replicated: replication != nil, registry: registry, memory: memory}
+// NewBrokerSource returns a source that reads slot. replication is nil unless the broker's store is replicated.
+func NewBrokerSource(name string, slot *serving.Slot[serving.Broker], registry *health.Registry, memory func() []membudget.Usage, replication func() replica.Status) *BrokerSource {
+	b := &BrokerSource{name: name, replicated: replication != nil, slot: slot, memory: memory}
 	b.store = storestatus.NewWatch(storestatus.Sources{
 		Stats: b.spoolStats, Parts: registry.Roles(RoleBroker), Replication: replication,
-		Serving: func() bool { return !b.replicated || b.serving.Load() && new(replication()).Ready() },
+		Serving: func() bool { return !b.replicated || slot.Load().Master != nil && new(replication()).Ready() },
 	})
 	return b
 }
 
-// Attach reports on an engine and its spool until Detach. serving is false for a standby.
-func (b *BrokerSource) Attach(engine Engine, sp *spool.Spool, serving bool) {
-	b.serving.Store(serving)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.engine != nil {
-		b.unregister()
-	}
-	b.engine, b.spool = engine, sp
-	if engine != nil {
-		b.unregister = b.registry.Add(RoleBroker, sp, engine)
-	}
-}
-
-// Detach returns when the engine and its spool are no longer in use.
-func (b *BrokerSource) Detach() { b.Attach(nil, nil, false) }
-
 // use calls f unless the broker is between roles.
-func (b *BrokerSource) use(f func()) {
-	if b.mu.TryRLock() {
-		defer b.mu.RUnlock()
-		if b.engine != nil {
-			f()
+func (b *BrokerSource) use(f func(serving.Broker)) {
+	b.slot.Inspect(func(part serving.Broker) {
+		if part.Engine != nil {
+			f(part)
 		}
-	}
+	})
 }
 
 func (b *BrokerSource) spoolStats() spool.Stats {
 	stats := spool.Stats{DiskFree: -1}
-	b.use(func() { stats = b.spool.Stats() })
+	b.use(func(part serving.Broker) { stats = part.Spool.Stats() })
 	return stats
 }
 
@@ -96,6 +65,6 @@ func (b *BrokerSource) read(detail brokerstats.Detail) (*storestatus.Report, *br
 	if store.Spool.Busy >= slowDisk {
 		detail &^= brokerstats.Ages
 	}
-	b.use(func() { reading = b.engine.Statistics(detail) })
+	b.use(func(part serving.Broker) { reading = part.Engine.Statistics(detail) })
 	return store, reading
 }

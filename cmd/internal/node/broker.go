@@ -1,14 +1,18 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 func (n *Node) openBroker(c *configs.Config) error {
@@ -32,17 +36,39 @@ func (n *Node) openBroker(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
-	engine, err := broker.New(o, store)
+	service, err := n.newBrokerService(o, store)
 	if err != nil {
 		return err
 	}
-	n.closers = append(n.closers, func() error { engine.Close(); return nil })
-	n.broker.Store(engine)
-	n.monitor.Sources.Broker = monitor.NewBrokerSource(c.Broker.Name, &n.monitor.Health, n.budget.core.Usage, nil)
-	n.monitor.Sources.Broker.Attach(engine, store, true)
-	n.supervisor.add(configs.RoleBroker, n.showBroker(engine))
-	n.addListener(Broker, engine.Addr().String())
+	n.broker.Fallback = n.broker.Load()
+	n.closers = append(n.closers, func() error { n.Broker().Close(); return nil })
+	n.watchBroker(c, nil)
+	n.supervisor.add(configs.RoleBroker, service.Run)
+	n.addListener(Broker, n.Broker().Addr().String())
 	return nil
+}
+
+// watchBroker adds the broker role to the status. replication is nil unless its store is replicated.
+func (n *Node) watchBroker(c *configs.Config, replication func() replica.Status) {
+	n.monitor.Sources.Broker = monitor.NewBrokerSource(c.Broker.Name, &n.broker, &n.monitor.Health, n.budget.core.Usage, replication)
+}
+
+// newBrokerService builds a broker and puts it into its slot: once without replication, and else at each promotion.
+func (n *Node) newBrokerService(o broker.Options, store *spool.Spool) (replica.Service, error) {
+	b, err := broker.New(o, store)
+	if err != nil {
+		return nil, err
+	}
+	return wrappedService{b, n.holdBroker(serving.Broker{Engine: b, Master: b, Spool: store})}, nil
+}
+
+// holdBroker puts a broker or its standby into the slot and the health registry, and returns the function that runs it.
+func (n *Node) holdBroker(b serving.Broker) func(context.Context) error {
+	unregister := n.monitor.Health.Add(monitor.RoleBroker, b.Spool, b.Engine)
+	return n.broker.Hold(b, func(ctx context.Context) error {
+		defer unregister()
+		return b.Engine.Run(ctx)
+	})
 }
 
 func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {

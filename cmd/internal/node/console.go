@@ -1,30 +1,26 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"os"
 
-	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/version"
-	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
-// openConsole creates the console and mounts it on the admin listener. The roles fill its slots.
+// openConsole creates the console and mounts it on the admin listener.
 func (n *Node) openConsole(c *configs.Config) {
 	host, _ := os.Hostname() // only for display
 	replicated, _, isReplicated := c.Replicated()
 	n.console = console.New(console.Options{
 		Version: version.Get().Version, Host: host, Roles: c.Roles, Replicated: isReplicated || c.Has(configs.RoleController),
-		Access: n.auth.control, Input: n.httpInput, Logger: n.log.With("part", "console"),
+		Access: n.auth.control, Sidecar: &n.sidecar, Broker: &n.broker, Logger: n.log.With("part", "console"),
 		Cluster: c.Broker.Cluster, Report: n.monitor.Report, Summary: n.monitor.Summary,
 		Replicas: func() console.Replicas { return n.replicas(replicated) },
 		Unavailable: func(store string) error {
@@ -49,17 +45,6 @@ func (n *Node) sidecarConsole(input *configs.HTTPDoor) http.Handler {
 	})
 }
 
-// httpInput returns the HTTP input of the sidecar or of its standby, or nil.
-func (n *Node) httpInput() *ingest.Door {
-	if s := n.Sidecar(); s != nil {
-		return s.HTTPInput()
-	}
-	if n.replication != nil && n.replication.standby != nil {
-		return n.replication.standby.HTTPInput()
-	}
-	return nil
-}
-
 func (n *Node) replicas(store string) (r console.Replicas) {
 	if n.replication != nil {
 		r.Store, r.Replica = store, new(n.replication.status())
@@ -68,21 +53,6 @@ func (n *Node) replicas(store string) (r console.Replicas) {
 		r.Controller = new(n.controller.Status())
 	}
 	return r
-}
-
-// showSidecar returns the Run method of a sidecar that the console shows until it stops.
-func (n *Node) showSidecar(s *sidecar.Sidecar) func(context.Context) error {
-	return n.console.Sidecar.Hold(s.ConsoleSource(), s.Run)
-}
-
-// showBroker is showSidecar for a broker.
-func (n *Node) showBroker(b *broker.Broker) func(context.Context) error {
-	return n.console.Broker.Hold(console.Broker{Store: b.Queries(), Edges: b.Edges()}, b.Run)
-}
-
-// showBrokerStandby is showSidecar for the standby of a broker.
-func (n *Node) showBrokerStandby(s *broker.Standby) func(context.Context) error {
-	return n.console.Broker.Hold(console.Broker{Store: s.Queries()}, s.Run)
 }
 
 // ConsoleURL returns the console's address for a browser on this host, or "" if no listener can serve one.

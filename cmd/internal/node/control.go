@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
 )
@@ -41,6 +43,35 @@ func (n *Node) listenerAddresses() map[ListenerName]string {
 
 // ControlHandler returns the API that the control socket serves. It does not authenticate callers.
 func (n *Node) ControlHandler() http.Handler { return &n.routes }
+
+// controlSidecar passes a control call to the sidecar, or else to its standby. A role change interrupts the call.
+func (n *Node) controlSidecar(w http.ResponseWriter, r *http.Request) {
+	served := n.sidecar.Use(r.Context(), func(ctx context.Context, s serving.Sidecar) {
+		defer interruptClient(ctx, w)()
+		s.Control.ServeHTTP(w, r.WithContext(ctx))
+	})
+	if !served {
+		n.sidecar.Fallback.Control.ServeHTTP(w, r)
+	}
+}
+
+// lastResponse is how long the client of an interrupted control call has to read the response.
+const lastResponse = time.Second
+
+// interruptClient keeps a stalled client from blocking its handler after ctx has ended. It uses w until release returns.
+func interruptClient(ctx context.Context, w http.ResponseWriter) (release func()) {
+	interrupted := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(interrupted)
+		conn, deadline := http.NewResponseController(w), time.Now().Add(lastResponse)
+		_, _ = conn.SetReadDeadline(deadline), conn.SetWriteDeadline(deadline) // writers without deadlines do not stall
+	})
+	return func() {
+		if !stop() {
+			<-interrupted
+		}
+	}
+}
 
 // openControlSocket binds the control socket. Messages flow without it, so a failure is only logged.
 func (n *Node) openControlSocket(c *configs.Config) {

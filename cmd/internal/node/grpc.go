@@ -54,11 +54,8 @@ var errChangingRole = errors.New("this node is changing its role")
 type brokerEngine struct{ *Node }
 
 func (e brokerEngine) Dial(ctx context.Context, client netip.AddrPort) (net.Conn, error) {
-	if b := e.Broker(); b != nil {
-		return b.Pipe(ctx, client)
-	}
-	if s := e.standby.Load(); s != nil {
-		return s.Pipe(ctx, client)
+	if engine := e.broker.Load().Engine; engine != nil {
+		return engine.Pipe(ctx, client)
 	}
 	return nil, errChangingRole
 }

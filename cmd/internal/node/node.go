@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -68,19 +69,19 @@ type Node struct {
 	budget      budgets
 	auth        *auth
 	certs       *certificateCache
-	authority   *authorityFile                  // nil unless the gateway has one
-	member      *enroll.Member                  // nil unless an upstream is an enrolled one
-	stores      map[string]*spool.Spool         // the unreplicated ones, by role
-	states      map[string]*state.Store         // outside the stores, by directory
-	sidecar     atomic.Pointer[sidecar.Sidecar] // nil without that role, and while a replica runs its standby
-	replication *replication                    // nil unless a store is replicated
-	controller  *controller.Controller          // nil without that role
-	routes      http.ServeMux                   // of the control API
+	authority   *authorityFile          // nil unless the gateway has one
+	member      *enroll.Member          // nil unless an upstream is an enrolled one
+	stores      map[string]*spool.Spool // the unreplicated ones, by role
+	states      map[string]*state.Store // outside the stores, by directory
+	replication *replication            // nil unless a store is replicated
+	controller  *controller.Controller  // nil without that role
+	routes      http.ServeMux           // of the control API
 	listeners   []Listener
 	console     *console.Console
 
-	broker  atomic.Pointer[broker.Broker]  // nil without that role, and while a replica does not serve
-	standby atomic.Pointer[broker.Standby] // nil unless a broker's replica is a slave
+	// Without replication a part has no successor, so it is also the Fallback of its slot.
+	broker  serving.Slot[serving.Broker]
+	sidecar serving.Slot[serving.Sidecar]
 
 	grpcFallback string // the gRPC address if the configuration says nothing and that is free; "": none
 
@@ -228,8 +229,8 @@ func (n *Node) Config() *configs.Config { return n.reloader.Config() }
 
 // Sidecar returns the sidecar, or nil if the node does not have that role. With replication it is nil unless
 // the node is a master that has started to serve, and each role change replaces it.
-func (n *Node) Sidecar() *sidecar.Sidecar { return n.sidecar.Load() }
+func (n *Node) Sidecar() *sidecar.Sidecar { return n.sidecar.Load().Master }
 
 // Broker returns the broker, or nil if the node does not have that role. With replication it is nil unless
 // the node is a master that has started to serve, and each role change replaces it.
-func (n *Node) Broker() *broker.Broker { return n.broker.Load() }
+func (n *Node) Broker() *broker.Broker { return n.broker.Load().Master }

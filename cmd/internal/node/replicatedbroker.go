@@ -6,11 +6,10 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // replicatedBroker is the replicatedRole of a broker.
@@ -18,7 +17,6 @@ type replicatedBroker struct {
 	*replication
 	sockets *sockets.Set
 	listen  string // broker.listen, with the reserved port
-	source  *monitor.BrokerSource
 }
 
 func (n *Node) openReplicatedBroker(c *configs.Config) error {
@@ -34,8 +32,7 @@ func (n *Node) openReplicatedBroker(c *configs.Config) error {
 	}
 	b.listen = listen
 	n.addListener(Broker, sockets.AddrPort(bound).String())
-	b.source = monitor.NewBrokerSource(c.Broker.Name, &n.monitor.Health, n.budget.core.Usage, b.status)
-	n.monitor.Sources.Broker = b.source
+	n.watchBroker(c, b.status)
 	return b.open(c, store, b)
 }
 
@@ -61,13 +58,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 		return nil, err
 	}
 	o.ID, o.Listeners = 0, []net.Listener{store.Relayed}
-	engine, err := broker.New(o, store.Spool)
-	if err != nil {
-		return nil, err
-	}
-	b.source.Attach(engine, store.Spool, true)
-	b.node.broker.Store(engine)
-	return brokerService{engine, b, b.node.showBroker(engine)}, nil
+	return b.node.newBrokerService(o, store.Spool)
 }
 
 func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {
@@ -80,37 +71,16 @@ func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (r
 	if err != nil {
 		return nil, err
 	}
-	return brokerStandby{standby, store.Spool, b, b.node.showBrokerStandby(standby)}, nil
+	return brokerStandby{standby, b.node.holdBroker(serving.Broker{Engine: standby, Spool: store.Spool})}, nil
 }
 
-// A brokerStandby is visible to the node while it runs.
+// A brokerStandby is in the broker's slot until it has run.
 type brokerStandby struct {
 	*broker.Standby
-	spool *spool.Spool
-	role  *replicatedBroker
-	run   func(context.Context) error
+	run func(context.Context) error
 }
 
-func (s brokerStandby) Run(ctx context.Context) error {
-	s.role.source.Attach(s.Standby, s.spool, false)
-	defer s.role.source.Detach()
-	s.role.node.standby.Store(s.Standby)
-	defer s.role.node.standby.Store(nil)
-	return s.run(ctx)
-}
-
-// A brokerService ends the node's readiness when its broker stops.
-type brokerService struct {
-	*broker.Broker
-	role *replicatedBroker
-	run  func(context.Context) error
-}
-
-func (s brokerService) Run(ctx context.Context) error {
-	defer s.role.source.Detach()
-	defer s.role.node.broker.Store(nil)
-	return s.run(ctx)
-}
+func (s brokerStandby) Run(ctx context.Context) error { return s.run(ctx) }
 
 // brokerStatus returns the replica's status for RocketMQ's tools.
 func (b *replicatedBroker) brokerStatus() broker.ReplicaStatus {

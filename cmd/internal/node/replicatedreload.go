@@ -62,7 +62,7 @@ func changesSidecar(old, next *configs.Config) bool {
 
 func (t replicatedReload) checkSidecar(old, next *configs.Config) ([]string, error) {
 	effects, err := t.step(func() ([]string, error) {
-		if t.node.sidecar.Load() != nil {
+		if t.node.Sidecar() != nil {
 			return t.local.Check(old, next)
 		}
 		settings, err := t.node.sidecarSettings(next)
@@ -163,9 +163,9 @@ func (t replicatedReload) step(f func() (effects []string, err error)) ([]string
 
 // Vitals runs the health checks of a sidecar that is running.
 func (t replicatedReload) Vitals(ctx context.Context, changes configs.Changes) reload.Vitals {
-	before := t.node.sidecar.Load()
+	before := t.node.Sidecar()
 	vitals := t.local.Vitals(ctx, changes)
-	if t.node.sidecar.Load() != before {
+	if t.node.Sidecar() != before {
 		return nil // a role change has stopped it, not the configuration
 	}
 	return vitals

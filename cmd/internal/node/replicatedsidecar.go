@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -33,7 +33,6 @@ type replicatedSidecar struct {
 	sockets  *sockets.Set
 	reserved map[ListenerName]string // the addresses to listen on
 	vip      string                  // the VIP address of the RocketMQ input; "" if it has none
-	routes   routeSwitch
 
 	running  chan struct{} // closed once the node has taken up its first role
 	stopHTTP func()        // stops the standby's HTTP input; nil while that is not bound
@@ -62,9 +61,9 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	if s.standby, err = sidecar.NewStandby(o); err != nil {
 		return err
 	}
-	s.standby.Mount(&s.routes.fallback)
-	n.routes.Handle("/", &s.routes)
-	n.monitor.Sources.Sidecar = s.monitor
+	routes := new(http.ServeMux)
+	s.standby.Mount(routes)
+	n.sidecar.Fallback = serving.Sidecar{Monitor: s.standby.Monitor(), HTTPInput: s.standby.HTTPInput(), Control: routes}
 	n.supervisor.add("standby", n.onceStarted(func(ctx context.Context) {
 		if elected(c) && socketActivated {
 			awaitElection(ctx, s.status, n.electionGrace)
@@ -74,14 +73,6 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 		}
 	}))
 	return s.open(c, store, s)
-}
-
-// monitor returns the monitor of the sidecar while there is one, and else the standby's.
-func (s *replicatedSidecar) monitor() *status.Monitor {
-	if serving := s.node.Sidecar(); serving != nil {
-		return serving.Monitor()
-	}
-	return s.standby.Monitor()
 }
 
 // awaitElection returns once the replica serves or has found its master, or after grace. Every replica
@@ -174,8 +165,8 @@ func (s *replicatedSidecar) openHTTP() error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	var server sync.WaitGroup
+	server.Go(func() {
 		select {
 		case <-s.running:
 		case <-ctx.Done():
@@ -184,7 +175,7 @@ func (s *replicatedSidecar) openHTTP() error {
 			s.node.log.Error("cannot serve status and probes on the HTTP input", "err", err)
 		}
 	})
-	s.stopHTTP = func() { cancel(); serving.Wait() }
+	s.stopHTTP = func() { cancel(); server.Wait() }
 	return nil
 }
 
@@ -202,35 +193,12 @@ func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (
 	}
 	o.FS, o.Replication.Term, o.Replication.Relayed = store.FS, store.Term, store.Relayed
 	s.closeHTTP()
-	built, err := sidecar.New(o, store.Spool)
+	service, err := s.node.newSidecarService(o, store.Spool)
 	if err != nil {
 		return nil, err
 	}
-	mux := new(http.ServeMux)
-	built.Mount(mux)
-	s.node.sidecar.Store(built)
-	unmount := s.routes.use(mux)
-	return sidecarService{s.node.showSidecar(built), built.MergeCommits, sync.OnceFunc(func() {
-		s.node.sidecar.Store(nil)
-		unmount()
-		s.relayEnd = time.Now().Add(relayPeriod)
-	})}, nil
+	return afterRun(service, func() { s.relayEnd = time.Now().Add(relayPeriod) }), nil
 }
-
-// A sidecarService is the sidecar of a master.
-type sidecarService struct {
-	run      func(context.Context) error
-	merge    func(commits []byte) error
-	withdraw func() // hides the sidecar from the node, and waits for its control calls
-}
-
-func (s sidecarService) Run(ctx context.Context) error {
-	defer s.withdraw()
-	defer context.AfterFunc(ctx, s.withdraw)()
-	return s.run(ctx)
-}
-
-func (s sidecarService) MergeCommits(commits []byte) error { return s.merge(commits) }
 
 func (s *replicatedSidecar) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {
 	kept, err := broker.OpenKeptOffsets(broker.Options{Dir: StoreDir(c, configs.RoleSidecar), FS: store.FS, Logger: s.node.log}, store.Spool)

@@ -140,7 +140,7 @@ func readPeerSecrets(c *configs.Config) (secrets [][]byte, err error) {
 	return secrets, nil
 }
 
-// newService makes the user table writable and builds the service of a master.
+// newService builds the service of a master, and makes the user table writable until that has stopped.
 func (r *replication) newService(role replicatedRole, store replica.Store) (replica.Service, error) {
 	r.changing.Lock()
 	defer r.changing.Unlock()
@@ -156,21 +156,28 @@ func (r *replication) newService(role replicatedRole, store replica.Store) (repl
 	if r.standby != nil { // an unreplicated sidecar beside a broker keeps what it has
 		r.applied = c
 	}
-	return masterService{service, r}, nil
+	return afterRun(service, func() {
+		r.changing.Lock() // a reload may still be using the store
+		defer r.changing.Unlock()
+		r.followUsers()
+	}), nil
 }
 
-// A masterService makes the user table read-only when its service has stopped.
-type masterService struct {
+// A wrappedService is a service with a replacement for its Run method.
+type wrappedService struct {
 	replica.Service
-	replication *replication
+	run func(context.Context) error
 }
 
-func (s masterService) Run(ctx context.Context) error {
-	err := s.Service.Run(ctx)
-	s.replication.changing.Lock() // a reload may still be using the store
-	defer s.replication.changing.Unlock()
-	s.replication.followUsers()
-	return err
+func (s wrappedService) Run(ctx context.Context) error { return s.run(ctx) }
+
+// afterRun returns a service that calls stopped when s has stopped.
+func afterRun(s replica.Service, stopped func()) replica.Service {
+	return wrappedService{s, func(ctx context.Context) error {
+		err := s.Run(ctx)
+		stopped()
+		return err
+	}}
 }
 
 func (r *replication) newStandby(role replicatedRole, store replica.Store) (replica.Standby, error) {

@@ -5,19 +5,25 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/spool"
 )
 
 func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 	if err := n.openMember(c); err != nil {
 		return err
 	}
+	n.monitor.Sources.Sidecar = func() *status.Monitor { return n.sidecar.Load().Monitor }
+	n.routes.HandleFunc("/", n.controlSidecar) // the node has its own status, metrics and probes
 	if replicates(c, configs.RoleSidecar) {
 		return n.openReplicatedSidecar(c, inputs)
 	}
@@ -30,18 +36,26 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 	if err != nil {
 		return err
 	}
-	s, err := sidecar.New(o, store)
+	service, err := n.newSidecarService(o, store)
 	if err != nil {
 		return err
 	}
-	n.sidecar.Store(s)
-	n.monitor.Sources.Sidecar = s.Monitor
-	routes := new(http.ServeMux) // the node has its own status, metrics and probes
-	s.Mount(routes)
-	n.routes.Handle("/", routes)
-	n.supervisor.add(configs.RoleSidecar, n.showSidecar(s))
-	n.addInputListeners(s, &c.Sidecar.Doors)
+	n.sidecar.Fallback = n.sidecar.Load()
+	n.supervisor.add(configs.RoleSidecar, service.Run)
+	n.addInputListeners(n.Sidecar(), &c.Sidecar.Doors)
 	return nil
+}
+
+// newSidecarService builds a sidecar and puts it into its slot: once without replication, and else at each promotion.
+func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica.Service, error) {
+	s, err := sidecar.New(o, store)
+	if err != nil {
+		return nil, err
+	}
+	routes := new(http.ServeMux)
+	s.Mount(routes)
+	part := serving.Sidecar{Master: s, Monitor: s.Monitor(), HTTPInput: s.HTTPInput(), Control: routes}
+	return wrappedService{s, n.sidecar.Hold(part, s.Run)}, nil
 }
 
 func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.Options, error) {

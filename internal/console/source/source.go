@@ -1,4 +1,4 @@
-// Package source names the parts of a sidecar that the console uses, so that neither package imports the other.
+// Package source names the parts of a sidecar that the console uses, so that the sidecar need not export them.
 package source
 
 import (

@@ -1,36 +1,12 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"slices"
 	"testing"
 	"testing/synctest"
 )
-
-func TestAPartOutlivesItsRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var slot Slot[int]
-		ctx, stop := context.WithCancel(t.Context())
-		defer stop()
-		inRequest, requestEnded := make(chan struct{}), false
-		run := slot.Hold(1, func(ctx context.Context) error { <-ctx.Done(); return nil })
-		go slot.use(t.Context(), func(ctx context.Context, _ int) {
-			close(inRequest)
-			<-ctx.Done()
-			requestEnded = true
-		})
-		<-inRequest
-		stop()
-		if err := run(ctx); err != nil || !requestEnded {
-			t.Errorf("Run returned %v before the request had ended", err)
-		}
-		if slot.use(t.Context(), func(context.Context, int) {}) {
-			t.Error("the part is used after its Run")
-		}
-	})
-}
 
 func TestWorkersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
