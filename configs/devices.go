@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/tail"
 	"github.com/sluicemq/sluice/sockets"
@@ -137,7 +138,8 @@ func (k *checker) strayKey(door string) string {
 	given := false
 	for key := range k.c.origins {
 		if name, below := strings.CutPrefix(key, door+"."); below && k.c.given(key) {
-			if given = true; slices.Contains([]string{"listen", "udp", "tcp", "unix", "files"}, name) {
+			given = true
+			if listen.IsKey(key) || name == "files" {
 				return ""
 			}
 		}
@@ -157,11 +159,6 @@ func (k *checker) strayKey(door string) string {
 
 func (k *checker) mqttDoor(key string, doors *Doors) {
 	d := &doors.MQTT
-	if path, unix := sockets.UnixPath(d.Listen); unix {
-		k.socketPath(key+".listen", path)
-	} else {
-		k.listen(key+".listen", d.Listen)
-	}
 	k.tls(key+".tls", d.TLS)
 	for i, r := range d.Routes {
 		at := fmt.Sprintf("%s.routes[%d]", key, i)
@@ -192,16 +189,8 @@ func (k *checker) mqttDoor(key string, doors *Doors) {
 
 func (k *checker) syslogDoor(key string, doors *Doors) {
 	d := &doors.Syslog
-	if d.UDP != "" {
-		k.listen(key+".udp", d.UDP)
-	}
-	if d.TCP != "" {
-		k.listen(key+".tcp", d.TCP)
-	} else if d.TLS != (TLS{}) {
+	if d.TCP == "" && d.TLS != (TLS{}) {
 		k.failf(key+".tls", "has no effect without tcp")
-	}
-	if d.Unix != "" {
-		k.socketPath(key+".unix", d.Unix)
 	}
 	k.tls(key+".tls", d.TLS)
 	k.ordinaryTopic(key+".topic", d.Topic)

@@ -88,18 +88,11 @@ func (s UnixSocket) FileMode() fs.FileMode {
 
 // entrance checks what the RocketMQ door and the HTTP door have in common.
 func (k *checker) entrance(door, listen string, s UnixSocket, l Limits, users []DoorUser) {
-	if _, unix := sockets.UnixPath(listen); unix {
-		k.failf(door+".listen", "want host:port; for a unix socket, set %s.unix.path", door)
-	} else if listen != "" {
-		k.listen(door+".listen", listen)
-	}
 	switch {
 	case s.Path == "" && (len(s.Users)+len(s.Groups) > 0 || s.FileMode() != sockets.DefaultMode):
 		k.failf(door+".unix.path", "must be given: without it mode, users and groups have no effect")
 	case s.Path == "" && listen == "" && (l != Limits{} || len(users) > 0):
 		k.failf(door+".listen", "the input is disabled, so its limits and users have no effect")
-	case s.Path != "":
-		k.socketPath(door+".unix.path", s.Path)
 	}
 	k.limits(door, l)
 	k.doorUsers(door, users, l)

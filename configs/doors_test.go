@@ -10,7 +10,7 @@ func TestValidateDoors(t *testing.T) {
 		{"an allowed host with a port", []string{http + "allowed_hosts=panel.example:9801"}, "without scheme or port"},
 		{"a socket as port", []string{http + "listen=unix:/run/s"}, "set sidecar.doors.http.unix.path"},
 		{"relative path", []string{http + "unix.path=s"}, "want an absolute path"},
-		{"one socket for two", []string{http + "unix.path=/s", rocket + "unix.path=/s"}, "is also the socket"},
+		{"one socket for two", []string{http + "unix.path=/s", rocket + "unix.path=/s"}, "is already used by sidecar.doors.rocketmq.unix.path"},
 		{"peers without a socket", []string{http + "unix.users=root"}, "no effect"},
 		{"limits of a shut door", []string{http + "listen=", http + "limits.messages=1"}, "no effect"},
 		{"negative rate", []string{rocket + "limits.messages=-1"}, "or 0 for no limit"},

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/sluicemq/sluice/internal/listen"
 )
 
 // defaultControllers returns the controllers of a replica that lists none. Port 0 means the bound port of
@@ -96,15 +98,12 @@ func (c *Config) warnOfAuto(role string, r Replication) {
 			c.note(fmt.Sprintf("sidecar.streams[%d].ack", i), at+"role", "is "+s.Ack+", which waits for no slave, so a fail-over can lose acknowledged messages of the stream "+s.Name)
 		}
 	}
-	d := &c.Sidecar.Doors
-	for _, input := range []struct{ key, path string }{
-		{"rocketmq.unix.path", d.RocketMQ.Unix.Path}, {"http.unix.path", d.HTTP.Unix.Path}, {"syslog.unix", d.Syslog.Unix},
-	} {
-		if input.path != "" {
-			c.note("sidecar.doors."+input.key, at+"role", "does not fail over: while this node is a slave, nothing sent to "+input.path+" is stored")
+	for _, l := range listen.Inputs(c) {
+		if l.Network.IsUnix() {
+			c.note(l.Key(), at+"role", "does not fail over: while this node is a slave, nothing sent to "+l.Path()+" is stored")
 		}
 	}
-	if len(d.Tail.Files) > 0 {
+	if len(c.Sidecar.Doors.Tail.Files) > 0 {
 		c.note("sidecar.doors.tail.files", at+"role", "does not fail over: this host's files are read only while this node is the master")
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -111,38 +109,6 @@ func (k *checker) sidecarReplication(at string, r Replication) {
 	if len(r.ClassicAllow) > 0 {
 		k.failf(at+".classic_allow", brokersOnly)
 	}
-}
-
-// replicationPorts rejects a replica's or controller's address that overlaps another listener's. taken maps
-// addresses to their keys.
-func (k *checker) replicationPorts(taken map[string]string) {
-	if host, port, err := net.SplitHostPort(k.c.Broker.Listen); err == nil && k.c.Has(RoleBroker) && k.c.Broker.VIPChannel {
-		if number, _ := strconv.Atoi(port); number > 2 {
-			taken[net.JoinHostPort(host, strconv.Itoa(number-2))] = "broker.vip_channel"
-		}
-	}
-	if role, r, ok := k.c.Replicated(); ok {
-		k.claimPort(taken, role+".replication.listen", r.Listen)
-	}
-	if k.c.Has(RoleController) {
-		k.claimPort(taken, "controller.listen", k.c.Controller.Listen)
-		k.claimPort(taken, "controller.peer_listen", k.c.Controller.PeerListen)
-	}
-}
-
-func (k *checker) claimPort(taken map[string]string, key, listen string) {
-	host, port, err := net.SplitHostPort(listen)
-	if err != nil || port == "0" {
-		return
-	}
-	localhost := strings.NewReplacer("localhost", "127.0.0.1").Replace
-	for _, address := range sortedKeys(taken) {
-		otherHost, otherPort, _ := net.SplitHostPort(address)
-		if port == otherPort && (localhost(host) == localhost(otherHost) || unspecified(host) || unspecified(otherHost)) {
-			k.clash(key, taken[address], "%s uses the port of %s (%s)", listen, taken[address], address)
-		}
-	}
-	taken[listen] = key
 }
 
 // note adds a warning about key. If key has its default, the warning points to where cause was set.

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -13,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sockets"
 )
 
 // Limits of what can be configured.
@@ -156,7 +155,8 @@ func (k *checker) sidecar() {
 }
 
 func (k *checker) doors(d *Doors) {
-	if !k.deviceDoors(d) && d.RocketMQ.Listen+d.RocketMQ.Unix.Path+d.HTTP.Listen+d.HTTP.Unix.Path == "" && k.c.Has(RoleSidecar) {
+	k.inputAddresses()
+	if !k.deviceDoors(d) && len(listen.Inputs(k.c)) == 0 && k.c.Has(RoleSidecar) {
 		k.failf("sidecar.doors", "all inputs are disabled; give at least one a listen address")
 	}
 	k.entrance("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Unix, d.RocketMQ.Limits, d.RocketMQ.Users)
@@ -164,9 +164,6 @@ func (k *checker) doors(d *Doors) {
 		k.advertise("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Advertise)
 	}
 	k.entrance("sidecar.doors.http", d.HTTP.Listen, d.HTTP.Unix, d.HTTP.Limits, d.HTTP.Users)
-	if path := d.HTTP.Unix.Path; path != "" && path == d.RocketMQ.Unix.Path {
-		k.failf("sidecar.doors.http.unix.path", "%s is also the socket of the RocketMQ input", path)
-	}
 	k.tls("sidecar.doors.rocketmq.tls", d.RocketMQ.TLS)
 	k.tls("sidecar.doors.http.tls", d.HTTP.TLS)
 	k.hosts("sidecar.doors.http.allowed_hosts", d.HTTP.AllowedHosts)
@@ -335,44 +332,6 @@ func badHost(host string) bool {
 func unspecified(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return err == nil && a.IsUnspecified()
-}
-
-// listeners demands that no two listeners of the chosen roles claim one address. Port 0 is
-// never the same twice.
-func (k *checker) listeners() {
-	taken := map[string]string{}
-	claim := func(role, key, address string) {
-		if k.c.Has(role) {
-			k.claimPort(taken, key, address)
-		}
-	}
-	claim(RoleNamesrv, "namesrv.listen", k.c.Namesrv.Listen)
-	claim(RoleBroker, "broker.listen", k.c.Broker.Listen)
-	claim(RoleSidecar, "sidecar.doors.rocketmq.listen", k.c.Sidecar.Doors.RocketMQ.Listen)
-	claim(RoleSidecar, "sidecar.doors.http.listen", k.c.Sidecar.Doors.HTTP.Listen)
-	claim(RoleSidecar, "sidecar.doors.mqtt.listen", k.c.Sidecar.Doors.MQTT.Listen)
-	claim(RoleSidecar, "sidecar.doors.syslog.tcp", k.c.Sidecar.Doors.Syslog.TCP)
-	k.replicationPorts(taken)
-	k.claimPort(taken, "admin.listen", k.c.Admin.Listen)
-	k.claimPort(taken, "gateway.listen", k.c.Gateway.Listen)
-	k.claimPort(taken, "grpc.listen", k.c.GRPC.Listen)
-	k.socketFiles()
-}
-
-// socketFiles demands that no two inputs have the same unix socket.
-func (k *checker) socketFiles() {
-	const doors = "sidecar.doors."
-	d, taken := &k.c.Sidecar.Doors, map[string]string{}
-	for _, s := range []struct{ key, path string }{
-		{"rocketmq.unix.path", d.RocketMQ.Unix.Path}, {"http.unix.path", d.HTTP.Unix.Path},
-		{"mqtt.listen", strings.TrimPrefix(d.MQTT.Listen, sockets.UnixPrefix)}, {"syslog.unix", d.Syslog.Unix},
-	} {
-		path := filepath.Clean(s.path)
-		if other, ok := taken[path]; ok && filepath.IsAbs(path) && k.c.Has(RoleSidecar) {
-			k.clash(doors+s.key, doors+other, "%s is already used by %s", s.path, doors+other)
-		}
-		taken[path] = s.key
-	}
 }
 
 // natsURLs splits the url of a NATS upstream into its servers.

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -27,10 +28,7 @@ func Check(c *configs.Config, running bool) []configs.Problem {
 	k.directories()
 	k.secrets()
 	for _, l := range configuredListeners(c) {
-		_, err := k.certs.serverConfig(l.tls)
-		k.add(l.section+".tls", err)
-		k.add(l.section+"."+l.key, l.probe(running))
-		k.add(l.section+".advertise", checkAdvertised(l.advertise))
+		k.listener(l, running)
 	}
 	if c.Has(configs.RoleSidecar) {
 		k.sidecar()
@@ -53,6 +51,17 @@ func (k *checker) add(key string, err error) {
 	}
 	if p := k.c.ProblemAt(key, err.Error()); !slices.Contains(k.problems, p) {
 		k.problems = append(k.problems, p)
+	}
+}
+
+func (k *checker) listener(l listen.Listener, running bool) {
+	if key := l.Section + ".tls"; l.TLS {
+		_, err := k.certs.serverConfig(*listen.Value[configs.TLS](k.c, key))
+		k.add(key, err)
+	}
+	k.add(l.Key(), probe(l, running))
+	if key := l.Section + ".advertise"; l.Advertises {
+		k.add(key, checkAdvertised(*listen.Value[string](k.c, key)))
 	}
 }
 
@@ -112,6 +121,10 @@ func (k *checker) identity() error {
 func (k *checker) sidecar() {
 	if IsEnrolled(k.c) {
 		k.add("data", k.identity())
+	}
+	for _, in := range inputsOf(&k.c.Sidecar.Doors) { // a start also loads the certificate of an input without a port
+		_, err := k.certs.serverConfig(in.tls)
+		k.add(in.section()+".tls", err)
 	}
 	_, err := ingestSettings(k.c)
 	k.add("sidecar.doors", err)

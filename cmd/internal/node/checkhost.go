@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/internal/listen"
 )
 
 // lookupTimeout limits each of Check's DNS queries.
@@ -40,19 +40,19 @@ func checkDirectory(dir string) error {
 }
 
 // probe returns why the listener could not be opened. With running, the address may be in use.
-func (l configuredListener) probe(running bool) error {
-	if path, ok := sockets.UnixPath(l.address); ok {
-		return checkSocketFile(path)
+func probe(l listen.Listener, running bool) error {
+	if l.Network.IsUnix() {
+		return checkSocketFile(l.Path())
 	}
-	ip, port, err := resolve(l.address)
+	ip, port, err := resolve(l.Address)
 	if err != nil {
 		return err
 	}
-	err = tryBind(ip, port, l.key == "udp")
+	err = tryBind(ip, port, l.Network == listen.UDP)
 	if err == nil || running && errors.Is(err, unix.EADDRINUSE) {
 		return nil
 	}
-	return fmt.Errorf("cannot listen on %s: %w", l.address, err)
+	return fmt.Errorf("cannot listen on %s: %w", l.Address, err)
 }
 
 func checkSocketFile(path string) error {

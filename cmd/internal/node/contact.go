@@ -9,7 +9,6 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/protocol/signature"
-	"github.com/sluicemq/sluice/sockets"
 )
 
 // ContactRoute is the control route that returns the node's Contact. Because of the password, only the control socket
@@ -41,17 +40,8 @@ func ContactAt(listeners map[ListenerName]string) Contact {
 // ContactOf returns the contact of a node that runs with c in the current directory.
 func ContactOf(c *configs.Config) Contact {
 	listeners := map[ListenerName]string{}
-	if c.Has(configs.RoleNamesrv) {
-		listeners[Namesrv] = c.Namesrv.Listen
-	}
-	if c.Has(configs.RoleController) {
-		listeners[Controller] = c.Controller.Listen
-	}
-	if input := c.Sidecar.Doors.RocketMQ; c.Has(configs.RoleSidecar) {
-		listeners[SidecarRocketMQ] = input.Listen
-		if input.Unix.Path != "" {
-			listeners[SidecarRocketMQUnix] = sockets.UnixPrefix + input.Unix.Path
-		}
+	for _, l := range configuredListeners(c) {
+		listeners[ListenerName(l.Name)] = l.Address
 	}
 	return newContact(c, listeners)
 }

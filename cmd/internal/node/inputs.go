@@ -1,11 +1,13 @@
 package node
 
 import (
+	"crypto/tls"
 	"fmt"
 	"regexp"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
@@ -14,68 +16,67 @@ import (
 	"github.com/sluicemq/sluice/sockets"
 )
 
-// setInputOptions fills in the options of the sidecar's doors (inputs) and loads their certificates.
-func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) (err error) {
-	o.RocketMQ = sidecar.RocketMQDoor{Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), TLSOnly: d.RocketMQ.TLS.RejectsPlainText()}
-	o.HTTP = sidecar.HTTPDoor{Listen: d.HTTP.Listen, Unix: unixSocket(d.HTTP.Unix), MaxBody: int64(d.HTTP.MaxBody)}
-	o.HTTPHosts, o.Console = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP)
-	o.MQTT, o.Syslog, o.Tail = mqttOptions(&d.MQTT), syslogOptions(&d.Syslog), tailOptions(&d.Tail)
-	if o.RocketMQ.TLS, err = n.certs.serverConfig(d.RocketMQ.TLS); err != nil {
-		return err
+// An input has the keys that all doors (inputs) treat alike, and the functions that differ.
+type input struct {
+	name   string // below sidecar.doors, and in ingest.Settings
+	limits configs.Limits
+	users  []configs.DoorUser
+	unix   configs.UnixSocket
+	tls    configs.TLS
+
+	configure func(*Node, *sidecar.Options, *configs.Doors, *tls.Config)
+	port      func(*sidecar.Sidecar, listen.Network) string // returns the bound TCP or UDP address
+}
+
+func (in input) section() string { return "sidecar.doors." + in.name }
+
+// inputsOf returns all inputs, enabled or not.
+func inputsOf(d *configs.Doors) []input {
+	return []input{
+		{name: "rocketmq", limits: d.RocketMQ.Limits, users: d.RocketMQ.Users, unix: d.RocketMQ.Unix, tls: d.RocketMQ.TLS, configure: configureRocketMQ, port: rocketMQPort},
+		{name: "http", limits: d.HTTP.Limits, users: d.HTTP.Users, unix: d.HTTP.Unix, tls: d.HTTP.TLS, configure: configureHTTP, port: httpPort},
+		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
+		{name: "syslog", limits: d.Syslog.Limits, tls: d.Syslog.TLS, configure: configureSyslog, port: syslogPort},
+		{name: "tail", limits: d.Tail.Limits, configure: configureTail},
 	}
-	o.RocketMQ.Advertise = n.routeAddress(d.RocketMQ.Advertise, d.RocketMQ.TLS)
-	if o.HTTP.TLS, err = n.certs.serverConfig(d.HTTP.TLS); err != nil {
-		return err
+}
+
+// setInputOptions fills in the options of the sidecar's inputs and loads their certificates.
+func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) error {
+	for _, in := range inputsOf(d) {
+		tlsConfig, err := n.certs.serverConfig(in.tls)
+		if err != nil {
+			return err
+		}
+		in.configure(n, o, d, tlsConfig)
 	}
-	if o.MQTT.TLS, err = n.certs.serverConfig(d.MQTT.TLS); err != nil {
-		return err
-	}
-	o.Syslog.TLS, err = n.certs.serverConfig(d.Syslog.TLS)
-	return err
+	return nil
 }
 
 // addInputListeners records the addresses that the sidecar has bound.
-func (n *Node) addInputListeners(s *sidecar.Sidecar, d *configs.Doors) {
-	if path := d.RocketMQ.Unix.Path; path != "" {
-		n.addListener(SidecarRocketMQUnix, sockets.UnixPrefix+path)
-	}
-	if path := d.HTTP.Unix.Path; path != "" {
-		n.addListener(SidecarHTTPUnix, sockets.UnixPrefix+path)
-	}
-	if addr := s.MQTTAddr(); addr != nil {
-		n.addListener(SidecarMQTT, sockets.Address(addr))
-	}
-	for _, addr := range s.SyslogAddrs() {
-		n.addListener(ListenerName(syslogPrefix+addr.Network()), sockets.Address(addr))
-	}
-	if d.RocketMQ.Listen != "" {
-		n.addListener(SidecarRocketMQ, s.RocketMQAddr().String())
-	}
-	if d.HTTP.Listen != "" {
-		n.addListener(SidecarHTTP, s.HTTPAddr())
+func (n *Node) addInputListeners(s *sidecar.Sidecar, c *configs.Config) {
+	for _, l := range listen.Inputs(c) {
+		for _, in := range inputsOf(&c.Sidecar.Doors) {
+			if in.section() == l.Section && !l.Network.IsUnix() {
+				l.Address = in.port(s, l.Network)
+			}
+		}
+		n.addListener(ListenerName(l.Name), l.Address)
 	}
 }
 
 // ingestSettings returns the users, peer allowlists and rate limits of each input.
-func ingestSettings(c *configs.Config) (ingest.Settings, error) {
-	d := &c.Sidecar.Doors
-	settings := ingest.Settings{
-		"rocketmq": inputSettings(d.RocketMQ.Limits, d.RocketMQ.Users),
-		"http":     inputSettings(d.HTTP.Limits, d.HTTP.Users),
-		"mqtt":     inputSettings(d.MQTT.Limits, d.MQTT.Users),
-		"syslog":   inputSettings(d.Syslog.Limits, nil),
-		"tail":     inputSettings(d.Tail.Limits, nil),
-	}
-	for name, socket := range map[string]configs.UnixSocket{"rocketmq": d.RocketMQ.Unix, "http": d.HTTP.Unix} {
-		peers, err := sockets.NewCircle(socket.Users, socket.Groups)
+func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
+	all := ingest.Settings{}
+	for _, in := range inputsOf(&c.Sidecar.Doors) {
+		settings := inputSettings(in.limits, in.users)
+		settings.Peers, err = sockets.NewCircle(in.unix.Users, in.unix.Groups)
 		if err != nil {
-			return nil, fmt.Errorf("sidecar.doors.%s.unix: %w", name, err)
+			return nil, fmt.Errorf("%s.unix: %w", in.section(), err)
 		}
-		input := settings[name]
-		input.Peers = peers
-		settings[name] = input
+		all[in.name] = settings
 	}
-	return settings, nil
+	return all, nil
 }
 
 func inputSettings(l configs.Limits, users []configs.DoorUser) ingest.DoorSettings {
@@ -93,6 +94,29 @@ func unixSocket(s configs.UnixSocket) sidecar.UnixSocket {
 	return sidecar.UnixSocket{Path: s.Path, Mode: s.FileMode()}
 }
 
+func configureRocketMQ(n *Node, o *sidecar.Options, d *configs.Doors, tlsConfig *tls.Config) {
+	o.RocketMQ = sidecar.RocketMQDoor{
+		Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), Advertise: n.routeAddress(d.RocketMQ.Advertise, d.RocketMQ.TLS),
+		TLS: tlsConfig, TLSOnly: d.RocketMQ.TLS.RejectsPlainText(),
+	}
+}
+
+func rocketMQPort(s *sidecar.Sidecar, _ listen.Network) string { return s.RocketMQAddr().String() }
+
+func configureHTTP(n *Node, o *sidecar.Options, d *configs.Doors, tlsConfig *tls.Config) {
+	o.HTTP = sidecar.HTTPDoor{Listen: d.HTTP.Listen, Unix: unixSocket(d.HTTP.Unix), MaxBody: int64(d.HTTP.MaxBody), TLS: tlsConfig}
+	o.HTTPHosts, o.Console = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP)
+}
+
+func httpPort(s *sidecar.Sidecar, _ listen.Network) string { return s.HTTPAddr() }
+
+func configureMQTT(_ *Node, o *sidecar.Options, d *configs.Doors, tlsConfig *tls.Config) {
+	o.MQTT = mqttOptions(&d.MQTT)
+	o.MQTT.TLS = tlsConfig
+}
+
+func mqttPort(s *sidecar.Sidecar, _ listen.Network) string { return s.MQTTAddr().String() }
+
 func mqttOptions(d *configs.MQTTDoor) mqtt.Options {
 	o := mqtt.Options{
 		Listen: d.Listen, MaxPacket: int(d.MaxPacket), MaxConnections: int(d.MaxConnections),
@@ -107,25 +131,35 @@ func mqttOptions(d *configs.MQTTDoor) mqtt.Options {
 	return o
 }
 
-func syslogOptions(d *configs.SyslogDoor) syslog.Options {
-	o := syslog.Options{
+func configureSyslog(_ *Node, o *sidecar.Options, doors *configs.Doors, tlsConfig *tls.Config) {
+	d := &doors.Syslog
+	o.Syslog = syslog.Options{
 		Topic: d.Topic, MaxMessage: int(d.MaxMessage), MaxConnections: int(d.MaxConnections),
-		BufferBytes: int(d.BufferBytes), BufferMessages: int(d.BufferMessages),
+		BufferBytes: int(d.BufferBytes), BufferMessages: int(d.BufferMessages), TLS: tlsConfig,
 	}
 	if d.UDP != "" {
-		o.Datagrams = append(o.Datagrams, d.UDP)
+		o.Syslog.Datagrams = append(o.Syslog.Datagrams, d.UDP)
 	}
 	if d.Unix != "" {
-		o.Datagrams = append(o.Datagrams, sockets.UnixPrefix+d.Unix)
+		o.Syslog.Datagrams = append(o.Syslog.Datagrams, sockets.UnixPrefix+d.Unix)
 	}
 	if d.TCP != "" {
-		o.Streams = append(o.Streams, d.TCP)
+		o.Syslog.Streams = append(o.Syslog.Streams, d.TCP)
 	}
-	return o
 }
 
-func tailOptions(d *configs.TailDoor) tail.Options {
-	o := tail.Options{MaxLine: int(d.MaxLine), MaxFiles: int(d.MaxFiles), Poll: time.Duration(d.Poll)}
+func syslogPort(s *sidecar.Sidecar, network listen.Network) string {
+	for _, addr := range s.SyslogAddrs() {
+		if addr.Network() == string(network) {
+			return addr.String()
+		}
+	}
+	return ""
+}
+
+func configureTail(_ *Node, o *sidecar.Options, doors *configs.Doors, _ *tls.Config) {
+	d := &doors.Tail
+	o.Tail = tail.Options{MaxLine: int(d.MaxLine), MaxFiles: int(d.MaxFiles), Poll: time.Duration(d.Poll)}
 	for _, f := range d.Files {
 		s := tail.Source{
 			Paths: f.Paths, Topic: f.Topic, FromEnd: f.From == "end",
@@ -134,7 +168,6 @@ func tailOptions(d *configs.TailDoor) tail.Options {
 		if f.MultilineStart != "" {
 			s.MultilineStart = regexp.MustCompile(f.MultilineStart) // checked with the configuration
 		}
-		o.Sources = append(o.Sources, s)
+		o.Tail.Sources = append(o.Tail.Sources, s)
 	}
-	return o
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar"
@@ -31,8 +32,8 @@ const (
 type replicatedSidecar struct {
 	*replication
 	sockets  *sockets.Set
-	reserved map[ListenerName]string // the addresses to listen on
-	vip      string                  // the VIP address of the RocketMQ input; "" if it has none
+	reserved map[string]string // the ports to listen on, by key
+	vip      string            // the VIP address of the RocketMQ input; "" if it has none
 
 	running  chan struct{} // closed once the node has taken up its first role
 	stopHTTP func()        // stops the standby's HTTP input; nil while that is not bound
@@ -42,7 +43,7 @@ type replicatedSidecar struct {
 // openReplicatedSidecar takes over inputs.
 func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
 	s := &replicatedSidecar{
-		replication: n.newReplication(c), sockets: inputs, reserved: map[ListenerName]string{}, running: make(chan struct{}),
+		replication: n.newReplication(c), sockets: inputs, reserved: map[string]string{}, running: make(chan struct{}),
 	}
 	n.closers = append(n.closers, s.close)
 	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
@@ -50,7 +51,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	if err != nil {
 		return err
 	}
-	if err := s.reserve(c.Sidecar.Doors); err != nil {
+	if err := s.reserve(c); err != nil {
 		return err
 	}
 	s.reserveVIP(c)
@@ -87,43 +88,21 @@ func awaitElection(ctx context.Context, status func() replica.Status, grace time
 	}
 }
 
-// An inputAddress is a configuration key that makes an input listen.
-type inputAddress struct {
-	name      ListenerName
-	value     *string
-	prefix    string // sockets.UnixPrefix for a path
-	datagrams bool
-}
-
-func inputAddresses(d *configs.Doors) []inputAddress {
-	return []inputAddress{
-		{name: SidecarRocketMQUnix, value: &d.RocketMQ.Unix.Path, prefix: sockets.UnixPrefix},
-		{name: SidecarHTTPUnix, value: &d.HTTP.Unix.Path, prefix: sockets.UnixPrefix},
-		{name: SidecarMQTT, value: &d.MQTT.Listen},
-		{name: SidecarSyslogUDP, value: &d.Syslog.UDP, datagrams: true},
-		{name: SidecarSyslogUnix, value: &d.Syslog.Unix, prefix: sockets.UnixPrefix, datagrams: true},
-		{name: SidecarSyslogTCP, value: &d.Syslog.TCP},
-		{name: SidecarRocketMQ, value: &d.RocketMQ.Listen},
-		{name: SidecarHTTP, value: &d.HTTP.Listen},
-	}
-}
-
 // reserve fixes the addresses of all inputs, so that a taken port fails the start and not a promotion.
-func (s *replicatedSidecar) reserve(d configs.Doors) error {
-	for _, input := range inputAddresses(&d) {
-		if *input.value == "" {
-			continue
-		}
+func (s *replicatedSidecar) reserve(c *configs.Config) error {
+	for _, l := range listen.Inputs(c) {
 		reserve := s.sockets.Reserve
-		if input.datagrams {
+		if l.Network.IsDatagram() {
 			reserve = s.sockets.ReservePacket
 		}
-		fixed, bound, err := reserve(input.prefix + *input.value)
+		fixed, bound, err := reserve(l.Address)
 		if err != nil {
 			return err
 		}
-		s.reserved[input.name] = fixed[len(input.prefix):]
-		s.node.addListener(input.name, sockets.Address(bound))
+		if !l.Network.IsUnix() {
+			s.reserved[l.Key()] = fixed
+		}
+		s.node.addListener(ListenerName(l.Name), sockets.Address(bound))
 	}
 	return nil
 }
@@ -140,8 +119,8 @@ func (s *replicatedSidecar) reserveVIP(c *configs.Config) {
 
 func (s *replicatedSidecar) options(c *configs.Config, barrier func() error) (sidecar.Options, error) {
 	fixed := *c
-	for _, input := range inputAddresses(&fixed.Sidecar.Doors) {
-		*input.value = s.reserved[input.name]
+	for key, address := range s.reserved {
+		*listen.Value[string](&fixed, key) = address
 	}
 	o, err := s.node.sidecarOptions(&fixed, s.sockets)
 	o.RocketMQ.VIPListen = s.vip

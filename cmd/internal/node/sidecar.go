@@ -42,7 +42,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 	}
 	n.sidecar.Fallback = n.sidecar.Load()
 	n.supervisor.add(configs.RoleSidecar, service.Run)
-	n.addInputListeners(n.Sidecar(), &c.Sidecar.Doors)
+	n.addInputListeners(n.Sidecar(), c)
 	return nil
 }
 

@@ -5,25 +5,15 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/listen"
 )
-
-// vipAddress returns the address of the VIP port, which is two below that of listen. It returns "" for
-// port 0: the port below one that the kernel selects belongs to others.
-func vipAddress(listen string) string {
-	host, text, _ := net.SplitHostPort(listen)
-	if port, _ := strconv.Atoi(text); port > 2 {
-		return net.JoinHostPort(host, strconv.Itoa(port-2))
-	}
-	return ""
-}
 
 // brokerOpensVIP reports whether the broker listens on its VIP port. Any other listener takes precedence.
 func brokerOpensVIP(c *configs.Config) bool {
-	vip := vipAddress(c.Broker.Listen)
+	vip := listen.VIPAddress(c.Broker.Listen)
 	return c.Broker.VIPChannel && vip != "" && !overlapsAny(vip, listenAddresses(c))
 }
 
@@ -31,7 +21,7 @@ func brokerOpensVIP(c *configs.Config) bool {
 // the port to a server that the sidecar connects to, which may be on this host and not have started yet.
 func (n *Node) sidecarVIP(c *configs.Config) string {
 	input := &c.Sidecar.Doors.RocketMQ
-	vip := vipAddress(input.Listen)
+	vip := listen.VIPAddress(input.Listen)
 	if !input.VIPChannel || vip == "" {
 		return ""
 	}
@@ -43,11 +33,11 @@ func (n *Node) sidecarVIP(c *configs.Config) string {
 	return vip
 }
 
-// listenAddresses returns the configured addresses of the node's stream listeners.
+// listenAddresses returns the configured addresses of the node's TCP listeners.
 func listenAddresses(c *configs.Config) (all []string) {
 	for _, l := range configuredListeners(c) {
-		if l.key != "udp" {
-			all = append(all, l.address)
+		if l.Network == listen.TCP {
+			all = append(all, l.Address)
 		}
 	}
 	return all
