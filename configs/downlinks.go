@@ -28,19 +28,18 @@ func (k *checker) downlinks(s *Sidecar) {
 	for _, name := range sortedKeys(s.Downlinks) {
 		d, key := s.Downlinks[name], "sidecar.downlinks."+name
 		up, ok := s.Upstreams[d.Upstream]
-		reads := [3]string{d.Upstream, d.Group, d.From}
+		reads := [3]string{d.Upstream, d.Group, cmp.Or(d.Stream, up.Stream, d.From)}
+		check := upstreamKinds[up.Kind].downlink
 		switch {
 		case !ok:
 			k.failf(key+".upstream", "%s", unknownUpstream(d.Upstream, sortedKeys(s.Upstreams)))
 		case d.From == "":
 			k.failf(key+".from", "must be given: the topic or subject on the upstream")
-		case up.Kind == KindNATS:
-			k.natsDownlink(key, d)
-			reads[2] = cmp.Or(d.Stream, up.Stream)
-		case up.Kind != KindRocketMQ && up.Kind != "":
-			k.failf(key+".upstream", "upstream %s is of kind %s; a downlink needs rocketmq or nats", d.Upstream, up.Kind)
-		default:
-			k.rocketDownlink(key, d)
+		case check != nil:
+			check(k, key, d)
+		case up.Kind != "":
+			k.failf(key+".upstream", "upstream %s is of kind %s; a downlink needs %s", d.Upstream, up.Kind,
+				kindNames(func(kind upstreamKind) bool { return kind.downlink != nil }))
 		}
 		if d.To != "" {
 			k.ordinaryTopic(key+".to", d.To)

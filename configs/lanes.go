@@ -10,9 +10,32 @@ import (
 // upstreamSchema describes one upstream; its tags say which keys belong to which kind.
 func upstreamSchema() *node { return newSchema().lookup("sidecar.upstreams").element }
 
+// An upstreamKind has the checks that depend on an upstream's protocol. Its constructor is in cmd/internal/node,
+// so that this package imports no driver.
+type upstreamKind struct {
+	check    func(k *checker, key string, u Upstream)
+	downlink func(k *checker, key string, d Downlink) // nil: the kind has no downlinks
+}
+
+// upstreamKinds has a row for each value of Upstream.Kind.
+var upstreamKinds = map[string]upstreamKind{
+	KindRocketMQ: {check: (*checker).rocketMQ, downlink: (*checker).rocketDownlink},
+	KindNATS:     {check: (*checker).nats, downlink: (*checker).natsDownlink},
+	KindKafka:    {check: (*checker).kafka},
+	KindMQTT:     {check: (*checker).mqttUpstream},
+	KindHTTP:     {check: (*checker).httpUpstream},
+}
+
+// kindNames lists the kinds that match, as "a, b or c".
+func kindNames(match func(upstreamKind) bool) string {
+	names := slices.Concat(upstreamSchema().key("kind").oneof...)
+	names = slices.DeleteFunc(names, func(name string) bool { return !match(upstreamKinds[name]) })
+	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
+}
+
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
-		k.failf(key+".kind", "must be given: rocketmq, nats, kafka, mqtt or http")
+		k.failf(key+".kind", "must be given: %s", kindNames(func(upstreamKind) bool { return true }))
 		return
 	}
 	upstreamSchema().walk("", func(name string, n *node) {
@@ -20,19 +43,8 @@ func (k *checker) upstream(key string, u Upstream) {
 			k.failf(join(key, name), "applies only to kind %s, but this upstream is of kind %s", strings.Join(n.only, " or "), u.Kind)
 		}
 	})
-	switch u.Kind {
-	case KindRocketMQ:
-		k.rocketMQAddresses(key, u)
-		k.word(key+".group", u.Group)
-		k.secret(key, "access_key", u.AccessKey, "secret_key", u.SecretKey, u.SecretKeyFile)
-	case KindNATS:
-		k.nats(key, u)
-	case KindKafka:
-		k.kafka(key, u)
-	case KindMQTT:
-		k.mqttUpstream(key, u)
-	case KindHTTP:
-		k.httpUpstream(key, u)
+	if kind, ok := upstreamKinds[u.Kind]; ok {
+		kind.check(k, key, u)
 	}
 	k.clientTLS(key+".tls", u.TLS)
 	k.link(key, u)
@@ -44,6 +56,12 @@ func (k *checker) upstream(key string, u Upstream) {
 	if u.Batch.Bytes < 4096 || u.Batch.Bytes > MaxBatchBytes {
 		k.failf(key+".batch.bytes", "want 4KiB to %s, have %s", MaxBatchBytes, u.Batch.Bytes)
 	}
+}
+
+func (k *checker) rocketMQ(key string, u Upstream) {
+	k.rocketMQAddresses(key, u)
+	k.word(key+".group", u.Group)
+	k.secret(key, "access_key", u.AccessKey, "secret_key", u.SecretKey, u.SecretKeyFile)
 }
 
 func (k *checker) nats(key string, u Upstream) {

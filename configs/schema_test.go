@@ -56,3 +56,11 @@ func TestOnlyConnectionKeysReconnect(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryUpstreamKindHasChecks(t *testing.T) {
+	allowed := slices.Concat(upstreamSchema().key("kind").oneof...)
+	slices.Sort(allowed)
+	if checked := sortedKeys(upstreamKinds); !slices.Equal(checked, allowed) {
+		t.Errorf("upstreamKinds has %v, but the key allows %v", checked, allowed)
+	}
+}

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/configs"
@@ -26,6 +28,15 @@ func TestSharesStream(t *testing.T) {
 		}
 		if got := sharesStream(s, "hub"); got != tt.want {
 			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestEveryUpstreamKindHasAConstructor(t *testing.T) {
+	key, _ := reflect.TypeFor[configs.Upstream]().FieldByName("Kind")
+	for kind := range strings.SplitSeq(key.Tag.Get("oneof"), ",") {
+		if senderConstructors[kind] == nil {
+			t.Errorf("senderConstructors has no row for %q", kind)
 		}
 	}
 }

@@ -1,0 +1,121 @@
+package node
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// senderConstructors has a row for each kind of upstream.
+var senderConstructors = map[string]func(*Node, senderConfig) (upstream.Sender, error){
+	configs.KindRocketMQ: (*Node).newRocketMQ,
+	configs.KindNATS:     (*Node).newNATS,
+	configs.KindKafka:    (*Node).newKafka,
+	configs.KindMQTT:     (*Node).newMQTT,
+	configs.KindHTTP:     (*Node).newHTTP,
+}
+
+// A senderConfig is what the sender of one upstream is built from.
+type senderConfig struct {
+	configs.Upstream
+	name      string
+	config    *configs.Config
+	tlsConfig *tls.Config
+	log       *slog.Logger
+}
+
+func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
+	u := c.Sidecar.Upstreams[name]
+	tlsConfig, err := n.certs.clientConfig(u.TLS)
+	if err != nil {
+		return nil, err
+	}
+	return senderConstructors[u.Kind](n, senderConfig{u, name, c, tlsConfig, n.log.With("upstream", name)})
+}
+
+func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
+	signer, err := n.auth.upstreamSigner(u.config, u.Upstream)
+	if err != nil {
+		return nil, err
+	}
+	o := upstream.RocketMQOptions{
+		NameServers: u.Namesrv, TLS: u.tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
+		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+	}
+	if u.tlsConfig == nil && slices.ContainsFunc(u.Namesrv, n.isOwnNameServer) {
+		o.Network = n.clusterNetwork(u.config, o.Network)
+	}
+	if u.URL != "" {
+		if err := n.throughGateways(&o, u.Upstream); err != nil {
+			return nil, err
+		}
+	}
+	return upstream.NewRocketMQ(o)
+}
+
+func (n *Node) newNATS(u senderConfig) (upstream.Sender, error) {
+	o := upstream.NATSOptions{
+		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
+		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,
+		Order: upstream.OrderMode(u.OrderMode), SharedStream: sharesStream(&u.config.Sidecar, u.name),
+		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
+		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+	}
+	if u.CreateStream {
+		o.Create = &upstream.StreamOptions{Replicas: int(u.Replicas), Duplicates: time.Duration(u.DuplicateWindow)}
+	}
+	return upstream.NewNATS(o)
+}
+
+// sharesStream reports whether another upstream may put a different copy of a message into the stream
+// of a NATS upstream. Streams are compared by name, because different URLs can lead to one cluster.
+// Identical copies, as after a failover, keep one id so that the stream stores them once.
+func sharesStream(s *configs.Sidecar, name string) bool {
+	u := s.Upstreams[name]
+	for otherName, other := range s.Upstreams {
+		if otherName == name || other.Kind != configs.KindNATS || other.Stream != u.Stream {
+			continue
+		}
+		changesMessages := func(l configs.Lane) bool {
+			targets := append([]string{l.Upstream}, l.Failover...)
+			return (slices.Contains(targets, name) || slices.Contains(targets, otherName)) &&
+				(l.Rename != "" || l.Body != "" || len(l.Set)+len(l.Remove) > 0)
+		}
+		if other.Subject != u.Subject || slices.ContainsFunc(s.Lanes, changesMessages) {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *Node) newMQTT(u senderConfig) (upstream.Sender, error) {
+	return upstream.NewMQTT(upstream.MQTTOptions{
+		URL: u.URL, User: u.User, Password: u.Password, TLS: u.tlsConfig, Topic: u.Topic, QoS: int(u.QoS), ClientID: u.ClientID, Name: u.name,
+		Version: u.MQTTVersion, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+	})
+}
+
+func (n *Node) newHTTP(u senderConfig) (upstream.Sender, error) {
+	headers := http.Header{}
+	for _, h := range u.Headers {
+		headers.Add(h.Name, h.Value)
+	}
+	return upstream.NewHTTP(upstream.HTTPOptions{
+		URL: u.URL, User: u.User, Password: u.Password, Token: u.Token, Headers: headers, Lines: u.Format == configs.FormatLines,
+		Gzip: u.ContentEncoding, TLS: u.tlsConfig, MaxBatchBytes: int(u.Batch.Bytes), Timeout: time.Duration(u.Timeout),
+		Network: n.options.Network, Logger: u.log,
+	})
+}
+
+func (n *Node) newKafka(u senderConfig) (upstream.Sender, error) {
+	return upstream.NewKafka(upstream.KafkaOptions{
+		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, SASL: u.SASL, Topic: u.Topic,
+		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+	})
+}
