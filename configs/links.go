@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/internal/lanerule"
 )
 
 // A LinkProfile is another rate and budget of an upstream, for another kind of link. 0 sets no limit.
@@ -20,11 +20,11 @@ type LinkProfile struct {
 
 // link checks what lanes make of an upstream.
 func (k *checker) link(key string, u Upstream) {
-	names := []string{lanes.DefaultProfile}
+	names := []string{lanerule.DefaultProfile}
 	for i, p := range u.Profiles {
 		key := fmt.Sprintf("%s.profiles[%d].name", key, i)
 		if k.word(key, p.Name); slices.Contains(names, p.Name) {
-			k.failf(key, "a profile named %q already exists; %s is the upstream's own rate and daily_budget", p.Name, lanes.DefaultProfile)
+			k.failf(key, "a profile named %q already exists; %s is the upstream's own rate and daily_budget", p.Name, lanerule.DefaultProfile)
 		}
 		names = append(names, p.Name)
 	}
@@ -42,7 +42,7 @@ func (k *checker) link(key string, u Upstream) {
 
 // shape checks a lane's filter and templates.
 func (k *checker) shape(key string, lane Lane) {
-	if err := lanes.Rule(lane).Check(); err != nil {
+	if _, err := lanerule.Rule(lane).Compile(); err != nil {
 		field, text, _ := strings.Cut(err.Error(), ": ")
 		k.failf(join(key, field), "%s", text)
 	}

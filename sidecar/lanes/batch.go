@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -117,11 +118,11 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 }
 
 // add takes a message into what is sent. An error is the message's for good.
-func (b *batch) add(m *message.Message, t *transform, o *Options) (err error) {
+func (b *batch) add(m *message.Message, t *lanerule.Transform, o *Options) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
 	if t != nil {
-		if b.room, err = t.apply(b.room, m); err != nil {
+		if b.room, err = t.Apply(b.room, m); err != nil {
 			b.out = b.out[:len(b.out)-1]
 			return err
 		}

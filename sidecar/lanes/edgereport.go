@@ -109,7 +109,7 @@ func (s *Set) reportTopics(sched *scheduler) (topics []string) {
 		if i < 0 || !leadsThere(r) {
 			continue
 		}
-		if name, err := r.nameOf(r.Topics[i]); err == nil && !slices.Contains(topics, name) {
+		if name, err := r.NameOf(r.Topics[i]); err == nil && !slices.Contains(topics, name) {
 			topics = append(topics, name)
 		}
 	}

@@ -22,7 +22,7 @@ func (p *plan) routes(topic string) (routes []*route) {
 	var failovers []string
 	for _, rule := range found {
 		r := &route{rule: rule, schedulers: []*scheduler{p.schedulers[rule.Upstream]}}
-		r.topic, r.err = rule.nameOf(topic)
+		r.topic, r.err = rule.NameOf(topic)
 		for _, name := range rule.Failover {
 			if found.to(name) == nil && !slices.Contains(failovers, name) {
 				r.schedulers, failovers = append(r.schedulers, p.schedulers[name]), append(failovers, name)

@@ -34,7 +34,7 @@ func (s *Set) ExpectReplies(topic, clientID string, properties []byte) error {
 // expectReplies asks the upstream that the route uses now: the first one that is available.
 func (r *route) expectReplies(clientID string) (transient bool, err error) {
 	for _, name := range []string{message.PropertyReplyToClient, message.PropertyCorrelationID} {
-		if r.transform != nil && r.transform.without[name] {
+		if r.Transform.Changes(name) {
 			return false, fmt.Errorf("its lane to upstream %s removes or replaces the property %s", r.Upstream, name)
 		}
 	}

@@ -2,13 +2,11 @@ package lanes
 
 import (
 	"bytes"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/broker/filter"
-	"github.com/sluicemq/sluice/internal/template"
+	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -37,9 +35,7 @@ func localOnly(properties []byte) bool {
 // A rule is a Rule with its texts parsed.
 type rule struct {
 	Rule
-	rename    template.Template
-	filter    *filter.Program
-	transform *transform
+	lanerule.Compiled
 
 	formerNames []string // of the upstream, which messages from its downlinks may still carry
 }
@@ -51,37 +47,9 @@ func (r Rule) Check() error {
 	return err
 }
 
-func (r Rule) compile() (c *rule, err error) {
-	c = &rule{Rule: r}
-	if r.Filter != "" {
-		if c.filter, err = filter.Parse(r.Filter); err != nil {
-			return nil, fmt.Errorf("filter: %w", err)
-		}
-	}
-	if c.rename, err = template.Parse(r.Rename); err != nil {
-		return nil, fmt.Errorf("rename: %w", err)
-	}
-	for _, field := range c.rename.Fields() {
-		if field != "topic" {
-			return nil, fmt.Errorf("rename: {%s} cannot be part of a topic's name; {topic} and {host} can", field)
-		}
-	}
-	if _, err = c.nameOf("topic"); err != nil {
-		return nil, err
-	}
-	c.transform, err = newTransform(r)
-	return c, err
-}
-
-func (r *rule) nameOf(topic string) (string, error) {
-	if r.rename == nil {
-		return topic, nil
-	}
-	name := string(r.rename.AppendTo(nil, &message.Message{Topic: topic}))
-	if err := message.ValidateTopic(name); err != nil {
-		return "", fmt.Errorf("rename: %w", err)
-	}
-	return name, nil
+func (r Rule) compile() (*rule, error) {
+	compiled, err := lanerule.Rule(r).Compile()
+	return &rule{Rule: r, Compiled: compiled}, err
 }
 
 // Matches tells whether one of the patterns has the topic.
@@ -100,7 +68,7 @@ func (r *rule) wants(properties []byte) bool {
 			return false
 		}
 	}
-	return r.filter == nil || r.filter.Match(properties)
+	return r.Selector == nil || r.Selector.Match(properties)
 }
 
 type rules []*rule

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -55,7 +56,7 @@ type Profile struct {
 }
 
 // DefaultProfile names the profile that every upstream has.
-const DefaultProfile = "default"
+const DefaultProfile = lanerule.DefaultProfile
 
 func (u Upstream) withDefaults() Upstream {
 	u.Limit = spool.Limit{Messages: cmp.Or(u.Limit.Messages, 1024), Bytes: cmp.Or(u.Limit.Bytes, 1<<20)}

@@ -116,7 +116,7 @@ func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *
 		span: f.nextSpan(track, f.allowedEnd(f.queue.Max())), permit: p, route: f.route,
 		policy: f.lane.set.o.Policy(f.queue.Topic()), previous: f.last[track], settled: make(chan struct{}),
 	}
-	if p.sender.BatchLimit != nil && f.route.filter == nil { // after a filter, a batch of that size would be too small
+	if p.sender.BatchLimit != nil && f.route.Selector == nil { // after a filter, a batch of that size would be too small
 		p.limit.Messages = min(p.limit.Messages, cmp.Or(p.sender.BatchLimit(), p.limit.Messages))
 	}
 	b := takeBatch(t.span)
@@ -228,7 +228,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *batch) error 
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
 		case outgoing:
-			if err := b.add(m, t.route.transform, &f.lane.set.o); err != nil {
+			if err := b.add(m, t.route.Transform, &f.lane.set.o); err != nil {
 				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
 					return nil
 				}

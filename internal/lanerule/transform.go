@@ -1,4 +1,4 @@
-package lanes
+package lanerule
 
 import (
 	"errors"
@@ -13,8 +13,8 @@ import (
 // mostUnpacked bounds a compressed body that a template needs unpacked, in bytes.
 const mostUnpacked = 4 << 20
 
-// A transform changes properties and body of the messages that a rule forwards.
-type transform struct {
+// A Transform changes properties and body of the messages that a rule forwards.
+type Transform struct {
 	without map[string]bool // properties that are removed, or set anew
 	set     []pairTemplate
 	body    template.Template
@@ -27,11 +27,11 @@ type pairTemplate struct {
 }
 
 // newTransform returns nil for a rule that changes nothing.
-func newTransform(r Rule) (t *transform, err error) {
+func newTransform(r Rule) (t *Transform, err error) {
 	if len(r.Set)+len(r.Remove)+len(r.Body) == 0 {
 		return nil, nil
 	}
-	t = &transform{without: map[string]bool{}}
+	t = &Transform{without: map[string]bool{}}
 	for _, name := range r.Remove {
 		if err := t.takeOff(name); err != nil {
 			return nil, fmt.Errorf("remove: %w", err)
@@ -48,7 +48,7 @@ func newTransform(r Rule) (t *transform, err error) {
 	return t, nil
 }
 
-func (t *transform) takeOff(name string) error {
+func (t *Transform) takeOff(name string) error {
 	switch {
 	case name == "":
 		return errors.New("a property needs a name")
@@ -61,7 +61,7 @@ func (t *transform) takeOff(name string) error {
 	return nil
 }
 
-func (t *transform) addPair(pair string) error {
+func (t *Transform) addPair(pair string) error {
 	name, text, _ := strings.Cut(pair, "=")
 	if text == "" || strings.ContainsAny(pair, "\x01\x02") {
 		return fmt.Errorf("%q: want name=value", pair)
@@ -77,8 +77,11 @@ func (t *transform) addPair(pair string) error {
 	return t.takeOff(name)
 }
 
-// apply changes m, whose new parts are appended to room. An error is the message's for good.
-func (t *transform) apply(room []byte, m *message.Message) (_ []byte, err error) {
+// Changes reports whether a property is removed or replaced. t may be nil.
+func (t *Transform) Changes(property string) bool { return t != nil && t.without[property] }
+
+// Apply changes m, whose new parts are appended to room. An error is the message's for good.
+func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error) {
 	if t.body != nil {
 		if m.Body, err = message.Decompress(m.SysFlag, m.Body, mostUnpacked); err != nil {
 			return room, fmt.Errorf("unpack the body for the lane's template: %w", err)
