@@ -19,12 +19,16 @@ func (s *Sidecar) openEdge(o Options, sp *spool.Spool) (err error) {
 	return nil
 }
 
+// attach connects the senders of new settings to the sidecar's parts, and notes what each can do.
 func (s *Sidecar) attach(upstreams map[string]Upstream) {
-	s.rings.setUpstreams(upstreams)
+	features := map[string]forward.Features{}
 	for name, u := range upstreams {
 		s.edge.Attach(name, u.Sender)
-		if relay := upstream.Adapt(u.Sender).Features().RelayReplies; relay != nil {
+		features[name] = upstream.Adapt(u.Sender).Features()
+		if relay := features[name].RelayReplies; relay != nil {
 			relay(func(clientID string) (forward.Requester, bool) { return s.engine.ClientConn(clientID) })
 		}
 	}
+	s.features.Store(&features)
+	s.rings.setUpstreams(features)
 }

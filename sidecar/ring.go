@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/protocol"
@@ -16,7 +17,6 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 var forwardingRing = health.Kind{Code: "forwarding-ring", Severity: health.Degraded,
@@ -47,10 +47,10 @@ type ring struct {
 }
 
 // setUpstreams puts the upstreams of a configuration into force.
-func (c *ringCheck) setUpstreams(upstreams map[string]Upstream) {
+func (c *ringCheck) setUpstreams(upstreams map[string]forward.Features) {
 	hops := map[string]identity.Hop{}
 	for name, u := range upstreams {
-		hops[name] = identity.NewHop(c.s.edge.ID(), upstream.Adapt(u.Sender).Features().Destination)
+		hops[name] = identity.NewHop(c.s.edge.ID(), u.Destination)
 	}
 	c.hops.Store(&hops)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/internal/membudget"
@@ -111,6 +112,7 @@ type Sidecar struct {
 	unregister func() // removes the parts from Options.Health
 
 	settings atomic.Pointer[Settings]
+	features atomic.Pointer[map[string]forward.Features] // of the senders, by upstream
 	stopping atomic.Bool
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/sidecar/lanes"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 // probeWithin is how long an upstream has to show that it is there.
@@ -49,10 +48,10 @@ func (s *Sidecar) probe(ctx context.Context, chosen func(upstream string) bool) 
 	answers := map[string]error{}
 	var mu sync.Mutex
 	var probes sync.WaitGroup
-	for name, u := range s.Settings().Upstreams {
-		if probe := upstream.Adapt(u.Sender).Features().Probe; probe != nil && chosen(name) {
+	for name, u := range *s.features.Load() {
+		if u.Probe != nil && chosen(name) {
 			probes.Go(func() {
-				err := probe(ctx)
+				err := u.Probe(ctx)
 				mu.Lock()
 				defer mu.Unlock()
 				answers[name] = err

@@ -44,7 +44,7 @@ type Edge struct {
 
 	mu      sync.Mutex
 	ledgers map[string]*forward.Ledger
-	senders map[string]upstream.Sender
+	senders map[string]forward.Sender
 	fence   forward.Fence // nil unless the spool is replicated
 }
 
@@ -68,7 +68,7 @@ func Open(o Options) (*Edge, error) {
 		return nil, err
 	}
 	e := &Edge{
-		o: o, epoch: was.Epoch, ledgers: map[string]*forward.Ledger{}, senders: map[string]upstream.Sender{},
+		o: o, epoch: was.Epoch, ledgers: map[string]*forward.Ledger{}, senders: map[string]forward.Sender{},
 		store: newStore(file, was, o.Logger), process: identity.NewProcess(o.ID),
 	}
 	_, e.opened, _ = o.Spool.Extent()
@@ -154,10 +154,11 @@ func (e *Edge) CopyAt(logOffset int64) uint64 {
 
 // Attach gives a sender the ledger of its upstream, before it is used. For the sender that is
 // attached under that name it does nothing.
-func (e *Edge) Attach(name string, sender upstream.Sender) {
+func (e *Edge) Attach(name string, given upstream.Sender) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	useLedger := upstream.Adapt(sender).Features().UseLedger
+	sender := upstream.Adapt(given)
+	useLedger := sender.Features().UseLedger
 	if useLedger == nil || e.senders[name] == sender {
 		return
 	}

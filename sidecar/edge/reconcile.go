@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 // A Lane is what Reconcile has to know of the way of one queue.
@@ -78,12 +77,11 @@ func (e *Edge) Reconcile(ctx context.Context, l Lane, last int64) Comparison {
 // ask goes through what one upstream has of all tracks that it was sent.
 func (a *audit) ask(ctx context.Context, name string) error {
 	a.edge.mu.Lock()
-	ledger, attached := a.edge.ledgers[name], a.edge.senders[name]
+	ledger, sender := a.edge.ledgers[name], a.edge.senders[name]
 	a.edge.mu.Unlock()
 	if ledger == nil {
 		return forward.ErrNoCursor
 	}
-	sender := upstream.Adapt(attached)
 	source := forward.Source{Topic: a.Topic, Queue: int(a.Queue)}
 	if name != a.Upstream {
 		source.For = a.Upstream
@@ -93,7 +91,7 @@ func (a *audit) ask(ctx context.Context, name string) error {
 		if !sent {
 			continue
 		}
-		if attached == nil || sender.Features().Tally == nil {
+		if sender == nil || sender.Features().Tally == nil {
 			return forward.ErrNoCursor
 		}
 		from, to, found := a.From, a.To, a.compare
