@@ -26,7 +26,7 @@ func (k *checker) autoReplication(role string, r Replication) {
 	}
 	if k.c.flushMode(role) == FlushAsync {
 		reject(role+".flush", "is async, so a replica can lose acknowledged messages in a power cut and still be elected under role: auto; "+
-			"set "+role+".flush: sync, and "+role+".flush_window if flushes must be rarer")
+			"set "+role+".flush: sync, and send in batches if flushes must be rarer")
 	}
 	if r.Master != "" {
 		reject(at+".master", "cannot be used with role: auto, where the controllers name the master; remove it")
