@@ -33,7 +33,7 @@ func testMessagesAreNotReadByTheirPlace(t *testing.T) {
 
 	// The retries of a group are for those who may read with it, whatever a field says that
 	// no rule is asked about.
-	e.awaitMax("open", 0, 2)
+	e.wantMax("open", 0, 2)
 	from := e.spool.Stats().MaxOffset
 	root.want(root.send("%RETRY%victims", 0, "", "x"), protocol.Success)
 	req := protocol.NewRequest(protocol.ViewMessageByID, &protocol.ViewMessageRequest{Topic: "open", Offset: from}, nil)

@@ -23,7 +23,6 @@ func testGroupsAreToldWhereToRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		e.mustSend("t", 0, "", "body")
-		e.awaitMax("t", 0, 1)
 		for offset := range int64(2) { // a message, and none
 			if got := e.pull(pullHeader("t", 0, offset, "*", 0)); got.header.SuggestWhichBrokerID != want {
 				t.Errorf("slave reads %v, offset %d: sent to broker %d, want %d", reads, offset, got.header.SuggestWhichBrokerID, want)

@@ -50,7 +50,6 @@ func testPropertiesLimit(t *testing.T) {
 	}
 	for i, unique := range []bool{true, false} {
 		e.mustSend("single", 0, propertiesOf(limit, unique), "x")
-		e.awaitMax("single", 0, int64(i+1))
 		m := e.pullAll("single", 0, int64(i))[0]
 		if want := propertiesOf(limit, unique); string(m.Properties) != want {
 			t.Errorf("unique %v: properties of %d bytes come back as %d", unique, len(want), len(m.Properties))
@@ -58,7 +57,6 @@ func testPropertiesLimit(t *testing.T) {
 		longest := message.Message{Body: []byte("b"), Properties: []byte(propertiesOf(limit, unique))}
 		short := message.Message{Body: []byte("a")}
 		e.want(e.sendBatch("batch", 0, batchBody(t, short, longest, short)), protocol.Success)
-		e.awaitMax("batch", 0, int64(3*i+3))
 		got := e.pullAll("batch", 0, int64(3*i))
 		if len(got) != 3 || string(got[1].Properties) != string(longest.Properties) {
 			t.Errorf("unique %v: the batch of 3 comes back as %d messages, or with other properties", unique, len(got))
@@ -74,7 +72,7 @@ func testPropertiesLimit(t *testing.T) {
 	before := e.offset(protocol.GetMaxOffset, "batch", 0)
 	e.want(e.sendBatch("batch", 0, long), protocol.MessageIllegal)
 	e.mustSend("batch", 0, "", "after")
-	e.awaitMax("batch", 0, before+1)
+	e.wantMax("batch", 0, before+1)
 	if got := e.offset(protocol.GetMaxOffset, "batch", 0); got != before+1 {
 		t.Errorf("the refused batch left %d messages", got-before-1)
 	}
@@ -99,7 +97,6 @@ func testBatchKeepsMessagesApart(t *testing.T) {
 		answer := e.call(protocol.SendBatchMessage, h, batchBody(t, entries...))
 		e.want(answer, protocol.Success)
 		first := int64(3 * round)
-		e.awaitMax("t", 0, first+3)
 		checkBatch(t, e, answer, first, entries)
 		for i := range 3 {
 			got := e.pull(pullHeader("t", 0, first, fmt.Sprint("tag", i), 0))
@@ -151,7 +148,6 @@ func testSingleMessageProperties(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	for _, end := range []string{"\x02", ""} {
 		sent := e.mustSend("t", 0, "MSG_REGION\x01mine\x02POP_CK\x01x\x02KEYS\x01a b\x02TAGS\x01tag"+end, "x")
-		e.awaitMax("t", 0, sent.QueueOffset+1)
 		m := e.pullAll("t", 0, sent.QueueOffset)[0]
 		for name, want := range map[string]string{
 			"MSG_REGION": "DefaultRegion", "TRACE_ON": "true", "CLUSTER": "DefaultCluster",

@@ -49,7 +49,7 @@ func TestBusyRequestsAreTurnedAway(t *testing.T) {
 		}
 	}
 	e.mustSend("t", 0, "", "y")
-	e.awaitMax("t", 0, 2)
+	e.wantMax("t", 0, 2)
 	if got := e.pullAll("t", 0, 0); len(got) != 2 {
 		t.Errorf("%d messages", len(got))
 	}
@@ -78,7 +78,6 @@ func testConsumersThatDoNotRead(t *testing.T) {
 	for range 4 {
 		e.mustSend("t", 0, "", string(filled(60<<10, "x")))
 	}
-	e.awaitMax("t", 0, 4)
 	var pulls []byte
 	for i := range 200 { // 48 MB of answers
 		req := protocol.NewRequest(protocol.PullMessage, pullHeader("t", 0, 0, "*", 0), nil)
@@ -93,7 +92,7 @@ func testConsumersThatDoNotRead(t *testing.T) {
 	for i := range 100 {
 		e.mustSend("t", 0, "", fmt.Sprint(i))
 	}
-	e.awaitMax("t", 0, 104)
+	e.wantMax("t", 0, 104)
 	if got := e.pull(pullHeader("t", 0, 4, "*", 0)); len(got.messages) != 32 {
 		t.Errorf("%d messages, code %d", len(got.messages), got.code)
 	}
@@ -147,7 +146,7 @@ func testStalledDiskRefusesSends(t *testing.T) {
 	release()
 	waiting.want(waiting.await(first), protocol.Success)
 	eventually(t, "sends are taken again", func() bool { return e.send("t", 0, "", "after").Code == 0 })
-	e.awaitMax("t", 0, int64(stored)+1)
+	e.wantMax("t", 0, int64(stored)+1)
 	got := bodies(e.pullAll("t", 0, 0))
 	if len(got) != stored+1 || slices.Contains(got, "refused") || got[stored] != "after" {
 		t.Errorf("%d messages, want %d accepted and the last: %q", len(got), stored, got)

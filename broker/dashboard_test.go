@@ -15,7 +15,6 @@ func testDashboardGetsItsAnswers(t *testing.T) {
 	e := startRecorded(t, func(o *Options) { o.Listen, o.VIPChannel = fmt.Sprint("127.0.0.1:", port), true })
 	e.createTopic("NewPlain", 4)
 	e.mustSend("NewPlain", 3, "KEYS\x01key-1\x02", "found by key")
-	e.awaitMax("NewPlain", 3, 1)
 	vip := connect(t, fmt.Sprint("127.0.0.1:", port-2))
 	for _, c := range []struct {
 		file   string

@@ -138,7 +138,7 @@ func testDelayProgressIsToldAsApacheDoes(t *testing.T) {
 	e.createTopic("t", 1)
 	e.mustSend("t", 0, "DELAY\x013\x02", "x")
 	e.mustSend("t", 0, "TIMER_DELAY_SEC\x01100\x02", "x")
-	e.awaitMax(message.TopicSchedule, 2, 1)
+	e.wantMax(message.TopicSchedule, 2, 1)
 	eventually(t, "the timer has the message", func() bool {
 		info := e.runtimeInfo()
 		return info["timerCongestNum"] == "1" && info["timerOffsetBehind"] == "0"

@@ -139,7 +139,6 @@ func testFailedFlushStopsSends(t *testing.T) {
 	e.want(e.send("t", 0, "", "lost"), protocol.ServiceNotAvailable)
 	disk.SetHook(nil)
 	e.want(e.send("t", 0, "", "refused"), protocol.ServiceNotAvailable)
-	e.awaitMax("t", 0, 1)
 	if got := bodies(e.pullAll("t", 0, 0)); len(got) != 1 || got[0] != "durable" {
 		t.Errorf("the queue holds %q", got)
 	}
@@ -269,7 +268,6 @@ func testFullDiskRefusesUntilThereIsRoom(t *testing.T) {
 	e.want(e.commit("t", "g", 0, 1), protocol.Success)
 	disk.SetHook(nil)
 	e.mustSend("t", 0, "", "after")
-	e.awaitMax("t", 0, 2)
 	if got := strings.Join(bodies(e.pullAll("t", 0, 0)), " "); got != "before after" {
 		t.Errorf("the queue holds %q", got)
 	}
@@ -340,7 +338,7 @@ func testPowerCut(t *testing.T) {
 	for i, cut := range cuts {
 		again := start(t, cut, func(_ *Options, so *spool.Options) { so.SegmentBytes = 256 << 10 })
 		want := sent[:20*(i+1)]
-		again.awaitMax("t", 1, int64(len(want)))
+		again.wantMax("t", 1, int64(len(want)))
 		got := bodies(again.pullAll("t", 1, 0))
 		for j := range got {
 			got[j] = strings.TrimRight(got[j], ".")

@@ -39,7 +39,6 @@ func startRecorded(t *testing.T, change func(*Options)) *engine {
 	for range 3 {
 		e.mustSend(recordedTopic, 1, "", "x")
 	}
-	e.awaitMax(recordedTopic, 1, 3)
 	h := pullHeader(recordedTopic, 1, 0, "*", 0)
 	h.ConsumerGroup = []byte(recordedGroup)
 	e.pull(h)

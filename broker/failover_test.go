@@ -196,7 +196,6 @@ func TestProducersAndForwardingFindThePromotedMaster(t *testing.T) {
 	promoted := startMaster(t, slave.dir, nil, registeredAt(names.addr, 1))
 	eventually(t, "the new master has the backlog", func() bool { return forward(1, 3) })
 	eventually(t, "the new master has a send", func() bool { return produce("after") })
-	noError(t, promoted.spool.AwaitDispatch(t.Context()))
 	wantBodies(t, "on the new master", promoted.pullAll("t", 0, 0), []string{"after", "before", "forwarded 0", "forwarded 1", "forwarded 2"})
 	if ranges := forwarder.Stats().Ranges; len(ranges) > 0 {
 		t.Errorf("reported %+v", ranges)

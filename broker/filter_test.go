@@ -33,7 +33,6 @@ func testPullByExpression(t *testing.T) {
 		e.sendPriced("t", i)
 	}
 	e.mustSend("t", 0, "", "no price")
-	e.awaitMax("t", 0, 11)
 	const expression = "price BETWEEN 3 AND 5 OR price IS NULL"
 	got := e.pull(sqlHeader("t", 0, expression, 0))
 	if fmt.Sprint(bodies(got.messages)) != "[3 4 5 no price]" || got.header.NextBeginOffset != 11 {

@@ -60,7 +60,6 @@ func testTracesAreFoundByMessage(t *testing.T) {
 	e := start(t, dir, func(o *Options, so *spool.Options) { withIndex(o, so); o.TraceTopic, o.AutoCreateTopics = true, false })
 	const id = "7F0000010007D2A1B2C300000000000A"
 	e.mustSend(message.TopicTrace, 0, "KEYS\x01"+id+" order-7\x02", "Pub\x01…")
-	e.awaitMax(message.TopicTrace, 0, 1)
 	now := time.Now().UnixMilli()
 	for _, key := range []string{id, "order-7"} {
 		h := &protocol.QueryMessageRequest{Topic: message.TopicTrace, Key: key, MaxNum: 64, BeginTimestamp: now - 60_000, EndTimestamp: now + 60_000}

@@ -391,7 +391,15 @@ func (p *peer) offset(code protocol.RequestCode, topic string, queue int32) int6
 	return h.Offset
 }
 
-// awaitMax waits until a queue has that many messages to read.
+// wantMax checks that a queue has at least that many messages.
+func (e *engine) wantMax(topic string, queue int32, offset int64) {
+	e.t.Helper()
+	if got := e.spool.Queue(topic, queue).Max(); got < offset {
+		e.t.Fatalf("queue %s/%d ends at %d, want %d", topic, queue, got, offset)
+	}
+}
+
+// awaitMax waits until a queue has that many messages. It is for delayed, retried and unacknowledged ones.
 func (e *engine) awaitMax(topic string, queue int32, offset int64) {
 	e.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)

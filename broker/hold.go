@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -103,7 +104,7 @@ func (r *waitingRoom) close() {
 func (h *heldPull) wait() bool {
 	at := h.from
 	if h.room.history.mayReach(h.queue, at) {
-		at = min(at, h.queue.Max()) // a watch waits only at the queue's end
+		at = min(at, dispatch.End(h.queue)) // a watch waits only at the queue's end
 	}
 	if !h.queue.Watch(at, &h.watch) {
 		return false
@@ -181,7 +182,7 @@ func (h *heldPull) read(ctx context.Context) {
 			}
 			return
 		}
-		result.Min, result.Max, result.Next = h.queue.Min(), h.queue.Max(), h.from
+		result.Min, result.Max, result.Next = h.queue.Min(), dispatch.End(h.queue), h.from
 		result.Status = spool.OffsetOverflowOne
 		if h.from > h.offset {
 			result.Status = spool.NoMatchedMessage

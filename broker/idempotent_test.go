@@ -214,7 +214,7 @@ func TestDeduplicateKeepsWhatClientsSendAgainOnPurpose(t *testing.T) {
 		}
 		e.must(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "t"}, nil)
 		e.mustSend("t", 0, id, "a")
-		e.awaitMax("t", 0, 1)
+		e.wantMax("t", 0, 1)
 	})
 }
 
@@ -226,7 +226,7 @@ func TestWithoutDeduplicateASendGetsNoMarkAndNoFile(t *testing.T) {
 				t.Errorf("the response has %s=%s", protocol.FieldRepeated, repeated)
 			}
 		}
-		e.awaitMax("t", 0, 2)
+		e.wantMax("t", 0, 2)
 		got := e.pullAll("t", 0, 0)
 		e.stop()
 		if _, saved := configFiles(t, e.dir)["landing.json"]; saved || property(&got[0], cargo.PropertyMark) != "" {
@@ -243,7 +243,7 @@ func TestCopiesOfAMessageDoNotKeepItsMark(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		e.awaitMax("t", 0, 2)
 		e.mustSend("t", 0, string(e.pullAll("t", 0, 0)[0].Properties), "republished")
-		e.awaitMax("t", 0, 3)
+		e.wantMax("t", 0, 3)
 		for i, m := range e.pullAll("t", 0, 0) {
 			if marked := property(&m, cargo.PropertyMark) != ""; marked != (i == 0) {
 				t.Errorf("%q has the properties %q", m.Body, m.Properties)

@@ -80,7 +80,6 @@ func testRuntimeInfo(t *testing.T) {
 		e.mustSend("t", 0, "", string(filled(1000, "x")))
 		time.Sleep(time.Millisecond) // each message has its own store time
 	}
-	e.awaitMax("t", 0, 3)
 	e.send("t", 99, "", "refused")
 	e.pullAll("t", 0, 0)
 	eventually(t, "all is dispatched", func() bool { return e.runtimeInfo()["dispatchBehindBytes"] == "0" })

@@ -22,15 +22,13 @@ func (p *peer) storedAt(topic string, queue int32, offset int64) int64 {
 	return p.pull(pullHeader(topic, queue, offset, "*", 0)).messages[0].StoreTimestamp
 }
 
-// sendSome stores messages in a queue and waits until they can be read.
+// sendSome stores messages in a queue.
 func (e *engine) sendSome(topic string, queue int32, n int) {
 	e.t.Helper()
-	from := e.spool.Queue(topic, queue).Max()
 	for range n {
 		e.mustSend(topic, queue, "", "x")
 		time.Sleep(time.Millisecond) // each message has its own store time
 	}
-	e.awaitMax(topic, queue, from+int64(n))
 }
 
 // TestTopicReach: how far queues reach, in the form that Java's tools read: objects as
@@ -260,7 +258,6 @@ func testStatistics(t *testing.T) {
 	}
 	e.sendSome("t", 0, 3)
 	e.want(e.sendBatch("t", 0, batchOf(t, "a", "b")), protocol.Success)
-	e.awaitMax("t", 0, 5)
 	e.send("t", 77, "", "refused")
 	e.pull(pullHeader("t", 0, 1, "*", 0))
 	for name, want := range map[string]int64{"TOPIC_PUT_NUMS": 5, "GROUP_GET_NUMS": 4, "BROKER_PUT_NUMS": 5, "BROKER_GET_NUMS": 4} {

@@ -38,8 +38,8 @@ func testLandingAdmitsLikeASendAndStopsAtTheFirstRefusal(t *testing.T) {
 	e.want(answer, protocol.MessageIllegal)
 	var h protocol.LandMessagesResponse
 	e.decode(answer, &h)
-	e.awaitMax(message.TopicSchedule, 17, 1)
-	e.awaitMax("t", 0, 2)
+	e.wantMax(message.TopicSchedule, 17, 1)
+	e.wantMax("t", 0, 2)
 	got := e.pullAll("t", 0, 0)
 	if h.Landed != 3 || len(got) != 2 || got[1].BornTimestamp != 1002 || property(&got[1], cargo.PropertyEdge) != "site-7" {
 		t.Errorf("%d landed: %+v", h.Landed, got)
@@ -65,7 +65,7 @@ func testALandingLargerThanASegmentIsStoredInPieces(t *testing.T) {
 		body = append(body, landEntry(i, "", string(filled(2000, "x")))...)
 	}
 	e.must(protocol.LandMessages, e.openLanding("t"), body)
-	e.awaitMax("t", 0, 100)
+	e.wantMax("t", 0, 100)
 }
 
 func TestNobodyMovesAnotherUsersCursor(t *testing.T) { simulate(t, testNobodyMovesAnotherUsersCursor) }

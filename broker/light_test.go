@@ -48,8 +48,8 @@ func testMessageInLightQueues(t *testing.T) {
 	}
 	check := func(e *engine) {
 		t.Helper()
-		e.awaitMax("%LMQ%a", 0, 2)
-		e.awaitMax("t", 1, 2)
+		e.wantMax("%LMQ%a", 0, 2)
+		e.wantMax("t", 1, 2)
 		for name, want := range map[string]string{"%LMQ%a": "[one two]", "%LMQ%b": "[two]", "%LMQ%c": "[]"} {
 			if got := e.pull(e.pullLight(name, 0, 0)); fmt.Sprint(bodies(got.messages)) != want {
 				t.Errorf("%s: code %d, %q, want %s", name, got.code, bodies(got.messages), want)
@@ -84,7 +84,7 @@ func testLightQueueOffsets(t *testing.T) {
 
 	e = start(t, dir, light)
 	e.mustSend("t", 0, also("%LMQ%a"), "x")
-	e.awaitMax("%LMQ%a", 0, 1)
+	e.wantMax("%LMQ%a", 0, 1)
 	e.want(e.commit("%LMQ%a", "%LMQ%a", 0, 1), protocol.Success)
 	if got, ok := e.committed("t", "g", 0, protocol.Some(false)); !ok || got != 5 {
 		t.Errorf("switched on: the group is at %d %v", got, ok)

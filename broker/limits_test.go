@@ -67,7 +67,6 @@ func TestQueueDumpIsLimited(t *testing.T) {
 		for range 3 {
 			e.want(e.sendBatch("t", 0, batchBody(t, make([]message.Message, 3400)...)), protocol.Success)
 		}
-		e.awaitMax("t", 0, 10_200)
 		var dump protocol.ConsumeQueueBody
 		e.unmarshal(e.must(protocol.QueryConsumeQueue, &protocol.QueryConsumeQueueRequest{Topic: "t", Count: 1 << 30}, nil), &dump)
 		if len(dump.QueueData) != 10_000 {

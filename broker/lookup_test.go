@@ -42,7 +42,6 @@ func testQueryByKey(t *testing.T) {
 		props = message.AppendProperty(props, message.PropertyUniqueKey, fmt.Sprintf("UNIQUE%026d", i))
 		e.mustSend("t", int32(i%4), string(props), fmt.Sprint(i))
 	}
-	eventually(t, "all is dispatched", func() bool { return e.spool.Dispatched() >= e.spool.Stats().MaxOffset })
 	now := time.Now().UnixMilli()
 	ask := func(change func(*protocol.QueryMessageRequest)) *protocol.Command {
 		h := protocol.QueryMessageRequest{Topic: "t", MaxNum: 32, BeginTimestamp: now - 3_600_000, EndTimestamp: now + 3_600_000}

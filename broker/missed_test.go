@@ -16,7 +16,7 @@ func TestMessagesThatAreDeletedBeforeTheirGroupReadsThemAreReported(t *testing.T
 		for range 5 {
 			e.mustSend("t", 0, "", string(filled(40<<10, "x")))
 		}
-		e.awaitMax("t", 0, 5)
+		e.wantMax("t", 0, 5)
 		e.createGroup("g")
 		pull := pullHeader("t", 0, 1, "*", 0)
 		e.want(e.commit("t", "g", 0, 1), protocol.Success)

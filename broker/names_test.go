@@ -295,7 +295,6 @@ func testLongNamesAreTaken(t *testing.T) {
 	retry := "%RETRY%" + old
 	e.mustSend(retry, 0, "", "y")
 	for name, want := range map[string]string{topic: "x", retry: "y"} {
-		e.awaitMax(name, 0, 1)
 		if got := bodies(e.pullAll(name, 0, 0)); len(got) != 1 || got[0] != want {
 			t.Errorf("topic of %d bytes holds %q", len(name), got)
 		}
@@ -399,7 +398,7 @@ func testUnsupportedMessagesAreRefused(t *testing.T) {
 		e.want(e.call(protocol.SendMessageV2, h, []byte("x")), want)
 	}
 	e.mustSend("t", 0, "DELAY\x010\x02TRAN_MSG\x01false\x02", "x")
-	e.awaitMax("t", 0, 2)
+	e.wantMax("t", 0, 2)
 	for _, code := range []protocol.RequestCode{99999} {
 		answer := e.call(code, nil, nil)
 		if answer.ResponseCode() != protocol.RequestCodeNotSupported || answer.Remark == "" {
@@ -408,5 +407,5 @@ func testUnsupportedMessagesAreRefused(t *testing.T) {
 	}
 	forward := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.ForwardDelayed = true })
 	forward.mustSend("t", 0, "DELAY\x013\x02", "x")
-	forward.awaitMax("t", 0, 1)
+	forward.wantMax("t", 0, 1)
 }

@@ -21,7 +21,6 @@ func testNewGroupBegins(t *testing.T) {
 	for range 10 {
 		e.mustSend("young", 0, "", "x")
 	}
-	e.awaitMax("young", 0, 10)
 	absent := protocol.Opt[bool]{}
 	for _, topic := range []string{"empty", "young"} {
 		if got, ok := e.committed(topic, "new", 0, absent); !ok || got != 0 {
@@ -59,12 +58,10 @@ func testFarFirstMessageIsNotAtHand(t *testing.T) {
 	e.createTopic("t", 1)
 	p := positions{topics: e.broker.topics, groups: e.broker.groups, offsets: e.broker.offsets, spool: e.spool, nearEnd: 4096}
 	e.mustSend("t", 0, "", "x")
-	e.awaitMax("t", 0, 1)
 	if !p.atHand(e.spool.Queue("t", 0)) {
 		t.Error("the newest message is not at hand")
 	}
 	e.mustSend("t", 0, "", string(filled(5000, "y")))
-	e.awaitMax("t", 0, 2)
 	if p.atHand(e.spool.Queue("t", 0)) {
 		t.Error("a message 5000 bytes back is at hand, the limit is 4096")
 	}
@@ -117,7 +114,6 @@ func testOffsetQueries(t *testing.T) {
 		e.mustSend("t", 0, "", "x")
 		time.Sleep(time.Millisecond) // each message has its own store time
 	}
-	e.awaitMax("t", 0, 3)
 	stored := e.pullAll("t", 0, 0)
 	byTime := func(queue int32, ms int64, boundary string) int64 {
 		var h protocol.OffsetResponse
@@ -163,7 +159,6 @@ func testOffsetBeyondTheQueue(t *testing.T) {
 	e.createTopic("t", 1)
 	e.createGroup("g")
 	e.mustSend("t", 0, "", "kept")
-	e.awaitMax("t", 0, 1)
 	if err := errors.Join(e.broker.offsets.Commit("t", "g", 0, 5), e.broker.offsets.Save()); err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +166,6 @@ func testOffsetBeyondTheQueue(t *testing.T) {
 	for range 9 {
 		e.mustSend("t", 0, "", "new")
 	}
-	e.awaitMax("t", 0, 10)
 	again := start(t, e.crashCopy(t), nil)
 	if at, _ := again.committed("t", "g", 0, protocol.Some(false)); at != 1 {
 		t.Errorf("the group goes on at %d, want 1", at)

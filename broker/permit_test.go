@@ -33,7 +33,6 @@ func (p *peer) pullAs(group, topic string) (protocol.ResponseCode, string) {
 func (p *peer) fail(e *engine, group, topic, properties string, level int32) {
 	p.t.Helper()
 	sent := p.mustSend(topic, 0, "KEYS\x01k\x02"+properties, topic)
-	e.awaitMax(topic, 0, sent.QueueOffset+1)
 	m := p.pullAll(topic, 0, sent.QueueOffset)[0]
 	p.want(p.sendBack(group, &m, func(h *protocol.ConsumerSendMsgBackRequest) { h.DelayLevel = level }), protocol.Success)
 }

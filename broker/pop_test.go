@@ -137,9 +137,6 @@ func testUnacknowledgedMessagesComeAgain(t *testing.T) {
 	for i := range 32 {
 		e.mustSend("T", int32(i%4), "", fmt.Sprintf("m%02d", i))
 	}
-	for id := range int32(4) {
-		e.awaitMax("T", id, 8)
-	}
 	const invisible = ample
 	began := time.Now()
 	first := e.popUntil(popHeader("T", 32, invisible, time.Second), 32)
@@ -185,7 +182,6 @@ func (e *engine) fill(topic string, from, to int, props string) {
 	for i := from; i < to; i++ {
 		e.mustSend(topic, 0, props, fmt.Sprintf("m%02d", i))
 	}
-	e.awaitMax(topic, 0, int64(to))
 }
 
 // numbered are the bodies that fill gives messages.
@@ -269,7 +265,6 @@ func testGroupThatBeginsAtTheEnd(t *testing.T) {
 		t.Fatalf("code %d, %d messages", got.code, len(got.messages))
 	}
 	e.mustSend("T", 0, "", "next")
-	e.awaitMax("T", 0, last+1)
 	after := start(t, e.crashCopy(t), limited)
 	h.InvisibleTime = time.Minute.Milliseconds()
 	if got := after.popUntil(h, 2).messages; len(got) != 2 {

@@ -19,7 +19,6 @@ func testFullMessagesAreNotLostByPops(t *testing.T) {
 	for free := 0; free <= 600; free += 20 {
 		e.mustSend("T", 0, propertiesOf(message.MaxPropertiesLen-free, true), fmt.Sprint(free))
 		all[fmt.Sprint(free)] = true
-		e.awaitMax("T", 0, int64(len(all)))
 	}
 	e.popUntil(popHeader("T", 32, time.Second, 0), len(all))
 	eventually(t, "all are given back", func() bool {
@@ -55,7 +54,6 @@ func testRetriesOfRetries(t *testing.T) {
 			e.createTopic(topic, 1)
 		}
 		e.mustSend(topic, 0, "RETRY_TOPIC\x01other\x02", "x")
-		e.awaitMax(topic, 0, 1)
 		for deliveries := range int32(3) {
 			h := popHeader(topic, 8, 50*time.Millisecond, 5*time.Second)
 			got := e.pop(h).messages

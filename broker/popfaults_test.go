@@ -51,7 +51,6 @@ func testPeekOfLargeMessages(t *testing.T) {
 		e.createTopic(topic, 2)
 		for id := range int32(2) {
 			e.want(e.call(protocol.SendMessageV2, sendHeader(topic, id, ""), filled(size, "x")), protocol.Success)
-			e.awaitMax(topic, id, 1)
 		}
 	}
 	for range 10 {
@@ -216,7 +215,6 @@ func testTopicDeletedUnderPops(t *testing.T) {
 		for id := range int32(queues) {
 			e.mustSend("T", id, "", "x")
 		}
-		e.awaitMax("T", queues-1, 1)
 		var poppers sync.WaitGroup
 		for range 4 {
 			poppers.Go(func() {

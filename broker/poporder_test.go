@@ -161,7 +161,6 @@ func testOrderedPopsFindWhatTheyWant(t *testing.T) {
 		}
 	}
 	e.mustSend("T", 0, "TAGS\x01rare\x02", "wanted")
-	e.awaitMax("T", 0, others+1)
 	for _, ordered := range []bool{true, false} {
 		h := popHeader("T", 8, time.Minute, patience)
 		h.Order, h.Expression, h.ExpressionType = ordered, []byte("rare || none"), []byte("TAG")

@@ -111,7 +111,7 @@ func testNotification(t *testing.T) {
 		t.Errorf("then %d messages", len(got.messages))
 	}
 	e.mustSend("T", 0, "", "y")
-	e.awaitMax("T", 0, 1)
+	e.wantMax("T", 0, 1)
 	if h := ask(e.call(protocol.Notification, noticeHeader("T", 0), nil)); !h.HasMsg {
 		t.Error("not told of a message that is there")
 	}
@@ -185,7 +185,6 @@ func testTopicThatIsMadeAgain(t *testing.T) {
 	for i := range 4 {
 		e.mustSend("T", 0, "", fmt.Sprint("new", i))
 	}
-	e.awaitMax("T", 0, 4)
 	got := e.popUntil(popHeader("T", 8, time.Minute, 0), 4)
 	if list := sortedBodies(got.messages); list[0] != "new0" || len(list) != 4 {
 		t.Errorf("popped %q", list)
@@ -236,7 +235,6 @@ func testPopsOfGroupsWithSimilarNames(t *testing.T) {
 	for _, h := range headers {
 		e.createTopic(string(h.Topic), 1)
 		e.mustSend(string(h.Topic), 0, "", "of "+string(h.Topic))
-		e.awaitMax(string(h.Topic), 0, 1)
 	}
 	for range 4 {
 		for _, h := range headers {
@@ -314,7 +312,6 @@ func testPopOfLargeMessages(t *testing.T) {
 	const size = 4 << 20
 	for i := range int32(4) {
 		e.want(e.call(protocol.SendMessageV2, sendHeader("T", i, ""), filled(size, fmt.Sprint(i))), protocol.Success)
-		e.awaitMax("T", i, 1)
 	}
 	for range 2 { // once as they are, once again
 		got := e.popUntil(popHeader("T", 32, 500*time.Millisecond, time.Second), 4)
@@ -335,7 +332,6 @@ func testPopByExpression(t *testing.T) {
 	for i := range 20 {
 		e.mustSend("T", 0, fmt.Sprintf("n\x01%d\x02", i), fmt.Sprintf("m%02d", i))
 	}
-	e.awaitMax("T", 0, 20)
 	h := popHeader("T", 32, ample, time.Second)
 	h.ExpressionType, h.Expression = []byte("SQL92"), []byte("n BETWEEN 5 AND 7 OR n = 19")
 	want := []string{"m05", "m06", "m07", "m19"}
@@ -358,7 +354,6 @@ func testPopFromLightQueue(t *testing.T) {
 	for i := range 4 {
 		e.mustSend("T", 0, "INNER_MULTI_DISPATCH\x01%LMQ%a,%LMQ%b\x02", fmt.Sprintf("m%02d", i))
 	}
-	e.awaitMax("%LMQ%a", 0, 4)
 	h := popHeader("%LMQ%a", 32, ample, 0)
 	answer := e.must(protocol.PopMessage, h, nil)
 	var got protocol.PopMessageResponse

@@ -28,7 +28,6 @@ func (p *peer) sendPriorities(topic string, priorities ...string) {
 	for _, priority := range priorities {
 		p.mustSend(topic, 0, priorityOf(priority), priority)
 	}
-	time.Sleep(time.Second) // until they are readable
 }
 
 // priorityCases are sent to queue 1 of a topic with 4 write queues.
@@ -83,7 +82,7 @@ func TestPrioritySelectsTheQueueOnEveryInput(t *testing.T) {
 					if queue := input(e, h.Topic, tt.props); queue != tt.queue && name != "forward" {
 						t.Errorf("%q: the result has queue %d, want %d", tt.props, queue, tt.queue)
 					}
-					e.awaitMax(h.Topic, tt.queue, 1)
+					e.wantMax(h.Topic, tt.queue, 1)
 					if got := property(&e.pullAll(h.Topic, tt.queue, 0)[0], message.PropertyPriority); got != tt.kept {
 						t.Errorf("%q: stored with the priority %q, want %q", tt.props, got, tt.kept)
 					}
@@ -99,7 +98,7 @@ func TestBatchesAndTransactionsKeepTheirQueue(t *testing.T) {
 		e.createPriorityTopic("t", 4)
 		entry := message.Message{Properties: []byte(priorityOf("3")), Body: []byte("x")}
 		e.want(e.sendBatch("t", 1, batchBody(t, entry, entry)), protocol.Success)
-		e.awaitMax("t", 1, 2)
+		e.wantMax("t", 1, 2)
 
 		if r := e.mustSend("t", 2, "TRAN_MSG\x01true\x02PGROUP\x01p\x02"+priorityOf("3"), "half"); r.QueueID != 2 {
 			t.Errorf("the half message is for queue %d, want 2", r.QueueID)

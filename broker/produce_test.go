@@ -117,9 +117,6 @@ func TestFailedRequestStagesNothing(t *testing.T) {
 		if _, err := s.wait(t.Context()); err != nil || len(s.sends) != 2 {
 			t.Fatalf("%d sends, error %v", len(s.sends), err)
 		}
-		if err := e.spool.Queue("t", 0).Wait(t.Context(), 1); err != nil {
-			t.Fatal(err)
-		}
 		var bodies []string
 		for _, m := range e.pullAll("t", 0, 0) {
 			bodies = append(bodies, string(m.Body))

@@ -22,7 +22,7 @@ func rollOff(e *engine, topic string) (first, last int64) {
 	for deadline := time.Now().Add(patience); ; {
 		e.mustSend(topic, 0, "", body)
 		last++
-		synctest.Wait() // for dispatch and retention
+		synctest.Wait() // for retention
 		if first = e.offset(protocol.GetMinOffset, topic, 0); first > 1 {
 			return first, last
 		}
@@ -179,7 +179,7 @@ func testHeldPullTimesOut(t *testing.T) {
 	for range 3 {
 		e.mustSend("t", 0, "TAGS\x01other\x02", "x")
 	}
-	e.awaitMax("t", 0, 3)
+	e.wantMax("t", 0, 3)
 	got = e.pull(pullHeader("t", 0, 0, "mine", 10*time.Millisecond))
 	if got.code != protocol.PullRetryImmediately || got.header.NextBeginOffset != 3 {
 		t.Errorf("no match: code %d, next %d; want 20 and 3", got.code, got.header.NextBeginOffset)
@@ -207,7 +207,7 @@ func testOneMatchAmongManyMessages(t *testing.T) {
 	for range many / batch {
 		sender.want(sender.sendBatch("t", 0, body), protocol.Success)
 	}
-	e.awaitMax("t", 0, many)
+	e.wantMax("t", 0, many)
 	// One answer examines a bounded number of messages and moves on.
 	got := sender.pull(pullHeader("t", 0, 0, "rare", 0))
 	if got.code != protocol.PullRetryImmediately || got.header.NextBeginOffset < 1 || got.header.NextBeginOffset >= many {
@@ -230,7 +230,6 @@ func testHeldPullEndsWithItsTopic(t *testing.T) {
 	for range 3 {
 		e.mustSend("t", 0, "", "old")
 	}
-	e.awaitMax("t", 0, 3)
 	e.createGroup("g")
 	admin := e.join(t)
 	held := e.later(protocol.PullMessage, pullHeader("t", 0, 3, "*", time.Hour), nil)
@@ -253,7 +252,6 @@ func testTagsWithEqualHashes(t *testing.T) {
 	for _, tag := range []string{"Aa", "BB", "C"} {
 		e.mustSend("t", 0, "TAGS\x01"+tag+"\x02", tag)
 	}
-	e.awaitMax("t", 0, 3)
 	for expression, want := range map[string]string{
 		"Aa": "[Aa BB]", "BB": "[Aa BB]", "C": "[C]", "C || Aa": "[Aa BB C]", " C ||Aa||": "[Aa BB C]", "*": "[Aa BB C]", "": "[Aa BB C]",
 	} {
@@ -271,7 +269,6 @@ func TestRetryTopicIsNotFiltered(t *testing.T) { simulate(t, testRetryTopicIsNot
 func testRetryTopicIsNotFiltered(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.mustSend("%RETRY%g", 0, "TAGS\x01a\x02", "again")
-	e.awaitMax("%RETRY%g", 0, 1)
 	if got := e.pull(pullHeader("%RETRY%g", 0, 0, "b", 0)); len(got.messages) != 1 {
 		t.Errorf("code %d, %d messages", got.code, len(got.messages))
 	}
@@ -287,7 +284,6 @@ func testPullWithoutSubscription(t *testing.T) {
 	for _, tag := range []string{"a", "b"} {
 		e.mustSend("t", 0, "TAGS\x01"+tag+"\x02", tag)
 	}
-	e.awaitMax("t", 0, 2)
 	bare := func(version int64) *protocol.PullMessageRequest {
 		h := pullHeader("t", 0, 0, "", 0)
 		h.SysFlag, h.SubVersion = 0, version

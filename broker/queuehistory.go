@@ -4,6 +4,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -37,7 +38,7 @@ func (h *queueHistory) locate(q *spool.Queue, offset int64) (logOffset, stored i
 
 // divergence reports whether q has another history than e, and the first offset at which they may differ.
 func (h *queueHistory) divergence(q *spool.Queue, e queueepoch.Epoch) (at int64, diverged bool) {
-	if e.End > q.Max() {
+	if e.End > dispatch.Clamp(q, e.End) {
 		diverged = !h.mayReach(q, e.End)
 	} else if logOffset, stored, ok := h.locate(q, e.End-1); ok {
 		diverged = !e.Identifies(logOffset, stored)
@@ -57,7 +58,7 @@ func (h *queueHistory) divergence(q *spool.Queue, e queueepoch.Epoch) (at int64,
 
 // epochAt returns the epoch of a position in q. pulled, which may be nil, has records that were read just before it.
 func (h *queueHistory) epochAt(q *spool.Queue, offset int64, pulled *spool.Records) (e queueepoch.Epoch) {
-	if offset = min(offset, q.Max()); offset <= 0 {
+	if offset = dispatch.Clamp(q, offset); offset <= 0 {
 		return e
 	}
 	if pulled != nil && !message.IsLightQueue(q.Topic()) { // a record has its offset in the topic's own queue

@@ -255,7 +255,7 @@ func TestFirstPopFixesTheStartInAllQueues(t *testing.T) {
 				e.mustSend("t", i%4, "", want[i])
 			}
 			for id := range int32(2) {
-				e.awaitMax("t", 2+id, 3)
+				e.wantMax("t", 2+id, 3)
 				e.spool.Queue("t", 2+id).GiveUp(1)
 			}
 			want = append(slices.Delete(want, 2, 4), "x")

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -131,7 +130,6 @@ func testOutOfRangeValuesAreRejected(t *testing.T, role func(*Options, *spool.Op
 	}
 	accepted := []protocol.ResponseCode{protocol.Success, protocol.PullNotFound, protocol.PollingTimeout}
 	for _, c := range rangeCases(t) {
-		synctest.Wait() // the messages of earlier cases reach their queues
 		before := state()
 		for _, value := range c.bad {
 			if r := e.ask(c.with(value)); slices.Contains(accepted, r.ResponseCode()) || r.Remark == "" || state() != before {

@@ -82,7 +82,6 @@ func testConsumeQueueEntries(t *testing.T) {
 	e.createTopic("t", 2)
 	e.mustSend("t", 0, "TAGS\x01a\x02", "x")
 	e.mustSend("t", 0, "TAGS\x01b\x02", "y")
-	e.awaitMax("t", 0, 2)
 	first := e.pull(pullHeader("t", 0, 0, "*", 0)).messages[0]
 	ask := func(queue int32, index int64, count int32, group string) *protocol.Command {
 		return e.call(protocol.QueryConsumeQueue, &protocol.QueryConsumeQueueRequest{Topic: "t", QueueID: queue, Index: index, Count: count, ConsumerGroup: group}, nil)

@@ -79,7 +79,6 @@ func testNoQueryChangesState(t *testing.T) {
 	e.createTopic("t", 2)
 	e.createGroup("g")
 	e.mustSend("t", 0, "KEYS\x01g\x02", "x")
-	e.awaitMax("t", 0, 1)
 	e.want(e.commit("t", "g", 0, 1), protocol.Success)
 	e.set("defaultTopicQueueNums=5")
 	e.heartbeat("g", "g", subscription("t", "*"))

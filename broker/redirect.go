@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
@@ -88,7 +89,7 @@ func (p *puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
 
 // advanceEpoch makes the epoch of a pull cover the offsets before next.
 func (p *puller) advanceEpoch(q *pull, next int64, pulled *spool.Records) {
-	if e := &q.epoch.Value; q.epoch.Present && e.End < min(next, q.queue.Max()) {
+	if e := &q.epoch.Value; q.epoch.Present && e.End < dispatch.Clamp(q.queue, next) {
 		reset := e.Reset
 		*e = p.history.epochAt(q.queue, next, pulled)
 		e.Reset = reset

@@ -324,7 +324,6 @@ func TestAdvertisedAddress(t *testing.T) {
 	}
 	e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.Advertise = "192.0.2.7:10911" })
 	sent := e.mustSend("t", 0, "", "x")
-	e.awaitMax("t", 0, 1)
 	host, _, err := message.ParseOffsetID(sent.MsgID)
 	if err != nil || host.String() != "192.0.2.7:10911" {
 		t.Errorf("id %s: host %v (%v)", sent.MsgID, host, err)

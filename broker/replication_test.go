@@ -40,13 +40,12 @@ func TestSendsOfASuspendedMaster(t *testing.T) {
 			for _, topic := range []string{"t", "new", message.RetryTopic("new")} {
 				m.want(m.send(topic, 0, "", "rejected"), protocol.ServiceNotAvailable)
 			}
-			m.awaitMax("t", 0, 1)
 			if got := bodies(m.pullAll("t", 0, 0)); m.spool.End() != end || !slices.Equal(got, []string{"confirmed"}) {
 				t.Errorf("the log grew by %d bytes; consumers get %q", m.spool.End()-end, got)
 			}
 			m.resume()
 			m.mustSend("t", 0, "", "resumed")
-			m.awaitMax("t", 0, 3)
+			m.wantMax("t", 0, 3)
 			wantBodies(t, "after the suspension", m.pullAll("t", 0, 0), []string{"confirmed", "resumed", "unconfirmed"})
 		})
 	}
@@ -90,7 +89,6 @@ func TestConsumersAndStatusDoNotWaitForATableThatWaitsForTheSlave(t *testing.T) 
 		o.NameServers, o.registerInterval = []string{names.addr}, 200*time.Millisecond
 	})
 	m.mustSend("t", 0, "", "a")
-	m.awaitMax("t", 0, 1)
 	m.setLink(linkStalled)
 	operator := m.join(t)
 	changes := []<-chan *protocol.Command{
@@ -143,7 +141,6 @@ func TestUnconfirmedTransactionEndIsAnErrorAndCommitsOnce(t *testing.T) {
 	m.resume()
 	m.must(protocol.EndTransaction, end, nil)
 	m.mustSend("t", 1, "", "last")
-	noError(t, m.spool.AwaitDispatch(t.Context()))
 	wantBodies(t, "committed", m.pullAll("t", 1, 0), []string{"body of key", "last"})
 }
 
@@ -204,7 +201,6 @@ func (m *testMaster) startWaitingWork() (commit *protocol.EndTransactionRequest)
 	m.createTopic("half", 2)
 	m.createGroup("g")
 	m.mustSend("popped", 0, "", "popped")
-	m.awaitMax("popped", 0, 1)
 	m.popUntil(popHeader("popped", 1, time.Second, 0), 1)
 	noError(m.t, m.broker.offsets.Save())
 	commit = m.half("half", "key", "")

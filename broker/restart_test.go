@@ -60,7 +60,7 @@ func checkKept(t *testing.T, e *engine, stopped bool) {
 		t.Errorf("offset of the last commit: %d %v, want 1", got, ok)
 	}
 	for topic, queue := range map[string]int32{"t": 1, "auto": 0} {
-		e.awaitMax(topic, queue, 4)
+		e.wantMax(topic, queue, 4)
 		for i, m := range e.pullAll(topic, queue, 0) {
 			if m.QueueOffset != int64(i) {
 				t.Errorf("%s: message %d has offset %d", topic, i, m.QueueOffset)

@@ -40,7 +40,6 @@ func testSettingsChangeWhileRunning(t *testing.T) {
 	for i := range 3 {
 		e.mustSend("t", 0, "", string(rune('a'+i)))
 	}
-	e.awaitMax("t", 0, 3)
 	version := e.configVersion()
 	e.set("maxTransferCountOnMessageInMemory=2\nfileReservedTime=100\ndiskMaxUsedSpaceRatio=70")
 	e.set("autoCreateTopicEnable=false\ntransactionTimeOut=7000\ntransactionCheckInterval=500\ntransactionCheckMax=3")
@@ -171,7 +170,6 @@ func testBrokerPermissionDrainsTheBroker(t *testing.T) {
 	e.createTopic("new", 1)
 	e.set("brokerPermission=2")
 	eventually(t, "they can only be written", func() bool { return perms() == [2]int32{2, 2} })
-	e.awaitMax("t", 0, 1)
 	if got := e.pull(pullHeader("t", 0, 0, "*", 0)); got.code != protocol.NoPermission {
 		t.Errorf("a pull is answered with %v", got.code)
 	}

@@ -23,7 +23,6 @@ func testMessageSizeLimit(t *testing.T) {
 	e.want(e.call(protocol.SendMessageV2, h, body), protocol.MessageIllegal)
 	e.must(protocol.SendMessageV2, h, body[:limit])
 	e.mustSend("t", 0, "", "small")
-	e.awaitMax("t", 0, 2)
 	// Far above what one answer holds, it comes alone.
 	got := e.pull(pullHeader("t", 0, 0, "*", 0))
 	if len(got.messages) != 1 || !bytes.Equal(got.messages[0].Body, body[:limit]) || got.header.NextBeginOffset != 1 {
@@ -85,8 +84,6 @@ func testPullAnswerSize(t *testing.T) {
 	for range 8 {
 		e.mustSend("t", 1, "", string(filled(60<<10, "y")))
 	}
-	e.awaitMax("t", 0, 50)
-	e.awaitMax("t", 1, 8)
 	for asked, want := range map[int32]int{-1: 1, 0: 1, 1: 1, 5: 5, 32: 32, 1000: 32} {
 		h := pullHeader("t", 0, 0, "*", 0)
 		h.MaxMsgNums = asked
@@ -117,7 +114,6 @@ func testCompressedBodyIsKept(t *testing.T) {
 		h := sendHeader("t", 0, "")
 		h.SysFlag = int32(message.Compressed | kind)
 		e.must(protocol.SendMessageV2, h, packed)
-		e.awaitMax("t", 0, int64(i+1))
 		m := e.pullAll("t", 0, int64(i))[0]
 		if !bytes.Equal(m.Body, packed) || m.SysFlag != message.Compressed|kind {
 			t.Errorf("kind %#x: body of %d bytes, flag %#x; want %d, %#x", kind, len(m.Body), m.SysFlag, len(packed), message.Compressed|kind)

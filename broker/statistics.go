@@ -73,7 +73,7 @@ func (s *spread) histogram() brokerstats.Histogram {
 const agedQueues = 16
 
 func (c *core) addLag(r *brokerstats.Reading, ages bool) {
-	store, lag, list := c.Queries(), map[string]int64{}, map[string][]*topics.Topic{}
+	store, lag, list := c.Queries().CaughtUp(), map[string]int64{}, map[string][]*topics.Topic{}
 	for group, names := range c.offsets.TopicsByGroup() {
 		if message.IsSystemGroup(group) {
 			continue
@@ -88,15 +88,14 @@ func (c *core) addLag(r *brokerstats.Reading, ages bool) {
 	r.Consumers, r.LagAge = map[string]int{}, map[string]time.Duration{}
 	for _, g := range r.GroupLag.Top {
 		if r.Consumers[g.Name] = len(c.clients.Members(g.Name)); ages {
-			r.LagAge[g.Name] = c.lagAge(g.Name, list[g.Name])
+			r.LagAge[g.Name] = c.lagAge(store, g.Name, list[g.Name])
 		}
 	}
 }
 
 // lagAge returns the age of a group's oldest unconsumed message.
-func (c *core) lagAge(group string, consumed []*topics.Topic) (age time.Duration) {
+func (c *core) lagAge(store *query.Store, group string, consumed []*topics.Topic) (age time.Duration) {
 	var queues []query.Unconsumed
-	store := c.Queries()
 	for _, topic := range consumed {
 		for id := range topic.ReadQueueNums {
 			if lag := store.QueueLag(group, topic.Name, id); lag.Messages > 0 {
@@ -114,7 +113,7 @@ func (c *core) lagAge(group string, consumed []*topics.Topic) (age time.Duration
 }
 
 func (c *core) addDeadLetters(r *brokerstats.Reading) {
-	store, letters := c.Queries(), map[string]int64{}
+	store, letters := c.Queries().CaughtUp(), map[string]int64{}
 	for name, topic := range c.topics.View().All() {
 		if group, ok := strings.CutPrefix(name, message.DeadLetterPrefix); ok {
 			letters[group] = store.DeadLetters(topic)

@@ -30,8 +30,6 @@ func testDeletedTopicStaysDeleted(t *testing.T, crash bool) {
 		e.mustSend("gone", 0, "", "old")
 		e.mustSend("kept", 0, "", "kept")
 	}
-	e.awaitMax("gone", 0, 5)
-	e.awaitMax("kept", 0, 5)
 	e.want(e.commit("gone", "g", 0, 4), protocol.Success)
 	e.want(e.commit("kept", "g", 0, 3), protocol.Success)
 	e.must(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "gone"}, nil)
@@ -54,7 +52,6 @@ func testDeletedTopicStaysDeleted(t *testing.T, crash bool) {
 	if sent := again.mustSend("gone", 0, "", "new"); sent.QueueOffset != 0 {
 		t.Errorf("the first message has offset %d", sent.QueueOffset)
 	}
-	again.awaitMax("gone", 0, 1)
 	if got := bodies(again.pullAll("gone", 0, 0)); !slices.Equal(got, []string{"new"}) {
 		t.Errorf("the new topic holds %q", got)
 	}
@@ -232,7 +229,6 @@ func testNewTopicIsReadFromItsFirstMessage(t *testing.T) {
 	for range 5 {
 		e.mustSend("gone", 0, "", "old")
 	}
-	e.awaitMax("gone", 0, 5)
 	e.want(e.commit("gone", "g", 0, 4), protocol.Success)
 	if err := e.broker.offsets.Save(); err != nil {
 		t.Fatal(err)

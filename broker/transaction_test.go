@@ -55,7 +55,7 @@ func testTransaction(t *testing.T) {
 	e.must(protocol.EndTransaction, no, nil)
 	no.CommitOrRollback = int32(message.TransactionCommit)
 	e.want(e.call(protocol.EndTransaction, no, nil), protocol.IllegalOperation)
-	e.awaitMax("t", 1, 2)
+	e.wantMax("t", 1, 2)
 	got := e.pullAll("t", 1, 0)
 	if bodies := bodies(got); !slices.Equal(bodies, []string{"x", "body of yes"}) {
 		t.Fatalf("read %q", bodies)
@@ -104,7 +104,7 @@ func testSentBackMessageIsNoHalfMessage(t *testing.T) {
 	h := sendHeader("%RETRY%g", 0, halfProperties+"k\x02DELAY\x013\x02")
 	h.ReconsumeTimes, h.SysFlag = 1, int32(message.TransactionPrepared)
 	e.must(protocol.SendMessageV2, h, []byte("again"))
-	e.awaitMax("%RETRY%g", 0, 1)
+	e.wantMax("%RETRY%g", 0, 1)
 }
 
 // TestProducerIsAskedAndAnswers: the question goes to a connection of the group, and its
@@ -132,7 +132,7 @@ func testProducerIsAskedAndAnswers(t *testing.T) {
 		Topic: []byte(h.Topic), ProducerGroup: []byte("p"), TranStateTableOffset: h.TranStateTableOffset, CommitLogOffset: h.CommitLogOffset,
 		CommitOrRollback: int32(message.TransactionCommit), FromTransactionCheck: true,
 	}, nil)
-	e.awaitMax("t", 1, 1)
+	e.wantMax("t", 1, 1)
 }
 
 // TestTransactionsSurviveRestarts: what was answered is decided, and what is open can be.
@@ -162,7 +162,7 @@ func testTransactionsSurviveRestarts(t *testing.T) {
 	for _, h := range open[5:] {
 		e.must(protocol.EndTransaction, h, nil)
 	}
-	e.awaitMax("t", 1, 20)
+	e.wantMax("t", 1, 20)
 	if got := e.pullAll("t", 1, 0); len(got) != 20 {
 		t.Errorf("%d messages", len(got))
 	}

@@ -21,7 +21,7 @@ func TestCleaningOnRequest(t *testing.T) {
 				for range 10 {
 					e.mustSend("t", 0, "", string(filled(20_000, "x")))
 				}
-				e.awaitMax("t", 0, 10)
+				e.wantMax("t", 0, 10)
 				e.must(code, nil, nil)
 				if first := e.offset(protocol.GetMinOffset, "t", 0); first != 0 {
 					t.Fatalf("messages below %d went before their time", first)
@@ -51,7 +51,6 @@ func testMessagesWithoutTopicAreCleaned(t *testing.T) {
 	for _, topic := range []string{"kept", "gone"} {
 		e.createTopic(topic, 1)
 		e.mustSend(topic, 0, "", "x")
-		e.awaitMax(topic, 0, 1)
 	}
 	if _, err := e.broker.topics.Delete("gone"); err != nil {
 		t.Fatal(err)

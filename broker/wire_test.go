@@ -130,7 +130,6 @@ func testMixedBurst(t *testing.T) {
 			t.Errorf("opaque %d: code %d without a reason", answer.Opaque, answer.Code)
 		}
 	}
-	e.awaitMax("t", 0, int64(len(stored)))
 	if got := bodies(e.pullAll("t", 0, 0)); !slices.Equal(got, stored) {
 		t.Errorf("stored are %d messages, want %d in their order", len(got), len(stored))
 	}

@@ -145,7 +145,6 @@ func TestDownlinkReadsAReleasedPositionFile(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q, dir := newCommandQueue(t), t.TempDir()
 		q.send("old", "new")
-		synctest.Wait() // until they are readable
 		old := sure(newClient(t, q.namesrv).Pull(deadline(t), client.PullRequest{Queue: q.queue, Group: "edge", Max: 1})).Messages[0]
 		data := binary.BigEndian.AppendUint64(make([]byte, 8), uint64(old.StoreTimestamp*1e6))
 		name := sha256.Sum256(fmt.Appendf(nil, `"core" "edge" "commands" "%s/%d"`, q.queue.BrokerName, q.queue.QueueID))

@@ -14,8 +14,6 @@ const (
 	drainPoll  = 50 * time.Millisecond
 	drainIdle  = 4               // pause between polls as a multiple of their duration, which grows with the number of topics
 	drainRetry = 2 * time.Second // a back-off may be longer than the whole drain
-
-	drainDispatchWait = time.Second
 )
 
 // Drain waits until no accepted message is undelivered, and ends the upstreams' back-offs meanwhile. The inputs
@@ -34,10 +32,6 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 			retried = time.Now()
 		}
 		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
-			// An accepted message is counted exactly once it is dispatched. The wait is short, because the disk may hang.
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainDispatchWait)
-			_ = s.spool.AwaitDispatch(last)
-			cancel()
 			if left = s.undelivered(); left.Total == 0 {
 				return 0, nil
 			}

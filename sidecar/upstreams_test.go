@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -90,7 +89,6 @@ func (c *cluster) read(topic string) map[int32][]*message.Message {
 		route, err = reader.Route(deadline(c.t), topic)
 		return err == nil
 	})
-	synctest.Wait() // a send is acknowledged before its message is in the queue
 	all := map[int32][]*message.Message{}
 	for _, queue := range route.Read {
 		for at := int64(0); ; {

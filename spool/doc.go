@@ -2,7 +2,7 @@
 // of a topic, cursors that remember how far readers are, a key index, retention and recovery.
 //
 // Once WaitDurable has returned nil under FlushSync, the messages before its offset survive a power
-// cut, in order and with their queue offsets. No reader sees a message before that. See
+// cut, in order and with their queue offsets. No reader sees a message before that, and every reader does afterwards. See
 // docs/guarantees.md and docs/reference/formats.md.
 //
 // This package is a facade. It opens, runs and stops these parts, each of which owns its state and
@@ -16,7 +16,7 @@
 //	internal/retention      size, age and disk limits; compaction
 //
 // Locks are taken in this order: Spool.life, the log's append lock, retention, the checkpointer, the
-// queues, the cursors. Readers take none of them; they pin the mapped segments that they read.
+// queues, the cursors. Readers of a running spool take none of them; they pin the mapped segments that they read.
 //
 // # Preparing segments
 //

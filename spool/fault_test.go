@@ -98,9 +98,6 @@ func testNothingUndurableIsReadable(t *testing.T) {
 	if r := <-acked; r.QueueOffset != 1 {
 		t.Errorf("offset %d", r.QueueOffset)
 	}
-	if err := q.Wait(t.Context(), 1); err != nil {
-		t.Fatal(err)
-	}
 	if got := bodies(t, s, q); !slices.Equal(got, []string{"first", "second"}) {
 		t.Errorf("read %q", got)
 	}

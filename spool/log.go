@@ -59,8 +59,9 @@ func (s *Spool) Durable() int64 { return s.log.Durable() }
 // Dispatched returns the log offset before which every record is in its queue.
 func (s *Spool) Dispatched() int64 { return s.queues.Dispatched() }
 
-// AwaitDispatch returns nil once all records that are committed now are in their queues.
-func (s *Spool) AwaitDispatch(ctx context.Context) error { return s.queues.AwaitDispatch(ctx) }
+// AwaitDispatch returns nil once all records that are committed now are in their queues. Reads wait for that
+// by themselves; see Queue.Max. It is for a Follower, and for a caller that must not continue while dispatch is stuck.
+func (s *Spool) AwaitDispatch(ctx context.Context) error { return s.queues.Barrier.Await(ctx) }
 
 // Extent returns the log offsets [begin, end) of the segments, and Options.MaxBytes. Cursors may retain older records.
 func (s *Spool) Extent() (begin, end, limit int64) { return s.log.Base(), s.log.End(), s.o.MaxBytes }

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"unsafe"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
@@ -25,7 +26,7 @@ func convertAll[To, From handle](list []*From) []*To {
 }
 
 // A Tail is the end of a queue as appends see it. It is ahead of the queue's maximum offset while
-// messages are being committed and dispatched. It is not updated for light queues or by raw appends.
+// messages are being committed. It is not updated for light queues or by raw appends.
 type Tail struct {
 	Next  int64 // offset of the next message
 	Bytes int64 // of the records appended since the spool was opened or the topic was deleted
@@ -47,8 +48,19 @@ func (q *Queue) ID() int32 { return q.inner().ID() }
 // Min returns the smallest readable offset, or Max if there is none.
 func (q *Queue) Min() int64 { return q.inner().Min() }
 
-// Max returns the offset after the newest readable message. A message becomes readable shortly after it is committed.
-func (q *Queue) Max() int64 { return q.inner().Max() }
+// Max returns the offset after the newest readable message. A message is readable once WaitDurable has returned nil
+// for it: Max, and every read that reaches the queue's end, waits for its dispatch. If that takes a second, as on a
+// full or stalled disk, they see only the dispatched messages, without waiting again, until dispatch has caught up.
+func (q *Queue) Max() int64 { return q.inner().CommittedMax() }
+
+func init() {
+	dispatch.End = func(q dispatch.Queue) int64 { return q.(*Queue).inner().Max() }
+	dispatch.CatchUp = func(s dispatch.Spool) {
+		if s, ok := s.(*Spool); ok {
+			s.queues.Barrier.CatchUp()
+		}
+	}
+}
 
 // Tail returns the queue's end without waiting for a running append.
 func (q *Queue) Tail() Tail { return Tail(q.inner().Target().Tail()) }
@@ -77,9 +89,10 @@ func (s *Spool) LookupQueue(topic []byte, id int32) *Queue {
 	return (*Queue)(s.queues.Lookup(topic, id))
 }
 
-// Queues iterates over the queues that have had a message since their topic was created.
+// Queues iterates over the queues that have had a message since their topic was created. It waits as Queue.Max does.
 func (s *Spool) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
+		s.queues.Barrier.CatchUp()
 		for _, q := range s.queues.All() {
 			if q.Max() > 0 && !yield((*Queue)(q)) {
 				return

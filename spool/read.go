@@ -94,7 +94,8 @@ const (
 
 // Read adds the messages of q from offset on that match filter to into, which must be empty. The caller
 // must call into.Release whatever the status. Read examines at most max(800, limit.Messages) messages,
-// fewer if filter rejects large ones by their properties. It takes no lock that appends hold.
+// fewer if filter rejects large ones by their properties. It never waits for an append. It waits as Queue.Max does
+// only if it can reach the end of q; otherwise the Max of its result may lack the newest messages.
 func (s *Spool) Read(q *Queue, offset int64, limit Limit, filter Filter, into *Records) ReadResult {
 	r := s.queues.Read(q.inner(), offset, consumequeue.Limit(limit), filter, &into.r)
 	return ReadResult{Status: ReadStatus(r.Status), Next: r.Next, Min: r.Min, Max: r.Max, Err: r.Err}
@@ -120,7 +121,7 @@ func (s *Spool) Entries(q *Queue, from int64, count int) ([]Entry, error) {
 	}
 	var entries []Entry
 	from = max(from, q.Min())
-	err := s.queues.EachEntry(q.inner(), from, from+min(q.Max()-from, int64(count)), func(e consumequeue.Entry) {
+	err := s.queues.EachEntry(q.inner(), from, from+min(q.inner().MaxFor(from, int64(count))-from, int64(count)), func(e consumequeue.Entry) {
 		entries = append(entries, Entry(e))
 	})
 	if errors.Is(err, fs.ErrNotExist) { // retention deleted them just now

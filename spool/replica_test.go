@@ -258,7 +258,7 @@ func TestPromotedFollowerContinues(t *testing.T) {
 		start(t, s)
 		must(t, putLight(t, s, "later", "%LMQ%a"))
 		appendKeyed(t, s, 300, 301)
-		must(t, errors.Join(s.Flush(t.Context()), s.AwaitDispatch(t.Context())))
+		must(t, s.Flush(t.Context()))
 		q := s.Queue("keyed", 0)
 		if got := found(t, s, "all", AnyKey); !slices.Equal(got, numbers(0, 301)) || !slices.Equal(bodies(t, s, q), got) {
 			t.Errorf("%d messages found by key, %d in the queue", len(got), q.Max())

@@ -21,9 +21,6 @@ func TestRewoundAndRenamedCursorsAreDurableOnReturn(t *testing.T) {
 			c.Advance(int64(len(name)))
 			cursors[name] = c
 		}
-		if err := s.AwaitDispatch(t.Context()); err != nil {
-			t.Fatal(err)
-		}
 		if err := s.RewindCursors(map[*Cursor]int64{cursors["back"]: -5, cursors["ahead"]: 9}); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // A Spool is an open store. Open recovers it and starts nothing; Run does the background work. All
-// other methods may be called concurrently. Before Run, messages are accepted but not dispatched.
+// other methods may be called concurrently. Before Run, messages are accepted, and dispatched only when they are read.
 type Spool struct {
 	o           Options
 	dir         *storedir.Dir

@@ -176,9 +176,6 @@ func TestAppendReadReopen(t *testing.T) {
 			}
 			want = append(want, body)
 		}
-		if err := q.Wait(t.Context(), int64(len(want)-1)); err != nil {
-			t.Fatal(err)
-		}
 		if got := bodies(t, s, q); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("round %d: got %d messages, want %d", round, len(got), len(want))
 		}

@@ -50,7 +50,7 @@ type Stats struct {
 	Refusing error         // why appends are refused, or nil
 }
 
-// Stats returns the spool's statistics.
+// Stats returns the spool's statistics. It does not wait for dispatch.
 func (s *Spool) Stats() Stats {
 	log, queues, index, retention := s.log.Stats(), s.queues.Stats(), s.index.Stats(), s.retention.Stats()
 	st := Stats{
@@ -87,8 +87,10 @@ func (s *Spool) Stats() Stats {
 	if free, total, err := s.dir.Space(); err == nil && total > 0 {
 		st.DiskFree, st.DiskTotal = free, total
 	}
-	for range s.Queues() {
-		st.Queues++
+	for _, q := range s.queues.All() {
+		if q.Max() > 0 || q.Target().Tail().Bytes > 0 {
+			st.Queues++
+		}
 	}
 	return st
 }

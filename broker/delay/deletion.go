@@ -25,19 +25,19 @@ type Dropped struct {
 //	waiting messages reported    a report of messages that still exist, as for the topic's queues
 //	remove has saved a tombstone nothing to deliver; a sidecar counts again after a crash
 //	late arrivals reported       the same; before, sends that raced with the deletion are unreported
-func (s *Scheduler) DeleteTopic(ctx context.Context, topic string, report func(Dropped) error, remove func() error) error {
+func (s *Scheduler) DeleteTopic(_ context.Context, topic string, report func(Dropped) error, remove func() error) error {
 	t, sp := s.timer, s.o.Spool
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	scan := unreadScan{timer: t, topic: topic, next: t.read, from: sp.DeletedBefore(topic), sum: t.counts.of(topic)}
-	if err := scan.report(ctx, math.MaxInt64, report); err != nil {
+	if err := scan.report(math.MaxInt64, report); err != nil {
 		return err
 	}
 	err := remove()
 	if tombstone := sp.DeletedBefore(topic); tombstone > scan.from {
 		t.counts.forget(topic)
 		t.lap.last = time.Time{} // moving the other messages may free space now
-		err = errors.Join(err, scan.report(context.WithoutCancel(ctx), tombstone, report))
+		err = errors.Join(err, scan.report(tombstone, report))
 	}
 	return err
 }
@@ -58,15 +58,8 @@ type unreadScan struct {
 	sum   Dropped
 }
 
-// dispatchTimeout bounds the wait for the newest messages. Dispatch stalls on a full disk, and
-// deleting a topic must then still work.
-const dispatchTimeout = time.Second
-
 // report scans the messages before a log offset, and passes the sum on and resets it.
-func (s *unreadScan) report(ctx context.Context, before int64, to func(Dropped) error) error {
-	ctx, cancel := context.WithTimeout(ctx, dispatchTimeout)
-	defer cancel()
-	_ = s.o.Spool.AwaitDispatch(ctx)
+func (s *unreadScan) report(before int64, to func(Dropped) error) error {
 	for end := s.queue.Max(); s.next < end && s.readBatch(before); {
 	}
 	sum := s.sum

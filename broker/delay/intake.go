@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -40,7 +41,7 @@ func (t *timer) takeIn(now int64) (more bool, err error) {
 	t.taken.count.Add(in.messages)
 	t.read = r.Next
 	t.readTo.Store(t.read)
-	return t.read < t.queue.Max(), nil
+	return t.read < dispatch.End(t.queue), nil
 }
 
 // arrivals are the units of some messages that follow one another in the queue.

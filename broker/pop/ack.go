@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -37,9 +38,9 @@ func (s *stream) delivered(h *protocol.AckMessageRequest) (handle protocol.PopHa
 			h.QueueID, h.Topic, topic.ReadQueueNums)
 	}
 	queue := s.Spool.Queue(topic.Name, h.QueueID)
-	if first, end := queue.Min(), queue.Max(); h.Offset < first || h.Offset >= end {
+	if first := queue.Min(); h.Offset < first || h.Offset >= dispatch.Clamp(queue, h.Offset+1) {
 		return handle, p, protocol.Errorf(protocol.NoMessage, "offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
-			h.Topic, h.QueueID, h.Offset, first, end)
+			h.Topic, h.QueueID, h.Offset, first, queue.Max())
 	}
 	handle, err = protocol.ParsePopHandle(h.ExtraInfo)
 	return handle, place{topic.Name, group.Name, h.QueueID}, err

@@ -1,8 +1,9 @@
 package pop
 
 import (
-	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // maxMessages is the most that one pop takes, and so the most of one check point.
@@ -17,7 +18,7 @@ type place struct {
 // A lane is a place in use: messages of it are taken now, or are in flight.
 type lane struct {
 	place
-	taking sync.Mutex // held while messages are taken, so that each is taken once
+	taking longlock.Mutex // held while messages are taken, so that each is taken once
 
 	// Guarded by inflight.mu.
 	users    int

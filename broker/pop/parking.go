@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -217,7 +218,7 @@ func (p *parking) length(key lineKey) int {
 
 // watch lets a queue tell of its next growth.
 func (p *parking) watch(g growth) {
-	seen := g.queue.Max() // whoever finds it armed relies on all growth from now on
+	seen := dispatch.End(g.queue) // whoever finds it armed relies on all growth from now on
 	p.mu.Lock()
 	armed := p.armed[g]
 	p.armed[g] = true

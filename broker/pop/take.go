@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -119,10 +120,11 @@ func (t *taker) takeFrom(topic string, id int32) {
 	queue := t.Spool.Queue(topic, id)
 	p := place{topic, t.want.group, id}
 	offset, known := t.Offsets.Query(topic, p.group, id)
-	if end := queue.Max(); end == 0 || known && offset == end {
+	if t.full || t.count >= t.want.messages || t.bytes >= maxBytes {
+		t.rest += max(dispatch.End(queue)-max(offset, 0), 0)
 		return
-	} else if t.full || t.count >= t.want.messages || t.bytes >= maxBytes {
-		t.rest += max(end-offset, 0)
+	}
+	if end := dispatch.Clamp(queue, max(offset, 0)+1); end == 0 || known && offset == end {
 		return
 	}
 	if t.want.peek {
@@ -157,7 +159,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 	} else {
 		t.keepSlot(k)
 	}
-	t.rest += max(queue.Max()-next, 0)
+	t.rest += max(dispatch.End(queue)-next, 0)
 }
 
 // peekAt looks at messages without taking them.
@@ -167,7 +169,7 @@ func (t *taker) peekAt(p place, queue *spool.Queue, offset int64) {
 	if len(k.offsets) > 0 {
 		t.keepSlot(k)
 	}
-	t.rest += max(queue.Max()-next, 0)
+	t.rest += max(dispatch.End(queue)-next, 0)
 }
 
 // slot is room for what one more queue gives, from an offset on.
@@ -259,7 +261,7 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64) (next int64) {
 		if r.Next == offset || r.Err != nil {
 			return r.Next
 		}
-		if offset = r.Next; offset >= queue.Max() {
+		if offset = r.Next; offset >= dispatch.End(queue) {
 			return offset
 		}
 	}

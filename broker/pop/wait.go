@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -85,7 +86,7 @@ func (s *Service) available(w *want) (any bool) {
 		if !known {
 			offset = queue.Min()
 		}
-		if offset >= queue.Max() {
+		if offset >= dispatch.Clamp(queue, offset+1) {
 			return true
 		}
 		if w.ordered {

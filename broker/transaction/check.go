@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -72,7 +73,7 @@ var errHeld = errors.New("half messages in it are being stored anew")
 // hold is a spool.Holder: it keeps files of the log with open half messages until a round has
 // stored those anew.
 func (c *Coordinator) hold(before int64) error {
-	if c.table.free(before, c.halves.Max()) {
+	if c.table.free(before, dispatch.End(c.halves)) {
 		return nil
 	}
 	for at := c.wanted.Load(); at < before && !c.wanted.CompareAndSwap(at, before); at = c.wanted.Load() {

@@ -88,8 +88,6 @@ func testHalfMessageIsCheckedThenGivenUp(t *testing.T) {
 	}
 	resume(protocol.Success)
 	resume(protocol.IllegalOperation) // asked already
-	_, end, _ := b.spool.Extent()
-	b.dispatched(end)
 	b.rounds(8)
 	_, asked := p.questions(t)
 	if len(asked) != 1 {

@@ -35,7 +35,7 @@ func testStoreFullOfHalfMessages(t *testing.T) {
 			err = b.spool.WaitDurable(t.Context(), batch.End())
 		}
 		if err == nil {
-			b.dispatched(batch.End())
+			synctest.Wait()
 			halves = append(halves, half{batch.Result(0), key})
 		}
 		return err

@@ -136,18 +136,8 @@ func (b *bench) put(m message.Message) spool.Result {
 	if err = errors.Join(err, b.spool.Append(&batch), b.spool.WaitDurable(b.t.Context(), batch.End())); err != nil {
 		b.t.Fatal(err)
 	}
-	b.dispatched(batch.End())
-	return batch.Result(0)
-}
-
-func (b *bench) dispatched(end int64) {
-	b.t.Helper()
 	synctest.Wait()
-	for deadline := time.Now().Add(20 * time.Second); b.spool.Dispatched() < end; time.Sleep(100 * time.Microsecond) {
-		if time.Now().After(deadline) {
-			b.t.Fatal("the dispatcher does not come")
-		}
-	}
+	return batch.Result(0)
 }
 
 // A half is a half message and where it is.
@@ -265,8 +255,6 @@ func (b *bench) keys(topic string, queue int32) (keys []string) {
 
 func (b *bench) messages(topic string, queue int32) (list []message.Message) {
 	b.t.Helper()
-	_, end, _ := b.spool.Extent()
-	b.dispatched(end)
 	var records spool.Records
 	q := b.spool.Queue(topic, queue)
 	for at := q.Min(); at < q.Max(); {

@@ -435,8 +435,6 @@ func testMovesAndGivingUpAreFoundAgain(t *testing.T) {
 	}
 	b.pass(time.Hour)
 	b.rounds(1)
-	_, end, _ := b.spool.Extent()
-	b.dispatched(end)
 	b.pass(time.Hour)
 	b.rounds(1)
 	if ops := b.messages(message.TopicTransactionOp, 0); len(ops) == 0 || len(ops) > 10 {

@@ -100,7 +100,7 @@ func (c *groupCluster) request(broker int, code protocol.RequestCode, header pro
 	c.must(err)
 }
 
-// send stores count messages, spread evenly over the brokers, and waits until they are readable.
+// send stores count messages, spread evenly over the brokers.
 func (c *groupCluster) send(count int) (sent []client.SendResult) {
 	c.t.Helper()
 	queues, err := c.client.Queues(c.t.Context(), "orders")
@@ -114,10 +114,6 @@ func (c *groupCluster) send(count int) (sent []client.SendResult) {
 		result, err := c.producer.SendTo(c.t.Context(), queue, m)
 		c.must(err)
 		sent = append(sent, result)
-		for end := int64(0); end <= result.QueueOffset; {
-			end, err = c.client.MaxOffset(c.t.Context(), queue)
-			c.must(err)
-		}
 	}
 	return sent
 }

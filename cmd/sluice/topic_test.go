@@ -50,12 +50,6 @@ func awaitOutput(t *testing.T, run func(line string) result, line, text string) 
 	}
 }
 
-// awaitQueued waits for a queue of the topic with one message. A send is acknowledged before its message is there.
-func (s *testServer) awaitQueued(topic string) {
-	s.t.Helper()
-	awaitOutput(s.t, s.line, "topic describe --json "+topic, `"messages": 1`)
-}
-
 func TestTopicChangesKeepWhatIsNotNamed(t *testing.T) {
 	t.Parallel()
 	addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=[]").Addr(node.Broker)
@@ -117,7 +111,6 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 		if execute(t.Context(), []string{"send", topic, "-n", r.namesrv, "--timeout", "1m"}, streams{strings.NewReader("a\nb\n"), &out, &out, nil}) != exitOK {
 			t.Fatal(&out)
 		}
-		awaitOutput(t, s.line, "topic describe "+topic, "broker-a 1 0 1 1")
 	}
 	s.line("topic update t --queues 1").want(t, exitFailure, "would hide 1 message", "nothing was changed")
 	s.line("topic create t --queues 1").want(t, exitFailure, "would hide 1 message")
@@ -134,7 +127,6 @@ func TestTopicDeleteAtASidecar(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t)
 	s.line("send t x").want(t, exitOK, "SEND_OK")
-	s.awaitQueued("t")
 	s.line("topic describe t --json").want(t, exitOK, `"messages": 1`)
 	s.line("topic delete t --json").want(t, exitOK, `"address": "`+s.addr)
 	if r := s.line("topic list --json"); r.out != "[]\n" {

@@ -32,7 +32,6 @@ func TestTopicTypeAtASidecar(t *testing.T) {
 	s := startSidecar(t)
 	s.line("topic create jobs --type priority --queues 4").want(t, exitOK, "PRIORITY")
 	s.line("send jobs x --property _SYS_MSG_PRIORITY_=2").want(t, exitOK, "SEND_OK")
-	s.awaitQueued("jobs")
 	s.line("topic describe jobs").want(t, exitOK, "2 0 1 1 PRIORITY")
 	s.line("topic list --long --json").want(t, exitOK, `"type": "PRIORITY"`)
 }

@@ -93,7 +93,6 @@ func TestPullReadsWhatSendStored(t *testing.T) {
 					t.Fatalf("send %d to %s: %v, %v", o.Count, listener, r, err)
 				}
 			}
-			time.Sleep(time.Second) // dispatch
 			if r, err := Pull(t.Context(), PullOptions{target, 0, 32}); err != nil || r.Messages != 1000 || r.Bytes != 100_000 {
 				t.Errorf("pull all from %s: %v, %v", listener, r, err)
 			}

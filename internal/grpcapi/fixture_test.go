@@ -125,7 +125,6 @@ func (c *cluster) send(m *rmqv2.Message) *rmqv2.SendResultEntry {
 // expect makes one receive, which must bring messages with these bodies in this order.
 func (c *cluster) expect(request *rmqv2.ReceiveMessageRequest, bodies ...string) []*rmqv2.Message {
 	c.t.Helper()
-	synctest.Wait() // a send is acknowledged before its message is in the queue
 	status, messages := c.Receive(c.t.Context(), request)
 	if len(bodies) == 0 {
 		expectStatus(c.t, status, rmqv2.Code_MESSAGE_NOT_FOUND)

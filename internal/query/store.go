@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -24,6 +25,23 @@ type Store struct {
 	Offsets *offsets.Table
 	Clients *clients.Table
 	Stats   *stats.Table
+
+	caughtUp bool // see CaughtUp
+}
+
+// CaughtUp waits once for dispatch, and returns a Store whose lags do not wait again. It is for one pass over all groups.
+func (s *Store) CaughtUp() *Store {
+	dispatch.CatchUp(s.Spool)
+	pass := *s
+	pass.caughtUp = true
+	return &pass
+}
+
+func (s *Store) end(q *spool.Queue) int64 {
+	if s.caughtUp {
+		return dispatch.End(q)
+	}
+	return q.Max()
 }
 
 // Topic returns a topic, or an error with the code TopicNotExist.
@@ -43,7 +61,7 @@ func (s *Store) Ranges(topic *topics.Topic) []protocol.TopicOffset {
 	ranges := make([]protocol.TopicOffset, QueueCount(topic))
 	for id := range ranges {
 		if q := s.Spool.LookupQueue([]byte(topic.Name), int32(id)); q != nil && q.Max() > 0 {
-			first, end := q.Min(), q.Max()
+			first, end := q.Min(), dispatch.End(q)
 			ranges[id] = protocol.TopicOffset{MinOffset: first, MaxOffset: end, LastUpdateTimestamp: s.Spool.StoreTime(q, end-1)}
 		}
 	}
@@ -125,7 +143,7 @@ func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 	}
 	committed, _ := s.Offsets.Query(topic, group, queue)
 	from := max(committed, q.Min())
-	return Unconsumed{q, from, max(q.Max()-from, 0)}
+	return Unconsumed{q, from, max(s.end(q)-from, 0)}
 }
 
 // RedeliveryGroup's offset in a dead-letter topic is the first message that has not been redelivered.
@@ -137,8 +155,8 @@ const RedeliveryGroup = message.SystemGroupPrefix + "REDELIVERY"
 func (s *Store) DeadLetters(topic *topics.Topic) (messages int64) {
 	for queue := range QueueCount(topic) {
 		lag := s.QueueLag(RedeliveryGroup, topic.Name, queue)
-		if q := lag.Queue; q != nil && lag.From > q.Max() { // the offset is from a deleted topic
-			lag.Messages = max(q.Max()-q.Min(), 0)
+		if q := lag.Queue; q != nil && lag.From > s.end(q) { // the offset is from a deleted topic
+			lag.Messages = max(s.end(q)-q.Min(), 0)
 		}
 		messages += lag.Messages
 	}

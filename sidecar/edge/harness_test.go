@@ -77,7 +77,6 @@ func serve(t testing.TB, network sockets.Network, h remoting.Handler, codes ...p
 func readAll(t testing.TB, sp *spool.Spool, from int64) (ms []message.Message) {
 	t.Helper()
 	must(t, sp.Flush(t.Context()))
-	must(t, sp.AwaitDispatch(t.Context()))
 	q := sp.Queue(orders.Topic, 0)
 	must(t, (&Edge{o: Options{Spool: sp}}).each(q, from, q.Max(), func(m *message.Message) { ms = append(ms, *m.Clone()) }))
 	return ms

@@ -82,6 +82,5 @@ func testReconcileOfDelayedMessages(t *testing.T) {
 	}
 	must(t, s.spool.Append(&b))
 	must(t, s.spool.Flush(t.Context()))
-	must(t, s.spool.AwaitDispatch(t.Context()))
 	s.reconciles(false, "3 1 map[delayed:1 equal:1 missing:1] [{1 2 delayed} {3 4 missing}]")
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -66,7 +67,7 @@ func (s *Set) Forecast(to Settings) Forecast {
 	}
 	for q := range s.spool.Queues() {
 		for _, r := range rules.of(q.Topic()) {
-			if n := q.Max() - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
+			if n := dispatch.End(q) - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
 				f.Resent[r.Upstream] += n
 			}
 		}

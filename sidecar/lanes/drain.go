@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool"
@@ -29,8 +30,8 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 	if err := d.noteEnds(ctx); err != nil {
 		return 0, err
 	}
-	for c := range d.ends {
-		messages += before(c)
+	for c, end := range d.ends {
+		messages += max(end-c.Offset(), 0)
 	}
 	messages = max(messages, d.undelivered().Total)
 	k.retryNow()
@@ -73,13 +74,13 @@ func (d *drain) undelivered() undelivered.Summary {
 }
 
 func (d *drain) noteEnds(ctx context.Context) error {
-	if err := d.set.spool.AwaitDispatch(ctx); err != nil {
+	if err := d.set.spool.AwaitDispatch(ctx); err != nil { // a stuck dispatcher must not pass for an empty backlog
 		return err
 	}
 	d.ends = map[*spool.Cursor]int64{}
 	for c := range d.set.cursors() {
 		if c.Name() == d.name {
-			d.ends[c] = c.Queue().Max()
+			d.ends[c] = dispatch.End(c.Queue())
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -177,7 +178,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	if err := f.prepareLocked(ctx); err != nil {
 		return 0, err
 	}
-	policy, end := f.lane.set.o.Policy(f.queue.Topic()), f.queue.Max()
+	policy, end := f.lane.set.o.Policy(f.queue.Topic()), dispatch.End(f.queue)
 	f.lag.observe(f.cursor.Offset(), end)
 	if again, err = f.steer(policy, end); err != nil || again <= 0 {
 		return again, err
@@ -305,7 +306,7 @@ func (f *forwarder) prepareLocked(ctx context.Context) (err error) {
 	if err := f.recordLossLocked(ctx); err != nil {
 		return err
 	}
-	f.advance(mainTrack, min(set.o.Streams.Floor(f.queue), f.queue.Max()))
+	f.advance(mainTrack, min(set.o.Streams.Floor(f.queue), dispatch.End(f.queue)))
 	for s := f.spanFrom(mainTrack, 0, openEnd); s.in != nil && s.in.whole() && !s.empty(); s = f.spanFrom(mainTrack, 0, openEnd) {
 		f.advance(mainTrack, s.to)
 	}

@@ -138,11 +138,10 @@ func (s *site) put(topic, key string, n int, properties ...string) {
 		n--
 	}
 	s.accept(topic, key, n, properties...)
-	s.must(s.spool.AwaitDispatch(s.t.Context()))
 	synctest.Wait()
 }
 
-// accept is put without the wait for the messages to be in their queue.
+// accept is put without the wait for the forwarders.
 func (s *site) accept(topic, key string, n int, properties ...string) {
 	m := message.Message{Topic: topic, Body: make([]byte, bodyBytes), BornTimestamp: time.Now().UnixMilli()}
 	for pair := range slices.Chunk(append(properties, "k", key), 2) {

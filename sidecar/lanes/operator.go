@@ -106,10 +106,6 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 // no lane leads to it any more. It returns the number of messages. Each gap record is durable before
 // its cursor moves. A batch in flight may still arrive. It cancels transfers from and to the upstream.
 func (s *Set) Discard(ctx context.Context, name string, orphansOnly bool) (messages int64, err error) {
-	// An accepted message joins the backlog when it is dispatched. The wait is short, because the disk may be full.
-	brief, cancel := context.WithTimeout(ctx, time.Second)
-	_ = s.spool.AwaitDispatch(brief)
-	cancel()
 	s.operating.Lock()
 	defer s.operating.Unlock()
 	cursors, err := s.cursorsOf(name)

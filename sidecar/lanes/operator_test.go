@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -93,7 +94,7 @@ func TestDiscardIncludesMessagesThatAreNotDispatchedYet(t *testing.T) {
 		const messages = 5
 		s.accept("t", "", messages)
 		pass(time.Millisecond)
-		if s.spool.Queue("t", 0).Max() == messages {
+		if dispatch.End(s.spool.Queue("t", 0)) == messages {
 			t.Fatal("all messages are dispatched")
 		}
 		n, err := s.Discard(t.Context(), "core", false)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -76,7 +77,7 @@ func (s *Set) splitsFile(upstream string, q *spool.Queue) *state.File {
 
 // openSplits creates the overtaking state and returns the content of its file.
 func (f *forwarder) openSplits() (splitsFile, error) {
-	end := f.queue.Max()
+	end := dispatch.End(f.queue)
 	f.overtaking = &overtaking{file: f.lane.set.splitsFile(f.lane.upstream, f.queue), reach: [2]int64{end, end}}
 	return state.LoadValue[splitsFile](f.overtaking.file)
 }
@@ -87,7 +88,7 @@ func (f *forwarder) loadSplits() error {
 	if err != nil {
 		return err
 	}
-	o, end := f.overtaking, f.queue.Max()
+	o, end := f.overtaking, dispatch.End(f.queue)
 	var splits []split
 	for _, s := range saved.Splits {
 		if s.From > end || s.To > end && s.To != openEnd { // the log has lost its tail

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -147,7 +148,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 	for _, f := range forwarders {
 		shown, via, backlog := f.snapshot(), cmp.Or(f.via.Load(), idle), int64(0)
 		if shown.cursor != nil {
-			backlog = shown.backlog(f.queue.Max())
+			backlog = shown.backlog(dispatch.End(f.queue))
 		}
 		if backlog > 0 {
 			bytes, oldest := l.set.measure(shown.cursor, backlog)
@@ -173,6 +174,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 
 // Status describes lanes, upstreams and orphans as they are now.
 func (s *Set) Status() Status {
+	dispatch.CatchUp(s.spool)
 	lanes, plan, history := s.activeLanes(), s.plan.Load(), s.history.load()
 	status := Status{Lanes: make([]LaneStatus, 0, len(lanes)), Upstreams: []UpstreamStatus{}}
 	overdue, backlog := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter }), map[string]int64{}
@@ -192,6 +194,7 @@ func (s *Set) Status() Status {
 
 // StatusOf describes the lanes of some topics, sorted by upstream. Its cost does not depend on the other topics.
 func (s *Set) StatusOf(topics []string) []LaneStatus {
+	dispatch.CatchUp(s.spool)
 	overdue := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter })
 	var list []LaneStatus
 	for l, forwarders := range s.lanesOf(topics) {

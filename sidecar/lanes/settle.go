@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -223,7 +224,7 @@ func (f *forwarder) pauseLive(took time.Duration) {
 	}
 	share := max(f.settings().FreshShare, 0.01)
 	pause := min(time.Duration(float64(took)*(1-share)/share), maxLivePause)
-	if f.spanFrom(liveTrack, 0, f.queue.Max()).empty() {
+	if f.spanFrom(liveTrack, 0, dispatch.End(f.queue)).empty() {
 		pause = max(pause, minLivePause)
 	}
 	f.overtaking.liveDue = time.Now().Add(pause)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -113,7 +114,7 @@ func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *
 		return nil, nil
 	}
 	t := &transmission{
-		span: f.nextSpan(track, f.allowedEnd(f.queue.Max())), permit: p, route: f.route,
+		span: f.nextSpan(track, f.allowedEnd(dispatch.End(f.queue))), permit: p, route: f.route,
 		policy: f.lane.set.o.Policy(f.queue.Topic()), previous: f.last[track], settled: make(chan struct{}),
 	}
 	if p.sender.BatchLimit != nil && f.route.Selector == nil { // after a filter, a batch of that size would be too small
@@ -159,7 +160,7 @@ func (f *forwarder) maySend(p *permit, track int) bool {
 	if f.paused || f.route == nil || f.route != f.lane.route.Load() || f.route.err != nil || !f.current() || f.owed != nil || f.fault != nil && time.Now().Before(f.notBefore) {
 		return false
 	}
-	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, f.queue.Max()).empty() {
+	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, dispatch.End(f.queue)).empty() {
 		return false
 	}
 	for i := range f.entries {
@@ -274,7 +275,7 @@ func (f *forwarder) divertLocked(via *entry) func() {
 	}
 	f.sentVia = via
 	all, name, q := f.entries, f.lane.upstream, f.queue
-	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, q.Max()).from}
+	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, dispatch.End(q)).from}
 	return func() {
 		for i := range all {
 			if e := &all[i]; e != via && e.scheduler.deliveries != nil {

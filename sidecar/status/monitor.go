@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/replica"
@@ -144,7 +145,7 @@ func median(samples [3]map[string]float64) map[string]float64 {
 func (m *Monitor) ends() map[string]int64 {
 	ends := map[string]int64{}
 	for q := range m.from.Spool.Queues() {
-		ends[q.Topic()] += q.Max()
+		ends[q.Topic()] += dispatch.End(q)
 	}
 	return ends
 }
@@ -175,6 +176,7 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	// missed. One that is in the log meanwhile shows as its growth beyond dispatched.
 	dispatched := int64(math.MaxInt64)
 	if m.from.Spool != nil {
+		dispatch.CatchUp(m.from.Spool)
 		dispatched = m.from.Spool.Dispatched()
 	}
 	delayed, upcoming, table := ask(m.from.Delayed), ask(m.from.Upcoming), ask(m.from.Streams)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -22,7 +23,7 @@ func groupCursors(q *spool.Queue) iter.Seq2[string, *spool.Cursor] {
 // followGroups moves the cursors of local groups to what these have consumed. Called with work held.
 func (t *Table) followGroups(a *account) {
 	for group, c := range groupCursors(a.queue) {
-		if at := c.Offset(); at < a.queue.Max() {
+		if at := c.Offset(); at < dispatch.End(a.queue) {
 			c.Advance(t.engine.Consumed(group, a.queue, at))
 		}
 	}

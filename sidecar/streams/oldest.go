@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/heap"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -33,7 +34,8 @@ func (t *Table) oldest(of func(*Stream) bool, more func(next int64, sofar amount
 		}
 		if len(f.entries) == 0 {
 			var err error
-			f.entries, err = t.spool.Entries(f.account.queue, f.at, ahead)
+			count := min(int64(ahead), dispatch.End(f.account.queue)-f.at) // a send may be waiting
+			f.entries, err = t.spool.Entries(f.account.queue, f.at, int(count))
 			if failure = cmp.Or(failure, err); len(f.entries) == 0 || f.at < f.account.queue.Min() {
 				heap.Pop(&h)
 				continue

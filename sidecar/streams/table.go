@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -139,7 +140,7 @@ func (t *Table) Passed(q *spool.Queue) {
 // The bytes are exact for the reader that is furthest behind, and in proportion for others.
 func (t *Table) Backlog(q *spool.Queue, from int64) (messages, bytes int64, oldest time.Duration) {
 	from = max(from, q.Min())
-	if messages = q.Max() - from; messages <= 0 {
+	if messages = dispatch.End(q) - from; messages <= 0 {
 		return 0, 0, 0
 	}
 	size, first, err := t.spool.Measure(q, from, from+1)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
@@ -135,7 +134,6 @@ func (c *core) dial(network sockets.Network, s *signature.Signer) *peer {
 
 func (p *peer) callAt(addr string, req *protocol.Command) *protocol.Command {
 	p.t.Helper()
-	synctest.Wait() // a send is acknowledged before its message is in the queue
 	resp, err := p.client.Call(p.t.Context(), addr, req)
 	if err != nil {
 		p.t.Fatalf("%s: %v", req.RequestCode(), err)
@@ -179,10 +177,9 @@ func pull(group, topic, subscription string) *protocol.Command {
 	}, nil)
 }
 
-// messages returns those of a pull, once all that was stored is readable.
+// messages returns those of a pull.
 func (p *peer) messages(req *protocol.Command) (all []*message.Message) {
 	p.t.Helper()
-	time.Sleep(time.Second)
 	for records := p.callAt(broker, req).Body; len(records) > 0; {
 		v, err := message.ViewOf(records)
 		if err != nil {

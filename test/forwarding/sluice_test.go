@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -88,7 +87,6 @@ func createTopic(t *testing.T, network *memnet.Network, address, topic string, q
 }
 
 func pullAll(t *testing.T, network *memnet.Network, address, topic string, queue int32) (messages []message.Message) {
-	synctest.Wait() // a send is acknowledged before its message is in the queue
 	for {
 		resp := call(t, network, address, protocol.PullMessage, &protocol.PullMessageRequest{
 			ConsumerGroup: []byte("model"), Topic: []byte(topic), QueueID: queue, QueueOffset: int64(len(messages)), MaxMsgNums: 1024,

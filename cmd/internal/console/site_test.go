@@ -106,17 +106,14 @@ func await[T any](v visitor, path string, condition func(T) bool) T {
 	}
 }
 
-// put stores messages in a topic of the broker that has four queues, and waits until they can be read.
+// put stores messages in a topic of the broker that has four queues.
 func (v visitor) put(topic string, messages ...message.Message) {
 	v.t.Helper()
 	b := v.node.Broker()
 	must(v.t, b.Topics().Update(topics.ReadWrite(topic, 4)))
 	for _, m := range messages {
-		q := b.Queries().Spool.Queue(topic, m.QueueID)
-		offset := q.Max()
 		_, err := b.Put(v.t.Context(), topic, netip.MustParseAddrPort("127.0.0.1:1"), []message.Message{m})
 		must(v.t, err)
-		must(v.t, q.Wait(v.t.Context(), offset))
 	}
 }
 

@@ -38,6 +38,7 @@ type dispatcher struct {
 
 // RunDispatch follows the log until ctx ends. It counts and skips unreadable records, and retries failed writes.
 func (s *Store) RunDispatch(ctx context.Context) {
+	s.Barrier.endDispatchByReaders()
 	for failing := false; ctx.Err() == nil; {
 		var more bool
 		// The ballast's space is used at once, before another program takes it.
@@ -71,21 +72,14 @@ func (s *Store) DispatchAll() error {
 	}
 }
 
-// AwaitDispatch returns nil once RunDispatch has dispatched the records that are committed now.
-func (s *Store) AwaitDispatch(ctx context.Context) error {
-	for end := s.log.Committed(); s.Dispatched() < end; {
-		s.log.CommittedSignal().Notify()
-		if !wake.Sleep(ctx, time.Millisecond) {
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
 // Dispatch runs one pass. more is false if there was nothing to dispatch.
 func (s *Store) Dispatch() (more bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.dispatchLocked()
+}
+
+func (s *Store) dispatchLocked() (more bool, err error) {
 	if len(s.dispatcher.touched) > 0 { // left by a failed pass
 		if err := s.publishLocked(); err != nil {
 			return true, err
@@ -106,6 +100,7 @@ func (s *Store) Dispatch() (more bool, err error) {
 		s.totals.ahead = 0
 	}
 	s.progress.Notify()
+	s.Barrier.endPass()
 	return true, err
 }
 

@@ -66,7 +66,7 @@ func (s *Store) Measure(q *Queue, from, to int64) (bytes, first int64, err error
 	if from >= to {
 		return 0, 0, nil
 	}
-	if from < q.StoredMin() || to > q.Max() {
+	if from < q.StoredMin() || to > q.MaxFor(from, to-from) {
 		return 0, 0, ErrGone
 	}
 	first = -1

@@ -51,7 +51,7 @@ func (q *Queue) Min() int64 {
 // StoredMin is Min including the messages that Hide has hidden.
 func (q *Queue) StoredMin() int64 { return q.min.Load() }
 
-// Max returns the offset after the newest readable message.
+// Max returns the offset after the newest dispatched message. Readers use MaxFor.
 func (q *Queue) Max() int64 { return q.max.Load() }
 
 // Deletions returns how often the topic has been deleted since Open.

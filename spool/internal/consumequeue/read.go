@@ -62,7 +62,13 @@ func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *c
 	if q == nil {
 		return ReadResult{Status: NoMatchedLogicQueue}
 	}
-	result := ReadResult{Min: q.Min(), Max: q.Max()}
+	limit.Messages = max(limit.Messages, 1)
+	count := int64(limit.Messages)
+	if filter != nil {
+		count = max(count, minScan)
+	}
+	end := q.MaxFor(offset, count)
+	result := ReadResult{Min: min(q.Min(), end), Max: end}
 	switch {
 	case result.Max == 0:
 		result.Status = NoMessageInQueue
@@ -74,7 +80,6 @@ func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *c
 		result.Status, result.Next = OffsetOverflowBadly, result.Max
 	default:
 		defer segment.PanicOnFault()()
-		limit.Messages = max(limit.Messages, 1)
 		r := reader{store: s, queue: q, limit: limit, filter: filter, at: offset, status: NoMatchedMessage}
 		result.Err = r.read(min(result.Max, offset+int64(max(minScan, limit.Messages))), into)
 		result.Status, result.Next = r.status, r.at

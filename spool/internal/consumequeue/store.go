@@ -48,6 +48,8 @@ type Options struct {
 
 // A Store is the consume queues of one log. Its methods may be called concurrently.
 type Store struct {
+	Barrier Barrier
+
 	o      Options
 	dir    *storedir.Dir
 	logger *slog.Logger
@@ -86,6 +88,7 @@ type totals struct {
 
 // Close closes all files without saving them.
 func (s *Store) Close() error {
+	s.Barrier.close()
 	errs := []error{s.tombstones.Close()}
 	if s.layout.Load() != nil {
 		errs = append(errs, s.files().close())

@@ -15,8 +15,9 @@ import (
 // With an error it returns Min, which skips no message.
 func (s *Store) OffsetByTime(q *Queue, ms int64, upper bool) (int64, error) {
 	for {
+		hi := q.CommittedMax()
 		lo := q.Min()
-		at, err := s.searchSpans(q, lo, q.Max(), ms, upper)
+		at, err := s.searchSpans(q, lo, max(lo, hi), ms, upper)
 		if err == nil {
 			return at, nil
 		}
@@ -84,7 +85,8 @@ func (s *Store) searchTime(q *Queue, lo, hi, ms int64, upper bool) (at int64, ok
 
 // FirstStoreTime returns the store time in ms of the first readable message of q in [from, to), or -1.
 func (s *Store) FirstStoreTime(q *Queue, from, to int64) int64 {
-	ms, err := s.firstStoreTime(q, max(from, q.Min()), min(to, q.Max()))
+	from = max(from, q.Min())
+	ms, err := s.firstStoreTime(q, from, min(to, q.MaxFor(from, 1)))
 	if err != nil {
 		s.readFailed(q, from, err)
 	}

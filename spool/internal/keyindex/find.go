@@ -73,11 +73,7 @@ func (x *Index) Find(ctx context.Context, q Query, into *commitlog.Records) (ind
 // await waits up to a second for dispatch, and then until the dispatched records are indexed. It does
 // not wait for an index that is being rebuilt.
 func (x *Index) await(ctx context.Context) error {
-	dispatchCtx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if err := x.queues.AwaitDispatch(dispatchCtx); err != nil && ctx.Err() != nil {
-		return err
-	}
+	x.queues.Barrier.CatchUp()
 	end := x.queues.Dispatched()
 	select {
 	case <-x.ready:
