@@ -62,7 +62,7 @@ func flipStore(t *testing.T, o Options, properly bool) (bodies map[string]bool) 
 // message is gone, no other is changed or doubled, and messages are taken.
 func checkFlipped(t *testing.T, o Options, bodies map[string]bool) {
 	t.Helper()
-	s, err := Open(o)
+	s, err := openLikeExport(t, o)
 	if err != nil {
 		t.Errorf("does not start: %v", err)
 		return

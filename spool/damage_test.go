@@ -25,7 +25,7 @@ func TestDamagedRecord(t *testing.T) {
 				}
 				damage(t, file, at[i], size[i], where)
 				// Message 59-(3-i) goes; the ones behind it stay in their places.
-				s := mustOpen(t, o)
+				s := mustOpenLikeExport(t, o)
 				defer s.Close()
 				gone := 59 - (3 - i)
 				for id := range 2 {
@@ -107,7 +107,7 @@ func TestDamageAcrossSegments(t *testing.T) {
 			if err := os.RemoveAll(filepath.Join(o.Dir, "consumequeue")); err != nil {
 				t.Fatal(err)
 			}
-			s := mustOpen(t, o)
+			s := mustOpenLikeExport(t, o)
 			q := s.Queue("TopicTest", 0)
 			if q.Max() != 200 || s.Stats().Gaps == 0 {
 				t.Errorf("queue ends at %d: %+v", q.Max(), s.Stats())

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -213,7 +214,7 @@ func powerCutWork(t *testing.T, s *Spool, acks *acked, rng *rand.Rand, steps int
 			acks.bodies[k] = append([]string(nil), v...)
 		}
 		for _, q := range queues {
-			if m := q.Max(); rng.IntN(4) == 0 && m > 0 {
+			if m := dispatch.End(q); rng.IntN(4) == 0 && m > 0 { // the dispatcher may be in a power cut, which needs the lock
 				acks.moved[name(q)] = max(acks.moved[name(q)], m)
 				cursors[q].Advance(m)
 			}
@@ -239,7 +240,7 @@ func afterCut(t *testing.T, dir string, told *acked, rng *rand.Rand, depth int, 
 	}
 	var end int64
 	for round := range 2 {
-		s, err := Open(o)
+		s, err := openLikeExport(t, o)
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 			return

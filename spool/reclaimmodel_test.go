@@ -167,7 +167,7 @@ func (e *edge) checkCut(seed uint64, when string) {
 	e.must(err)
 	ffs.SetFree(500e9)
 	o.FS = ffs
-	s := mustOpen(e.t, o)
+	s := mustOpenLikeExport(e.t, o)
 	defer s.Close()
 	e.check(s, when)
 	s.dir.HasBallast.Store(true)

@@ -178,7 +178,7 @@ func tornLastRecord(t *testing.T, step int) {
 	whole := demand
 	quick := func(t *testing.T, o Options, want map[string][]string) {
 		t.Helper()
-		s := mustOpen(t, o)
+		s := mustOpenLikeExport(t, o)
 		defer s.Close()
 		for name, bs := range want {
 			topic, id, _ := cutName(name)

@@ -156,7 +156,7 @@ func (w *sweep) checkCrashes(seed uint64) string {
 		if err := w.ffs.Crash(newRand(seed*5+k), o.Dir); err != nil {
 			w.t.Fatal(err)
 		}
-		s, err := Open(o)
+		s, err := openLikeExport(w.t, o)
 		if err != nil {
 			return err.Error()
 		}

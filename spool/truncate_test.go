@@ -48,7 +48,8 @@ func (c truncation) onFaultyDisk(t *testing.T) (Options, *faultfs.FS) {
 // records of the same sizes, which puts record boundaries where the removed ones were, and crashes.
 func (c truncation) check(t *testing.T, o Options, kept int, mustBeCut bool) {
 	t.Helper()
-	s := openRole(t, o, Standalone)
+	o.Role = Standalone
+	s := mustOpenLikeExport(t, o)
 	n := int(s.Queue("keyed", 0).Max())
 	cursor := int64(min(kept, 299))
 	if n == 300 && !mustBeCut {

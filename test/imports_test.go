@@ -66,7 +66,7 @@ var neighbours = map[string][]string{
 	"spool/tombstones":            {"spool/segment"},
 	"spool/index":                 {"spool/segment"},
 	"spool/record":                {"spool/segment"},
-	"spool/offline":               {"spool/held", "spool/internal/checkpoint", "spool/internal/consumequeue", "spool/internal/storedir", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
+	"spool/offline":               {"spool/held", "spool/internal/checkpoint", "spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/storedir", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
 	"spool/archive":               {"spool", "spool/offline", "spool/segment"},
 	"client":                      {"remoting", "client/rebalance", "client/internal/offsetfile"},
 	"protocol":                    {"internal/javaprops", "protocol/message"},

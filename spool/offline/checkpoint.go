@@ -24,19 +24,20 @@ type Checkpoint struct {
 	Durable      int64 // log offset before which all was on disk, 0 if not known
 }
 
-func readCheckpoint(path string) (Checkpoint, error) {
-	data, err := os.ReadFile(path)
+// lost reports whether the file is missing, or is Sluice's and says nothing.
+func (c Checkpoint) lost() bool { return !c.Found || c.Ours && !c.Whole && c.Durable == 0 }
+
+func (s *Store) readCheckpoint() error {
+	data, err := os.ReadFile(s.path("checkpoint"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return Checkpoint{}, nil
+		return nil
 	}
-	if err != nil {
-		return Checkpoint{}, err
-	}
-	return decodeCheckpoint(data), nil
+	s.saved = checkpoint.Decode(data)
+	s.check = describeCheckpoint(s.saved)
+	return err
 }
 
-func decodeCheckpoint(data []byte) Checkpoint {
-	st := checkpoint.Decode(data)
+func describeCheckpoint(st checkpoint.State) Checkpoint {
 	c := Checkpoint{Found: true, Ours: st.Ours, Durable: st.Flushed}
 	if s := st.Slot; s != nil {
 		c.Whole, c.Sequence, c.SegmentBytes = true, s.Sequence, s.SegmentBytes

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -92,24 +93,25 @@ func (s *Store) withHeldRecord(offset int64, f func(v *message.View)) (err error
 	return err
 }
 
-// heldFile walks over the ith file.
-func (w *walker) heldFile(i int) error {
-	return w.s.withHeld(i, func(c *held.Content) {
-		c.Each(w.From, func(v *message.View) bool {
-			if len(w.s.segments) > 0 && v.PhysicalOffset() >= w.s.Begin() {
-				return false
-			}
-			if w.ended = !w.Record(v); w.ended {
-				w.pos = v.PhysicalOffset()
-			}
-			return !w.ended
-		}, func(d held.Damage) bool {
-			if w.Damage != nil {
-				w.Damage(Damage{d.From, d.To, fmt.Errorf("damage in %s", filepath.Join(held.Dir, c.Name()))})
-			}
-			return true
+// walkHeld walks over the files. It returns the offset of the record at which the walk was stopped, or -1.
+func (s *Store) walkHeld(w *visitor) (stoppedAt int64, err error) {
+	stoppedAt = -1
+	for i, _ := held.Search(s.held.names, w.what.From); i < len(s.held.names) && stoppedAt < 0 && err == nil && w.ctx.Err() == nil; i++ {
+		err = s.withHeld(i, func(c *held.Content) {
+			c.Each(w.what.From, func(v *message.View) bool {
+				if len(s.segments) > 0 && v.PhysicalOffset() >= s.Begin() {
+					return false
+				}
+				if !w.what.Record(v) {
+					stoppedAt = v.PhysicalOffset()
+				}
+				return stoppedAt < 0
+			}, func(d held.Damage) bool {
+				return w.Damage(d.From, d.To, fmt.Errorf("damage in %s", filepath.Join(held.Dir, c.Name()))) == nil
+			})
 		})
-	})
+	}
+	return stoppedAt, cmp.Or(err, w.ctx.Err())
 }
 
 // addHeld lets a queue, which begins with the log, begin with its held records, as recovery

@@ -23,12 +23,13 @@ import (
 	"slices"
 	"sort"
 	"strconv"
-	"strings"
 
 	"github.com/edsrzf/mmap-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/internal/apachestore"
+	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/pack"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -48,8 +49,9 @@ type Store struct {
 	segments []*file  // of the log, ascending
 	size     int64    // of a whole segment
 	held     heldFiles
-	check    Checkpoint
-	kept     int // segments that stay mapped though nobody reads them
+	saved    checkpoint.State
+	check    Checkpoint // the exported part of saved
+	kept     int        // segments that stay mapped though nobody reads them
 
 	packed       []*Queue // once they were asked for
 	packedReader *pack.Reader
@@ -94,7 +96,7 @@ func Open(dir string) (*Store, error) {
 		err = s.loadHeld()
 	}
 	if err == nil {
-		s.check, err = readCheckpoint(s.path("checkpoint"))
+		err = s.readCheckpoint()
 	}
 	if err != nil {
 		s.Close()
@@ -152,14 +154,14 @@ func (s *Store) Crashed() bool {
 	return err == nil
 }
 
-// foreign tells whether RocketMQ's broker had the store last: it says so in the lock
-// file.
-func (s *Store) foreign() (bool, error) {
+// lastRun describes the process that had the store last.
+func (s *Store) lastRun() (storedir.LastRun, error) {
 	text, err := os.ReadFile(s.path("lock"))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return strings.HasPrefix(string(text), "lock"), err
+	last, _ := storedir.ReadLastRun(segment.OS(), s.dir, string(text)) // an unreadable marker must not prevent an export
+	return last, err
 }
 
 // Begin is the log offset of the log's first byte. Held records are before it.

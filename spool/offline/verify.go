@@ -237,7 +237,7 @@ func (c *checker) checkpoint() {
 	case c.s.Crashed(), c.noQueues:
 		return
 	}
-	if foreign, err := c.s.foreign(); foreign || err != nil {
+	if last, err := c.s.lastRun(); last.Foreign || err != nil {
 		return // RocketMQ's broker went on, and wrote no such checkpoint
 	}
 	if cp.Units != c.units {

@@ -1,7 +1,6 @@
 package commitlog
 
 import (
-	"bytes"
 	"math"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -20,31 +19,29 @@ const (
 	verifyBytes = 4 << 20
 )
 
-func newWalk(l *Log, st checkpoint.State, last storedir.LastRun, queues Replayer) *walk {
-	w := &walk{log: l, queues: queues, last: last, flushed: st.Flushed, clean: last.Shutdown == storedir.Clean, lastRecord: noRecord}
-	w.flushedUnknown = last.Shutdown != storedir.ForeignCrash && st.Slot == nil && st.Flushed == 0 && !l.loader.fresh
-	if s := st.Slot; s != nil {
-		w.flushed = max(w.flushed, s.Dispatched)
-		w.savedStoreTime, w.clockStepAt, w.commitLimit = s.LastStoreTime, s.ClockStepAt, s.Dispatched
+func newRecovery(l *Log, st checkpoint.State, last storedir.LastRun, queues Replayer) (_ *recovery, err error) {
+	files := Files{
+		SegmentBytes: l.o.SegmentBytes,
+		Map:          func(base int64, f func([]byte) error) error { return withData(l.segments.Find(base), f) },
+		Open:         func(base int64) (segment.File, error) { return l.dir.FS.Open(l.dir.Path(segmentName(base))) },
 	}
-	if t := st.Truncation; t != nil {
-		w.flushed = min(w.flushed, t.Offset)
+	for _, seg := range l.segments.Segments() {
+		files.Bases = append(files.Bases, seg.Base())
+	}
+	w := &recovery{log: l, queues: queues, last: last, clean: last.Shutdown == storedir.Clean, lastRecord: noRecord}
+	if s := st.Slot; s != nil {
+		w.savedStoreTime, w.clockStepAt, w.commitLimit = s.LastStoreTime, s.ClockStepAt, s.Dispatched
 	}
 	if l.o.Role == Standalone {
 		w.commitLimit = math.MaxInt64
 	}
-	return w
+	w.Walker, err = NewWalker(files, st, last, 0)
+	return w, err
 }
 
 // plan decides where the replay begins, and loads or resets the queues accordingly.
-func (w *walk) plan(st checkpoint.State) (err error) {
-	if err := w.findLastUsed(); err != nil {
-		return err
-	}
+func (w *recovery) plan(st checkpoint.State) (err error) {
 	if err := w.checkFirstRecords(); err != nil {
-		return err
-	}
-	if err := w.findCRCSpan(st.Slot); err != nil {
 		return err
 	}
 	l, saved := w.log, st.Slot
@@ -69,38 +66,14 @@ func (w *walk) plan(st checkpoint.State) (err error) {
 }
 
 // rebuild makes the walk replay the whole log into empty queues.
-func (w *walk) rebuild() error {
+func (w *recovery) rebuild() error {
 	w.from, w.replayedTo, w.clean, w.sawFrom, w.rebuilt = w.log.Base(), 0, false, false, true
 	return w.queues.Reset()
 }
 
-// findLastUsed finds the last segment that does not start with zeros, or that the flushed offset reaches into.
-func (w *walk) findLastUsed() error {
-	segs := w.log.segments.Segments()
-	for i := len(segs) - 1; i > 0; i-- {
-		size, magic, err := firstHeader(segs[i])
-		if err != nil {
-			return err
-		}
-		if size != 0 || magic != 0 || w.flushed > segs[i].Base() {
-			w.lastUsed = i
-			break
-		}
-	}
-	return nil
-}
-
-func firstHeader(seg *segment.Segment) (size int32, magic uint32, err error) {
-	err = withData(seg, func(data []byte) error {
-		size, magic = record.Head(data)
-		return nil
-	})
-	return size, magic, err
-}
-
 // checkFirstRecords marks full segments as damaged that start with neither a record of this log nor
 // the blank record with which an earlier recovery emptied them.
-func (w *walk) checkFirstRecords() error {
+func (w *recovery) checkFirstRecords() error {
 	l := w.log
 	for _, seg := range l.segments.Segments()[max(0, w.lastUsed-checkedSegments):w.lastUsed] {
 		ok, err := withFirstRecord(seg, func(*message.View) {})
@@ -110,52 +83,11 @@ func (w *walk) checkFirstRecords() error {
 		if ok || l.loader.damaged[seg.Base()] != "" {
 			continue
 		}
-		if size, magic, _ := firstHeader(seg); magic != message.MagicBlank || int64(size) != l.o.SegmentBytes {
+		if size, magic, _ := w.files.firstHeader(seg.Base()); magic != message.MagicBlank || int64(size) != l.o.SegmentBytes {
 			l.loader.damaged[seg.Base()] = "damaged from its beginning on"
 		}
 	}
 	return nil
-}
-
-// findCRCSpan finds the range in which records must have a record CRC. RocketMQ's broker writes none,
-// and may have had the store before or after Sluice. Only a crash of Sluice leaves its records after the checkpoint.
-func (w *walk) findCRCSpan(saved *checkpoint.Slot) (err error) {
-	w.crcs.To = math.MaxInt64
-	switch {
-	case saved == nil && w.last.Foreign:
-		w.crcs.To = 0
-	case saved == nil:
-		w.crcsGuessed = true
-		w.crcs.From, err = w.guessCRCFrom()
-	default:
-		w.crcs.From = saved.CRCFrom
-		if w.last.Shutdown != storedir.Crash || w.last.Foreign {
-			w.crcs.To = saved.Dispatched
-		}
-	}
-	return err
-}
-
-// guessCRCFrom returns the end of the last segment whose first record has no record CRC, or 0.
-func (w *walk) guessCRCFrom() (int64, error) {
-	segs := w.log.segments.Segments()
-	for i := w.lastUsed; i >= 0; i-- {
-		plain := false
-		if _, err := withFirstRecord(segs[i], func(v *message.View) { plain = writtenWithoutCRC(v) }); err != nil {
-			return 0, err
-		}
-		if plain {
-			return segs[i].End(), nil
-		}
-	}
-	return 0, nil
-}
-
-// writtenWithoutCRC reports whether a message never had a record CRC. A torn one has zeros in its place.
-func writtenWithoutCRC(v *message.View) bool {
-	properties := v.Properties()
-	tail := properties[max(len(properties)-message.CRCSuffixLen, 0):]
-	return !v.HasCRC() && !record.IsHole(v) && bytes.IndexByte(tail, 0) < 0
 }
 
 // rocketMQStart applies RocketMQ's rule to a store that its broker wrote: recovery starts at the
@@ -177,7 +109,7 @@ func (l *Log) rocketMQStart(st checkpoint.State) (int64, error) {
 
 // start returns the offset at which the walk begins: a record about verifyBytes before the replay,
 // no later than the last used segment, and no later than any damaged segment.
-func (w *walk) start() (start int64, err error) {
+func (w *recovery) start() (start int64, err error) {
 	l := w.log
 	seg := l.segments.Segments()[max(min((w.from-l.Base())/l.o.SegmentBytes, int64(w.lastUsed)), 0)]
 	start = seg.Base()

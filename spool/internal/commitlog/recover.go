@@ -43,7 +43,10 @@ type Recovered struct {
 //
 // A replicated log starts with the checkpoint's offset as its committed offset.
 func (l *Log) Recover(st checkpoint.State, last storedir.LastRun, queues Replayer) (Recovered, error) {
-	w := newWalk(l, st, last, queues)
+	w, err := newRecovery(l, st, last, queues)
+	if err != nil {
+		return Recovered{}, err
+	}
 	if err := w.plan(st); err != nil {
 		return Recovered{}, err
 	}
@@ -81,7 +84,7 @@ func (l *Log) Recover(st checkpoint.State, last storedir.LastRun, queues Replaye
 }
 
 // resume sets the log's positions from a finished walk.
-func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
+func (l *Log) resume(w *recovery, seg *segment.Segment, flushed, committed int64) {
 	if w.pos > w.crcs.To {
 		l.logger.Info("RocketMQ's broker appended to the log meanwhile", "from", w.crcs.To, "to", w.pos)
 		w.crcs.From = w.pos
@@ -112,7 +115,7 @@ func (l *Log) resume(w *walk, seg *segment.Segment, flushed, committed int64) {
 // makeDurable syncs the records that the walk accepted, and returns the flushed offset. After a crash
 // under asynchronous flush they can be gigabytes that nobody was told are on disk, so it leaves
 // those to the first flush.
-func (w *walk) makeDurable() (flushed int64, err error) {
+func (w *recovery) makeDurable() (flushed int64, err error) {
 	l := w.log
 	if !l.o.AsyncFlush || w.last.Shutdown != storedir.Crash || w.flushed == 0 || w.flushed >= w.pos || w.pos < w.from {
 		return w.pos, w.syncAccepted()
@@ -130,7 +133,7 @@ func (w *walk) makeDurable() (flushed int64, err error) {
 
 // syncAccepted syncs the accepted records that no flush is known to cover. After a crash it writes
 // them again first, for the reason given at flusher.rewrite.
-func (w *walk) syncAccepted() error {
+func (w *recovery) syncAccepted() error {
 	segments := w.log.segments
 	rewriteFrom := cmp.Or(w.flushed, segments.Last().Base())
 	for _, seg := range segments.Segments() {

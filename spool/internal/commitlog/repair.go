@@ -10,16 +10,16 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// repair makes the log walkable between w.pos and the next good record, and moves w.pos there.
+// Damage makes the log walkable between start and the next good record.
 // It copies the damaged bytes into quarantine and then overwrites them.
 //
 //	damage inside a segment     | hole records, with zeros as body | good record
 //	damage to a segment's end   | blank record | ...               ‖ next segment
-func (w *walk) repair(next int64) error {
+func (w *recovery) Damage(start, next int64, _ error) error {
 	l := w.log
 	w.holes++
 	for _, seg := range l.segments.Segments() {
-		from, to := max(w.pos, seg.Base()), min(next, seg.End())
+		from, to := max(start, seg.Base()), min(next, seg.End())
 		if from >= to {
 			continue
 		}
@@ -43,22 +43,20 @@ func (w *walk) repair(next int64) error {
 			return fmt.Errorf("hole at %d: %w", from, err)
 		}
 	}
-	w.pos = next
 	return nil
 }
 
 // abandonSegment leaves damage at the log's end in place, because there is no space for a copy.
 // It overwrites one record header with a blank record, so the log continues in the next segment.
-func (w *walk) abandonSegment(seg *segment.Segment) error {
+func (w *recovery) abandonSegment(seg *segment.Segment) error {
 	from := w.pos
-	w.pos = seg.End()
 	w.holes++
 	w.log.logger.Error("the log's end is damaged; leaving it in place, because there is no space for a copy", "offset", from)
 	w.log.dir.RecordDamage(storedir.Repair{From: from, To: seg.End(), Cause: "damaged, and left in the log for lack of room"})
 	return w.writeHoles(seg, from, seg.End())
 }
 
-func (w *walk) writeHoles(seg *segment.Segment, from, to int64) (err error) {
+func (w *recovery) writeHoles(seg *segment.Segment, from, to int64) (err error) {
 	if err := seg.Reopen(); err != nil {
 		return err
 	}
@@ -96,7 +94,7 @@ func appendHole(dst []byte, from, to, segmentEnd, storeTime int64) (_ []byte, ne
 
 // quarantineDamage copies the log bytes [from, to) to a file named after them, and logs the damage.
 // It returns the file's name, or "" if there were only zeros.
-func (w *walk) quarantineDamage(seg *segment.Segment, from, to int64) (file string, err error) {
+func (w *recovery) quarantineDamage(seg *segment.Segment, from, to int64) (file string, err error) {
 	l := w.log
 	l.damagedBytes.Add(to - from)
 	file = filepath.Join(storedir.QuarantineDir, fmt.Sprintf("%s-%d", segment.FileName(from), to-from))
@@ -137,7 +135,7 @@ func copyPage(dst, src []byte) (n int) {
 
 // quarantineTail copies what is about to be cut at w.pos: everything up to the last good record in
 // this and the later segments, and in any case up to the flushed offset.
-func (w *walk) quarantineTail(first *segment.Segment) error {
+func (w *recovery) quarantineTail(first *segment.Segment) error {
 	for _, seg := range w.log.segments.Segments()[:w.lastUsed+1] {
 		if seg.Base() < first.Base() {
 			continue

@@ -177,6 +177,13 @@ func viewAt(data []byte, offset int64, v *message.View) bool {
 	return v.Reset(data) == nil && v.PhysicalOffset() == offset
 }
 
+// ViewAt is viewAt, and returns false after a device fault.
+func ViewAt(data []byte, offset int64, v *message.View) bool {
+	var fault error
+	defer segment.CatchFault(&fault)
+	return viewAt(data, offset, v)
+}
+
 // isBlank reports whether data starts with a blank record of the given size.
 func isBlank(data []byte, size int64) bool {
 	stated, magic := record.Head(data)

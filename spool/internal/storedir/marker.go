@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -50,13 +51,18 @@ func (d *Dir) LastRun() (LastRun, error) {
 	if err != nil {
 		return LastRun{}, err
 	}
-	run := LastRun{Shutdown: Crash, Foreign: strings.HasPrefix(text, foreignLockText)}
-	marker, err := d.FS.ReadFile(d.Path(markerFile))
+	return ReadLastRun(d.FS, d.Root, text)
+}
+
+// ReadLastRun is LastRun for a store that is not open. If the marker is unreadable, it returns a crash with the error.
+func ReadLastRun(fsys segment.FS, root, lockText string) (LastRun, error) {
+	run := LastRun{Shutdown: Crash, Foreign: strings.HasPrefix(lockText, foreignLockText)}
+	marker, err := fsys.ReadFile(filepath.Join(root, markerFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		run.Shutdown = Clean
 	case err != nil:
-		return LastRun{}, err
+		return run, err
 	case run.Foreign || len(bytes.TrimSpace(marker)) > 0 && !bytes.Contains(marker, []byte(markerText)):
 		run.Shutdown = ForeignCrash
 	default:
