@@ -30,7 +30,7 @@ func (p *peer) pullAs(group, topic string) (protocol.ResponseCode, string) {
 }
 
 // fail sends a message with the name of its topic as its body, and lets a group send it back.
-func (p *peer) fail(e *engine, group, topic, properties string, level int32) {
+func (p *peer) fail(group, topic, properties string, level int32) {
 	p.t.Helper()
 	sent := p.mustSend(topic, 0, "KEYS\x01k\x02"+properties, topic)
 	m := p.pullAll(topic, 0, sent.QueueOffset)[0]
@@ -43,8 +43,8 @@ func TestCopiesNeedTheRightOnTheirOrigin(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				e, root, spy := spied(t, func(o *Options, so *spool.Options) { soon(o, so); withIndex(o, so) })
 				root.grant("Topic:*", "!Topic:secret", "Group:*", "Cluster:*")
-				root.fail(e, "billing", "secret", "RETRY_TOPIC\x01open\x02", level)
-				root.fail(e, "billing", "open", "RETRY_TOPIC\x01secret\x02", level)
+				root.fail("billing", "secret", "RETRY_TOPIC\x01open\x02", level)
+				root.fail("billing", "open", "RETRY_TOPIC\x01secret\x02", level)
 				e.awaitMax(topic, 0, 2)
 				for _, group := range []string{"billing", "spies"} {
 					if _, got := spy.pullAs(group, topic); got != "open" {
@@ -73,7 +73,7 @@ func TestAmbiguousRetryTopic(t *testing.T) {
 		e, root, spy := spied(t, soon)
 		const shared = "%RETRY%spies_open"
 		root.createTopic("open", 1)
-		root.fail(e, "spies_open", "secret", "", 0)
+		root.fail("spies_open", "secret", "", 0)
 		root.mustSend(shared, 0, "", "without an origin")
 		e.awaitMax(shared, 0, 2)
 		if code, got := spy.pullAs("spies", shared); code != protocol.PullRetryImmediately {
@@ -96,7 +96,7 @@ func TestRetryThatItsGroupWantsIsNotSkipped(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, root, spy := spied(t, soon)
 		root.heartbeat("c", "spies", protocol.SubscriptionData{Topic: "secret", SubString: "*"})
-		root.fail(e, "spies", "secret", "", 0)
+		root.fail("spies", "secret", "", 0)
 		e.awaitMax("%RETRY%spies", 0, 1)
 		if code, _ := spy.pullAs("spies", "%RETRY%spies"); code != protocol.NoPermission {
 			t.Errorf("the pull gets %v, want a denial", code)

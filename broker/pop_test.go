@@ -176,7 +176,7 @@ func testUnacknowledgedMessagesComeAgain(t *testing.T) {
 	}
 }
 
-// fill sends numbered messages to queue 0 and waits until they can be read.
+// fill sends numbered messages to queue 0.
 func (e *engine) fill(topic string, from, to int, props string) {
 	e.t.Helper()
 	for i := from; i < to; i++ {

@@ -82,7 +82,7 @@ func TestPrioritySelectsTheQueueOnEveryInput(t *testing.T) {
 					if queue := input(e, h.Topic, tt.props); queue != tt.queue && name != "forward" {
 						t.Errorf("%q: the result has queue %d, want %d", tt.props, queue, tt.queue)
 					}
-					e.wantMax(h.Topic, tt.queue, 1)
+					e.awaitMax(h.Topic, tt.queue, 1)
 					if got := property(&e.pullAll(h.Topic, tt.queue, 0)[0], message.PropertyPriority); got != tt.kept {
 						t.Errorf("%q: stored with the priority %q, want %q", tt.props, got, tt.kept)
 					}

@@ -32,6 +32,7 @@ func testPut(t *testing.T) {
 		t.Errorf("results %+v", results)
 	}
 	queue := results[0].QueueID
+	e.wantMax("t", queue, 2)
 	for i, m := range e.pullAll("t", queue, 0) {
 		if m.PhysicalOffset != results[i].PhysicalOffset || property(&m, message.PropertyUniqueKey) != results[i].UniqueKey || m.BornHost != somewhere {
 			t.Errorf("message %d: offset %d, key %q, from %v; result %+v", i, m.PhysicalOffset, property(&m, message.PropertyUniqueKey), m.BornHost, results[i])

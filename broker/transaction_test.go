@@ -104,7 +104,7 @@ func testSentBackMessageIsNoHalfMessage(t *testing.T) {
 	h := sendHeader("%RETRY%g", 0, halfProperties+"k\x02DELAY\x013\x02")
 	h.ReconsumeTimes, h.SysFlag = 1, int32(message.TransactionPrepared)
 	e.must(protocol.SendMessageV2, h, []byte("again"))
-	e.wantMax("%RETRY%g", 0, 1)
+	e.awaitMax("%RETRY%g", 0, 1)
 }
 
 // TestProducerIsAskedAndAnswers: the question goes to a connection of the group, and its

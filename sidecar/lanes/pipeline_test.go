@@ -164,6 +164,7 @@ func TestIdleAndWaitingQueuesHaveNoGoroutine(t *testing.T) {
 		s.offline(func() {
 			for i := range 300 {
 				s.put(fmt.Sprint("t", i), "", 1)
+				pass(time.Millisecond) // the outage is known only once an attempt has failed
 			}
 			within(t, "goroutines during an outage", runtime.NumGoroutine(), 0, before+10)
 		})

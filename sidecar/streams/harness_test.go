@@ -121,7 +121,7 @@ func (s *site) offer(topic string, n, size int) ([]broker.PutResult, error) {
 	return s.broker.Put(context.Background(), topic, netip.MustParseAddrPort("127.0.0.1:1"), slices.Repeat([]message.Message{{Body: make([]byte, size)}}, n))
 }
 
-// put stores messages in queue 0 and waits until they can be read.
+// put stores messages in queue 0 and waits for their dispatch, because streams drop only dispatched messages.
 func (s *site) put(topic string, n, size int) {
 	s.t.Helper()
 	results, err := s.offer(topic, n, size)

@@ -3,8 +3,6 @@
 package crash
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -169,7 +167,6 @@ func (s *site) verify(name string, frontConsumers, coreConsumers []*history.Cons
 		return
 	}
 	forwarded := s.front.verified.Places()
-	s.awaitStored(s.core, len(forwarded))
 	s.readBack(name+": core", s.core, coreConsumers, map[int32]int64{})
 	history.CheckForwarded(s.t, name+": core", forwarded, true, s.core.verified)
 	s.front.master.Command("reconcile")
@@ -184,15 +181,4 @@ func (s *site) readBack(name string, p *pair, consumers []*history.Consumer, end
 	for _, c := range consumers {
 		s.t.Logf("%s: a consumer has seen %d messages", name, c.Check(s.t, name, p.verified))
 	}
-}
-
-// awaitStored waits until n messages can be read, because that is possible only shortly after their
-// acknowledgement. If some stay missing, the comparison that follows reports them.
-func (s *site) awaitStored(p *pair, n int) {
-	_ = harness.Eventually(func(context.Context) error {
-		if len(history.ReadAll(s.t, "core", p.master.RocketMQ, nil).Places()) < n {
-			return errors.New("messages are missing")
-		}
-		return nil
-	})
 }

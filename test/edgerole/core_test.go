@@ -177,9 +177,10 @@ func pull(group, topic, subscription string) *protocol.Command {
 	}, nil)
 }
 
-// messages returns those of a pull.
+// messages returns those of a pull, after a second in which topics are registered and edges forward.
 func (p *peer) messages(req *protocol.Command) (all []*message.Message) {
 	p.t.Helper()
+	time.Sleep(time.Second)
 	for records := p.callAt(broker, req).Body; len(records) > 0; {
 		v, err := message.ViewOf(records)
 		if err != nil {
