@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -15,37 +16,54 @@ import (
 	"github.com/sluicemq/sluice/spool/record"
 )
 
-// openLikeExport is Open, and checks that the walk of an export finds exactly the records that the start recovers.
-// An export may have more only if the start completes a truncation.
+// walkLikeExport returns the offsets of the records that an export finds in the segments, and of the damage that it reports.
+func walkLikeExport(dir string) (records, damage []int64, err error) {
+	stopped, err := offline.Open(dir)
+	if errors.Is(err, offline.ErrNotAStore) {
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	defer stopped.Close()
+	_, err = stopped.Walk(context.Background(), offline.Walk{
+		From:   stopped.Begin(),
+		Damage: func(d offline.Damage) { damage = append(damage, d.From) },
+		Record: func(v *message.View) bool {
+			records = append(records, v.PhysicalOffset())
+			return true
+		},
+	})
+	return records, damage, err
+}
+
+// openLikeExport is Open, and checks that an export finds the same records as the start.
 func openLikeExport(t testing.TB, o Options) (*Spool, error) {
 	t.Helper()
-	var exported, recovered []int64
-	collect := func(offsets *[]int64) func(*message.View) bool {
-		return func(v *message.View) bool {
-			if !record.IsHole(v) {
-				*offsets = append(*offsets, v.PhysicalOffset())
-			}
-			return true
-		}
-	}
-	stopped, walkErr := offline.Open(o.Dir)
-	if walkErr == nil {
-		_, walkErr = stopped.Walk(t.Context(), offline.Walk{From: stopped.Begin(), Record: collect(&exported)})
-		stopped.Close()
-	}
+	exported, damage, walkErr := walkLikeExport(o.Dir)
 	saved, _ := os.ReadFile(filepath.Join(o.Dir, checkpoint.FileName)) // it may be missing
-	if cut := checkpoint.Decode(saved).Truncation; cut != nil {
-		exported = slices.DeleteFunc(exported, func(at int64) bool { return at >= cut.Offset })
-	}
 	s, err := Open(o)
 	if err != nil {
 		return nil, err
 	}
+	// An export goes further if the start completes a truncation, or if only queue files say how far the log reached.
+	if st := checkpoint.Decode(saved); st.Truncation != nil || st.Slot == nil && st.Flushed == 0 && len(damage) > 0 {
+		exported = slices.DeleteFunc(exported, func(at int64) bool { return at >= s.End() })
+	}
+	var recovered []int64
+	visit := commitlog.Visitor{Verify: true, Record: func(v *message.View) bool {
+		// A start walks only the log's tail. Before it, readers accept a record whose CRC property is damaged.
+		lostCRC := !v.HasCRC() && v.PhysicalOffset() >= s.log.CRCFrom() && slices.Contains(damage, v.PhysicalOffset())
+		if !record.IsHole(v) && !lostCRC {
+			recovered = append(recovered, v.PhysicalOffset())
+		}
+		return true
+	}}
 	for at := s.log.Base(); at < s.End(); {
-		at, err = s.log.Reader.Scan(at, s.End(), commitlog.Visitor{Verify: true, Record: collect(&recovered)})
+		at, err = s.log.Reader.Scan(at, s.End(), visit)
 		fixture.Must(t, err)
 	}
-	if !slices.Equal(exported, recovered) || walkErr != nil && !errors.Is(walkErr, offline.ErrNotAStore) {
+	if !slices.Equal(exported, recovered) || walkErr != nil {
 		t.Errorf("an export has the records at %v (error: %v), a start those at %v", exported, walkErr, recovered)
 	}
 	return s, nil
