@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/mqttstate"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -27,6 +28,7 @@ type devices struct {
 	mqtt   *mqtt.Door
 	syslog *syslog.Door
 	open   []deviceDoor
+	health *health.Registry
 }
 
 type deviceDoor interface {
@@ -38,6 +40,7 @@ type deviceDoor interface {
 // openDevices leaves what it has opened to close, after an error too.
 func (s *Sidecar) openDevices(o Options, sp *spool.Spool) (err error) {
 	d, dir := &s.devices, filepath.Join(o.Dir, "config")
+	d.health = o.Health
 	if m := o.MQTT; m.Listen != "" {
 		in := s.ingest.Door("mqtt")
 		m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, dir, o.Budget, o.Logger
@@ -80,6 +83,7 @@ func (d *devices) add(door deviceDoor, in *ingest.Door) {
 }
 
 func (d *devices) run(ctx context.Context) error {
+	ctx = health.NewContext(ctx, d.health, healthRole)
 	var running sync.WaitGroup
 	for _, door := range d.open {
 		running.Go(func() { door.Run(ctx) })

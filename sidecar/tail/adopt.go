@@ -70,7 +70,8 @@ func (s *scan) adopt(l *logFiles, disappeared int) error {
 			return err
 		}
 	}
-	l.rotation, l.firstUse, l.upgraded = nil, false, false
+	s.recordGuess(l)
+	l.rotation, l.guessed, l.firstUse, l.upgraded = nil, nil, false, false
 	for _, f := range l.files {
 		s.d.changed, f.Upgraded = s.d.changed || f.Upgraded, false
 	}
@@ -101,7 +102,7 @@ func (a *adoption) adoptLive() error {
 			// The mark is saved before the first line is stored, so that a copy gets the same ids after a crash.
 			f.emptyAt, a.d.changed = f.Modified, a.d.changed || f.identified()
 			if !f.identified() && !f.Gzip {
-				f.End, f.padding, f.dirty, f.notified = 0, e.size, false, false
+				f.End, f.Sample, f.padding, f.dirty, f.notified = 0, nil, e.size, false, false
 			}
 		}
 	}
@@ -160,7 +161,19 @@ func (a *adoption) adoptRelative(r relative) error {
 		}
 		return a.add(r.entry, true, never)
 	}
-	return a.add(r.entry, true, a.startOf(r.entry, a.log.firstUse))
+	return a.addRotated(r)
+}
+
+// addRotated adds a rotation. Its place is a guess also if it follows from the place of a guessed copy.
+func (a *adoption) addRotated(r relative) error {
+	l := a.log
+	if err := a.add(r.entry, true, a.startOf(r.entry, l.firstUse)); err != nil || l.firstUse {
+		return err
+	}
+	if f := l.files[l.rotated()-1]; f.identified() && (r.guessed || len(l.guessed) > 0) {
+		l.guessed = append(l.guessed, f)
+	}
+	return nil
 }
 
 // rotatesToArchive reports whether a new relative in a subdirectory may be a rotation. It is not if the
@@ -242,7 +255,7 @@ func (a *adoption) isCopyInProgress(r relative) (copied bool, err error) {
 		if copied, err = a.repeatsTemporary(content); copied || err != nil {
 			return err
 		}
-		if copied, err = a.repeatsOpenFile(a.log, nil, content); copied || err != nil || !a.mayBeCopy(r, birthTime(h)) {
+		if copied, err = a.repeatsOpenFile(a.log, nil, content); copied || err != nil || !a.mayBeCopy(r, a.d.birthTime(h)) {
 			return err
 		}
 		live := a.log.live()
@@ -277,7 +290,7 @@ func (a *adoption) add(e *entry, rotated bool, from start) error {
 	f := &file{position: position{ID: rand.Text(), Log: l.name, Encoding: a.encoding, Rotated: rotated, Ignored: from == never}, emptyAt: e.modified}
 	f.Gzip = isGzip(e.path) && !f.Ignored
 	err := e.read(func(h *os.File, content io.ReaderAt) error {
-		if f.Born = birthTime(h); !f.Gzip {
+		if f.Born = a.d.birthTime(h); !f.Gzip {
 			content = h
 		}
 		if err := f.identifyAndMark(content, e.size); err != nil || !f.identified() {
@@ -292,10 +305,7 @@ func (a *adoption) add(e *entry, rotated bool, from start) error {
 	if err != nil && (!f.Ignored || !errors.Is(err, os.ErrPermission)) {
 		return err
 	}
-	at := len(l.files)
-	if l.live() != nil {
-		at--
-	}
+	at := l.rotated()
 	if f.Ignored {
 		at = 0
 	}

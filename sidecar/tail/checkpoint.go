@@ -121,15 +121,17 @@ func (d *Door) verifyCheckpoints(l *logFiles, f *file) error {
 	return nil
 }
 
+// matchesCheckpoint reports whether content has the bytes that the file had before a checkpoint.
+func (f *file) matchesCheckpoint(content io.ReaderAt, c checkpoint) (bool, error) {
+	from := f.sumStart(c.progress)
+	data, err := readAt(content, make([]byte, c.offset-from), from)
+	return int64(len(data)) == c.offset-from && f.checkpointAt(c.progress, data, from).sum == c.sum, ignoreDamage(err)
+}
+
 // verify returns how much of the open file a checkpoint shows to be stored; zero if it is of other content.
 func (f *file) verify(c checkpoint) (progress, error) {
-	from := f.sumStart(c.progress)
-	data, err := readAt(f.content(), make([]byte, c.offset-from), from)
-	if err = ignoreDamage(err); err != nil {
-		return progress{}, err
-	}
-	if int64(len(data)) == c.offset-from && f.checkpointAt(c.progress, data, from).sum == c.sum {
-		return c.progress, nil
+	if same, err := f.matchesCheckpoint(f.content(), c); same || err != nil {
+		return c.progress, err
 	}
 	// A rotation is stored completely if it only lacks its last lines: those written after it was copied, or lost
 	// in a power cut. For the live file its time cannot show that, because a host may boot with an earlier date.

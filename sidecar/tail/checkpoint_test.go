@@ -162,11 +162,11 @@ func (h *host) messagesByStream() map[string][]string {
 }
 
 func TestCrashesDoNotChangeJoinedAndSplitMessages(t *testing.T) {
-	for seed := range *seeds {
+	eachSeed(t, func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 37))
 		h, undisturbed := newHost(t, "*.log"), newHost(t, "*.log")
 		for _, h := range []*host{h, undisturbed} {
-			h.skipSyncs()
+			h.makeReproducible(seed)
 			h.o.MaxLine, h.o.Sources[0].Format = 24, []Format{CRI, CRI, Text}[seed%3]
 			if seed%2 == 0 {
 				h.o.Sources[0].MultilineStart, h.o.Sources[0].MultilineTimeout = regexp.MustCompile(`^\S`), time.Minute
@@ -194,11 +194,11 @@ func TestCrashesDoNotChangeJoinedAndSplitMessages(t *testing.T) {
 		got, want := h.messagesByStream(), undisturbed.messagesByStream()
 		for of := range want {
 			if !slices.Equal(got[of], want[of]) {
-				t.Fatalf("seed %d, stream %q:\n got %q\nwant %q", seed, of, got[of], want[of])
+				t.Fatalf("stream %q:\n got %q\nwant %q", of, got[of], want[of])
 			}
 		}
 		h.expectGaps()
-	}
+	})
 }
 
 func TestKillInALargeCompressedRotationRepeatsNoLine(t *testing.T) {

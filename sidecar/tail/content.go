@@ -1,6 +1,7 @@
 package tail
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -158,16 +160,28 @@ func ignoreDamage(err error) error {
 // so reads at rising offsets take linear time. A lower offset makes it start again.
 type inflater struct {
 	file   io.ReaderAt
-	stream *gzip.Reader
+	input  bufio.Reader
+	stream gzip.Reader
+	begun  bool  // stream reads from file
 	from   int64 // offset of kept
 	kept   []byte
 	err    error // what follows kept
 }
 
+// inflaters keeps the buffers of inflaters, because a scan looks into the same gzip files several times.
+var inflaters = sync.Pool{New: func() any { return new(inflater) }}
+
+func newInflater(file io.ReaderAt) *inflater {
+	z := inflaters.Get().(*inflater)
+	z.file, z.begun = file, false
+	return z
+}
+
 func (z *inflater) ReadAt(p []byte, offset int64) (int, error) {
-	if z.stream == nil || offset < z.from {
-		z.from, z.kept = 0, z.kept[:0]
-		z.stream, z.err = gzip.NewReader(io.NewSectionReader(z.file, 0, math.MaxInt64))
+	if !z.begun || offset < z.from {
+		z.begun, z.from, z.kept = true, 0, z.kept[:0]
+		z.input.Reset(io.NewSectionReader(z.file, 0, math.MaxInt64))
+		z.err = z.stream.Reset(&z.input)
 	}
 	for {
 		drop := min(offset-z.from, int64(len(z.kept)))

@@ -19,11 +19,10 @@ func (s *scan) findCopies(l *logFiles) error {
 		if f.truncated {
 			s.d.handles.release(f)
 		}
-		if s.found[f] == nil && f.handle != nil && !f.identified() { // it was deleted before a scan saw its data
-			if err := ignoreDamage(f.identify(f.content())); err != nil {
+		if s.found[f] == nil && f.handle != nil {
+			if err := s.markDeleted(f); err != nil {
 				return err
 			}
-			f.emptyAt, s.d.changed = f.Modified, s.d.changed || f.identified()
 		}
 		if s.found[f] == nil && f.identified() {
 			missing = append(missing, f)
@@ -32,24 +31,60 @@ func (s *scan) findCopies(l *logFiles) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(missing, func(a, b *file) int { return cmp.Compare(b.knownBytes(), a.knownBytes()) })
+	slices.SortStableFunc(missing, func(a, b *file) int { return cmp.Compare(b.seenBytes(), a.seenBytes()) })
 	relatives, heads := s.relativesOf(l), headCache{}
 	for _, f := range missing {
+		if len(missing) > 1 && f == l.files[len(l.files)-1] {
+			relatives = s.relativesOf(l) // only their order may tell its copy, and the files found so far show that order
+		}
 		if err := s.findCopy(l, f, relatives, heads); err != nil {
 			return err
 		}
+		s.searched[f] = true
 	}
 	return nil
 }
 
+// markDeleted updates the marks of a file that is deleted but open. After a restart, only they lead to its copy.
+func (s *scan) markDeleted(f *file) error {
+	if err := s.d.openVerified(f); err != nil || f.identified() {
+		return err
+	}
+	err := f.identifyAndMark(f.content(), f.verified.size)
+	f.emptyAt, s.d.changed = f.Modified, s.d.changed || f.identified()
+	return err
+}
+
 func (f *file) knownBytes() int64 { return max(f.Offset-f.First.At, int64(f.First.Len)) }
+
+// seenBytes is knownBytes with the data after the offset that a mark or a checkpoint covers.
+func (f *file) seenBytes() int64 {
+	return max(f.knownBytes(), max(f.Seen.At+int64(f.Seen.Len), f.storedTo())-f.First.At)
+}
+
+// matchesAll is matches with the data after the offset that a mark or a checkpoint covers.
+func (f *file) matchesAll(content io.ReaderAt) (bool, error) {
+	if ok, err := f.matches(content); !ok || err != nil {
+		return false, err
+	}
+	for of, r := range f.recovered {
+		if f.Ignored || f.passed(stream(of), r.found.progress) {
+			continue
+		}
+		if ok, err := f.matchesCheckpoint(content, r.found); !ok || err != nil {
+			return false, err
+		}
+	}
+	return f.Seen.matches(content)
+}
 
 // marksCompressedBytes reports whether the file is known by its bytes on disk, not by its decompressed content.
 func (f *file) marksCompressedBytes() bool { return f.Ignored && !f.Gzip && isCompressed(f.Path) }
 
+// findCopy moves f to the oldest of the candidates that agree best with what is known of it.
 func (s *scan) findCopy(l *logFiles, f *file, relatives []relative, heads headCache) error {
 	candidates := s.candidates(l, f, relatives)
-	for _, test := range []copyTest{s.isFullCopy, s.isShortCopy} {
+	for _, test := range []copyTest{s.isExactCopy, s.isFullCopy, s.isShortCopy} {
 		for e := range candidates {
 			if heads.excludes(f, e) {
 				continue
@@ -64,12 +99,22 @@ func (s *scan) findCopy(l *logFiles, f *file, relatives []relative, heads headCa
 				}
 				return err
 			})
+			if s.found[f] != nil && s.hasRival(f, relatives, heads) {
+				l.guessed = append(l.guessed, f)
+			}
 			if s.found[f] != nil || err != nil && !errors.Is(err, os.ErrPermission) {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// hasRival reports whether only a guessed order has kept another relative from becoming the copy of f.
+func (s *scan) hasRival(f *file, relatives []relative, heads headCache) bool {
+	return !f.Ignored && f.Rotated && slices.ContainsFunc(relatives, func(r relative) bool {
+		return r.guessed && !r.taken && !s.beingCompressed(r.entry) && !heads.excludes(f, r.entry) && r.satisfies(f.matchesAll)
+	})
 }
 
 // A copyTest reports whether an entry with the given content is a copy of f.
@@ -126,12 +171,24 @@ func (s *scan) newestUnrelated(dir string) []*entry {
 	return entries
 }
 
+// isExactCopy recognizes a copy that has all that was ever seen of f. That tells apart files that begin alike.
+func (s *scan) isExactCopy(l *logFiles, f *file, e *entry, content io.ReaderAt) (bool, error) {
+	if ok, err := f.matchesAll(content); !ok || err != nil {
+		return false, err
+	}
+	return s.isFullCopy(l, f, e, content)
+}
+
+// isFullCopy recognizes a copy that has the content of f up to its offset.
 func (s *scan) isFullCopy(l *logFiles, f *file, e *entry, content io.ReaderAt) (bool, error) {
 	if ok, err := f.matches(content); !ok || err != nil {
 		return false, err
 	}
 	if f.handle != nil {
 		return supersedes(content, e, f)
+	}
+	if f.marksCompressedBytes() && e.blank() { // all empty rotations are alike
+		return false, nil
 	}
 	// A file that was deleted must not be mistaken for a later rotation that begins alike.
 	older, restored := true, true
@@ -258,9 +315,11 @@ func (s *scan) moveIfFree(l *logFiles, f *file, e *entry, h *os.File, content io
 		return err
 	}
 	s.d.handles.release(f)
-	f.Seen = mark{}
+	if same, err := f.Seen.matches(content); !same || err != nil {
+		f.Seen = mark{}
+	}
 	f.Gzip = isGzip(e.path) && (!f.Ignored || f.Gzip || !isCompressed(f.Path))
-	f.Born, f.padding, f.End, f.verified, s.copied[f], s.d.changed = birthTime(h), 0, f.Offset, status{}, true, true
+	f.Born, f.padding, f.End, f.verified, s.copied[f], s.d.changed = s.d.birthTime(h), 0, f.Offset, status{}, true, true
 	if e == s.liveEntry(l.name) { // it was replaced by a copy, not rotated
 		f.Rotated, l.rotation = false, nil
 	}
@@ -294,7 +353,7 @@ func (s *scan) noticeHiddenTruncation(l *logFiles) error {
 			})
 		})
 		if f.truncated {
-			f.End = f.Offset // the end that was seen last is that of the new content
+			f.End, f.Seen = f.Offset, mark{} // the end that was seen last is that of the new content
 			return errRaced
 		} else if err != nil && !errors.Is(err, os.ErrPermission) {
 			return err

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/health"
 	statefiles "github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -55,15 +56,17 @@ type Options struct {
 
 // A Door (input) follows files. Only Figures may be called while it runs.
 type Door struct {
-	o        Options
-	sources  sources
-	now      func() time.Time
-	flush    func(*os.File) error // of a log file
-	copyWait time.Duration
-	began    time.Time
-	figures  atomic.Pointer[ingest.Figures]
-	warnings rate.Sometimes
-	dropped  map[string]int64 // by cause
+	o         Options
+	sources   sources
+	now       func() time.Time
+	flush     func(*os.File) error // of a log file
+	birthTime func(*os.File) int64
+	copyWait  time.Duration
+	began     time.Time
+	figures   atomic.Pointer[ingest.Figures]
+	notices   atomic.Pointer[health.List]
+	warnings  rate.Sometimes
+	dropped   map[string]int64 // by cause
 
 	logs    map[string]*logFiles    // by name
 	due     map[*logFiles]time.Time // when to read a log; zero means now
@@ -107,7 +110,8 @@ func New(o Options) (*Door, error) {
 	o.MaxLine, o.MaxFiles, o.Poll = cmp.Or(o.MaxLine, 64<<10), cmp.Or(o.MaxFiles, 1024), cmp.Or(o.Poll, 10*time.Second)
 	o.FS, o.Logger = cmp.Or(o.FS, segment.OS()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	d := &Door{
-		o: o, sources: o.Sources, now: time.Now, flush: (*os.File).Sync, copyWait: copyWait, began: time.Now(), warnings: rate.Sometimes{Interval: 10 * time.Minute},
+		o: o, sources: o.Sources, now: time.Now, flush: (*os.File).Sync, birthTime: birthTime, copyWait: copyWait,
+		began: time.Now(), warnings: rate.Sometimes{Interval: 10 * time.Minute},
 		dropped: map[string]int64{causeVanished: 0, causeCompressed: 0},
 		logs:    map[string]*logFiles{}, due: map[*logFiles]time.Time{}, byPath: map[string]*file{}, checkpointed: map[*file]bool{},
 		handles: handles{limit: fdlimit.Share(o.MaxFiles)}, splitter: splitter{maxLine: o.MaxLine}, stale: true,
@@ -136,6 +140,7 @@ func (d *Door) Run(ctx context.Context) { d.run(ctx, openSystemNotifier) }
 
 func (d *Door) run(ctx context.Context, openNotifier func() (notifier, error)) {
 	defer d.Close()
+	defer health.Register(ctx, health.Func(d.problems))()
 	w := newWatch(d.o, openNotifier)
 	defer w.close()
 	for ctx.Err() == nil {
@@ -245,7 +250,10 @@ func (d *Door) skip(l *logFiles, cause string, bytes int64) {
 
 func (d *Door) show() {
 	figures := &ingest.Figures{Sources: int64(d.followed), Dropped: maps.Clone(d.dropped)}
+	var notices health.List
+	now := d.now()
 	for _, l := range d.logs {
+		notices = append(notices, l.guessNotice(now)...)
 		for _, f := range l.files {
 			figures.WaitingBytes += f.unread()
 		}
@@ -255,7 +263,12 @@ func (d *Door) show() {
 		d.warnings.Do(func() { d.o.Logger.Warn("cannot follow a log file; retrying", "err", err) })
 	}
 	d.figures.Store(figures)
+	slices.SortFunc(notices, func(a, b health.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
+	d.notices.Store(&notices)
 }
+
+// problems returns the notices as of the last pass. It may be called while the input runs.
+func (d *Door) problems() []health.Problem { return *d.notices.Load() }
 
 // Figures returns the input's statistics as of its last pass.
 func (d *Door) Figures() ingest.Figures { return *d.figures.Load() }

@@ -19,6 +19,7 @@ type logFiles struct {
 	firstUse bool      // of its pattern: the rotations that exist are history
 	upgraded bool      // its positions are of an earlier version, which did not record history in subdirectories
 	rotation *rotation // noticed, but its files are not all adopted yet
+	guessed  []*file   // put in a guessed order, until all new files are adopted
 }
 
 // live returns the file that the log's name leads to, or nil.
@@ -27,6 +28,14 @@ func (l *logFiles) live() *file {
 		return l.files[n-1]
 	}
 	return nil
+}
+
+// rotated returns the number of files before the live one.
+func (l *logFiles) rotated() int {
+	if l.live() != nil {
+		return len(l.files) - 1
+	}
+	return len(l.files)
 }
 
 // modified returns the modification time of the newest file, or 0.
@@ -64,13 +73,14 @@ type file struct {
 	surplus  bool      // handle is beyond the limits, and open for one read only
 	inflater *inflater // of handle, while a gzip file is being read
 
-	verified  status    // as of the last check of the content; zero until the file is found after a start
-	changedAt time.Time // when it was last seen to change
-	dirty     bool      // it may have data that has not been looked at
-	notified  bool      // a write to it has been reported since it was last opened
-	truncated bool      // the inode has other content now
-	unflushed bool      // it has changed since flushFiles
-	misses    int       // consecutive scans that did not find it
+	verified   status    // as of the last check of the content; zero until the file is found after a start
+	changedAt  time.Time // when it was last seen to change
+	dirty      bool      // it may have data that has not been looked at
+	notified   bool      // a write to it has been reported since it was last opened
+	truncated  bool      // the inode has other content now
+	unflushed  bool      // it has changed since flushFiles
+	renumbered bool      // as a rotation, it has been renamed to a higher number
+	misses     int       // consecutive scans that did not find it
 
 	emptyAt    int64 // its modification time when a scan last found no data in it
 	padding    int64 // the file's size when it was found to end with zeros, as a preallocated file does

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -37,6 +38,8 @@ type host struct {
 	ahead    time.Duration // of the input's clock
 	tick     time.Duration // by which each write advances the time of files
 	fileTime time.Time
+	now      func() time.Time // the input's clock, without ahead
+	births   *birthClock      // if nil, files have the kernel's birth times
 	dir      string
 	o        Options
 	disk     *faultfs.FS
@@ -44,7 +47,7 @@ type host struct {
 }
 
 func newHost(t testing.TB, pattern string) *host {
-	h := &host{t: t, dir: t.TempDir(), fileTime: time.Now()}
+	h := &host{t: t, dir: t.TempDir(), fileTime: time.Now(), now: time.Now}
 	h.cursors = map[landing.ID]landing.Mark{}
 	path, err := ingest.New(ingest.Options{Engine: &h.memorySpool, Gaps: &h.gaps, Settings: ingest.Settings{"test": {}}})
 	h.must(err)
@@ -64,8 +67,8 @@ func (h *host) useState(dir string) {
 }
 
 func (h *host) must(err error) {
-	h.t.Helper()
 	if err != nil {
+		h.t.Helper()
 		h.t.Fatal(err)
 	}
 }
@@ -74,13 +77,24 @@ func (h *host) path(name string) string { return filepath.Join(h.dir, name) }
 
 // write appends. Unless tick is set, all files get the same time, so that nothing can depend on it.
 func (h *host) write(name, text string) {
-	h.must(os.MkdirAll(filepath.Dir(h.path(name)), 0o700))
-	f, err := os.OpenFile(h.path(name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(h.path(name), os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK, 0)
+	if isAbsent(err) {
+		f, err = h.create(name)
+	}
 	h.must(err)
 	defer func() { _ = f.Close() }()
 	_, err = f.WriteString(text)
 	h.must(err)
 	h.touch(name)
+}
+
+func (h *host) create(name string) (*os.File, error) {
+	h.must(os.MkdirAll(filepath.Dir(h.path(name)), 0o700))
+	f, err := os.OpenFile(h.path(name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err == nil && h.births != nil {
+		h.births.record(f)
+	}
+	return f, err
 }
 
 func (h *host) touch(name string) {
@@ -118,7 +132,10 @@ func (h *host) read() {
 		h.must(err)
 		h.door.flush = func(*os.File) error { return nil }
 		h.door.copyWait = time.Hour // it runs on the real clock
-		h.door.now = func() time.Time { return time.Now().Add(h.ahead) }
+		h.door.now = func() time.Time { return h.now().Add(h.ahead) }
+		if h.births != nil {
+			h.door.birthTime = h.births.of
+		}
 	}
 	h.door.stale = true
 	for n := 0; h.step(); n++ {
@@ -209,6 +226,17 @@ func (h *host) expectGaps(want ...string) {
 	}
 }
 
+// guesses returns the rotations of a log that status names as ordered by a guess.
+func (h *host) guesses(name string) []string {
+	for _, p := range h.door.problems() {
+		if p.Kind == orderGuessed && p.Subject == h.path(name) {
+			_, names, _ := strings.Cut(p.Line(), "alone: ")
+			return strings.Fields(names)
+		}
+	}
+	return nil
+}
+
 func (h *host) move(from, to string) {
 	h.outlive(to)
 	h.must(os.Rename(h.path(from), h.path(to)))
@@ -227,6 +255,10 @@ func (h *host) outlive(name string) {
 		return
 	}
 	defer closeFile(old)
+	if h.births != nil {
+		h.births.pass(old)
+		return
+	}
 	for born := birthTime(old); born != 0 && h.nextBirthTime() <= born; {
 		time.Sleep(time.Millisecond)
 	}
@@ -253,9 +285,17 @@ func (h *host) link(target, name string) {
 	h.move(name+".new", name)
 }
 
+// compressors saves the megabyte that a new one allocates.
+var compressors = sync.Pool{New: func() any {
+	w, _ := gzip.NewWriterLevel(nil, gzip.HuffmanOnly)
+	return w
+}}
+
 func gzipped(text string) string {
 	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.HuffmanOnly)
+	w := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(w)
+	w.Reset(&b)
 	_, _ = w.Write([]byte(text))
 	_ = w.Close()
 	return b.String()

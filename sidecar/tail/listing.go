@@ -32,23 +32,28 @@ func (e *entry) read(use func(h *os.File, content io.ReaderAt) error) error {
 	}
 	defer closeFile(h)
 	if isGzip(e.path) {
-		return use(h, &inflater{file: h})
+		z := newInflater(h)
+		defer inflaters.Put(z)
+		return use(h, z)
 	}
 	return use(h, h)
 }
 
-// empty reports whether the file is known to have no content.
-func (e *entry) empty() bool {
-	const maxEmptyGzip = 512 // with its name
-	if !isGzip(e.path) || e.size > maxEmptyGzip {
-		return e.size == 0
-	}
-	var first []byte
+// satisfies reports whether the content is known to pass a test. An error is reported when the file is adopted.
+func (e *entry) satisfies(test func(content io.ReaderAt) (bool, error)) (ok bool) {
 	err := e.read(func(_ *os.File, content io.ReaderAt) (err error) {
-		first, err = readAt(content, make([]byte, 1), 0)
+		ok, err = test(content)
 		return err
 	})
-	return err == nil && len(first) == 0
+	return ok && err == nil
+}
+
+// blank reports whether the file is known to have at most zeros.
+func (e *entry) blank() bool {
+	return e.satisfies(func(content io.ReaderAt) (bool, error) {
+		at, err := nextData(content, 0)
+		return at < 0, err
+	})
 }
 
 // A listing has the files in the directories of the patterns, of the targets of links, and of known files.
@@ -195,11 +200,14 @@ func (l *listing) resolve(path string) string {
 }
 
 func (l *listing) realDir(dir string) string {
+	if len(dir) > 1 {
+		dir = strings.TrimSuffix(dir, "/")
+	}
 	resolved, ok := l.real[dir]
 	if !ok {
 		resolved, _ = filepath.EvalSymlinks(dir) // list reports the error
 		resolved = cmp.Or(resolved, filepath.Clean(dir))
-		l.real[dir] = resolved
+		l.real[dir], l.real[resolved] = resolved, resolved
 	}
 	return resolved
 }

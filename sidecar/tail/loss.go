@@ -1,8 +1,6 @@
 package tail
 
 import (
-	"io"
-	"os"
 	"slices"
 )
 
@@ -22,7 +20,7 @@ func (s *scan) dropMissing(l *logFiles) (disappeared int) {
 			f.Path = ""
 			return false
 		}
-		if lost := f.lost(0); lost > 0 || f.Gzip && f.unread() > 0 || s.mayHaveGrown(l, f) {
+		if lost := f.lost(0); (lost > 0 || f.Gzip && f.unread() > 0 || s.mayHaveGrown(l, f)) && !s.returnsAsRotation(l, f) {
 			s.d.skip(l, causeVanished, lost)
 			unreported = false
 		}
@@ -56,17 +54,19 @@ func (s *scan) mayLackRotations(l *logFiles) bool {
 	if !goneWithData && slices.ContainsFunc(fresh, func(r relative) bool { return isCompressed(r.path) }) {
 		return false // compression explains why a file that was empty is gone
 	}
-	return len(fresh) > 0 && !fresh[0].blank() // an empty rotation cannot be recognized, so it may be an old one
+	// An empty rotation cannot be recognized, so it may be an old one. If its place is a guess, its time must tell.
+	lastSeen := l.files[len(l.files)-1].emptyAt
+	return len(fresh) > 0 && !slices.ContainsFunc(fresh, func(r relative) bool {
+		return (r == fresh[0] || r.guessed && r.modified <= lastSeen) && r.blank()
+	})
 }
 
-// blank reports whether a file is known to have at most zeros.
-func (e *entry) blank() (blank bool) {
-	_ = e.read(func(_ *os.File, content io.ReaderAt) error { // an error is reported when the file is adopted
-		at, err := nextData(content, 0)
-		blank = at < 0 && err == nil
-		return err
+// returnsAsRotation reports whether a missing file that was never identified is read as a new rotation: one has
+// the length and the first bytes that were seen of it.
+func (s *scan) returnsAsRotation(l *logFiles, f *file) bool {
+	return !f.identified() && !f.Gzip && slices.ContainsFunc(s.relativesOf(l), func(r relative) bool {
+		return r.affix.numbered && (f.End == 0 || r.satisfies(f.resembles))
 	})
-	return blank
 }
 
 // mayHaveGrown reports whether a missing file may have been written to since it was last read.
@@ -74,8 +74,6 @@ func (s *scan) mayHaveGrown(l *logFiles, f *file) bool {
 	switch {
 	case f.Ignored:
 		return false
-	case !f.identified() && slices.ContainsFunc(s.relativesOf(l), func(r relative) bool { return r.affix.numbered }):
-		return false // its content is read as a new rotation
 	case f.verified != status{}:
 		return f.notified
 	}

@@ -128,9 +128,9 @@ func compareAge(a, b relative) int {
 
 // sortDates orders the rotations of one series of dates, which are given in the order of their times.
 func (s *scan) sortDates(l *logFiles, rs []rankedRelative, stepped bool) {
-	known, _ := s.newestKnown(l, rs[0].series)
+	known, _ := s.newestKnown(l, rs)
 	early := func(r rankedRelative) bool { return known.entry != nil && compareDates(r.date, known.date) < 0 }
-	misnamed := func(r rankedRelative) bool { return early(r) && !r.empty() }
+	misnamed := func(r rankedRelative) bool { return early(r) && s.isNew(l, r.entry) }
 	if stepped || !slices.ContainsFunc(rs, misnamed) { // otherwise the time zone may have changed, and the times are right
 		slices.SortStableFunc(rs, func(a, b rankedRelative) int {
 			return cmp.Or(compareBool(early(a), early(b)), compareDates(a.date, b.date))
@@ -158,64 +158,44 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-// sortCounters orders the rotations of one series of counters, which are given in the order of their times.
-// They keep that order if the counter has wrapped around, or is a day and month.
-func (s *scan) sortCounters(l *logFiles, rs []rankedRelative) {
-	sorted := slices.Clone(rs)
-	slices.SortStableFunc(sorted, func(a, b rankedRelative) int { return cmp.Compare(a.number, b.number) })
-	lowest, highest := sorted[0].number, sorted[len(rs)-1].number
-	if highest >= 100 && highest-lowest >= int64(len(rs)) {
-		return
-	}
-	known, copies := s.newestKnown(l, rs[0].series)
-	below, _ := slices.BinarySearchFunc(sorted, known.number, func(r rankedRelative, n int64) int { return cmp.Compare(r.number, n) })
-	newerBelow, newerAbove := known.entry != nil && countWithData(sorted[:below]) > copies, known.entry != nil && countWithData(sorted[below:]) > copies
-	switch {
-	case newerBelow && newerAbove:
-		return
-	case newerAbove:
-	case newerBelow && sorted[below-1].number == known.number-1, !s.timesRise(l, sorted):
-		slices.Reverse(sorted)
-	}
-	copy(rs, sorted)
+// isNew reports false for the rotations that stay undecided although they may be old: those without data, and
+// the copies of files that still exist or are open.
+func (s *scan) isNew(l *logFiles, e *entry) bool {
+	return !s.beingCompressed(e) && !e.blank() && !s.copiesOpenFile(l, e)
 }
 
-// countWithData leaves out empty rotations, which stay undecided although they may be old.
-func countWithData(rs []rankedRelative) (n int) {
+func (s *scan) countNew(l *logFiles, rs []rankedRelative) (n int) {
 	for _, r := range rs {
-		if !r.empty() {
+		if s.isNew(l, r.entry) {
 			n++
 		}
 	}
 	return n
 }
 
-// newestKnown returns the newest known file of a series, which is older than all new rotations. Its entry is nil if
-// there is none. copies is the number of still older files that are missing, and may be among the undecided relatives.
-func (s *scan) newestKnown(l *logFiles, of series) (known rankedRelative, copies int) {
-	missing := 0
-	for _, f := range l.files {
-		if s.found[f] == nil {
-			missing++
-		} else if r := s.relativeAt(l, f); r.entry != nil && rank(r).series == of {
-			known, copies = rank(r), missing
-		}
-	}
-	return known, copies
+// copiesOpenFile reports whether an entry is known to have all the data of a deleted file that is still open.
+func (s *scan) copiesOpenFile(l *logFiles, e *entry) bool {
+	return slices.ContainsFunc(l.files, func(f *file) bool {
+		return f.handle != nil && s.found[f] == nil && f.identified() && e.satisfies(f.matchesAll)
+	})
 }
 
-// timesRise reports whether most times rise with the counter. It reports false if an uncompressed rotation
-// is newer than the live file, unless it is known where the clock has stepped.
-func (s *scan) timesRise(l *logFiles, sorted []rankedRelative) bool {
-	live, votes := s.liveEntry(l.name), 0
-	_, stepped := s.clockStep(l)
-	for i, r := range sorted {
-		if live != nil && live.size > 0 && !stepped && !isCompressed(r.path) && r.modified > live.modified+stepMargin {
-			return false
-		}
-		if i > 0 {
-			votes += cmp.Or(compareBool(r.afterStep, sorted[i-1].afterStep), cmp.Compare(r.modified, sorted[i-1].modified))
+// newestKnown returns the newest known file in the series of rs, which is older than all new rotations. Its entry is
+// nil if there is none. copies is the number of still older files that are missing, and may be among rs.
+func (s *scan) newestKnown(l *logFiles, rs []rankedRelative) (known rankedRelative, copies int) {
+	missing := 0
+	for _, f := range l.files {
+		if r := s.relativeAt(l, f); r.entry != nil && rank(r).series == rs[0].series {
+			known, copies = rank(r), missing
+		} else if s.found[f] == nil && f.handle == nil && f.identified() && !s.searched[f] && !f.marksCompressedBytes() {
+			missing++
 		}
 	}
-	return votes > 0
+	if known.entry != nil {
+		return known, copies
+	}
+	if i := slices.IndexFunc(rs, func(r rankedRelative) bool { return s.copiesOpenFile(l, r.entry) }); i >= 0 {
+		return rs[i], missing
+	}
+	return rankedRelative{}, 0
 }

@@ -2,6 +2,7 @@ package tail
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 
 	"github.com/cespare/xxhash/v2"
@@ -51,7 +52,7 @@ type position struct {
 	First  mark   `json:"first,omitzero"`   // the first data, after any zeros; empty until there is data
 	Before mark   `json:"before,omitzero"`  // the bytes before Offset
 	Seen   mark   `json:"seen,omitzero"`    // the last data that was seen, while it is not stored
-	Sample []byte `json:"sample,omitempty"` // the first bytes of First, to recognize a copy that is shorter
+	Sample []byte `json:"sample,omitempty"` // the first bytes of data, to recognize a copy that First cannot
 
 	Encoding encoding `json:"encoding,omitempty"`
 	Gzip     bool     `json:"gzip,omitempty"`     // offsets and marks refer to the decompressed content
@@ -59,6 +60,8 @@ type position struct {
 	Ignored  bool     `json:"ignored,omitempty"`  // not read; recorded so that it does not look new later
 	Upgraded bool     `json:"upgraded,omitempty"` // from the first version, which did not record old rotations; until the next scan
 	Idle     bool     `json:"idle,omitempty"`     // it was read to its end and has stopped changing
+
+	GuessedAt int64 `json:"guessed,omitempty"` // when its place in the log was guessed, in s; only for status
 }
 
 // identified reports whether the file can be recognized by its content.
@@ -72,24 +75,54 @@ func (p *position) matches(r io.ReaderAt) (bool, error) {
 	return p.Before.matches(r)
 }
 
+// resembles reports whether r has the length and the first bytes that were seen of a file that is not identified.
+func (p *position) resembles(r io.ReaderAt) (bool, error) {
+	var other position
+	if err := other.identify(r); err != nil {
+		return false, err
+	}
+	last, err := readAt(r, make([]byte, 1), p.End-1)
+	return len(last) == 1 && bytes.HasPrefix(other.Sample, p.Sample), err
+}
+
 // intact reports whether r is the file itself, at most appended to. If so, it marks the present end, so
 // that a truncation shows even if the new content begins like the old.
 func (p *position) intact(r io.ReaderAt, size int64) (bool, error) {
 	if ok, err := p.matches(r); !ok || err != nil || p.Gzip || p.Ignored || !p.identified() {
 		return ok, err
 	}
-	from := min(max(size-markBytes, p.Offset), size)
-	last, err := readAt(r, make([]byte, size-from), from)
+	last, err := markLastData(r, p.Offset, size)
 	if err != nil {
 		return false, err
 	}
 	if ok, err := p.Seen.matches(r); !ok || err != nil {
 		return false, err
 	}
-	if last = trimZeros(last); len(last) > 0 {
-		p.Seen = markOf(from, last)
-	}
+	p.Seen = cmp.Or(last, p.Seen)
 	return true, nil
+}
+
+// markLastData returns the mark of the last data between two offsets, or an empty one. It bisects the zeros at the
+// end of a preallocated file, which may be too many to read at each write.
+func markLastData(r io.ReaderAt, from, to int64) (mark, error) {
+	buf, end := make([]byte, markBytes), from
+	for low, at := from, max(to-markBytes, from); low < to; at = low + (to-low)/markBytes/2*markBytes {
+		block, err := readAt(r, buf[:min(to-at, markBytes)], at)
+		if err != nil {
+			return mark{}, err
+		}
+		if n := len(trimZeros(block)); n > 0 {
+			end, low = at+int64(n), at+markBytes
+		} else {
+			to = at
+		}
+	}
+	from = max(end-markBytes, from)
+	data, err := readAt(r, buf[:end-from], from)
+	if len(data) == 0 {
+		return mark{}, err
+	}
+	return markOf(from, data), err
 }
 
 // unread returns the number of bytes that the file is known to have after its offset.

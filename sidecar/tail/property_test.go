@@ -2,8 +2,8 @@ package tail
 
 import (
 	"encoding/binary"
-	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -13,8 +13,6 @@ import (
 	"time"
 	"unicode/utf16"
 )
-
-var seeds = flag.Uint64("seeds", 30, "number of random histories in the model tests")
 
 func encode(e encoding, text string) string {
 	if e == plain {
@@ -66,7 +64,9 @@ type program struct {
 	numbers    []int // of the rotations that exist, the oldest first
 	rotations  int
 	want       []string
-	interrupt  func() // lets the input act in the middle of an operation
+	files      [][]string   // the lines of each rotation, also of deleted ones
+	guessed    map[int]bool // indexes in files of those that status has named as ordered by a guess
+	interrupt  func()       // lets the input act in the middle of an operation
 }
 
 func (p *program) live() string { return p.stem + ".log" }
@@ -130,6 +130,7 @@ func (p *program) rotate() {
 		p.compress(p.rotated(p.numbers[len(p.numbers)-1]), p.interrupt)
 	}
 	p.rotations++
+	p.files = append(p.files, p.want[len(slices.Concat(p.files...)):])
 	number := p.rotations
 	if p.Shifting {
 		for i, n := range p.numbers {
@@ -167,21 +168,52 @@ func (p *program) replace() {
 	p.writeLine()
 }
 
+// checkGuesses notes the rotations that status names as ordered by a guess. The input may guess only about
+// counters, and only if no older rotation shows their direction.
+func (p *program) checkGuesses() {
+	named, hasOlder := p.guesses(p.name), false
+	for i, number := range p.numbers {
+		index, name := len(p.files)-len(p.numbers)+i, filepath.Base(p.existing(number))
+		if !slices.Contains(named, name) {
+			hasOlder = hasOlder || len(p.files[index]) > 0
+			continue
+		}
+		if hasOlder || strings.Contains(p.Names, "2026") {
+			p.t.Errorf("%s: needless guess about %s", p.name, name)
+		}
+		p.guessed[index] = true
+	}
+}
+
+// wantWithGuesses returns the lines that must arrive. Whole rotations that status has named may change places
+// with each other, and do so as in got.
+func (p *program) wantWithGuesses(got []string) []string {
+	places := slices.Sorted(maps.Keys(p.guessed))
+	arrival := func(index int) int { return slices.Index(got, p.files[index][len(p.files[index])-1]) }
+	files := slices.Clone(p.files)
+	for i, index := range slices.SortedFunc(slices.Values(places), func(a, b int) int { return arrival(a) - arrival(b) }) {
+		files[places[i]] = p.files[index]
+	}
+	rotated := slices.Concat(files...)
+	return append(rotated, p.want[len(rotated):]...)
+}
+
 // A history is a random sequence of events on a host with several programs.
 type history struct {
 	*host
-	random   *rand.Rand
-	programs []*program
+	random      *rand.Rand
+	programs    []*program
+	steppedBack bool // the clock of the files
 }
 
 func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{host: newHost(t, "*"), random: rand.New(rand.NewPCG(seed, 19))}
 	h.tick, h.o.Sources[0].Paths = time.Millisecond, nil
-	h.skipSyncs()
+	h.makeReproducible(seed)
 	h.o.MaxFiles = []int{1, 1024}[h.random.IntN(2)]
 	for _, stem := range []string{"app", "db"} {
 		p := &program{habit: randomHabit(h.random), host: h.host, random: h.random, stem: "logs/" + stem, interrupt: func() {}}
-		p.name = p.live()
+		p.name, p.guessed = p.live(), map[int]bool{}
 		pattern := p.name + []string{"", "*"}[h.random.IntN(2)]
 		if p.Linked {
 			p.stem = "pods/" + stem + "/0"
@@ -248,9 +280,11 @@ func (h *history) event() {
 	case n < 13:
 		p.replace()
 	case n == 19:
-		h.fileTime = h.fileTime.Add([]time.Duration{-time.Hour, time.Hour}[h.random.IntN(2)])
+		step := []time.Duration{-time.Hour, time.Hour}[h.random.IntN(2)]
+		h.fileTime, h.steppedBack = h.fileTime.Add(step), h.steppedBack || step < 0
 	case n < 14 && len(p.numbers) > 1: // retention, once everything is read
 		h.catchUp()
+		p.checkGuesses()
 		h.stop()
 		h.remove(p.existing(p.numbers[0]))
 		p.numbers = p.numbers[1:]
@@ -270,20 +304,35 @@ func (h *history) arrived(name string) (lines []string) {
 }
 
 func TestEveryLineArrivesOnceAndInOrder(t *testing.T) {
-	for seed := range *seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := newHistory(t, seed)
-			for range 60 {
-				h.event()
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		h := newHistory(t, seed)
+		for range 60 {
+			h.event()
+		}
+		h.catchUp()
+		h.idle()
+		for _, p := range h.programs {
+			p.checkGuesses()
+			got, want := h.arrived(p.name), p.want
+			if h.steppedBack { // otherwise even a guess must be right
+				want = p.wantWithGuesses(got)
 			}
-			h.catchUp()
-			h.idle()
-			for _, p := range h.programs {
-				if got := h.arrived(p.name); !slices.Equal(got, p.want) {
-					t.Errorf("%s:\n got %.14q\nwant %.14q", p.name, got, p.want)
-				}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s:\n got %s\nwant %s", p.name, abridge(got), abridge(want))
 			}
-			h.expectGaps()
-		})
+		}
+		h.expectGaps()
+	})
+}
+
+// abridge returns the numbers of lines, and "h" for a header.
+func abridge(lines []string) (short []string) {
+	for _, line := range lines {
+		if words := strings.Fields(line); len(words) == 3 {
+			short = append(short, words[1])
+		} else {
+			short = append(short, fmt.Sprintf("%.1s", line))
+		}
 	}
+	return short
 }

@@ -113,8 +113,10 @@ func (d *Door) awaitIdentity(f *file) error {
 	if err := d.openVerified(f); err != nil {
 		return err
 	}
-	at, err := nextData(f.handle, 0)
-	if at >= 0 || f.Modified != f.emptyAt {
+	var seen position
+	err := seen.identify(f.handle)
+	f.Sample = seen.Sample
+	if seen.identified() || f.Modified != f.emptyAt {
 		return cmp.Or(err, errRaced)
 	}
 	f.End, f.dirty = 0, false
@@ -211,7 +213,7 @@ func (d *Door) finishGzip(l *logFiles, f *file, damage error) error {
 	if damage != nil {
 		d.skip(l, causeCompressed, 0)
 	}
-	done.Encoding = f.Encoding
+	done.Encoding, done.GuessedAt = f.Encoding, f.GuessedAt
 	f.position, f.dirty, d.moved = done, false, true
 	d.handles.release(f)
 	return nil

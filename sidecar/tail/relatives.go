@@ -13,6 +13,7 @@ type relative struct {
 	// conventional says that the name alone is reason to take the file for a rotation.
 	conventional bool
 	archived     bool // it is in a subdirectory
+	guessed      bool // its place among the undecided relatives rests on times alone
 }
 
 // indexRelatives adds entries to the relatives of the paths that configured names lead to.

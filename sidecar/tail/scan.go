@@ -27,6 +27,7 @@ type scan struct {
 	reserved  map[*entry]bool       // the live files of known logs
 	found     map[*file]*entry
 	copied    map[*file]bool            // found by content
+	searched  map[*file]bool            // looked for by content
 	newest    map[string][]*entry       // cache of newestUnrelated
 	unnamed   map[string][]*entry       // cache of unconfigured
 	series    map[string][]formerTarget // cache of skippedTargets
@@ -44,6 +45,7 @@ type rotation struct {
 func (d *Door) scan() {
 	s := &scan{listing: d.list(), d: d, now: d.now(), reserved: map[*entry]bool{}, found: map[*file]*entry{}}
 	s.copied, s.newest, s.unnamed = map[*file]bool{}, map[string][]*entry{}, map[string][]*entry{}
+	s.searched = map[*file]bool{}
 	s.relatives, d.scanProblem = make(map[string][]relative, len(s.targets)), s.problem
 	for _, target := range s.targets {
 		s.relatives[target] = nil
@@ -157,7 +159,7 @@ func (s *scan) verify(l *logFiles, f *file, e *entry) (same bool, err error) {
 		return f.intact(f.handle, e.size)
 	}
 	err = e.read(func(h *os.File, content io.ReaderAt) (err error) {
-		born := birthTime(h)
+		born := s.d.birthTime(h)
 		if born != 0 && f.Born != 0 && born != f.Born || isGzip(e.path) != isGzip(f.Path) && f.Path != "" {
 			f.inode = inode{} // reused
 			return nil
@@ -206,6 +208,7 @@ func (s *scan) awaitSettled(f *file) error {
 func (s *scan) attach(f *file, e *entry) {
 	s.take(e)
 	s.d.moved = s.d.moved || f.Path != e.path || f.inode != e.inode || f.Modified != e.modified && !f.Ignored
+	f.renumbered = f.renumbered || f.Rotated && isRenumbering(f.Path, e.path)
 	s.found[f], f.misses, f.truncated = e, 0, false
 	if f.Rotated || e == s.liveEntry(f.Log) { // otherwise noticeRotation needs the old path
 		f.Path = e.path
