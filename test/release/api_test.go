@@ -3,55 +3,32 @@
 package release
 
 import (
-	"archive/zip"
-	"bytes"
 	"cmp"
-	"fmt"
+	"encoding/json"
 	"go/importer"
 	"go/token"
 	"go/types"
 	"io"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// testOnlyPackage is exported for the tests of other packages, and outside the promises.
-const testOnlyPackage = "cmd/nodetest"
-
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
-	binary, err := tool("apidiff", "go", "tool", "-n", "apidiff")
-	check(t, err)
-	apidiff := func(t *testing.T, v *version, args ...string) string {
-		// Most of its time would go to garbage collection.
-		out, err := tool(v.source, "env", append([]string{"GOGC=400", strings.TrimSpace(binary), "-m"}, args...)...)
-		check(t, err)
-		return out
+	now := exportData(t, current)
+	// apidiff exits with 0 whatever it finds. Going back to the first release shows that it reports removed declarations.
+	if !strings.Contains(apidiff(t, now, exportData(t, releases[0])), "MasterChanged: removed") {
+		t.Error("apidiff would not report the removal of a method")
 	}
-	now := filepath.Join(t.TempDir(), "current.zip")
-	apidiff(t, current, "-w", now, module)
 	eachRelease(t, releases, func(t *testing.T, released *version) {
-		// Describing an API takes seconds, and that of a release changes only with the tool and the
-		// toolchain. The tool's directory in the build cache is named by the hash of its content.
-		before := fmt.Sprintf("%s-api-%s.zip", released.source, filepath.Base(filepath.Dir(binary)))
-		if _, err := os.Stat(before); err != nil {
-			staging := fmt.Sprint(before, ".", os.Getpid())
-			apidiff(t, released, "-w", staging, module)
-			check(t, os.Rename(staging, before))
+		for line := range strings.Lines(apidiff(t, exportData(t, released), now)) {
+			t.Errorf("incompatible change: %s", line)
 		}
-		for line := range strings.Lines(apidiff(t, current, "-incompatible", before, now)) {
-			if !strings.HasPrefix(line, "- ./"+testOnlyPackage+".") && !strings.HasPrefix(line, "- package "+module+"/"+testOnlyPackage+":") {
-				t.Errorf("incompatible change: %s", line)
-			}
-		}
-
-		// apidiff exits with 0 whatever it finds. Comparing with an empty module shows that it has
-		// loaded every package, and that it reports breaks where this test looks for them.
-		report := apidiff(t, current, "-incompatible", before, emptyModule(t))
+		// Comparing with an empty module shows that it has loaded every package.
+		report := apidiff(t, exportData(t, released), nil)
 		for path := range exportData(t, released) {
 			if !strings.Contains(report, path+": removed") {
 				t.Errorf("apidiff would not report the removal of %s", path)
@@ -60,37 +37,17 @@ func TestGoAPI(t *testing.T) {
 	})
 }
 
-// emptyModule writes apidiff's export file for a module without packages.
-func emptyModule(t *testing.T) string {
-	var file bytes.Buffer
-	archive := zip.NewWriter(&file)
-	entry, err := archive.Create("module")
-	check(t, err)
-	_, err = io.WriteString(entry, module)
-	check(t, err)
-	check(t, archive.Close())
-	return tempFile(t, "empty.zip", file.String())
-}
-
-// exportData maps each importable package to the compiler's export file.
-func exportData(t *testing.T, v *version) map[string]string {
-	v.exports.once.Do(func() {
-		v.exports.list, v.exports.err = tool(v.source, "go", "list", "-buildvcs=false", "-export",
-			"-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`, "./...")
-	})
-	check(t, v.exports.err)
-	out := v.exports.list
-	files := map[string]string{}
-	for line := range strings.Lines(out) {
-		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if !strings.Contains(path+"/", "/internal/") && path != module+"/"+testOnlyPackage {
-			files[path] = file
-		}
+// apidiff returns a line for each incompatible change between two results of exportData.
+func apidiff(t *testing.T, before, after map[string]string) string {
+	args := []string{"run", "-buildvcs=false", ".", module}
+	for _, files := range []map[string]string{before, after} {
+		text, err := json.Marshal(files)
+		check(t, err)
+		args = append(args, tempFile(t, "exports.json", string(text)))
 	}
-	if files[module+"/client"] == "" {
-		t.Fatalf("the package list lacks the client:\n%s", out)
-	}
-	return files
+	report, err := tool("apidiff", "go", args...)
+	check(t, err)
+	return report
 }
 
 // TestJSONTags compares the JSON names in exported structs, which apidiff ignores. It covers the

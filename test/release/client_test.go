@@ -76,10 +76,14 @@ func (c *client) call(code protocol.RequestCode, h protocol.Header, body []byte)
 func (c *client) createTopics(queues int32, topics ...string) {
 	c.t.Helper()
 	for _, topic := range topics {
-		c.call(protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{
-			Topic: topic, DefaultTopic: message.TopicAutoCreate, ReadQueueNums: queues, WriteQueueNums: queues,
-			Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: "SINGLE_TAG",
-		}, nil)
+		c.call(protocol.UpdateAndCreateTopic, topicHeader(topic, queues), nil)
+	}
+}
+
+func topicHeader(topic string, queues int32) *protocol.CreateTopicRequest {
+	return &protocol.CreateTopicRequest{
+		Topic: topic, DefaultTopic: message.TopicAutoCreate, ReadQueueNums: queues, WriteQueueNums: queues,
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: "SINGLE_TAG",
 	}
 }
 
@@ -134,16 +138,22 @@ func (c *client) pull(topic string, offset int) (messages []message.Message) {
 // out late duplicates, callers end the list with a message that took the same path after the others.
 func (c *client) expect(topic string, bodies ...string) []message.Message {
 	c.t.Helper()
+	return c.expectFrom(topic, 0, bodies...)
+}
+
+// expectFrom is expect for a queue that begins at another offset.
+func (c *client) expectFrom(topic string, first int, bodies ...string) []message.Message {
+	c.t.Helper()
 	var got []message.Message
 	for i, want := range bodies {
-		await(c.t, fmt.Sprintf("%.24q at offset %d of %s", want, i, topic), func() bool {
+		await(c.t, fmt.Sprintf("%.24q at offset %d of %s", want, first+i, topic), func() bool {
 			if len(got) == i {
-				got = append(got, c.pull(topic, i)...)
+				got = append(got, c.pull(topic, first+i)...)
 			}
 			return len(got) > i
 		})
 		if string(got[i].Body) != want {
-			c.t.Fatalf("%s has %.24q at offset %d, want %.24q", topic, got[i].Body, i, want)
+			c.t.Fatalf("%s has %.24q at offset %d, want %.24q", topic, got[i].Body, first+i, want)
 		}
 	}
 	return got[:len(bodies)]

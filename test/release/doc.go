@@ -16,5 +16,5 @@
 //
 // The tests need git, tar, GNU coreutils and a clone that contains the released commits. They extract
 // those to sluice-release in the user's cache directory, which may be deleted between runs. The module
-// in apidiff pins that tool apart from the product's dependencies.
+// in apidiff keeps that library apart from the product's dependencies.
 package release

@@ -16,13 +16,8 @@ import (
 // stores with one or both of them upgraded.
 func TestEdgeUpgrade(t *testing.T) {
 	t.Parallel()
-	eachUpgrade(t, releases, func(t *testing.T, released *version, how shutdown) {
-		for _, next := range []struct{ edge, core *version }{{current, current}, {current, released}, {released, current}} {
-			t.Run(fmt.Sprintf("%s edge, %s core", next.edge.name, next.core.name), func(t *testing.T) {
-				t.Parallel()
-				testEdgeUpgrade(t, released, how.stop, next.edge, next.core)
-			})
-		}
+	eachLinkUpgrade(t, releases, func(t *testing.T, released *version, how shutdown, next linkVersions) {
+		testEdgeUpgrade(t, released, how.stop, next.edge, next.core)
 	})
 }
 

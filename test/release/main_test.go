@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/testbin"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -53,22 +52,21 @@ func buildVersions(dir string) (err error) {
 	if current.source, err = filepath.Abs("../.."); err != nil {
 		return err
 	}
-	if current.binary, err = testbin.Sluice.Build(dir); err != nil {
+	if err := current.build(dir); err != nil {
 		return err
 	}
 	for _, v := range releases {
 		if v.source, err = extract(current.source, v.commit); err != nil {
 			return err
 		}
-		if v.binary, err = v.build(dir); err != nil {
+		if err := v.build(dir); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// extract returns a directory with the files of a commit. The path is the same in every run,
-// because it is part of the key of Go's build cache.
+// extract returns a directory with the files of a commit. Later runs use it again.
 func extract(repository, commit string) (dir string, err error) {
 	if _, err := tool(repository, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
 		return "", fmt.Errorf("cannot find the released commit %.7s in the git history; use a full clone, or run 'git fetch --unshallow': %w", commit, err)
@@ -107,23 +105,6 @@ func TestMissingCommitIsExplained(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Fatalf("got %v, want an error that names the fix", err)
 	}
-}
-
-// build puts the version's binary below dir and returns its path.
-func (v *version) build(dir string) (binary string, err error) {
-	dir = filepath.Join(dir, v.name)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return "", err
-	}
-	_, err = v.goRun(fmt.Sprintf("cp -t %q", dir), "./cmd/sluice")
-	return filepath.Join(dir, "sluice"), err
-}
-
-// goRun compiles a program, and passes its path and arguments to a command. Unlike 'go build',
-// 'go run' keeps the linked program in the build cache. Flags that affect the compiler come only
-// from the environment, so that all builds share that cache.
-func (v *version) goRun(command string, args ...string) (string, error) {
-	return tool(v.source, "go", append([]string{"run", "-buildvcs=false", "-exec", command}, args...)...)
 }
 
 // command prepares the binary with an empty environment and working directory, so that the

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -37,6 +38,21 @@ func eachUpgrade(t *testing.T, some []*version, test func(t *testing.T, released
 			t.Run(how.name, func(t *testing.T) {
 				t.Parallel()
 				test(t, released, how)
+			})
+		}
+	})
+}
+
+// linkVersions are the versions at the two ends of a link.
+type linkVersions struct{ edge, core *version }
+
+// eachLinkUpgrade is eachUpgrade with a subtest for the upgrade of each end of a link, and of both.
+func eachLinkUpgrade(t *testing.T, some []*version, test func(t *testing.T, released *version, how shutdown, next linkVersions)) {
+	eachUpgrade(t, some, func(t *testing.T, released *version, how shutdown) {
+		for _, next := range []linkVersions{{current, current}, {current, released}, {released, current}} {
+			t.Run(fmt.Sprintf("%s edge, %s core", next.edge.name, next.core.name), func(t *testing.T) {
+				t.Parallel()
+				test(t, released, how, next)
 			})
 		}
 	})
@@ -138,6 +154,10 @@ func (c *core) start(v *version) {
 	})
 }
 
+func (c *core) control() endpoint {
+	return endpoint{c.t, "broker control", "unix", filepath.Join(c.data, "control-broker.sock")}
+}
+
 // awaitRoutes waits until the name server knows the topics.
 func (c *core) awaitRoutes(topics ...string) {
 	c.t.Helper()
@@ -199,7 +219,10 @@ type edgeStatus struct {
 	Lanes             []laneStatus
 	Downlinks         []struct{ State string }
 	Orphans           []struct{ Topic string }
+	Health            []problem
 }
+
+type problem struct{ Code, Subject, Cause string }
 
 type laneStatus struct {
 	Topic, State string
@@ -228,6 +251,21 @@ func (e *edge) awaitStatus(what string, reached func(edgeStatus) bool) (status e
 	return status
 }
 
+func (e *edge) awaitBacklog(messages int) {
+	e.t.Helper()
+	e.awaitStatus(fmt.Sprint("a backlog of ", messages), func(s edgeStatus) bool { return s.Backlog == messages })
+}
+
+// awaitDelivered waits until the only upstream has all messages, and checks that the edge suspects no loss or duplicate.
+func (e *edge) awaitDelivered() {
+	e.t.Helper()
+	e.awaitStatus("an empty backlog and no problem", func(s edgeStatus) bool { return s.Backlog == 0 && len(s.Health) == 0 })
+	report := decode[status.Report](e.t, e.control.call("GET /v1/status", ""))
+	if ranges := report.Upstreams[0].Sender.Ranges; len(ranges) > 0 {
+		e.t.Errorf("the edge reports the ranges %+v, want none", ranges)
+	}
+}
+
 // An endpoint is an HTTP listener of a process.
 type endpoint struct {
 	t                      *testing.T
@@ -235,13 +273,17 @@ type endpoint struct {
 }
 
 // open sends a request such as "GET /metrics". A body that ends in a newline is sent as NDJSON.
-func (e endpoint) open(request, body string) *http.Response {
+// Headers are alternating names and values.
+func (e endpoint) open(request, body string, headers ...string) *http.Response {
 	e.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	req, err := http.NewRequestWithContext(bounded(e.t), method, "http://localhost"+path, strings.NewReader(body))
 	check(e.t, err)
 	if strings.HasSuffix(body, "\n") {
 		req.Header.Set("Content-Type", "application/x-ndjson")
+	}
+	for pair := range slices.Chunk(headers, 2) {
+		req.Header.Set(pair[0], pair[1])
 	}
 	transport := http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, e.network, e.address)

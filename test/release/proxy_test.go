@@ -88,5 +88,12 @@ func rocketMQFrame(r *bufio.Reader) ([]byte, error) {
 	return frame, err
 }
 
+// anyBytes suits every protocol, but no marker.
+func anyBytes(r *bufio.Reader) ([]byte, error) {
+	chunk := make([]byte, r.Size())
+	n, err := r.Read(chunk)
+	return chunk[:n], err
+}
+
 // natsLine suits messages whose body is one line, which then ends the message.
 func natsLine(r *bufio.Reader) ([]byte, error) { return r.ReadBytes('\n') }

@@ -14,10 +14,11 @@ import (
 var releases = []*version{
 	release("e2f743b6f8f2b5cb8aeeb4648dd92ad9a0707621"),
 	release("72ff3343e968bab6e127cbe0721bb7d789afafe0"),
+	release("f62e4ffe3527e0670140dd99fa3e77d3dfd9662d"),
 }
 
 // The names of the releases that tests refer to.
-const firstRelease, secondRelease = "e2f743b", "72ff334"
+const firstRelease, secondRelease, thirdRelease = "e2f743b", "72ff334", "f62e4ff"
 
 // current is the working tree.
 var current = &version{name: "current"}
@@ -28,9 +29,9 @@ type version struct {
 	source, binary string
 
 	exports struct { // see exportData
-		once sync.Once
-		list string
-		err  error
+		once  sync.Once
+		files map[string]string
+		err   error
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 // A running edge would take three minutes to become quiet.
 const quietEdge = `{"saved_at":"2026-01-01T00:00:00Z","edges":[{"id":"quiet","address":"127.0.0.1","state":"quiet",
 "silent_ns":3600000000000,"report_age_ns":3600000000000,"version":"1.0.0","forwarding":"online","budget_low":true,
-"backlog":1,"oldest_age_ns":1000000000,"gaps":1,"dead_letters":1,"interval_ns":60000000000}]}`
+"backlog":1,"oldest_age_ns":1000000000,"gaps":1,"dead_letters":1,"undelivered":1,"loss_age_ns":3600000000000,"interval_ns":60000000000}]}`
 
 // prepareAdminListeners configures the core before its start, and returns the flags for the edge.
 func (s *scenario) prepareAdminListeners() (edgeFlags []string) {

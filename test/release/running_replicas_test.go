@@ -73,8 +73,8 @@ func (s *scenario) operateAutomaticGroup() {
 	})
 }
 
-// incidental matches the fields that a healthy group has only after a connection has failed.
-var incidental = regexp.MustCompile(`\.(problem|reason|problems\[\]|warnings|warnings\[\])$`)
+// incidental matches the fields and series that a healthy group has only after a connection has failed.
+var incidental = regexp.MustCompile(`\.(problem|reason|problems\[\]|warnings|warnings\[\]|health\[\].*)$| sluice_problems\b`)
 
 // recordHealthy runs steps on a healthy group, and drops the fields that depend on its history.
 func (s *scenario) recordHealthy(steps func()) {

@@ -35,6 +35,9 @@ func TestRunningProcess(t *testing.T) {
 			s.operateManualPair()
 			s.operateAutomaticGroup()
 		}
+		if v.includes(thirdRelease) {
+			s.operateGateway()
+		}
 		if v != current {
 			s.checkComplete()
 		}
@@ -45,7 +48,7 @@ func TestRunningProcess(t *testing.T) {
 // checkComplete checks the scenario against the metrics and routes of its release.
 func (s *scenario) checkComplete() {
 	for _, name := range releasedMetrics(s.t, s.version) {
-		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller"}, func(listener string) bool {
+		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller", "gateway"}, func(listener string) bool {
 			return s.seen[listener+" metric sluice_"+name] != ""
 		}) {
 			s.t.Errorf("the scenario does not produce the metric sluice_%s", name)
@@ -126,6 +129,7 @@ func (s *scenario) produceAndConsume() {
 	s.record(s.edge.http, http.StatusOK, messages+"?id=first&key=k&tag=t&ordering_key=pump&property.site=north", "text")
 	s.record(s.edge.http, http.StatusOK, messages, `{"body_base64":"AP8="}`+"\n")
 	s.record(s.edge.http, http.StatusBadRequest, messages, "not JSON\n")
+	s.request(s.edge.http, http.StatusMethodNotAllowed, "OPTIONS /v1/topics/readings/messages", "") // only for sidecars; see TestHTTPCursorUpgrade
 
 	s.requests = append(s.requests, events)
 	resp := s.edge.http.open(events, "")
@@ -213,7 +217,7 @@ func (s *scenario) operate() {
 		s.record(control, http.StatusOK, "POST /v1/upstreams/replay", `{"upstream":"core","topic":"orders","since":"2100-01-01T00:00:00Z"}`)
 	}
 
-	control = endpoint{s.t, "broker control", "unix", filepath.Join(s.core.data, "control-broker.sock")}
+	control = s.core.control()
 	s.record(control, http.StatusOK, "POST /v1/config/diff", "{}")
 	s.record(control, http.StatusOK, "POST /v1/reload", "{}")
 }

@@ -54,7 +54,7 @@ func releasedGoFiles(t *testing.T, released *version, dirs ...string) []string {
 func releasedExamples(t *testing.T, released *version) []string {
 	files, err := filepath.Glob(filepath.Join(released.source, "configs/examples/*.yaml"))
 	check(t, err)
-	files = append(requireAtLeast(t, released, atLeast{6, 13}, files), filepath.Join(released.source, "systemd/sluice.yaml"))
+	files = append(requireAtLeast(t, released, atLeast{6, 13, 16}, files), filepath.Join(released.source, "systemd/sluice.yaml"))
 	if !released.includes(secondRelease) {
 		return append(files, filepath.Join(released.source, "configs/default.yaml"))
 	}
@@ -97,6 +97,9 @@ func releasedMetrics(t *testing.T, released *version) []string {
 	}
 	// These sources compose names from parts. Their own tests check that the guides list them all.
 	const row = "(?m)^\\| `sluice_(\\w+)`"
+	if released.includes(thirdRelease) {
+		return requireAtLeast(t, released, atLeast{170}, submatches(readFile(t, released.source, "docs/reference/metrics.md"), row))
+	}
 	guide := readFile(t, released.source, "docs", "MONITORING.md")
 	names := submatches(guide, row)
 	for _, name := range submatches(section(guide, "### Stores"), row) {

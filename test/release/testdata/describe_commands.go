@@ -10,10 +10,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestCommandsAndFlags compiles this file into cmd/sluice of each version. It reaches the command
+// This file is added to cmd/sluice of each version, for TestCommandsAndFlags. It reaches the command
 // tree without using any name of that package: cobra adds global flags to every command, and passes
 // the running command to a flag's completion function.
 func init() {
+	if os.Getenv("DESCRIBE_COMMANDS") == "" {
+		return
+	}
 	pflag.String("describe", "", "")
 	var owner cobra.Command
 	owner.Flags().AddFlag(pflag.Lookup("describe"))

@@ -1,0 +1,79 @@
+//go:build release
+
+package release
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// goTool runs a go command that compiles the version. All such commands have the same flags, so a package is
+// compiled once. Those of the dependencies and the working tree are the product's, so they are in the build cache.
+func (v *version) goTool(command string, args ...string) (string, error) {
+	// What only these tests use runs for seconds, and optimizing it takes longer than it saves.
+	unoptimized := module + "/..."
+	if v == current {
+		unoptimized = module + "/cmd/sluice"
+	}
+	return tool(v.source, "env", slices.Concat([]string{
+		"CGO_ENABLED=0", "go", command, "-trimpath", "-buildvcs=false", "-tags=grpcnotrace",
+		"-gcflags=" + unoptimized + "=-N -l -dwarf=false -c=1",
+	}, args)...)
+}
+
+// build puts the version's binary below dir, with the added file of TestCommandsAndFlags.
+func (v *version) build(dir string) error {
+	dir = filepath.Join(dir, v.name)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {
+		"cmd/sluice/describe_commands.go": testdata("describe_commands.go"),
+	}})
+	if err != nil {
+		return err
+	}
+	overlayFile := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(overlayFile, overlay, 0o600); err != nil {
+		return err
+	}
+	v.binary = filepath.Join(dir, "sluice")
+	// Unlike 'go build', 'go run' keeps the linked program in the build cache.
+	_, err = v.goTool("run", "-overlay", overlayFile, "-exec", fmt.Sprintf("cp -t %q", dir), "./cmd/sluice")
+	return err
+}
+
+// testOnlyPackage is exported for the tests of other packages, and outside the promises.
+const testOnlyPackage = module + "/cmd/nodetest"
+
+// exportData maps each importable package to the compiler's export file.
+func exportData(t *testing.T, v *version) map[string]string {
+	v.exports.once.Do(func() { v.exports.files, v.exports.err = v.listExports() })
+	check(t, v.exports.err)
+	if v.exports.files[module+"/client"] == "" {
+		t.Fatalf("the package list lacks the client: %v", v.exports.files)
+	}
+	return v.exports.files
+}
+
+func (v *version) listExports() (map[string]string, error) {
+	all, err := v.goTool("list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
+	if err != nil {
+		return nil, err
+	}
+	importable := slices.DeleteFunc(strings.Fields(all), func(path string) bool {
+		return strings.Contains(path+"/", "/internal/") || path == testOnlyPackage
+	})
+	list, err := v.goTool("list", append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, importable...)...)
+	files := map[string]string{}
+	for line := range strings.Lines(list) {
+		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		files[path] = file
+	}
+	return files, err
+}

@@ -1,0 +1,92 @@
+//go:build release
+
+package release
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/sluicemq/sluice/internal/kafkatest"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// In these tests an upstream has messages that a released sidecar counts as unacknowledged. Only the cursor at the
+// upstream keeps the next version from sending them again.
+
+func TestKafkaCursorUpgrade(t *testing.T) {
+	t.Parallel()
+	eachUpgrade(t, since(thirdRelease), func(t *testing.T, released *version, how shutdown) {
+		kafka := kafkatest.Start(t, sockets.OrSystem(nil), kafkatest.Options{ID: "hub", Topics: []string{"readings"}})
+		e := newForwardingEdge(t, "kafka", kafka.URL())
+		forwarded, unacknowledged, backlog := numbered("forwarded", 10), numbered("unacknowledged", 10), numbered("backlog", 10)
+		e.start(released)
+		e.post("readings", forwarded...)
+		e.awaitBacklog(0)
+
+		// The next transaction commits, and the sidecar can neither learn that nor read its cursor.
+		failures := map[kmsg.Key]int16{kmsg.EndTxn: kerr.RequestTimedOut.Code, kmsg.InitProducerID: kerr.RequestTimedOut.Code}
+		kafka.SetHook(func(key kmsg.Key, _ string) int16 { return failures[key] })
+		e.post("readings", unacknowledged...)
+		await(t, "an unacknowledged record", func() bool { return len(kafka.Records("readings")) > len(forwarded) })
+		e.post("readings", backlog...)
+		e.awaitBacklog(len(unacknowledged) + len(backlog))
+		how.stop(e.Child)
+
+		kafka.SetHook(nil)
+		e.start(current)
+		e.post("readings", "after")
+		e.awaitDelivered()
+		var got []string
+		records := kafka.Records("readings")
+		for _, r := range records {
+			got = append(got, string(r.Value))
+			if r.Partition != records[0].Partition {
+				t.Fatalf("the ordering key is in the partitions %d and %d", records[0].Partition, r.Partition)
+			}
+		}
+		if want := slices.Concat(forwarded, unacknowledged, backlog, []string{"after"}); !slices.Equal(got, want) {
+			t.Errorf("Kafka has %.16q, want %.16q", got, want)
+		}
+	})
+}
+
+func TestHTTPCursorUpgrade(t *testing.T) {
+	t.Parallel()
+	eachLinkUpgrade(t, since(thirdRelease), func(t *testing.T, released *version, how shutdown, next linkVersions) {
+		hub := newEdge(t, "")
+		hub.start(released)
+		link := startProxy(t, hub.http.address, anyBytes, "")
+		e := newForwardingEdge(t, "http", "http://"+link.address+"/v1/topics/{topic}/messages")
+		forwarded, unacknowledged, backlog := numbered("forwarded", 10), numbered("unacknowledged", 10), numbered("backlog", 10)
+		e.start(released)
+		e.post("readings", forwarded...)
+		e.awaitBacklog(0)
+
+		link.dropResponses.Store(true)
+		e.post("readings", unacknowledged...)
+		connect(t, hub.rocketmq, admin).expect("readings", slices.Concat(forwarded, unacknowledged[:1])...)
+		how.stop(hub.Child)
+		e.post("readings", backlog...)
+		e.awaitBacklog(len(unacknowledged) + len(backlog))
+		how.stop(e.Child)
+
+		link.dropResponses.Store(false)
+		hub.start(next.core)
+		e.start(next.edge)
+		e.post("readings", "after")
+		connect(t, hub.rocketmq, admin).expect("readings", slices.Concat(forwarded, unacknowledged, backlog, []string{"after"})...)
+		e.awaitDelivered()
+	})
+}
+
+// newForwardingEdge returns an edge that forwards the topic readings.
+func newForwardingEdge(t *testing.T, kind, url string) *edge {
+	return newEdge(t, fmt.Sprintf(`
+  upstreams: {hub: {kind: %s, url: %q, timeout: 1m, backoff: {min: 50ms, max: 1s}}}
+  lanes: [{topics: [readings], upstream: hub}]
+`, kind, url))
+}
