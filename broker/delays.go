@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -30,7 +31,7 @@ func (d *delays) routes() remoting.Table {
 		protocol.GetAllDelayOffset:  {Handler: d.levels, Limit: adminLimit},
 		protocol.GetTimerCheckPoint: {Handler: d.checkPoint, Limit: adminLimit},
 		protocol.GetTimerMetrics:    {Handler: d.metrics, Limit: adminLimit},
-		protocol.RecallMessage:      {Handler: d.recall, Limit: recallLimit},
+		protocol.RecallMessage:      {Handler: handler.WithHeader(d.recall), Limit: recallLimit},
 	}
 }
 
@@ -55,13 +56,9 @@ func (d *delays) metrics(context.Context, *remoting.Conn, *protocol.Command) (*p
 }
 
 // recall answers 370: it takes a message back that waits for its time.
-func (d *delays) recall(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.RecallMessageRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (d *delays) recall(ctx context.Context, c *remoting.Conn, _ *protocol.Command, h *protocol.RecallMessageRequest) (*protocol.Command, error) {
 	answer := &protocol.RecallMessageResponse{Region: defaultRegion}
-	handle, err := d.checkRecall(&h)
+	handle, err := d.checkRecall(h)
 	if err == nil {
 		answer.MsgID, err = handle.UniqueKey, d.recallHandle(ctx, c, handle)
 	}

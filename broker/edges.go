@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -45,7 +46,7 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

@@ -6,6 +6,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -24,10 +25,7 @@ func (a *groupAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.C
 	if err := protocol.UnmarshalRequest(req.Body, &config); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
 	}
-	if err := a.groups.Update(config); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(a.groups.Update(config))
 }
 
 // updateAll answers 225: all of the groups, or none.
@@ -36,18 +34,11 @@ func (a *groupAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 	if err := protocol.UnmarshalRequest(req.Body, &list); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
 	}
-	if err := a.groups.Update(list.GroupConfigList...); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(a.groups.Update(list.GroupConfigList...))
 }
 
 // all answers 201: the table, or a page of it.
-func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetAllSubscriptionGroupRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
 	table := a.groups.Snapshot()
 	return protocol.NewJSONResponse(
 		&protocol.GetAllSubscriptionGroupResponse{TotalGroupNum: protocol.Some(int32(len(table.Groups)))},
@@ -57,11 +48,7 @@ func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		})
 }
 
-func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.DeleteSubscriptionGroupRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.DeleteSubscriptionGroupRequest) (*protocol.Command, error) {
 	existed, err := a.groups.Delete(h.GroupName)
 	if err != nil {
 		return nil, err
@@ -85,14 +72,10 @@ func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, req *protocol
 			return nil, err
 		}
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
-func (a *groupAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetSubscriptionGroupConfigRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *groupAdmin) config(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
 	group, ok := a.groups.Get(h.Group)
 	if !ok {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "No group in this broker. group: %s", h.Group)

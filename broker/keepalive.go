@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -17,7 +18,7 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	if p.lander != nil {
 		p.lander.edges.KeepAlive(string(edge), edgePeer(c, req))
 	}
-	resp := protocol.NewResponse(protocol.Success, "", nil, nil)
+	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")
 	return resp, nil
 }

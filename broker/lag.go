@@ -26,11 +26,7 @@ type lag struct {
 }
 
 // reach answers 202.
-func (l *lag) reach(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.TopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) reach(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
@@ -47,13 +43,9 @@ func (l *lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {
 }
 
 // ofGroup answers 208. A group that is not known has read nothing, which is no error.
-func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetConsumeStatsRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.GetConsumeStatsRequest) (*protocol.Command, error) {
 	total := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-	for _, name := range l.asked(&h) {
+	for _, name := range l.asked(h) {
 		if h.TopicList != "" { // these no rule has been asked about
 			if err := l.mayRead(conn, req, []byte(name)); err != nil {
 				return nil, err
@@ -108,11 +100,7 @@ func (l *lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group strin
 const maxLagQueues = 80_000
 
 // ofAll answers 317.
-func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetBrokerConsumeStatsRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetBrokerConsumeStatsRequest) (*protocol.Command, error) {
 	list := protocol.ConsumeStatsList{BrokerAddr: l.address()}
 	read, queues := l.store.Offsets.TopicsByGroup(), 0
 	for _, group := range slices.Sorted(maps.Keys(l.store.Groups.Snapshot().Groups)) {
@@ -140,11 +128,7 @@ func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 
 // times answers 303: when the messages of a topic were stored, and how old the one is
 // that the group is to read next.
-func (l *lag) times(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GroupTopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) times(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
@@ -178,11 +162,7 @@ func timeText(ms int64) string {
 
 // smallest answers 308: for each queue the smallest offset that any group has committed,
 // and the largest number there is where the group to compare with is behind all others.
-func (l *lag) smallest(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.QueryCorrectionOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) smallest(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryCorrectionOffsetRequest) (*protocol.Command, error) {
 	left := strings.Split(h.FilterGroups, ",")
 	slices.Sort(left)
 	smallest := map[int32]int64{}
@@ -206,11 +186,7 @@ func (l *lag) smallest(_ context.Context, _ *remoting.Conn, req *protocol.Comman
 }
 
 // counted answers 315.
-func (l *lag) counted(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ViewBrokerStatsDataRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lag) counted(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ViewBrokerStatsDataRequest) (*protocol.Command, error) {
 	sum, ok := l.store.Stats.Lookup(h.StatsName, h.StatsKey)
 	if !ok { // the exporter knows this text
 		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", h.StatsName, h.StatsKey)

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -33,9 +34,9 @@ func (l *lander) routes() remoting.Table {
 		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker()}
 	}}
 	return remoting.Table{
-		protocol.OpenLanding:  {Handler: l.open},
+		protocol.OpenLanding:  {Handler: handler.WithHeader(l.open)},
 		protocol.LandMessages: {Stream: streams},
-		protocol.TallyLanded:  {Handler: l.tally, Limit: 8},
+		protocol.TallyLanded:  {Handler: handler.WithHeader(l.tally), Limit: 8},
 	}
 }
 
@@ -55,12 +56,8 @@ func cursorOf(c *remoting.Conn, req *protocol.Command, h *protocol.OpenLandingRe
 	return landing.IDOf(user, h.Edge, h.Source), nil
 }
 
-func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.OpenLandingRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
-	id, err := cursorOf(c, req, &h)
+func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.OpenLandingRequest) (*protocol.Command, error) {
+	id, err := cursorOf(c, req, h)
 	if err != nil {
 		return nil, err
 	}
@@ -85,16 +82,12 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	return protocol.NewResponse(protocol.Success, "", &claim, nil), nil
 }
 
-func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.TallyLandedRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.TallyLandedRequest) (*protocol.Command, error) {
 	id, err := cursorOf(c, req, &h.OpenLandingRequest)
 	if err != nil {
 		return nil, err
 	}
-	found, err := l.cursors.Tally(ctx, id, &h)
+	found, err := l.cursors.Tally(ctx, id, h)
 	if err != nil {
 		return nil, err
 	}

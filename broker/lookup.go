@@ -39,11 +39,7 @@ func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command
 }
 
 // byKey answers 12.
-func (l *lookup) byKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.QueryMessageRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lookup) byKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.QueryMessageRequest) (*protocol.Command, error) {
 	q := spool.KeyQuery{
 		Topic: h.Topic, Key: h.Key, Begin: h.BeginTimestamp, End: h.EndTimestamp, Max: int(h.MaxNum),
 	}
@@ -85,11 +81,7 @@ func permitted(permit *access.Permit, records []byte) (allowed []byte) {
 }
 
 // byOffset answers 33.
-func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ViewMessageRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ViewMessageRequest) (*protocol.Command, error) {
 	record, err := query.RecordAt(l.store.Spool, h.Offset)
 	if err == nil {
 		err = mayReadRecord(l.access, conn, req, record)

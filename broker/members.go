@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -109,21 +110,13 @@ func (m *membership) haveTables(groups []string) bool {
 }
 
 // unregister answers 35.
-func (m *membership) unregister(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.UnregisterClientRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (m *membership) unregister(_ context.Context, c *remoting.Conn, _ *protocol.Command, h *protocol.UnregisterClientRequest) (*protocol.Command, error) {
 	m.clients.Unregister(c, h.ProducerGroup, h.ConsumerGroup)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // list answers 38.
-func (m *membership) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetConsumerListByGroupRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (m *membership) list(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetConsumerListByGroupRequest) (*protocol.Command, error) {
 	members, difference := m.clients.Members(h.ConsumerGroup), ""
 	if topic, ok := req.Fields.Get(protocol.FieldSubscribersOf); ok {
 		members, difference = m.clients.Subscribers(h.ConsumerGroup, string(topic))
@@ -149,15 +142,11 @@ func (m *membership) check(_ context.Context, _ *remoting.Conn, req *protocol.Co
 			return nil, err
 		}
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // consumers answers 203. Tools take code 206 for a group that has no consumer now.
-func (m *membership) consumers(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ConsumerGroupRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (m *membership) consumers(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ConsumerGroupRequest) (*protocol.Command, error) {
 	connected, ok := m.clients.Consumers(h.ConsumerGroup)
 	if !ok {
 		return nil, protocol.Errorf(protocol.ConsumerNotOnline, "the consumer group[%s] not online", h.ConsumerGroup)
@@ -167,11 +156,7 @@ func (m *membership) consumers(_ context.Context, _ *remoting.Conn, req *protoco
 }
 
 // producers answers 204.
-func (m *membership) producers(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ProducerGroupRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (m *membership) producers(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ProducerGroupRequest) (*protocol.Command, error) {
 	connected := m.clients.Producers(h.ProducerGroup)
 	if len(connected) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "the producer group[%s] not exist", h.ProducerGroup)

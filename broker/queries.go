@@ -48,11 +48,7 @@ func offsetAnswer(offset int64) (*protocol.Command, error) {
 // message is still at hand begins at 0: a message that arrives while a new
 // consumer starts would else fall between its two questions. When the offsets were lost, a group
 // begins again at the oldest message.
-func (p *positions) committed(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.QueryConsumerOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) committed(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
 	if offset, ok := p.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID); ok {
 		return offsetAnswer(offset)
 	}
@@ -84,11 +80,7 @@ func (p *positions) atHand(queue *spool.Queue) bool {
 }
 
 // commit answers 15.
-func (p *positions) commit(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.UpdateConsumerOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) commit(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.UpdateConsumerOffsetRequest) (*protocol.Command, error) {
 	if !p.groups.Admits(h.ConsumerGroup) {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "Group %s not exist!", h.ConsumerGroup)
 	}
@@ -122,11 +114,7 @@ func (p *positions) all(context.Context, *remoting.Conn, *protocol.Command) (*pr
 }
 
 // byTime answers 29.
-func (p *positions) byTime(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.SearchOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) byTime(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.SearchOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -139,11 +127,7 @@ func (p *positions) byTime(_ context.Context, _ *remoting.Conn, req *protocol.Co
 }
 
 // last answers 30.
-func (p *positions) last(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetMaxOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) last(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetMaxOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -156,11 +140,7 @@ func (p *positions) last(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 }
 
 // first answers 31.
-func (p *positions) first(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetMinOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) first(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetMinOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -169,11 +149,7 @@ func (p *positions) first(_ context.Context, _ *remoting.Conn, req *protocol.Com
 }
 
 // earliest answers 32.
-func (p *positions) earliest(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetEarliestMsgStoreTimeRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (p *positions) earliest(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetEarliestMsgStoreTimeRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err

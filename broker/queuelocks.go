@@ -6,6 +6,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -75,7 +76,7 @@ func (l *queueLocks) unlock(_ context.Context, _ *remoting.Conn, req *protocol.C
 		queues[i] = locks.Queue{Topic: q.Topic, ID: q.QueueID}
 	}
 	l.locks.UnlockAll(body.ConsumerGroup, body.ClientID, queues)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // maxClientID is far beyond the ids of real clients (address, process and instance).

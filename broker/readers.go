@@ -17,31 +17,19 @@ type readers struct {
 }
 
 // ofTopic answers 300: groups that subscribe to a topic now or have read it.
-func (r *readers) ofTopic(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.TopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *readers) ofTopic(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	return protocol.NewJSONResponse(nil, protocol.GroupList{GroupList: r.store.GroupsOf(h.Topic)})
 }
 
 // topics answers 343: what a group has read.
-func (r *readers) topics(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.QueryTopicsByConsumerRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *readers) topics(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryTopicsByConsumerRequest) (*protocol.Command, error) {
 	list := r.store.Offsets.Topics(h.Group)
 	slices.Sort(list)
 	return protocol.NewJSONResponse(nil, protocol.TopicList{TopicList: list, BrokerAddr: r.address()})
 }
 
 // subscription answers 345.
-func (r *readers) subscription(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GroupTopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *readers) subscription(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
 	body := protocol.QuerySubscriptionBody{Group: h.Group, Topic: h.Topic}
 	body.SubscriptionData, _ = r.store.Clients.Subscription(h.Group, h.Topic)
 	return protocol.NewJSONResponse(nil, body)
@@ -49,11 +37,7 @@ func (r *readers) subscription(_ context.Context, _ *remoting.Conn, req *protoco
 
 // forbid answers 353: it sets whether a group may read a topic, when the request says so,
 // and tells how it is.
-func (r *readers) forbid(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.UpdateGroupForbiddenRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *readers) forbid(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.UpdateGroupForbiddenRequest) (*protocol.Command, error) {
 	if h.Readable.Present {
 		if err := r.store.Groups.Forbid(h.Group, h.Topic, !h.Readable.Value); err != nil {
 			return nil, err
@@ -68,11 +52,7 @@ func (r *readers) forbid(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 const maxEntries = 10_000
 
 // entries answers 321: a consume queue as it is.
-func (r *readers) entries(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.QueryConsumeQueueRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *readers) entries(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumeQueueRequest) (*protocol.Command, error) {
 	q := r.store.Spool.LookupQueue([]byte(h.Topic), h.QueueID)
 	if q == nil || q.Max() == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "%d@%s is not exist!", h.QueueID, h.Topic)

@@ -44,21 +44,13 @@ type relay struct {
 }
 
 // runningInfo answers 307: how a consumer is doing.
-func (r *relay) runningInfo(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetConsumerRunningInfoRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
-	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.GetConsumerRunningInfo, &h, nil))
+func (r *relay) runningInfo(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerRunningInfoRequest) (*protocol.Command, error) {
+	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.GetConsumerRunningInfo, h, nil))
 }
 
 // consume answers 309: a consumer is given one stored message, and says what came
 // of it.
-func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ConsumeMessageDirectlyRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ConsumeMessageDirectlyRequest) (*protocol.Command, error) {
 	_, offset, err := message.ParseOffsetID(h.MsgID)
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "msgId: %v", err)
@@ -83,7 +75,7 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 	if group, ok := r.groups.Get(h.ConsumerGroup); ok {
 		h.GroupSysFlag = protocol.Some(group.GroupSysFlag)
 	}
-	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, &h, record))
+	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, h, record))
 }
 
 func (r *relay) mayConsume(c clients.Conn, group string, record []byte) bool {
@@ -112,11 +104,7 @@ func (r *relay) ask(ctx context.Context, group, client string, req *protocol.Com
 
 // status answers 223: the offsets that each consumer of a group, or the one that is
 // named, has in a topic. Those that do not answer are left out.
-func (r *relay) status(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetConsumerStatusRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *relay) status(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerStatusRequest) (*protocol.Command, error) {
 	members := r.clients.Connected(h.Group)
 	if len(members) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "No Any Consumer online in the consumer group: [%s]", h.Group)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -153,7 +154,7 @@ func TestSilentConsumerCostsAnOperatorTenSeconds(t *testing.T) {
 		}
 		r := &relay{clients: table, log: slog.New(slog.DiscardHandler)}
 		request := protocol.NewRequest(protocol.GetConsumerRunningInfo, &protocol.GetConsumerRunningInfoRequest{ConsumerGroup: "g", ClientID: "c"}, nil)
-		_, err = r.runningInfo(context.Background(), nil, request)
+		_, err = handler.WithHeader(r.runningInfo)(context.Background(), nil, request)
 		if e := protocol.AsError(err); e == nil || e.Code != protocol.ConsumeMsgTimeout {
 			t.Errorf("error %v, want code 207", err)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -34,11 +35,7 @@ type resetter struct {
 }
 
 // reset answers 222.
-func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ResetOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ResetOffsetRequest) (*protocol.Command, error) {
 	topic, ok := r.topics.Get(h.Topic)
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "Topic %s does not exist", h.Topic)
@@ -46,7 +43,7 @@ func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	if _, ok := r.groups.Get(h.Group); !ok {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "Group %s does not exist", h.Group)
 	}
-	targets, err := r.targets(topic, &h)
+	targets, err := r.targets(topic, h)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +52,7 @@ func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	if here {
 		err = r.set(h.Group, map[string]map[int32]int64{topic.Name: targets})
 	} else {
-		err = r.tell(&h, targets, req.Language)
+		err = r.tell(h, targets, req.Language)
 	}
 	if err != nil {
 		return nil, err
@@ -180,11 +177,7 @@ func (r *resetter) pushBody(topic string, targets map[int32]int64, asker protoco
 }
 
 // clone answers 314: one group goes on where another is.
-func (r *resetter) clone(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.CloneGroupOffsetRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *resetter) clone(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CloneGroupOffsetRequest) (*protocol.Command, error) {
 	group, err := r.groups.Ensure(h.DestGroup)
 	if err != nil {
 		return nil, err
@@ -201,8 +194,5 @@ func (r *resetter) clone(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		}
 		targets[topic.Name] = r.offsets.Queues(topic.Name, h.SrcGroup)
 	}
-	if err := r.set(group.Name, targets); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(r.set(group.Name, targets))
 }

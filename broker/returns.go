@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -37,11 +38,7 @@ type returns struct {
 
 // sendBack answers 36. When it says yes, the copy is durable; the consumer then passes the
 // message. A consumer that hears nothing sends it back again, and it comes twice.
-func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ConsumerSendMsgBackRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ConsumerSendMsgBackRequest) (*protocol.Command, error) {
 	group, err := r.groups.Ensure(h.Group)
 	if err != nil {
 		return nil, err
@@ -50,7 +47,7 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 		return nil, protocol.Errorf(protocol.NoPermission, "the broker sending message is forbidden")
 	}
 	if group.RetryQueueNums <= 0 { // the group wants no message twice
-		return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+		return handler.Success(), nil
 	}
 	topic, err := r.topics.Ensure(retryTopic(group.Name, group.RetryQueueNums, h.UnitMode))
 	if err != nil {
@@ -63,7 +60,7 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 	if err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", h.Offset, err)
 	}
-	if err := checkOrigin(req, &h, &failed); err != nil {
+	if err := checkOrigin(req, h, &failed); err != nil {
 		return nil, err
 	}
 	if err := r.access.MayReadMessage(conn, req, []byte(failed.Topic), failed.Properties); err != nil {
@@ -82,7 +79,7 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 		from = failed.Topic
 	}
 	r.stats.Group(from, group.Name).SentBack.Add(1, int64(len(failed.Body)), 1)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // checkOrigin returns an error unless m is the message that a send-back describes. A store that has lost messages

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -70,7 +71,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.SendReplyMessage:       {Handler: p.replier.reply, Limit: maxReplies},
 		protocol.SendReplyMessageV2:     {Handler: p.replier.reply, Limit: maxReplies},
 
-		protocol.ConsumerSendMsgBack: {Handler: p.returns.sendBack},
+		protocol.ConsumerSendMsgBack: {Handler: handler.WithHeader(p.returns.sendBack)},
 		protocol.LockBatchMQ:         {Handler: p.locks.lock},
 		protocol.UnlockBatchMQ:       {Handler: p.locks.unlock},
 
@@ -87,58 +88,58 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.SetMessageRequestMode:    {Handler: p.modes.Set, Limit: adminLimit},
 		protocol.GetAllMessageRequestMode: {Handler: p.modes.All, Limit: adminLimit},
 
-		protocol.QueryConsumerOffset:     {Handler: p.positions.committed, Inline: true},
-		protocol.UpdateConsumerOffset:    {Handler: p.positions.commit, Inline: true},
-		protocol.GetMaxOffset:            {Handler: p.positions.last, Inline: true},
-		protocol.GetMinOffset:            {Handler: p.positions.first, Inline: true},
-		protocol.SearchOffsetByTimestamp: {Handler: p.positions.byTime, Limit: adminLimit},
-		protocol.GetEarliestMsgStoreTime: {Handler: p.positions.earliest, Limit: adminLimit},
+		protocol.QueryConsumerOffset:     {Handler: handler.WithHeader(p.positions.committed), Inline: true},
+		protocol.UpdateConsumerOffset:    {Handler: handler.WithHeader(p.positions.commit), Inline: true},
+		protocol.GetMaxOffset:            {Handler: handler.WithHeader(p.positions.last), Inline: true},
+		protocol.GetMinOffset:            {Handler: handler.WithHeader(p.positions.first), Inline: true},
+		protocol.SearchOffsetByTimestamp: {Handler: handler.WithHeader(p.positions.byTime), Limit: adminLimit},
+		protocol.GetEarliestMsgStoreTime: {Handler: handler.WithHeader(p.positions.earliest), Limit: adminLimit},
 
 		protocol.GetAllConsumerOffset: {Handler: p.positions.all, Limit: adminLimit},
 
-		protocol.QueryMessage:    {Handler: p.lookup.byKey, Limit: adminLimit},
-		protocol.ViewMessageByID: {Handler: p.lookup.byOffset, Limit: adminLimit},
+		protocol.QueryMessage:    {Handler: handler.WithHeader(p.lookup.byKey), Limit: adminLimit},
+		protocol.ViewMessageByID: {Handler: handler.WithHeader(p.lookup.byOffset), Limit: adminLimit},
 
 		protocol.Heartbeat:              {Handler: p.heartbeat},
-		protocol.UnregisterClient:       {Handler: p.members.unregister},
-		protocol.GetConsumerListByGroup: {Handler: p.members.list, Inline: true},
+		protocol.UnregisterClient:       {Handler: handler.WithHeader(p.members.unregister)},
+		protocol.GetConsumerListByGroup: {Handler: handler.WithHeader(p.members.list), Inline: true},
 		protocol.CheckClientConfig:      {Handler: p.members.check, Inline: true},
 
-		protocol.GetConsumerConnectionList:       {Handler: p.members.consumers, Limit: adminLimit},
-		protocol.GetProducerConnectionList:       {Handler: p.members.producers, Limit: adminLimit},
+		protocol.GetConsumerConnectionList:       {Handler: handler.WithHeader(p.members.consumers), Limit: adminLimit},
+		protocol.GetProducerConnectionList:       {Handler: handler.WithHeader(p.members.producers), Limit: adminLimit},
 		protocol.GetAllProducerInfo:              {Handler: p.members.allProducers, Limit: adminLimit},
-		protocol.GetConsumerRunningInfo:          {Handler: p.relay.runningInfo, Limit: adminLimit},
-		protocol.ConsumeMessageDirectly:          {Handler: p.relay.consume, Limit: adminLimit},
-		protocol.InvokeBrokerToGetConsumerStatus: {Handler: p.relay.status, Limit: adminLimit},
+		protocol.GetConsumerRunningInfo:          {Handler: handler.WithHeader(p.relay.runningInfo), Limit: adminLimit},
+		protocol.ConsumeMessageDirectly:          {Handler: handler.WithHeader(p.relay.consume), Limit: adminLimit},
+		protocol.InvokeBrokerToGetConsumerStatus: {Handler: handler.WithHeader(p.relay.status), Limit: adminLimit},
 
-		protocol.UpdateAndCreateTopic:         {Handler: p.topics.update, Limit: adminLimit},
+		protocol.UpdateAndCreateTopic:         {Handler: handler.WithHeader(p.topics.update), Limit: adminLimit},
 		protocol.UpdateAndCreateTopicList:     {Handler: p.topics.updateAll, Limit: adminLimit},
-		protocol.DeleteTopicInBroker:          {Handler: p.topics.remove, Limit: adminLimit},
-		protocol.GetAllTopicConfig:            {Handler: p.topics.all, Limit: adminLimit},
-		protocol.GetTopicConfig:               {Handler: p.topics.config, Limit: adminLimit},
+		protocol.DeleteTopicInBroker:          {Handler: handler.WithHeader(p.topics.remove), Limit: adminLimit},
+		protocol.GetAllTopicConfig:            {Handler: handler.WithHeader(p.topics.all), Limit: adminLimit},
+		protocol.GetTopicConfig:               {Handler: handler.WithHeader(p.topics.config), Limit: adminLimit},
 		protocol.GetSystemTopicListFromBroker: {Handler: p.topics.system, Limit: adminLimit},
 
 		protocol.UpdateAndCreateSubscriptionGroup:     {Handler: p.groups.update, Limit: adminLimit},
 		protocol.UpdateAndCreateSubscriptionGroupList: {Handler: p.groups.updateAll, Limit: adminLimit},
-		protocol.GetAllSubscriptionGroupConfig:        {Handler: p.groups.all, Limit: adminLimit},
-		protocol.DeleteSubscriptionGroup:              {Handler: p.groups.remove, Limit: adminLimit},
-		protocol.GetSubscriptionGroupConfig:           {Handler: p.groups.config, Limit: adminLimit},
+		protocol.GetAllSubscriptionGroupConfig:        {Handler: handler.WithHeader(p.groups.all), Limit: adminLimit},
+		protocol.DeleteSubscriptionGroup:              {Handler: handler.WithHeader(p.groups.remove), Limit: adminLimit},
+		protocol.GetSubscriptionGroupConfig:           {Handler: handler.WithHeader(p.groups.config), Limit: adminLimit},
 
-		protocol.GetTopicStatsInfo:     {Handler: p.lag.reach, Limit: adminLimit},
-		protocol.GetConsumeStats:       {Handler: p.lag.ofGroup, Limit: adminLimit},
-		protocol.GetBrokerConsumeStats: {Handler: p.lag.ofAll, Limit: 1},
-		protocol.QueryConsumeTimeSpan:  {Handler: p.lag.times, Limit: adminLimit},
-		protocol.QueryCorrectionOffset: {Handler: p.lag.smallest, Limit: adminLimit},
-		protocol.ViewBrokerStatsData:   {Handler: p.lag.counted, Limit: adminLimit},
+		protocol.GetTopicStatsInfo:     {Handler: handler.WithHeader(p.lag.reach), Limit: adminLimit},
+		protocol.GetConsumeStats:       {Handler: handler.WithHeader(p.lag.ofGroup), Limit: adminLimit},
+		protocol.GetBrokerConsumeStats: {Handler: handler.WithHeader(p.lag.ofAll), Limit: 1},
+		protocol.QueryConsumeTimeSpan:  {Handler: handler.WithHeader(p.lag.times), Limit: adminLimit},
+		protocol.QueryCorrectionOffset: {Handler: handler.WithHeader(p.lag.smallest), Limit: adminLimit},
+		protocol.ViewBrokerStatsData:   {Handler: handler.WithHeader(p.lag.counted), Limit: adminLimit},
 
-		protocol.InvokeBrokerToResetOffset: {Handler: p.resetter.reset, Limit: adminLimit},
-		protocol.CloneGroupOffset:          {Handler: p.resetter.clone, Limit: adminLimit},
+		protocol.InvokeBrokerToResetOffset: {Handler: handler.WithHeader(p.resetter.reset), Limit: adminLimit},
+		protocol.CloneGroupOffset:          {Handler: handler.WithHeader(p.resetter.clone), Limit: adminLimit},
 
-		protocol.QueryTopicConsumeByWho:      {Handler: p.readers.ofTopic, Limit: adminLimit},
-		protocol.QueryTopicsByConsumer:       {Handler: p.readers.topics, Limit: adminLimit},
-		protocol.QuerySubscriptionByConsumer: {Handler: p.readers.subscription, Limit: adminLimit},
-		protocol.UpdateAndGetGroupForbidden:  {Handler: p.readers.forbid, Limit: adminLimit},
-		protocol.QueryConsumeQueue:           {Handler: p.readers.entries, Limit: adminLimit},
+		protocol.QueryTopicConsumeByWho:      {Handler: handler.WithHeader(p.readers.ofTopic), Limit: adminLimit},
+		protocol.QueryTopicsByConsumer:       {Handler: handler.WithHeader(p.readers.topics), Limit: adminLimit},
+		protocol.QuerySubscriptionByConsumer: {Handler: handler.WithHeader(p.readers.subscription), Limit: adminLimit},
+		protocol.UpdateAndGetGroupForbidden:  {Handler: handler.WithHeader(p.readers.forbid), Limit: adminLimit},
+		protocol.QueryConsumeQueue:           {Handler: handler.WithHeader(p.readers.entries), Limit: adminLimit},
 
 		protocol.GetBrokerRuntimeInfo: {Handler: p.info.runtimeInfo, Limit: adminLimit},
 		protocol.GetBrokerConfig:      {Handler: p.info.config, Limit: adminLimit},
@@ -162,7 +163,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	p.positions.mapLogical(table)
 	table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Refusal: "a sidecar has no static topics: create them on the upstream brokers"}
 	if p.lander != nil {
-		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: p.topics.updateStatic, Limit: adminLimit}
+		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: handler.WithHeader(p.topics.updateStatic), Limit: adminLimit}
 	}
 	if p.info != nil && p.info.options.Replication != nil { // 906, 907
 		maps.Copy(table, p.info.replicaRoutes())

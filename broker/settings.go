@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/settings"
@@ -141,8 +142,5 @@ func (s *operatorSettings) update(_ context.Context, c *remoting.Conn, req *prot
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	if err := s.table.Update(changes, c.RemoteAddr()); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(s.table.Update(changes, c.RemoteAddr()))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -28,16 +29,12 @@ func isPhysical(req *protocol.Command) bool {
 }
 
 // updateStatic serves 513.
-func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.CreateTopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
 	var detail protocol.TopicQueueMappingDetail
 	if err := protocol.UnmarshalRequest(req.Body, &detail); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "mapping of a static topic: %v", err)
 	}
-	config, err := configOf(&h)
+	config, err := configOf(h)
 	if err == nil {
 		err = a.topics.UpdateStatic(config, detail, h.Force)
 	}
@@ -52,7 +49,7 @@ func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *pr
 	}
 	// The next step of a move stops the old leader, so the route must name the new one by then.
 	a.registered(ctx)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // addMappings adds the mappings of the static topics in a response to 21, for Apache's slaves.

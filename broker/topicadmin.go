@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -23,12 +24,8 @@ type topicAdmin struct {
 }
 
 // update answers 17: it creates a topic or changes one.
-func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.CreateTopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
-	config, err := configOf(&h)
+func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
+	config, err := configOf(h)
 	if err == nil {
 		err = a.apply(config)
 	}
@@ -36,7 +33,7 @@ func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.C
 		return nil, err
 	}
 	a.showQueues(h.Topic)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // configOf returns the settings that a request asks for. Their attributes are changes.
@@ -68,15 +65,11 @@ func (a *topicAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 	for i := range list.TopicConfigList {
 		a.showQueues(list.TopicConfigList[i].TopicName)
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // remove answers 215.
-func (a *topicAdmin) remove(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.TopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *topicAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	if err := message.ValidateTopic(h.Topic); err != nil {
 		if _, ok := a.topics.Get(h.Topic); !ok {
 			return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
@@ -89,7 +82,7 @@ func (a *topicAdmin) remove(ctx context.Context, _ *remoting.Conn, req *protocol
 		}
 	}
 	a.log.Info("topic deleted", "topic", h.Topic, "with", retries)
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }
 
 // retries lists the topics where messages of a topic wait that groups have popped and not
@@ -102,11 +95,7 @@ func (a *topicAdmin) retries(topic string) (names []string) {
 }
 
 // all answers 21: the table, or a page of it, and its version.
-func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.GetAllTopicConfigRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetAllTopicConfigRequest) (*protocol.Command, error) {
 	configs, version := a.topics.Snapshot()
 	table := protocol.TopicConfigSerializeWrapper{TopicConfigTable: page(pager{h.TopicSeq, h.DataVersion}, configs, version), DataVersion: version}
 	if err := a.addMappings(&table); err != nil {
@@ -116,11 +105,7 @@ func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 }
 
 // config answers 351.
-func (a *topicAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.TopicRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (a *topicAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	topic, ok := a.topics.Get(h.Topic)
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic in this broker. topic: %s", h.Topic)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -26,10 +27,7 @@ type upkeep struct {
 // expired answers 306 and 329. Log and queues are cleaned by one round of retention, which
 // otherwise comes every second: what may go is gone with the answer.
 func (u *upkeep) expired(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
-	if err := u.spool.Retain(ctx); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(u.spool.Retain(ctx))
 }
 
 // unusedTopics answers 316: messages go whose topic is not in the table. A power cut
@@ -60,5 +58,5 @@ func (u *upkeep) unusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol
 		}
 		u.log.Info("messages deleted that no topic has", "topic", name)
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Success(), nil
 }

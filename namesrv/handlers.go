@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -31,31 +32,31 @@ type handlers struct {
 func (h *handlers) table() remoting.Table {
 	inline := func(f remoting.Handler) remoting.Route { return remoting.Route{Handler: f, Inline: true} }
 	return remoting.Table{
-		protocol.RegisterBroker:       inline(h.registerBroker),
-		protocol.UnregisterBroker:     inline(h.unregisterBroker),
-		protocol.BrokerHeartbeat:      inline(h.brokerHeartbeat),
-		protocol.QueryDataVersion:     inline(h.queryDataVersion),
-		protocol.GetBrokerMemberGroup: inline(h.brokerMemberGroup),
+		protocol.RegisterBroker:       inline(handler.WithHeader(h.registerBroker)),
+		protocol.UnregisterBroker:     inline(handler.WithHeader(h.unregisterBroker)),
+		protocol.BrokerHeartbeat:      inline(handler.WithHeader(h.brokerHeartbeat)),
+		protocol.QueryDataVersion:     inline(handler.WithHeader(h.queryDataVersion)),
+		protocol.GetBrokerMemberGroup: inline(handler.WithHeader(h.brokerMemberGroup)),
 
 		protocol.GetRouteInfoByTopic:           inline(h.routeInfo),
 		protocol.GetBrokerClusterInfo:          inline(h.clusterInfo),
 		protocol.GetAllTopicListFromNameServer: inline(h.allTopics),
-		protocol.GetTopicsByCluster:            inline(h.topicsByCluster),
+		protocol.GetTopicsByCluster:            inline(handler.WithHeader(h.topicsByCluster)),
 		protocol.GetSystemTopicListFromNS:      inline(h.systemTopics),
 
 		protocol.GetUnitTopicList:             inline(h.unitTopics(protocol.TopicUnit, protocol.TopicUnit)),
 		protocol.GetHasUnitSubTopicList:       inline(h.unitTopics(protocol.TopicUnitSubscribed, protocol.TopicUnitSubscribed)),
 		protocol.GetHasUnitSubUnunitTopicList: inline(h.unitTopics(protocol.TopicUnit|protocol.TopicUnitSubscribed, protocol.TopicUnitSubscribed)),
 
-		protocol.RegisterTopicInNameServer: inline(h.registerTopic),
-		protocol.DeleteTopicInNameServer:   inline(h.deleteTopic),
+		protocol.RegisterTopicInNameServer: inline(handler.WithHeader(h.registerTopic)),
+		protocol.DeleteTopicInNameServer:   inline(handler.WithHeader(h.deleteTopic)),
 		protocol.WipeWritePermOfBroker:     inline(h.wipeWritePerm),
 		protocol.AddWritePermOfBroker:      inline(h.addWritePerm),
 
-		protocol.PutKVConfig:          {Handler: h.putKV, Limit: 16},
-		protocol.DeleteKVConfig:       {Handler: h.deleteKV, Limit: 16},
-		protocol.GetKVConfig:          inline(h.getKV),
-		protocol.GetKVListByNamespace: inline(h.listKV),
+		protocol.PutKVConfig:          {Handler: handler.WithHeader(h.putKV), Limit: 16},
+		protocol.DeleteKVConfig:       {Handler: handler.WithHeader(h.deleteKV), Limit: 16},
+		protocol.GetKVConfig:          inline(handler.WithHeader(h.getKV)),
+		protocol.GetKVListByNamespace: inline(handler.WithHeader(h.listKV)),
 
 		protocol.UpdateNameServerConfig: {Handler: h.updateConfig, Limit: 16},
 		protocol.GetNameServerConfig:    inline(h.config),
@@ -65,8 +66,6 @@ func (h *handlers) table() remoting.Table {
 // maxAnswer is what fits a frame with its header. Clients drop the connection
 // on a longer one.
 const maxAnswer = remoting.DefaultMaxFrame - 64<<10
-
-func ok() *protocol.Command { return protocol.NewResponse(protocol.Success, "", nil, nil) }
 
 // answer is success with v as its body.
 func answer(h protocol.Header, v any) (*protocol.Command, error) {
@@ -151,11 +150,7 @@ func (h *handlers) allTopics(_ context.Context, _ *remoting.Conn, _ *protocol.Co
 	return answer(nil, &protocol.TopicList{TopicList: h.routes.Topics()})
 }
 
-func (h *handlers) topicsByCluster(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.GetTopicsByClusterRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) topicsByCluster(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.GetTopicsByClusterRequest) (*protocol.Command, error) {
 	return answer(nil, &protocol.TopicList{TopicList: h.routes.TopicsOfCluster(q.Cluster)})
 }
 

@@ -3,15 +3,12 @@ package namesrv
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
 
-func (h *handlers) registerTopic(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.RegisterTopicRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) registerTopic(_ context.Context, _ *remoting.Conn, req *protocol.Command, q *protocol.RegisterTopicRequest) (*protocol.Command, error) {
 	if err := checkTopic(q.Topic, "", ""); err != nil {
 		return nil, err
 	}
@@ -30,17 +27,13 @@ func (h *handlers) registerTopic(_ context.Context, _ *remoting.Conn, req *proto
 	if !h.routes.RegisterTopic(q.Topic, route.QueueDatas) {
 		h.complain("topic not registered, a broker is unknown or the route table is full", "topic", q.Topic)
 	}
-	return ok(), nil
+	return handler.Success(), nil
 }
 
-func (h *handlers) deleteTopic(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.DeleteTopicFromNameServerRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) deleteTopic(_ context.Context, c *remoting.Conn, _ *protocol.Command, q *protocol.DeleteTopicFromNameServerRequest) (*protocol.Command, error) {
 	h.routes.DeleteTopic(q.Topic, q.ClusterName)
 	h.log.Info("topic deleted from the routes", "topic", q.Topic[:min(len(q.Topic), maxEcho)], "cluster", q.ClusterName, "by", c.RemoteAddr())
-	return ok(), nil
+	return handler.Success(), nil
 }
 
 func (h *handlers) wipeWritePerm(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
@@ -70,33 +63,15 @@ func (h *handlers) setWritePerm(c *remoting.Conn, req *protocol.Command, writabl
 	return int32(n), nil
 }
 
-func (h *handlers) putKV(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.PutKVConfigRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
-	if err := h.kv.put(q.Namespace, q.Key, q.Value); err != nil {
-		return nil, err
-	}
-	return ok(), nil
+func (h *handlers) putKV(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.PutKVConfigRequest) (*protocol.Command, error) {
+	return handler.Result(h.kv.put(q.Namespace, q.Key, q.Value))
 }
 
-func (h *handlers) deleteKV(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.KVConfigRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
-	if err := h.kv.remove(q.Namespace, q.Key); err != nil {
-		return nil, err
-	}
-	return ok(), nil
+func (h *handlers) deleteKV(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.KVConfigRequest) (*protocol.Command, error) {
+	return handler.Result(h.kv.remove(q.Namespace, q.Key))
 }
 
-func (h *handlers) getKV(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.KVConfigRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) getKV(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.KVConfigRequest) (*protocol.Command, error) {
 	value, found := h.kv.get(q.Namespace, q.Key)
 	if !found {
 		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s Key: %s",
@@ -105,11 +80,7 @@ func (h *handlers) getKV(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	return answerBytes(&protocol.GetKVConfigResponse{Value: value}, nil)
 }
 
-func (h *handlers) listKV(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.GetKVListByNamespaceRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) listKV(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.GetKVListByNamespaceRequest) (*protocol.Command, error) {
 	table, found := h.kv.list(q.Namespace)
 	if !found {
 		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s",

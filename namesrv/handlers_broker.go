@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -18,21 +19,17 @@ const (
 	maxStaticQueues = 1 << 12 // of one topic on one broker
 )
 
-func (h *handlers) registerBroker(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.RegisterBrokerRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) registerBroker(_ context.Context, c *remoting.Conn, req *protocol.Command, q *protocol.RegisterBrokerRequest) (*protocol.Command, error) {
 	if q.BodyCRC32 != 0 && q.BodyCRC32 != protocol.BodyCRC32(req.Body) {
 		return nil, protocol.Errorf(protocol.SystemError, "crc32 not match")
 	}
-	if err := checkRegistration(&q); err != nil {
+	if err := checkRegistration(q); err != nil {
 		return nil, err
 	}
 	var res Registered
-	if sum := h.sum(&q, req.Body); !h.routes.Repeat(q.ClusterName, q.BrokerName, q.BrokerAddr, sum, c, time.Now()) {
+	if sum := h.sum(q, req.Body); !h.routes.Repeat(q.ClusterName, q.BrokerName, q.BrokerAddr, sum, c, time.Now()) {
 		var err error
-		if res, err = h.register(c, &q, req, sum); err != nil {
+		if res, err = h.register(c, q, req, sum); err != nil {
 			return nil, err
 		}
 	}
@@ -184,36 +181,24 @@ func (h *handlers) complain(what string, args ...any) {
 	}
 }
 
-func (h *handlers) unregisterBroker(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.UnregisterBrokerRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) unregisterBroker(_ context.Context, c *remoting.Conn, _ *protocol.Command, q *protocol.UnregisterBrokerRequest) (*protocol.Command, error) {
 	gone := h.routes.Unregister(Unregistration{
 		Cluster: q.ClusterName, Name: q.BrokerName, Addr: q.BrokerAddr, ID: q.BrokerID, Conn: c,
 	})
 	if gone {
 		h.log.Info("broker unregistered", "cluster", q.ClusterName, "broker", q.BrokerName, "id", q.BrokerID, "addr", q.BrokerAddr)
 	}
-	return ok(), nil
+	return handler.Success(), nil
 }
 
-func (h *handlers) brokerHeartbeat(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.BrokerHeartbeatRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) brokerHeartbeat(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.BrokerHeartbeatRequest) (*protocol.Command, error) {
 	h.routes.Touch(q.ClusterName, q.BrokerAddr, time.Now())
-	return ok(), nil
+	return handler.Success(), nil
 }
 
 // queryDataVersion tells a broker whether it must register again; to ask is a
 // sign of life.
-func (h *handlers) queryDataVersion(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.QueryDataVersionRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) queryDataVersion(_ context.Context, _ *remoting.Conn, req *protocol.Command, q *protocol.QueryDataVersionRequest) (*protocol.Command, error) {
 	var theirs protocol.DataVersion
 	sent := len(req.Body) > 0
 	if sent {
@@ -230,11 +215,7 @@ func (h *handlers) queryDataVersion(_ context.Context, _ *remoting.Conn, req *pr
 	return answer(header, &ours)
 }
 
-func (h *handlers) brokerMemberGroup(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.GetBrokerMemberGroupRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) brokerMemberGroup(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.GetBrokerMemberGroupRequest) (*protocol.Command, error) {
 	return answer(nil, &protocol.GetBrokerMemberGroupBody{BrokerMemberGroup: &protocol.BrokerMemberGroup{
 		Cluster: q.ClusterName, BrokerName: q.BrokerName, BrokerAddrs: h.routes.Members(q.BrokerName),
 	}})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/settings"
@@ -49,10 +50,7 @@ func (h *handlers) updateConfig(_ context.Context, c *remoting.Conn, req *protoc
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	if err := h.live.table.Update(changes, c.RemoteAddr()); err != nil {
-		return nil, err
-	}
-	return ok(), nil
+	return handler.Result(h.live.table.Update(changes, c.RemoteAddr()))
 }
 
 // config answers 319.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -21,14 +22,14 @@ func (c *Control) Routes() remoting.Table {
 	return remoting.Table{
 		protocol.AuthCreateUser: {Handler: c.createUser, Limit: limit},
 		protocol.AuthUpdateUser: {Handler: c.updateUser, Limit: limit},
-		protocol.AuthDeleteUser: {Handler: c.deleteUser, Limit: limit},
-		protocol.AuthGetUser:    {Handler: c.user, Limit: limit},
-		protocol.AuthListUser:   {Handler: c.listUsers, Limit: limit},
-		protocol.AuthCreateACL:  {Handler: c.setRules, Limit: limit},
-		protocol.AuthUpdateACL:  {Handler: c.setRules, Limit: limit},
-		protocol.AuthDeleteACL:  {Handler: c.deleteRules, Limit: limit},
-		protocol.AuthGetACL:     {Handler: c.rules, Limit: limit},
-		protocol.AuthListACL:    {Handler: c.listRules, Limit: limit},
+		protocol.AuthDeleteUser: {Handler: handler.WithHeader(c.deleteUser), Limit: limit},
+		protocol.AuthGetUser:    {Handler: handler.WithHeader(c.user), Limit: limit},
+		protocol.AuthListUser:   {Handler: handler.WithHeader(c.listUsers), Limit: limit},
+		protocol.AuthCreateACL:  {Handler: handler.WithHeader(c.setRules), Limit: limit},
+		protocol.AuthUpdateACL:  {Handler: handler.WithHeader(c.setRules), Limit: limit},
+		protocol.AuthDeleteACL:  {Handler: handler.WithHeader(c.deleteRules), Limit: limit},
+		protocol.AuthGetACL:     {Handler: handler.WithHeader(c.rules), Limit: limit},
+		protocol.AuthListACL:    {Handler: handler.WithHeader(c.listRules), Limit: limit},
 		protocol.DeclareClient:  {Handler: c.clientDeclared, Inline: true},
 	}
 }
@@ -79,11 +80,7 @@ func (c *Control) updateUser(_ context.Context, conn *remoting.Conn, req *protoc
 }
 
 // deleteUser answers 3003. The user's rules go along.
-func (c *Control) deleteUser(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.UserRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) deleteUser(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.UserRequest) (*protocol.Command, error) {
 	super := c.asSuper(conn, req)
 	return c.change(conn, req, "user deleted", h.Username, func(now *view) (*user, error) {
 		if old := now.Get(h.Username); old != nil && old.super && !super {
@@ -95,17 +92,13 @@ func (c *Control) deleteUser(_ context.Context, conn *remoting.Conn, req *protoc
 }
 
 // user answers 3004: without a body when there is no such user.
-func (c *Control) user(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.UserRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) user(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.UserRequest) (*protocol.Command, error) {
 	if strings.TrimSpace(h.Username) == "" {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "The username is blank")
 	}
 	u := c.users.Load().View().Get(h.Username)
 	if u == nil {
-		return success(), nil
+		return handler.Success(), nil
 	}
 	resp, err := protocol.NewJSONResponse(nil, c.shown(u, c.maySeeKeys(conn, req)))
 	if err == nil {
@@ -115,11 +108,7 @@ func (c *Control) user(_ context.Context, conn *remoting.Conn, req *protocol.Com
 }
 
 // listUsers answers 3005, in the order of the names.
-func (c *Control) listUsers(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ListUsersRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) listUsers(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ListUsersRequest) (*protocol.Command, error) {
 	super := c.maySeeKeys(conn, req)
 	users := []protocol.UserInfo{}
 	for name, u := range c.users.Load().View().All() {
@@ -133,11 +122,7 @@ func (c *Control) listUsers(_ context.Context, conn *remoting.Conn, req *protoco
 
 // setRules answers 3006 and 3007, which mean the same: rules for new resources come to those
 // that the subject has, others take the place of the old.
-func (c *Control) setRules(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ACLRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) setRules(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ACLRequest) (*protocol.Command, error) {
 	var info protocol.ACLInfo
 	if err := protocol.UnmarshalRequest(req.Body, &info); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "rules: %v", err)
@@ -175,11 +160,7 @@ func (c *Control) setRules(_ context.Context, conn *remoting.Conn, req *protocol
 }
 
 // deleteRules answers 3008: it removes the rule for one resource, or all.
-func (c *Control) deleteRules(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.DeleteACLRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) deleteRules(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.DeleteACLRequest) (*protocol.Command, error) {
 	name, err := subjectName(h.Subject)
 	if err != nil {
 		return nil, err
@@ -209,11 +190,7 @@ func (c *Control) deleteRules(_ context.Context, conn *remoting.Conn, req *proto
 }
 
 // rules answers 3009: without a body when the subject has none.
-func (c *Control) rules(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ACLRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) rules(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ACLRequest) (*protocol.Command, error) {
 	name, err := subjectName(h.Subject)
 	if err != nil {
 		return nil, err
@@ -223,17 +200,13 @@ func (c *Control) rules(_ context.Context, _ *remoting.Conn, req *protocol.Comma
 	case u == nil:
 		return nil, refuse("The subject is not exist.")
 	case u.rules.empty():
-		return success(), nil
+		return handler.Success(), nil
 	}
 	return protocol.NewJSONResponse(nil, protocol.ACLInfo{Subject: subject(name), Policies: u.rules.policies("")})
 }
 
 // listRules answers 3010, in the order of the subjects.
-func (c *Control) listRules(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.ListACLsRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Control) listRules(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ListACLsRequest) (*protocol.Command, error) {
 	all := []protocol.ACLInfo{}
 	for name, u := range c.users.Load().View().All() {
 		if !strings.Contains(subject(name), h.SubjectFilter) {
@@ -353,12 +326,10 @@ func refuse(format string, args ...any) error {
 	return protocol.Errorf(protocol.NoPermission, format, args...)
 }
 
-func success() *protocol.Command { return protocol.NewResponse(protocol.Success, "", nil, nil) }
-
 // list answers with an array, or without a body, as Apache's broker does, when it is empty.
 func list[T any](rows []T) (*protocol.Command, error) {
 	if len(rows) == 0 {
-		return success(), nil
+		return handler.Success(), nil
 	}
 	return protocol.NewJSONResponse(nil, rows)
 }

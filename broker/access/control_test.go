@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -43,7 +44,7 @@ func open(t testing.TB, dir string, s Settings) *office {
 	}
 	table := o.Routes()
 	echo := remoting.Route{Inline: true, Handler: func(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
-		return success(), nil
+		return handler.Success(), nil
 	}}
 	for _, code := range []protocol.RequestCode{protocol.SendMessage, protocol.PullMessage, protocol.Heartbeat, protocol.UpdateAndCreateTopic, protocol.GetRouteInfoByTopic} {
 		table[code] = echo

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -98,5 +99,5 @@ func (c *Control) clientDeclared(_ context.Context, conn *remoting.Conn, _ *prot
 			return protocol.NewResponse(protocol.Success, verdict.Error(), nil, nil), nil
 		}
 	}
-	return success(), nil
+	return handler.Success(), nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/remoting"
@@ -44,7 +45,7 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	case req.Uses > 0 && !req.Check:
 		c.o.Logger.Info("edge joined", "edge", id.Edge)
 	}
-	return success(), nil
+	return handler.Success(), nil
 }
 
 func (c *Control) checkEnrollment(ctx context.Context, req *enroll.Request) error {

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/client/rebalance"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -141,10 +142,7 @@ func (t *Table) Set(_ context.Context, _ *remoting.Conn, req *protocol.Command) 
 	if _, err := t.o.Groups.Ensure(mode.ConsumerGroup); err != nil {
 		return nil, err
 	}
-	if err := t.save(mode); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(t.save(mode))
 }
 
 func (t *Table) save(mode protocol.MessageRequestMode) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -22,8 +23,5 @@ func (s *Service) GiveBack(ctx context.Context, _ *remoting.Conn, _ *protocol.Co
 		case <-ticker.C:
 		}
 	}
-	if err := s.Save(); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(s.Save())
 }

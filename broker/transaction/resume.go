@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -22,10 +23,7 @@ func (c *Coordinator) Resume(_ context.Context, _ *remoting.Conn, req *protocol.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.resume(offset); err != nil {
-		return nil, err
-	}
-	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+	return handler.Result(c.resume(offset))
 }
 
 func (c *Coordinator) resume(offset int64) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -38,9 +39,9 @@ func (h *handlers) table() remoting.Table {
 	table := remoting.Table{
 		protocol.ControllerGetMetadataInfo:  {Handler: h.metadata, Limit: requestLimit},
 		protocol.GetControllerConfig:        {Handler: h.config, Limit: requestLimit},
-		protocol.ControllerGetReplicaInfo:   {Handler: h.replicaInfo, Limit: requestLimit},
+		protocol.ControllerGetReplicaInfo:   {Handler: handler.WithHeader(h.replicaInfo), Limit: requestLimit},
 		protocol.ControllerGetSyncStateData: {Handler: h.syncStateData, Limit: requestLimit},
-		protocol.ControllerElectMaster:      {Handler: h.electMaster, Limit: requestLimit},
+		protocol.ControllerElectMaster:      {Handler: handler.WithHeader(h.electMaster), Limit: requestLimit},
 	}
 	for code, reason := range refusals {
 		table[code] = remoting.Route{Refusal: reason}

@@ -20,11 +20,7 @@ const (
 )
 
 // replicaInfo serves 1004. A Raft follower responds from its own copy of the records.
-func (h *handlers) replicaInfo(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.GetReplicaInfoRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
+func (h *handlers) replicaInfo(_ context.Context, _ *remoting.Conn, _ *protocol.Command, q *protocol.GetReplicaInfoRequest) (*protocol.Command, error) {
 	s := h.o.Status()
 	g, err := findGroup(&s, q.BrokerName)
 	if err != nil {
@@ -59,12 +55,8 @@ func (h *handlers) syncStateData(_ context.Context, _ *remoting.Conn, req *proto
 }
 
 // electMaster serves 1002. The body of the response is the one that mqadmin decodes.
-func (h *handlers) electMaster(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var q protocol.ElectMasterRequest
-	if err := req.DecodeHeader(&q); err != nil {
-		return nil, err
-	}
-	if err := h.checkElection(&q); err != nil {
+func (h *handlers) electMaster(ctx context.Context, c *remoting.Conn, _ *protocol.Command, q *protocol.ElectMasterRequest) (*protocol.Command, error) {
+	if err := h.checkElection(q); err != nil {
 		return nil, err
 	}
 	id := q.BrokerID.Or(-1)
