@@ -11,17 +11,11 @@ import (
 // expireSilent looks for silent brokers after every interval until ctx ends. The interval
 // may change.
 func expireSilent(ctx context.Context, routes *RouteTable, interval func() time.Duration, log *slog.Logger) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-wake.Tick(interval()):
-			// Not the tick's own time: on a busy machine it may be older than
-			// a registration that has come since.
-			for _, l := range routes.Expire(time.Now()) {
-				log.Warn("broker unregistered, it fell silent", "cluster", l.Cluster,
-					"broker", l.Name, "id", l.ID, "addr", l.Addr, "silent", l.Silent.Round(time.Millisecond))
-			}
+	for wake.Sleep(ctx, wake.Until(interval())) {
+		for _, l := range routes.Expire(time.Now()) {
+			log.Warn("broker unregistered, it fell silent", "cluster", l.Cluster,
+				"broker", l.Name, "id", l.ID, "addr", l.Addr, "silent", l.Silent.Round(time.Millisecond))
 		}
 	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -22,11 +23,8 @@ func (h *handlers) watchRoute(c *remoting.Conn, req *protocol.Command, seen []by
 	unchanged := protocol.NewResponse(protocol.PollingTimeout, "", nil, nil)
 	held := c.Go(func(ctx context.Context) {
 		response := unchanged
-		select {
-		case <-changed:
+		if wake.SleepOr(ctx, protocol.RouteHold, changed) {
 			response = h.routeWithTerms(req)
-		case <-time.After(protocol.RouteHold):
-		case <-ctx.Done():
 		}
 		_ = c.Reply(req, response) // the client notices a closed connection
 	})

@@ -25,7 +25,7 @@ const (
 // notices is the set of groups that are to be told of a change. Only Run takes
 // from it.
 type notices struct {
-	wake chan struct{} // holds one token when add has something new
+	wake wake.Signal // holds one token when add has something new
 
 	mu     sync.Mutex
 	groups map[string]*notice
@@ -37,7 +37,7 @@ type notice struct {
 }
 
 func newNotices() notices {
-	return notices{wake: make(chan struct{}, 1), groups: map[string]*notice{}}
+	return notices{wake: wake.NewSignal(), groups: map[string]*notice{}}
 }
 
 func (n *notices) add(group string) {
@@ -49,10 +49,7 @@ func (n *notices) add(group string) {
 	}
 	g.due = true
 	n.mu.Unlock()
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
+	n.wake.Notify()
 }
 
 // take returns the groups to tell now and how long to wait for the next one; a
@@ -148,13 +145,8 @@ func (t *Table) notify(group string, senders *errgroup.Group) int {
 }
 
 func (t *Table) runExpiry(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-wake.Tick(t.o.ScanInterval):
-			t.expire(time.Now())
-		}
+	for wake.Sleep(ctx, wake.Until(t.o.ScanInterval)) {
+		t.expire(time.Now())
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -74,10 +75,7 @@ func (s *Service) adoptFrom(ctx context.Context, queue *spool.Queue) error {
 		case r.Err == nil:
 			return nil // the topic was deleted
 		default:
-			select {
-			case <-ctx.Done():
-			case <-time.After(reviveRetry):
-			}
+			wake.Sleep(ctx, reviveRetry)
 			continue
 		}
 		next = r.Next

@@ -26,14 +26,14 @@ type inflight struct {
 	stale  []*check // to be saved
 	rows   int64    // row numbers given
 	// sooner is told when a check point falls due before revive looks next.
-	sooner chan struct{}
+	sooner wake.Signal
 }
 
 func newInflight(limit int, activity *wake.Activity) *inflight {
 	return &inflight{
 		activity: activity,
 		epoch:    time.Now(), limit: limit, lanes: map[place]*lane{}, checks: map[delivery]*check{},
-		groups: map[string]int{}, sooner: make(chan struct{}, 1),
+		groups: map[string]int{}, sooner: wake.NewSignal(),
 	}
 }
 
@@ -111,7 +111,7 @@ func (t *inflight) addLocked(c *check) {
 
 func (t *inflight) scheduleLocked(c *check) {
 	if t.agenda.add(c) {
-		nudge(t.sooner)
+		t.sooner.Notify()
 	}
 }
 
@@ -255,7 +255,7 @@ func (t *inflight) hurry() (newest int64) {
 	for _, c := range t.agenda.entries { // those that fall due together are in order
 		c.due = min(c.due, now)
 	}
-	nudge(t.sooner)
+	t.sooner.Notify()
 	return t.rows
 }
 
@@ -331,12 +331,4 @@ func (t *inflight) count(p place) int {
 		return l.messages
 	}
 	return 0
-}
-
-// nudge makes a goroutine that waits on a channel look again.
-func nudge(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

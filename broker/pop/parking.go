@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/dispatch"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -69,14 +70,14 @@ type parking struct {
 	grown  []growth        // nobody was woken for yet
 	swept  time.Duration   // when those who had gone were looked for
 
-	woken  chan struct{} // grown is not empty
-	sooner chan struct{} // the agenda's first entry changed
+	woken  wake.Signal // grown is not empty
+	sooner wake.Signal // the agenda's first entry changed
 }
 
 func newParking(limit int) *parking {
 	return &parking{
 		epoch: time.Now(), limit: limit, topics: map[string]map[lineKey]*line{}, armed: map[growth]bool{},
-		woken: make(chan struct{}, 1), sooner: make(chan struct{}, 1),
+		woken: wake.NewSignal(), sooner: wake.NewSignal(),
 	}
 }
 
@@ -137,7 +138,7 @@ func (p *parking) addLocked(w *waiter) {
 	l.last = w
 	l.length++
 	if p.agenda.add(w) {
-		nudge(p.sooner)
+		p.sooner.Notify()
 	}
 }
 
@@ -234,7 +235,7 @@ func (p *parking) grew(g growth) {
 	defer p.mu.Unlock()
 	delete(p.armed, g)
 	p.grown = append(p.grown, g)
-	nudge(p.woken)
+	p.woken.Notify()
 }
 
 // wakeable takes out who is to look after a queue grew: the first of each line. The queue

@@ -217,18 +217,14 @@ func (s *Service) nextFree(w *want) (free int64) {
 // wake lets waiters look when queues have grown, until ctx ends.
 func (s *Service) wake(ctx context.Context) error {
 	var woken []*waiter
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-s.parking.woken:
-		}
+	for s.parking.woken.Wait(ctx) {
 		woken = s.parking.wakeable(woken[:0])
 		for i, w := range woken {
 			s.resume(w)
 			woken[i] = nil
 		}
 	}
+	return nil
 }
 
 // expire lets waiters look whose time is over, or whose queue is free, until ctx ends.

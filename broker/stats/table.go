@@ -222,14 +222,10 @@ func (t *Table) dropTopic(s *shard, tp *Topic) {
 
 // Run keeps the past in order until ctx ends.
 func (t *Table) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-wake.Tick(step):
-			t.sample(int64((t.now() + step/2) / step))
-		}
+	for wake.Sleep(ctx, wake.Until(step)) {
+		t.sample(int64((t.now() + step/2) / step))
 	}
+	return nil
 }
 
 // sample ends the step before now for every counter, a shard at a time.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -52,7 +53,7 @@ func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(b
 // FollowReserving is Follow, and calls reserve with the bytes of each batch before it copies them
 // into memory. reserve may wait. Its error ends the call.
 func (p *Path) FollowReserving(ctx context.Context, topic string, from Position, reserve func(bytes int) error, f func(batch []message.Message) error) error {
-	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, reserve: reserve, grown: make(chan struct{}, 1)}
+	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, reserve: reserve, grown: wake.NewSignal()}
 	for ctx.Err() == nil {
 		n, err := p.readQueues(topic)
 		if err != nil {
@@ -85,7 +86,7 @@ type follower struct {
 	visible spool.Filter
 	reserve func(bytes int) error
 	places  []*place
-	grown   chan struct{}
+	grown   wake.Signal
 	records spool.Records
 	copied  []byte
 	batch   []message.Message
@@ -101,7 +102,7 @@ type place struct {
 // cover adds the queues that are not followed yet.
 func (f *follower) cover(topic string, queues int, from Position) {
 	for id := len(f.places); id < queues; id++ {
-		at := &place{queue: f.spool.Queue(topic, int32(id)), watch: spool.Watch{Grown: f.wake}}
+		at := &place{queue: f.spool.Queue(topic, int32(id)), watch: spool.Watch{Grown: f.grown.Notify}}
 		if id < len(from) {
 			at.next = from[id]
 		}
@@ -139,13 +140,6 @@ func (f *follower) read(at *place) (err error) {
 	return nil
 }
 
-func (f *follower) wake() {
-	select {
-	case f.grown <- struct{}{}:
-	default:
-	}
-}
-
 // wait returns when there may be more to read.
 func (f *follower) wait(ctx context.Context) {
 	if cap(f.copied) > followLimit.Bytes/8 { // an idle follower keeps little
@@ -155,14 +149,10 @@ func (f *follower) wait(ctx context.Context) {
 	for _, at := range f.places {
 		patience = lookForQueues
 		if !at.queue.Watch(at.next, &at.watch) {
-			f.wake()
+			f.grown.Notify()
 		}
 	}
-	select {
-	case <-f.grown:
-	case <-time.After(patience):
-	case <-ctx.Done():
-	}
+	wake.SleepOr(ctx, patience, f.grown)
 	for _, at := range f.places {
 		at.queue.Unwatch(&at.watch)
 	}

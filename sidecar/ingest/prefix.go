@@ -3,9 +3,9 @@ package ingest
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -17,9 +17,7 @@ func (d *Door) PutPrefix(ctx context.Context, c Client, topic string, messages [
 		stored, err := d.Put(ctx, c, topic, messages)
 		switch wait := RetryAfter(err); {
 		case wait > 0:
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
+			if !wake.Sleep(ctx, wait) {
 				return len(messages), nil, err
 			}
 		case err != nil && len(messages) > 1 && protocol.AsError(err).Code == protocol.MessageIllegal && !errors.Is(err, landing.ErrConflict):

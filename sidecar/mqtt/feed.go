@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -100,12 +101,10 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 			d.saveFeed(f, at)
 			return nil
 		})
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 5*time.Second) {
 			return
-		case <-time.After(5 * time.Second):
-			d.warn("MQTT feed cannot read its topic, and tries again", "topic", f.Topic, "err", err)
 		}
+		d.warn("MQTT feed cannot read its topic, and tries again", "topic", f.Topic, "err", err)
 	}
 }
 

@@ -52,7 +52,7 @@ func (t *Table) giveUp(c cut, cause Cause) error {
 		_ = t.survey(a) // the keeper tries again, and reports
 	}
 	t.creditArrivals()
-	t.nudge()
+	t.wake.Notify()
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (t *Table) restoreFloors() {
 
 // DeleteTopic implements broker.Gate.
 func (t *Table) DeleteTopic(topic string, remove func() error) error {
-	defer t.nudge()
+	defer t.wake.Notify()
 	t.work.Lock()
 	defer t.work.Unlock()
 	its := func(a *account) bool { return a.queue.Topic() == topic }

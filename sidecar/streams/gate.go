@@ -22,7 +22,7 @@ var errNoRoom = errors.New("no room in the stream")
 // Append implements broker.Gate. Sends that find room go into the log with one write, and allocate
 // nothing. One that waits keeps those behind it waiting: they stay in order.
 func (t *Table) Append(ctx context.Context, b *spool.Batch, sends []broker.Send) {
-	defer t.nudge()
+	defer t.wake.Notify()
 	var began time.Time // of the first wait: a burst waits once, not once for each send
 	for i, tried := 0, 0; i < len(sends); i++ {
 		if i == tried {
@@ -177,7 +177,7 @@ func (t *Table) awaitRoom(ctx context.Context, b *spool.Batch, s *broker.Send, b
 	t.mu.Lock()
 	takes, room := stream.takesLocked(size), stream.room.next()
 	t.mu.Unlock()
-	t.nudge()
+	t.wake.Notify()
 	return takes && time.Now().Before(deadline) || t.await(ctx, room, time.Until(deadline))
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 // Run keeps the limits and publishes gaps until ctx ends. Sends that wait are answered then.
 func (t *Table) Run(ctx context.Context) error {
 	context.AfterFunc(ctx, func() { close(t.stopped) })
-	gaps := make(chan struct{}, 1)
+	gaps := wake.NewSignal()
 	var group sync.WaitGroup
 	group.Go(func() { t.runKeeper(ctx, gaps) })
 	group.Go(func() { t.runPublisher(ctx, gaps) })
@@ -39,15 +41,12 @@ func (t *Table) Run(ctx context.Context) error {
 }
 
 // runKeeper does rounds. With nothing held it sleeps until something happens.
-func (t *Table) runKeeper(ctx context.Context, gaps chan<- struct{}) {
+func (t *Table) runKeeper(ctx context.Context, gaps wake.Signal) {
 	for {
 		next := time.Now().Add(t.round())
 		t.shedAhead(ctx)
 		if len(t.ledger.read().waiting()) > 0 {
-			select {
-			case gaps <- struct{}{}:
-			default:
-			}
+			gaps.Notify()
 		}
 		t.await(ctx, nil, roundPause+time.Duration(len(t.all()))*pausePerQueue)
 		if t.await(ctx, t.wake, time.Until(next)); ctx.Err() != nil {
@@ -100,7 +99,7 @@ func (t *Table) takeStock() (err error) {
 		left, err = left-n, cmp.Or(err, surveyErr, countErr)
 	}
 	if left == 0 {
-		t.nudge()
+		t.wake.Notify()
 	}
 	return err
 }

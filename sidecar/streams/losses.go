@@ -19,7 +19,7 @@ func (t *Table) Lost(ctx context.Context, g Gap) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	defer t.nudge()
+	defer t.wake.Notify()
 	t.work.Lock()
 	defer t.work.Unlock()
 	now := t.ledger.read()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -26,14 +27,9 @@ const (
 )
 
 // runPublisher puts gaps into GapTopic when it is told that some wait.
-func (t *Table) runPublisher(ctx context.Context, waiting <-chan struct{}) {
+func (t *Table) runPublisher(ctx context.Context, waiting wake.Signal) {
 	failing := false
-	for {
-		select {
-		case <-waiting:
-		case <-ctx.Done():
-			return
-		}
+	for waiting.Wait(ctx) {
 		for since := time.Now(); len(t.ledger.read().waiting()) > 0; {
 			pause := roundEvery
 			if t.publishable(time.Since(since)) {

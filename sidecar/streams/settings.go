@@ -87,7 +87,7 @@ func (t *Table) Check(s Settings) error {
 // Apply puts settings into force that passed Check. A removed stream that holds messages drains
 // unless they say otherwise, and also where its gap cannot be written.
 func (t *Table) Apply(s Settings) {
-	defer t.nudge()
+	defer t.wake.Notify()
 	t.work.Lock()
 	defer t.work.Unlock()
 	var draining []Policy

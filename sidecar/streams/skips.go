@@ -94,7 +94,7 @@ func (p *pendingSkips) take(interval time.Duration) (sums map[skipKind]amount, b
 func (t *Table) Skipped(input string, s InputSkip) {
 	source := strings.ToValidUTF8(s.Source[max(len(s.Source)-maxSkipSource, 0):], "?")
 	if t.skips.add(skipKind{input, s.Topic, source, s.Cause}, amount{s.Messages, s.Bytes}) {
-		t.nudge()
+		t.wake.Notify()
 	}
 }
 
@@ -102,7 +102,7 @@ func (t *Table) Skipped(input string, s InputSkip) {
 // repeat. It is saved as a skip is. If it is true at a crash or a fail-over, the next start makes a gap of unknown size.
 func (t *Table) SetBuffering(input, topic string, buffering bool) {
 	t.skips.setBuffering(input, topic, buffering)
-	t.nudge()
+	t.wake.Notify()
 }
 
 // noteLostBuffers makes the gaps for the inputs that were buffering when the last run ended. One version of the
@@ -133,7 +133,7 @@ func (t *Table) SaveSkipped(ctx context.Context) error {
 	if !t.ledger.unsaved {
 		return nil
 	}
-	defer t.nudge()
+	defer t.wake.Notify()
 	if err := t.ledger.flush(); !segment.NoSpace(err) {
 		return err
 	}

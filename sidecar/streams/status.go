@@ -46,7 +46,7 @@ type StreamStatus struct {
 // Status returns the streams in the order in which they are matched, and then the draining ones.
 // That of the gap records is left out until there is one.
 func (t *Table) Status() Status {
-	defer t.nudge() // cursors that were made or removed unannounced count the next time
+	defer t.wake.Notify() // cursors that were made or removed unannounced count the next time
 	t.noteAges()
 	b := t.ledger.read()
 	status := Status{GapsWaiting: len(b.waiting()), Gaps: b.Published + int64(len(b.waiting()))}

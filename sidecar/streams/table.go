@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -55,7 +56,7 @@ type Table struct {
 	storeBytes int64
 	layout     atomic.Pointer[layout]
 	timeline   *timeline
-	wake       chan struct{} // of the keeper
+	wake       wake.Signal // of the keeper
 	stopped    chan struct{}
 	shedding   chan struct{} // a lock, before work, of who makes room in the store
 	heard      atomic.Bool   // an upstream has acknowledged something since a gap was opened
@@ -87,7 +88,7 @@ func New(o Options) (*Table, error) {
 	t := &Table{
 		o: o, spool: o.Spool, log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		storeBytes: cmp.Or(stats.MaxBytes, max(stats.DiskTotal, 1<<30)),
-		accounts:   map[*spool.Queue]*account{}, wake: make(chan struct{}, 1), stopped: make(chan struct{}),
+		accounts:   map[*spool.Queue]*account{}, wake: wake.NewSignal(), stopped: make(chan struct{}),
 		shedding: make(chan struct{}, 1),
 	}
 	var err error
@@ -133,7 +134,7 @@ func (t *Table) Passed(q *spool.Queue) {
 	if a := t.lookup(q); a != nil {
 		_ = t.survey(a) // the keeper tries again, and reports
 	}
-	t.nudge()
+	t.wake.Notify()
 }
 
 // Backlog describes the messages of q from an offset on, with the residence time of the oldest.
@@ -153,13 +154,6 @@ func (t *Table) Backlog(q *spool.Queue, from int64) (messages, bytes int64, olde
 		bytes = int64(math.Round(float64(a.held.bytes) / float64(a.held.messages) * float64(messages)))
 	}
 	return messages, bytes, oldest
-}
-
-func (t *Table) nudge() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
 }
 
 // await waits for a signal for as long as is left, and says whether it is worth looking again.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -70,10 +71,7 @@ func (d *Door) store(ctx context.Context, client ingest.Client, messages []inges
 			d.skipped(client.Addr.Addr(), causeRejected, n, bodyBytes(messages[:n]))
 			return n
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+		wake.Sleep(ctx, time.Second)
 	}
 	d.stopped.Add(int64(len(messages)))
 	d.skipped(client.Addr.Addr(), causeStopped, len(messages), bodyBytes(messages))

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -21,11 +23,7 @@ const (
 // block. The caller must neither close the connection nor set its handlers. All results are nil if the driver
 // does not run.
 func (s *Driver) Share(ctx context.Context, onError func(error)) (nc *nats.Conn, release func(), err error) {
-	select {
-	case <-s.tried:
-	case <-ctx.Done():
-	case <-time.After(startGrace):
-	}
+	wake.SleepOr(ctx, startGrace, s.tried)
 	if s.down.Load() == &errNotRunning {
 		return nil, nil, nil
 	}

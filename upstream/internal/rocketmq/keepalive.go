@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -118,12 +119,8 @@ func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
 		interval = longKeepAlive
 	}
 	probe := tailProbe{conn: c, off: s.long}
-	for heard := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(interval - time.Since(heard)):
-		}
+	heard := time.Now()
+	for wake.Sleep(ctx, interval-time.Since(heard)) {
 		if at := s.reportedAt.Load(); at != nil && at.After(heard) {
 			heard = *at
 			continue

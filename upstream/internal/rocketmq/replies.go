@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -243,12 +244,7 @@ func (r *replyRelay) closeLocked(g *registration) {
 
 // keepAlive repeats the heartbeat until the requester has left or its reply window has passed.
 func (r *replyRelay) keepAlive(ctx context.Context, g *registration) {
-	for {
-		select {
-		case <-time.After(requesterHeartbeat):
-		case <-ctx.Done():
-			return
-		}
+	for wake.Sleep(ctx, requesterHeartbeat) {
 		if r.expire(g) {
 			return
 		}
