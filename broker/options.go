@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -107,27 +108,13 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.registerInterval == 0 {
-		o.registerInterval = 30 * time.Second
-	}
-	if o.maxHeldPulls == 0 {
-		o.maxHeldPulls = 100_000
-	}
-	if o.Cluster == "" {
-		o.Cluster = "DefaultCluster"
-	}
-	if o.Name == "" {
-		o.Name = "broker-a"
-	}
-	if o.DefaultQueues == 0 {
-		o.DefaultQueues = 8
-	}
-	if o.MaxMessageBytes == 0 {
-		o.MaxMessageBytes = 4 << 20
-	}
-	if o.MaxPullMessages == 0 {
-		o.MaxPullMessages = 32
-	}
+	o.registerInterval = cmp.Or(o.registerInterval, 30*time.Second)
+	o.maxHeldPulls = cmp.Or(o.maxHeldPulls, 100_000)
+	o.Cluster = cmp.Or(o.Cluster, "DefaultCluster")
+	o.Name = cmp.Or(o.Name, "broker-a")
+	o.DefaultQueues = cmp.Or(o.DefaultQueues, 8)
+	o.MaxMessageBytes = cmp.Or(o.MaxMessageBytes, 4<<20)
+	o.MaxPullMessages = cmp.Or(o.MaxPullMessages, 32)
 	o.Transactions = o.Transactions.WithDefaults()
 	if o.Budget == nil {
 		o.Budget = membudget.New(membudget.Default)

@@ -12,10 +12,5 @@ import (
 func Codes() []protocol.RequestCode {
 	table := new(handlers).table()
 	maps.Copy(table, new(access.Control).Routes())
-	codes := make([]protocol.RequestCode, 0, len(table))
-	for code := range table {
-		codes = append(codes, code)
-	}
-	slices.Sort(codes)
-	return codes
+	return slices.Sorted(maps.Keys(table))
 }

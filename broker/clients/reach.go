@@ -2,6 +2,7 @@ package clients
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,11 +26,7 @@ func (t *Table) Connected(group string) []Member {
 	if g == nil {
 		return nil
 	}
-	list := make([]*member, 0, len(g.members))
-	for _, m := range g.members {
-		list = append(list, m)
-	}
-	slices.SortFunc(list, func(a, b *member) int {
+	list := slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
 		return cmp.Or(cmp.Compare(a.clientID, b.clientID), cmp.Compare(b.joined, a.joined))
 	})
 	members := make([]Member, len(list))

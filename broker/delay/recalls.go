@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"maps"
 	"math"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -58,9 +59,5 @@ func (r recalls) has(m *message.Message, due int64) bool {
 
 // forget drops those whose time is over.
 func (r recalls) forget(before int64) {
-	for key, at := range r {
-		if at.due < before {
-			delete(r, key)
-		}
-	}
+	maps.DeleteFunc(r, func(_ string, at recalled) bool { return at.due < before })
 }

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -55,18 +56,10 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.MaxInFlight == 0 {
-		o.MaxInFlight = 400_000
-	}
-	if o.MaxWaiting == 0 {
-		o.MaxWaiting = 100_000
-	}
-	if o.MaxHold == 0 {
-		o.MaxHold = 5 * time.Minute
-	}
-	if o.SaveEvery == 0 {
-		o.SaveEvery = time.Second
-	}
+	o.MaxInFlight = cmp.Or(o.MaxInFlight, 400_000)
+	o.MaxWaiting = cmp.Or(o.MaxWaiting, 100_000)
+	o.MaxHold = cmp.Or(o.MaxHold, 5*time.Minute)
+	o.SaveEvery = cmp.Or(o.SaveEvery, time.Second)
 	if o.Popped == nil {
 		o.Popped = func(string, string, int, int) {}
 	}

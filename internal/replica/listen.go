@@ -6,8 +6,9 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/sockets"
@@ -25,8 +26,7 @@ const (
 // listen serves the replication port until ctx ends.
 func (r *Replica) listen(ctx context.Context) {
 	handshakes := make(chan struct{}, maxHandshakes)
-	var mu sync.Mutex
-	var logged time.Time
+	warnings := rate.Sometimes{Interval: rejectionLogInterval}
 	sockets.Serve(ctx, r.listener, func(raw net.Conn) {
 		defer func() { _ = raw.Close() }()
 		defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
@@ -42,11 +42,10 @@ func (r *Replica) listen(ctx context.Context) {
 		if serve != nil {
 			serve()
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		if err != nil && ctx.Err() == nil && time.Since(logged) >= rejectionLogInterval {
-			logged = time.Now()
-			r.log.Warn("rejected a connection to the replication port", "from", raw.RemoteAddr().String(), "err", err)
+		if err != nil && ctx.Err() == nil {
+			warnings.Do(func() {
+				r.log.Warn("rejected a connection to the replication port", "from", raw.RemoteAddr().String(), "err", err)
+			})
 		}
 	})
 }

@@ -3,6 +3,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -72,22 +73,14 @@ func (o Options) withDefaults() (Options, error) {
 	if o.URL == "" {
 		return o, errors.New("no URL")
 	}
-	if o.Name == "" {
-		o.Name = "sluice"
-	}
-	if o.InboxPrefix == "" {
-		o.InboxPrefix = "_INBOX"
-	}
-	if o.Subject == "" {
-		o.Subject = "sluice.{topic}"
-	}
+	o.Name = cmp.Or(o.Name, "sluice")
+	o.InboxPrefix = cmp.Or(o.InboxPrefix, "_INBOX")
+	o.Subject = cmp.Or(o.Subject, "sluice.{topic}")
 	if strings.ContainsAny(o.Subject, " \t\r\n*>") || strings.Contains(o.Subject, "..") ||
 		strings.Trim(o.Subject, ".") != o.Subject || strings.HasPrefix(o.Subject, "$") {
 		return o, fmt.Errorf("subject %q is not one that can be published to", o.Subject)
 	}
-	if o.MaxPending == 0 {
-		o.MaxPending = 32768
-	}
+	o.MaxPending = cmp.Or(o.MaxPending, 32768)
 	if o.MaxPending < 0 {
 		return o, fmt.Errorf("max pending %d is negative", o.MaxPending)
 	}
@@ -107,12 +100,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.AckTimeout < 0 || o.ReconnectWait < 0 {
 		return o, errors.New("the acknowledgement timeout or the reconnect wait is negative")
 	}
-	if o.AckTimeout == 0 {
-		o.AckTimeout = 10 * time.Second
-	}
-	if o.ReconnectWait == 0 {
-		o.ReconnectWait = time.Second
-	}
+	o.AckTimeout = cmp.Or(o.AckTimeout, 10*time.Second)
+	o.ReconnectWait = cmp.Or(o.ReconnectWait, time.Second)
 	if o.Create != nil && o.Stream == "" {
 		return o, errors.New("a stream to create needs a name")
 	}

@@ -89,18 +89,12 @@ var _ forward.Sender = (*Driver)(nil)
 
 // New checks o; it opens no connection.
 func New(o Options) (*Driver, error) {
-	if o.Group == "" {
-		o.Group = defaultGroup
-	}
-	if o.MaxBatchBytes == 0 {
-		o.MaxBatchBytes = defaultBatchBytes
-	}
+	o.Group = cmp.Or(o.Group, defaultGroup)
+	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, defaultBatchBytes)
 	if o.MaxBatchBytes < leastBatchBytes || o.MaxBatchBytes > maxBatchBytes {
 		return nil, fmt.Errorf("rocketmq upstream: batch of %d bytes: must be %d to %d", o.MaxBatchBytes, leastBatchBytes, maxBatchBytes)
 	}
-	if o.Timeout == 0 {
-		o.Timeout = 10 * time.Second
-	}
+	o.Timeout = cmp.Or(o.Timeout, 10*time.Second)
 	o.RerouteAfter = cmp.Or(o.RerouteAfter, time.Minute)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
