@@ -67,7 +67,7 @@ func (m *member) nextRebalance(result error) time.Duration {
 func (m *member) refreshSoon() {
 	if !m.stale.Swap(true) {
 		m.c.watch.suspicion.notify()
-		time.AfterFunc(refreshDelay, func() { signal(m.wake) })
+		time.AfterFunc(refreshDelay, m.wake.Notify)
 	}
 }
 

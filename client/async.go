@@ -66,7 +66,7 @@ type sendPipeline struct {
 	batchBytes int                    // largest batch body; lowered if a broker accepts less
 	unsent     int                    // bytes charged for batches in lanes
 	unreported int                    // bytes charged for finished batches
-	space      chan struct{}          // closed when either shrinks; nil unless a sender waits
+	space      broadcast              // notified when either shrinks
 	finished   []*asyncBatch
 	reporting  bool   // the callback goroutine runs
 	sequence   uint64 // of the newest batch
@@ -201,10 +201,7 @@ func (s *sendPipeline) waitForSpaceLocked(ctx context.Context) error {
 		if s.unsent+s.unreported < limit || s.unsent < limit && inSendCallback() {
 			return nil
 		}
-		if s.space == nil {
-			s.space = make(chan struct{})
-		}
-		space := s.space
+		space := s.space.next().Done()
 		s.mu.Unlock()
 		select {
 		case <-space:
@@ -215,13 +212,6 @@ func (s *sendPipeline) waitForSpaceLocked(ctx context.Context) error {
 		}
 	}
 	return errProducerClosed
-}
-
-func (s *sendPipeline) wakeSendersLocked() {
-	if s.space != nil {
-		close(s.space)
-		s.space = nil
-	}
 }
 
 // appendLocked adds a message to the last batch of its lane, or to a new one.

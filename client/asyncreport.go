@@ -20,7 +20,7 @@ func (s *sendPipeline) finishLocked(b *asyncBatch) {
 	s.unreported += b.overhead
 	releaseBatchBuffer(b.body)
 	b.body = nil
-	s.wakeSendersLocked()
+	s.space.notify()
 	s.finished = append(s.finished, b)
 	if !s.reporting {
 		s.reporting = true
@@ -94,7 +94,7 @@ func (b *asyncBatch) releaseKeysLocked() {
 
 func (s *sendPipeline) releaseLocked(b *asyncBatch) {
 	s.unreported -= b.overhead
-	s.wakeSendersLocked()
+	s.space.notify()
 	s.batches--
 	if b.topic.batches--; b.topic.batches == 0 {
 		delete(s.topics, b.topic.name)
@@ -200,7 +200,7 @@ func (s *sendPipeline) takeFailures() error {
 func (s *sendPipeline) close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closed = true
-	s.wakeSendersLocked()
+	s.space.notify()
 	s.mu.Unlock()
 	timeout := s.wait(ctx)
 	s.abort()

@@ -296,7 +296,7 @@ func (c *cache) settleLocked(b *batch, retryAfter time.Duration, now time.Time) 
 	c.listLocked(q)
 	if q.blocked && (c.hasRoomLocked(q) || q.ctx.Err() != nil) {
 		q.blocked = false
-		signal(q.changed)
+		q.changed.Notify()
 	}
 }
 
@@ -430,12 +430,4 @@ func (c *cache) batchesInFlight() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.inFlight
-}
-
-// signal leaves a token in a channel of capacity one.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

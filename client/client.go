@@ -117,11 +117,8 @@ func (c *Client) Remote() *remoting.Client { return c.remote }
 // is going away is asked once more on a new connection. Errors wrap
 // ErrUnavailable, and remoting.ErrNotSent when the request never left.
 func (c *Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		limited, cancel := context.WithTimeout(ctx, c.o.CallTimeout)
-		defer cancel()
-		ctx = limited
-	}
+	ctx, cancel := withDefaultTimeout(ctx, c.o.CallTimeout)
+	defer cancel()
 	addr = c.names.locate(addr)
 	server := c.server(addr)
 	if server.hung.Load() && skipsHung(ctx) && c.isHung(addr) {
@@ -202,4 +199,12 @@ func ignoreCancelled(ctx context.Context, err error) error {
 		return nil
 	}
 	return err
+}
+
+// withDefaultTimeout limits a context that has no deadline of its own.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, timeout)
 }

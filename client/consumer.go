@@ -156,7 +156,7 @@ func (p *PushConsumer) Run(ctx context.Context) error {
 }
 
 // RebalanceNow divides the queues again without waiting for the interval.
-func (p *PushConsumer) RebalanceNow() { signal(p.m.wake) }
+func (p *PushConsumer) RebalanceNow() { p.m.wake.Notify() }
 
 // Queues returns the queues that the consumer owns now, sorted.
 func (p *PushConsumer) Queues() []protocol.MessageQueue { return p.m.owned() }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/client/rebalance"
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -79,9 +80,9 @@ type member struct {
 	running   sync.WaitGroup          // the queues' goroutines, and heartbeats that a rebalance has left behind
 	leaving   atomic.Bool             // heartbeats omit the member
 
-	wake        chan struct{} // one token: rebalance now
-	renew       chan struct{} // one token: renew the queue locks now
-	stale       atomic.Bool   // a request failed: the next rebalance refreshes routes and registers again
+	wake        wake.Signal // one token: rebalance now
+	renew       wake.Signal // one token: renew the queue locks now
+	stale       atomic.Bool // a request failed: the next rebalance refreshes routes and registers again
 	rebalancing longlock.Mutex
 	rebalanceState
 
@@ -109,7 +110,7 @@ func newMember(c *Client, o memberOptions) (*member, error) {
 		c: c, o: o, logger: c.logger.With("group", o.group),
 		offsets: brokerOffsets{c, o.group},
 		cache:   cache{limits: o.limits, budget: budget{limit: o.maxBytes}, ordered: o.ordered},
-		done:    make(chan struct{}), wake: make(chan struct{}, 1), renew: make(chan struct{}, 1),
+		done:    make(chan struct{}), wake: wake.NewSignal(), renew: wake.NewSignal(),
 		queues: make(map[Queue]*processQueue), paused: make(map[Queue]bool),
 	}
 	m.callbacks.assigned, m.callbacks.revoked = o.onAssigned, o.onRevoked

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -172,17 +170,12 @@ func (c *Client) heartbeatAll(ctx context.Context) {
 		c.logger.Error("heartbeat not encoded", "err", err)
 		return
 	}
-	var round errgroup.Group
-	round.SetLimit(atOnce)
-	for _, addr := range c.routes.addresses(len(data.ConsumerDataSet) > 0) {
-		round.Go(func() error {
-			if err := c.register(ctx, addr, body); err != nil && ctx.Err() == nil {
-				c.logger.Warn("heartbeat failed", "broker", addr, "err", err)
-			}
-			return nil
-		})
-	}
-	_ = round.Wait() // failures were logged one by one
+	_ = inParallel(c.routes.addresses(len(data.ConsumerDataSet) > 0), func(addr string) error {
+		if err := c.register(ctx, addr, body); err != nil && ctx.Err() == nil {
+			c.logger.Warn("heartbeat failed", "broker", addr, "err", err)
+		}
+		return nil
+	}) // failures were logged one by one
 }
 
 // register sends an encoded heartbeat to a broker. Groups that it omits stay registered there.
@@ -206,20 +199,15 @@ func (c *Client) register(ctx context.Context, addr string, body []byte) error {
 // unregister tells all brokers that a group's member leaves. It is a courtesy:
 // brokers also notice the closed connection, so failures are only logged.
 func (c *Client) unregister(ctx context.Context, header protocol.UnregisterClientRequest) {
-	var round errgroup.Group
-	round.SetLimit(atOnce)
-	for _, addr := range c.routes.addresses(header.ConsumerGroup != "") {
-		round.Go(func() error {
-			h := header
-			ctx, cancel := briefly(ctx)
-			defer cancel()
-			if _, err := c.CallOK(ctx, addr, protocol.NewRequest(protocol.UnregisterClient, &h, nil)); err != nil {
-				c.logger.Debug("not unregistered", "broker", addr, "err", err)
-			}
-			return nil
-		})
-	}
-	_ = round.Wait()
+	_ = inParallel(c.routes.addresses(header.ConsumerGroup != ""), func(addr string) error {
+		h := header
+		ctx, cancel := briefly(ctx)
+		defer cancel()
+		if _, err := c.CallOK(ctx, addr, protocol.NewRequest(protocol.UnregisterClient, &h, nil)); err != nil {
+			c.logger.Debug("not unregistered", "broker", addr, "err", err)
+		}
+		return nil
+	})
 }
 
 // membersChanged answers a broker's push that a consumer group has other members
@@ -230,7 +218,7 @@ func (c *Client) membersChanged(_ context.Context, _ *remoting.Conn, req *protoc
 		return nil, err
 	}
 	if m := c.members.consumer(header.ConsumerGroup); m != nil {
-		signal(m.wake)
+		m.wake.Notify()
 	}
 	return nil, nil
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -38,8 +37,7 @@ func (c *Client) committedOffset(ctx context.Context, group string, mq Queue, ze
 	offset, err = c.offset(ctx, mq, protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{
 		ConsumerGroup: c.ns.wrap(group), Topic: c.ns.wrap(mq.Topic), QueueID: mq.QueueID, SetZeroIfNotFound: zeroIfNew,
 	})
-	var answer *protocol.Error
-	if errors.As(err, &answer) && answer.Code == protocol.QueryNotFound {
+	if hasCode(err, protocol.QueryNotFound) {
 		return 0, false, nil
 	}
 	return offset, err == nil, err

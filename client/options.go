@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -142,11 +143,5 @@ func setDefault[T int | time.Duration](v *T, fallback T) {
 // orNone turns a number whose zero value means "the default" and whose negative
 // values mean "none" into a plain one.
 func orNone(v, fallback int) int {
-	switch {
-	case v == 0:
-		return fallback
-	case v < 0:
-		return 0
-	}
-	return v
+	return max(cmp.Or(v, fallback), 0)
 }

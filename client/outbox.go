@@ -35,7 +35,7 @@ type OutboxOptions struct {
 type Outbox struct {
 	p    *Producer
 	o    OutboxOptions
-	work chan struct{} // one token: waiting grew
+	work wake.Signal // one token: waiting grew
 
 	started chan struct{} // closed by Run
 	start   sync.Once
@@ -51,7 +51,7 @@ type Outbox struct {
 func NewOutbox(p *Producer, o OutboxOptions) *Outbox {
 	setDefault(&o.Messages, 1024)
 	setDefault(&o.Bytes, 4<<20)
-	return &Outbox{p: p, o: o, work: make(chan struct{}, 1), started: make(chan struct{})}
+	return &Outbox{p: p, o: o, work: wake.NewSignal(), started: make(chan struct{})}
 }
 
 // Put takes a copy of a message and never waits. The result has its id, and the level memory.
@@ -69,15 +69,13 @@ func (b *Outbox) Put(m *message.Message) (SendResult, error) {
 	switch {
 	case b.closed:
 		return SendResult{}, ErrOutboxClosed
-	case len(b.waiting) >= b.o.Messages || b.bytes+sizeOf(m) > b.o.Bytes:
+	case len(b.waiting) >= b.o.Messages || b.bytes+payloadSize(m) > b.o.Bytes:
 		return SendResult{}, ErrOutboxFull
 	}
-	b.waiting, b.bytes = append(b.waiting, m), b.bytes+sizeOf(m)
-	signal(b.work)
+	b.waiting, b.bytes = append(b.waiting, m), b.bytes+payloadSize(m)
+	b.work.Notify()
 	return r, nil
 }
-
-func sizeOf(m *message.Message) int { return len(m.Body) + len(m.Properties) }
 
 // Flush waits until the outbox is empty, so that Done has heard of every message.
 // If messages wait and Run is not called within a second, the error wraps ErrNotRunning.
@@ -119,10 +117,7 @@ func (b *Outbox) Run(ctx context.Context) error {
 			b.deliver(ctx, m)
 			continue
 		}
-		select {
-		case <-b.work:
-		case <-ctx.Done():
-		}
+		b.work.Wait(ctx)
 	}
 	b.mu.Lock()
 	b.closed = true
@@ -186,7 +181,7 @@ func refusedForGood(err error) bool {
 
 // finish tells the fate of the first message and takes it out.
 func (b *Outbox) finish(m *message.Message, r SendResult, err error) {
-	size := sizeOf(m) // Done may change it
+	size := payloadSize(m) // Done may change it
 	if b.o.Done != nil {
 		b.o.Done(m, r, err)
 	} else if err != nil {

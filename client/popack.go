@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,9 +70,7 @@ func (p *PopConsumer) ack(ctx context.Context, target popTarget, receipts []rece
 		if err != nil && !errors.Is(err, ErrExpired) {
 			return err
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return first
 }
@@ -163,11 +162,8 @@ func (r *receipt) target() popTarget { return popTarget{r.topic, string(r.Broker
 // callWithReceipt sends a request about popped messages to the broker that delivered them.
 func (p *PopConsumer) callWithReceipt(ctx context.Context, target popTarget, cmd *protocol.Command) (*protocol.Command, error) {
 	c := p.m.c
-	if _, ok := ctx.Deadline(); !ok {
-		limited, cancel := context.WithTimeout(ctx, c.o.CallTimeout)
-		defer cancel()
-		ctx = limited
-	}
+	ctx, cancel := withDefaultTimeout(ctx, c.o.CallTimeout)
+	defer cancel()
 	repeat := c.interrupted
 	if cmd.RequestCode() == protocol.ChangeMessageInvisibleTime { // it replaces the receipt
 		repeat = c.awaitsMaster

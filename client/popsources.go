@@ -39,7 +39,7 @@ type popSources struct {
 	mu      sync.Mutex
 	list    []*popSource // least recently popped first
 	failure error        // for the next Receive to return
-	changed chan struct{}
+	changed broadcast
 }
 
 // A popStep tells Receive what to do next.
@@ -68,10 +68,7 @@ func (ss *popSources) setBrokers(topic string, brokers []string) {
 func (ss *popSources) next() popStep {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	if ss.changed == nil {
-		ss.changed = make(chan struct{})
-	}
-	step := popStep{failure: ss.failure, changed: ss.changed, watch: map[*popSource]popPause{}}
+	step := popStep{failure: ss.failure, changed: ss.changed.next().Done(), watch: map[*popSource]popPause{}}
 	for _, s := range ss.list {
 		if !s.ready && !s.watched {
 			s.watched, step.watch[s] = true, s.pause
@@ -123,8 +120,5 @@ func (ss *popSources) update(change func()) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	change()
-	if ss.changed != nil {
-		close(ss.changed)
-		ss.changed = nil
-	}
+	ss.changed.notify()
 }

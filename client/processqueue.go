@@ -32,12 +32,12 @@ type processQueue struct {
 
 	replaced atomic.Bool // the cache has messages whose log offsets a broker that checks no epochs may have reused
 
-	changed chan struct{} // one token: the cache has room, or a batch has ended
+	changed wake.Signal // one token: the cache has room, or a batch has ended
 	queueCache
 }
 
 func (m *member) startQueue(sub *subscription, queue Queue, from queueStart, leaseEnd time.Time) {
-	q := &processQueue{queue: queue, sub: sub, wanted: true, changed: make(chan struct{}, 1)}
+	q := &processQueue{queue: queue, sub: sub, wanted: true, changed: wake.NewSignal()}
 	q.ctx, q.stop = context.WithCancel(m.ctx)
 	q.handlers, q.abort = q.ctx, q.stop
 	if m.o.handlerGrace > 0 {
@@ -114,6 +114,6 @@ func (m *member) release(q *processQueue) {
 	defer m.mu.Unlock()
 	delete(m.queues, q.queue)
 	if q.wanted {
-		signal(m.wake)
+		m.wake.Notify()
 	}
 }

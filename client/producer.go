@@ -67,9 +67,7 @@ func (o ProducerOptions) withDefaults() (ProducerOptions, error) {
 	setDefault(&o.MaxMessageBytes, 4<<20)
 	setDefault(&o.DefaultQueues, 4)
 	o.Retries = orNone(o.Retries, 2)
-	if o.CompressOver == 0 {
-		o.CompressOver = 4096
-	}
+	setDefault(&o.CompressOver, 4096)
 	if o.DefaultTopic == "" {
 		o.DefaultTopic = DefaultTopic
 	}
@@ -256,11 +254,8 @@ func (p *Producer) sendTo(ctx context.Context, mq Queue, ms []*Message) (SendRes
 // body of a batch, with their unique keys. b may be used again afterwards. The
 // deadline of ctx, or else ProducerOptions.Timeout, is the time-out.
 func (p *Producer) SendBatch(ctx context.Context, route *Route, mq protocol.MessageQueue, b *Batch) (SendResult, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		limited, cancel := context.WithTimeout(ctx, p.o.Timeout)
-		defer cancel()
-		ctx = limited
-	}
+	ctx, cancel := withDefaultTimeout(ctx, p.o.Timeout)
+	defer cancel()
 	return p.send(ctx, route, p.c.ns.wrapQueue(mq), &outgoing{
 		single: b.Single, flag: b.Flag, sysFlag: b.SysFlag, born: b.BornTimestamp,
 		properties: b.Properties, body: b.Body, timer: b.Single && needsTimer(b.Properties),

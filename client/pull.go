@@ -89,11 +89,8 @@ func (c *Client) Pull(ctx context.Context, r PullRequest) (PullResult, error) {
 	if !ok {
 		return PullResult{}, fmt.Errorf("pull: %w: broker %s is not in the route of %s", ErrUnavailable, r.Queue.BrokerName, r.Queue.Topic)
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		limited, cancel := context.WithTimeout(ctx, r.Suspend+maxPullSpare)
-		defer cancel()
-		ctx = limited
-	}
+	ctx, cancel := withDefaultTimeout(ctx, r.Suspend+maxPullSpare)
+	defer cancel()
 	req := protocol.NewRequest(protocol.PullMessage, r.header(), nil)
 	if r.epoch.Present {
 		req.AddField(queueepoch.Field, r.epoch.Value.String())

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -30,7 +31,7 @@ type Record struct {
 type PullConsumer struct {
 	m         *member
 	batchSize int
-	available chan struct{}           // one token: the cache may have a batch
+	available wake.Signal             // one token: the cache may have a batch
 	firstPoll func()                  // enables the rebalance callbacks
 	polled    map[*processQueue]int64 // the last offset of each queue with unacknowledged records; guarded by the cache's lock
 }
@@ -49,8 +50,8 @@ func (c *Client) NewPullConsumer(ctx context.Context, o ConsumerOptions) (*PullC
 	if err != nil {
 		return nil, fmt.Errorf("consumer options: %w", err)
 	}
-	p := &PullConsumer{m: m, batchSize: o.batchSize(), available: make(chan struct{}, 1), polled: make(map[*processQueue]int64)}
-	m.cache.notify, m.cache.ordered = func() { signal(p.available) }, true
+	p := &PullConsumer{m: m, batchSize: o.batchSize(), available: wake.NewSignal(), polled: make(map[*processQueue]int64)}
+	m.cache.notify, m.cache.ordered = p.available.Notify, true
 	polling := make(chan struct{})
 	m.callbacks.enabled, p.firstPoll = polling, sync.OnceFunc(func() { close(polling) })
 	if err := m.join(ctx); err != nil {
@@ -238,13 +239,11 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...Queue) error {
 			return nil
 		}
 		if err != nil {
-			signal(m.wake)
+			m.wake.Notify()
 			return fmt.Errorf("cannot assign queues: %w", err)
 		}
 		// A queue that an earlier Assign removed is still committing.
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

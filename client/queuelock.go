@@ -134,7 +134,7 @@ func (m *member) suspendLocks() {
 	for _, q := range m.queues {
 		m.cache.setPaused(q, true)
 	}
-	signal(m.renew)
+	m.renew.Notify()
 }
 
 // resumeRenewed resumes a queue unless a connection has closed since its renewal began.

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -29,9 +27,9 @@ const (
 // the connection of its heartbeat, so each new connection needs one without waiting for the periodic round.
 type producerRegistration struct {
 	p         *Producer
-	withdrawn atomic.Bool   // the producer has left its group at the brokers; see withdraw
-	requests  atomic.Int64  // that wait for a reply
-	wake      chan struct{} // a connection has closed or a registration is invalid
+	withdrawn atomic.Bool  // the producer has left its group at the brokers; see withdraw
+	requests  atomic.Int64 // that wait for a reply
+	wake      wake.Signal  // a connection has closed or a registration is invalid
 
 	start      sync.Once
 	ctx        context.Context // of run
@@ -46,7 +44,7 @@ type producerRegistration struct {
 
 func newProducerRegistration(p *Producer) *producerRegistration {
 	r := &producerRegistration{
-		p: p, wake: make(chan struct{}, 1), firstRound: make(chan struct{}), stopped: make(chan struct{}),
+		p: p, wake: wake.NewSignal(), firstRound: make(chan struct{}), stopped: make(chan struct{}),
 		conns: make(map[string]*remoting.Conn),
 	}
 	r.ctx, r.cancel = context.WithCancel(p.c.closing)
@@ -160,20 +158,16 @@ func (r *producerRegistration) run() {
 // registerAll registers at the given brokers and at those of the known routes. It reports whether all accepted.
 func (r *producerRegistration) registerAll(masters []string, renew bool) bool {
 	c := r.p.c
-	var round errgroup.Group
-	round.SetLimit(atOnce)
-	for _, addr := range sortedUnion(masters, c.routes.addresses(false)) {
-		round.Go(func() error {
-			ctx, cancel := context.WithTimeout(r.ctx, c.o.CallTimeout)
-			defer cancel()
-			err := r.register(ctx, addr, renew)
-			if err != nil && renew && r.ctx.Err() == nil {
-				c.logger.Warn("cannot register the producer; retrying", "group", r.p.o.Group, "broker", addr, "err", err)
-			}
-			return err
-		})
-	}
-	return round.Wait() == nil
+	err := inParallel(sortedUnion(masters, c.routes.addresses(false)), func(addr string) error {
+		ctx, cancel := context.WithTimeout(r.ctx, c.o.CallTimeout)
+		defer cancel()
+		err := r.register(ctx, addr, renew)
+		if err != nil && renew && r.ctx.Err() == nil {
+			c.logger.Warn("cannot register the producer; retrying", "group", r.p.o.Group, "broker", addr, "err", err)
+		}
+		return err
+	})
+	return err == nil
 }
 
 func sortedUnion(a, b []string) []string {
@@ -220,7 +214,7 @@ func (c *Client) connectionClosed(*remoting.Conn) {
 		m.suspendLocks()
 	}
 	for _, p := range c.members.allProducers() {
-		signal(p.registration.wake)
+		p.registration.wake.Notify()
 	}
 }
 
@@ -235,17 +229,13 @@ func (r *producerRegistration) leave(ctx context.Context, group string) {
 	r.mu.Lock()
 	registered := slices.Collect(maps.Keys(r.conns))
 	r.mu.Unlock()
-	var round errgroup.Group
-	round.SetLimit(atOnce)
-	for _, addr := range sortedUnion(registered, c.routes.addresses(false)) {
-		round.Go(func() error {
-			ctx, cancel := briefly(ctx)
-			defer cancel()
-			_, err := c.CallOK(ctx, addr, c.unregisterProducerRequest(group))
-			return err
-		})
-	}
-	if err := round.Wait(); err != nil {
+	err := inParallel(sortedUnion(registered, c.routes.addresses(false)), func(addr string) error {
+		ctx, cancel := briefly(ctx)
+		defer cancel()
+		_, err := c.CallOK(ctx, addr, c.unregisterProducerRequest(group))
+		return err
+	})
+	if err != nil {
 		c.logger.Debug("cannot unregister the producer", "group", group, "err", err)
 	}
 	c.invalidateRegistrations()
@@ -261,7 +251,7 @@ func (c *Client) invalidateRegistrations() {
 			r.conns[addr] = nil
 		}
 		r.mu.Unlock()
-		signal(r.wake)
+		r.wake.Notify()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -21,11 +22,8 @@ func (p *Producer) Request(ctx context.Context, m *Message) (*Message, error) {
 	if err := p.checkOpen(); err != nil {
 		return nil, err
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		limited, cancel := context.WithTimeout(ctx, p.o.Timeout)
-		defer cancel()
-		ctx = limited
-	}
+	ctx, cancel := withDefaultTimeout(ctx, p.o.Timeout)
+	defer cancel()
 	id, replies := p.c.keys.Next(), make(chan *Message, 1)
 	p.c.requests.Store(id, replies)
 	defer p.c.requests.Delete(id)
@@ -58,11 +56,7 @@ func (p *Producer) sendRequestMessage(ctx context.Context, m *Message, correlati
 	select {
 	case <-p.registration.firstRound:
 	default:
-		select {
-		case <-p.registration.firstRound:
-		case <-time.After(min(refreshWait, time.Until(deadline)/8)):
-		case <-ctx.Done():
-		}
+		wake.SleepOr(ctx, min(refreshWait, time.Until(deadline)/8), p.registration.firstRound)
 	}
 	hooked, after := p.beforeSend(ctx, &request)
 	result, err := p.sendOne(ctx, hooked, sendMode{register: true}, new(placement))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -88,9 +89,5 @@ func (r *routeRefresh) wait(ctx context.Context, failure error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/share)
 	}
-	select {
-	case <-r.done:
-	case <-time.After(limit):
-	case <-ctx.Done():
-	}
+	wake.SleepOr(ctx, limit, r.done)
 }
