@@ -45,7 +45,8 @@
 // host that runs a name server and a sidecar as separate processes, or those six use the sidecar while the name server is down.
 //
 // Without `--access-key`, commands sign as `access.admin` of the configuration or process that they took the address from.
-// To use that credential with a server that you name with `-n`, `--broker` or `--server`, add `-c`. A running
+// To use that credential with a server that you name with `-n`, `--broker` or `--server`, add `-c`. `$SLUICE_CONFIG` is not
+// enough, so that a forgotten variable cannot sign requests to another cluster. A running
 // process supplies its own addresses and password. Otherwise, relative paths in the file start at the current directory, as for `run`.
 //
 // `cluster`, `topic`, `group`, `user`, `acl` and `edge` use every master that the name server knows. If one fails, or a

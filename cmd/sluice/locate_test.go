@@ -158,3 +158,20 @@ func TestFoundCredentialStaysWithItsServers(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheConfigFlagSignsForANamedBroker(t *testing.T) {
+	file, address := securedCore(t, t.TempDir())
+	t.Setenv("SLUICE_CONFIG", file)
+	for flags, user := range map[string]string{"": "", "-c " + file: "admin"} {
+		cmd := newTopicCreate(streams{environ: []string{"SLUICE_CONFIG=" + file}})
+		cmd.SetContext(t.Context())
+		r := cmd.Flag("namesrv").Value.(nameServerFlag)
+		r.local.nameServer = address
+		if err := cmd.ParseFlags(strings.Fields(flags + " --broker " + listenAndClose(t, nil))); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := r.contact(cmd); err != nil || got.Admin.AccessKey != user {
+			t.Errorf("with %q the user is %q, %v; want %q", flags, got.Admin.AccessKey, err, user)
+		}
+	}
+}

@@ -87,12 +87,15 @@ func (r *commandReference) ownFlags(cmd *cobra.Command) (own []*pflag.Flag, link
 }
 
 func (r *commandReference) addCommand(cmd *cobra.Command) {
+	if cmd.Hidden {
+		return
+	}
 	level := "###"
 	if !cmd.Parent().HasParent() {
 		level = "##"
 	}
 	help := cmp.Or(cmd.Long, cmd.Short+".")
-	if cmd.HasSubCommands() { // its subcommands have the flags and examples
+	if cmd.HasSubCommands() && !cmd.HasAvailableFlags() { // its subcommands have the flags and examples
 		r.text.WriteString(level + " " + cmd.CommandPath() + "\n\n" + codeBlock("text", help))
 		return
 	}
@@ -129,4 +132,22 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 		Path: "../../docs/reference/commands.md", Title: "Commands", Source: "the help texts and the package comment in `cmd/sluice/`",
 		Body: r.text.String(),
 	}.Check(t, *updateReference)
+}
+
+func TestCommandReferenceShowsWhatHelpShows(t *testing.T) {
+	for _, top := range newRoot(streams{out: io.Discard, err: io.Discard}).Commands() {
+		eachCommand(top, func(cmd *cobra.Command) {
+			var r commandReference
+			r.addCommand(cmd)
+			text := r.text.String()
+			if cmd.Hidden != (text == "") {
+				t.Errorf("%s: hidden is %t, and its section is %q", cmd.CommandPath(), cmd.Hidden, text)
+			}
+			cmd.Flags().VisitAll(func(f *pflag.Flag) {
+				if !cmd.Hidden && !f.Hidden && !strings.Contains(text, "--"+f.Name+" ") {
+					t.Errorf("the section of %s lacks --%s", cmd.CommandPath(), f.Name)
+				}
+			})
+		})
+	}
 }
