@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -250,10 +251,6 @@ func offsetOrError(offset int64, err error) (*protocol.Command, error) {
 	return offsetAnswer(offset)
 }
 
-func hasCode(err error, code protocol.ResponseCode) bool {
-	return err != nil && protocol.AsError(err).Code == code
-}
-
 // groupOffset serves 14 from the newest item in which the group has committed.
 func (r *logicalRequest) groupOffset(ctx context.Context) (*protocol.Command, error) {
 	var h protocol.QueryConsumerOffsetRequest
@@ -272,7 +269,7 @@ func (r *logicalRequest) groupOffset(ctx context.Context) (*protocol.Command, er
 		}
 		h.QueueID = item.QueueID
 		offset, err := r.askOffset(ctx, item, protocol.QueryConsumerOffset, &h)
-		if i == 0 || !hasCode(err, protocol.QueryNotFound) {
+		if i == 0 || !errcode.Is(err, protocol.QueryNotFound) {
 			return offsetOrError(offset, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -246,7 +247,7 @@ func TestEveryInputUsesLogicalQueues(t *testing.T) {
 		if err != nil || put[1].QueueID != 5 || put[1].QueueOffset != 10003 {
 			t.Errorf("Put returned %+v, %v", put, err)
 		}
-		if _, err := b.broker.Put(t.Context(), "t", netip.AddrPort{}, []message.Message{{Body: []byte("x")}}); !hasCode(err, protocol.NotLeaderForQueue) {
+		if _, err := b.broker.Put(t.Context(), "t", netip.AddrPort{}, []message.Message{{Body: []byte("x")}}); !errcode.Is(err, protocol.NotLeaderForQueue) {
 			t.Errorf("Put to a queue of another broker returned %v", err)
 		}
 		landing := b.openLanding("t")

@@ -26,19 +26,17 @@ func newACLList(s streams) *cobra.Command {
 		Args:    firstArgument(cobra.MaximumNArgs(1), clusteradmin.CheckName),
 	}
 	scope := addAccessScope(cmd, s)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			var user string
-			if len(args) == 1 {
-				user = args[0]
-				if err := a.CheckUser(ctx, user); err != nil {
-					return err
-				}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		var user string
+		if len(args) == 1 {
+			user = args[0]
+			if err := a.CheckUser(ctx, user); err != nil {
+				return err
 			}
-			rules, err := a.Rules(ctx, user)
-			return printResults(scope, rules, err, renderAccessRules)
-		})
-	}
+		}
+		rules, err := a.Rules(ctx, user)
+		return printResults(scope, rules, err, renderAccessRules)
+	})
 	return cmd
 }
 

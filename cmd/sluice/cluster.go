@@ -29,18 +29,13 @@ delivered per second. The exit code is 1 if a broker does not respond or a broke
 	}
 	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
 	cluster := cmd.Flags().String("cluster", "", "list only the cluster `NAME`")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			brokers, err := clusteradmin.Brokers(ctx, c, *cluster)
-			switch {
-			case len(brokers) == 0:
-				return err
-			case *asJSON:
-				return errors.Join(err, printJSON(cmd.OutOrStdout(), brokers))
-			}
-			return errors.Join(err, renderClusterBrokers(cmd.OutOrStdout(), brokers))
-		})
-	}
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, _ []string) error {
+		brokers, err := clusteradmin.Brokers(ctx, c, *cluster)
+		if len(brokers) == 0 {
+			return err
+		}
+		return errors.Join(err, printAs(cmd, *asJSON, brokers, renderClusterBrokers))
+	})
 	return cmd
 }
 

@@ -62,13 +62,17 @@ func (c *clusterScope) run(f func(context.Context, *clusteradmin.Admin) error) e
 	})
 }
 
+// runE returns the RunE of a command that has nothing to check before it calls run.
+func (c *clusterScope) runE(f func(context.Context, *clusteradmin.Admin, []string) error) func(*cobra.Command, []string) error {
+	return func(_ *cobra.Command, args []string) error {
+		return c.run(func(ctx context.Context, a *clusteradmin.Admin) error { return f(ctx, a, args) })
+	}
+}
+
 // printResult prints a result as JSON or with render. It returns failure, which concerns the servers that the
 // result lacks, together with its own error.
 func printResult[T any](c *clusterScope, result T, failure error, render func(io.Writer, T) error) error {
-	if *c.json {
-		return errors.Join(failure, printJSON(c.cmd.OutOrStdout(), result))
-	}
-	return errors.Join(failure, render(c.cmd.OutOrStdout(), result))
+	return errors.Join(failure, printAs(c.cmd, *c.json, result, render))
 }
 
 // printResults is printResult for a list. It prints nothing if the failure has left the list empty.

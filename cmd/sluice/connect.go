@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -150,6 +151,13 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 	return errors.Join(r.explain(err, c.NameServers()), <-ended)
 }
 
+// runE returns the RunE of a command that has nothing to check before it connects.
+func (r *reach) runE(f func(context.Context, *client.Client, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return r.with(cmd, func(ctx context.Context, c *client.Client) error { return f(ctx, c, args) })
+	}
+}
+
 func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	if r.timeout <= 0 {
 		return nil, usagef("--timeout must be positive, not %s", r.timeout)
@@ -204,7 +212,7 @@ func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
 func (r *reach) explain(err error, addresses []string) error {
 	switch {
 	case r.established:
-	case !r.signs && r.local.process != nil && respondedWith(err, protocol.NoPermission):
+	case !r.signs && r.local.process != nil && errcode.Is(err, protocol.NoPermission):
 		return fmt.Errorf("%w; to sign requests, give -c with the server's configuration, or --access-key and --secret-key-file", err)
 	case closedByServer(err):
 		return r.tls.explainClosed(err)
@@ -223,12 +231,6 @@ func closedByServer(err error) bool {
 	}
 	op, ok := errors.AsType[*net.OpError](call.Err)
 	return !ok || op.Op != "dial"
-}
-
-// respondedWith reports whether err is a server's response with the given code.
-func respondedWith(err error, code protocol.ResponseCode) bool {
-	e, ok := errors.AsType[*protocol.Error](err)
-	return ok && e.Code == code
 }
 
 // splitAddresses flattens lists such as "a:9876;b:9876" and drops empty entries.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
@@ -106,7 +107,7 @@ func (o *consuming) options(topic string) (client.PushOptions, error) {
 
 // isSetupError reports whether err comes from wrong credentials or TLS flags, which waiting does not cure.
 func isSetupError(err error) bool {
-	return respondedWith(err, protocol.NoPermission) || isHandshakeError(err) || closedByServer(err)
+	return errcode.Is(err, protocol.NoPermission) || isHandshakeError(err) || closedByServer(err)
 }
 
 // awaitTopic repeats a failed route query until it succeeds or ctx ends. It returns the last failure.
@@ -130,7 +131,7 @@ func (o *consuming) noteWarning(ctx context.Context, err error) {
 	if uncommitted {
 		err = fmt.Errorf("cannot commit, so the group will get printed messages again: %w", err)
 	}
-	if uncommitted || respondedWith(err, protocol.NoPermission) && !o.receiving.Load() {
+	if uncommitted || errcode.Is(err, protocol.NoPermission) && !o.receiving.Load() {
 		select {
 		case o.fatal <- err:
 		default:

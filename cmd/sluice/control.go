@@ -107,3 +107,22 @@ func installedData(name, state string) []string {
 	}
 	return []string{data, state}
 }
+
+// callRole calls a control route that only some roles serve. Without the role, the error has the text absent.
+func callRole[Status any](ctx context.Context, ctl *controlFlags, method, route, absent string) (*Status, error) {
+	s := new(Status)
+	err := ctl.call(ctx, method, route, nil, s)
+	if isNotServed(err) {
+		return nil, errors.New(absent)
+	}
+	if e, ok := errors.AsType[*control.Error](err); ok {
+		e.Text = printable(e.Text) // it may quote a peer
+	}
+	return s, err
+}
+
+// isNotServed reports whether a control call failed because the process does not have the route.
+func isNotServed(err error) bool {
+	e, ok := errors.AsType[*control.Error](err)
+	return ok && e.Status == http.StatusNotFound
+}

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -12,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/controller"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -57,11 +54,7 @@ running replicas but no master.`,
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			err = printJSON(cmd.OutOrStdout(), s)
-		} else {
-			_, err = io.WriteString(cmd.OutOrStdout(), renderController(s))
-		}
+		err = printText(cmd, *asJSON, s, renderController)
 		verdict, reason, _ := monitor.ControllerProblems(s).Summarize()
 		if err == nil && status.Verdict(verdict) != status.OK {
 			return fmt.Errorf("%s: %s", verdict, printable(reason))
@@ -107,22 +100,11 @@ func changeControllers(cmd *cobra.Command, ctl *controlFlags, asJSON bool, route
 	if err != nil {
 		return err
 	}
-	if asJSON {
-		return printJSON(cmd.OutOrStdout(), s)
-	}
-	_, err = io.WriteString(cmd.OutOrStdout(), renderVoters(s))
-	return err
+	return printText(cmd, asJSON, s, renderVoters)
 }
 
 // callController calls one of the controller's control routes. The error is safe to print.
 func callController(cmd *cobra.Command, ctl *controlFlags, method, route string) (*controller.Status, error) {
-	s := new(controller.Status)
-	err := ctl.call(cmd.Context(), method, route, nil, s)
-	if isNotServed(err) {
-		return nil, errors.New("the process is no controller; run this command on a host whose roles include controller")
-	}
-	if e, ok := errors.AsType[*control.Error](err); ok {
-		e.Text = printable(e.Text) // it may quote a peer
-	}
-	return s, err
+	const absent = "the process is no controller; run this command on a host whose roles include controller"
+	return callRole[controller.Status](cmd.Context(), ctl, method, route, absent)
 }

@@ -79,10 +79,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)
 			}
 			edges := fleet.Triage(slices.DeleteFunc(fleet.Merge(lists...), unwanted))
-			if *asJSON {
-				return errors.Join(printJSON(cmd.OutOrStdout(), edges), err)
-			}
-			return errors.Join(printEdges(cmd.OutOrStdout(), edges), err)
+			return errors.Join(printAs(cmd, *asJSON, edges, printEdges), err)
 		})
 	}
 	return cmd

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,14 +51,10 @@ A topic may end with *, and {edge} in it stands for the edge's id. A token with 
 		if err != nil {
 			return usageError{err}
 		}
-		if *asJSON {
-			return printJSON(cmd.OutOrStdout(), struct {
-				Token   string    `json:"token"`
-				Expires time.Time `json:"expires"`
-			}{token.Text(), time.Unix(claims.Expires, 0).UTC()})
-		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), token.Text())
-		return err
+		return printOutcome(cmd, *asJSON, struct {
+			Token   string    `json:"token"`
+			Expires time.Time `json:"expires"`
+		}{token.Text(), time.Unix(claims.Expires, 0).UTC()}, "%s", token.Text())
 	}
 	return cmd
 }

@@ -61,8 +61,7 @@ func newGaps() *cobra.Command {
 
 func printGaps(out io.Writer, report ledger.Gaps) error {
 	if len(report.Gaps)+len(report.Lost) == 0 {
-		_, err := fmt.Fprintln(out, "no gaps")
-		return err
+		return printLine(out, "no gaps")
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "GAP\tTIME\tSTREAM\tQUEUE\tOFFSETS\tMESSAGES\tBYTES\tCAUSE\tMISSED BY")

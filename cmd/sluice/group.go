@@ -51,16 +51,14 @@ func newGroupList(s streams) *cobra.Command {
 	}
 	scope := addGroupScope(cmd, s)
 	system := cmd.Flags().Bool("system", false, "include the groups that brokers create for themselves")
-	cmd.RunE = func(*cobra.Command, []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			groups, err := a.Groups(ctx, *system, clusteradmin.Detail{DeadLetters: true})
-			var summaries []groupSummary
-			for _, g := range groups {
-				summaries = append(summaries, groupSummary{g.Name, g.Mode, len(g.Members), g.Lag, g.Retries, g.DeadLetters, g.Topics})
-			}
-			return printResults(scope, summaries, err, renderGroupSummaries)
-		})
-	}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, _ []string) error {
+		groups, err := a.Groups(ctx, *system, clusteradmin.Detail{DeadLetters: true})
+		var summaries []groupSummary
+		for _, g := range groups {
+			summaries = append(summaries, groupSummary{g.Name, g.Mode, len(g.Members), g.Lag, g.Retries, g.DeadLetters, g.Topics})
+		}
+		return printResults(scope, summaries, err, renderGroupSummaries)
+	})
 	return cmd
 }
 
@@ -72,15 +70,13 @@ func newGroupDescribe(s streams) *cobra.Command {
 		Args:    groupArgument,
 	}
 	scope := addGroupScope(cmd, s)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			g, err := a.Group(ctx, args[0], clusteradmin.Detail{DeadLetters: true, Ages: true})
-			if g == nil {
-				return err
-			}
-			return printResult(scope, g, err, renderConsumerGroup)
-		})
-	}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		g, err := a.Group(ctx, args[0], clusteradmin.Detail{DeadLetters: true, Ages: true})
+		if g == nil {
+			return err
+		}
+		return printResult(scope, g, err, renderConsumerGroup)
+	})
 	return cmd
 }
 
@@ -104,23 +100,21 @@ messages from the group's committed offset on, including those that its filter w
 		Args:    firstArgument(cobra.MaximumNArgs(1), message.ValidateGroup),
 	}
 	scope := addGroupScope(cmd, s)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			if len(args) == 1 {
-				g, err := a.Group(ctx, args[0], clusteradmin.Detail{Ages: true})
-				if g == nil {
-					return err
-				}
-				return printResult(scope, lagOfGroup(g), err, renderQueueLags)
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		if len(args) == 1 {
+			g, err := a.Group(ctx, args[0], clusteradmin.Detail{Ages: true})
+			if g == nil {
+				return err
 			}
-			groups, err := a.Groups(ctx, false, clusteradmin.Detail{})
-			var lags []groupLag
-			for i := range groups {
-				lags = append(lags, lagOfGroup(&groups[i]))
-			}
-			return printResults(scope, lags, err, renderTopicLags)
-		})
-	}
+			return printResult(scope, lagOfGroup(g), err, renderQueueLags)
+		}
+		groups, err := a.Groups(ctx, false, clusteradmin.Detail{})
+		var lags []groupLag
+		for i := range groups {
+			lags = append(lags, lagOfGroup(&groups[i]))
+		}
+		return printResults(scope, lags, err, renderTopicLags)
+	})
 	return cmd
 }
 
@@ -137,24 +131,22 @@ At Apache's broker, wait 20 s after the last member has stopped: its waiting pul
 	scope, ask := addGroupScope(cmd, s), addYesFlag(cmd, s)
 	discard := cmd.Flags().Bool("discard-dead-letters", false, "also delete dead letters that were not redelivered")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be deleted, and change nothing")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			plan, err := a.PlanDeletion(ctx, args[0], *discard || *dryRun)
-			if errors.Is(err, clusteradmin.ErrDeadLetters) {
-				return fmt.Errorf("%w; see them with `sluice group dlq list %s`, or add --discard-dead-letters", err, args[0])
-			}
-			if plan == nil {
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		plan, err := a.PlanDeletion(ctx, args[0], *discard || *dryRun)
+		if errors.Is(err, clusteradmin.ErrDeadLetters) {
+			return fmt.Errorf("%w; see them with `sluice group dlq list %s`, or add --discard-dead-letters", err, args[0])
+		}
+		if plan == nil {
+			return err
+		}
+		if !*dryRun {
+			if err := confirmPlan(ask, fmt.Sprintf("Delete group %s and all of the above?", args[0]), plan.Removals, renderRemovals); err != nil {
 				return err
 			}
-			if !*dryRun {
-				if err := confirmPlan(ask, fmt.Sprintf("Delete group %s and all of the above?", args[0]), plan.Removals, renderRemovals); err != nil {
-					return err
-				}
-				err = errors.Join(err, plan.Apply(ctx))
-			}
-			return printResult(scope, plan.Removals, err, renderRemovals)
-		})
-	}
+			err = errors.Join(err, plan.Apply(ctx))
+		}
+		return printResult(scope, plan.Removals, err, renderRemovals)
+	})
 	return cmd
 }
 

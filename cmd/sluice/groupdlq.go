@@ -53,20 +53,18 @@ With --json, each is one line that includes its properties and body.`,
 	}
 	scope := addGroupScope(cmd, s)
 	limit := cmd.Flags().Uint("limit", 100, "list at most `N` messages; 0 lists all")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			out := &deadLetterPrinter{w: cmd.OutOrStdout(), json: *scope.json, limit: *limit}
-			err := a.EachDeadLetter(ctx, args[0], out.add)
-			out.flush()
-			switch {
-			case out.more:
-				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "There are more than %d dead letters; --limit 0 lists all.\n", *limit)
-			case out.count == 0 && err == nil && !out.json:
-				return printLine(out.w, "Group %s has no dead letters.", args[0])
-			}
-			return errors.Join(err, out.err)
-		})
-	}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		out := &deadLetterPrinter{w: cmd.OutOrStdout(), json: *scope.json, limit: *limit}
+		err := a.EachDeadLetter(ctx, args[0], out.add)
+		out.flush()
+		switch {
+		case out.more:
+			_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "There are more than %d dead letters; --limit 0 lists all.\n", *limit)
+		case out.count == 0 && err == nil && !out.json:
+			return printLine(out.w, "Group %s has no dead letters.", args[0])
+		}
+		return errors.Join(err, out.err)
+	})
 	return cmd
 }
 

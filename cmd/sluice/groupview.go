@@ -31,12 +31,7 @@ func renderConsumerGroup(w io.Writer, g *clusteradmin.Group) error {
 		subscriptions = append(subscriptions, []any{s.Topic, s.Type, s.Expression})
 	}
 	err := table(w, [][]any{{"Group:", g.Name}, {"Mode:", g.Mode}, {"Lag:", g.Lag}, {"Retries:", g.Retries}, {"Dead letters:", g.DeadLetters}})
-	for _, rows := range [][][]any{settings, members, subscriptions, queueLagRows(g.Queues)} {
-		if len(rows) > 1 {
-			err = errors.Join(err, printLine(w, ""), table(w, rows))
-		}
-	}
-	return err
+	return errors.Join(err, furtherTable(w, settings), furtherTable(w, members), furtherTable(w, subscriptions), furtherTable(w, queueLagRows(g.Queues)))
 }
 
 func queueLagRows(queues []clusteradmin.QueueLag) [][]any {

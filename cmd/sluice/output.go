@@ -161,3 +161,20 @@ func printOutcome(cmd *cobra.Command, asJSON bool, v any, format string, args ..
 	}
 	return printLine(cmd.OutOrStdout(), format, args...)
 }
+
+// printAs writes the result of a command: as JSON with --json, and otherwise with render.
+func printAs[T any](cmd *cobra.Command, asJSON bool, result T, render func(io.Writer, T) error) error {
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), result)
+	}
+	return render(cmd.OutOrStdout(), result)
+}
+
+// printText is printAs for a render function that returns its text.
+func printText[T any](cmd *cobra.Command, asJSON bool, result T, render func(T) string) error {
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), result)
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), render(result))
+	return err
+}

@@ -21,7 +21,6 @@ var errUnchecked = errors.New("no difference found, but not all could be checked
 
 func newReconcile() *cobra.Command {
 	var ask sidecar.ReconcileRequest
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "reconcile", Short: "Compare what a sidecar has forwarded with what its upstreams have", Args: cobra.NoArgs,
 		Long: `Compare the forwarded messages that are still in the spool with those stored by upstream Sluice brokers, using
@@ -34,8 +33,7 @@ or the sidecar does not respond; 2 wrong arguments; 3 no difference, but not all
 	cmd.Flags().StringVar(&ask.Upstream, "upstream", "", "only messages forwarded to the upstream `NAME`")
 	cmd.Flags().StringVar(&ask.Topic, "topic", "", "only local topics that match this `PATTERN`")
 	cmd.Flags().Int64Var(&ask.Last, "last", edge.MaxCompared, "at most the last `N` forwarded messages of each queue")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	ctl := addControlFlags(cmd)
+	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if ask.Last < 1 || ask.Last > edge.MaxCompared {
 			return usagef("--last must be 1 to %d, not %d", edge.MaxCompared, ask.Last)
@@ -44,7 +42,7 @@ or the sidecar does not respond; 2 wrong arguments; 3 no difference, but not all
 		if err := ctl.call(cmd.Context(), http.MethodPost, "/v1/reconcile", ask, &r); err != nil {
 			return err
 		}
-		if asJSON {
+		if *asJSON {
 			return errors.Join(printJSONLine(cmd.OutOrStdout(), r), judgeComparisons(r.Queues))
 		}
 		return errors.Join(printReconciliation(cmd.OutOrStdout(), r), judgeComparisons(r.Queues))

@@ -1,14 +1,11 @@
 package main
 
 import (
-	"errors"
-	"io"
 	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -33,7 +30,7 @@ func newReplicaStatus() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return printReplica(cmd, *asJSON, s)
+		return printText(cmd, *asJSON, s, renderReplica)
 	}
 	return cmd
 }
@@ -71,7 +68,7 @@ but only while the group has no master.`,
 		if err != nil {
 			return err
 		}
-		return printReplica(cmd, *asJSON, awaitService(cmd, ctl, s))
+		return printText(cmd, *asJSON, awaitService(cmd, ctl, s), renderReplica)
 	}
 	return cmd
 }
@@ -114,34 +111,13 @@ Without a terminal, --yes is required.`,
 		if err != nil {
 			return err
 		}
-		return printReplica(cmd, *asJSON, s)
+		return printText(cmd, *asJSON, s, renderReplica)
 	}
 	return cmd
 }
 
-func printReplica(cmd *cobra.Command, asJSON bool, s *replica.Status) error {
-	if asJSON {
-		return printJSON(cmd.OutOrStdout(), s)
-	}
-	_, err := io.WriteString(cmd.OutOrStdout(), renderReplica(s))
-	return err
-}
-
 // callReplica calls one of the replica's control routes. The error is safe to print.
 func callReplica(cmd *cobra.Command, ctl *controlFlags, method, route string) (*replica.Status, error) {
-	s := new(replica.Status)
-	err := ctl.call(cmd.Context(), method, route, nil, s)
-	if isNotServed(err) {
-		return nil, errors.New("the process replicates no store; set broker.replication.role or sidecar.replication.role and restart it")
-	}
-	if e, ok := errors.AsType[*control.Error](err); ok {
-		e.Text = printable(e.Text) // it may quote a peer
-	}
-	return s, err
-}
-
-// isNotServed reports whether a control call failed because the process does not have the route.
-func isNotServed(err error) bool {
-	e, ok := errors.AsType[*control.Error](err)
-	return ok && e.Status == http.StatusNotFound
+	const absent = "the process replicates no store; set broker.replication.role or sidecar.replication.role and restart it"
+	return callRole[replica.Status](cmd.Context(), ctl, method, route, absent)
 }

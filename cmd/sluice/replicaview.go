@@ -46,19 +46,16 @@ func renderReplica(s *replica.Status) string {
 	for _, warning := range s.Warnings {
 		line("Warning", "%s", warning)
 	}
-	if len(s.Slaves) > 0 {
-		rows := [][]any{{"SLAVE", "ADDRESS", "CONNECTED", "IN SYNC", "LAG", "PROBLEM"}}
-		for _, slave := range s.Slaves {
-			name := strconv.FormatInt(slave.ID, 10)
-			if slave.Apache {
-				name = "apache"
-			}
-			rows = append(rows, []any{name, printable(slave.Address), yesNo(slave.Connected), yesNo(slave.InSync),
-				status.Size(slave.LagBytes), cell(slave.Problem)})
+	rows := [][]any{{"SLAVE", "ADDRESS", "CONNECTED", "IN SYNC", "LAG", "PROBLEM"}}
+	for _, slave := range s.Slaves {
+		name := strconv.FormatInt(slave.ID, 10)
+		if slave.Apache {
+			name = "apache"
 		}
-		out.WriteString("\n")
-		_ = table(&out, rows) // a strings.Builder does not fail
+		rows = append(rows, []any{name, printable(slave.Address), yesNo(slave.Connected), yesNo(slave.InSync),
+			status.Size(slave.LagBytes), cell(slave.Problem)})
 	}
+	_ = furtherTable(&out, rows) // a strings.Builder does not fail
 	return out.String()
 }
 

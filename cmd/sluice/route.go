@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -19,27 +21,22 @@ func newRoute(s streams) *cobra.Command {
 		Use:     "route TOPIC",
 		Short:   "Show which brokers have a topic's queues",
 		Example: "  sluice route orders\n  sluice route orders -n 127.0.0.1:9800 --json",
-		Args:    checkTopics(1),
+		Args:    topicArgument,
 	}
 	r := addClientFlags(cmd, s)
 	asJSON := addJSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			route, err := admin.Route(ctx, c, args[0])
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), route)
-			}
-			return table(cmd.OutOrStdout(), routeRows(route))
-		})
-	}
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, args []string) error {
+		route, err := admin.Route(ctx, c, args[0])
+		if err != nil {
+			return err
+		}
+		return printAs(cmd, *asJSON, route, renderRoute)
+	})
 	return cmd
 }
 
-// routeRows is one row for each broker name, masters (id 0) first among its addresses.
-func routeRows(route *protocol.TopicRouteData) [][]any {
+// renderRoute prints one row for each broker name, masters (id 0) first among its addresses.
+func renderRoute(w io.Writer, route *protocol.TopicRouteData) error {
 	rows := [][]any{{"CLUSTER", "BROKER", "ADDRESSES", "READ", "WRITE", "PERM"}}
 	for _, b := range route.BrokerDatas {
 		var addrs []string
@@ -52,7 +49,7 @@ func routeRows(route *protocol.TopicRouteData) [][]any {
 			}
 		}
 	}
-	return rows
+	return table(w, rows)
 }
 
 func permissionText(perm int32) string {
@@ -63,8 +60,5 @@ func permissionText(perm int32) string {
 	if perm&protocol.PermWrite != 0 {
 		text += "w"
 	}
-	if text == "" {
-		return "-"
-	}
-	return text
+	return cmp.Or(text, "-")
 }

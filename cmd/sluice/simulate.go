@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -136,10 +137,7 @@ func (c *simulateCommand) observe(ctx context.Context, s *scenario) (string, err
 		return "", fmt.Errorf("%w; or give the traffic with --rate", err)
 	}
 	if err == nil && c.measure > 0 {
-		select {
-		case <-time.After(c.measure):
-		case <-ctx.Done():
-		}
+		wake.Sleep(ctx, c.measure)
 		before, now = now, status.Report{}
 		err = c.process.call(ctx, http.MethodGet, "/v1/status", nil, &now)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -23,19 +24,12 @@ func newTopic(s streams) *cobra.Command {
 	return cmd
 }
 
-// checkTopics refuses arguments that no topic can be named.
-func checkTopics(n int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if err := cobra.ExactArgs(n)(cmd, args); err != nil {
-			return err
-		}
-		for _, topic := range args {
-			if err := message.ValidateTopic(topic); err != nil {
-				return err
-			}
-		}
-		return nil
+// topicArgument accepts one argument that is a valid name of a topic.
+func topicArgument(cmd *cobra.Command, args []string) error {
+	if err := cobra.ExactArgs(1)(cmd, args); err != nil {
+		return err
 	}
+	return message.ValidateTopic(args[0])
 }
 
 func newTopicList(s streams) *cobra.Command {
@@ -49,30 +43,25 @@ func newTopicList(s streams) *cobra.Command {
 	system := cmd.Flags().Bool("system", false, "include system, retry and dead-letter topics")
 	long := cmd.Flags().BoolP("long", "l", false, "show each topic's type, queues and permission on each master")
 	asJSON := addJSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			topics, err := listTopics(ctx, c, *system)
-			if err != nil {
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, _ []string) error {
+		topics, err := listTopics(ctx, c, *system)
+		if err != nil {
+			return err
+		}
+		if *long {
+			all, err := listTopicSettings(ctx, c, topics)
+			return errors.Join(err, printAs(cmd, *asJSON, all, renderTopicSettings))
+		}
+		if *asJSON {
+			return printJSON(cmd.OutOrStdout(), topics)
+		}
+		for _, topic := range topics {
+			if err := printLine(cmd.OutOrStdout(), "%s", topic); err != nil {
 				return err
 			}
-			if *long {
-				all, err := listTopicSettings(ctx, c, topics)
-				if *asJSON {
-					return errors.Join(err, printJSON(cmd.OutOrStdout(), all))
-				}
-				return errors.Join(err, renderTopicSettings(cmd.OutOrStdout(), all))
-			}
-			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), topics)
-			}
-			for _, topic := range topics {
-				if err := printLine(cmd.OutOrStdout(), "%s", topic); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
+		}
+		return nil
+	})
 	return cmd
 }
 
@@ -114,29 +103,27 @@ func newTopicDelete(s streams) *cobra.Command {
 		Long: `Delete a topic and its messages on the master brokers, and its route on the name servers.
 On a sidecar this also deletes the messages that have not been forwarded yet.`,
 		Example: "  sluice topic delete orders",
-		Args:    checkTopics(1),
+		Args:    topicArgument,
 	}
 	r, brokers, asJSON, user := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			if err := brokers.checkTopic(ctx, c, args[0]); err != nil {
-				return err
-			}
-			place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
-			question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
-			if err := user.confirm(question); err != nil {
-				return err
-			}
-			deleted, err := deleteTopic(ctx, c, brokers, args[0])
-			if *asJSON {
-				return errors.Join(err, printJSON(cmd.OutOrStdout(), deleted))
-			}
-			for _, d := range deleted {
-				err = errors.Join(err, printLine(cmd.OutOrStdout(), "%s: deleted", d.Address))
-			}
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, args []string) error {
+		if err := brokers.checkTopic(ctx, c, args[0]); err != nil {
 			return err
-		})
-	}
+		}
+		place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
+		question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
+		if err := user.confirm(question); err != nil {
+			return err
+		}
+		deleted, err := deleteTopic(ctx, c, brokers, args[0])
+		if *asJSON {
+			return errors.Join(err, printJSON(cmd.OutOrStdout(), deleted))
+		}
+		for _, d := range deleted {
+			err = errors.Join(err, printLine(cmd.OutOrStdout(), "%s: deleted", d.Address))
+		}
+		return err
+	})
 	return cmd
 }
 
@@ -160,7 +147,7 @@ func deleteTopic(ctx context.Context, c *client.Client, brokers *where, topic st
 	for _, addr := range c.NameServers() {
 		header := protocol.DeleteTopicFromNameServerRequest{Topic: topic, ClusterName: brokers.cluster}
 		_, failure := c.CallOK(ctx, addr, protocol.NewRequest(protocol.DeleteTopicInNameServer, &header, nil))
-		if failure != nil && !respondedWith(failure, protocol.RequestCodeNotSupported) { // a sidecar has no separate routes
+		if failure != nil && !errcode.Is(failure, protocol.RequestCodeNotSupported) { // a sidecar has no separate routes
 			err = errors.Join(err, fmt.Errorf("the topic is deleted, but its route may remain: %w", failure))
 		}
 	}
@@ -213,25 +200,23 @@ func newTopicDescribe(s streams) *cobra.Command {
 		Use:     "describe TOPIC",
 		Short:   "Show a topic's type, its queues and their offsets",
 		Example: "  sluice topic describe orders",
-		Args:    checkTopics(1),
+		Args:    topicArgument,
 	}
 	r, asJSON := addClientFlags(cmd, s), addJSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			queues, err := describeTopic(ctx, c, args[0])
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), queues)
-			}
-			rows := [][]any{{"BROKER", "QUEUE", "MIN", "MAX", "MESSAGES", "TYPE"}}
-			for _, q := range queues {
-				rows = append(rows, []any{q.Broker, q.Queue, q.Min, q.Max, q.Messages, cmp.Or(q.Type, "-")})
-			}
-			return table(cmd.OutOrStdout(), rows)
-		})
-	}
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, args []string) error {
+		queues, err := describeTopic(ctx, c, args[0])
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return printJSON(cmd.OutOrStdout(), queues)
+		}
+		rows := [][]any{{"BROKER", "QUEUE", "MIN", "MAX", "MESSAGES", "TYPE"}}
+		for _, q := range queues {
+			rows = append(rows, []any{q.Broker, q.Queue, q.Min, q.Max, q.Messages, cmp.Or(q.Type, "-")})
+		}
+		return table(cmd.OutOrStdout(), rows)
+	})
 	return cmd
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -66,7 +67,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 	f.BoolVar(&change.force, "force", false, "apply the change even if it hides messages from consumers")
 	perm := f.String("perm", permission, "permission of clients: `rw|r|w`")
 	f.StringVar(&change.topicType, "type", "", "the topic's message type, in any case: `"+strings.ToLower(strings.Join(topicTypes, "|"))+"`")
-	cmd.Args = checkTopics(1)
+	cmd.Args = topicArgument
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := change.parse(cmd, *perm); err != nil {
 			return err
@@ -77,7 +78,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 				return err
 			}
 			saved, saveErr := saveTopics(ctx, plans, change.topicType)
-			return errors.Join(err, saveErr, printTopicSettings(cmd, *asJSON, saved))
+			return errors.Join(err, saveErr, printAs(cmd, *asJSON, saved, renderSavedTopics))
 		})
 	}
 	return cmd
@@ -160,7 +161,7 @@ func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *w
 // create a topic that the name server does not know.
 func (c *topicChange) current(ctx context.Context, t brokerTopic) (protocol.TopicConfig, bool, error) {
 	config, exists, err := t.config(ctx)
-	if c.create && respondedWith(err, protocol.NoPermission) {
+	if c.create && errcode.Is(err, protocol.NoPermission) {
 		if _, routeErr := admin.Route(ctx, t.c, t.name); errors.Is(routeErr, client.ErrTopicNotFound) {
 			return config, false, nil
 		}
@@ -221,10 +222,7 @@ func saveTopics(ctx context.Context, plans []topicPlan, newType string) (saved [
 	return saved, failures
 }
 
-func printTopicSettings(cmd *cobra.Command, asJSON bool, all []topicSettings) error {
-	if asJSON {
-		return printJSON(cmd.OutOrStdout(), all)
-	}
+func renderSavedTopics(w io.Writer, all []topicSettings) error {
 	for _, s := range all {
 		queues := fmt.Sprint(s.ReadQueues)
 		if s.ReadQueues != s.WriteQueues {
@@ -234,7 +232,7 @@ func printTopicSettings(cmd *cobra.Command, asJSON bool, all []topicSettings) er
 		if s.Type != "" {
 			line += ", " + s.Type
 		}
-		if err := printLine(cmd.OutOrStdout(), "%s", line); err != nil {
+		if err := printLine(w, "%s", line); err != nil {
 			return err
 		}
 	}

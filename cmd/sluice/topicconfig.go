@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -27,9 +28,9 @@ func (t brokerTopic) fetch(ctx context.Context, code protocol.RequestCode, heade
 func (t brokerTopic) config(ctx context.Context) (config protocol.TopicConfig, exists bool, err error) {
 	err = t.fetch(ctx, protocol.GetTopicConfig, &protocol.TopicRequest{Topic: t.name}, &config)
 	switch {
-	case respondedWith(err, protocol.TopicNotExist):
+	case errcode.Is(err, protocol.TopicNotExist):
 		return config, false, nil
-	case respondedWith(err, protocol.RequestCodeNotSupported), respondedWith(err, protocol.SystemError):
+	case errcode.Is(err, protocol.RequestCodeNotSupported, protocol.SystemError):
 		// Older Apache brokers lack the request, or report a missing topic as a system error.
 		all, err := t.allConfigs(ctx)
 		config, exists = all[t.name]
@@ -102,7 +103,7 @@ func (t brokerTopic) unreadIn(ctx context.Context, queue int32, groups []string)
 		committed, err := t.offset(ctx, protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{
 			ConsumerGroup: group, Topic: t.name, QueueID: queue,
 		})
-		if err != nil && !respondedWith(err, protocol.QueryNotFound) {
+		if err != nil && !errcode.Is(err, protocol.QueryNotFound) {
 			return 0, err
 		}
 		slowest = min(slowest, max(committed, first))

@@ -28,12 +28,10 @@ func newUserList(s streams) *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	scope := addAccessScope(cmd, s)
-	cmd.RunE = func(*cobra.Command, []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			users, err := a.Users(ctx)
-			return printResults(scope, users, err, renderUsers)
-		})
-	}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, _ []string) error {
+		users, err := a.Users(ctx)
+		return printResults(scope, users, err, renderUsers)
+	})
 	return cmd
 }
 
@@ -119,17 +117,15 @@ func newUserDelete(s streams) *cobra.Command {
 		Args:    userArgument,
 	}
 	scope, ask := addAccessScope(cmd, s), addYesFlag(cmd, s)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			if err := a.CheckUser(ctx, args[0]); err != nil {
-				return err
-			}
-			if err := ask.confirm(fmt.Sprintf("Delete user %s and its rules?", args[0])); err != nil {
-				return err
-			}
-			changes, err := a.DeleteUser(ctx, args[0])
-			return scope.printChanges(changes, err, "deleted", "no such user")
-		})
-	}
+	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, args []string) error {
+		if err := a.CheckUser(ctx, args[0]); err != nil {
+			return err
+		}
+		if err := ask.confirm(fmt.Sprintf("Delete user %s and its rules?", args[0])); err != nil {
+			return err
+		}
+		changes, err := a.DeleteUser(ctx, args[0])
+		return scope.printChanges(changes, err, "deleted", "no such user")
+	})
 	return cmd
 }

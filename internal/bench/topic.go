@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -22,7 +23,7 @@ func (t Target) topicConfig(ctx context.Context, createQueues int32) (protocol.T
 	if err == nil {
 		return config, nil
 	}
-	if createQueues == 0 || !hasCode(err, protocol.TopicNotExist) {
+	if createQueues == 0 || !errcode.Is(err, protocol.TopicNotExist) {
 		return config, fmt.Errorf("cannot look up topic %s: %w", t.Topic, err)
 	}
 	if _, err := c.callOK(protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{
@@ -36,7 +37,7 @@ func (t Target) topicConfig(ctx context.Context, createQueues int32) (protocol.T
 
 func lookUpTopic(c *conn, topic string) (config protocol.TopicConfig, err error) {
 	response, err := c.callOK(protocol.GetTopicConfig, &protocol.TopicRequest{Topic: topic})
-	if hasCode(err, protocol.RequestCodeNotSupported) {
+	if errcode.Is(err, protocol.RequestCodeNotSupported) {
 		return findInTopicTable(c, topic)
 	}
 	if err == nil {
@@ -48,7 +49,7 @@ func lookUpTopic(c *conn, topic string) (config protocol.TopicConfig, err error)
 // findInTopicTable serves RocketMQ 4 brokers, which only return all topics at once.
 func findInTopicTable(c *conn, topic string) (protocol.TopicConfig, error) {
 	response, err := c.callOK(protocol.GetAllTopicConfig, nil)
-	if hasCode(err, protocol.RequestCodeNotSupported) {
+	if errcode.Is(err, protocol.RequestCodeNotSupported) {
 		err = errors.New("the server is not a broker; if it is a name server, give the address of one of its brokers")
 	}
 	if err != nil {
@@ -65,9 +66,4 @@ func findInTopicTable(c *conn, topic string) (protocol.TopicConfig, error) {
 		return config, &protocol.Error{Code: protocol.TopicNotExist}
 	}
 	return config, nil
-}
-
-func hasCode(err error, code protocol.ResponseCode) bool {
-	e, ok := errors.AsType[*protocol.Error](err)
-	return ok && e.Code == code
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -36,7 +37,7 @@ type acceptor struct {
 	o        *Options
 	tls      *tls.Config
 	ready    chan net.Conn
-	used     chan struct{} // has a token once a connection is ready
+	used     wake.Signal // has a token once a connection is ready
 	closed   chan struct{}
 	shut     func()
 	open     atomic.Int64
@@ -44,7 +45,7 @@ type acceptor struct {
 }
 
 func newAcceptor(socket net.Listener, o *Options) *acceptor {
-	a := &acceptor{socket: socket, o: o, tls: o.TLS.Clone(), ready: make(chan net.Conn), used: make(chan struct{}, 1), closed: make(chan struct{})}
+	a := &acceptor{socket: socket, o: o, tls: o.TLS.Clone(), ready: make(chan net.Conn), used: wake.NewSignal(), closed: make(chan struct{})}
 	a.shut, a.warnings.Interval = sync.OnceFunc(func() { close(a.closed) }), 10*time.Second
 	if a.tls == nil {
 		certificate := sync.OnceValues(selfSigned)
@@ -76,10 +77,7 @@ func (a *acceptor) run(ctx context.Context) {
 	sockets.Serve(ctx, a.socket, func(socket net.Conn) {
 		conn, err := a.prepare(ctx, socket)
 		if err == nil {
-			select {
-			case a.used <- struct{}{}:
-			default:
-			}
+			a.used.Notify()
 			select {
 			case a.ready <- conn:
 				return

@@ -9,6 +9,7 @@ import (
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
 	"github.com/sluicemq/sluice/broker/retry"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -50,7 +51,7 @@ func (s *session) groupAt(ctx context.Context, name, address string) (*protocol.
 func (s *session) loadGroup(ctx context.Context, key groupKey) (*protocol.SubscriptionGroupConfig, error) {
 	config, err := requestJSON[protocol.SubscriptionGroupConfig](ctx, s, key.address, protocol.GetSubscriptionGroupConfig,
 		&protocol.GetSubscriptionGroupConfigRequest{Group: key.group})
-	if hasCode(err, protocol.SubscriptionGroupNotExist) {
+	if errcode.Is(err, protocol.SubscriptionGroupNotExist) {
 		return new(protocol.NewSubscriptionGroupConfig(key.group)), nil
 	}
 	return config, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/timestamppb"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -235,9 +236,9 @@ func (r *receiver) popOnce(route *route) error {
 	visible := time.Now().Add(r.invisible).UnixMilli()
 	resp, err := r.session.request(ctx, r.broker.address, protocol.PopMessage, &r.pop, nil)
 	switch {
-	case hasCode(err, protocol.PollingTimeout), hasCode(err, protocol.PullNotFound):
+	case errcode.Is(err, protocol.PollingTimeout, protocol.PullNotFound):
 		return nil
-	case hasCode(err, protocol.TopicNotExist) && route.pending:
+	case errcode.Is(err, protocol.TopicNotExist) && route.pending:
 		return errTopicPending
 	case err != nil:
 		return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/javahash"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -164,7 +165,7 @@ func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
 		return nil, err
 	}
 	data, err := s.lookUpRoute(ctx, topic)
-	if hasCode(err, protocol.TopicNotExist) && !message.IsSystemTopic(topic) {
+	if errcode.Is(err, protocol.TopicNotExist) && !message.IsSystemTopic(topic) {
 		if template, err := s.lookUpRoute(ctx, message.TopicAutoCreate); err == nil {
 			if r := pendingRoute(topic, template); r != nil {
 				return r, nil
@@ -295,12 +296,12 @@ func (s *session) withRoute(ctx context.Context, topic string, attempt func(*rou
 // notReceived reports whether a request has certainly not been executed, and another master may take it.
 func notReceived(err error) bool {
 	f, failed := errors.AsType[*failure](err)
-	return failed && f.code == rmqv2.Code_HA_NOT_AVAILABLE || hasCode(err, protocol.GoAway) || hasCode(err, protocol.NotLeaderForQueue) ||
+	return failed && f.code == rmqv2.Code_HA_NOT_AVAILABLE || errcode.Is(err, protocol.GoAway, protocol.NotLeaderForQueue) ||
 		errors.Is(err, remoting.ErrNotSent) && !errors.Is(err, remoting.ErrTooLarge)
 }
 
 // mayHaveMoved reports whether an outdated route can be the cause of an error.
 func mayHaveMoved(err error) bool {
-	return notReceived(err) || errors.Is(err, remoting.ErrUnknown) || hasCode(err, protocol.SystemError) ||
-		hasCode(err, protocol.ServiceNotAvailable) || hasCode(err, protocol.SlaveNotAvailable) || hasCode(err, protocol.TopicNotExist)
+	return notReceived(err) || errors.Is(err, remoting.ErrUnknown) ||
+		errcode.Is(err, protocol.SystemError, protocol.ServiceNotAvailable, protocol.SlaveNotAvailable, protocol.TopicNotExist)
 }

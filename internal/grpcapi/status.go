@@ -81,11 +81,5 @@ func deniesUser(remark string) bool {
 	return strings.HasPrefix(remark, "User:") || strings.Contains(remark, " no user") || strings.Contains(remark, " must be signed")
 }
 
-// hasCode reports whether err is a server's response with a code.
-func hasCode(err error, code protocol.ResponseCode) bool {
-	e, ok := errors.AsType[*protocol.Error](err)
-	return ok && e.Code == code
-}
-
 // text returns valid UTF-8. One invalid string would make a client reject the whole response.
 func text[T string | []byte](s T) string { return strings.ToValidUTF8(string(s), "\uFFFD") }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol"
@@ -110,7 +111,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	for _, entry := range subscription.Subscriptions {
 		data := subscriptionOf(entry.GetTopic().GetName(), entry.GetExpression())
 		r, err := s.route(c.ctx, data.Topic)
-		if err != nil && !hasCode(err, protocol.TopicNotExist) {
+		if err != nil && !errcode.Is(err, protocol.TopicNotExist) {
 			return err
 		}
 		if first == nil {
@@ -128,7 +129,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	subscription.Fifo, subscription.ReceiveBatchSize = new(group.ConsumeMessageOrderly), new(int32(maxBatch))
 	subscription.LongPollingTimeout, settings.BackoffPolicy = durationpb.New(defaultPoll), retryPolicy(group, s.language)
 	s.member.setConsumer(consumer)
-	if err := s.register(c.ctx); hasCode(err, protocol.NoPermission) {
+	if err := s.register(c.ctx); errcode.Is(err, protocol.NoPermission) {
 		return err
 	}
 	return nil

@@ -1,6 +1,7 @@
 package clusteradmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -191,8 +192,5 @@ func OriginalTopic(m *message.Message) string {
 
 // DeadLetterID returns the unique key of a dead letter, or its offset id if the producer set none.
 func DeadLetterID(m *message.Message) string {
-	if id := m.ID(); id != "" {
-		return id
-	}
-	return message.OffsetID(m.StoreHost, m.PhysicalOffset)
+	return cmp.Or(m.ID(), message.OffsetID(m.StoreHost, m.PhysicalOffset))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -141,7 +142,7 @@ func (a *Admin) deleteRoutes(ctx context.Context, topics []string) error {
 		for _, topic := range topics {
 			header := protocol.DeleteTopicFromNameServerRequest{Topic: topic, ClusterName: a.selection.Cluster}
 			err := s.do(ctx, protocol.DeleteTopicInNameServer, &header)
-			if err != nil && !hasCode(err, protocol.RequestCodeNotSupported) { // a sidecar stores no routes
+			if err != nil && !errcode.Is(err, protocol.RequestCodeNotSupported) { // a sidecar stores no routes
 				return struct{}{}, s.failed(fmt.Errorf("cannot delete the route of %s: %w", topic, err))
 			}
 		}

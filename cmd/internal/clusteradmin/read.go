@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -17,7 +18,7 @@ func (s server) scan(ctx context.Context, topic string, q queueRange, f func(*me
 	read := s.pull
 	for offset, byIndex := q.min, false; offset < q.max; {
 		batch, next, err := read(ctx, topic, q.id, offset)
-		if hasCode(err, protocol.NoPermission) && !byIndex {
+		if errcode.Is(err, protocol.NoPermission) && !byIndex {
 			read, byIndex = s.readByIndex, true
 			continue
 		}

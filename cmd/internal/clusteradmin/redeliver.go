@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -155,7 +156,7 @@ func (r *redeliverer) redeliver(ctx context.Context, m *message.Message) (done b
 	switch {
 	case err == nil:
 		r.sent++
-	case errors.Is(err, errNoOrigin) || hasCode(err, protocol.MessageIllegal): // the other messages can still be sent
+	case errors.Is(err, errNoOrigin) || errcode.Is(err, protocol.MessageIllegal): // the other messages can still be sent
 		if r.rejected++; r.rejection == nil {
 			r.rejection = fmt.Errorf("cannot redeliver %s: %w", DeadLetterID(m), err)
 		}

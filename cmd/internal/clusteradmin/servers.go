@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -92,7 +93,7 @@ func Masters(ctx context.Context, c *client.Client, cluster string) (addresses [
 // registeredBrokers returns the broker names of one cluster, or of all, in order. It returns at least one.
 func registeredBrokers(ctx context.Context, c *client.Client, cluster string) ([]protocol.BrokerData, error) {
 	info, err := admin.Cluster(ctx, c)
-	if hasCode(err, protocol.RequestCodeNotSupported) {
+	if errcode.Is(err, protocol.RequestCodeNotSupported) {
 		return nil, fmt.Errorf("%s is not a name server; it may be a broker", strings.Join(c.NameServers(), " or "))
 	} else if err != nil {
 		return nil, err
@@ -142,9 +143,7 @@ func (s server) call(ctx context.Context, code protocol.RequestCode, header prot
 
 // do sends a request without a body, and discards the response except for its warnings.
 func (s server) do(ctx context.Context, code protocol.RequestCode, header protocol.Header) error {
-	resp, err := s.call(ctx, code, header, nil)
-	s.noteWarnings(resp, err)
-	return err
+	return s.send(ctx, code, header, nil)
 }
 
 // put sends a request with a JSON body, and discards the response except for its warnings.
@@ -153,16 +152,16 @@ func put[T any](ctx context.Context, s server, code protocol.RequestCode, header
 	if err != nil {
 		return err
 	}
-	resp, err := s.call(ctx, code, header, body)
-	s.noteWarnings(resp, err)
-	return err
+	return s.send(ctx, code, header, body)
 }
 
-// noteWarnings keeps the remark of a Sluice server's success, which has a warning on each line.
-func (s server) noteWarnings(resp *protocol.Command, err error) {
+// send sends a request, and keeps the remark of a Sluice server's success, which has a warning on each line.
+func (s server) send(ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte) error {
+	resp, err := s.call(ctx, code, header, body)
 	if s.warnings != nil && err == nil && resp.Remark != "" && resp.Language != protocol.LanguageJava {
 		*s.warnings = append(*s.warnings, strings.Split(resp.Remark, "\n")...)
 	}
+	return err
 }
 
 // get returns the JSON body of a response, or the zero value if the response has no body.
@@ -186,11 +185,6 @@ func (s server) offset(ctx context.Context, code protocol.RequestCode, header pr
 	var result protocol.OffsetResponse
 	err = resp.DecodeHeader(&result)
 	return result.Offset, err
-}
-
-func hasCode(err error, code protocol.ResponseCode) bool {
-	rejection, ok := errors.AsType[*protocol.Error](err)
-	return ok && rejection.Code == code
 }
 
 // collect calls f for all items in parallel. It returns the results of the successful calls, in order.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -108,7 +109,7 @@ func (b *snapshot) queues(ctx context.Context, topic string) ([]queueRange, erro
 // currentQueues is snapshot.queues without the cache. It asks for no route, because that creates the topic on a sidecar.
 func (s server) currentQueues(ctx context.Context, topic string) ([]queueRange, error) {
 	stats, err := get[protocol.TopicStatsTable](ctx, s, protocol.GetTopicStatsInfo, &protocol.TopicRequest{Topic: topic})
-	if hasCode(err, protocol.TopicNotExist) {
+	if errcode.Is(err, protocol.TopicNotExist) {
 		return nil, nil
 	}
 	var queues []queueRange
@@ -122,7 +123,7 @@ func (s server) currentQueues(ctx context.Context, topic string) ([]queueRange, 
 // consumers returns the connected members of a group. The result is empty if the group is offline.
 func (s server) consumers(ctx context.Context, group string) (protocol.ConsumerConnection, error) {
 	online, err := get[protocol.ConsumerConnection](ctx, s, protocol.GetConsumerConnectionList, &protocol.ConsumerGroupRequest{ConsumerGroup: group})
-	if hasCode(err, protocol.ConsumerNotOnline) || err == nil && len(online.ConnectionSet) == 0 {
+	if errcode.Is(err, protocol.ConsumerNotOnline) || err == nil && len(online.ConnectionSet) == 0 {
 		return protocol.ConsumerConnection{}, nil
 	}
 	return online, err
