@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -113,10 +114,7 @@ func (s *pullStream) forwardPull(q pull) *protocol.Error {
 			return
 		}
 		// The move will soon continue the queue. A response at once would make the consumer spin.
-		select {
-		case <-time.After(q.hold):
-		case <-ctx.Done():
-		}
+		wake.Sleep(ctx, q.hold)
 		q.hold = 0
 		s.relayPull(ctx, &q, req)
 	}) {

@@ -36,7 +36,7 @@ func tableIsStale(sp *spool.Spool, table *topics.View, log *slog.Logger) bool {
 		if listed || q.Min() == q.Max() || topics.Internal(q.Topic()) || message.IsLightQueue(q.Topic()) {
 			continue
 		}
-		if lastStoreTime(sp, q) > table.Version().Timestamp {
+		if sp.StoreTime(q, q.Max()-1) > table.Version().Timestamp {
 			return true
 		}
 		unlisted = append(unlisted, q)
@@ -46,20 +46,6 @@ func tableIsStale(sp *spool.Spool, table *topics.View, log *slog.Logger) bool {
 			"queues", len(unlisted), "topic", unlisted[0].Topic(), "queue", unlisted[0].ID())
 	}
 	return false
-}
-
-// lastStoreTime returns the store time of the newest message of q in ms, or 0 if it is unreadable.
-func lastStoreTime(sp *spool.Spool, q *spool.Queue) (stored int64) {
-	var records spool.Records
-	defer records.Release()
-	sp.Read(q, q.Max()-1, spool.Limit{Messages: 1, Bytes: 1}, nil, &records)
-	records.Each(func(record []byte) bool {
-		if v, err := message.ViewOf(record); err == nil {
-			stored = v.StoreTimestamp()
-		}
-		return false
-	})
-	return stored
 }
 
 // addAwaited adds the topics that the messages of a queue are for, unless they were deleted since.

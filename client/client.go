@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -94,12 +95,12 @@ func New(o Options) (*Client, error) {
 	connections.OnClose = c.connectionClosed
 	connections.Table = remoting.Table{
 		protocol.CheckTransactionState:       {Handler: c.checkTransaction},
-		protocol.PushReplyMessageToClient:    {Handler: c.receiveReply, Inline: true},
-		protocol.NotifyConsumerIDsChanged:    {Handler: c.membersChanged, Inline: true},
+		protocol.PushReplyMessageToClient:    {Handler: handler.WithHeader(c.receiveReply), Inline: true},
+		protocol.NotifyConsumerIDsChanged:    {Handler: handler.WithHeader(c.membersChanged), Inline: true},
 		protocol.ResetConsumerClientOffset:   {Handler: c.resetOffsets},
-		protocol.GetConsumerStatusFromClient: {Handler: c.consumerStatus},
-		protocol.GetConsumerRunningInfo:      {Handler: c.runningInfo},
-		protocol.ConsumeMessageDirectly:      {Handler: c.consumeDirectly},
+		protocol.GetConsumerStatusFromClient: {Handler: handler.WithHeader(c.consumerStatus)},
+		protocol.GetConsumerRunningInfo:      {Handler: handler.WithHeader(c.runningInfo)},
+		protocol.ConsumeMessageDirectly:      {Handler: handler.WithHeader(c.consumeDirectly)},
 	}
 	maps.Copy(connections.Table, o.Handlers)
 	c.remote = remoting.NewClient(connections)

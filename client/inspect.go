@@ -47,11 +47,7 @@ func (c *Client) resetOffsets(_ context.Context, _ *remoting.Conn, req *protocol
 }
 
 // consumerStatus reports the offsets in one topic.
-func (c *Client) consumerStatus(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var header protocol.GetConsumerStatusRequest
-	if err := req.DecodeHeader(&header); err != nil {
-		return nil, err
-	}
+func (c *Client) consumerStatus(_ context.Context, _ *remoting.Conn, _ *protocol.Command, header *protocol.GetConsumerStatusRequest) (*protocol.Command, error) {
 	m, err := c.consumerOf(header.Group)
 	if err != nil {
 		return nil, err
@@ -66,11 +62,7 @@ func (c *Client) consumerStatus(_ context.Context, _ *remoting.Conn, req *protoc
 	return protocol.NewJSONResponse(nil, body)
 }
 
-func (c *Client) runningInfo(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var header protocol.GetConsumerRunningInfoRequest
-	if err := req.DecodeHeader(&header); err != nil {
-		return nil, err
-	}
+func (c *Client) runningInfo(_ context.Context, _ *remoting.Conn, _ *protocol.Command, header *protocol.GetConsumerRunningInfoRequest) (*protocol.Command, error) {
 	m, err := c.consumerOf(header.ConsumerGroup)
 	if err != nil {
 		return nil, err
@@ -129,11 +121,7 @@ func (m *member) queueInfo(q *processQueue) protocol.ProcessQueueInfo {
 }
 
 // consumeDirectly calls the handler once with a message that an operator chose. It changes no offset.
-func (c *Client) consumeDirectly(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var header protocol.ConsumeMessageDirectlyRequest
-	if err := req.DecodeHeader(&header); err != nil {
-		return nil, err
-	}
+func (c *Client) consumeDirectly(_ context.Context, _ *remoting.Conn, req *protocol.Command, header *protocol.ConsumeMessageDirectlyRequest) (*protocol.Command, error) {
 	m, err := c.consumerOf(header.ConsumerGroup)
 	if err != nil {
 		return nil, err

@@ -212,11 +212,7 @@ func (c *Client) unregister(ctx context.Context, header protocol.UnregisterClien
 
 // membersChanged answers a broker's push that a consumer group has other members
 // or subscriptions now: the group's consumer here rebalances at once.
-func (c *Client) membersChanged(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var header protocol.NotifyConsumerIDsChangedRequest
-	if err := req.DecodeHeader(&header); err != nil {
-		return nil, err
-	}
+func (c *Client) membersChanged(_ context.Context, _ *remoting.Conn, _ *protocol.Command, header *protocol.NotifyConsumerIDsChangedRequest) (*protocol.Command, error) {
 	if m := c.members.consumer(header.ConsumerGroup); m != nil {
 		m.wake.Notify()
 	}

@@ -81,11 +81,7 @@ func (p *Producer) awaitReply(ctx context.Context, replies <-chan *Message) (*Me
 }
 
 // receiveReply hands a reply that a broker pushes to the waiting Request. It acknowledges and drops a late one.
-func (c *Client) receiveReply(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	var h protocol.PushReplyMessageRequest
-	if err := req.DecodeHeader(&h); err != nil {
-		return nil, err
-	}
+func (c *Client) receiveReply(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.PushReplyMessageRequest) (*protocol.Command, error) {
 	id, _ := message.Property(h.Properties, message.PropertyCorrelationID)
 	if waiting, ok := c.requests.LoadAndDelete(string(id)); ok {
 		reply := &Message{

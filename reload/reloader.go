@@ -23,6 +23,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A Process is what is configured. Only Vitals may be called beside another call.
@@ -60,8 +61,8 @@ type Reloader struct {
 	loader  configs.Loader
 	process Process
 	log     *slog.Logger
-	begun   chan struct{} // wakes the judge: there is a new trial
-	renamed chan struct{} // wakes the watch: there may be other files
+	begun   wake.Signal // wakes the judge: there is a new trial
+	renamed wake.Signal // wakes the watch: there may be other files
 	trouble atomic.Pointer[error]
 
 	mu      longlock.Mutex // one step at a time; the process is called under it
@@ -75,7 +76,7 @@ type Reloader struct {
 // file cannot be loaded or is the one that was rolled back; Trouble then says so. Open fails instead
 // if the file asks for another replication role, master or min_in_sync than was last in force.
 func Open(o Options) (*Reloader, error) {
-	r := &Reloader{loader: o.Loader, begun: make(chan struct{}, 1), renamed: make(chan struct{}, 1), keeper: openKeeper(o.LastGood)}
+	r := &Reloader{loader: o.Loader, begun: wake.NewSignal(), renamed: wake.NewSignal(), keeper: openKeeper(o.LastGood)}
 	text, err := o.Loader.Read()
 	r.tried, r.running.text = text, text
 	if err == nil {
@@ -240,7 +241,7 @@ func (r *Reloader) applyLocked(next version, apply func(old, next *configs.Confi
 		}
 	}
 	r.running = next
-	wake(r.renamed)
+	r.renamed.Notify()
 	return nil
 }
 
@@ -275,11 +276,4 @@ func (r *Reloader) planLocked(l configs.Loader, text []byte) (next version, plan
 		err = fixed
 	}
 	return version{text, c}, plan, err
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

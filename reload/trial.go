@@ -91,7 +91,7 @@ func (r *Reloader) beginLocked(t *trial) {
 		r.keep(r.running.text, nil)
 		r.endLocked(nil)
 	}
-	wake(r.begun)
+	r.begun.Notify()
 }
 
 func (r *Reloader) endLocked(verdict error) {

@@ -15,6 +15,7 @@ var clientDependencies = []string{
 	module + "/client/internal/...",
 	module + "/client/rebalance",
 	module + "/internal/fdlimit",
+	module + "/internal/handler",
 	module + "/internal/javahash",
 	module + "/internal/javaprops",
 	module + "/internal/longlock",

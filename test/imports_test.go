@@ -68,7 +68,7 @@ var neighbours = map[string][]string{
 	"spool/record":                {"spool/segment"},
 	"spool/offline":               {"spool/held", "spool/internal/checkpoint", "spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/storedir", "spool/pack", "spool/positions", "spool/record", "spool/segment", "spool/tombstones"},
 	"spool/archive":               {"spool", "spool/offline", "spool/segment"},
-	"client":                      {"remoting", "client/rebalance", "client/internal/offsetfile"},
+	"client":                      {"remoting", "internal/handler", "client/rebalance", "client/internal/offsetfile"},
 	"protocol":                    {"internal/javaprops", "protocol/message"},
 	"upstream":                    {"internal/fleet", "internal/forward", "upstream/internal/..."},
 	"upstream/internal/rocketmq":  {"internal/fleet", "internal/forward"},

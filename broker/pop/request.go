@@ -60,12 +60,7 @@ func (s *stream) Request(req *protocol.Command, w *remoting.Writer) {
 
 // answer answers a request with nothing but its outcome.
 func (s *stream) answer(req *protocol.Command, w *remoting.Writer, err error) {
-	if req.IsOneWay() {
-		return
-	}
-	code, remark := outcome(err)
-	f := protocol.BeginFrame(w.Buf, req.Coding, code, protocol.FlagResponse, req.Opaque, remark)
-	w.Buf = f.End(f.BeginBody())
+	s.answerWith(req, w, err, nil)
 }
 
 // answerWith answers a request with a header, too.
@@ -75,7 +70,9 @@ func (s *stream) answerWith(req *protocol.Command, w *remoting.Writer, err error
 	}
 	code, remark := outcome(err)
 	f := protocol.BeginFrame(w.Buf, req.Coding, code, protocol.FlagResponse, req.Opaque, remark)
-	f.Header(h)
+	if h != nil {
+		f.Header(h)
+	}
 	w.Buf = f.End(f.BeginBody())
 }
 

@@ -1,4 +1,4 @@
-// Package handler has the steps that the request handlers of all roles share.
+// Package handler has the steps that the request handlers of all roles and the client share.
 package handler
 
 import (

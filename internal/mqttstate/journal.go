@@ -149,7 +149,7 @@ func (j *journal) reopen() (err error) {
 //	sync the directory    the new file
 func (j *journal) replace(snapshot *encoder) error {
 	j.compactAt = j.size + max(int64(snapshot.size()), minGrowth) // in case of failure
-	if err := ignoreMissing(j.fs.Remove(j.tmpPath())); err != nil {
+	if err := statefiles.IgnoreMissing(j.fs.Remove(j.tmpPath())); err != nil {
 		return err
 	}
 	file, err := j.fs.Create(j.tmpPath())
@@ -174,7 +174,7 @@ func (j *journal) replace(snapshot *encoder) error {
 		err = j.fs.SyncDir(filepath.Dir(j.path))
 	}
 	if err != nil {
-		return errors.Join(err, file.Close(), ignoreMissing(j.fs.Remove(j.tmpPath())))
+		return errors.Join(err, file.Close(), statefiles.IgnoreMissing(j.fs.Remove(j.tmpPath())))
 	}
 	j.appendable, j.file, j.salt, j.size, j.compactAt = true, file, s, size, size+max(size, minGrowth)
 	j.tracker.Saved(j.generation())
@@ -208,7 +208,7 @@ func (j *journal) remove() error {
 	j.abandon()
 	err := statefiles.Forget(j.tracker)
 	if err == nil {
-		err = ignoreMissing(j.fs.Remove(j.path))
+		err = statefiles.IgnoreMissing(j.fs.Remove(j.path))
 	}
 	if err == nil {
 		err = j.fs.SyncDir(filepath.Dir(j.path))
@@ -228,11 +228,4 @@ func (j *journal) close() {
 		_ = j.file.Close() // every confirmed frame has been synced
 		j.file = nil
 	}
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
 }

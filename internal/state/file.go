@@ -196,11 +196,11 @@ func (f *File) setAside(suffixes []string) error {
 	f.file = segment.NewStateFile(f.fs, f.Path()) // the next save has nothing to make a backup of
 	mark := fmt.Sprintf(".damaged-%d", f.Now().UnixMilli())
 	for _, suffix := range suffixes {
-		if err := ignoreMissing(f.fs.Rename(f.Path()+suffix, f.Path()+suffix+mark)); err != nil {
+		if err := IgnoreMissing(f.fs.Rename(f.Path()+suffix, f.Path()+suffix+mark)); err != nil {
 			return fmt.Errorf("cannot set aside a damaged file: %w", err)
 		}
 	}
-	return ignoreMissing(f.fs.SyncDir(filepath.Dir(f.Path())))
+	return IgnoreMissing(f.fs.SyncDir(filepath.Dir(f.Path())))
 }
 
 // LoadJSON loads a file that encoding/json decodes. It returns nil if there is no usable one. check may be nil.
@@ -301,15 +301,16 @@ func (f *File) Remove() error {
 		return err
 	}
 	for _, suffix := range [...]string{".tmp", ".old", ".bak", ""} {
-		if err := ignoreMissing(f.fs.Remove(f.Path() + suffix)); err != nil {
+		if err := IgnoreMissing(f.fs.Remove(f.Path() + suffix)); err != nil {
 			return err
 		}
 	}
 	f.file, f.generation = segment.NewStateFile(f.fs, f.Path()), 0
-	return ignoreMissing(f.fs.SyncDir(filepath.Dir(f.Path())))
+	return IgnoreMissing(f.fs.SyncDir(filepath.Dir(f.Path())))
 }
 
-func ignoreMissing(err error) error {
+// IgnoreMissing returns err, or nil if err says that a file does not exist.
+func IgnoreMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -204,7 +204,7 @@ func (j *Journaled) replace(state Text) error {
 	}
 	j.dropJournal()
 	for _, suffix := range []string{".bak", ""} {
-		if err := ignoreMissing(j.file.fs.Remove(j.journalPath() + suffix)); err != nil {
+		if err := IgnoreMissing(j.file.fs.Remove(j.journalPath() + suffix)); err != nil {
 			return err
 		}
 	}
@@ -248,7 +248,7 @@ func (j *Journaled) snapshot(state Text, generation int64, journal *Journal) err
 
 // rotate begins a journal for the snapshot, which has all changes. After a failure the previous one goes on.
 func (j *Journaled) rotate() error {
-	if err := ignoreMissing(j.file.fs.Rename(j.journalPath(), j.journalPath()+".bak")); err != nil {
+	if err := IgnoreMissing(j.file.fs.Rename(j.journalPath(), j.journalPath()+".bak")); err != nil {
 		return fmt.Errorf("cannot begin %s: %w", j.journalPath(), err)
 	}
 	j.exists = true

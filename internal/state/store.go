@@ -111,7 +111,7 @@ func (s *Store) Forget(matches func(rel string) bool) error {
 }
 
 // Follow durably stops expecting the Replicated files, which a master's are about to replace.
-func (s *Store) Follow() error { return s.Forget(isReplicated) }
+func (s *Store) Follow() error { return s.Forget(IsReplicated) }
 
 // Problems returns the losses that have not been dismissed, oldest first, and the failed saves. It never waits for the disk.
 func (s *Store) Problems() []health.Problem {

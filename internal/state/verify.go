@@ -58,7 +58,8 @@ func checkBraces(data []byte) error {
 	return nil
 }
 
-func isReplicated(rel string) bool {
+// IsReplicated reports whether a master copies the file with this path, relative to its store, to its slaves.
+func IsReplicated(rel string) bool {
 	spec, _ := Lookup(rel)
 	return spec.Class == Replicated
 }
@@ -76,7 +77,7 @@ func ReadReplicated(fsys segment.FS, root string) (expected Generations, found b
 func (m *manifest) replicated() Generations {
 	expected := Generations{}
 	for name, e := range m.entries {
-		if isReplicated(name) {
+		if IsReplicated(name) {
 			expected[name] = e.generation
 		}
 	}
@@ -105,7 +106,7 @@ func (s *Store) Watch(note func(name string, generation int64)) {
 
 // changed tells the watcher, if there is one, of a new generation. It needs the manifest's lock.
 func (m *manifest) changed(name string, generation int64) {
-	if m.watcher != nil && isReplicated(name) {
+	if m.watcher != nil && IsReplicated(name) {
 		m.watcher(name, generation)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -39,7 +40,7 @@ type Options struct {
 // A Set is all downlinks of a sidecar. Its methods may be called concurrently.
 type Set struct {
 	o       Options
-	changed chan struct{}
+	changed wake.Signal
 
 	mu    sync.Mutex
 	links map[string]*link // replaced, never changed
@@ -48,7 +49,7 @@ type Set struct {
 // New checks the settings. It connects to nothing.
 func New(o Options) (*Set, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	s := &Set{o: o, changed: make(chan struct{}, 1)}
+	s := &Set{o: o, changed: wake.NewSignal()}
 	if err := s.Check(o.Settings); err != nil {
 		return nil, err
 	}
@@ -84,10 +85,7 @@ func (s *Set) Apply(to Settings) {
 		l.sharing.Store(byUpstream[l.Upstream])
 	}
 	s.links = links
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	s.changed.Notify()
 }
 
 func (s *Set) current() map[string]*link {

@@ -37,12 +37,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func checksum(parts ...[]byte) (sum uint32) {
-	for _, p := range parts {
-		sum = crc32.Update(sum, castagnoli, p)
-	}
-	return sum
-}
+func checksum(parts ...[]byte) uint32 { return update(0, parts...) }
 
 // A Selection says which messages of a store are in an export.
 type Selection struct {

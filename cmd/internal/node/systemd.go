@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -83,9 +85,7 @@ func (n notifier) reportHealth(ctx context.Context, checkProgress func() error, 
 			n.send("STATUS=" + lineJoiner.Replace(status))
 		}
 		lastStatus, wasStuck = status, err != nil
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, interval) {
 			return
 		}
 	}

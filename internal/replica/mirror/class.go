@@ -14,11 +14,6 @@ const (
 	stagingDir = "replica.staging"
 )
 
-func isReplicated(rel string) bool {
-	spec, _ := state.Lookup(rel)
-	return spec.Class == state.Replicated
-}
-
 // isCursorFile reports whether rel holds the spool's cursors. Old cursors only repeat work, and the spool
 // must be able to save them to free space while no slave responds, so their syncs never wait for slaves.
 func isCursorFile(rel string) bool { return strings.HasPrefix(rel, "cursors.") }

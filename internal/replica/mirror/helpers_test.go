@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -62,7 +63,7 @@ func allFiles(t testing.TB, dir string) files {
 func stateOf(t testing.TB, dir string) files {
 	t.Helper()
 	found := allFiles(t, dir)
-	maps.DeleteFunc(found, func(name, _ string) bool { return !isReplicated(name) })
+	maps.DeleteFunc(found, func(name, _ string) bool { return !state.IsReplicated(name) })
 	return found
 }
 

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -67,7 +68,7 @@ func (m manifest) install(s store) (removed []string, err error) {
 		if err := s.makeDir(path.Dir(name)); err != nil {
 			return nil, err
 		}
-		if err := ignoreMissing(s.fs.Rename(s.path(copyName(m.Files[name])), s.path(name))); err != nil {
+		if err := state.IgnoreMissing(s.fs.Rename(s.path(copyName(m.Files[name])), s.path(name))); err != nil {
 			return nil, err
 		}
 	}
@@ -104,7 +105,7 @@ func (m manifest) removeOthers(s store) (removed []string, err error) {
 
 func syncDirs(s store) error {
 	for _, dir := range append([]string{stagingDir}, replicatedDirs...) {
-		if err := ignoreMissing(s.fs.SyncDir(s.path(dir))); err != nil {
+		if err := state.IgnoreMissing(s.fs.SyncDir(s.path(dir))); err != nil {
 			return err
 		}
 	}
@@ -114,7 +115,7 @@ func syncDirs(s store) error {
 // removeStaging removes the staging directory, which has no manifest. It makes that absence durable first.
 func removeStaging(s store) error {
 	if err := s.fs.SyncDir(s.path(stagingDir)); err != nil {
-		return ignoreMissing(err)
+		return state.IgnoreMissing(err)
 	}
 	return s.fs.RemoveAll(s.path(stagingDir))
 }

@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/state"
 )
 
 type opKind byte
@@ -99,7 +101,7 @@ func (o op) validate() error {
 }
 
 func validateName(rel string) error {
-	if !isReplicated(rel) || len(path.Base(rel)) > maxBaseSize || strings.ContainsRune(rel, 0) {
+	if !state.IsReplicated(rel) || len(path.Base(rel)) > maxBaseSize || strings.ContainsRune(rel, 0) {
 		return fmt.Errorf("%.100q is not a replicated file", rel)
 	}
 	return nil

@@ -113,7 +113,7 @@ func (s *snapshot) openNext(c *Chunk) error {
 	delete(s.pending, name)
 	file, err := s.store.fs.Open(s.store.path(name))
 	if err != nil {
-		return ignoreMissing(err) // an operator may delete damaged files
+		return state.IgnoreMissing(err) // an operator may delete damaged files
 	}
 	s.file, s.name, s.offset = file, name, 0
 	c.add(op{kind: opCreate, name: name})

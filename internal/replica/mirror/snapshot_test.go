@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -47,7 +48,7 @@ func (m *mutator) step() (err error) {
 	default:
 		_, err = m.handles[m.rng.IntN(len(m.handles))].WriteAt(pattern(m.rng.Uint64(), m.rng.IntN(2000)), m.rng.Int64N(2*maxChunkSize))
 	}
-	return ignoreMissing(err)
+	return state.IgnoreMissing(err)
 }
 
 func (m *mutator) open() error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -34,7 +35,7 @@ func (s store) replicatedFiles() ([]string, error) {
 			return nil, fmt.Errorf("list state files: %w", err)
 		}
 		for _, e := range entries {
-			if rel := path.Join(dir, e.Name()); !e.IsDir() && isReplicated(rel) {
+			if rel := path.Join(dir, e.Name()); !e.IsDir() && state.IsReplicated(rel) {
 				names = append(names, rel)
 			}
 		}
@@ -59,13 +60,6 @@ func (s store) create(rel, name string) (segment.File, error) {
 		return segment.Private(s.fs).Create(s.path(rel))
 	}
 	return s.fs.Create(s.path(rel))
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
 }
 
 // A fileCache keeps the most recently used file open, because consecutive operations mostly address one file.

@@ -103,7 +103,7 @@ func (t *Target) applyLive(o op) error {
 	case opRename:
 		return t.rename(o.name, o.newName())
 	case opRemove:
-		err := errors.Join(t.files.close(), ignoreMissing(t.store.fs.Remove(t.store.path(o.name))))
+		err := errors.Join(t.files.close(), state.IgnoreMissing(t.store.fs.Remove(t.store.path(o.name))))
 		if err == nil {
 			t.report(o.name)
 		}
@@ -151,7 +151,7 @@ func (t *Target) reportAfterSync(name string) error {
 }
 
 func (t *Target) syncDir(dir string) error {
-	if err := ignoreMissing(t.store.fs.SyncDir(t.store.path(dir))); err != nil {
+	if err := state.IgnoreMissing(t.store.fs.SyncDir(t.store.path(dir))); err != nil {
 		return err
 	}
 	for name := range t.unsynced[dir] {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/state"
 )
 
 func TestInvalidStreamsAreRejected(t *testing.T) {
@@ -89,7 +91,7 @@ func FuzzApply(f *testing.F) {
 		must(t, target.Close())
 		must(t, Recover(fastFS(), dir))
 		must(t, fs.WalkDir(os.DirFS(dir), ".", func(rel string, e fs.DirEntry, err error) error {
-			if err == nil && !e.IsDir() && isReplicated(rel) {
+			if err == nil && !e.IsDir() && state.IsReplicated(rel) {
 				return os.Remove(filepath.Join(dir, rel)) // it may be huge and sparse
 			}
 			return err

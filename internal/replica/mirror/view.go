@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -35,7 +36,7 @@ func (v view) relative(name string) string {
 // Create implements segment.FS.
 func (v view) Create(name string) (segment.File, error) {
 	s, rel := v.source, v.relative(name)
-	if !isReplicated(rel) {
+	if !state.IsReplicated(rel) {
 		return v.FS.Create(name)
 	}
 	s.mu.Lock()
@@ -53,7 +54,7 @@ func (v view) Create(name string) (segment.File, error) {
 // Open implements segment.FS.
 func (v view) Open(name string) (segment.File, error) {
 	s, rel := v.source, v.relative(name)
-	if !isReplicated(rel) {
+	if !state.IsReplicated(rel) {
 		return v.FS.Open(name)
 	}
 	s.mu.Lock()
@@ -70,9 +71,9 @@ func (v view) Open(name string) (segment.File, error) {
 func (v view) Rename(oldName, newName string) error {
 	s, from, to := v.source, v.relative(oldName), v.relative(newName)
 	switch {
-	case slices.Contains(replicatedDirs, from), slices.Contains(replicatedDirs, to), !isReplicated(from) && isReplicated(to):
+	case slices.Contains(replicatedDirs, from), slices.Contains(replicatedDirs, to), !state.IsReplicated(from) && state.IsReplicated(to):
 		return fmt.Errorf("cannot rename %s to %s: slaves cannot repeat that", oldName, newName)
-	case !isReplicated(from):
+	case !state.IsReplicated(from):
 		return v.FS.Rename(oldName, newName)
 	}
 	s.mu.Lock()
@@ -80,7 +81,7 @@ func (v view) Rename(oldName, newName string) error {
 	if err := v.FS.Rename(oldName, newName); err != nil || from == to {
 		return err
 	}
-	if !isReplicated(to) {
+	if !state.IsReplicated(to) {
 		s.recordRemoval(from)
 		return nil
 	}
@@ -98,7 +99,7 @@ func (v view) Rename(oldName, newName string) error {
 // Remove implements segment.FS.
 func (v view) Remove(name string) error {
 	s, rel := v.source, v.relative(name)
-	if !isReplicated(rel) {
+	if !state.IsReplicated(rel) {
 		return v.FS.Remove(name)
 	}
 	s.mu.Lock()
@@ -120,14 +121,14 @@ func (s *Source) recordRemoval(rel string) {
 // RemoveAll implements segment.FS.
 func (v view) RemoveAll(name string) error {
 	rel := v.relative(name)
-	if isReplicated(rel) {
-		return ignoreMissing(v.Remove(name))
+	if state.IsReplicated(rel) {
+		return state.IgnoreMissing(v.Remove(name))
 	}
 	if slices.Contains(replicatedDirs, rel) {
 		names, err := v.source.store.replicatedFiles()
 		for _, n := range names {
 			if rel == "." || rel == path.Dir(n) {
-				err = errors.Join(err, ignoreMissing(v.Remove(v.source.store.path(n))))
+				err = errors.Join(err, state.IgnoreMissing(v.Remove(v.source.store.path(n))))
 			}
 		}
 		if err != nil {

@@ -51,9 +51,6 @@ func (s *Store) raiseMin(q *Queue, to, deletions int64) error {
 	return s.files().release(q, was)
 }
 
-// MinsAreCurrent reports whether the queues' minimum offsets reflect the log's present base.
-func (s *Store) MinsAreCurrent() bool { return s.minsBase.Load() == s.log.Base() }
-
 // UpdateMins follows the deletion of segments: it raises the minimum offsets as RaiseMins does, and
 // drops the tombstones whose records have left the log.
 func (s *Store) UpdateMins(releasing func(q *Queue, below int64)) error {
