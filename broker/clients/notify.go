@@ -96,24 +96,15 @@ func (t *Table) runNotices(ctx context.Context) {
 	var senders errgroup.Group
 	senders.SetLimit(notifySenders)
 	defer func() { _ = senders.Wait() }()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
+	for ctx.Err() == nil {
 		ready, wait := t.notices.take(time.Now())
 		for _, group := range ready {
 			t.notices.sent(group, t.notify(group, &senders), time.Now())
 		}
-		var due <-chan time.Time
-		if wait > 0 {
-			timer.Reset(wait)
-			due = timer.C
+		if wait <= 0 {
+			wait = wake.Forever
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.notices.wake:
-		case <-due:
-		}
+		wake.SleepOr(ctx, wait, t.notices.wake)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -14,13 +15,9 @@ import (
 // the groups' retry topics, where every broker finds it. The answer tells that it is.
 func (s *Service) GiveBack(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
 	newest := s.inflight.hurry()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
 	for s.inflight.has(newest) {
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 10*time.Millisecond) {
 			return nil, ctx.Err()
-		case <-ticker.C:
 		}
 	}
 	return handler.Result(s.Save())

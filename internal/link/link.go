@@ -18,6 +18,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -43,7 +44,7 @@ type Link struct {
 	proxy    *proxy          // nil without one
 
 	untilAlarm atomic.Int64 // estimated bytes; see NotifyAfter
-	alarm      atomic.Pointer[chan<- struct{}]
+	alarm      atomic.Pointer[wake.Signal]
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
@@ -166,7 +167,7 @@ func (l *Link) bytesLocked() int64 {
 }
 
 // NotifyAfter signals once, without blocking, when Bytes has grown by about n. It replaces the previous request.
-func (l *Link) NotifyAfter(n int64, signal chan<- struct{}) {
+func (l *Link) NotifyAfter(n int64, signal wake.Signal) {
 	l.alarm.Store(&signal)
 	l.untilAlarm.Store(max(n, 1))
 }
@@ -174,10 +175,7 @@ func (l *Link) NotifyAfter(n int64, signal chan<- struct{}) {
 // moved counts bytes towards the signal of NotifyAfter.
 func (l *Link) moved(n int64) {
 	if left := l.untilAlarm.Add(-n); left <= 0 && left+n > 0 {
-		select {
-		case *l.alarm.Load() <- struct{}{}:
-		default:
-		}
+		l.alarm.Load().Notify()
 	}
 }
 

@@ -152,13 +152,7 @@ func (s *slave) requestHandOver(ctx context.Context, ended <-chan struct{}, forc
 		return s.r.checkPromotion(nil, true)
 	}
 	go func() { _ = l.conn.Send(wire.Frame{Type: wire.TakeOver}) }() // a failure ends the connection
-	timer := time.NewTimer(handOverTimeout)
-	defer timer.Stop()
-	select {
-	case <-ended:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	wake.SleepOr(ctx, handOverTimeout, ended)
 	return ctx.Err()
 }
 
