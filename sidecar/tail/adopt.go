@@ -102,7 +102,7 @@ func (a *adoption) adoptLive() error {
 			// The mark is saved before the first line is stored, so that a copy gets the same ids after a crash.
 			f.emptyAt, a.d.changed = f.Modified, a.d.changed || f.identified()
 			if !f.identified() && !f.Gzip {
-				f.End, f.Sample, f.padding, f.dirty, f.notified = 0, nil, e.size, false, false
+				f.observeBlank()
 			}
 		}
 	}
@@ -205,6 +205,11 @@ func (s *scan) newestRotation(l *logFiles) relative {
 			if r := s.relativeAt(l, f); r.entry != nil {
 				return r
 			}
+		}
+	}
+	for _, r := range s.relatives[s.targets[l.name]] { // a deleted file moves to its copy only when it is closed
+		if !r.taken && !s.reserved[r.entry] && r.affix.numbered && s.copiesOpenFile(l, r.entry) {
+			return r
 		}
 	}
 	return relative{}

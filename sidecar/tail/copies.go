@@ -52,6 +52,9 @@ func (s *scan) markDeleted(f *file) error {
 	}
 	err := f.identifyAndMark(f.content(), f.verified.size)
 	f.emptyAt, s.d.changed = f.Modified, s.d.changed || f.identified()
+	if err == nil && !f.identified() && !f.Gzip {
+		f.observeBlank()
+	}
 	return err
 }
 

@@ -107,12 +107,12 @@ func (s *scan) repeatsLive(l *logFiles, e *entry) bool {
 }
 
 // timesRise reports whether most times rise with the counter. It reports false if an uncompressed rotation
-// is newer than the live file, unless it is known where the clock has stepped.
+// is newer than the live file, unless it is a copy of that file or it is known where the clock has stepped.
 func (s *scan) timesRise(l *logFiles, sorted []rankedRelative) bool {
 	live, votes := s.liveEntry(l.name), 0
 	_, stepped := s.clockStep(l)
 	for i, r := range sorted {
-		if live != nil && live.size > 0 && !stepped && !isCompressed(r.path) && r.modified > live.modified+stepMargin {
+		if live != nil && live.size > 0 && !stepped && !isCompressed(r.path) && r.modified > live.modified+stepMargin && !s.repeatsLive(l, r.entry) {
 			return false
 		}
 		if i > 0 {

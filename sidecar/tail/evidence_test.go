@@ -77,6 +77,37 @@ func TestZerosOfACompressedPreallocatedFileAreNoLoss(t *testing.T) {
 	h.expectCertain("a")
 }
 
+func TestZerosOfADeletedOpenFileAreNoLoss(t *testing.T) {
+	h := following(t, "a\n")
+	h.write("app.log.2", string(make([]byte, 4096)))
+	h.move("app.log", "app.log.1")
+	h.read()
+	h.compress("app.log.2", func() {})
+	h.read()
+	h.kill()
+	h.expectCertain("a")
+}
+
+func TestCopyOfADeletedOpenFileShowsHowRotationsAreNamed(t *testing.T) {
+	h := following(t, "h\na\n")
+	h.copyTo("app-1.log", "h\n")
+	h.read()
+	h.compress("app-1.log", func() {})
+	h.write("app.log", "b\n")
+	h.copyTo("app-2.log", "h\n")
+	h.expectCertain("h", "a", "h", "b", "h")
+}
+
+func TestCopyInProgressOfAQuietLogIsNoStepOfTheClock(t *testing.T) {
+	h := following(t, "")
+	h.write("app.log", "a\n")
+	h.copyTo("app.log.1", "b\n")
+	h.copyTo("app.log.2", "c\n")
+	h.fileTime = h.fileTime.Add(time.Hour)
+	h.write("app.log.3", "c")
+	h.expect("a", "b", "c")
+}
+
 func TestDeletedEmptyRotationIsNotMistakenForALaterOne(t *testing.T) {
 	h := following(t, "")
 	h.stop()
