@@ -41,8 +41,23 @@ func (s *scan) findCopies(l *logFiles) error {
 			return err
 		}
 		s.searched[f] = true
+		if err := s.markCopy(f); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// markCopy marks the end of the copy that f has moved to, if any, in case that is compressed before it is read.
+func (s *scan) markCopy(f *file) error {
+	e := s.found[f]
+	if e == nil || isCompressed(e.path) {
+		return nil
+	}
+	return e.read(func(h *os.File, _ io.ReaderAt) error {
+		_, err := f.intact(h, e.size)
+		return err
+	})
 }
 
 // markDeleted updates the marks of a file that is deleted but open. After a restart, only they lead to its copy.

@@ -167,6 +167,24 @@ func TestUnreadDataOfAPreallocatedFileTellsItsCopy(t *testing.T) {
 	h.expectCertain(longHeader, "a", longHeader, "b")
 }
 
+func TestUnreadCopyIsRecognizedAfterItsCompression(t *testing.T) {
+	h := following(t, "first\n")
+	h.stop()
+	h.o.MaxFiles = 1
+	h.Fail(errFull)
+	h.write("app.log", "unread\n")
+	h.copyTo("app.log.1", longHeader+"\n")
+	h.read()
+	h.write("app.log", "long line\n")
+	h.copyTo("app.log.2", longHeader+"\nl")
+	h.read()
+	h.compress("app.log.2", func() {})
+	h.write("app.log", "ast\n")
+	h.copyTo("app.log.3", "")
+	h.Fail(nil)
+	h.expectCertain("first", "unread", longHeader, "long line", longHeader, "last")
+}
+
 func TestDirectionOfACounterIsFoundWithoutTimes(t *testing.T) {
 	t.Run("compression", func(t *testing.T) {
 		h := following(t, "")
