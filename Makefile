@@ -62,7 +62,7 @@ FEW_COLLECTIONS := GOGC=400
 PACKAGES ?= ./...
 TAGS := $(BUILD_TAGS),system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container
 # Modules of their own that vet and lint check too.
-MODULES ?= deploy/image test/console/browser
+MODULES ?= deploy/image test/console/browser test/release/apidiff
 
 # $(call tagged,PATTERN,DIRS): the test files whose build constraint matches.
 tagged = $(shell grep -rlE --include='*_test.go' '^//go:build $(1)$$' $(2))
