@@ -27,7 +27,7 @@ func (s *scan) startLogs() {
 	for _, e := range entries {
 		if !e.taken && s.d.logs[e.name] == nil {
 			_, pattern := s.d.sources.match(e.name)
-			l := s.logNamed(e.name)
+			l := s.d.logNamed(e.name)
 			l.firstUse = s.d.positionsLost || !slices.Contains(s.d.patterns, pattern)
 			s.indexRelatives(slices.Values(s.listArchives(filepath.Dir(e.path))))
 			s.settle(l, func(l *logFiles) error { return s.adopt(l, 0) })
@@ -96,15 +96,25 @@ func (a *adoption) adoptLive() error {
 	}
 	for _, f := range a.log.files {
 		if e := a.found[f]; e != nil && !f.identified() && f.dirty {
-			if err := e.read(func(_ *os.File, content io.ReaderAt) error { return f.identifyAndMark(content, e.size) }); err != nil {
+			if err := e.read(func(_ *os.File, content io.ReaderAt) error { return a.identifyKnown(f, content) }); err != nil {
 				return err
 			}
-			// The mark is saved before the first line is stored, so that a copy gets the same ids after a crash.
-			f.emptyAt, a.d.changed = f.Modified, a.d.changed || f.identified()
-			if !f.identified() && !f.Gzip {
-				f.observeBlank()
-			}
 		}
+	}
+	return nil
+}
+
+// identifyKnown looks for the first data of a file that had none. The mark is saved before the first line is stored,
+// so that a copy gets the same ids after a crash.
+func (s *scan) identifyKnown(f *file, content io.ReaderAt) error {
+	err := f.identifyAndMark(content, f.verified.size)
+	s.d.changed = s.d.changed || f.identified()
+	if err != nil {
+		return err
+	}
+	f.emptyAt = f.Modified
+	if !f.identified() && !f.Gzip { // it has at most zeros
+		f.End, f.Sample, f.padding, f.dirty, f.notified = 0, nil, f.verified.size, false, false
 	}
 	return nil
 }
@@ -279,14 +289,11 @@ func (a *adoption) isCopyInProgress(r relative) (copied bool, err error) {
 
 // repeatsTemporary reports whether content is a copy of the newest rotation while that has a name such as
 // app.log.tmp, as with logrotate's renamecopy.
-func (a *adoption) repeatsTemporary(content io.ReaderAt) (copied bool, err error) {
-	if a.example.entry != nil && !a.example.affix.numbered {
-		err = a.example.read(func(_ *os.File, original io.ReaderAt) (err error) {
-			copied, err = isPrefix(content, original)
-			return err
-		})
+func (a *adoption) repeatsTemporary(content io.ReaderAt) (bool, error) {
+	if a.example.entry == nil || a.example.affix.numbered {
+		return false, nil
 	}
-	return copied, err
+	return a.example.startsWith(content)
 }
 
 // add puts a new file at the end of the log, but before the live file.
@@ -294,10 +301,8 @@ func (a *adoption) add(e *entry, rotated bool, from start) error {
 	l := a.log
 	f := &file{position: position{ID: rand.Text(), Log: l.name, Encoding: a.encoding, Rotated: rotated, Ignored: from == never}, emptyAt: e.modified}
 	f.Gzip = isGzip(e.path) && !f.Ignored
-	err := e.read(func(h *os.File, content io.ReaderAt) error {
-		if f.Born = a.d.birthTime(h); !f.Gzip {
-			content = h
-		}
+	err := e.readAs(!f.Gzip, func(h *os.File, content io.ReaderAt) error {
+		f.Born = a.d.birthTime(h)
 		if err := f.identifyAndMark(content, e.size); err != nil || !f.identified() {
 			return err
 		}

@@ -41,23 +41,8 @@ func (s *scan) findCopies(l *logFiles) error {
 			return err
 		}
 		s.searched[f] = true
-		if err := s.markCopy(f); err != nil {
-			return err
-		}
 	}
 	return nil
-}
-
-// markCopy marks the end of the copy that f has moved to, if any, in case that is compressed before it is read.
-func (s *scan) markCopy(f *file) error {
-	e := s.found[f]
-	if e == nil || isCompressed(e.path) {
-		return nil
-	}
-	return e.read(func(h *os.File, _ io.ReaderAt) error {
-		_, err := f.intact(h, e.size)
-		return err
-	})
 }
 
 // markDeleted updates the marks of a file that is deleted but open. After a restart, only they lead to its copy.
@@ -65,12 +50,7 @@ func (s *scan) markDeleted(f *file) error {
 	if err := s.d.openVerified(f); err != nil || f.identified() {
 		return err
 	}
-	err := f.identifyAndMark(f.content(), f.verified.size)
-	f.emptyAt, s.d.changed = f.Modified, s.d.changed || f.identified()
-	if err == nil && !f.identified() && !f.Gzip {
-		f.observeBlank()
-	}
-	return err
+	return s.identifyKnown(f, f.content())
 }
 
 func (f *file) knownBytes() int64 { return max(f.Offset-f.First.At, int64(f.First.Len)) }
@@ -107,19 +87,19 @@ func (s *scan) findCopy(l *logFiles, f *file, relatives []relative, heads headCa
 			if heads.excludes(f, e) {
 				continue
 			}
-			err := e.read(func(h *os.File, content io.ReaderAt) error {
-				if f.marksCompressedBytes() {
-					content = h
+			err := e.readAs(f.marksCompressedBytes(), func(h *os.File, content io.ReaderAt) error {
+				if ok, err := test(l, f, e, content); !ok || err != nil {
+					return err
 				}
-				ok, err := test(l, f, e, content)
-				if ok && err == nil {
-					err = s.moveIfFree(l, f, e, h, content)
+				if err := s.moveIfFree(l, f, e, h, content); err != nil || s.found[f] == nil {
+					return err
 				}
+				if s.hasRival(f, relatives, heads) {
+					l.guessed = append(l.guessed, f)
+				}
+				_, err := f.intact(h, e.size) // marks the end of a plain copy, in case it is compressed before it is read
 				return err
 			})
-			if s.found[f] != nil && s.hasRival(f, relatives, heads) {
-				l.guessed = append(l.guessed, f)
-			}
 			if s.found[f] != nil || err != nil && !errors.Is(err, os.ErrPermission) {
 				return err
 			}
@@ -171,7 +151,7 @@ func (s *scan) beingCompressed(e *entry) bool {
 	if !isCompressed(e.path) {
 		return false
 	}
-	original := s.byPath[e.path[:len(e.path)-len(filepath.Ext(e.path))]]
+	original := s.byPath[withoutCompression(e.path)]
 	return original != nil && (!s.reserved[original] || s.d.recent(e.status))
 }
 
@@ -255,16 +235,12 @@ func (s *scan) repeatsOpenFile(l *logFiles, except *file, content io.ReaderAt) (
 }
 
 // repeatsReplacement reports whether an entry is only a copy of the new live file that has replaced f.
-func (s *scan) repeatsReplacement(l *logFiles, f *file, e *entry, content io.ReaderAt) (copied bool, err error) {
+func (s *scan) repeatsReplacement(l *logFiles, f *file, e *entry, content io.ReaderAt) (bool, error) {
 	live := s.liveEntry(l.name)
 	if live == nil || live == e || isCompressed(e.path) || l.rotation == nil || l.rotation.previous != f || l.rotation.inPlace {
 		return false, nil
 	}
-	err = live.read(func(h *os.File, _ io.ReaderAt) (err error) {
-		copied, err = isPrefix(content, h)
-		return err
-	})
-	return copied, err
+	return live.startsWith(content)
 }
 
 // isShortCopy recognizes a copy that lacks the last lines that were read from f, because they were
@@ -364,11 +340,9 @@ func (s *scan) noticeHiddenTruncation(l *logFiles) error {
 			if claimed, err := s.repeatsOpenFile(l, nil, content); claimed || err != nil {
 				return err
 			}
-			return s.found[f].read(func(live *os.File, _ io.ReaderAt) error {
-				copied, err := isPrefix(content, live)
-				f.truncated = !copied && err == nil
-				return err
-			})
+			copied, err := s.found[f].startsWith(content)
+			f.truncated = !copied && err == nil
+			return err
 		})
 		if f.truncated {
 			f.End, f.Seen = f.Offset, mark{} // the end that was seen last is that of the new content

@@ -2,7 +2,6 @@ package tail
 
 import (
 	"cmp"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -101,9 +100,7 @@ func (s *scan) guessOrder(l *logFiles, sorted []rankedRelative) {
 // repeatsLive reports whether an entry is known to equal the beginning of the log's live file.
 func (s *scan) repeatsLive(l *logFiles, e *entry) bool {
 	live := s.liveEntry(l.name)
-	return live != nil && e.satisfies(func(content io.ReaderAt) (bool, error) {
-		return live.satisfies(func(whole io.ReaderAt) (bool, error) { return isPrefix(content, whole) }), nil
-	})
+	return live != nil && e.satisfies(live.startsWith)
 }
 
 // timesRise reports whether most times rise with the counter. It reports false if an uncompressed rotation

@@ -126,11 +126,6 @@ func (f *file) observe(s status, now time.Time) {
 	f.verified, f.inode, f.Modified, f.dirty = s, s.inode, s.modified, !f.Ignored
 }
 
-// observeBlank records that the file, as it was last observed, has at most zeros.
-func (f *file) observeBlank() {
-	f.End, f.Sample, f.padding, f.dirty, f.notified = 0, nil, f.verified.size, false, false
-}
-
 // lost returns the number of known bytes that are not stored, and that a copy of the given size lacks.
 func (f *file) lost(size int64) int64 { return min(f.unread(), max(f.End-max(f.storedTo(), size), 0)) }
 

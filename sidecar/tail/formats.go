@@ -3,6 +3,7 @@ package tail
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -16,7 +17,9 @@ const (
 	streamCount
 )
 
-func (s stream) String() string { return [...]string{stdout: "stdout", stderr: "stderr"}[s] }
+var streamNames = [streamCount]string{stdout: "stdout", stderr: "stderr"}
+
+func (s stream) String() string { return streamNames[s] }
 
 // A fragment is the text of one line of a file.
 type fragment struct {
@@ -69,14 +72,9 @@ func parseDocker(line []byte) fragment {
 	return fragment{text, streamNamed(entry.Stream), entry.Time, !whole}
 }
 
+// streamNamed returns unwrapped for an unknown name.
 func streamNamed(name string) stream {
-	switch name {
-	case "stdout":
-		return stdout
-	case "stderr":
-		return stderr
-	}
-	return unwrapped
+	return max(stream(slices.Index(streamNames[:], name)), unwrapped)
 }
 
 func isTimestamp(text string) bool {

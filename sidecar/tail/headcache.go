@@ -20,10 +20,7 @@ func (c headCache) excludes(f *file, e *entry) bool {
 	key := headKey{e, f.First.At, f.marksCompressedBytes()}
 	head, ok := c[key]
 	if !ok {
-		err := e.read(func(h *os.File, content io.ReaderAt) (err error) {
-			if key.raw {
-				content = h
-			}
+		err := e.readAs(key.raw, func(_ *os.File, content io.ReaderAt) (err error) {
 			head, err = readAt(content, make([]byte, markBytes), key.at)
 			return err
 		})

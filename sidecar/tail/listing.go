@@ -26,12 +26,17 @@ type entry struct {
 
 // read opens the file for the duration of use. content is the same as h unless the file is gzip.
 func (e *entry) read(use func(h *os.File, content io.ReaderAt) error) error {
+	return e.readAs(false, use)
+}
+
+// readAs is read, but does not decompress if raw is set.
+func (e *entry) readAs(raw bool, use func(h *os.File, content io.ReaderAt) error) error {
 	h, err := openInode(e.path, e.inode)
 	if err != nil {
 		return err
 	}
 	defer closeFile(h)
-	if isGzip(e.path) {
+	if isGzip(e.path) && !raw {
 		z := newInflater(h)
 		defer inflaters.Put(z)
 		return use(h, z)
@@ -46,6 +51,15 @@ func (e *entry) satisfies(test func(content io.ReaderAt) (bool, error)) (ok bool
 		return err
 	})
 	return ok && err == nil
+}
+
+// startsWith reports whether the file begins with the content of part; see isPrefix.
+func (e *entry) startsWith(part io.ReaderAt) (ok bool, err error) {
+	err = e.read(func(_ *os.File, whole io.ReaderAt) (err error) {
+		ok, err = isPrefix(part, whole)
+		return err
+	})
+	return ok && err == nil, err
 }
 
 // blank reports whether the file is known to have at most zeros.

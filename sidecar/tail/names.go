@@ -27,7 +27,7 @@ type affix struct {
 func affixes(name string) iter.Seq2[string, affix] {
 	return func(yield func(string, affix) bool) {
 		if isCompressed(name) {
-			name = strings.TrimSuffix(name, filepath.Ext(name))
+			name = withoutCompression(name)
 			if !yield(name, affix{numbered: true}) {
 				return
 			}
@@ -69,13 +69,7 @@ func (a affix) sameScheme(b affix) bool {
 
 // dated reports whether the affix has too many digits for a counter.
 func (a affix) dated() bool {
-	n := 0
-	for i := range len(a.text) {
-		if isDigit(a.text[i]) {
-			n++
-		}
-	}
-	return n >= 6
+	return len(a.text)-len(withoutDigits(a.text)) >= 6
 }
 
 // compareNatural compares strings with their numbers taken by value.

@@ -158,7 +158,7 @@ func (s *scan) verify(l *logFiles, f *file, e *entry) (same bool, err error) {
 		}
 		return f.intact(f.handle, e.size)
 	}
-	err = e.read(func(h *os.File, content io.ReaderAt) (err error) {
+	err = e.readAs(!f.Gzip, func(h *os.File, content io.ReaderAt) (err error) {
 		born := s.d.birthTime(h)
 		if born != 0 && f.Born != 0 && born != f.Born || isGzip(e.path) != isGzip(f.Path) && f.Path != "" {
 			f.inode = inode{} // reused
@@ -166,9 +166,6 @@ func (s *scan) verify(l *logFiles, f *file, e *entry) (same bool, err error) {
 		}
 		if !f.identified() && (f.Ignored || f.Rotated && e == s.liveEntry(l.name)) {
 			return nil
-		}
-		if !f.Gzip {
-			content = h
 		}
 		if same, err = f.intact(content, e.size); same {
 			f.Born = born
@@ -258,7 +255,7 @@ func (s *scan) releaseRenamed(l *logFiles) {
 		if l.blocked || e == nil || e.name == "" || e.name == l.name || !f.Rotated || f.unread() > 0 || s.relativeAt(l, f).entry != nil {
 			return false
 		}
-		to := s.logNamed(e.name)
+		to := s.d.logNamed(e.name)
 		if to.live() != nil {
 			return false
 		}
@@ -267,12 +264,12 @@ func (s *scan) releaseRenamed(l *logFiles) {
 	})
 }
 
-func (s *scan) logNamed(name string) *logFiles {
-	if s.d.logs[name] == nil {
-		source, _ := s.d.sources.match(name)
-		s.d.logs[name] = &logFiles{name: name, source: source}
+func (d *Door) logNamed(name string) *logFiles {
+	if d.logs[name] == nil {
+		source, _ := d.sources.match(name)
+		d.logs[name] = &logFiles{name: name, source: source}
 	}
-	return s.d.logs[name]
+	return d.logs[name]
 }
 
 // publish hands the result of the scan to the read loop.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -81,11 +82,10 @@ func (d *Door) load() error {
 			p.upgrade()
 		}
 		if source, _ := d.sources.match(p.Log); source != nil {
-			if d.logs[p.Log] == nil {
-				d.logs[p.Log] = &logFiles{name: p.Log, source: source, upgraded: d.lacksHistory}
-			}
+			l := d.logNamed(p.Log)
+			l.upgraded = d.lacksHistory
 			f := &file{position: p.position, emptyAt: p.Modified}
-			d.logs[p.Log].files = append(d.logs[p.Log].files, f)
+			l.files = append(l.files, f)
 			d.loadCheckpoints(f)
 		}
 	}
@@ -138,12 +138,8 @@ func (d *Door) flushFiles(files []*file) {
 				if f.handle != nil {
 					return d.flush(f.handle)
 				}
-				h, err := openInode(f.Path, f.inode)
-				if err != nil {
-					return err
-				}
-				defer closeFile(h)
-				return d.flush(h)
+				e := entry{path: f.Path, status: status{inode: f.inode}}
+				return e.read(func(h *os.File, _ io.ReaderAt) error { return d.flush(h) })
 			})
 		}
 		f.unflushed = false
