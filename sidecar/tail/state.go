@@ -149,15 +149,12 @@ func (d *Door) flushFiles(files []*file) {
 
 // encodeState writes a state, one file to a line.
 func encodeState(w io.Writer, patterns []string, old fileSet, files []*file) error {
-	list, err := json.Marshal(patterns)
+	const end = "]}" // of the files, which come last, and of the state
+	empty, err := json.Marshal(state{Version: stateVersion, Patterns: patterns, History: old, Files: []savedPosition{}})
 	if err != nil {
 		return err
 	}
-	keys, err := json.Marshal(old)
-	if err != nil {
-		return err
-	}
-	if _, err := fmt.Fprintf(w, `{"version":%d,"patterns":%s,"history":%s,"files":[`, stateVersion, list, keys); err != nil {
+	if _, err := w.Write(empty[:len(empty)-len(end)]); err != nil {
 		return err
 	}
 	encoder, separator := json.NewEncoder(w), "\n"
@@ -170,6 +167,6 @@ func encodeState(w io.Writer, patterns []string, old fileSet, files []*file) err
 		}
 		separator = ","
 	}
-	_, err = io.WriteString(w, "]}")
+	_, err = io.WriteString(w, end)
 	return err
 }
