@@ -145,7 +145,8 @@ func (a *adoption) adoptRelative(r relative) error {
 	if r.taken || a.beingCompressed(r.entry) {
 		return nil
 	}
-	isRotation := (r.conventional || a.followsRotation(r)) && (!r.archived || a.rotatesToArchive() && r.modified >= a.archivedSince)
+	isRotation := r.namedAsRotation(a.example, a.log.rotation != nil || a.wasEmpty) &&
+		(!r.archived || a.rotatesToArchive() && r.modified >= a.archivedSince)
 	copied, err := a.isCopyInProgress(r)
 	switch {
 	case errors.Is(err, os.ErrPermission) && r.name == "" && (!isRotation || a.log.firstUse):
@@ -199,13 +200,13 @@ func (a *adoption) rotatesToArchive() bool {
 // recent reports whether a file may still be being written by a copy or a compressor.
 func (d *Door) recent(s status) bool { return time.Since(time.Unix(0, s.changed)).Abs() < d.copyWait }
 
-// followsRotation reports whether a relative is named as the log's rotations are. As long as that is
-// unknown, it reports whether the relative appeared when the log was or may have been rotated.
-func (a *adoption) followsRotation(r relative) bool {
-	if a.example.entry != nil {
-		return r.affix.sameScheme(a.example.affix)
+// namedAsRotation reports whether a relative has a conventional name, or one like that of example, the newest
+// rotation. Without an example any number will do, provided that the log may just have been rotated.
+func (r relative) namedAsRotation(example relative, mayBeRotated bool) bool {
+	if example.entry != nil {
+		return r.conventional || r.affix.sameScheme(example.affix)
 	}
-	return r.affix.numbered && (a.log.rotation != nil || a.wasEmpty)
+	return r.conventional || r.affix.numbered && mayBeRotated
 }
 
 // newestRotation returns the last file that rotation is known to have made. Its entry is nil if there is none.

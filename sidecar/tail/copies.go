@@ -330,7 +330,8 @@ func (s *scan) noticeHiddenTruncation(l *logFiles) error {
 	}
 	example := s.newestRotation(l)
 	for _, r := range s.relativesOf(l) {
-		if !r.conventional && (example.entry == nil || !r.affix.sameScheme(example.affix)) || r.archived || s.beingCompressed(r.entry) {
+		// A configured file needs more evidence, because it is read in any case.
+		if !r.namedAsRotation(example, r.name == "") || r.archived || s.beingCompressed(r.entry) {
 			continue
 		}
 		err := r.read(func(_ *os.File, content io.ReaderAt) error {

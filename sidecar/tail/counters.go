@@ -25,16 +25,21 @@ const (
 )
 
 // sortCounters orders the rotations of one series of counters, which are given in the order of their times.
-// They keep that order if the counter has wrapped around, or is a day and month.
+// They keep that order, as a guess, if the counter has wrapped around, or is a day and month.
 func (s *scan) sortCounters(l *logFiles, rs []rankedRelative) {
 	sorted := slices.Clone(rs)
 	slices.SortStableFunc(sorted, func(a, b rankedRelative) int { return cmp.Compare(a.number, b.number) })
 	lowest, highest := sorted[0].number, sorted[len(rs)-1].number
-	if highest == lowest || highest >= 100 && highest-lowest >= int64(len(rs)) {
+	if highest == lowest {
 		return
 	}
-	switch cmp.Or(s.directionByKnownFile(l, sorted), s.directionByCompression(sorted)) {
+	way := wrapped
+	if highest < 100 || highest-lowest < int64(len(rs)) {
+		way = cmp.Or(s.directionByKnownFile(l, sorted), s.directionByCompression(sorted))
+	}
+	switch way {
 	case wrapped:
+		markGuessed(rs)
 		return
 	case rising:
 	case falling:
@@ -88,7 +93,7 @@ func (s *scan) directionByCompression(sorted []rankedRelative) direction {
 // guessOrder orders rotations, which are sorted by number, in the direction of their times. One that only repeats
 // the beginning of a truncated live file comes last, because it may be a copy in progress.
 func (s *scan) guessOrder(l *logFiles, sorted []rankedRelative) {
-	if !s.timesRise(l, sorted) {
+	if !timesRise(sorted) || s.hasUnplacedStep(l, sorted) {
 		slices.Reverse(sorted)
 	}
 	for i, r := range sorted {
@@ -103,18 +108,11 @@ func (s *scan) repeatsLive(l *logFiles, e *entry) bool {
 	return live != nil && e.satisfies(live.startsWith)
 }
 
-// timesRise reports whether most times rise with the counter. It reports false if an uncompressed rotation
-// is newer than the live file, unless it is a copy of that file or it is known where the clock has stepped.
-func (s *scan) timesRise(l *logFiles, sorted []rankedRelative) bool {
-	live, votes := s.liveEntry(l.name), 0
-	_, stepped := s.clockStep(l)
-	for i, r := range sorted {
-		if live != nil && live.size > 0 && !stepped && !isCompressed(r.path) && r.modified > live.modified+stepMargin && !s.repeatsLive(l, r.entry) {
-			return false
-		}
-		if i > 0 {
-			votes += cmp.Or(compareBool(r.afterStep, sorted[i-1].afterStep), cmp.Compare(r.modified, sorted[i-1].modified))
-		}
+// timesRise reports whether most times rise with the counter.
+func timesRise(sorted []rankedRelative) bool {
+	votes := 0
+	for i, r := range sorted[1:] {
+		votes += cmp.Or(compareBool(r.afterStep, sorted[i].afterStep), cmp.Compare(r.modified, sorted[i].modified))
 	}
 	return votes > 0
 }
@@ -123,7 +121,7 @@ func (s *scan) timesRise(l *logFiles, sorted []rankedRelative) bool {
 const guessShownFor = 24 * time.Hour
 
 var orderGuessed = health.Kind{Code: "file-order-guessed", Severity: health.Notice,
-	Fix: "None is needed unless the clock was set back while they were written; then their lines may be out of order. Dates in the names of rotations avoid this."}
+	Fix: "None is needed unless the clock was set back while they were written; then their lines may be out of order."}
 
 // recordGuess marks the files that were put in a guessed order. The marks are saved before their lines are stored.
 func (s *scan) recordGuess(l *logFiles) {
@@ -133,7 +131,7 @@ func (s *scan) recordGuess(l *logFiles) {
 	for _, f := range l.guessed {
 		f.GuessedAt, s.d.changed = s.now.Unix(), true
 	}
-	s.d.o.Logger.Info("cannot tell which way rotations are numbered; reading them in the order of their modification times", "path", l.name)
+	s.d.o.Logger.Info("cannot verify the order of rotations; reading them in the order of their times", "path", l.name)
 }
 
 // guessNotice returns the notice about a log's recent guesses, if there are any.
@@ -145,7 +143,7 @@ func (l *logFiles) guessNotice(now time.Time) (found health.List) {
 		}
 	}
 	if len(names) > 0 {
-		found.Addf(orderGuessed, l.name, "rotations of %s were ordered by their modification times alone: %s", l.name, strings.Join(names, " "))
+		found.Addf(orderGuessed, l.name, "rotations of %s were ordered by their times alone: %s", l.name, strings.Join(names, " "))
 	}
 	return found
 }

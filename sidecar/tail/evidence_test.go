@@ -268,3 +268,23 @@ func TestGuessIsInTheRegistryWhileTheInputRuns(t *testing.T) {
 		t.Errorf("problems %v, and after the stop %v", during, after)
 	}
 }
+
+func TestFirstCopyOfALogWithOnlyAHeaderIsRead(t *testing.T) {
+	for _, name := range []string{"app.log.1", "app-1.log", "app1.log"} {
+		t.Run(name, func(t *testing.T) {
+			h := following(t, "h\n")
+			h.write("app.log", "a\n")
+			h.copyTo(name, "h\nb\n")
+			h.expectCertain("h", "a", "h", "b")
+		})
+	}
+}
+
+func TestConfiguredSiblingWithTheSameHeaderIsNoCopy(t *testing.T) {
+	h := newHost(t, "*.log")
+	h.write("app.log", "h\n")
+	h.read()
+	h.write("app.log", "a\n")
+	h.write("app-1.log", "h\nb\n")
+	h.expectPaths("h in app.log", "h in app-1.log", "b in app-1.log", "a in app.log")
+}

@@ -81,14 +81,25 @@ func (s *scan) sortRotations(l *logFiles, relatives []relative) {
 		members[r.series] = append(members[r.series], r)
 	}
 	for key, rs := range members {
-		if key.dated {
+		switch {
+		case len(rs) == 1:
+		case key.dated:
 			s.sortDates(l, rs, stepped)
-		} else if key != (series{}) {
+		case key == series{}:
+			markGuessed(rs)
+		default:
 			s.sortCounters(l, rs)
 		}
 	}
 	for i, r := range all {
 		relatives[i], members[r.series] = members[r.series][0].relative, members[r.series][1:]
+	}
+}
+
+// markGuessed records that the order of rotations is right only if the clock has not stepped back.
+func markGuessed(rs []rankedRelative) {
+	for i := range rs {
+		rs[i].guessed = true
 	}
 }
 
@@ -115,6 +126,16 @@ func (s *scan) clockStep(l *logFiles) (step int64, stepped bool) {
 	return step, live.modified < step
 }
 
+// hasUnplacedStep reports whether the clock has stepped back at an unknown point: an uncompressed rotation is newer
+// than the live file and no copy of it, but clockStep finds nothing.
+func (s *scan) hasUnplacedStep(l *logFiles, rs []rankedRelative) bool {
+	live := s.liveEntry(l.name)
+	_, stepped := s.clockStep(l)
+	return live != nil && live.size > 0 && !stepped && slices.ContainsFunc(rs, func(r rankedRelative) bool {
+		return !isCompressed(r.path) && r.modified > live.modified+stepMargin && !s.repeatsLive(l, r.entry)
+	})
+}
+
 // compareAge orders rotations by their times. If those are equal, dates rise and counters fall.
 func compareAge(a, b relative) int {
 	byName := compareNatural(a.affix.text, b.affix.text)
@@ -127,11 +148,15 @@ func compareAge(a, b relative) int {
 }
 
 // sortDates orders the rotations of one series of dates, which are given in the order of their times.
+// Dates come from the clock too, so their order is a guess after a step, unless a known file shows where it was.
 func (s *scan) sortDates(l *logFiles, rs []rankedRelative, stepped bool) {
 	known, _ := s.newestKnown(l, rs)
 	early := func(r rankedRelative) bool { return known.entry != nil && compareDates(r.date, known.date) < 0 }
-	misnamed := func(r rankedRelative) bool { return early(r) && s.isNew(l, r.entry) }
-	if stepped || !slices.ContainsFunc(rs, misnamed) { // otherwise the time zone may have changed, and the times are right
+	misnamed := slices.ContainsFunc(rs, func(r rankedRelative) bool { return early(r) && s.isNew(l, r.entry) })
+	if misnamed && !stepped || stepped && known.entry == nil || s.hasUnplacedStep(l, rs) {
+		markGuessed(rs)
+	}
+	if stepped || !misnamed { // otherwise the time zone may have changed, and the times are right
 		slices.SortStableFunc(rs, func(a, b rankedRelative) int {
 			return cmp.Or(compareBool(early(a), early(b)), compareDates(a.date, b.date))
 		})

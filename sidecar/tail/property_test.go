@@ -81,10 +81,11 @@ func (p *program) writeRaw(text string) {
 	p.touch(p.live())
 }
 
-func (p *program) begin() {
+// createLive starts a live file, and reports whether it has written a header or a byte order mark.
+func (p *program) createLive() bool {
 	p.write(p.live(), "")
 	if p.NoAppend && p.offset > 0 {
-		return
+		return false
 	}
 	if p.offset = 0; p.Preallocate {
 		p.write(p.live(), string(make([]byte, 1<<16)))
@@ -96,7 +97,11 @@ func (p *program) begin() {
 		p.want = append(p.want, strings.Repeat("h", p.Header))
 		p.writeRaw(encode(p.Encoding, p.want[len(p.want)-1]+"\n"))
 	}
-	if p.Header > 0 || p.Encoding != plain { // files of which nothing differs cannot be told from copies
+	return p.Header > 0 || p.Encoding != plain
+}
+
+func (p *program) begin() {
+	if p.createLive() { // files of which nothing differs cannot be told from copies
 		p.interrupt()
 		p.writeLine()
 	}
@@ -168,9 +173,11 @@ func (p *program) replace() {
 	p.writeLine()
 }
 
-// checkGuesses notes the rotations that status names as ordered by a guess. The input may guess only about
-// counters, and only if no older rotation shows their direction.
-func (p *program) checkGuesses() {
+// checkGuesses notes the rotations that status names as ordered by a guess. The input may guess about counters
+// only if no older rotation shows their direction. It may doubt dates only after the clock has stepped back, and must
+// still follow them, because these programs' dates always rise.
+func (p *program) checkGuesses(steppedBack bool) {
+	dated := strings.Contains(p.Names, "2026")
 	named, hasOlder := p.guesses(p.name), false
 	for i, number := range p.numbers {
 		index, name := len(p.files)-len(p.numbers)+i, filepath.Base(p.existing(number))
@@ -178,10 +185,12 @@ func (p *program) checkGuesses() {
 			hasOlder = hasOlder || len(p.files[index]) > 0
 			continue
 		}
-		if hasOlder || strings.Contains(p.Names, "2026") {
+		if dated && !steppedBack || !dated && hasOlder {
 			p.t.Errorf("%s: needless guess about %s", p.name, name)
 		}
-		p.guessed[index] = true
+		if !dated {
+			p.guessed[index] = true
+		}
 	}
 }
 
@@ -211,6 +220,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	h.tick, h.o.Sources[0].Paths = time.Millisecond, nil
 	h.makeReproducible(seed)
 	h.o.MaxFiles = []int{1, 1024}[h.random.IntN(2)]
+	var headerOnly []*program // when the input first reads
 	for _, stem := range []string{"app", "db"} {
 		p := &program{habit: randomHabit(h.random), host: h.host, random: h.random, stem: "logs/" + stem, interrupt: func() {}}
 		p.name, p.guessed = p.live(), map[int]bool{}
@@ -220,7 +230,11 @@ func newHistory(t *testing.T, seed uint64) *history {
 			h.link("../"+p.live(), "links/"+stem)
 			h.link(h.path("links/"+stem), p.name)
 		}
-		p.begin()
+		if seed%5 != 4 {
+			p.begin()
+		} else if p.createLive() {
+			headerOnly = append(headerOnly, p)
+		}
 		p.interrupt = func() {
 			if h.random.IntN(3) == 0 {
 				h.inputEvent()
@@ -230,6 +244,9 @@ func newHistory(t *testing.T, seed uint64) *history {
 		t.Logf("%s: %+v", pattern, p.habit)
 	}
 	h.read()
+	for _, p := range headerOnly {
+		p.writeLine()
+	}
 	return h
 }
 
@@ -284,7 +301,7 @@ func (h *history) event() {
 		h.fileTime, h.steppedBack = h.fileTime.Add(step), h.steppedBack || step < 0
 	case n < 14 && len(p.numbers) > 1: // retention, once everything is read
 		h.catchUp()
-		p.checkGuesses()
+		p.checkGuesses(h.steppedBack)
 		h.stop()
 		h.remove(p.existing(p.numbers[0]))
 		p.numbers = p.numbers[1:]
@@ -312,7 +329,7 @@ func TestEveryLineArrivesOnceAndInOrder(t *testing.T) {
 		h.catchUp()
 		h.idle()
 		for _, p := range h.programs {
-			p.checkGuesses()
+			p.checkGuesses(h.steppedBack)
 			got, want := h.arrived(p.name), p.want
 			if h.steppedBack { // otherwise even a guess must be right
 				want = p.wantWithGuesses(got)
