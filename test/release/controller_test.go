@@ -57,7 +57,7 @@ func TestControllerUpgrade(t *testing.T) {
 		awaitVoters(t, voters)
 		eventually(t, func() error {
 			after, err := agreedRecords(voters)
-			if err == nil && !reflect.DeepEqual(after, before) {
+			if err == nil && !slices.EqualFunc(after, before, groupRecord.continues) {
 				err = fmt.Errorf("the records are\n%+v\nand were\n%+v", after, before)
 			}
 			return err
@@ -92,6 +92,17 @@ type groupRecord struct {
 	term, setVersion int64
 	master           int64 // 0 while it is not running
 	inSync           []election.Member
+}
+
+// continues reports whether r equals an earlier record, apart from progress that running replicas have reported since.
+func (r groupRecord) continues(earlier groupRecord) bool {
+	r.inSync = slices.Clone(r.inSync)
+	for i := range min(len(r.inSync), len(earlier.inSync)) {
+		if m, was := &r.inSync[i], earlier.inSync[i]; m.Client != "" && m.Saved.Compare(was.Saved) > 0 {
+			m.Saved = was.Saved
+		}
+	}
+	return reflect.DeepEqual(r, earlier)
 }
 
 // agreedRecords returns the records, sorted by group, if all voters have the same.
