@@ -60,7 +60,12 @@ func (s *stream) Request(req *protocol.Command, w *remoting.Writer) {
 
 // answer answers a request with nothing but its outcome.
 func (s *stream) answer(req *protocol.Command, w *remoting.Writer, err error) {
-	s.answerWith(req, w, err, nil)
+	if req.IsOneWay() {
+		return
+	}
+	code, remark := outcome(err)
+	f := protocol.BeginFrame(w.Buf, req.Coding, code, protocol.FlagResponse, req.Opaque, remark)
+	w.Buf = f.End(f.BeginBody())
 }
 
 // answerWith answers a request with a header, too.
@@ -70,9 +75,7 @@ func (s *stream) answerWith(req *protocol.Command, w *remoting.Writer, err error
 	}
 	code, remark := outcome(err)
 	f := protocol.BeginFrame(w.Buf, req.Coding, code, protocol.FlagResponse, req.Opaque, remark)
-	if h != nil {
-		f.Header(h)
-	}
+	f.Header(h)
 	w.Buf = f.End(f.BeginBody())
 }
 
