@@ -288,3 +288,14 @@ func TestConfiguredSiblingWithTheSameHeaderIsNoCopy(t *testing.T) {
 	h.write("app-1.log", "h\nb\n")
 	h.expectPaths("h in app.log", "h in app-1.log", "b in app-1.log", "a in app.log")
 }
+
+// Subdirectories are searched only after a sign of a rotation, and this one leaves none.
+func TestHiddenCopyInASubdirectoryIsReadAtTheNextRotation(t *testing.T) {
+	h := following(t, "h\n")
+	h.write("app.log", "a\n")
+	h.copyTo("old/app.log.1", "h\nb\n")
+	h.read()
+	h.move("old/app.log.1", "old/app.log.2")
+	h.copyTo("old/app.log.1", "h\nc\n")
+	h.expectCertain("h", "b", "h", "a", "h", "c")
+}
