@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -69,6 +70,7 @@ func testBlockedQueueCostsNothing(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	e.createTopic("T", 1)
 	e.fill("T", 0, 5, "")
+	synctest.Wait() // a queue that still grows wakes the first waiter, which then goes to the end of the line
 	first := e.pop(orderedHeader("T", 1, time.Minute, 0, ""))
 	const waiters = 50
 	waiting := make([]<-chan *protocol.Command, waiters)
