@@ -50,19 +50,34 @@ func TestFirstMessageIsReadableOnceAcknowledged(t *testing.T) {
 	})
 }
 
-func TestSendsAndReadsOfABacklogDoNotWaitForDispatch(t *testing.T) {
+func TestPullOfABacklogReportsTheAcknowledgedEnd(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.createTopic("t", 1)
 		e.fill("t", 0, 3, "")
+		release := e.holdDispatcher()
+		e.mustSend("t", 0, "", "new")
+		time.AfterFunc(100*time.Millisecond, release)
+		h := pullHeader("t", 0, 0, "*", 0)
+		h.MaxMsgNums = 2
+		got := e.pull(h)
+		wantBodies(t, "pulled", got.messages, numbered(0, 2))
+		if got.header.MaxOffset != 4 {
+			t.Errorf("the queue ends at %d, want 4", got.header.MaxOffset)
+		}
+	})
+}
+
+func TestSendsAndAcknowledgementsDoNotWaitForDispatch(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		e.createTopic("t", 1)
+		e.fill("t", 0, 3, "")
+		got := e.pop(popHeader("t", 2, time.Minute, 0))
+		wantBodies(t, "popped", got.messages, numbered(0, 2))
 		defer e.holdDispatcher()()
 		began := time.Now()
 		e.mustSend("t", 0, "", "new")
-		h := pullHeader("t", 0, 0, "*", 0)
-		h.MaxMsgNums = 2
-		wantBodies(t, "pulled", e.pull(h).messages, numbered(0, 2))
-		got := e.pop(popHeader("t", 2, time.Minute, 0))
-		wantBodies(t, "popped", got.messages, numbered(0, 2))
 		e.ack("t", got.handles[0])
 		if waited := time.Since(began); waited >= time.Second {
 			t.Errorf("the requests took %v", waited)

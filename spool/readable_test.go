@@ -124,7 +124,7 @@ func TestStuckDispatcherDelaysReadersOnce(t *testing.T) {
 			release := block()
 			put(t, s, q, "stuck")
 			began := time.Now()
-			if countRead(s, q, 0, 1) != 1 || dispatch.Clamp(q, 1) != 1 || idle.Max() != 0 || s.Stats().DispatchBehind == 0 {
+			if dispatch.Clamp(q, 1) != 1 || idle.Max() != 0 || s.Stats().DispatchBehind == 0 {
 				t.Error("the backlog, another queue or the statistics are wrong")
 			}
 			if waited := time.Since(began); waited != 0 {
@@ -134,6 +134,9 @@ func TestStuckDispatcherDelaysReadersOnce(t *testing.T) {
 				if got, waited := q.Max(), time.Since(began); got != end || waited != time.Second {
 					t.Errorf("the queue ends at %d after %v, want %d after 1s", got, waited, end)
 				}
+			}
+			if got, waited := countRead(s, q, 0, 1), time.Since(began); got != 1 || waited != time.Second {
+				t.Errorf("read %d messages of the backlog after %v, want 1 without another wait", got, waited)
 			}
 			release()
 			fixture.Must(t, s.AwaitDispatch(t.Context()))

@@ -1,7 +1,7 @@
 // Package dispatch reads the end of a spool's queue without waiting for the dispatcher.
 //
 // spool.Queue.Max includes every acknowledged message, so on a busy queue it waits for a dispatch pass. That is right
-// for most callers. This package is for sends, reads of a backlog, watchers of a queue, and loops over all queues.
+// for most callers. This package is for sends, checks of an offset, watchers of a queue, and loops over all queues.
 package dispatch
 
 // A Queue is a *spool.Queue.
