@@ -184,19 +184,23 @@ func TestMovingAnUpstreamToAGatewayNeitherLosesNorRepeats(t *testing.T) {
 		atCore := connect(t, client.Options{Network: s.network})
 		site := &deafNetwork{Network: s.network}
 		edge := nodetest.Start(t, site, dir, "roles=sidecar")
+		// A new connection's audit may read the cursor after the first batch. The next batch then reads it too, and needs the response.
+		post(t, s.network, edge, "first")
+		awaitDrained(t, edge)
+		time.Sleep(5 * time.Second)
 		post(t, s.network, edge, "acknowledged")
-		awaitBodies(t, atCore, "demo", "acknowledged")
+		awaitBodies(t, atCore, "demo", "first", "acknowledged")
 		awaitDrained(t, edge)
 		synctest.Wait() // no request may be in flight when the responses stop
 		site.deaf.Store(true)
 		post(t, s.network, edge, "unacknowledged")
-		awaitBodies(t, atCore, "demo", "acknowledged", "unacknowledged")
+		awaitBodies(t, atCore, "demo", "first", "acknowledged", "unacknowledged")
 		edge.Stop()
 
 		edge = s.startEdge(dir, "wss://core.example.com")
 		post(t, s.network, edge, "new")
 		awaitDrained(t, edge)
-		awaitBodies(t, atCore, "demo", "acknowledged", "unacknowledged", "new")
+		awaitBodies(t, atCore, "demo", "first", "acknowledged", "unacknowledged", "new")
 		if status := edge.Sidecar().Status(); len(status.Problems) > 0 {
 			t.Errorf("the move has left problems: %q", status.Problems)
 		}
