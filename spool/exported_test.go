@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/offline"
 	"github.com/sluicemq/sluice/spool/record"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // walkLikeExport returns the offsets of the records that an export finds in the segments, and of the damage that it reports.
@@ -74,4 +75,30 @@ func mustOpenLikeExport(t testing.TB, o Options) *Spool {
 	s, err := openLikeExport(t, o)
 	fixture.Must(t, err)
 	return s
+}
+
+func TestExportAndStartLeaveOutTheSameStrayFile(t *testing.T) {
+	for name, base := range map[string]int64{"misaligned": 68 << 10, "distant": 3000 * 64 << 10} {
+		for _, lost := range []string{"nothing", checkpoint.FileName} {
+			t.Run(name+", "+lost+" lost", func(t *testing.T) {
+				o := testOptions(t, t.TempDir())
+				want := fillStore(t, o, 250, true)
+				write(t, filepath.Join(o.Dir, "commitlog", segment.FileName(base)), "stray")
+				fixture.Must(t, os.RemoveAll(filepath.Join(o.Dir, lost)))
+				records, damage, err := walkLikeExport(o.Dir)
+				if len(records) != 250 || !slices.Equal(damage, []int64{base}) || err != nil {
+					t.Errorf("an export has %d records and damage at %v (error: %v), want 250 and the stray file", len(records), damage, err)
+				}
+				demand(t, o, want)
+			})
+		}
+	}
+}
+
+func TestChangedSegmentSizeMakesNoFileAStray(t *testing.T) {
+	o := testOptions(t, t.TempDir())
+	want := fillStore(t, o, 250, true) // three files
+	fixture.Must(t, os.Remove(filepath.Join(o.Dir, checkpoint.FileName)))
+	o.SegmentBytes *= 2
+	demand(t, o, want)
 }

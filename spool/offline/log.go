@@ -63,13 +63,16 @@ func (s *Store) Walk(ctx context.Context, what Walk) (End, error) {
 	end, err := log.Walk(max(what.From, s.Begin()), w)
 	switch {
 	case errors.Is(err, errStopped):
-		err = nil
+		return End{end.Offset, end.Torn}, nil
 	case err != nil:
-		err = cmp.Or(ctx.Err(), err)
+		return End{end.Offset, end.Torn}, cmp.Or(ctx.Err(), err)
 	case end.Lost:
 		err = w.Damage(end.Offset, log.Flushed(), fmt.Errorf("the end of the log is lost: %w", end.Cause))
 	case end.Torn && s.check.lost():
 		err = w.Damage(end.Offset, end.Offset+1, fmt.Errorf("the later records are cut off, and no checkpoint says whether they were acknowledged: %w", end.Cause))
+	}
+	for _, stray := range s.strays {
+		err = w.Damage(stray.From, stray.To, stray.Cause)
 	}
 	return End{end.Offset, end.Torn}, err
 }

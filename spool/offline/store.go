@@ -29,6 +29,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/apachestore"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/pack"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -48,6 +49,7 @@ type Store struct {
 	lock     *os.File // nil where there is none
 	segments []*file  // of the log, ascending
 	size     int64    // of a whole segment
+	strays   []Damage // the files that a start would move to quarantine
 	held     heldFiles
 	saved    checkpoint.State
 	check    Checkpoint // the exported part of saved
@@ -102,7 +104,7 @@ func Open(dir string) (*Store, error) {
 		s.Close()
 		return nil, err
 	}
-	s.size = s.segmentSize()
+	s.applyLayout()
 	return s, nil
 }
 
@@ -207,24 +209,18 @@ type readOnly struct{ segment.FS }
 
 func (readOnly) ReadDir(dir string) ([]fs.DirEntry, error) { return os.ReadDir(dir) }
 
-// segmentSize is the length of a whole log file: what the checkpoint says if it
-// fits where the files stand, else their least distance, else their length.
-func (s *Store) segmentSize() int64 {
-	size := int64(0)
-	for i, f := range s.segments {
-		if i > 0 {
-			if d := f.base - s.segments[i-1].base; size == 0 || d < size {
-				size = d
-			}
-		}
+// applyLayout sets the segment size, and leaves out the files that a start would.
+func (s *Store) applyLayout() {
+	lengths := make(map[int64]int64, len(s.segments))
+	for _, f := range s.segments {
+		lengths[f.base] = f.size
 	}
-	if size == 0 && len(s.segments) > 0 {
-		size = s.segments[0].size
+	layout := commitlog.FindLayout(lengths, s.saved.Slot, 0)
+	s.size = layout.SegmentBytes
+	for _, stray := range layout.Strays {
+		s.strays = append(s.strays, Damage{stray.Base, stray.Base + lengths[stray.Base], stray.Cause})
+		s.segments = slices.DeleteFunc(s.segments, func(f *file) bool { return f.base == stray.Base })
 	}
-	if own := s.check.SegmentBytes; s.check.Ours && own > 0 && (len(s.segments) < 2 && size <= own || size%own == 0) {
-		return own
-	}
-	return size
 }
 
 // Sizes are those that the store was made with: bytes of a log file, and units of

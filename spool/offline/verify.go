@@ -94,7 +94,9 @@ func (c *checker) log(ctx context.Context, progress func(done, total int64)) (er
 			c.sum.Damaged++
 			c.sum.DamagedBytes += d.To - d.From
 			c.report(fmt.Sprintf("log offset %d to %d", d.From, d.To), "%s", damageText(d.Cause))
-			c.lose(d.From, d.To)
+			if !slices.Contains(c.s.strays, d) { // their offsets are not this log's
+				c.lose(d.From, d.To)
+			}
 		},
 		Hole: func(from, to int64) {
 			c.sum.HoleBytes += to - from

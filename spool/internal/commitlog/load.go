@@ -3,10 +3,8 @@ package commitlog
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/bits"
 	"path/filepath"
-	"slices"
 
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
@@ -26,19 +24,18 @@ func segmentName(base int64) string { return filepath.Join(DirName, segment.File
 // loadSegments opens the segment files, after quarantining those that cannot belong to this log.
 // saved is nil without a checkpoint.
 func (ld *loader) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) error {
-	bases, err := segment.Bases(ld.log.dir.FS, ld.log.dir.Path(DirName))
+	layout, err := ld.findLayout(saved)
 	if err != nil {
 		return err
 	}
-	if bases, err = ld.quarantineMisaligned(saved, bases); err != nil {
-		return err
+	for _, stray := range layout.Strays {
+		ld.log.logger.Error(stray.Cause.Error()+", moved to quarantine", "file", segment.FileName(stray.Base))
+		if err := ld.log.dir.Quarantine(segmentName(stray.Base)); err != nil {
+			return err
+		}
 	}
-	if bases, err = ld.quarantineDistant(saved, bases); err != nil {
-		return err
-	}
-	if ld.log.o.SegmentBytes, err = ld.chooseSegmentSize(saved, bases); err != nil {
-		return err
-	}
+	ld.log.o.SegmentBytes = ld.chooseSegmentSize(layout)
+	bases := layout.Bases
 	if err := ld.shortenOversized(bases); err != nil {
 		return err
 	}
@@ -69,7 +66,7 @@ func (ld *loader) loadSegments(saved *checkpoint.Slot, want checkpoint.Extent) e
 }
 
 // chooseSegmentSize returns the size of an existing log's segments, or else one that suits the options.
-func (ld *loader) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int64, error) {
+func (ld *loader) chooseSegmentSize(layout Layout) int64 {
 	size := ld.log.o.SegmentBytes
 	ld.log.wantedSegmentBytes = size
 	// With fewer than four segments, retention would delete in large leaps.
@@ -77,20 +74,13 @@ func (ld *loader) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int6
 		ld.log.wantedSegmentBytes = max(limit/4&^(pageSize-1), checkpoint.MinSegmentBytes)
 		ld.log.logger.Info("segments made smaller to fit the limit", "segment_bytes", ld.log.wantedSegmentBytes, "max_bytes", limit)
 	}
-	if len(bases) == 0 {
+	if len(layout.Bases) == 0 {
 		if bits.UintSize == 32 { // several segments must fit into the address space
-			return min(ld.log.wantedSegmentBytes, 64<<20), nil
+			return min(ld.log.wantedSegmentBytes, 64<<20)
 		}
-		return ld.log.wantedSegmentBytes, nil
+		return ld.log.wantedSegmentBytes
 	}
-	found, err := ld.segmentSizeOnDisk(bases)
-	if err != nil {
-		return 0, err
-	}
-	// The checkpoint is right even if files were shortened or are missing, unless it is from another store.
-	if saved != nil && (len(bases) == 1 && found <= saved.SegmentBytes || len(bases) > 1 && found%saved.SegmentBytes == 0) {
-		found = saved.SegmentBytes
-	}
+	found := layout.SegmentBytes
 	if !checkpoint.ValidSegmentSize(found) {
 		found = size
 	}
@@ -99,89 +89,23 @@ func (ld *loader) chooseSegmentSize(saved *checkpoint.Slot, bases []int64) (int6
 	} else if found < size {
 		ld.log.logger.Warn("the log keeps the segment size it was made with", "segment_bytes", found, "configured", size)
 	}
-	return found, nil
+	return found
 }
 
-// segmentSizeOnDisk returns the smallest distance between the files, or the length of the only one.
-func (ld *loader) segmentSizeOnDisk(bases []int64) (int64, error) {
-	if len(bases) == 1 {
-		info, err := ld.log.dir.FS.Stat(ld.log.dir.Path(segmentName(bases[0])))
+func (ld *loader) findLayout(saved *checkpoint.Slot) (Layout, error) {
+	bases, err := segment.Bases(ld.log.dir.FS, ld.log.dir.Path(DirName))
+	if err != nil {
+		return Layout{}, err
+	}
+	lengths := make(map[int64]int64, len(bases))
+	for _, base := range bases {
+		info, err := ld.log.dir.FS.Stat(ld.log.dir.Path(segmentName(base)))
 		if err != nil {
-			return 0, err
+			return Layout{}, err
 		}
-		return info.Size(), nil
+		lengths[base] = info.Size()
 	}
-	size := int64(math.MaxInt64)
-	for i := range bases[1:] {
-		size = min(size, bases[i+1]-bases[i])
-	}
-	return size, nil
-}
-
-// expectedSegmentSize is the best guess before the files have been examined.
-func (ld *loader) expectedSegmentSize(saved *checkpoint.Slot) int64 {
-	if saved != nil {
-		return saved.SegmentBytes
-	}
-	return ld.log.o.SegmentBytes
-}
-
-// quarantineMisaligned removes the files that are not a whole number of segments away from the majority.
-func (ld *loader) quarantineMisaligned(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
-	size := ld.expectedSegmentSize(saved)
-	count := make(map[int64]int)
-	for _, base := range bases {
-		count[base%size]++
-	}
-	for remainder, n := range count {
-		if 2*n > len(bases) {
-			return ld.quarantineSegments(bases, "log file does not fit between the others, moved to quarantine",
-				func(base int64) bool { return base%size != remainder })
-		}
-	}
-	return bases, nil // the size is not known
-}
-
-// maxMissing is the number of consecutive missing files beyond which the later files belong to another log.
-const maxMissing = 16
-
-// quarantineDistant keeps one run of neighbouring files: the one around the checkpoint's offset, or else the longest.
-func (ld *loader) quarantineDistant(saved *checkpoint.Slot, bases []int64) ([]int64, error) {
-	size := ld.expectedSegmentSize(saved)
-	var runs [][]int64
-	for i, base := range bases {
-		if i == 0 || base-bases[i-1] > maxMissing*size {
-			runs = append(runs, nil)
-		}
-		runs[len(runs)-1] = append(runs[len(runs)-1], base)
-	}
-	if len(runs) < 2 {
-		return bases, nil
-	}
-	keep := slices.MaxFunc(runs, func(a, b []int64) int { return len(a) - len(b) })
-	for _, run := range runs {
-		if saved != nil && run[0] <= saved.Dispatched && saved.Dispatched <= run[len(run)-1]+size {
-			keep = run
-		}
-	}
-	return ld.quarantineSegments(bases, "log file is far from the others, moved to quarantine",
-		func(base int64) bool { return base < keep[0] || base > keep[len(keep)-1] })
-}
-
-// quarantineSegments moves the files for which drop is true, and returns the bases of the others.
-func (ld *loader) quarantineSegments(bases []int64, logMessage string, drop func(base int64) bool) ([]int64, error) {
-	var kept []int64
-	for _, base := range bases {
-		if !drop(base) {
-			kept = append(kept, base)
-			continue
-		}
-		ld.log.logger.Error(logMessage, "file", segment.FileName(base))
-		if err := ld.log.dir.Quarantine(segmentName(base)); err != nil {
-			return nil, err
-		}
-	}
-	return kept, nil
+	return FindLayout(lengths, saved, ld.log.o.SegmentBytes), nil
 }
 
 // shortenOversized truncates files that are longer than a segment, after copying the excess into quarantine.
