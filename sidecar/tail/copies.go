@@ -329,9 +329,13 @@ func (s *scan) noticeHiddenTruncation(l *logFiles) error {
 		return nil
 	}
 	example := s.newestRotation(l)
+	archives := f.mayBeHeader() && (example.entry == nil || example.archived)
+	if archives {
+		s.indexRelatives(slices.Values(s.listArchives(filepath.Dir(f.Path))))
+	}
 	for _, r := range s.relativesOf(l) {
 		// A configured file needs more evidence, because it is read in any case.
-		if !r.namedAsRotation(example, r.name == "") || r.archived || s.beingCompressed(r.entry) {
+		if !r.namedAsRotation(example, r.name == "") || r.archived && !archives || s.beingCompressed(r.entry) {
 			continue
 		}
 		err := r.read(func(_ *os.File, content io.ReaderAt) error {

@@ -235,6 +235,9 @@ func (d *Door) written(path string) bool {
 	if f := d.byPath[path]; f != nil && !f.Ignored {
 		if l := d.logs[f.Log]; l != nil {
 			f.dirty, f.notified, d.due[l] = true, f.handle == nil, time.Time{}
+			if f.mayBeHeader() { // only a scan can tell whether it was truncated; see noticeHiddenTruncation
+				l.blocked, d.stale = true, true
+			}
 			return true
 		}
 	}

@@ -289,13 +289,15 @@ func TestConfiguredSiblingWithTheSameHeaderIsNoCopy(t *testing.T) {
 	h.expectPaths("h in app.log", "h in app-1.log", "b in app-1.log", "a in app.log")
 }
 
-// Subdirectories are searched only after a sign of a rotation, and this one leaves none.
-func TestHiddenCopyInASubdirectoryIsReadAtTheNextRotation(t *testing.T) {
+// The only event of this rotation is a write to the live file.
+func TestHiddenCopyInASubdirectoryIsReadFirst(t *testing.T) {
 	h := following(t, "h\n")
 	h.write("app.log", "a\n")
 	h.copyTo("old/app.log.1", "h\nb\n")
+	h.door.written(h.path("app.log"))
+	h.door.pass(t.Context())
 	h.read()
-	h.move("old/app.log.1", "old/app.log.2")
+	h.remove("old/app.log.1")
 	h.copyTo("old/app.log.1", "h\nc\n")
-	h.expectCertain("h", "b", "h", "a", "h", "c")
+	h.expectCertain("h", "a", "h", "b", "h", "c")
 }

@@ -97,6 +97,12 @@ type waitingMessage struct {
 	deadline time.Time
 }
 
+// mayBeHeader reports whether so little of a live file has been read that the next one may begin alike.
+func (f *file) mayBeHeader() bool {
+	const maxHeader = 4 << 10
+	return !f.Rotated && f.identified() && f.Offset <= maxHeader
+}
+
 // content returns the reader of an open file's content.
 func (f *file) content() io.ReaderAt {
 	if !f.Gzip {

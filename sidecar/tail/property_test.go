@@ -269,10 +269,6 @@ func (h *history) inputEvent() {
 	case 6: // a write event without a scan
 		if p := h.programs[h.random.IntN(len(h.programs))]; h.door != nil {
 			h.door.written(h.path(p.live()))
-			// Only a scan can tell that a file of which just the header was seen has been truncated.
-			if slices.ContainsFunc(h.programs, func(p *program) bool { return p.Truncating && (p.Header > 0 || p.Encoding != plain) }) {
-				h.read()
-			}
 			h.door.pass(h.t.Context())
 		}
 	default:
