@@ -35,7 +35,7 @@ func newStatus(stdio streams) *cobra.Command {
 		Use: "status", Short: "Show the state and problems of a running process: backlog, broker, replication and controller", Args: cobra.NoArgs,
 		Example: `  sluice status
   sluice status --watch           # a live view, with the progress of draining
-  sluice status --until-drained   # the same; exits with 0 once the host can be switched off for good
+  sluice status --until-drained   # the same; exits with 0 once the host can be retired
   sluice status --json | jq .backlog`,
 	}
 	s := &statusCommand{ctl: addControlFlags(cmd)}
