@@ -37,49 +37,68 @@ type deviceDoor interface {
 	Figures() ingest.Figures
 }
 
+// A deviceInput declares one of these inputs.
+type deviceInput struct {
+	name, title        string // in ingest.Settings; in errors
+	enabled            bool
+	streams, datagrams []string // its addresses
+	open               func(*Sidecar, *Options, *spool.Spool, *ingest.Door) (deviceDoor, error)
+}
+
+func deviceInputs(o *Options) []deviceInput {
+	return []deviceInput{
+		{"mqtt", "MQTT", o.MQTT.Listen != "", []string{o.MQTT.Listen}, nil, openMQTT},
+		{"syslog", "syslog", len(o.Syslog.Streams)+len(o.Syslog.Datagrams) > 0, o.Syslog.Streams, o.Syslog.Datagrams, openSyslog},
+		{"tail", "tail", len(o.Tail.Sources) > 0, nil, nil, openTail},
+	}
+}
+
 // openDevices leaves what it has opened to close, after an error too.
-func (s *Sidecar) openDevices(o Options, sp *spool.Spool) (err error) {
-	d, dir := &s.devices, filepath.Join(o.Dir, "config")
-	d.health = o.Health
-	if m := o.MQTT; m.Listen != "" {
-		in := s.ingest.Door("mqtt")
-		m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, dir, o.Budget, o.Logger
-		m.FS, m.Suspended, m.Skipped, m.Absent, m.Log = cmp.Or(m.FS, o.FS), sp.Suspended, in.Skipped, in, s.mqttLog(sp)
-		m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
-			return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
+func (s *Sidecar) openDevices(o Options, sp *spool.Spool) error {
+	s.devices.health = o.Health
+	for _, input := range deviceInputs(&o) {
+		if !input.enabled {
+			continue
 		}
-		if d.mqtt, err = mqtt.New(m); err != nil {
-			return fmt.Errorf("open the MQTT door: %w", err)
-		}
-		d.add(d.mqtt, in)
-	}
-	if l := o.Syslog; len(l.Datagrams)+len(l.Streams) > 0 {
-		l.Ingest, l.Sockets, l.Logger = s.ingest.Door("syslog"), o.Sockets, o.Logger
-		l.Buffering = func(buffering bool) { s.streams.SetBuffering("syslog", l.Topic, buffering) }
-		if d.syslog, err = syslog.New(l); err != nil {
-			return fmt.Errorf("open the syslog door: %w", err)
-		}
-		d.add(d.syslog, l.Ingest)
-	}
-	if t := o.Tail; len(t.Sources) > 0 {
-		t.Ingest, t.Flush, t.Dir, t.FS, t.Logger = s.ingest.Door("tail"), barrier(sp), dir, cmp.Or(t.FS, o.FS), o.Logger
-		door, err := tail.New(t)
+		in := s.ingest.Door(input.name)
+		door, err := input.open(s, &o, sp, in)
 		if err != nil {
-			return fmt.Errorf("open the tail door: %w", err)
+			return fmt.Errorf("open the %s door: %w", input.title, err)
 		}
-		d.add(door, t.Ingest)
+		s.devices.open = append(s.devices.open, door)
+		in.Show(door.Figures)
 	}
 	return nil
+}
+
+func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ deviceDoor, err error) {
+	m := o.MQTT
+	m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, filepath.Join(o.Dir, "config"), o.Budget, o.Logger
+	m.FS, m.Suspended, m.Skipped, m.Absent, m.Log = cmp.Or(m.FS, o.FS), sp.Suspended, in.Skipped, in, s.mqttLog(sp)
+	m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
+		return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
+	}
+	s.devices.mqtt, err = mqtt.New(m)
+	return s.devices.mqtt, err
+}
+
+func openSyslog(s *Sidecar, o *Options, _ *spool.Spool, in *ingest.Door) (_ deviceDoor, err error) {
+	l := o.Syslog
+	l.Ingest, l.Sockets, l.Logger = in, o.Sockets, o.Logger
+	l.Buffering = func(buffering bool) { s.streams.SetBuffering("syslog", l.Topic, buffering) }
+	s.devices.syslog, err = syslog.New(l)
+	return s.devices.syslog, err
+}
+
+func openTail(_ *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (deviceDoor, error) {
+	t := o.Tail
+	t.Ingest, t.Flush, t.Dir, t.FS, t.Logger = in, barrier(sp), filepath.Join(o.Dir, "config"), cmp.Or(t.FS, o.FS), o.Logger
+	return tail.New(t)
 }
 
 // mqttLog lets the MQTT session store look for QoS 2 messages in the spool.
 func (s *Sidecar) mqttLog(sp *spool.Spool) mqttstate.Log {
 	return mqttstate.SpoolLog(sp, func(topic string) bool { return s.streams.Of(topic).Policy().Ack == protocol.LevelUpstream })
-}
-
-func (d *devices) add(door deviceDoor, in *ingest.Door) {
-	d.open = append(d.open, door)
-	in.Show(door.Figures)
 }
 
 func (d *devices) run(ctx context.Context) error {

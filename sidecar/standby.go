@@ -147,14 +147,13 @@ func (s *Standby) RelayInput(ctx context.Context, dialMaster func(context.Contex
 
 // discard turns away the clients of some RocketMQ ports, and of the inputs that are never relayed.
 func (s *Standby) discard(ctx context.Context, ports ...string) error {
-	o := &s.o
-	var addresses []string
-	for _, address := range slices.Concat(ports, []string{sockets.UnixPrefix + o.RocketMQ.Unix.Path, o.MQTT.Listen}, o.Syslog.Streams) {
-		if address != "" && address != sockets.UnixPrefix {
-			addresses = append(addresses, address)
-		}
+	addresses := slices.Concat(ports, []string{sockets.UnixPrefix + s.o.RocketMQ.Unix.Path})
+	var datagrams []string
+	for _, input := range deviceInputs(&s.o) {
+		addresses, datagrams = append(addresses, input.streams...), append(datagrams, input.datagrams...)
 	}
-	return o.Sockets.Discard(ctx, addresses, o.Syslog.Datagrams)
+	unset := func(address string) bool { return address == "" || address == sockets.UnixPrefix }
+	return s.o.Sockets.Discard(ctx, slices.DeleteFunc(addresses, unset), datagrams)
 }
 
 // Mount adds status, metrics and probes to a control API, and rejects the other calls of a Sidecar.
