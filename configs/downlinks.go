@@ -3,30 +3,36 @@ package configs
 import (
 	"cmp"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/identity"
 )
 
 // A Downlink brings the messages of a subscription on an upstream into a local topic.
 type Downlink struct {
 	// Name of the upstream. Required.
 	Upstream string `koanf:"upstream"`
-	// RocketMQ topic or NATS subject. Required.
+	// RocketMQ topic or NATS subject, in which `{edge}` is the edge id. Required.
 	From string `koanf:"from"`
 	// Local topic. Defaults to `from`; required for NATS.
 	To string `koanf:"to"`
-	// RocketMQ only: tags to accept, as `a || b`. Defaults to all.
+	// RocketMQ only: tags to accept, as `all || {edge}`, in which `{edge}` is the edge id. Defaults to all.
 	Tags string `koanf:"tags"`
 	// NATS only: the stream that holds the subject. Defaults to the upstream's.
 	Stream string `koanf:"stream"`
-	// Consumer group or durable consumer. Defaults to `sluice-<edge id>-<name>`.
+	// Consumer group or durable consumer, in which `{edge}` is the edge id. Defaults to `sluice-{edge}-<name>`.
 	Group string `koanf:"group"`
 	// Age at which upstream messages are skipped. 0 means no limit.
 	TTL Duration `koanf:"ttl" default:"0s"`
 }
 
+// sampleEdge replaces {edge} in checks, where the id may not be known yet.
+const sampleEdge = "EDGE"
+
 func (k *checker) downlinks(s *Sidecar) {
 	readers := map[[3]string]string{} // by upstream, group, and topic or stream
 	for _, name := range sortedKeys(s.Downlinks) {
 		d, key := s.Downlinks[name], "sidecar.downlinks."+name
+		d.From = identity.Expand(d.From, cmp.Or(s.EdgeID, sampleEdge))
 		up, ok := s.Upstreams[d.Upstream]
 		reads := [3]string{d.Upstream, d.Group, cmp.Or(d.Stream, up.Stream, d.From)}
 		check := upstreamKinds[up.Kind].downlink
@@ -50,8 +56,8 @@ func (k *checker) downlinks(s *Sidecar) {
 		if d.Group == "" {
 			continue
 		}
-		if checkPattern(d.Group) != nil || strings.Contains(d.Group, "*") || len(d.Group) > 120 {
-			k.failf(key+".group", "%q is not a group: want 1 to 120 letters, digits, - and _", d.Group)
+		if group := identity.Expand(d.Group, sampleEdge); checkPattern(group) != nil || strings.Contains(group, "*") || len(group) > 120 {
+			k.failf(key+".group", "%q is not a group: want 1 to 120 letters, digits, - and _, with {edge} for the edge's id", d.Group)
 		} else if other := readers[reads]; other != "" {
 			k.failf(key+".group", "downlink %s also reads %s with the group %s, so each would miss messages", other, reads[2], d.Group)
 		}

@@ -1,6 +1,10 @@
 package configs
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 func TestDownlinksAndDeadLetters(t *testing.T) {
 	rocket := func(keys string) []string { return []string{"sidecar.downlinks={d: {upstream: core, " + keys + "}}"} }
@@ -10,6 +14,12 @@ func TestDownlinksAndDeadLetters(t *testing.T) {
 	validate(t, []validation{
 		{"from RocketMQ", rocket("from: commands, tags: a || b, ttl: 1h"), ""},
 		{"from NATS", jet("from: 'commands.>', to: commands, stream: DOWN"), ""},
+		{"the edge's id", rocket("from: commands-{edge}, tags: all || {edge}, group: {edge}-g"), ""},
+		{"the edge's id at NATS", jet("from: 'c.{edge}.>', to: c, group: '{edge}'"), ""},
+		{"an id that no topic can have", append(rocket("from: c-{edge}"), "sidecar.edge_id=a.b"), `"c-a.b" is not a topic`},
+		{"a mistyped id in a topic", rocket("from: 'c-{Edge}'"), "is not a topic"},
+		{"a mistyped id in a group", rocket("from: c, group: '{edge_id}'"), "with {edge} for"},
+		{"the id as a variable", rocket("from: c, tags: '${edge}'"), "without the $"},
 		{"from nowhere", rocket("to: commands"), "must be given"},
 		{"unknown upstream", []string{"sidecar.downlinks={d: {upstream: cor, from: c}}"}, "the nearest is core"},
 		{"a pattern", rocket("from: 'c*'"), "is not a topic"},
@@ -21,4 +31,49 @@ func TestDownlinksAndDeadLetters(t *testing.T) {
 		{"notices", []string{"sidecar.dead_letters.forward_topic=refusals"}, ""},
 		{"notices that stay", []string{"sidecar.dead_letters.forward_topic=refusals", "sidecar.lanes=[{topics: [a], upstream: core}]"}, "no lane forwards"},
 	})
+}
+
+func TestEdgePlaceholderNeedsNoQuotes(t *testing.T) {
+	for _, tags := range []string{"{edge}", "{edge} || all", "all || {edge}"} {
+		for _, form := range []string{"{upstream: core, from: c, tags: %s}", "\n  upstream: core\n  from: c\n  tags: %s"} {
+			text := "sidecar.downlinks.d: " + fmt.Sprintf(form, tags)
+			if got := load(t, Loader{File: write(t, text)}).Sidecar.Downlinks["d"].Tags; got != tags {
+				t.Errorf("%s: the tags are %q", text, got)
+			}
+		}
+	}
+}
+
+func TestProbablyMistypedDownlinksCauseWarnings(t *testing.T) {
+	const enrolled = "sidecar.upstreams={core: {kind: rocketmq, url: 'sluice://core:443'}}"
+	settings := map[string][]string{
+		"tags":  {"sidecar.downlinks={d: {upstream: core, from: c}}"},
+		"from":  {nats, jetLane, "sidecar.downlinks={d: {upstream: jet, to: c}}"},
+		"group": {enrolled, "sidecar.downlinks={d: {upstream: core, from: c}}"},
+	}
+	for _, tt := range []struct {
+		key, advice string
+		values      []string
+	}{
+		{"tags", "", []string{"*", "a", "a||b", "all || {edge}", "to-{edge}", "eu/west || v1.2 || a:b", "edge || or", "R&D || C++ || zone=1", "订单"}},
+		{"tags", "separate tags", []string{"a|b", "a | b", "a,b", "a; b", "a or b", "all {edge}", "a&&b", "a ||| b", "a，b"}},
+		{"tags", "no wildcards", []string{"shop-*", "all || *", "shop-?", "#", "shop.>"}},
+		{"tags", "{edge}", []string{"{edge_id}", "a || {Edge}", "{{edge}}", "{ edge }", "{edge", "$edge", "$${edge}", "<id>", "%EDGE%", "$SHOP"}},
+		{"tags", "only the tags", []string{"[a, b]", "'a' || 'b'", "!a", "TAGS = a", "(a || b)"}},
+		{"tags", "extra ||", []string{"a ||", "all || ${SHOP:-}"}},
+		{"from", "", []string{">", "c.*.{edge}.>", "$KV.prices.*", "c.edge"}},
+		{"from", "{edge}", []string{"c.{edge_id}", "c.$edge", "c.<edge>"}},
+		{"from", "wildcards", []string{"c.shop-*", "c>", "c/#", "c.+.x"}},
+		{"from", "one subject", []string{"a,b", "a||b"}},
+		{"group", "", []string{"sluice-{edge}-g", "sluice-shop-7-g"}},
+		{"group", "sluice-{edge}-", []string{"g", "g-{edge}", "sluice-{edge}"}},
+	} {
+		for _, value := range tt.values {
+			key := "sidecar.downlinks.d." + tt.key
+			notes := strings.Join(load(t, Loader{Set: append(settings[tt.key], key+"="+value)}).Notes(), "\n")
+			if strings.Contains(notes, key) != (tt.advice != "") || !strings.Contains(notes, tt.advice) {
+				t.Errorf("%s: %s: got %q, want %q", tt.key, value, notes, tt.advice)
+			}
+		}
+	}
 }

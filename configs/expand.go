@@ -178,6 +178,8 @@ func (e *environment) placeholder(n *node, inside string, depth int) (string, er
 		if value == "" {
 			return fallback, err
 		}
+	case !set && name == "edge":
+		return "", errors.New("the variable edge is not set; for the edge's id in a downlink, write {edge} without the $")
 	case !set:
 		return "", fmt.Errorf("the variable %s is not set; set it, give a default as in ${%[1]s:-value}, or %s", name, escapeHint)
 	case value == "" && (n.secret || operator == ":?"):

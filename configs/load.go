@@ -131,6 +131,7 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	c.warnOfLoopback(isBrokerConf(l.File))
 	c.warnOfReplication()
 	c.warnOfController()
+	c.warnOfDownlinks()
 	return c, c.Validate()
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/knadh/koanf/maps"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/sluicemq/sluice/internal/identity"
 )
 
 // Limits on the work that one source can cause. Aliases let a small file describe a huge tree.
@@ -171,6 +173,8 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 	case y.Kind == yaml.SequenceNode && (n.kind == texts || n.separator != ""):
 		s.origins[key] = s.originOf(line)
 		return s.texts(n, key, y)
+	case isEdgePlaceholder(y):
+		return s.scalar(n, key, identity.Placeholder, line)
 	case y.Kind != yaml.ScalarNode:
 		s.problem(key, line, "want %s; put a value that starts with { or [ in quotes", n.kind)
 	default:

@@ -20,9 +20,9 @@ const (
 	invalidByte = "\ufdd0"
 )
 
-// YAML does not allow an unquoted ${NAME} inside { } or [ ], so its punctuation is masked for the parser.
+// YAML does not allow an unquoted ${NAME} or {edge} inside { } or [ ], so its punctuation is masked for the parser.
 var (
-	innermostPlaceholder = regexp.MustCompile(`\$\{[^{}\n"']*\}`)
+	innermostPlaceholder = regexp.MustCompile(`\$\{[^{}\n"']*\}|\{edge\}`)
 	maskPunctuation      = strings.NewReplacer("{", "\ufdd1", "}", "\ufdd2", "[", "\ufdd3", "]", "\ufdd4", ",", "\ufdd5", "?", "\ufdd6")
 	unmaskPunctuation    = strings.NewReplacer("\ufdd1", "{", "\ufdd2", "}", "\ufdd3", "[", "\ufdd4", "]", "\ufdd5", ",", "\ufdd6", "?")
 	tabsBeforeNothing    = regexp.MustCompile(`(?m)^ *\t[ \t]*(#|$)`)
@@ -70,6 +70,11 @@ func yamlDocuments(content string) (roots []*yaml.Node, err error) {
 		}
 	}
 	return roots, nil
+}
+
+// isEdgePlaceholder reports whether y is an unquoted {edge}, which YAML reads as a mapping.
+func isEdgePlaceholder(y *yaml.Node) bool {
+	return y.Kind == yaml.MappingNode && y.Style == yaml.FlowStyle && len(y.Content) == 2 && y.Content[0].Value == "edge" && isNull(y.Content[1])
 }
 
 // restoreValues removes the masks, and rejects values that the parser has not kept as written.

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool"
@@ -12,7 +13,7 @@ import (
 
 func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	s.downlinks, err = downlink.New(downlink.Options{
-		Settings: o.settings().downlinks(), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
+		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
@@ -23,12 +24,14 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	return err
 }
 
-// downlinks completes the subscriptions with the sender and the back-off of their upstreams.
-func (s Settings) downlinks() downlink.Settings {
+// downlinks completes the subscriptions with the edge's id, and with the sender and the back-off of their upstreams.
+func (s Settings) downlinks(edge string) downlink.Settings {
 	all := downlink.Settings{}
 	for name, sub := range s.Downlinks {
 		up := s.Upstreams[sub.Upstream]
 		sub.Sender, sub.MinBackoff, sub.MaxBackoff = up.Sender, up.Backoff.Min, up.Backoff.Max
+		sub.From, sub.Tags = identity.Expand(sub.From, edge), identity.Expand(sub.Tags, edge)
+		sub.Group = identity.ExpandGroup(sub.Group, edge)
 		all[name] = sub
 	}
 	return all

@@ -46,7 +46,7 @@ func (s *Sidecar) Check(next Settings) (effects []string, err error) {
 	}
 	effects = append(effects, s.backlogEffects(next)...)
 	return effects, errors.Join(s.ingest.Check(next.Ingest), s.streams.Check(next.Streams), s.lanes.Check(next.lanes()),
-		next.MQTT.Check(), s.letters.Check(next.DeadLetters), s.downlinks.Check(next.downlinks()))
+		next.MQTT.Check(), s.letters.Check(next.DeadLetters), s.downlinks.Check(next.downlinks(s.edge.ID())))
 }
 
 // Apply puts settings into force that have passed Check, or were in force before. Calls must not
@@ -62,7 +62,7 @@ func (s *Sidecar) apply(next Settings, applyLanes func(lanes.Settings)) {
 	applyLanes(next.lanes())
 	s.streams.Apply(next.Streams)
 	s.letters.Apply(next.DeadLetters)
-	s.downlinks.Apply(next.downlinks())
+	s.downlinks.Apply(next.downlinks(s.edge.ID()))
 	s.ingest.Apply(next.Ingest)
 	if s.devices.mqtt != nil {
 		s.devices.mqtt.Apply(next.MQTT)

@@ -58,7 +58,7 @@ type Options struct {
 	Lanes         []LaneRule
 	Upstreams     map[string]Upstream
 	DeadLetters   deadletters.Settings
-	Downlinks     downlink.Settings // their senders and back-off are taken from Upstreams
+	Downlinks     downlink.Settings // their senders and back-off are taken from Upstreams; {edge} in From, Tags and Group is the id
 	Access        *access.Control   // who may do what at the RocketMQ door; nil: see broker.Options
 	Budget        *membudget.Budget // memory that the inputs share with the rest of the process; nil: a budget of their own
 	Logger        *slog.Logger

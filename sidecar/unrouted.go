@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -59,16 +60,16 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 			continue
 		}
 		if _, read := u.read.Load(topic); !read && len(s.lanes.Readers(topic)) == 0 && !s.engine.HasConsumers(topic) {
-			found = append(found, status.UnroutedTopic{Topic: topic, Messages: retained[topic], Local: settings.local(topic)})
+			found = append(found, status.UnroutedTopic{Topic: topic, Messages: retained[topic], Local: settings.local(topic, s.edge.ID())})
 		}
 	}
 	return found
 }
 
 // local reports whether the settings show that a topic is meant for consumers on this host.
-func (s Settings) local(topic string) bool {
-	for _, d := range s.Downlinks {
-		if d.To == topic {
+func (s Settings) local(topic, edge string) bool {
+	for _, d := range s.downlinks(edge) {
+		if cmp.Or(d.To, d.From) == topic {
 			return true
 		}
 	}

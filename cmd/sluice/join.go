@@ -105,7 +105,7 @@ func (j *joining) run(ctx context.Context, environ []string) (edge, next string,
 		return edge, "Restart the sidecar.", j.join(ctx, member, dir)
 	}
 	// The file comes first, so that no token is used up for one that cannot be written.
-	if err := j.to.create(newFile{j.to.file, j.edgeConfig(edge)}); err != nil {
+	if err := j.to.create(newFile{j.to.file, j.edgeConfig()}); err != nil {
 		return "", "", err
 	}
 	if err := j.join(ctx, member, dir); err != nil {
@@ -114,7 +114,7 @@ func (j *joining) run(ctx context.Context, environ []string) (edge, next string,
 	return edge, fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
 }
 
-func (j *joining) edgeConfig(edge string) []byte {
+func (j *joining) edgeConfig() []byte {
 	return fmt.Appendf(nil, `# An edge that has joined a core. Its key is in the data directory. See docs/fleet.md.
 roles: [sidecar]
 data: %s
@@ -126,8 +126,8 @@ sidecar:
       url: %s
   # For commands from the core:
   # downlinks:
-  #   commands: {upstream: core, from: commands, tags: all || %s}
-`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)), edge)
+  #   commands: {upstream: core, from: commands, tags: "all || {edge}"}
+`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
 }
 
 // existingConfig returns the configuration of an edge that has joined before.

@@ -21,3 +21,6 @@ sidecar:
       backoff: {min: 200ms, max: 1m}
   lanes:
     - {topics: ["*"], upstream: core}
+  # Commands from the cluster, for all edges or for this one. {edge} is the edge's id.
+  # downlinks:
+  #   commands: {upstream: core, from: commands, tags: "all || {edge}"}

@@ -10,10 +10,12 @@ import (
 
 var notOfNames = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 
-// DownlinkGroup returns the default consumer group of an edge's downlink. A name that had to be changed or cut
-// ends in a checksum of the original, so that two edges do not get the same group.
-func DownlinkGroup(edge, downlink string) string {
-	whole := "sluice-" + edge + "-" + downlink
+// DownlinkGroup returns the default consumer group of an edge's downlink.
+func DownlinkGroup(edge, downlink string) string { return groupName("sluice-" + edge + "-" + downlink) }
+
+// groupName returns a valid name for a group. A name that had to be changed or cut ends in a checksum of the
+// original, so that two edges do not get the same group.
+func groupName(whole string) string {
 	group := notOfNames.ReplaceAllString(whole, "_")
 	if group != whole || len(group) > message.MaxGroupNameLen {
 		return fmt.Sprintf("%.100s-%08x", group, crc32.ChecksumIEEE([]byte(whole)))

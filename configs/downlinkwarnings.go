@@ -1,0 +1,80 @@
+package configs
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/gateway"
+	"github.com/sluicemq/sluice/internal/identity"
+)
+
+// A typo is a pattern that is legal in a filter, but probably not meant literally.
+type typo struct{ pattern, advice string }
+
+// The patterns apply after {edge} has been filled in. The first that matches gives the advice.
+var (
+	placeholderTypo = typo{`[{}]|<\w+>|%\w+%|(?i)(\$\(?|[%\[(])edge`, "the only placeholder is {edge}"}
+
+	tagTypos = []typo{
+		{`^$`, "remove the extra ||, or check the variable that should give the tag"},
+		placeholderTypo,
+		{`^\$`, "write {edge} for the edge's id, or ${NAME} for a variable"},
+		{`[*?^]|(^|[/.])[#+>]$`, "tags have no wildcards, so list each tag, or leave the key out to accept all"},
+		{`^!|[<>'"()\[\]“”‘’]|[!= ]=`, "write only the tags, as in a || b, without quotes, brackets or conditions"},
+		{`[|,;\s\p{Z}｜，；、]|&&`, "separate tags with ||"},
+	}
+	subjectTypos = []typo{
+		placeholderTypo,
+		{`[^.][*>]|[*>][^.]|(^|[/.])[#+]($|[/.])`, "the wildcards are * and >, and each must stand alone between dots"},
+		{`[|,;]`, "a downlink has one subject, so add a downlink for each"},
+	}
+)
+
+// adviceOn returns the advice for the first typo in a tag or subject, or "".
+func adviceOn(text string, typos []typo) string {
+	for _, t := range typos {
+		if regexp.MustCompile(t.pattern).MatchString(identity.Expand(text, sampleEdge)) {
+			return t.advice
+		}
+	}
+	return ""
+}
+
+// warnOfDownlinks adds notes on downlinks that are legal, but would probably not get their messages.
+func (c *Config) warnOfDownlinks() {
+	for _, name := range sortedKeys(c.Sidecar.Downlinks) {
+		d, key := c.Sidecar.Downlinks[name], "sidecar.downlinks."+name
+		up := c.Sidecar.Upstreams[d.Upstream]
+		c.warnOfTags(key+".tags", d.Tags)
+		if advice := adviceOn(d.From, subjectTypos); advice != "" && up.Kind == KindNATS {
+			c.note(key+".from", key, fmt.Sprintf("the subject %q is probably mistyped, and would match no message; %s", d.From, advice))
+		}
+		if gateway.IsEnrolled(up.URL) && isForeignGroup(d.Group) {
+			c.note(key+".group", key, "the core lets an edge that has joined use only groups that begin with "+ownGroups+"; rename the group, or leave the key out")
+		}
+	}
+}
+
+func (c *Config) warnOfTags(key, tags string) {
+	if tags == "" || tags == "*" {
+		return
+	}
+	for tag := range strings.SplitSeq(tags, "||") {
+		tag = strings.TrimSpace(tag)
+		if advice := adviceOn(tag, tagTypos); advice != "" {
+			c.note(key, key, fmt.Sprintf("the tag %q is compared literally, and messages with other tags are skipped; %s", tag, advice))
+			return
+		}
+	}
+}
+
+const ownGroups = "sluice-" + identity.Placeholder + "-"
+
+// isForeignGroup reports whether a core denies a group to an enrolled edge, whatever its id.
+func isForeignGroup(group string) bool {
+	if strings.Contains(group, identity.Placeholder) {
+		return !strings.HasPrefix(group, ownGroups)
+	}
+	return group != "" && !strings.HasPrefix(group, "sluice-")
+}
