@@ -18,6 +18,11 @@ KILLS   ?= 1000
 FAILOVERS ?= 200
 # Seeds of the long simulation.
 SEEDS   ?= 10000
+# How long the soak begins new faults; its seed, of which 0 is a fresh one; a pattern that selects faults; a binary to run instead of this tree's.
+SOAK_TIME ?= 2m
+SOAK_SEED ?= 0
+SOAK_FAULTS ?=
+SOAK_BINARY ?=
 # How long bench-elections saturates the machine.
 SATURATION ?= 10m
 # Messages in the store of the tests of scale.
@@ -60,7 +65,7 @@ IN_MEMORY = TMPDIR=$(or $(TMPDIR),$(SHM))
 FEW_COLLECTIONS := GOGC=400
 # What test, models, race, vet and lint look at.
 PACKAGES ?= ./...
-TAGS := $(BUILD_TAGS),system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container
+TAGS := $(BUILD_TAGS),system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container,soak
 # Modules of their own that vet and lint check too.
 MODULES ?= deploy/image test/console/browser test/release/apidiff
 
@@ -87,7 +92,7 @@ ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && e
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -183,6 +188,11 @@ faults:
 # Needs root, iproute2 and /dev/fuse.
 auto-failover:
 	$(TEST) ./test/failover -tags $(BUILD_TAGS),failover -parallel 6 -timeout 20m
+
+# The recommended layout under traffic and random faults. A failure leaves its logs in bin/soak. Needs what auto-failover needs.
+soak:
+	$(IN_MEMORY) $(TEST) ./test/soak -tags $(BUILD_TAGS),soak -timeout 0 -v -duration $(SOAK_TIME) -seed $(SOAK_SEED) \
+		-faults '$(SOAK_FAULTS)' -binary '$(abspath $(SOAK_BINARY))'
 
 cross:
 	@for arch in $(ARCHS); do \

@@ -60,7 +60,7 @@ func SpawnTB(t testing.TB, name string, cmd *exec.Cmd) *Child {
 	}()
 	t.Cleanup(func() {
 		c.Kill()
-		if t.Failed() {
+		if t.Failed() && c.logs.String() != "" {
 			t.Logf("%s said last:\n%s", c.name, c.logs.String())
 		}
 	})

@@ -40,6 +40,7 @@ type FS struct {
 	hook      func(faultfs.Op) *faultfs.Fault
 	ops       int
 	budget    int64 // bytes of new blocks that may still be written
+	space     space
 	cut       bool
 	callsLeft int // until the cut that Arm asked for
 	dead      chan struct{}

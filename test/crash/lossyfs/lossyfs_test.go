@@ -176,3 +176,29 @@ func TestFaults(t *testing.T) {
 	_, err = f.WriteAt([]byte("more"), 1<<20)
 	must(t, err)
 }
+
+func TestSizedDiskFillsAndFrees(t *testing.T) {
+	const size, part = 1 << 20, 64 << 10
+	disk, at := mounted(t)
+	disk.SetSize(size)
+	write := func(name string) error { return os.WriteFile(filepath.Join(at, name), make([]byte, part), 0o600) }
+	expectFree := func(want uint64) {
+		t.Helper()
+		var st syscall.Statfs_t
+		must(t, syscall.Statfs(at, &st))
+		if total, free := st.Blocks*uint64(st.Bsize), st.Bavail*uint64(st.Bsize); total != size || free != want {
+			t.Fatalf("%d of %d bytes are free, want %d of %d", free, total, want, size)
+		}
+	}
+	must(t, write("a"), write("b"), write("c"))
+	release := disk.Fill()
+	expectFree(0)
+	if err := write("d"); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("a write to the full disk: %v", err)
+	}
+	must(t, os.Rename(filepath.Join(at, "a"), filepath.Join(at, "b")), os.Remove(filepath.Join(at, "b")), os.Truncate(filepath.Join(at, "c"), 0))
+	expectFree(3 * part)
+	release()
+	_, used := disk.Usage()
+	expectFree(uint64(size - used))
+}

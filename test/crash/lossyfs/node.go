@@ -136,10 +136,12 @@ func (n *node) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, o
 	if errno != 0 {
 		return errno
 	}
+	before := n.blocks()
 	err := n.data.Truncate(n.real, int64(size))
 	if err == nil {
 		err = n.real.Truncate(int64(size))
 	}
+	n.fs.space.used += (n.blocks() - before) * sectorSize
 	if err != nil {
 		return fs.ToErrno(err)
 	}
@@ -156,6 +158,7 @@ func (n *node) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
 	var st syscall.Statfs_t
 	err := syscall.Statfs(n.fs.backing, &st)
 	out.FromStatfsT(&st)
+	n.fs.space.report(out)
 	return fs.ToErrno(err)
 }
 
@@ -240,9 +243,11 @@ func (n *node) remove(name string, real func(string) error) syscall.Errno {
 	if err := syscall.Lstat(path, &st); err != nil {
 		return fs.ToErrno(err)
 	}
+	removed := n.fs.disk.File(path)
 	err := n.fs.disk.Remove(path, func() error { return real(path) })
 	if err == nil {
 		n.fs.spend(-st.Blocks * sectorSize)
+		delete(n.fs.ids, removed) // or its real file would stay open
 	}
 	return fs.ToErrno(err)
 }
@@ -258,7 +263,13 @@ func (n *node) Rename(_ context.Context, name string, newParent fs.InodeEmbedder
 	case flags != 0:
 		return syscall.ENOTSUP
 	}
-	return fs.ToErrno(n.fs.disk.Rename(from, to, func() error { return os.Rename(from, to) }))
+	replaced, freed := n.fs.disk.File(to), allocated(to)
+	err := n.fs.disk.Rename(from, to, func() error { return os.Rename(from, to) })
+	if err == nil {
+		n.fs.space.used -= freed
+		delete(n.fs.ids, replaced)
+	}
+	return fs.ToErrno(err)
 }
 
 // Read implements fs.NodeReader.
@@ -320,9 +331,10 @@ func (n *node) Allocate(_ context.Context, _ fs.FileHandle, off, size uint64, mo
 	return fs.ToErrno(err)
 }
 
-// roomFor tells whether the budget has the blocks that a write needs.
+// roomFor tells whether the budget and the disk have the blocks that a write needs.
 func (n *node) roomFor(size int, off int64) bool {
-	if n.fs.budget == unlimited || n.fs.budget >= int64(size+2*blockSize) {
+	need := int64(size + 2*blockSize)
+	if (n.fs.budget == unlimited || n.fs.budget >= need) && n.fs.space.has(need) {
 		return true
 	}
 	hole, err := unix.Seek(int(n.real.Fd()), off, unix.SEEK_HOLE)
@@ -335,8 +347,9 @@ func (n *node) blocks() int64 {
 	return st.Blocks
 }
 
-// spend takes bytes from the budget. Called with mu held.
+// spend takes bytes from the budget and the disk. Called with mu held.
 func (f *FS) spend(n int64) {
+	f.space.used += n
 	if f.budget != unlimited {
 		f.budget = max(0, f.budget-n)
 	}

@@ -1,0 +1,123 @@
+//go:build soak
+
+package soak
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/test/soak/ledger"
+)
+
+func fillDisk(st step) {
+	st.causes.add(fullDisk)
+	release := st.victim().disk.FS.Fill()
+	st.sleep(st.hold)
+	release()
+}
+
+func wipeEdge(st step) {
+	h := st.victim()
+	powerOff(h)
+	st.consumer.seek(ledger.Offsets{})
+	st.checkLedger()
+	st.ledger.Wipe(st.name)
+	h.disk.Replace()
+	st.startOnOtherDisk(h)
+}
+
+func restoreEdge(st step) {
+	h := st.victim()
+	st.backUpDrained(h)
+	kept := st.consumer.position()
+	start(h)
+	started := time.Now()
+	st.await("a command after the backup", func() error { return st.ledger.Flows(st.core.name, st.name, started) })
+	st.sleep(st.hold)
+	powerOff(h)
+	st.consumer.seek(kept)
+	st.checkLedger()
+	st.ledger.Restore(st.name, kept)
+	h.restoreBackup()
+	st.startOnOtherDisk(h)
+}
+
+// backUpDrained makes a backup without a backlog, which a restored edge would be allowed to send twice.
+func (at *site) backUpDrained(h *host) {
+	at.sending.Lock()
+	defer at.sending.Unlock()
+	at.await("an empty backlog at "+h.name, func() error {
+		s, err := h.status()
+		if err == nil && s.Undelivered.Total > 0 {
+			return fmt.Errorf("%d messages are undelivered", s.Undelivered.Total)
+		}
+		return err
+	})
+	h.backUp()
+}
+
+func wipeReplica(st step) {
+	h := st.victim()
+	st.replaceDisk(h, h.disk.Replace)
+}
+
+func restoreReplica(st step) {
+	h := st.victim()
+	h.backUp()
+	start(h)
+	st.sleep(st.hold)
+	st.replaceDisk(h, h.restoreBackup)
+}
+
+// replaceDisk takes a disk from a replica group. A group survives the loss of one only, so it must be whole before and after.
+func (st step) replaceDisk(h *host, replace func()) {
+	st.awaitInSync()
+	powerOff(h)
+	// On a slow machine, a pair's master can begin to run alone at any moment, and then has the only copy.
+	hasMaster := func() error {
+		_, err := st.master()
+		return err
+	}
+	if st.kind == pair && st.poll(time.Minute, hasMaster) != nil {
+		st.note("spares the disk, because the peer has not taken over")
+		powerOn(h)
+		return
+	}
+	replace()
+	st.startOnOtherDisk(h)
+	st.awaitInSync()
+}
+
+// backUp stops the process, and copies its data directory.
+func (h *host) backUp() {
+	h.stop()
+	h.must(copyTree(h.backing(), h.file(".backup")))
+}
+
+func (h *host) restoreBackup() {
+	h.disk.RestoreEdited(func() error { return copyTree(h.file(".backup"), h.backing()) })
+}
+
+func (st step) startOnOtherDisk(h *host) {
+	st.note("has replaced the disk")
+	st.causes.add(lostDisk)
+	h.boot()
+	if st.kind != core && slices.Contains(st.stores, h) {
+		st.rejoinByOperator(h)
+		return
+	}
+	start(h)
+}
+
+// rejoinByOperator starts a sidecar whose key is lost or outdated, with the steps of "Join again" in docs/fleet.md.
+// This is the only repair that the soak does for the product.
+func (at *site) rejoinByOperator(h *host) {
+	at.issueToken()
+	start(h)
+	for _, peer := range without(at.stores, h) {
+		at.awaitInSync()
+		peer.stop()
+		start(peer)
+	}
+}

@@ -1,0 +1,124 @@
+//go:build soak
+
+package soak
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/test/harness/netns"
+)
+
+const (
+	rocketMQPort = 9800
+	httpPort     = 9801
+	namesrvPort  = 9876
+	gatewayPort  = 9443
+	adminAddress = "127.0.0.1:9880"
+
+	readings = "readings"
+	commands = "commands"
+	bulk     = "bulk" // has no consumer
+)
+
+// The stores are small, so that retention deletes throughout. All timeouts have their defaults.
+const (
+	hostConfig = `data: {data}
+admin: {listen: ` + adminAddress + `}
+`
+	coreConfig = `cluster: {members: [{members}]}
+gateway: {listen: "0.0.0.0:9443", advertise: "{gateways}", authority: "{dir}/authority.pem"}
+access:
+  authentication: true
+  authorization: true
+  admin: {user: admin, password_file: "{dir}/admin.secret"}
+  peer_secret_file: "{dir}/peer.key"
+reload: {watch: false, window: {reloaded}}
+broker: {max_message: 16KiB, store: {segment: 256KiB, max_bytes: 3MiB}}
+`
+	sidecarConfig = `reload: {watch: false}
+sidecar:
+  max_message: 16KiB
+  default_queues: 2
+  store: {segment: 128KiB, max_bytes: 2MiB}
+  doors: {rocketmq: {listen: "{ip}:9800"}, http: {listen: "{ip}:9801"}}
+  streams: [{name: default, retain_for: [` + consumerGroup + `]}]
+  upstreams: {core: {kind: rocketmq, token: "{token}", timeout: {reloaded}}}
+  downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}
+`
+	singleConfig = "roles: [sidecar]\n" + sidecarConfig
+	pairConfig   = `cluster: {members: [{members}], witness: {witness}}
+access: {peer_secret_file: "{dir}/pair.key"}
+` + sidecarConfig
+)
+
+func (s *soak) layOut() {
+	s.network = netns.New(s.t, netns.LargeMTU, s.seed)
+	s.core = s.newSite("core", core, coreConfig, "core-1", "core-2", "core-3")
+	s.edges = []*site{
+		s.newSite("plant", single, singleConfig, "plant"),
+		s.newSite("steady", steady, singleConfig, "steady"),
+		s.newSite("pair", pair, pairConfig, "pair-1", "pair-2", "pair-witness"),
+	}
+}
+
+// configure writes the host's configuration file.
+func (h *host) configure() {
+	at := h.site
+	text := strings.NewReplacer(
+		"{dir}", h.dir,
+		"{data}", h.data(),
+		"{ip}", h.IP(),
+		"{site}", at.name,
+		"{token}", at.token,
+		"{members}", members(at.stores),
+		"{witness}", members(at.hosts[len(at.stores):]),
+		"{gateways}", strings.Join(at.addresses(gatewayPort), ","),
+		"{reloaded}", fmt.Sprintf("%ds", 10+at.reloads%2),
+	).Replace(hostConfig + at.config)
+	h.must(os.WriteFile(h.file(".yaml"), []byte(text), 0o600))
+}
+
+func members(hosts []*host) string {
+	var entries []string
+	for _, h := range hosts {
+		entries = append(entries, h.name+"="+h.IP())
+	}
+	return strings.Join(entries, ",")
+}
+
+func (s *soak) startCore() {
+	first := s.core.hosts[0]
+	_, err := first.sluice("init", "-c", s.path("init.yaml"),
+		"--members", members(s.core.hosts), "--address", strings.Join(s.core.addresses(gatewayPort), ","))
+	s.must(err)
+	start(s.core.hosts...)
+	s.core.awaitInSync()
+	for _, topic := range []string{readings, commands, bulk} {
+		s.await("the topic "+topic, func() error { return first.command("topic", "create", topic, "--queues", "2") })
+	}
+	password, err := os.ReadFile(s.path("admin.secret"))
+	s.must(err)
+	s.core.connect(client.Options{NameServers: s.core.addresses(namesrvPort), AccessKey: "admin", SecretKey: strings.TrimSpace(string(password))})
+}
+
+func (s *soak) startEdges() {
+	s.must(os.WriteFile(s.path("pair.key"), bytes.Repeat([]byte("pair"), 8), 0o600))
+	for _, at := range s.edges {
+		at.issueToken()
+		start(at.hosts...)
+		at.connect(client.Options{NameServers: at.addresses(rocketMQPort)})
+	}
+}
+
+// issueToken makes a token with which the edge's hosts join at their next start.
+func (at *site) issueToken() {
+	token, err := at.core.hosts[0].sluice("edge", "token", "-c", at.path("init.yaml"), "--id", at.name, "--uses", strconv.Itoa(len(at.stores)))
+	at.must(err)
+	at.token = strings.TrimSpace(string(token))
+	at.causes.add(joining)
+}

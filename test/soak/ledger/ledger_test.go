@@ -1,0 +1,155 @@
+package ledger
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fixture"
+)
+
+var (
+	start   = time.Unix(1e9, 0)
+	queue   = Queue{Topic: "t"}
+	command = Message{From: "core", To: []string{"core", "edge"}, Key: "valve", Sent: start}
+	reading = Message{From: "edge", To: []string{"core"}, Key: "pump", Sent: start}
+)
+
+func delayed(d time.Duration) Message {
+	return Message{From: "edge", To: []string{"core"}, Sent: start, Delay: d}
+}
+
+// A history fills a ledger. Its records are stored a second after start.
+type history struct {
+	Ledger
+	t    *testing.T
+	next map[string]int64
+}
+
+func (h *history) acknowledge(ms ...Message) {
+	for _, m := range ms {
+		h.Acknowledge(h.Send(m))
+	}
+}
+
+func (h *history) store(site string, ids ...ID) {
+	for _, id := range ids {
+		fixture.Must(h.t, h.Store(Record{ID: id, Site: site, Queue: queue, Offset: h.next[site], Stored: start.Add(time.Second)}))
+		h.next[site]++
+	}
+}
+
+func newHistory(t *testing.T) *history { return &history{t: t, next: map[string]int64{}} }
+
+// expect compares the headings of the findings, a minute after start.
+func (h *history) expect(want string) {
+	h.t.Helper()
+	var got []string
+	err := errors.Join(h.Violations(), h.Missing(start.Add(time.Minute)))
+	if err != nil {
+		got = regexp.MustCompile(`(?m)^\d[^:]*`).FindAllString(err.Error(), -1)
+	}
+	if strings.Join(got, ", ") != want {
+		h.t.Errorf("want %q, have %v", want, err)
+	}
+}
+
+func TestFindings(t *testing.T) {
+	for name, c := range map[string]struct {
+		unacknowledged, sent []Message
+		core, edge           []ID
+		want                 string
+	}{
+		"delivered":    {sent: []Message{command, reading, command}, core: []ID{1, 0, 2}, edge: []ID{0, 2}},
+		"lost":         {sent: []Message{command, reading}, core: []ID{0}, want: "2 missing"},
+		"repeated":     {sent: []Message{command}, core: []ID{0}, edge: []ID{0, 0}, want: "1 stored twice"},
+		"reordered":    {sent: []Message{reading, reading}, core: []ID{1, 0}, want: "1 stored after a later message of their key"},
+		"misdirected":  {sent: []Message{reading}, core: []ID{0}, edge: []ID{0}, want: "1 stored at a site that they do not address"},
+		"on time":      {sent: []Message{delayed(time.Second), delayed(time.Second)}, core: []ID{1, 0}},
+		"early":        {sent: []Message{delayed(1010 * time.Millisecond)}, core: []ID{0}, want: "1 released early"},
+		"not due":      {sent: []Message{delayed(time.Hour)}},
+		"not released": {sent: []Message{delayed(time.Second)}, want: "1 missing"},
+
+		"unacknowledged and absent":         {unacknowledged: []Message{command}},
+		"unacknowledged and late":           {unacknowledged: []Message{reading}, sent: []Message{reading}, core: []ID{1, 0}},
+		"unacknowledged and repeated":       {unacknowledged: []Message{reading}, core: []ID{0, 0}, want: "1 stored twice"},
+		"unacknowledged and half delivered": {unacknowledged: []Message{command}, core: []ID{0}, want: "1 missing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHistory(t)
+			for _, m := range c.unacknowledged {
+				h.Send(m)
+			}
+			h.acknowledge(c.sent...)
+			h.store("core", c.core...)
+			h.store("edge", c.edge...)
+			h.expect(c.want)
+		})
+	}
+}
+
+func TestRecordThatNobodySentIsRejected(t *testing.T) {
+	if new(Ledger).Store(Record{}) == nil {
+		t.Error("the record was accepted")
+	}
+}
+
+func TestRestoredSiteNeedsExactlyTheCommandsAfterItsBackup(t *testing.T) {
+	h := newHistory(t)
+	h.acknowledge(command, command)
+	h.store("core", 0, 1)
+	h.store("edge", 0, 1)
+	h.Restore("edge", Offsets{queue: 1})
+	h.expect("1 missing")
+	h.store("edge", 1)
+	h.expect("")
+	h.store("edge", 0)
+	h.expect("1 stored twice")
+}
+
+func TestWipeExcusesOnlyEarlierMessages(t *testing.T) {
+	h := newHistory(t)
+	h.acknowledge(command, reading)
+	inFlight := h.Send(reading)
+	h.store("core", 0, inFlight)
+	h.Wipe("edge")
+	h.Acknowledge(inFlight)
+	h.store("core", inFlight)
+	h.expect("")
+	h.acknowledge(command, reading)
+	h.expect("3 missing")
+	h.store("core", 1, 1)
+	h.expect("1 stored twice, 3 missing")
+}
+
+func TestGapExcusesDeletedMessagesIfItsCountIsRight(t *testing.T) {
+	forOthers := Message{From: "core", To: []string{"core"}, Sent: start}
+	for count, right := range map[int]bool{1: false, 2: true, 3: true, 4: false} {
+		h := newHistory(t)
+		h.acknowledge(forOthers, command, command, forOthers, command, command)
+		h.store("core", 0, 1, 2, 3, 4, 5)
+		h.store("edge", 1)
+		err := h.Accept(Gap{Site: "edge", Source: "core", Topic: queue.Topic, Count: count, Fetched: Offsets{queue: 2}, Oldest: Offsets{queue: 5}})
+		if (err == nil) != right {
+			t.Errorf("a count of %d: %v", count, err)
+		}
+		if right {
+			h.expect("1 missing")
+		} else {
+			h.expect("3 missing")
+		}
+	}
+}
+
+func TestFlowsNeedsANewMessage(t *testing.T) {
+	h := newHistory(t)
+	h.acknowledge(command, reading)
+	h.store("core", 0, 1)
+	before := start.Add(-time.Second)
+	fixture.Must(t, h.Flows("edge", "core", before))
+	if h.Flows("edge", "core", start) == nil || h.Flows("core", "edge", before) == nil {
+		t.Error("an old or undelivered message counts")
+	}
+}

@@ -1,0 +1,98 @@
+//go:build soak
+
+package soak
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/client"
+)
+
+// crash kills a process and starts it at once, as a service manager does.
+func crash(st step) {
+	st.hold = 0
+	kill(st)
+}
+
+func kill(st step) {
+	h := st.victim()
+	h.kill()
+	st.sleep(st.hold)
+	start(h)
+}
+
+func stop(st step) {
+	h := st.victim()
+	h.stop()
+	st.sleep(st.hold)
+	start(h)
+}
+
+func freeze(st step) {
+	defer st.victim().freeze()()
+	st.sleep(st.hold)
+}
+
+// reload changes a key on all hosts; at an edge, one that reconnects the upstream. It has no health window, because a fault
+// of another site would rightly roll it back.
+func reload(st step) {
+	st.causes.add(reloading)
+	st.reloads++
+	for _, h := range st.hosts {
+		h.configure()
+		st.must(h.command("reload", "--window", "0s"))
+	}
+}
+
+func cutPower(st step) {
+	h := st.victim()
+	powerOff(h)
+	st.sleep(st.hold)
+	powerOn(h)
+}
+
+func cutSitePower(st step) {
+	powerOff(st.hosts...)
+	st.sleep(st.hold)
+	powerOn(st.hosts...)
+}
+
+// loseHost keeps a host off until all traffic flows without it.
+func loseHost(st step) {
+	st.awaitInSync()
+	h := st.victim()
+	powerOff(h)
+	lost := time.Now()
+	st.await("traffic without "+h.name, func() error { return st.flowing(lost) })
+	powerOn(h)
+}
+
+// outlastRetention keeps an edge off, and fills the core until that has deleted commands which the edge has not fetched.
+func outlastRetention(st step) {
+	for _, h := range st.hosts {
+		h.stop()
+	}
+	st.sleep(st.hold)
+	st.causes.add(missedCommands)
+	audit := st.core.consumer
+	st.await("the core's commands", audit.catchUp)
+	position := audit.position()
+	for !audit.deleted(position) {
+		st.core.sendBulk()
+	}
+	start(st.hosts...)
+}
+
+// sendBulk fills a twentieth of the core's store, at a pace that its consumer and the running edges can follow.
+func (at *site) sendBulk() {
+	at.filling.Lock()
+	defer at.filling.Unlock()
+	for range 10 {
+		at.await("a send to the core", func() error {
+			_, err := at.producer.Send(at.ctx, client.NewMessage(bulk, make([]byte, 15<<10)))
+			return err
+		})
+	}
+	at.sleep(pollInterval)
+	at.await("the core's consumer", at.consumer.catchUp)
+}

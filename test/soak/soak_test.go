@@ -1,0 +1,109 @@
+//go:build soak
+
+package soak
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/test/harness/netns"
+	"github.com/sluicemq/sluice/test/soak/ledger"
+)
+
+// A soak is the layout under test, and what is known about it.
+type soak struct {
+	*run
+	network *netns.Network
+	core    *site
+	edges   []*site
+	ledger  ledger.Ledger
+	settled time.Time      // the end of the last round's checks
+	fetched ledger.Offsets // of the core; no edge needs a command before them
+	peaks   map[string]int // by the name of a resource
+}
+
+func (s *soak) sites() []*site { return append([]*site{s.core}, s.edges...) }
+
+func (s *soak) hosts() (all []*host) {
+	for _, at := range s.sites() {
+		all = append(all, at.hosts...)
+	}
+	return all
+}
+
+// checks must each come true after a round of faults, in this order. Their argument is the time at which the round ended.
+var checks = []struct {
+	what  string
+	check func(*soak, time.Time) error
+}{
+	{"new messages in both directions", (*soak).flowing},
+	{"every message, or a report of the gap at both ends", (*soak).delivered},
+	{"a status without problems", (*soak).healthy},
+	{"resources within their limits", (*soak).bounded},
+}
+
+func TestSoak(t *testing.T) {
+	s := &soak{run: newRun(t), peaks: map[string]int{}}
+	s.layOut()
+	defer s.finish()
+	s.startCore()
+	s.startEdges()
+	s.background.Go(s.watch)
+	for _, at := range s.sites() {
+		s.background.Go(at.consumer.run)
+	}
+	stopTraffic := s.startTraffic()
+	defer stopTraffic()
+	s.settle()
+
+	plan := s.newPlanner()
+	for end := time.Now().Add(*durationFlag); time.Now().Before(end); {
+		s.inject(plan.nextRound())
+		s.settle()
+	}
+
+	stopTraffic()
+	s.await("the last messages", func() error { return s.delivered(time.Now().Add(maxDelay)) })
+	s.await("a list of edges without problems", s.fleetHealthy)
+	for _, f := range flows {
+		if s.ledger.Acknowledged()[f.name] == 0 {
+			t.Errorf("no message of the flow %q was acknowledged", f.name)
+		}
+	}
+}
+
+// settle waits until the system has recovered by itself.
+func (s *soak) settle() {
+	position, ended := s.core.consumer.position(), time.Now()
+	for _, c := range checks {
+		s.await(c.what, func() error { return c.check(s, ended) })
+	}
+	s.checkLedger()
+	for _, at := range s.sites() {
+		at.causes.endRound()
+	}
+	s.fetched, s.settled = position, time.Now()
+	s.logf("settled after %v", time.Since(ended).Round(time.Second))
+}
+
+func (s *soak) checkLedger() {
+	if s.ledger.Violations() != nil {
+		s.fatalf("a guarantee is broken") // finish lists the messages
+	}
+}
+
+// finish ends the background work and the processes, and reports the outcome.
+func (s *soak) finish() {
+	s.cancel()
+	s.background.Wait()
+	if err := s.ledger.Violations(); err != nil {
+		s.t.Error(err)
+	}
+	s.t.Logf("acknowledged messages: %v", s.ledger.Acknowledged())
+	s.t.Logf("most resources of a host: %v", s.peaks)
+	if s.t.Failed() {
+		for _, h := range s.hosts() {
+			h.keepEvidence()
+		}
+	}
+}
