@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -58,7 +58,7 @@ type commitTarget interface {
 }
 
 // errHalted fails the waits of a replica that has stopped being the master.
-var errHalted = errors.New("this master has stopped or stepped down")
+var errHalted = state.ErrSteppedDown
 
 // A syncSet decides what is committed, by rules 1 to 3 of package election: the records that a quorum of its
 // members have acknowledged, and the changes of state files that all of them have.

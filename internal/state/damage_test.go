@@ -229,6 +229,17 @@ func TestFailedSaveIsAProblemUntilOneSucceeds(t *testing.T) {
 	}
 }
 
+func TestSaveThatAStepDownEndsIsNoProblem(t *testing.T) {
+	root := t.TempDir()
+	fsys := failCalls(t, root, faultfs.Create, ErrSteppedDown)
+	s := openStore(t, fsys, root)
+	c, err := openCounter(s, "config/topics.json", snapshotsOnly)
+	must(t, err)
+	if c.add() == nil || subjects(s) != "" {
+		t.Errorf("the save must fail without a problem; have %v", s.Problems())
+	}
+}
+
 func TestNothingIsExpectedOfAStoreThatOthersHaveChanged(t *testing.T) {
 	const name = "config/topics.json"
 	for _, foreign := range []bool{true, false} {

@@ -18,6 +18,10 @@ var Lost = health.Kind{Code: "state-lost", Severity: health.Degraded, Fix: "Then
 var NotSaved = health.Kind{Code: "state-not-saved", Severity: health.Degraded,
 	Fix: "Repair the disk or the directory. This ends with the file's next save, or with 'sluice status dismiss'."}
 
+// ErrSteppedDown fails a save that was waiting for the slaves when the master's role ended. The disk is not at fault,
+// so it causes no NotSaved.
+var ErrSteppedDown = errors.New("this master has stopped or stepped down")
+
 // errMissing is the cause of the loss of a file that does not exist.
 var errMissing = errors.New("it is missing or unreadable")
 
@@ -63,7 +67,7 @@ func (t *Tracker) Saved(generation int64) {
 
 // failed notes the failure of a save, and returns it.
 func (t *Tracker) failed(err error) error {
-	if t.store != nil && !segment.NoSpace(err) {
+	if t.store != nil && !segment.NoSpace(err) && !errors.Is(err, ErrSteppedDown) {
 		t.store.noteSave(t.name, err)
 	}
 	return err
