@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -216,6 +217,36 @@ func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
 		})
 	}
 }
+
+func TestDelayFromAnotherHostKeepsItsLength(t *testing.T) {
+	for ahead, left := range map[time.Duration]time.Duration{0: 40 * time.Second, 24 * time.Hour: time.Minute} {
+		bubble(t, func(t *testing.T) {
+			dir, down, up := t.TempDir(), newScript(nil), newScript(nil)
+			clock := func() time.Time { return time.Now().Add(ahead) }
+			s := start(t, dir, core(cutOff{down}), func(s *setup) { s.DefaultQueues, s.Spool.Now = 1, clock })
+			s.must("orders", "now")
+			m := message.Message{Topic: "orders", Body: []byte("later")}
+			m.SetProperty(message.PropertyTimerDeliverMillis, fmt.Sprint(clock().Add(time.Minute).UnixMilli()))
+			m.SetProperty(duetime.PropertyNotBefore, "other:1")
+			var b spool.Batch
+			_, err := b.Add(s.spool.Queue("orders", 0), &m)
+			fixture.Must(t, err, s.spool.Append(&b), s.spool.Flush(t.Context()))
+			promotion := time.After(20 * time.Second)
+			s.stop()
+			<-promotion
+			start(t, dir, core(withoutTimer{up}), func(s *setup) { s.DefaultQueues = 1 })
+			time.Sleep(left - time.Second)
+			up.wantBodies(t, "orders/0", 1, []string{"now"})
+			time.Sleep(2 * time.Second)
+			up.wantBodies(t, "orders/0", 1, []string{"now", "later"})
+		})
+	}
+}
+
+// cutOff is an upstream that cannot be reached.
+type cutOff struct{ *script }
+
+func (cutOff) Send(context.Context, upstream.Batch) (int, error) { return 0, errors.New("no route") }
 
 func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
 	bubble(t, func(t *testing.T) {

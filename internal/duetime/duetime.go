@@ -34,12 +34,13 @@ type delay struct {
 // Of returns when m may be delivered, by the present wall clock. ok is false if m has no delay or a
 // malformed one. A level has RocketMQ's default duration, unless Pin has replaced it.
 func Of(m *message.Message) (due time.Time, ok bool) {
-	d, ok := read(m, nil)
+	d, ok := read(m, nil, time.Time{})
 	return d.due, ok
 }
 
 // read returns the delay that a broker prefers: the level, seconds, milliseconds, then the time.
-func read(m *message.Message, levels message.DelayLevels) (d delay, ok bool) {
+// opened is as for Pin, or zero.
+func read(m *message.Message, levels message.DelayLevels, opened time.Time) (d delay, ok bool) {
 	if !bytes.Contains(m.Properties, []byte("DEL")) { // part of all four names
 		return d, false
 	}
@@ -74,13 +75,22 @@ func read(m *message.Message, levels message.DelayLevels) (d delay, ok bool) {
 	if !relative {
 		return delay{due: time.UnixMilli(at)}, true
 	}
-	due, sameBoot := MarkedEnd(mark)
-	if !sameBoot {
-		// The delay began before this process did, even if the wall clock says otherwise.
-		length, now := clamp(at-m.StoreTimestamp, longest), time.Now()
-		due = earlier(fromStoreTime(m, length), now.Add(time.Duration(length)*time.Millisecond-max(now.Sub(watch.started), 0)))
+	due, sameClock := MarkedEnd(mark)
+	if !sameClock {
+		due = fromOtherClock(m, clamp(at-m.StoreTimestamp, longest), opened)
 	}
 	return delay{due: due, relative: true}, true
+}
+
+// fromOtherClock returns the end of a delay that began before a reboot or on another host. The wall clock decides,
+// but it may be far behind, and the delay certainly began before this process opened the store for writing. The
+// start of the host or the process proves nothing, because a slave runs while its master accepts messages.
+func fromOtherClock(m *message.Message, millis int64, opened time.Time) time.Time {
+	due, now := fromStoreTime(m, millis), time.Now()
+	if opened.IsZero() {
+		return due
+	}
+	return earlier(due, now.Add(time.Duration(millis)*time.Millisecond-now.Sub(opened)))
 }
 
 // LevelIsOver reports whether DELAY in a stored record of a topic only tells consumers the level that
@@ -115,8 +125,9 @@ func earlier(a, b time.Time) time.Time {
 // Pin rewrites the delay of m so that Of and ForBroker need neither the levels nor the wall clock. It
 // removes a delay that is over, except for a producer's own time: a broker judges that by its clock.
 // The new properties are appended to buf, which Pin returns. Without a valid delay m stays unchanged.
-func Pin(buf []byte, m *message.Message, levels message.DelayLevels) []byte {
-	d, ok := read(m, levels)
+// opened is a time since which only this process has added messages to the store of m.
+func Pin(buf []byte, m *message.Message, levels message.DelayLevels, opened time.Time) []byte {
+	d, ok := read(m, levels, opened)
 	if !ok {
 		return buf
 	}
@@ -132,7 +143,7 @@ func Pin(buf []byte, m *message.Message, levels message.DelayLevels) []byte {
 // TIMER_DELAY_MS. Of is wrong for the result, so call it first. TIMER_DELIVER_MS stays for consumers,
 // and for brokers that know no TIMER_DELAY_MS; the others prefer the latter.
 func ForBroker(buf []byte, m *message.Message) []byte {
-	d, ok := read(m, nil)
+	d, ok := read(m, nil, time.Time{})
 	if !ok {
 		return buf
 	}

@@ -16,10 +16,11 @@ func stored(at time.Time, properties string) message.Message {
 	return message.Message{StoreTimestamp: at.UnixMilli(), Properties: []byte(strings.NewReplacer("=", "\x01", " ", "\x02").Replace(properties))}
 }
 
-// wantSent checks the properties that a broker gets after a forwarder and a sender have rewritten m.
+// wantSent checks the properties that a broker gets after a forwarder and a sender have rewritten m, 5 s
+// after its store was opened.
 func wantSent(t *testing.T, name string, m message.Message, levels message.DelayLevels, properties string) {
 	t.Helper()
-	Pin(nil, &m, levels)
+	Pin(nil, &m, levels, time.Now().Add(-5*time.Second))
 	ForBroker(nil, &m)
 	got, want := message.ParseProperties(m.Properties), message.ParseProperties(stored(time.Time{}, properties).Properties)
 	if !maps.Equal(got, want) {
@@ -88,11 +89,11 @@ func TestDelayFromAnotherBoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer func(w stopwatch) { watch = w }(watch)
 		watch = newStopwatch()
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Hour) // as a slave
 		for age, want := range map[time.Duration]string{
 			20 * time.Second: remaining(40 * time.Second),
 			time.Hour:        "",
-			-time.Hour:       remaining(55 * time.Second), // the clock was set back; only this process's time counts
+			-time.Hour:       remaining(55 * time.Second), // the clock was set back; only the time since the opening counts
 		} {
 			wantSent(t, age.String(), stored(time.Now().Add(-age), at(time.Minute-age)+" SLUICE_NOT_BEFORE=other:1"), nil, want)
 		}
@@ -112,7 +113,7 @@ func FuzzForBroker(f *testing.F) {
 		if _, ok := Of(&m); !ok {
 			return
 		}
-		Pin(nil, &m, nil)
+		Pin(nil, &m, nil, time.Now())
 		ForBroker(nil, &m)
 		p := message.ParseProperties(m.Properties)
 		if left := p["TIMER_DELAY_MS"]; p["DELAY"]+p["TIMER_DELAY_SEC"]+p[PropertyNotBefore] != "" || left == "0" || strings.HasPrefix(left, "-") {

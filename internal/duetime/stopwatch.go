@@ -39,7 +39,7 @@ func AppendMark(properties []byte, end time.Time) []byte {
 }
 
 // MarkedEnd returns the end of the delay in a value of PropertyNotBefore, by the present wall clock.
-// ok is false if the value is malformed or from another boot.
+// ok is false if the value is malformed or from another clock, as after a reboot or a fail-over.
 func MarkedEnd(value []byte) (end time.Time, ok bool) {
 	text, ours := bytes.CutPrefix(value, []byte(watch.prefix))
 	reading, err := strconv.ParseInt(string(text), 10, 64)

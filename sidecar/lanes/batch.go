@@ -118,7 +118,7 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 }
 
 // add takes a message into what is sent. An error is the message's for good.
-func (b *batch) add(m *message.Message, t *lanerule.Transform, o *Options) (err error) {
+func (b *batch) add(m *message.Message, t *lanerule.Transform, s *Set) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
 	if t != nil {
@@ -127,10 +127,10 @@ func (b *batch) add(m *message.Message, t *lanerule.Transform, o *Options) (err 
 			return err
 		}
 	}
-	if o.CopyAt != nil {
-		m.CopyID = o.CopyAt(m.PhysicalOffset)
+	if s.o.CopyAt != nil {
+		m.CopyID = s.o.CopyAt(m.PhysicalOffset)
 	}
-	b.room = duetime.Pin(b.room, m, o.DelayLevels)
+	b.room = duetime.Pin(b.room, m, s.o.DelayLevels, s.opened)
 	b.bytes += len(m.Body) + len(m.Properties)
 	return nil
 }

@@ -39,7 +39,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		defer context.AfterFunc(ctx, p.cancel)()
 		var b batch
 		for i := 0; i < min(len(letters), p.limit.Messages) && b.bytes < p.limit.Bytes; i++ {
-			if err := b.add(&letters[i], r.Transform, &s.o); err != nil && i == 0 {
+			if err := b.add(&letters[i], r.Transform, s); err != nil && i == 0 {
 				result.Err = &forward.RejectedError{Reason: err.Error()}
 				return
 			} else if err != nil {

@@ -84,6 +84,7 @@ type Options struct {
 type Set struct {
 	o       Options
 	spool   *spool.Spool
+	opened  time.Time // a replica makes a new Set at each promotion
 	read    reader
 	pacer   *pacer
 	planner planner
@@ -110,7 +111,7 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 		o.FS = segment.OS()
 	}
 	s := &Set{
-		o: o, spool: sp, read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
+		o: o, spool: sp, opened: time.Now(), read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
 		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{},
 	}
 	s.planner.woken = wake.NewSignal()

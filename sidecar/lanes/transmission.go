@@ -229,7 +229,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *batch) error 
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
 		case outgoing:
-			if err := b.add(m, t.route.Transform, &f.lane.set.o); err != nil {
+			if err := b.add(m, t.route.Transform, f.lane.set); err != nil {
 				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
 					return nil
 				}
