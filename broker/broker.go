@@ -166,7 +166,7 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 		Replace: func(ctx context.Context, waiting []message.Message) error {
 			return b.produce.replace(ctx, waiting)
 		},
-		Sidecar: sidecar,
+		Sidecar: sidecar, Marks: delayMarks{b},
 	})
 	if sidecar {
 		b.visible = &visibleFilter{delays: b.delays}

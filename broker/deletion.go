@@ -43,7 +43,7 @@ func (p *producePath) deleteMessages(ctx context.Context, topic string, remove f
 
 // appendSurvivors is appendReleased for messages that have waited and still have the log offset of
 // their waiting record. It drops those whose topic was deleted since, even if it exists again.
-func (p *producePath) appendSurvivors(messages []message.Message, reserve func(*spool.Batch)) (end int64, err error) {
+func (p *producePath) appendSurvivors(messages []message.Message, marksOf marker, reserve func(*spool.Batch)) (end int64, err error) {
 	p.deleting.RLock()
 	defer p.deleting.RUnlock()
 	kept := make([]message.Message, 0, len(messages))
@@ -56,7 +56,7 @@ func (p *producePath) appendSurvivors(messages []message.Message, reserve func(*
 			return 0, err
 		}
 	}
-	return p.appendReleased(kept, reserve)
+	return p.appendReleased(kept, marksOf, reserve)
 }
 
 // destinationOf returns m, addressed to the topic and queue in which consumers will get it.

@@ -17,14 +17,14 @@ func encoded(text string) string {
 	return strings.NewReplacer("=", "\x01", " ", "\x02").Replace(text + " ")
 }
 
-// wantHistory compares the properties of m, without those that every message has. "*" stands for a time or an id.
+// wantHistory compares the properties of m, without its mark and those that every message has. "*" stands for a time or an id.
 func wantHistory(t *testing.T, path string, m *message.Message, want string) {
 	t.Helper()
 	props := message.ParseProperties(m.Properties)
 	var got []string
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		switch name {
-		case "CLUSTER", "MSG_REGION", "TRACE_ON", "UNIQ_KEY":
+		case "CLUSTER", "MSG_REGION", "TRACE_ON", "UNIQ_KEY", "SLUICE_SEQ":
 		case "TIMER_OUT_MS", "TIMER_ENQUEUE_MS", "TIMER_DEQUEUE_MS", "ORIGIN_MESSAGE_ID", "POP_CK", "1ST_POP_TIME":
 			got = append(got, name+"=*")
 		default:

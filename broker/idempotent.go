@@ -98,7 +98,7 @@ func (s *staging) slotCursor(user, slot []byte) landing.ID {
 // It leaves out the messages whose id and body a client uses again for another purpose: a transaction may
 // follow its own rollback, and a consumer retries a message by sending it again with a delay or to a retry topic.
 func (s *staging) idMark(m *message.Message, t *traits, o *stageOptions) landing.Mark {
-	fromProducer := (o.kind == newMessage || o.kind == batchEntry) && len(o.extra) == 0 && o.mark.Kind != landing.Position
+	fromProducer := (o.kind == newMessage || o.kind == batchEntry) && len(o.extra) == 0 && o.marks[0].Kind != landing.Position
 	if !fromProducer || t.keys.Unique == nil || t.half || t.delayed && t.diverted || isGroupTopic(m.Topic) {
 		return landing.Mark{}
 	}
@@ -127,9 +127,12 @@ func (s *staging) checkRepeat(marks *[2]landing.Mark) (repeated bool, err error)
 	return repeated, err
 }
 
-// withoutMark returns props without the mark of the record that they were copied from.
+// withoutMark returns props without the mark of the record that they were copied from. That of an edge stays.
 func (s *staging) withoutMark(props []byte) []byte {
 	s.unmarked = message.AppendPropertiesIf(s.unmarked[:0], props, func(name []byte) bool { return string(name) != cargo.PropertyMark })
+	if last, _ := message.Property(props, cargo.PropertyMark); !landing.IsInputMark(last) {
+		s.unmarked = message.AppendProperty(s.unmarked, cargo.PropertyMark, string(last))
+	}
 	return s.unmarked
 }
 

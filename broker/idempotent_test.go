@@ -245,7 +245,11 @@ func TestCopiesOfAMessageDoNotKeepItsMark(t *testing.T) {
 		e.mustSend("t", 0, string(e.pullAll("t", 0, 0)[0].Properties), "republished")
 		e.wantMax("t", 0, 3)
 		for i, m := range e.pullAll("t", 0, 0) {
-			if marked := property(&m, cargo.PropertyMark) != ""; marked != (i == 0) {
+			kinds := ""
+			for _, value := range strings.Split(string(m.Properties), cargo.PropertyMark+"\x01")[1:] {
+				kinds += value[:1]
+			}
+			if want := []string{"p", "s", ""}[i]; kinds != want { // the producer's mark, the level's, and none
 				t.Errorf("%q has the properties %q", m.Body, m.Properties)
 			}
 		}

@@ -118,7 +118,7 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 		m.Topic, m.QueueID, m.BornHost = topic.Name, queueID, r.from
 		o, repeats := stageOptions{kind: r.kind}, s.repeats.len()
 		if r.marks != nil {
-			o.mark = r.marks[i]
+			o.marks[0] = r.marks[i]
 		}
 		if err := s.stage(&o); err != nil {
 			return err

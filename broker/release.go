@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -18,7 +19,7 @@ import (
 // They may exceed the store's size limit, because the files that hold the originals can be deleted
 // only afterwards.
 func (p *producePath) release(ctx context.Context, messages []message.Message) error {
-	end, err := p.appendReleased(messages, (*spool.Batch).UseReserve)
+	end, err := p.appendReleased(messages, nil, (*spool.Batch).UseReserve)
 	if err != nil {
 		return err
 	}
@@ -27,7 +28,7 @@ func (p *producePath) release(ctx context.Context, messages []message.Message) e
 
 // releaseForResponse is release for a client's request. It does not outlast a suspension of the spool.
 func (p *producePath) releaseForResponse(ctx context.Context, messages []message.Message) error {
-	end, err := p.appendReleased(messages, (*spool.Batch).UseReserve)
+	end, err := p.appendReleased(messages, nil, (*spool.Batch).UseReserve)
 	if err != nil {
 		return err
 	}
@@ -36,29 +37,43 @@ func (p *producePath) releaseForResponse(ctx context.Context, messages []message
 
 // releaseDue is release for delayed messages that are due.
 func (p *producePath) releaseDue(ctx context.Context, messages []message.Message) error {
-	return p.commitSurvivors(ctx, messages, (*spool.Batch).UseReserve)
+	return p.commitSurvivors(ctx, messages, nil, (*spool.Batch).UseReserve)
 }
 
 // replace is releaseDue for copies of messages that keep a log file from being deleted. They have a
 // larger reserve, so they still fit when other released messages have used up theirs.
 func (p *producePath) replace(ctx context.Context, messages []message.Message) error {
-	return p.commitSurvivors(ctx, messages, (*spool.Batch).ReplaceOlder)
+	return p.commitSurvivors(ctx, messages, nil, (*spool.Batch).ReplaceOlder)
+}
+
+// A marker returns the marks with which a message is released. With a nil marker it gets none.
+type marker = func(*message.Message) [2]landing.Mark
+
+// delayMarks is delay.Options.Marks.
+type delayMarks struct{ *Broker }
+
+// Store is releaseDue or replace with marks.
+func (d delayMarks) Store(ctx context.Context, messages []message.Message, marksOf marker, replace bool) error {
+	if replace {
+		return d.produce.commitSurvivors(ctx, messages, marksOf, (*spool.Batch).ReplaceOlder)
+	}
+	return d.produce.commitSurvivors(ctx, messages, marksOf, (*spool.Batch).UseReserve)
 }
 
 // releaseNoWait is releaseDue for transactions, which wait for the commit of end themselves.
 func (p *producePath) releaseNoWait(messages []message.Message) (end int64, err error) {
-	return p.appendSurvivors(messages, (*spool.Batch).UseReserve)
+	return p.appendSurvivors(messages, nil, (*spool.Batch).UseReserve)
 }
 
-func (p *producePath) commitSurvivors(ctx context.Context, messages []message.Message, reserve func(*spool.Batch)) error {
-	end, err := p.appendSurvivors(messages, reserve)
+func (p *producePath) commitSurvivors(ctx context.Context, messages []message.Message, marksOf marker, reserve func(*spool.Batch)) error {
+	end, err := p.appendSurvivors(messages, marksOf, reserve)
 	if err != nil {
 		return err
 	}
 	return commit.Wait(ctx, p.spool, end, commit.AsConfigured)
 }
 
-func (p *producePath) appendReleased(messages []message.Message, reserve func(*spool.Batch)) (end int64, err error) {
+func (p *producePath) appendReleased(messages []message.Message, marksOf marker, reserve func(*spool.Batch)) (end int64, err error) {
 	size := footprintOf(messages)
 	s := p.borrow(size.records)
 	defer s.recycle()
@@ -69,7 +84,7 @@ func (p *producePath) appendReleased(messages []message.Message, reserve func(*s
 		for i := range messages {
 			before := s.batch.Size()
 			s.message = messages[i]
-			if err := s.stageReleased(); err != nil {
+			if err := s.stageReleased(marksOf); err != nil {
 				return fmt.Errorf("release a message to %s: %w", s.message.Topic, err)
 			}
 			if size := s.batch.Size() - before; size > 0 {
@@ -92,7 +107,7 @@ func (p *producePath) appendReleased(messages []message.Message, reserve func(*s
 }
 
 // stageReleased stages s.message for its topic as that is now, or drops it if the topic is gone.
-func (s *staging) stageReleased() (err error) {
+func (s *staging) stageReleased(marksOf marker) (err error) {
 	m := &s.message
 	topic, ok := s.topics.Get(m.Topic)
 	if !ok {
@@ -110,5 +125,9 @@ func (s *staging) stageReleased() (err error) {
 	if topic.Mapping != nil && !s.placeReleased(topic.Mapping) {
 		return nil
 	}
-	return s.stage(&stageOptions{kind: releasedMessage})
+	o := stageOptions{kind: releasedMessage}
+	if marksOf != nil {
+		o.marks = marksOf(m)
+	}
+	return s.stage(&o)
 }

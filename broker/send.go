@@ -310,7 +310,7 @@ func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) err
 		burst.screened, m.Properties = screened, screened
 	}
 	var o stageOptions
-	o.kind, o.conn, o.req, o.mark = kind, s.conn, req, burst.mark
+	o.kind, o.conn, o.req, o.marks[0] = kind, s.conn, req, burst.mark
 	burst.mark.Sequence++
 	return s.staged.stage(&o)
 }

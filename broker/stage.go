@@ -37,8 +37,8 @@ type stageOptions struct {
 	req  *protocol.Command
 	// extra holds encoded properties to store after all others.
 	extra []byte
-	// mark, unless it is zero, lets a repeat be recognized.
-	mark landing.Mark
+	// marks, unless they are zero, let a repeat be recognized. Only a releasedMessage may have the second.
+	marks [2]landing.Mark
 }
 
 var errNotInBatch = protocol.Errorf(protocol.MessageIllegal, "messages of a batch can neither be delayed nor part of a transaction nor in light queues")
@@ -59,8 +59,8 @@ func (s *staging) stage(o *stageOptions) error {
 	if t.priority != nil {
 		s.applyPriority(m, t, o.kind)
 	}
-	marks := [2]landing.Mark{o.mark}
-	if s.deduplicate {
+	marks := o.marks
+	if s.deduplicate && o.kind != releasedMessage {
 		marks[1] = s.idMark(m, t, o)
 	}
 	repeated, marked := false, marks[0].Kind != 0 || marks[1].Kind != 0
@@ -96,7 +96,12 @@ func (s *staging) stage(o *stageOptions) error {
 		m.Properties = slices.Clip(m.Properties) // the copy gets no mark
 	}
 	if marked {
-		m.Properties = s.claims.Add(terminate(m.Properties), s.batch.Len(), marks)
+		own := terminate(m.Properties)
+		m.Properties = s.claims.Add(own, s.batch.Len(), marks)
+		if o.kind == releasedMessage && t.forwarded {
+			// The edge's mark has the same name. It stays last, where consumers and reconciliation read it.
+			m.Properties = slices.Concat(m.Properties[len(own):], own)
+		}
 		s.props = m.Properties
 	}
 	return s.add(m, t, o)

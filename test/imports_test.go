@@ -122,7 +122,7 @@ var neighbours = map[string][]string{
 	"broker/topics":     {"broker/statefile"},
 	"broker/groups":     {"broker/statefile"},
 	"broker/offsets":    {"broker/statefile"},
-	"broker/delay":      {"broker/delay/timerlog", "broker/statefile"},
+	"broker/delay":      {"broker/delay/timerlog", "broker/landing", "broker/statefile"},
 	"broker/assignment": {"broker/groups", "broker/statefile", "broker/topics"},
 	"broker/pop":        {"broker/access", "broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},

@@ -17,7 +17,7 @@ import (
 )
 
 // TestPowerCutBeforeTheFlushOfWhatCame: where nobody waits for flushes, a message that was on
-// disk for long is not lost when the power goes just after it was delivered, or stored anew.
+// disk for long comes once when the power goes just after it was delivered, or stored anew.
 func TestPowerCutBeforeTheFlushOfWhatCame(t *testing.T) {
 	async := func(_ *Options, so *spool.Options) {
 		so.Flush, so.FlushInterval, so.SegmentBytes = spool.FlushAsync, time.Minute, 64<<10
@@ -67,16 +67,10 @@ func TestPowerCutBeforeTheFlushOfWhatCame(t *testing.T) {
 			if len(cuts) < 3 {
 				t.Fatalf("%d cuts", len(cuts))
 			}
-			for i, cut := range cuts {
+			for _, cut := range cuts {
 				again := start(t, cut, c.wall, async)
 				c.add(4 * time.Hour)
-				came := map[string]bool{}
-				for _, body := range bodies(again.came()) {
-					came[body] = true
-				}
-				if !came["timer"] || !came["level"] {
-					t.Errorf("moved %v, cut %d: came %v", moves, i, came)
-				}
+				again.wantOnce("timer", "level")
 				again.stop()
 				_ = os.RemoveAll(cut)
 			}

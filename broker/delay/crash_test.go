@@ -28,7 +28,7 @@ type promises struct {
 func (p *promises) clone() promises { return promises{maps.Clone(p.sent), maps.Clone(p.recalled)} }
 
 // check demands that everything promised was kept, on a store where all is due.
-func (p *promises) check(t *testing.T, s *store, maxDoubles int) {
+func (p *promises) check(t *testing.T, s *store) {
 	t.Helper()
 	came := map[string]int{}
 	for _, m := range s.came() {
@@ -50,7 +50,7 @@ func (p *promises) check(t *testing.T, s *store, maxDoubles int) {
 			doubles += n - 1
 		}
 	}
-	if lost > 0 || doubles > maxDoubles {
+	if lost > 0 || doubles > 0 {
 		t.Errorf("of %d messages %d did not come, %d came once more", len(p.sent), lost, doubles)
 	}
 }
@@ -88,7 +88,7 @@ func traffic(t *testing.T, s *store, c *clock, rng *rand.Rand, kept func(func(*p
 }
 
 // TestPowerCut (fault F41): whenever the power goes, every message that was accepted comes,
-// none early, none that was taken back, and few twice.
+// none early, none that was taken back, and none twice.
 func TestPowerCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, rng := t.TempDir(), rand.New(rand.NewPCG(7, 5))
@@ -132,7 +132,7 @@ func TestPowerCut(t *testing.T) {
 		})
 		disk.SetHook(nil)
 		c.add(4 * 24 * time.Hour)
-		now.check(t, s, 0)
+		now.check(t, s)
 		s.stop()
 		if len(cuts) < 20 {
 			t.Fatalf("%d cuts", len(cuts))
@@ -144,7 +144,7 @@ func TestPowerCut(t *testing.T) {
 				c.add(7 * time.Second)
 			}
 			c.add(4 * 24 * time.Hour)
-			cut.check(t, s, 40)
+			cut.check(t, s)
 			s.send(in(time.Minute, "next"))
 			c.add(time.Minute + 2*time.Millisecond)
 			if got := s.came(); string(got[len(got)-1].Body) != "next" {

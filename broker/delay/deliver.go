@@ -123,7 +123,7 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		at++
 		switch {
 		case u.Recall:
-			t.recalls.add(&m, u.Due)
+			t.recalls.add(m.Properties, u.Offset, u.Due)
 			continue
 		case t.isDeleted(m.Properties, m.PhysicalOffset):
 			continue
@@ -134,7 +134,7 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		t.leaving = append(t.leaving, &t.messages[at-1])
 	}
 	defer func() { t.leaving = t.leaving[:0] }()
-	if done, err = t.releaser.all(ctx, t.ready, false); !done {
+	if done, err = t.releaser.all(ctx, t.ready, t.cursors.marker(t.newest), false); !done {
 		return false, err
 	}
 	for _, m := range t.leaving {
@@ -160,7 +160,7 @@ func (t *timer) ripen(m *message.Message, dequeued string) bool {
 		}
 		return true
 	})
-	if len(t.props)-from < message.MaxPropertiesLen-roomForWait {
+	if len(t.props)-from < message.MaxPropertiesLen-roomForWait-roomForTimes { // the marks take precedence
 		t.props = message.AppendProperty(t.props, message.PropertyTimerEnqueueMillis, strconv.FormatInt(m.StoreTimestamp, 10))
 		t.props = message.AppendProperty(t.props, message.PropertyTimerDequeueMillis, dequeued)
 	}

@@ -15,6 +15,6 @@
 // (edge.go). docs/reference/inputs.md#delays describes that.
 //
 // Nothing is delivered early: due times are wall-clock times, and the wall clock is asked
-// before each delivery, whatever woke it. After a crash, messages that were delivered since
-// progress was last saved, at most saveInterval ago, are delivered again.
+// before each delivery, whatever woke it. Nothing is delivered twice: the progress is stored
+// with each delivered message (marks.go).
 package delay

@@ -125,8 +125,7 @@ func TestPowerCutDuringTheMigration(t *testing.T) {
 			c.add(time.Second)
 			wantBodies(t, s.visible(), "plain", "overdue", "malformed")
 			c.add(time.Minute)
-			got := slices.CompactFunc(s.visible(), func(a, b message.Message) bool { return string(a.Body) == string(b.Body) })
-			wantBodies(t, got, "plain", "overdue", "malformed", "level", "seconds", "millis", "time")
+			wantBodies(t, s.visible(), "plain", "overdue", "malformed", "level", "seconds", "millis", "time")
 			s.stop()
 		}
 	})

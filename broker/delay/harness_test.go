@@ -1,12 +1,14 @@
 package delay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -15,9 +17,12 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -26,9 +31,10 @@ const patience = 20 * time.Second
 
 // store is a spool with a Scheduler, and the part of a broker that stores for them.
 type store struct {
-	t     testing.TB
-	dir   string
-	spool *spool.Spool
+	t       testing.TB
+	dir     string
+	spool   *spool.Spool
+	cursors *landing.Table
 	*Scheduler
 	stop func()
 
@@ -47,7 +53,7 @@ func open(t testing.TB, dir string, changes ...change) *store {
 	if os.Getenv("DELAY_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
-	o := Options{Dir: dir, Release: s.release, Replace: s.replace, Logger: log}
+	o := Options{Dir: dir, Release: s.release, Replace: s.replace, Marks: s, Logger: log}
 	so := spool.Options{Dir: dir, SegmentBytes: 1 << 20, Logger: log, Index: index.Geometry{Slots: 1000, Entries: 4000}}
 	for _, f := range changes {
 		f(&o, &so)
@@ -57,6 +63,10 @@ func open(t testing.TB, dir string, changes ...change) *store {
 		t.Fatal(err)
 	}
 	o.Spool = s.spool
+	s.cursors, err = landing.Open(landing.Options{Spool: s.spool, FS: cmp.Or(o.FS, segment.OS()), Path: filepath.Join(dir, "config", "landing.json"), Logger: log})
+	if err != nil {
+		t.Fatal(errors.Join(err, s.spool.Close()))
+	}
 	if s.Scheduler, err = Open(o); err != nil {
 		t.Fatal(errors.Join(err, s.spool.Close()))
 	}
@@ -85,6 +95,7 @@ func (s *store) run() {
 			s.t.Errorf("scheduler: %v", err)
 		}
 	})
+	working.Go(func() { _ = s.cursors.Run(parts) })
 	s.stop = sync.OnceFunc(func() {
 		stopParts()
 		working.Wait()
@@ -96,14 +107,31 @@ func (s *store) run() {
 
 // release stores messages as a broker does.
 func (s *store) release(ctx context.Context, messages []message.Message) error {
-	return s.store(ctx, (*spool.Batch).UseReserve, messages)
+	return s.Store(ctx, messages, nil, false)
 }
 
 func (s *store) replace(ctx context.Context, messages []message.Message) error {
-	return s.store(ctx, (*spool.Batch).ReplaceOlder, messages)
+	return s.Store(ctx, messages, nil, true)
 }
 
-func (s *store) store(ctx context.Context, permission func(*spool.Batch), messages []message.Message) error {
+func (s *store) Position(id landing.ID) (sequence, fingerprint int64, ok bool) {
+	return s.cursors.Position(id)
+}
+
+func addMarks(claims *landing.Claims, m *message.Message, record int, marks [2]landing.Mark) error {
+	for _, mark := range marks {
+		if mark.Kind == 0 {
+			continue
+		}
+		if _, err := claims.Repeated(mark); err != nil {
+			return err
+		}
+	}
+	m.Properties = claims.Add(m.Properties, record, marks)
+	return nil
+}
+
+func (s *store) Store(ctx context.Context, messages []message.Message, marksOf marker, replace bool) error {
 	s.mu.Lock()
 	refuse := s.refuse
 	s.mu.Unlock()
@@ -114,14 +142,27 @@ func (s *store) store(ctx context.Context, permission func(*spool.Batch), messag
 	}
 	b := s.batches.Get().(*spool.Batch)
 	defer func() { b.Reset(); s.batches.Put(b) }()
-	permission(b)
-	for _, m := range messages {
+	if replace {
+		b.ReplaceOlder()
+	} else {
+		b.UseReserve()
+	}
+	var claims landing.Claims
+	claims.Begin(s.cursors)
+	defer claims.Reset()
+	for i, m := range messages {
+		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, cargo.PropertyMark)
 		setAside := s.SetAside
 		if s.o.Sidecar {
 			setAside = func(m *message.Message) error { _, err := s.Accept(m, false); return err }
 		}
 		if err := setAside(&m); err != nil {
 			return err
+		}
+		if marksOf != nil {
+			if err := addMarks(&claims, &m, i, marksOf(&messages[i])); err != nil {
+				return err
+			}
 		}
 		if _, err := b.Add(s.spool.Queue(m.Topic, m.QueueID), &m); err != nil {
 			return err
@@ -132,6 +173,7 @@ func (s *store) store(ctx context.Context, permission func(*spool.Batch), messag
 		err = s.spool.Append(b)
 	}
 	if err == nil {
+		claims.Settle(b, func(int) bool { return true })
 		err = s.spool.WaitDurable(ctx, b.End())
 	}
 	return err

@@ -17,7 +17,7 @@ func (t *timer) takeIn(now int64) (more bool, err error) {
 	if r.Err != nil || r.Next <= t.read {
 		return false, r.Err
 	}
-	in := arrivals{timer: t, units: t.units[:0], late: -1}
+	in := arrivals{timer: t, units: t.units[:0], late: -1, last: t.newest}
 	t.records.Each(func(record []byte) bool {
 		if v, err := message.ViewOf(record); err == nil {
 			in.add(&v)
@@ -39,7 +39,7 @@ func (t *timer) takeIn(now int64) (more bool, err error) {
 	}
 	t.waiting.Add(in.messages)
 	t.taken.count.Add(in.messages)
-	t.read = r.Next
+	t.read, t.newest = r.Next, in.last
 	t.readTo.Store(t.read)
 	return t.read < dispatch.End(t.queue), nil
 }
@@ -49,6 +49,7 @@ type arrivals struct {
 	*timer
 	units    []timerlog.Unit
 	messages int64
+	last     recordID
 	// late is the earliest time of a message that is due before others that were
 	// delivered, -1 when there is none.
 	late int64
@@ -56,30 +57,46 @@ type arrivals struct {
 
 func (in *arrivals) add(v *message.View) {
 	w := readWait(v.Properties(), v.QueueOffset(), v.StoreTimestamp())
-	if w.from >= 0 && w.Offset >= in.trusted {
-		in.passed.gone = max(in.passed.gone, w.from+1)
+	in.last = idOfView(v)
+	if w.from >= in.passed.gone && w.Offset >= in.trusted {
+		in.passed.gone, in.overcounted = w.from+1, true
 	}
-	handled := in.passed.has(w.Unit)
-	switch {
-	case handled && w.Offset < in.known:
+	if w.Recall || w.rolled && w.from < 0 { // Apache's broker leaves the copy before where it is
+		in.addRecall(v, w)
+	}
+	if w.Recall || !in.addUnit(w.Unit) {
 		return
-	case w.Recall:
-		if !in.recalls.arrive(w, in.passed.due()) {
-			in.units = append(in.units, w.Unit)
-		}
-		return
-	case handled && in.late < 0:
-		in.late = w.Due
-	case handled:
-		in.late = min(in.late, w.Due)
 	}
-	if w.rolled && w.from < 0 { // Apache's broker leaves the copy before where it is
-		in.units = append(in.units, timerlog.Unit{Due: w.Due, Offset: w.Offset, Recall: true})
-	}
-	in.units = append(in.units, w.Unit)
 	in.messages++
 	if !in.isDeleted(v.Properties(), v.PhysicalOffset()) {
 		in.count(v.Properties(), len(v.Body()), 1)
+	}
+}
+
+// addUnit adds a unit, unless it was handled before.
+func (in *arrivals) addUnit(u timerlog.Unit) (added bool) {
+	if in.passed.has(u) {
+		if u.Offset < in.known {
+			return false
+		}
+		if in.late < 0 || u.Due < in.late {
+			in.late = u.Due
+		}
+	}
+	in.units = append(in.units, u)
+	return true
+}
+
+// addRecall adds the unit of a record that takes back others. One that was handled stays in the timer log
+// and in effect until its time is over: a crash may have come between the messages of that millisecond.
+func (in *arrivals) addRecall(v *message.View, w wait) {
+	u := timerlog.Unit{Due: w.Due, Offset: w.Offset, Recall: true}
+	switch {
+	case in.addUnit(u):
+		delete(in.recalls, string(w.recall))
+	case in.passed.stopsAt(u.Due):
+		in.units = append(in.units, u)
+		in.recalls.add(v.Properties(), u.Offset, u.Due)
 	}
 }
 

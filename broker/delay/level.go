@@ -22,6 +22,7 @@ type level struct {
 	number   int
 	wait     time.Duration
 	queue    *spool.Queue
+	marksOf  marker
 	at       atomicOffset // of the first message that still waits
 
 	// What follows belongs to run.
@@ -105,7 +106,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 		ready = append(ready, m)
 	}
 	l.ready = ready
-	if done, err := l.releaser.all(ctx, ready, wanted); !done {
+	if done, err := l.releaser.all(ctx, ready, l.marksOf, wanted); !done {
 		return 0, err
 	}
 	l.at.Store(next)

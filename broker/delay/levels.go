@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/commit"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -39,8 +41,8 @@ func (f *levelsFile) check() error {
 	return nil
 }
 
-// openLevels reads how far the levels are. One that the file does not know begins with the
-// first message that there is, as in Apache's broker; so do all when the file is lost.
+// openLevels reads how far the levels are. One that neither the file nor a mark knows begins with
+// the first message that there is, as in Apache's broker.
 func openLevels(o *Options, path string) (*levels, error) {
 	t := &levels{o: o, file: statefile.New(o.FS, path, o.Logger, (*levelsFile).check), saved: map[int32]int64{}}
 	loaded, _, err := t.file.LoadOrSetAside(o.Now())
@@ -63,7 +65,9 @@ func openLevels(o *Options, path string) (*levels, error) {
 		if known && begin != at {
 			o.Logger.Error("delay level set to what its queue has", "level", n+1, "from", at, "to", begin)
 		}
-		l.at.Store(begin)
+		cursor := landing.Name("delay-level", strconv.Itoa(l.number))
+		l.marksOf = inQueueOrder(cursor)
+		l.at.Store(max(begin, markedEnd(o, l.queue, cursor)))
 		t.all = append(t.all, l)
 	}
 	return t, nil

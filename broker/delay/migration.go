@@ -3,10 +3,12 @@ package delay
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/duetime"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -24,7 +26,7 @@ var errMigrating = errors.New("delayed messages of an earlier version are being 
 //
 //	nothing saved        no record was hidden or copied; the next start begins again
 //	state saved          the same records are hidden after every start, and retention keeps them
-//	copies flushed       the step is repeated, so local consumers get its messages twice
+//	copies flushed       the step is repeated from the marks of the copies on
 //	Copied saved         the next start continues there
 type migration struct {
 	o        *Options
@@ -115,13 +117,16 @@ func (g *migration) step(ctx context.Context, state migrationState, next map[*sp
 	begin, _, _ := g.o.Spool.Extent()
 	to := min(max(state.Copied, begin)+migrationStep, state.End)
 	for q := range g.o.Spool.Queues() {
+		// A migration that begins again after the loss of its file may hide other records, so it has other cursors.
+		cursor := landing.Name("delay-migration", q.Topic(), fmt.Sprint(q.ID(), state.Time, state.End))
+		next[q] = max(next[q], markedEnd(g.o, q, cursor))
 		for more := !message.IsSystemTopic(q.Topic()); more; {
 			at := max(next[q], q.Min())
 			copies, after, err := g.read(q, at, state.Copied, to)
 			if err != nil {
 				return err
 			}
-			stored, err := g.releaser.all(ctx, copies, true)
+			stored, err := g.releaser.all(ctx, copies, inQueueOrder(cursor), true)
 			if err != nil {
 				return err
 			}

@@ -1,7 +1,9 @@
 package delay
 
 import (
+	"cmp"
 	"math"
+	"slices"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
 )
@@ -61,10 +63,46 @@ func (p *passed) back(from, due int64) {
 	default:
 		p.marks = append(p.marks, m)
 	}
-	if len(p.marks) > maxMarks { // some will come twice
+	p.trim()
+}
+
+// trim keeps the marks within maxMarks.
+func (p *passed) trim() {
+	for len(p.marks) > maxMarks { // some will come twice
 		p.marks[0].upTo = p.marks[1].upTo
 		p.marks = append(p.marks[:1], p.marks[2:]...)
 	}
+}
+
+// A span says that of the messages below a queue offset, those up to a place were handled.
+type span struct {
+	end  int64
+	upTo timerlog.Unit
+}
+
+// include adds spans to p, which tells of the messages below the queue offset known, and returns that offset for the result.
+func (p *passed) include(known int64, spans []span) int64 {
+	if len(spans) == 0 {
+		return known
+	}
+	for _, m := range slices.Backward(p.marks) {
+		spans = append(spans, span{known, m.upTo})
+		known = min(known, m.from)
+	}
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Or(b.upTo.Compare(a.upTo), cmp.Compare(b.end, a.end)) })
+	p.marks, known = nil, 0
+	for _, s := range spans {
+		if s.end > known {
+			p.marks, known = append(p.marks, mark{known, s.upTo}), s.end
+		}
+	}
+	p.trim()
+	return known
+}
+
+// stopsAt tells whether the units that are due at a time may be handled only in part.
+func (p *passed) stopsAt(due int64) bool {
+	return slices.ContainsFunc(p.marks, func(m mark) bool { return m.upTo.Due == due })
 }
 
 // due is the time before which everything was handled.

@@ -17,29 +17,16 @@ type recalled struct{ due, below int64 }
 // recallKey is how a recall names a message.
 func recallKey(topic, uniqueKey []byte) string { return string(topic) + "+" + string(uniqueKey) }
 
-// arrive notes a recall that is taken in, and tells whether it counts at once: others are
-// for a time that comes later than all that was delivered.
-func (r recalls) arrive(w wait, delivered int64) bool {
-	if w.Due > delivered {
-		delete(r, string(w.recall))
-		return false
-	}
-	if w.Due == delivered {
-		r[string(w.recall)] = recalled{w.Due, math.MaxInt64}
-	}
-	return true
-}
-
 // add notes what a message of the queue takes back whose time has come: the one that it
 // names, or the copies of itself that Apache's broker has left.
-func (r recalls) add(m *message.Message, due int64) {
-	if key, ok := message.Property(m.Properties, message.PropertyTimerDeleteUniqueKey); ok {
+func (r recalls) add(props []byte, offset, due int64) {
+	if key, ok := message.Property(props, message.PropertyTimerDeleteUniqueKey); ok {
 		r[string(key)] = recalled{due, math.MaxInt64}
 		return
 	}
-	topic, _ := message.Property(m.Properties, message.PropertyRealTopic)
-	key, _ := message.Property(m.Properties, message.PropertyUniqueKey)
-	r[recallKey(topic, key)] = recalled{due, m.QueueOffset}
+	topic, _ := message.Property(props, message.PropertyRealTopic)
+	key, _ := message.Property(props, message.PropertyUniqueKey)
+	r[recallKey(topic, key)] = recalled{due, offset}
 }
 
 // has tells whether a message due at a time was taken back.

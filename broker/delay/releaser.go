@@ -5,10 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // A releaser stores messages whose time has come.
@@ -22,17 +24,13 @@ func newReleaser(o *Options) releaser { return releaser{o, batchMessages} }
 // all stores messages, most at the most: all of them, or none when done is false. Where one of
 // them can never be stored, fewer are to be tried next, until that one is alone. It is dropped
 // with a line in the log then: it would hold up all behind it for ever. replace says that their
-// files have to go.
-func (r *releaser) all(ctx context.Context, messages []message.Message, replace bool) (done bool, err error) {
+// files have to go. marksOf may be nil.
+func (r *releaser) all(ctx context.Context, messages []message.Message, marksOf marker, replace bool) (done bool, err error) {
 	if len(messages) == 0 {
 		return true, nil
 	}
-	release := r.o.Release
-	if replace {
-		release = r.o.Replace
-	}
 	// A stop in the middle would leave them stored and not known to be.
-	err = release(context.WithoutCancel(ctx), messages)
+	err = r.store(context.WithoutCancel(ctx), messages, marksOf, replace)
 	switch {
 	case err == nil:
 		r.most = min(2*r.most, batchMessages)
@@ -46,6 +44,23 @@ func (r *releaser) all(ctx context.Context, messages []message.Message, replace 
 	}
 	r.most = len(messages) / 2
 	return false, nil
+}
+
+// store stores messages with their marks, or without them if the marks are the obstacle.
+func (r *releaser) store(ctx context.Context, messages []message.Message, marksOf marker, replace bool) error {
+	if r.o.Marks != nil && marksOf != nil {
+		err := r.o.Marks.Store(ctx, messages, marksOf, replace)
+		// A store's first mark needs a new file, and a full disk gets space only after this release.
+		diskFull := errors.Is(err, landing.ErrNotSaved) && segment.NoSpace(err)
+		tooLarge := len(messages) == 1 && hopeless(err)
+		if !diskFull && !tooLarge {
+			return err
+		}
+	}
+	if replace {
+		return r.o.Replace(ctx, messages)
+	}
+	return r.o.Release(ctx, messages)
 }
 
 // hopeless tells whether an error will come again, however often the same is tried.

@@ -18,7 +18,7 @@ import (
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
-// TestLevelOffsetOutsideOfItsQueue (fault F38): whatever the file says, messages come.
+// TestLevelOffsetOutsideOfItsQueue (fault F38): whatever the file says, messages come once.
 func TestLevelOffsetOutsideOfItsQueue(t *testing.T) {
 	for _, offsets := range []string{"{3:1002}", "{3:-5}", "{3:0}", "{}", "{3:1,99:7}"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestLevelOffsetOutsideOfItsQueue(t *testing.T) {
 			s = start(t, dir, c.wall)
 			s.send(mail("next", message.PropertyDelay, "3"))
 			c.add(10 * time.Second)
-			if got := bodies(s.came()); got[len(got)-1] != "next" || offsets == "{3:1002}" && len(got) != 3 {
+			if got := bodies(s.came()); !slices.Equal(got, []string{"0", "1", "next"}) {
 				t.Errorf("with %s came %q", offsets, got)
 			}
 		})

@@ -50,7 +50,7 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 			t.ready = append(t.ready, m)
 		}
 	}
-	if stored, err := t.releaser.all(ctx, t.ready, true); !stored {
+	if stored, err := t.releaser.all(ctx, t.ready, nil, true); !stored {
 		return err == nil, err
 	}
 	for i := range t.ready { // the copies are taken in as others are
@@ -79,7 +79,7 @@ func (t *timer) rolled(m *message.Message) []byte {
 	t.props = message.AppendPropertiesIf(t.props, m.Properties, func(name []byte) bool {
 		return string(name) != message.PropertyTimerRollTimes && string(name) != propertyRolledFrom
 	})
-	if len(t.props)-from < message.MaxPropertiesLen-roomForWait {
+	if len(t.props)-from < message.MaxPropertiesLen-message.CRCSuffixLen-roomForTimes {
 		t.props = message.AppendProperty(t.props, message.PropertyTimerRollTimes, strconv.Itoa(times+1))
 		t.props = message.AppendProperty(t.props, propertyRolledFrom, strconv.FormatInt(m.QueueOffset, 10))
 	}

@@ -13,16 +13,30 @@ import (
 )
 
 // A Scan finds the messages that wait in the timer of a stopped sidecar, without local copies. It writes nothing.
-// Like a start, it repeats those that were released after the timer's progress was last saved.
 type Scan struct {
-	progress progress
-	waiting  []scanned
-	recalls  recalls
+	progress  progress
+	waiting   []scanned
+	byContent map[content]int // indexes in waiting
+	recalls   recalls
 }
 
 type scanned struct {
 	timerlog.Unit
 	logOffset int64
+	released  bool // after the timer's progress was last saved
+}
+
+// content is what a waiting record has in common with the record of its release.
+type content struct {
+	topic, uniqueKey, out, enqueued string
+	bodyCRC                         uint32
+}
+
+func contentOf(v *message.View, enqueued string) content {
+	topic, _ := message.Property(v.Properties(), message.PropertyRealTopic)
+	key, _ := message.Property(v.Properties(), message.PropertyUniqueKey)
+	out, _ := message.Property(v.Properties(), message.PropertyTimerOutMillis)
+	return content{string(topic), string(key), string(out), enqueued, v.BodyCRC()}
 }
 
 // NewScan reads the timer's progress from a store's directory.
@@ -31,7 +45,7 @@ func NewScan(dir string) (*Scan, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	s := &Scan{progress: progress{passed: newPassed()}, recalls: recalls{}}
+	s := &Scan{progress: progress{passed: newPassed()}, byContent: map[content]int{}, recalls: recalls{}}
 	page := make([]byte, checkPage)
 	copy(page, data)
 	if _, own := newestSlot(page); own != nil {
@@ -40,9 +54,10 @@ func NewScan(dir string) (*Scan, error) {
 	return s, nil
 }
 
-// Add takes the next record of the log. It ignores those of other topics.
+// Add takes the next record of the log.
 func (s *Scan) Add(v *message.View) {
 	if string(v.Topic()) != message.TopicWheelTimer {
+		s.noteRelease(v)
 		return
 	}
 	w, p := readWait(v.Properties(), v.QueueOffset(), v.StoreTimestamp()), &s.progress
@@ -52,7 +67,20 @@ func (s *Scan) Add(v *message.View) {
 	case w.Recall:
 		s.recalls[string(w.recall)] = recalled{w.Due, math.MaxInt64}
 	case !local && (w.Offset >= p.known || !p.passed.handled(w.Unit)):
-		s.waiting = append(s.waiting, scanned{w.Unit, v.PhysicalOffset()})
+		c := contentOf(v, strconv.FormatInt(v.StoreTimestamp(), 10))
+		if _, taken := s.byContent[c]; !taken { // of equal messages, the first is released first
+			s.byContent[c] = len(s.waiting)
+		}
+		s.waiting = append(s.waiting, scanned{Unit: w.Unit, logOffset: v.PhysicalOffset()})
+	}
+}
+
+// noteRelease leaves out the waiting message of which v is the release. The cursors of marks need an open spool.
+func (s *Scan) noteRelease(v *message.View) {
+	if enqueued, timed := message.Property(v.Properties(), message.PropertyTimerEnqueueMillis); timed {
+		if i, ok := s.byContent[contentOf(v, string(enqueued))]; ok {
+			s.waiting[i].released = true
+		}
 	}
 }
 
@@ -60,7 +88,7 @@ func (s *Scan) Add(v *message.View) {
 // in which Accept leaves a message for the upstreams. read returns the record at a log offset.
 func (s *Scan) Each(read func(logOffset int64) (message.View, error), f func(*message.Message) error) error {
 	for _, w := range s.waiting {
-		if w.Offset < s.progress.passed.gone { // a later copy replaces it
+		if w.released || w.Offset < s.progress.passed.gone { // a later record replaces it
 			continue
 		}
 		var m message.Message

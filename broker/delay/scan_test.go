@@ -23,9 +23,12 @@ func TestScanFindsWhatWaitsOnce(t *testing.T) {
 		if o, err := s.Recall(t.Context(), h, time.Now(), host); err != nil || o != Recalled {
 			t.Fatalf("recall: %v, %v", o, err)
 		}
+		synctest.Wait()
+		restore := backUp(t, dir, progressFiles...)
 		s.send(in(time.Second, "released"), at(due, "new"))
 		s.await(1)
 		s.stop()
+		restore(dir) // as after a crash
 
 		stopped, err := offline.Open(dir)
 		if err != nil {

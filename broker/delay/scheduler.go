@@ -36,10 +36,13 @@ type Options struct {
 	// Sidecar says that the caller uses Accept and Hidden. Delayed messages that an earlier version
 	// left in their topics then get local copies too.
 	Sidecar bool
+	// Marks, which the broker provides, stores the progress with each released message. If it is nil,
+	// a crash repeats the releases of the last second.
+	Marks markStore
 }
 
 const (
-	// saveInterval is how much of what was delivered a crash may deliver again.
+	// saveInterval is how often the state files are brought up to date.
 	saveInterval = time.Second
 	// recheck is how long a wait lasts at most: the wall clock may have been set.
 	recheck = time.Second
@@ -50,6 +53,8 @@ const (
 
 	// roomForWait is how much the properties of a message may grow while it waits.
 	roomForWait = 160
+	// roomForTimes is what the times of a delivery take in the properties, or the numbers of a copy.
+	roomForTimes = 64
 )
 
 // A Scheduler delivers the delayed messages of one store.
@@ -114,7 +119,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	err := group.Wait()
 	saved := errors.Join(s.levels.save(), s.timer.stop())
 	if segment.NoSpace(saved) || errors.Is(saved, spool.ErrBroken) {
-		s.o.Logger.Error("the progress of delayed messages is not saved; the last of them will come again", "err", saved)
+		s.o.Logger.Error("cannot save the progress of delayed messages; the next start takes it from the log", "err", saved)
 		return err
 	}
 	return errors.Join(err, saved)

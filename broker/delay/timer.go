@@ -24,6 +24,7 @@ type timer struct {
 	releaser releaser
 	room     room
 	queue    *spool.Queue
+	cursors  *timerCursors
 	dir      string
 
 	// mu is held for a step, and by whoever asks or saves.
@@ -39,6 +40,10 @@ type timer struct {
 	lap     lap
 	trusted int64 // queue offset from which on copies are this broker's
 	saved   progress
+
+	newest recordID // the last record below read
+	// overcounted says that copies were taken in whose originals had been counted, as after a crash while they were made.
+	overcounted bool
 
 	// What follows belongs to a step.
 	records  spool.Records
@@ -66,7 +71,7 @@ func openTimer(o *Options) (*timer, error) {
 	t := &timer{
 		o: o, releaser: newReleaser(o), room: room{wake: wake.NewSignal()},
 		queue: o.Spool.Queue(message.TopicWheelTimer, 0), dir: filepath.Join(o.Dir, "timer"),
-		recalls: recalls{}, counts: openCounts(o), soon: soon{max: maxSoon},
+		recalls: recalls{}, counts: openCounts(o), soon: soon{max: maxSoon}, cursors: newTimerCursors(o),
 	}
 	check, own, other, found, err := openCheckpoint(o.FS, filepath.Join(o.Dir, "config", "timercheck"), o.Logger)
 	if err != nil {
@@ -95,13 +100,17 @@ func (t *timer) begin(own *progress, other foreign, found bool) error {
 	case own != nil:
 		return t.resume(own)
 	default:
-		if t.queue.Max() > t.queue.Min() {
-			t.o.Logger.Error("nothing says which delayed messages were delivered; all in the log come", "messages", t.queue.Max()-t.queue.Min())
-		}
 		t.passed = newPassed()
+	}
+	t.includeMarks()
+	if t.known == 0 && !t.wheel && t.queue.Max() > t.queue.Min() {
+		t.o.Logger.Error("nothing says which delayed messages were delivered; all in the log come", "messages", t.queue.Max()-t.queue.Min())
 	}
 	return t.rebuild()
 }
+
+// includeMarks adds the progress that released messages carry.
+func (t *timer) includeMarks() { t.known = t.passed.include(t.known, t.cursors.spans(t.queue)) }
 
 // takeOver makes Apache's progress this timer's: of the messages in its timer log those were
 // delivered that were due before the time it had read to.
@@ -117,11 +126,12 @@ func (t *timer) takeOver(own *progress, other foreign) {
 
 // resume goes on from progress that was saved.
 func (t *timer) resume(own *progress) (err error) {
-	t.passed, t.known = own.passed.clone(), own.known
 	end := t.queue.Max()
+	t.passed, t.known = own.passed.clone(), min(own.known, end)
+	t.includeMarks()
 	if own.known > end { // the log lost its end, and other messages take those places
 		t.o.Logger.Error("timer set back to its queue's end", "from", own.known, "to", end)
-		t.known, t.passed.gone = end, min(t.passed.gone, end)
+		t.passed.gone = min(t.passed.gone, end)
 		return t.rebuild()
 	}
 	inexact := t.o.Spool.Crashed() && len(t.counts.topics) > 0 || t.counts.topics[allLocalCopies] != nil
@@ -141,6 +151,7 @@ func (t *timer) resume(own *progress) (err error) {
 		return t.rebuild()
 	}
 	t.read, t.start, t.saved = own.synced, end, *own
+	t.newest = readID(t.o.Spool, t.queue, max(t.read-1, 0))
 	t.readTo.Store(t.read)
 	if err := t.recount(); err != nil {
 		t.o.Logger.Error("timer log is made anew", "err", err)
@@ -150,20 +161,22 @@ func (t *timer) resume(own *progress) (err error) {
 }
 
 // rebuild begins the timer log anew: all that waits is in the queue.
-func (t *timer) rebuild() (err error) {
+func (t *timer) rebuild() error {
 	if err := t.o.FS.RemoveAll(t.dir); err != nil {
 		return fmt.Errorf("remove the timer log: %w", err)
 	}
-	if t.log, err = timerlog.Open(t.o.FS, t.dir, 0, 0); err != nil {
+	empty, err := timerlog.Open(t.o.FS, t.dir, 0, 0)
+	if err != nil {
 		return err
 	}
-	t.known = max(t.known, t.read)
+	t.log, t.known = empty, max(t.known, t.read)
 	t.read = max(t.queue.Min(), t.passed.gone)
 	t.start = t.queue.Max()
 	t.readTo.Store(t.read)
 	t.soon = soon{max: t.soon.max, all: true}
 	t.waiting.Store(0)
 	t.counts.clear()
+	t.overcounted = false
 	t.saved = progress{synced: t.queue.Min()}
 	return nil
 }
@@ -175,7 +188,7 @@ func (t *timer) recount() error {
 	var recalls []timerlog.Unit
 	_, _, err := t.log.Next(1, func(u timerlog.Unit) bool {
 		switch {
-		case u.Recall && u.Due == t.passed.due():
+		case u.Recall && t.passed.stopsAt(u.Due):
 			recalls = append(recalls, u)
 		case !u.Recall && !t.passed.has(u):
 			waiting++
@@ -192,7 +205,8 @@ func (t *timer) recount() error {
 			return err
 		}
 		for i := range t.messages {
-			t.recalls.add(&t.messages[i], t.passed.due())
+			m := &t.messages[i]
+			t.recalls.add(m.Properties, m.QueueOffset, readWait(m.Properties, m.QueueOffset, m.StoreTimestamp).Due)
 		}
 		recalls = recalls[n:]
 	}
@@ -234,6 +248,9 @@ func (t *timer) step(ctx context.Context) (rest time.Duration, err error) {
 	more, err := t.takeIn(now)
 	if t.read < t.start {
 		return 0, err
+	}
+	if t.overcounted {
+		return 0, t.rebuild()
 	}
 	rest, deliverErr := t.deliver(ctx, now)
 	if deliverErr != nil { // there may be room only where files can go

@@ -98,8 +98,7 @@ type markReader struct {
 
 // read returns the marks of a record. Missing ones are zero.
 func (r *markReader) read(v *message.View) (marks [2]Mark) {
-	value, _ := message.Property(v.Properties(), cargo.PropertyMark)
-	first, second, _ := bytes.Cut(value, []byte(","))
+	first, second, _ := bytes.Cut(inputMarkOf(v.Properties()), []byte(","))
 	if string(first) != continued {
 		marks[0] = r.secret.parseInputMark(first)
 	} else if r.last.Kind != 0 && r.end == v.PhysicalOffset() && r.stored == v.StoreTimestamp() {
@@ -109,6 +108,17 @@ func (r *markReader) read(v *message.View) (marks [2]Mark) {
 	marks[1] = r.secret.parseInputMark(second)
 	r.last, r.end, r.stored = marks[0], v.PhysicalOffset()+int64(v.Size()), v.StoreTimestamp()
 	return marks
+}
+
+// inputMarkOf returns the value of an input's mark. A delayed message from an edge has the edge's mark after it.
+func inputMarkOf(props []byte) (mark []byte) {
+	message.EachProperty(props, func(name, value []byte) bool {
+		if string(name) == cargo.PropertyMark && IsInputMark(value) {
+			mark = value
+		}
+		return true
+	})
+	return mark
 }
 
 // Position returns the numbers of the last stored message of a Position cursor, which may not be committed yet.

@@ -73,7 +73,7 @@ func lockFirstQueue(t *testing.T, c *client.Client, core *cluster.Group, clientI
 	return len(granted.LockOKMQSet) == 1
 }
 
-// startTimers sends delayed messages of both kinds. finish demands that all arrive, and none early.
+// startTimers sends delayed messages of both kinds. finish demands that all arrive once, and none early.
 func startTimers(t *testing.T, c *client.Client) (finish func()) {
 	p, err := c.NewProducer(client.ProducerOptions{Group: "timers"})
 	if err != nil {
@@ -90,7 +90,13 @@ func startTimers(t *testing.T, c *client.Client) (finish func()) {
 	return func() {
 		r := newTopicReader(t, c, "timers")
 		r.awaitBodies("timer", "level")
+		seen := map[string]bool{}
 		for _, m := range r.messages {
+			id, _ := m.Property("UNIQ_KEY") // a send that is tried again has another
+			if seen[id] {
+				t.Errorf("%s was delivered twice", m.Body)
+			}
+			seen[id] = true
 			if m.StoreTimestamp < due {
 				t.Errorf("%s was delivered %d ms early", m.Body, due-m.StoreTimestamp)
 			}

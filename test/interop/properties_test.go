@@ -46,6 +46,7 @@ func TestPropertiesAreApaches(t *testing.T) {
 func compareProperties(want, got map[string]string) string {
 	all := maps.Clone(want)
 	maps.Copy(all, got)
+	delete(all, "SLUICE_SEQ") // the mark of a release
 	var differences []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		switch name {

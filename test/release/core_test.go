@@ -31,7 +31,7 @@ func testCoreUpgrade(t *testing.T, released *version, how shutdown) {
   transactions: {timeout: 1s, check_interval: 1s, max_checks: 127}
 `+accessConfig)
 
-	// A crash may repeat the latest delayed deliveries, so these happen in an earlier run. That run
+	// A crash of a release may repeat its latest delayed deliveries, so these happen in an earlier run. That run
 	// also leaves snapshots, to which the second adds journals.
 	c.start(released)
 	broker := connect(t, c.broker, admin)
