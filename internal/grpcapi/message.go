@@ -15,7 +15,9 @@ import (
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/timestamppb"
 
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -175,6 +177,7 @@ func fromStored(m *message.Message, topic *rmqv2.Resource) *rmqv2.Message {
 		case string(name) == message.PropertyRetryTopic:
 			origin = text(value)
 		case setSystemProperty(p, name, value), reserved(string(name)):
+		case string(name) == cargo.PropertyMark && landing.IsInputMark(value): // meaningful only to the store
 		default:
 			if result.UserProperties == nil {
 				result.UserProperties = map[string]string{}

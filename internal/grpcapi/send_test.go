@@ -168,8 +168,9 @@ func TestDelayAndRecall(t *testing.T) {
 		expectStatus(t, recall(&rmqv2.SendResultEntry{RecallHandle: "?"}), rmqv2.Code_BAD_REQUEST)
 		c.expect(grpctest.NewReceive("t", "g"))
 		time.Sleep(time.Minute)
-		if p := c.expect(grpctest.NewReceive("t", "g"), "kept")[0].SystemProperties; p.MessageType != rmqv2.MessageType_DELAY || p.DeliveryTimestamp == nil {
-			t.Errorf("received %+v", p)
+		got := c.expect(grpctest.NewReceive("t", "g"), "kept")[0]
+		if p := got.SystemProperties; p.MessageType != rmqv2.MessageType_DELAY || p.DeliveryTimestamp == nil || len(got.UserProperties) > 0 {
+			t.Errorf("received %+v with %v", p, got.UserProperties)
 		}
 		expectStatus(t, recall(kept), rmqv2.Code_BAD_REQUEST, "delivered")
 	}, "broker.store.index=true")
