@@ -134,7 +134,10 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	if err != nil {
 		return err
 	}
-	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Logger: o.Logger})
+	if err := b.openMissed(o); err != nil {
+		return err
+	}
+	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Missed: b.missed.ByGroup, Logger: o.Logger})
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,
@@ -227,7 +230,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	if o.StoreReplies {
 		replier.store = b.Put
 	}
-	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce}
+	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
 	answering := b.readParts(o, remover, b.settings)
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
 		drops: newDropReporter(o, b.topics)}
@@ -276,6 +279,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { return b.filters.Run(keeping) })
 	group.Go(func() error { return b.landed.Run(keeping) })
 	group.Go(func() error { b.edges.Run(keeping); return nil })
+	group.Go(func() error { b.missed.Run(keeping); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

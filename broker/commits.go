@@ -4,6 +4,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/dispatch"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -15,6 +16,7 @@ type commits struct {
 	offsets *offsets.Table
 	clients *clients.Table
 	history *queueHistory
+	missed  *missed.Table
 }
 
 // beyondEnd reports whether committing an offset would make a group skip messages that are not stored yet.
@@ -45,6 +47,7 @@ func (c *commits) store(conn *remoting.Conn, req *protocol.Command, epoch protoc
 	} else if g, ok := c.clients.GroupOf(conn, group); ok && pushesInCluster(g) {
 		by.Member = conn.ID() // pull consumers and tools seek by committing
 	}
+	c.missed.Subscribe(q.Topic(), group)
 	return c.offsets.CommitBy(by, q.Topic(), group, q.ID(), offset)
 }
 

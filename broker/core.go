@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/brokerstats"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/query"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -66,7 +67,7 @@ type core struct {
 	rates     *rates
 	counters  *Counters
 	traffic   *brokerstats.TrafficTable
-	missed    *missedTable
+	missed    *missed.Table // nil in a Standby
 	live      live
 	address   netip.AddrPort
 	route     string // the address that clients are told
@@ -77,7 +78,7 @@ func (c *core) init(o *Options, sp *spool.Spool) error {
 	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
 	c.routes = &readQueues{registrar: c.registrar}
 	c.rates = &rates{counters: c.counters, now: o.Now}
-	c.traffic, c.missed = new(brokerstats.TrafficTable), new(missedTable)
+	c.traffic = new(brokerstats.TrafficTable)
 	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})
 	if o.LightQueues {
 		c.light = &lightQueues{spool: sp, max: maxLightQueues}
@@ -132,7 +133,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 		advice = &advisor{spool: sp, nearEnd: memoryShare()}
 	}
 	history := &queueHistory{spool: sp, opened: sp.End(), now: o.Now}
-	commits := &commits{offsets: c.offsets, clients: c.clients, history: history}
+	commits := &commits{offsets: c.offsets, clients: c.clients, history: history, missed: c.missed}
 	return &parts{
 		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
 			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
@@ -145,7 +146,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 		readers:   &readers{store: store, address: c.advertised},
 		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
 		access:    c.access,
-		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, seed: maphash.MakeSeed()},
+		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
 		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
 		info:      &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}

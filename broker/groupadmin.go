@@ -57,6 +57,7 @@ func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.C
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
 	a.stats.ForgetGroup(h.GroupName)
+	a.remover.missed.ForgetGroup(h.GroupName)
 	if h.CleanOffset {
 		for _, topic := range a.offsets.Topics(h.GroupName) {
 			for _, name := range a.remover.popRetries(h.GroupName, topic) {

@@ -171,10 +171,13 @@ func (h *heldPull) read(ctx context.Context) {
 	records := &h.room.records
 	defer records.Release()
 	result := h.room.read(&h.pull, h.from, records)
-	if h.outdated(result.Status) {
+	outdated := h.outdated(result.Status)
+	if outdated {
 		records.Release()
 		result.Status, result.Next = spool.NoMatchedMessage, h.from
-	} else if result.Err == nil && nothingYet(result.Status, h.from) {
+	}
+	h.subscription.Pulled(h.room.conn.Context(), h.queue.ID(), h.from, result)
+	if !outdated && result.Err == nil && nothingYet(result.Status, h.from) {
 		h.from = max(result.Next, h.from)
 		if !h.over.Load() {
 			if !h.wait() {

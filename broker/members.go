@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -25,6 +26,7 @@ type membership struct {
 	topics  *topics.Table
 	seed    maphash.Seed // of sums of heartbeats
 	filters *filter.Filters
+	missed  *missed.Table
 }
 
 // heartbeat answers 34. Groups that are unknown and may not be created are
@@ -74,6 +76,9 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 	}
 	beat.ConsumerDataSet = known
 	subChange, err := m.clients.HeartbeatOf(c, clients.Client{Language: req.Language, Version: req.Version}, &beat, sum)
+	if err == nil {
+		m.subscribe(known)
+	}
 	if err = errors.Join(err, refused); err != nil {
 		return nil, err
 	}

@@ -1,83 +1,48 @@
 package broker
 
 import (
-	"cmp"
-	"maps"
-	"slices"
-	"sync"
-	"time"
-
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/missed"
+	"github.com/sluicemq/sluice/protocol"
 )
 
-var messagesMissed = health.Kind{Code: "messages-missed", Severity: health.Notice,
-	Fix: "Keep messages longer; at a sidecar, name the group in its stream's retain_for."}
+// missedFile extends the name of an older file, because released slaves accept no other new name from a master.
+const missedFile = "consumerFilter.json.missed.json"
 
-const (
-	missedFor = 24 * time.Hour // how long a miss is listed
-	maxMissed = 256            // queues that are listed
-)
-
-// missedTable lists the groups whose next messages were deleted before they pulled them. It is safe for concurrent use.
-type missedTable struct {
-	mu     sync.Mutex
-	misses map[groupQueue]miss
+func (c *core) openMissed(o *Options) (err error) {
+	c.missed, err = missed.Open(missed.Options{
+		FS: o.FS, Path: o.tablePath(missedFile), Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets,
+		Logger: o.Logger, Sidecar: o.ForwardDelayed,
+	})
+	return err
 }
 
-type groupQueue struct {
-	group, topic string
-	queue        int32
+// DismissProblems durably ends the reports of missed messages of a consumer group, or of all if subject is empty.
+func (b *Broker) DismissProblems(subject string) (dismissed int, err error) {
+	return b.missed.DismissProblems(subject)
 }
 
-type miss struct {
-	messages int64
-	to       int64 // the offset after the last of them
-	at       time.Time
+// subscribe records the subscriptions of a heartbeat.
+func (m *membership) subscribe(consumers []protocol.ConsumerData) {
+	for _, c := range consumers {
+		for _, s := range c.SubscriptionDataSet {
+			m.missed.Subscribe(s.Topic, c.GroupName).Declare(c.MessageModel == protocol.Broadcasting, s.ExpressionType, s.SubString)
+		}
+	}
 }
 
-// add notes that a group has missed the offsets [from, to). A repeated pull counts once.
-func (t *missedTable) add(q groupQueue, from, to int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.expireLocked()
-	m, listed := t.misses[q]
-	if !listed && len(t.misses) >= maxMissed || to == m.to {
-		return
+// subscribe records the subscription of the current pull, and returns it.
+func (s *pullStream) subscribe(topic, group string) *missed.Subscription {
+	h, sub := &s.header, s.missed.Subscribe(topic, group)
+	kind, expression := h.ExpressionType, h.Subscription
+	if members, ok := s.clients.GroupBytes(h.ConsumerGroup); ok {
+		sub.SetBroadcast(members.MessageModel == protocol.Broadcasting)
+		if members.MessageModel == protocol.Broadcasting {
+			return nil
+		}
+		if declared, ok := members.SubscriptionBytes(h.Topic); ok && h.SysFlag&protocol.PullSubscription == 0 {
+			kind, expression = []byte(declared.ExpressionType), []byte(declared.SubString)
+		}
 	}
-	if to > m.to {
-		from = max(from, m.to)
-	}
-	if t.misses == nil {
-		t.misses = map[groupQueue]miss{}
-	}
-	t.misses[q] = miss{m.messages + to - from, to, time.Now()}
-}
-
-func (t *missedTable) expireLocked() {
-	maps.DeleteFunc(t.misses, func(_ groupQueue, m miss) bool { return time.Since(m.at) > missedFor })
-}
-
-// Problems returns one problem for each group and topic.
-func (t *missedTable) Problems() []health.Problem {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.expireLocked()
-	sums := map[groupQueue]int64{}
-	for q, m := range t.misses {
-		sums[groupQueue{group: q.group, topic: q.topic}] += m.messages
-	}
-	var found health.List
-	for q, n := range sums {
-		found.Addf(messagesMissed, q.group, "group %s has missed %d messages of %s, which were deleted before it read them", q.group, n, q.topic)
-	}
-	slices.SortFunc(found, func(a, b health.Problem) int { return cmp.Compare(a.Cause, b.Cause) })
-	return found
-}
-
-// noteMissed records a pull from the group's offset that is before the queue's first message.
-func (p *puller) noteMissed(q *pull, first int64) {
-	at := groupQueue{q.group.Name, q.queue.Topic(), q.queue.ID()}
-	if committed, ok := p.offsets.Query(at.topic, at.group, at.queue); ok && committed <= q.offset && q.offset < first {
-		p.missed.add(at, q.offset, first)
-	}
+	sub.Reading(kind, expression)
+	return sub
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -47,7 +48,7 @@ type puller struct {
 	held     atomic.Int64  // pulls that wait
 	history  *queueHistory
 	commits  *commits
-	missed   *missedTable
+	missed   *missed.Table
 	brokers  *readQueues
 }
 
@@ -87,9 +88,10 @@ type pull struct {
 	opaque int32
 	next   int64 // id of the broker to read from next
 
-	epoch      protocol.Opt[queueepoch.Epoch] // the request's, until it becomes the response's
-	unconsumed int64                          // see unconsumedOf
-	logical    *logicalPull                   // nil unless the topic is static; queue is then nil for another broker's item
+	subscription *missed.Subscription
+	epoch        protocol.Opt[queueepoch.Epoch] // the request's, until it becomes the response's
+	unconsumed   int64                          // see unconsumedOf
+	logical      *logicalPull                   // nil unless the topic is static; queue is then nil for another broker's item
 }
 
 // Flush has nothing to do: pulls are answered one by one.
@@ -117,6 +119,7 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	began := time.Now()
 	result := s.read(&p, p.offset, &s.records)
 	s.counters.reads.add(time.Since(began), 1)
+	p.subscription.Pulled(s.room.conn.Context(), p.queue.ID(), p.offset, result)
 	if p.hold > 0 && result.Err == nil && nothingYet(result.Status, p.offset) && !s.renewsEpoch(&p, asked.Value) {
 		s.records.Release()
 		if busy := s.room.hold(&p, max(result.Next, p.offset)); busy != nil {
@@ -230,6 +233,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 func (s *pullStream) attach(p *pull, req *protocol.Command, topic string) (err error) {
 	h := &s.header
 	p.queue, p.counts = s.spool.Queue(topic, h.QueueID), s.countsOf(topic, p.group.Name)
+	p.subscription = s.subscribe(topic, p.group.Name)
 	p.unconsumed = s.unconsumedOf(h, p.peer)
 	if p.logical == nil { // an epoch describes one physical queue
 		if p.epoch, err = queueepoch.Of(req); err != nil {
@@ -317,8 +321,6 @@ func (p *puller) appendResult(dst []byte, q *pull, records *spool.Records, resul
 	}
 	if code != protocol.PullOffsetMoved {
 		p.advanceEpoch(q, result.Next, records)
-	} else {
-		p.noteMissed(q, result.Min)
 	}
 	if code == protocol.Success {
 		f := beginPullAnswer(dst, q, int32(code), "FOUND", result)

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -24,6 +25,7 @@ type remover struct {
 	stats   *stats.Table
 	spool   *spool.Spool
 	produce *producePath
+	missed  *missed.Table
 }
 
 // remove deletes a topic, and finishes a deletion that failed or was cut short. The table
@@ -37,6 +39,7 @@ func (r *remover) remove(ctx context.Context, topic string) error {
 	if _, err := r.topics.Delete(topic); err != nil {
 		return err
 	}
+	r.missed.ForgetTopic(topic)
 	if err := r.groups.ForgetTopic(topic); err != nil {
 		return err
 	}

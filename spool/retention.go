@@ -10,6 +10,10 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
+func init() {
+	deletion.QueuesOf = func(s deletion.Spool) deletion.Queues { return &s.(*Spool).queues.Deletions }
+}
+
 // Retention is the part of Options that can change while the spool runs.
 type Retention struct {
 	MaxAge  time.Duration // see Options.MaxAge

@@ -38,9 +38,10 @@ func (s *stream) delivered(h *protocol.AckMessageRequest) (handle protocol.PopHa
 			h.QueueID, h.Topic, topic.ReadQueueNums)
 	}
 	queue := s.Spool.Queue(topic.Name, h.QueueID)
-	if first := queue.Min(); h.Offset < first || h.Offset >= dispatch.Clamp(queue, h.Offset+1) {
+	// A message that was deleted in flight can still be acknowledged, or it would be reported as missed.
+	if h.Offset < 0 || h.Offset >= dispatch.Clamp(queue, h.Offset+1) {
 		return handle, p, protocol.Errorf(protocol.NoMessage, "offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
-			h.Topic, h.QueueID, h.Offset, first, queue.Max())
+			h.Topic, h.QueueID, h.Offset, queue.Min(), queue.Max())
 	}
 	handle, err = protocol.ParsePopHandle(h.ExtraInfo)
 	return handle, place{topic.Name, group.Name, h.QueueID}, err

@@ -182,6 +182,9 @@ func (s *stream) read(req *protocol.Command) error {
 	if err != nil {
 		return err
 	}
+	subscription := s.Missed.Subscribe(sub.topic, sub.group)
+	subscription.SetBroadcast(false)
+	subscription.Reading(h.ExpressionType, h.Expression)
 	s.want = want{
 		subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: int(h.MaxMsgNums), invisible: h.InvisibleTime,
 		fromLast: h.InitMode == protocol.PopFromLast, ordered: h.Order, attempt: h.AttemptID, filter: filter, permit: s.permit(req, sub),

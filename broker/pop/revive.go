@@ -33,7 +33,7 @@ const (
 //	stored in the retry topic    both: the group may get them twice
 //	popInFlight.json saved       the retry topic alone
 func (s *Service) revive(ctx context.Context) error {
-	b := &revival{Service: s}
+	b := &revival{Service: s, gone: map[*check]int64{}}
 	return each(ctx, s.inflight.sooner, s.inflight.pause, func() {
 		for s.awaitResume(ctx) {
 			due := s.inflight.due(reviveMessages)
@@ -57,8 +57,9 @@ type revival struct {
 	*Service
 	checks   []*check
 	messages []message.Message
-	groups   []string // that gets each message again
-	text     []byte   // of the records, which the messages alias
+	groups   []string         // that gets each message again
+	gone     map[*check]int64 // the number of messages that retention has deleted
+	text     []byte           // of the records, which the messages alias
 	records  spool.Records
 }
 
@@ -82,6 +83,9 @@ func (b *revival) flush(ctx context.Context) {
 		b.announce(&b.messages[i], b.groups[i])
 	}
 	err := b.Release(ctx, b.messages)
+	if err == nil {
+		b.noteMissed()
+	}
 	checks := b.checks
 	b.reset()
 	if err == nil {
@@ -104,7 +108,20 @@ func (b *revival) flush(ctx context.Context) {
 	}
 }
 
+// noteMissed subscribes groups to the retries that have been stored, and reports the messages that were gone.
+func (b *revival) noteMissed() {
+	for i := range b.messages {
+		if topic := b.messages[i].Topic; strings.HasPrefix(topic, message.RetryPrefix) {
+			b.Missed.Subscribe(topic, b.groups[i])
+		}
+	}
+	for c, n := range b.gone {
+		b.Missed.Subscribe(c.lane.topic, c.lane.group).AddUnacknowledged(n)
+	}
+}
+
 func (b *revival) reset() {
+	clear(b.gone)
 	clear(b.messages)
 	b.checks, b.messages, b.groups, b.text = nil, b.messages[:0], b.groups[:0], nil
 }
@@ -132,6 +149,7 @@ func (b *revival) add(ctx context.Context, c *check) {
 	before := len(b.messages)
 	if err := b.read(c); err != nil {
 		b.messages, b.groups = b.messages[:before], b.groups[:before]
+		delete(b.gone, c)
 		b.postpone(ctx, c, err)
 		return
 	}
@@ -168,6 +186,9 @@ func (b *revival) readRun(c *check, from int64, count int, retries int32) error 
 	queue := b.Spool.Queue(c.lane.topic, c.lane.queue)
 	for end := from + int64(count); from < end; {
 		r := b.Spool.Read(queue, from, spool.Limit{Messages: int(end - from)}, nil, &b.records)
+		if r.Status == spool.OffsetTooSmall || r.Status == spool.MessageWasRemoving {
+			b.gone[c] += min(r.Next, end) - from
+		}
 		begin := len(b.text)
 		b.text = b.records.AppendTo(b.text)
 		err := errors.Join(r.Err, b.records.Err())

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -42,6 +43,8 @@ type Options struct {
 	Visible func(spool.Filter) spool.Filter
 	// Access (may be nil) decides which messages each consumer gets.
 	Access *access.Control
+	// Missed (may be nil) is told what each group subscribes to.
+	Missed *missed.Table
 	// AtHand tells whether a queue's first message is near the log's end.
 	AtHand func(*spool.Queue) bool
 	// Popped (may be nil) counts what was given out.

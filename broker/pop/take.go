@@ -100,6 +100,7 @@ func (t *taker) take(w *want) {
 func (t *taker) takeRetries() {
 	for _, name := range t.want.retries {
 		if topic, ok := t.Topics.Get(name); ok && topic.Name != t.want.topic {
+			t.Missed.Subscribe(topic.Name, t.want.group).Reading(nil, nil)
 			for queue := range topic.ReadQueueNums {
 				t.takeFrom(topic.Name, queue)
 			}

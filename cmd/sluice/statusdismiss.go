@@ -17,8 +17,9 @@ func newStatusDismiss(s streams) *cobra.Command {
 		Use:   "dismiss [SUBJECT]",
 		Short: "Accept the losses that the status reports",
 		Long: `Accept reported losses, so that 'sluice status --check' passes again: lost state files, damaged ranges of a store,
-and messages that an upstream may have lost. This repairs nothing. Other problems end when their cause does.
-SUBJECT selects one file or upstream, as 'sluice status --json' names it under "health"; the default is all.`,
+messages that were deleted unread, and messages that an upstream may have lost. This repairs nothing. Other problems
+end when their cause does. SUBJECT selects one file, consumer group or upstream, as 'sluice status --json' names it
+under "health"; the default is all.`,
 		Example: "  sluice status dismiss\n  sluice status dismiss core",
 		Args:    cobra.MaximumNArgs(1),
 	}

@@ -1,4 +1,5 @@
-// Package deletion has the rules by which the replicas of a store agree on its limits.
+// Package deletion has the rules by which the replicas of a store agree on its limits, and lets a
+// Watcher see what they delete.
 //
 // Replicas exchange limits, not decisions, so a master can apply them inside an append without waiting
 // for a peer. A limit counts only as far as a majority shares it. In a pair that takes both members, so

@@ -45,6 +45,8 @@ type Edge struct {
 	RejectedUser string        `json:"rejected_user,omitempty"`
 	Revoked      bool          `json:"revoked,omitempty"`
 	CloneAge     time.Duration `json:"clone_age_ns,omitempty"` // since a clone of it was refused; 0 if none was
+	// MissedCommands counts the messages that the broker has deleted before a downlink fetched them, until that is dismissed.
+	MissedCommands int64 `json:"missed_commands,omitempty"`
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
@@ -113,6 +115,7 @@ func (e *Edge) merge(other Edge) {
 	}
 	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
+	e.MissedCommands += other.MissedCommands
 	if other.State == Online || e.State == Quiet {
 		e.State = other.State
 	}

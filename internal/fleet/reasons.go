@@ -16,6 +16,7 @@ var levels = []Level{Failing, Warning, Notice}
 // The codes of the problems that the broker finds. All others are an edge's own, from docs/troubleshooting.md.
 const (
 	codeNewLoss      = "new-loss"
+	codeMissed       = "commands-deleted"
 	codeQuiet        = "quiet"
 	codeIDConflict   = "id-conflict"
 	codeRevoked      = "revoked"
@@ -35,6 +36,7 @@ const (
 // order of this list is that of the edges. A code that it lacks is shown as it is, after the others.
 var reasons = []Problem{
 	{codeNewLoss, Failing, "Lost messages", "Run 'sluice gaps' and 'sluice status' on the edge to see which and why."},
+	{codeMissed, Failing, "Commands were deleted before it fetched them", "Send them again if they are needed, then run 'sluice status dismiss' at the core."},
 	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss' there."},
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},

@@ -36,12 +36,13 @@ type Enrollments interface {
 	CloneRefused(edge string) time.Time
 }
 
-// Options configure a Table. All but MaxEdges and Enrollments are required.
+// Options configure a Table. All but MaxEdges, Enrollments and Missed are required.
 type Options struct {
 	FS          segment.FS
 	Path        string // of the state file
 	MaxEdges    int    // default MaxEdges
 	Enrollments Enrollments
+	Missed      func() map[string]int64 // the messages that were deleted unread, by consumer group
 	Logger      *slog.Logger
 }
 
@@ -190,6 +191,9 @@ func (t *Table) List() []Edge {
 		t.addEnrollment(&edges[i])
 	}
 	slices.SortFunc(edges, byID)
+	if t.o.Missed != nil {
+		addMissed(edges, t.o.Missed())
+	}
 	return edges
 }
 

@@ -105,6 +105,9 @@ func (e *Edge) observed() (found []Problem) {
 		}
 		found = append(found, loss)
 	}
+	if e.MissedCommands > 0 {
+		found = append(found, reasonFor(codeMissed).with(": %d", e.MissedCommands))
+	}
 	if e.Revoked {
 		found = append(found, reasonFor(codeRevoked))
 	} else if e.State == Quiet {

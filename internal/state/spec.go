@@ -79,6 +79,7 @@ var specs = []Spec{
 	{Name: "transaction/table", Class: Replicated},
 
 	{Name: "config/access.json", Class: Replicated, Policy: Discard, Private: true, Effect: "that start dropped all users and rules except access.admin and access.inner, and renamed their files to access.json*.damaged-TIME", Fix: "Create them again, or stop the process and copy a version that you trust to access.json"},
+	{Name: "config/consumerFilter.json.missed.json", Class: Replicated, Policy: Report, Effect: "reports of missed messages may be missing or repeated", Fix: "Search the log for them"},
 	{Name: "config/consumerFilter.json", Class: Replicated},
 	{Name: "config/consumerOffset.json", Class: Replicated, Policy: Report, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},
 	{Name: "config/lmqConsumerOffset.json", Class: Replicated, Policy: Report, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},

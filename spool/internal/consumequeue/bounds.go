@@ -25,6 +25,7 @@ func (s *Store) RaiseMins(logOffset int64, releasing func(q *Queue, below int64)
 			to = min(to, max(floor, was))
 		}
 		if err == nil && to != was {
+			s.Deletions.Announce(q, to)
 			if releasing != nil {
 				releasing(q, to)
 			}

@@ -85,13 +85,14 @@ func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *c
 
 // A reader is one Read in progress.
 type reader struct {
-	store    *Store
-	queue    *Queue
-	limit    Limit
-	filter   Filter
-	at       int64
-	status   ReadStatus
-	filtered int // bytes of records that did not match
+	store     *Store
+	queue     *Queue
+	limit     Limit
+	filter    Filter
+	at        int64
+	status    ReadStatus
+	filtered  int   // bytes of records that did not match
+	announced int64 // the deletion of the messages before this offset is known to the watcher
 }
 
 // read examines the entries from r.at up to end.
@@ -168,6 +169,9 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 	err := r.store.intactRecord(r.queue, r.at, e, into, &v)
 	if err != nil {
 		err = r.recoverRecord(e, err, into, &v)
+	}
+	if err != nil && r.at >= r.announced && e.LogOffset < r.store.log.Begin() {
+		r.announced = r.store.Deletions.announceFrom(r.queue, r.at)
 	}
 	if err == nil && r.filter != nil {
 		err = match(r.filter, &v)

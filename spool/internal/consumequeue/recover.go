@@ -24,7 +24,7 @@ func Open(dir *storedir.Dir, log *commitlog.Log, st checkpoint.State, last store
 		dispatcher: dispatcher{started: make(map[*Queue]bool)},
 		tombstones: tombstones.New(dir.StateFS(), dir.Root),
 	}
-	s.Barrier.store = s
+	s.Barrier.store, s.Deletions.store = s, s
 	s.cursors = CursorSet{store: s, moved: wake.NewSignal(), hurry: wake.NewSignal()}
 	recovered, err := s.recover(st, last)
 	if err != nil {

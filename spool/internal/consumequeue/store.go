@@ -48,7 +48,8 @@ type Options struct {
 
 // A Store is the consume queues of one log. Its methods may be called concurrently.
 type Store struct {
-	Barrier Barrier
+	Barrier   Barrier
+	Deletions Deletions
 
 	o      Options
 	dir    *storedir.Dir

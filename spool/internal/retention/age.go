@@ -115,6 +115,7 @@ func (m *Manager) hideExpiredByTopic() {
 		if floor, ok := floors[q]; ok {
 			to = min(to, floor)
 		}
+		m.queues.Deletions.Announce(q, to)
 		q.Hide(to)
 	}
 }
