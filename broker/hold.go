@@ -31,6 +31,8 @@ type heldPull struct {
 	timer *time.Timer
 	over  atomic.Bool // its time is, or its connection
 	next  *heldPull   // in the list of those that are ready
+
+	limited bool // limitSkipping has set its time
 }
 
 // A waitingRoom has the held pulls of one connection. One goroutine serves all that are
@@ -102,7 +104,8 @@ func (r *waitingRoom) close() {
 // wait gives the pull away until there is something to read. It reports false when there
 // is, or its wait is over.
 func (h *heldPull) wait() bool {
-	at := h.from
+	h.limitSkipping()
+	at, skipping := h.from, h.skipping()
 	if h.room.history.mayReach(h.queue, at) {
 		at = min(at, dispatch.End(h.queue)) // a watch waits only at the queue's end
 	}
@@ -110,8 +113,27 @@ func (h *heldPull) wait() bool {
 		return false
 	}
 	// It may have been over, or the group moved, just before the pull began to wait.
-	over := h.over.Load() || h.room.offsets.ResetWaits(h.queue.Topic(), h.group.Name, h.queue.ID())
+	over := h.over.Load() || skipping && h.offset < h.queue.Min() || h.room.offsets.ResetWaits(h.queue.Topic(), h.group.Name, h.queue.ID())
 	return !over || !h.queue.Unwatch(&h.watch)
+}
+
+// skipping reports whether a very long poll, such as a downlink's, has passed messages that do not match.
+func (h *heldPull) skipping() bool { return h.pull.hold > checkedFor && h.from > h.offset }
+
+// limitSkipping ends such a poll in time. Only the response moves the client's position, and a client that reconnects
+// with a position among deleted messages must assume a gap. The limit is a quarter of the time that the queue reaches
+// back, so it costs no traffic where messages are kept for days. A deletion of the skipped messages ends the poll at once.
+func (h *heldPull) limitSkipping() {
+	if !h.skipping() {
+		return
+	}
+	if h.offset < h.queue.Min() {
+		h.over.Store(true)
+	} else if !h.limited {
+		kept := h.room.history.now().Sub(time.UnixMilli(h.room.spool.EarliestStoreTime(h.queue)))
+		h.timer.Reset(min(max(kept/4, time.Second), h.pull.hold) - time.Since(h.since))
+	}
+	h.limited = true
 }
 
 // expire ends the wait. A pull that does not wait now notices when it would again.
@@ -187,7 +209,7 @@ func (h *heldPull) read(ctx context.Context) {
 		}
 		result.Min, result.Max, result.Next = h.queue.Min(), dispatch.End(h.queue), h.from
 		result.Status = spool.OffsetOverflowOne
-		if h.from > h.offset {
+		if h.from > h.offset && !h.limited { // a downlink takes an early NoMatchedMessage for a change of the route
 			result.Status = spool.NoMatchedMessage
 		}
 	}

@@ -6,15 +6,21 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/spool"
 )
 
 func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
+	s.checkpoints, err = checkpoints.Open(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, checkpoints.Path), o.Logger), s.streams)
+	if err != nil {
+		return err
+	}
 	s.downlinks, err = downlink.New(downlink.Options{
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
-		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage,
+		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
 			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)

@@ -17,8 +17,8 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -75,21 +75,27 @@ func (q *commandQueue) reset(offset int64) {
 	}
 }
 
-// noKeepAlives rejects the request by which a sidecar recognizes Sluice.
-type noKeepAlives struct{}
+// noEpochs makes a broker ignore epochs, as release 72ff334 does.
+type noEpochs struct{}
 
-func (noKeepAlives) Admit(req *protocol.Command) *protocol.Error {
+func (noEpochs) Admit(req *protocol.Command) *protocol.Error {
+	req.Fields = slices.DeleteFunc(req.Fields, func(f protocol.Field) bool { return string(f.Key) == queueepoch.Field })
+	return nil
+}
+
+// likeApache also rejects the request by which a sidecar recognizes Sluice.
+type likeApache struct{}
+
+func (likeApache) Admit(req *protocol.Command) *protocol.Error {
 	if _, ok := req.Fields.Get(protocol.FieldKeepAlive); ok {
 		return protocol.Errorf(protocol.RequestCodeNotSupported, "not Sluice")
 	}
-	return nil
+	return noEpochs{}.Admit(req)
 }
 
 func (q *commandQueue) commitElsewhere(offset int64) {
 	q.commit(offset)
-	q.stop()
-	q.guard = func(*remoting.Conn) remoting.Guard { return noKeepAlives{} }
-	q.start()
+	q.guardWith(likeApache{})
 }
 
 func (q *commandQueue) resetAndRestart(offset int64) {
@@ -145,6 +151,7 @@ func TestDownlinkReadsAReleasedPositionFile(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q, dir := newCommandQueue(t), t.TempDir()
 		q.send("old", "new")
+		time.Sleep(time.Second) // the name server learns of the new topic
 		old := sure(newClient(t, q.namesrv).Pull(deadline(t), client.PullRequest{Queue: q.queue, Group: "edge", Max: 1})).Messages[0]
 		data := binary.BigEndian.AppendUint64(make([]byte, 8), uint64(old.StoreTimestamp*1e6))
 		name := sha256.Sum256(fmt.Appendf(nil, `"core" "edge" "commands" "%s/%d"`, q.queue.BrokerName, q.queue.QueueID))

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -65,6 +66,11 @@ func (q *commandQueue) backup() string {
 }
 
 func TestDownlinkResumesAfterItsLastMessageWhenTheBrokerLosesData(t *testing.T) {
+	t.Run("Sluice", func(t *testing.T) { testBrokerLosesData(t, nil) })
+	t.Run("Apache", func(t *testing.T) { testBrokerLosesData(t, likeApache{}) })
+}
+
+func testBrokerLosesData(t *testing.T, guard remoting.Guard) {
 	for name, c := range map[string]struct {
 		kept, added int   // of 60 messages that came down; stored after the loss
 		committed   int64 // the group's offset after the loss
@@ -79,6 +85,7 @@ func TestDownlinkResumesAfterItsLastMessageWhenTheBrokerLosesData(t *testing.T) 
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				q, dir, old, added := newCommandQueue(t), t.TempDir(), numbered("old", 60), numbered("new", c.added)
+				q.guardWith(guard)
 				q.send(old[:c.kept]...)
 				backup := q.backup()
 				q.send(old[c.kept:]...)
@@ -95,6 +102,11 @@ func TestDownlinkResumesAfterItsLastMessageWhenTheBrokerLosesData(t *testing.T) 
 				await(t, "the downlink", func() bool { return s.downlink().State == downlink.Online })
 				q.send("last")
 				s.wantCommands(slices.Concat(old, added, []string{"last"})...)
+				if c.kept < len(old) {
+					s.wantGap("the upstream has lost")
+				} else {
+					s.wantGap("")
+				}
 			})
 		})
 	}
@@ -124,6 +136,7 @@ func restrictedHub(t *testing.T, options server.Options, stream jetstream.Stream
 	stream.Name, stream.Subjects = "S", []string{"sluice.>"}
 	sure(js.CreateStream(deadline(t), stream))
 	return commander{
+		server: hub, reconnect: func() { js = sure(jetstream.New(hub.Connect())) },
 		js: js, sub: downlink.Subscription{Upstream: "core", Stream: "S", From: "sluice.commands", To: "commands", Group: "edge"},
 		sender: func() upstream.Sender {
 			return sure(upstream.NewNATS(upstream.NATSOptions{URL: hub.URL(), Network: network, User: "edge", Password: "e"}))

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -29,6 +30,10 @@ type commander struct {
 	held         func() int
 
 	js jetstream.JetStream // of NATS only
+
+	// Of a restrictedHub only:
+	server    *natstest.Server
+	reconnect func() // lets publish work after a restart
 }
 
 func sure[T any](value T, err error) T {
@@ -159,11 +164,18 @@ func TestDownlinkAcknowledgesOnlyWhatIsFlushed(t *testing.T) {
 	withCommanders(t, func(t *testing.T, c commander) {
 		c.publish("one", "")
 		var flushes atomic.Int64
+		var stored atomic.Bool
 		c.sub.Sender, c.sub.MinBackoff, c.sub.MaxBackoff = c.sender(), time.Millisecond, time.Millisecond
 		set := sure(downlink.New(downlink.Options{
 			Settings: downlink.Settings{"d": c.sub}, Edge: "e",
-			Put:   func(context.Context, string, []ingest.Message) error { return nil },
-			Flush: func(context.Context) error { flushes.Add(1); return errors.New("no disk") },
+			Put: func(context.Context, string, []ingest.Message) error { stored.Store(true); return nil },
+			Flush: func(context.Context) error {
+				if !stored.Load() {
+					return nil
+				}
+				flushes.Add(1)
+				return errors.New("no disk")
+			},
 		}))
 		stop := running(t, set.Run)
 		await(t, "a flush", func() bool { return flushes.Load() > 0 })
@@ -217,7 +229,7 @@ func testSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 	}
 	durable := sure(c.js.CreateConsumer(deadline(t), "S", jetstream.ConsumerConfig{Durable: "edge", AckWait: 200 * time.Millisecond}))
 	sure(durable.Next()) // delivered, and lost on the way
-	up, flushes := &brittle{NATS: c.sender().(*upstream.NATS)}, 0
+	up, flushes, flushed := &brittle{NATS: c.sender().(*upstream.NATS)}, 0, 0
 	var got []string
 	c.sub.Sender, c.sub.MinBackoff, c.sub.MaxBackoff = up, time.Millisecond, time.Millisecond
 	stop := running(t, sure(downlink.New(downlink.Options{
@@ -229,7 +241,8 @@ func testSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 			return nil
 		},
 		Flush: func(context.Context) error {
-			if flushes++; flushes <= 2 { // stored, and the acknowledgements are lost
+			if len(got) > flushed && flushes < 2 { // stored, and the acknowledgements are lost
+				flushes, flushed = flushes+1, len(got)
 				up.conn.Load().Close()
 			}
 			return nil

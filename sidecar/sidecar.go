@@ -23,6 +23,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -108,6 +109,8 @@ type Sidecar struct {
 	downlinks *downlink.Set
 	monitor   *status.Monitor
 	log       *slog.Logger
+
+	checkpoints *checkpoints.Store // of the downlinks
 
 	unregister func() // removes the parts from Options.Health
 

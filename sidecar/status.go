@@ -22,7 +22,7 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 		Downlinks:   s.downlinks.Status,
 		Health:      o.Health.Roles(health.Process, healthRole),
 	}
-	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.edge.Clones())
+	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.edge.Clones())
 	if o.Replication != nil {
 		from.Replication = o.Replication.Status
 	}

@@ -33,6 +33,7 @@ type cluster struct {
 	namesrv string
 	address netip.AddrPort
 	broker  *broker.Broker
+	spool   *spool.Spool
 	stop    func()
 	skew    time.Duration                       // of the broker's wall clock, from its next start
 	guard   func(*remoting.Conn) remoting.Guard // likewise; may be nil
@@ -67,7 +68,7 @@ func (c *cluster) start() {
 		_ = sp.Close()
 		c.t.Fatal(err)
 	}
-	c.broker, c.address = b, b.Addr()
+	c.broker, c.spool, c.address = b, sp, b.Addr()
 	stopStore := running(c.t, sp.Run)
 	stopBroker := running(c.t, b.Run)
 	c.stop = sync.OnceFunc(func() { stopBroker(); stopStore() })

@@ -110,7 +110,10 @@ var neighbours = map[string][]string{
 	"sidecar/syslog":            {"sidecar/ingest"},
 	"sidecar/internal/keyorder": {"sidecar/streams"},
 	"sidecar/tail":              {"sidecar/ingest"},
-	"sidecar/downlink":          {"sidecar/ingest"},
+	"sidecar/downlink":          {"sidecar/ingest", "sidecar/internal/checkpoints"},
+
+	"sidecar/internal/checkpoints": {"sidecar/ingest"},
+
 	// Support for tests of the engines, used by no product code.
 	"client/clienttest":         {"client", "remoting"},
 	"sidecar/ingest/ingesttest": {"sidecar/ingest"},

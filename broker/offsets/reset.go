@@ -56,6 +56,7 @@ func (t *Table) Redirect(topic, group string, queue int32, from int64) (to int64
 		return to, true
 	}
 	t.reach(s, p, queue)
+	t.SaveSoon() // or a crash would repeat the reset
 	return to, false
 }
 

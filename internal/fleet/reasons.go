@@ -39,6 +39,7 @@ var reasons = []Problem{
 	{codeMissed, Failing, "Commands were deleted before it fetched them", "Send them again if they are needed, then run 'sluice status dismiss' at the core."},
 	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss' there."},
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
+	{"downlink-gap", Failing, "May have missed commands", "'sluice status' on the edge says why. Send again what it still needs, then run 'sluice status dismiss' there."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
 	{"disk-hung", Failing, "Is stuck: its disk hangs", checkDisk},
 	{"part-stuck", Failing, "Is stuck", checkDisk},

@@ -11,6 +11,7 @@ package queueepoch
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -45,8 +46,19 @@ func After(m *message.Message) Epoch {
 	return Epoch{End: m.QueueOffset + 1, LogOffset: m.PhysicalOffset, Stored: m.StoreTimestamp}
 }
 
+// unknownLogOffset is the LogOffset of an epoch that names its message by the store time alone.
+const unknownLogOffset = math.MaxInt64
+
+// AfterStored is After for a message whose log offset is not known. Release f62e4ff takes its time for an upper bound.
+func AfterStored(offset, stored int64) Epoch {
+	return Epoch{End: offset + 1, LogOffset: unknownLogOffset, Stored: stored, Expired: true}
+}
+
 // Identifies reports whether the message at offset End-1 is the one that e names.
 func (e Epoch) Identifies(logOffset, stored int64) bool {
+	if e.LogOffset == unknownLogOffset {
+		return stored == e.Stored
+	}
 	if e.Expired {
 		return logOffset <= e.LogOffset && stored <= e.Stored
 	}

@@ -106,6 +106,7 @@ var specs = []Spec{
 	{Name: "dead-letters/ledger.json", Class: Replicated, Policy: Report, Effect: "replayed dead letters may arrive twice", Fix: duplicates},
 	{Name: "dead-letters/*", Class: Replicated, Policy: Report, Effect: "the messages in them are lost", Fix: "Send them again if their producers still have them"},
 	{Name: "lanes/upstreams.json", Class: Replicated, Policy: Report, Effect: "the backlog of a renamed upstream may not be transferred", Fix: "Check 'sluice upstream list'"},
+	{Name: "lanes/downlinks.json", Class: Replicated, Policy: Report, Effect: "downlinks may skip or repeat messages, and their gaps may not be listed", Fix: "Check 'sluice gaps' and the latest commands"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/*", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 

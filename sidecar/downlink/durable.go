@@ -70,6 +70,9 @@ func (c *consumer) createDurable(ctx context.Context, js jetstream.JetStream) (j
 			config.MaxAckPending /= 2 // reading the stream's, account's and server's limits would need more rights
 		case rejected && rejection.ErrorCode == codeWorkQueueNeedsDeliverAll && config.OptStartTime != nil:
 			config.DeliverPolicy, config.OptStartTime = jetstream.DeliverAllPolicy, nil // it keeps no acknowledged message
+		case err == nil && c.at.Consumer != 0: // the position stays in force
+			c.at.Consumer = durable.CachedInfo().Created.UnixNano()
+			return durable, nil
 		default:
 			return durable, err
 		}
@@ -79,16 +82,10 @@ func (c *consumer) createDurable(ctx context.Context, js jetstream.JetStream) (j
 // updateDurable sets the filter and removes the settings that can lose data. If the user may not
 // update the consumer, it returns nats.ErrPermissionViolation and the session continues.
 func (c *consumer) updateDurable(ctx context.Context, js jetstream.JetStream, config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	c.endUpdate.Store(&cancel)
-	defer c.endUpdate.Store(nil)
 	config.FilterSubject, config.FilterSubjects, config.MaxDeliver, config.HeadersOnly = c.From, nil, -1, false
-	durable, err := js.CreateOrUpdateConsumer(ctx, c.Stream, config)
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	return durable, err
+	return deniable(ctx, c, c.Stream+"."+c.Group, func(ctx context.Context) (jetstream.Consumer, error) {
+		return js.CreateOrUpdateConsumer(ctx, c.Stream, config)
+	})
 }
 
 func filtersOf(config jetstream.ConsumerConfig) []string {

@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -44,12 +44,15 @@ type consumer struct {
 
 	// landed has the store times, by sequence, of the last batch: its acknowledgements may be lost.
 	landed map[uint64]time.Time
-	cursor landing.ID // zero before the first connection
-	last   position   // of the last message that was stored or skipped
+	source string                 // names the stream; "" before the first connection
+	at     checkpoints.Checkpoint // after the highest sequence that was stored or skipped
+	last   position               // of the last message that was stored or skipped
 	// recovered is the position that the log had at the start, until the first batch is stored.
 	recovered position
 
-	endUpdate atomic.Pointer[context.CancelCauseFunc] // nil unless the consumer is being updated
+	unfiltered jetstream.Stream // the session's stream if all its messages are for this downlink, else nil
+
+	call atomic.Pointer[deniableCall] // nil unless one is in flight
 }
 
 // A delivery is a message that is not acknowledged yet.
@@ -68,13 +71,19 @@ func (c *consumer) session(ctx context.Context) error {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer release()
-	if c.cursor == (landing.ID{}) {
-		source := fmt.Sprint(conn.Opts.Servers, c.apiPrefix(), c.Stream) // another server can have a stream of the same name
-		c.cursor, c.last = c.cursorOf(source), c.loadPosition(source)
-		c.recovered = c.loggedPosition(c.cursor)
+	if c.source == "" {
+		c.load(fmt.Sprint(conn.Opts.Servers, c.apiPrefix(), c.Stream)) // another server can have a stream of the same name
 	}
 	err = c.consume(ctx, conn)
 	return fmt.Errorf("consumer %s of stream %s: %w", c.Group, c.Stream, cmp.Or(context.Cause(ctx), err))
+}
+
+// load reads the position from the store.
+func (c *consumer) load(source string) {
+	c.source, c.last, c.recovered = source, c.loadPosition(source), c.loggedPosition(c.cursorOf(source))
+	if at, subscribed := c.storedCheckpoint(source); subscribed {
+		c.at = checkpoints.Checkpoint{Next: at.Next, Consumer: at.Consumer}
+	}
 }
 
 // A connectionSharer lends its own connection while it runs, and otherwise returns nil.
@@ -97,19 +106,41 @@ func (c *consumer) connect(ctx context.Context, onError func(error)) (conn *nats
 	return conn, conn.Close, nil
 }
 
-// handleError ends the session, or only an update of the consumer, after an asynchronous error. The server reports
+// handleError ends the session, or only a deniable call, after an asynchronous error. The server reports
 // a denied request only this way, and names only its subject.
 func (c *consumer) handleError(err error, endSession context.CancelCauseFunc) {
-	text, name := err.Error(), "."+c.Stream+"."+c.Group
-	switch endUpdate := c.endUpdate.Load(); {
+	text := err.Error()
+	names := func(tokens string) bool {
+		return strings.Contains(text, "."+tokens+".") || strings.Contains(text, "."+tokens+`"`)
+	}
+	switch call := c.call.Load(); {
 	case !errors.Is(err, nats.ErrPermissionViolation) || !strings.Contains(text, "Publish to "):
 		endSession(err)
-	case !strings.Contains(text, name+".") && !strings.Contains(text, name+`"`): // another user of the connection
-	case endUpdate != nil:
-		(*endUpdate)(err)
-	default:
+	case call != nil && names(call.tokens):
+		call.cancel(err)
+	case names(c.Stream + "." + c.Group): // else it is for another user of the connection
 		endSession(err)
 	}
+}
+
+// A deniableCall is a request that the session can do without.
+type deniableCall struct {
+	tokens string // a part of its subject
+	cancel context.CancelCauseFunc
+}
+
+// deniable makes a request whose subject has these tokens. If the user lacks the right, it returns
+// nats.ErrPermissionViolation and the session continues.
+func deniable[T any](ctx context.Context, c *consumer, tokens string, request func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	c.call.Store(&deniableCall{tokens, cancel})
+	defer c.call.Store(nil)
+	result, err := request(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return result, err
 }
 
 // apiPrefix returns the prefix of JetStream API subjects in the upstream's domain.
@@ -127,6 +158,9 @@ func (c *consumer) consume(ctx context.Context, conn *nats.Conn) error {
 	}
 	durable, err := c.openDurable(ctx, js)
 	if err != nil {
+		return err
+	}
+	if err := c.resume(ctx, js, durable.CachedInfo()); err != nil {
 		return err
 	}
 	sub, err := conn.SubscribeSync(conn.NewInbox())
@@ -150,8 +184,7 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 			return err
 		}
 		c.answered(whole, int64(info.NumPending)+int64(info.NumAckPending))
-		// Servers before 2.10 do not tell their time.
-		now, config := clock{cmp.Or(info.TimeStamp, time.Now()), time.Now()}, info.Config
+		now, config := clockOf(info), info.Config
 		want := info.NumAckPending - len(in.held)
 		if want <= 0 || in.full() {
 			if want > 0 {
@@ -191,6 +224,11 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 	}
 }
 
+// clockOf returns the server's clock. Servers before 2.10 do not tell their time.
+func clockOf(info *jetstream.ConsumerInfo) clock {
+	return clock{cmp.Or(info.TimeStamp, time.Now()), time.Now()}
+}
+
 // awaitMessage pulls until a message arrives or the server does not respond.
 func (c *consumer) awaitMessage(ctx context.Context, in *inbox, maxExpires time.Duration) error {
 	for {
@@ -215,47 +253,65 @@ func (d delivery) position() position {
 	return position{offset: int64(d.meta.Sequence.Stream), stored: d.meta.Timestamp.UnixNano()}
 }
 
-// isStored reports whether only the acknowledgement of a message was lost, with a connection or in a crash. A first
-// delivery of an old message is not such a case: an operator has recreated the consumer to get it again.
+// isStored reports whether only the acknowledgement of a message was lost: with a connection, or in a crash of either
+// end. A first delivery of an old message after c.at is not such a case: an operator has recreated the consumer to get
+// it again.
 func (c *consumer) isStored(d delivery) bool {
 	at := d.position()
+	upTo := func(last position) bool { return at.offset <= last.offset && at.stored <= last.stored }
 	return c.landed[d.meta.Sequence.Stream].Equal(d.meta.Timestamp) ||
-		d.meta.NumDelivered > 1 && at.offset <= c.recovered.offset && at.stored <= c.recovered.stored
+		d.meta.NumDelivered > 1 && upTo(c.recovered) ||
+		at.offset < c.at.Next && upTo(c.loggedPosition(c.cursorOf(c.source)))
 }
 
-// settle stores messages in the order of their stream, and acknowledges them. Only if they are complete, which means
-// that no other is unacknowledged, do they get positions: a position says that all earlier messages are stored.
-func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, complete bool, now clock) error {
-	if len(held) == 0 {
-		return nil
-	}
-	order, landed := slices.Sorted(maps.Keys(held)), map[uint64]time.Time{}
+// take stores a batch that is in the order of its stream, and saves the position. Only if the batch is complete, which
+// means that no other message is unacknowledged, does it get marks: a mark says that all earlier messages are stored.
+func (c *consumer) take(ctx context.Context, batch []delivery, complete bool, now clock) error {
+	landed := map[uint64]time.Time{}
 	var arrivals []arrival
-	for _, sequence := range order {
-		d := held[sequence]
-		landed[sequence] = d.meta.Timestamp
+	for _, d := range batch {
+		landed[d.meta.Sequence.Stream] = d.meta.Timestamp
 		// The filter of a consumer that cannot be updated may be wider than From.
 		if c.isStored(d) || !subjectsOverlap(c.From, d.Subject) {
 			continue
 		}
 		a := d.arrival(c.name)
 		if complete {
-			a.Mark = d.position().mark(c.cursor)
+			a.Mark = c.markOf(c.source, d.position())
 		}
 		arrivals = append(arrivals, a)
 	}
 	if err := c.land(ctx, whole, arrivals, now); err != nil {
+		stored, _ := c.storedCheckpoint(c.source) // it may have a part of the batch
+		c.at.Next = max(c.at.Next, stored.Next)
 		return err
 	}
-	last := held[order[len(order)-1]]
-	if c.landed, c.last = landed, last.position(); complete {
+	c.landed, c.last = landed, batch[len(batch)-1].position()
+	c.at.Next = max(c.at.Next, c.last.offset+1)
+	if complete {
 		c.recovered = position{}
 	}
-	if err := c.flush(ctx); err != nil {
+	return c.save(ctx, c.source, c.at)
+}
+
+// settle stores messages as take does, and acknowledges them.
+func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, complete bool, now clock) error {
+	if len(held) == 0 {
+		return nil
+	}
+	var batch []delivery
+	for _, sequence := range slices.Sorted(maps.Keys(held)) {
+		batch = append(batch, held[sequence])
+	}
+	if err := c.checkSequences(ctx, batch); err != nil {
 		return err
 	}
-	for _, sequence := range order[:len(order)-1] {
-		if err := held[sequence].Ack(); err != nil {
+	if err := c.take(ctx, batch, complete, now); err != nil {
+		return err
+	}
+	last := batch[len(batch)-1]
+	for _, d := range batch[:len(batch)-1] {
+		if err := d.Ack(); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package downlink
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -31,6 +32,7 @@ type link struct {
 	Subscription
 	*counts
 	name string
+	key  string // of its checkpoints
 	o    *Options
 	log  *slog.Logger
 
@@ -57,6 +59,7 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 	first := condition{state: Offline, err: errConnecting}
 	l := &link{Subscription: sub, counts: new(counts), name: name, o: o, log: o.Logger.With("downlink", name),
 		parts: map[string]condition{whole: first}, worst: first, since: time.Now()}
+	l.key = fmt.Sprintf("%s %s %s", sub.Upstream, sub.Group, sub.From)
 	if before != nil {
 		l.counts = before.counts
 	}

@@ -1,14 +1,18 @@
 package downlink
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )
 
 // A position identifies an upstream message. The store time tells it apart from a later message
@@ -26,6 +30,63 @@ func (p position) known() bool { return p != position{} }
 // mark returns the mark that records p as the position in a source.
 func (p position) mark(cursor landing.ID) landing.Mark {
 	return landing.Mark{Kind: landing.Position, Cursor: cursor, Sequence: p.offset, Fingerprint: p.stored}
+}
+
+// numbers returns p as a checkpoint names it.
+func (p position) numbers() [2]int64 { return [2]int64{p.offset, p.stored} }
+
+// checkpoint returns the place right after the message.
+func (p position) checkpoint() checkpoints.Checkpoint {
+	if !p.known() {
+		return checkpoints.Checkpoint{}
+	}
+	return checkpoints.Checkpoint{Next: p.offset + 1, Epoch: queueepoch.AfterStored(p.offset, time.Unix(0, p.stored).UnixMilli())}
+}
+
+// markOf returns the mark of a message from a source. One that is stored again after a reset gets a time that is a
+// nanosecond later if its mark would otherwise bring the checkpoint of that reset back into force.
+func (l *link) markOf(source string, p position) landing.Mark {
+	if saved, _ := l.o.Checkpoints.Get(l.key, l.cursorOf(source)); saved.After == p.numbers() {
+		p.stored++
+	}
+	return p.mark(l.cursorOf(source))
+}
+
+// storedCheckpoint returns where the store says that a source continues: at its checkpoint, or after a message that was
+// stored since. subscribed is false if there is no checkpoint, or if the marks are lost.
+func (l *link) storedCheckpoint(source string) (at checkpoints.Checkpoint, subscribed bool) {
+	at, subscribed = l.o.Checkpoints.Get(l.key, l.cursorOf(source))
+	if last := l.loggedPosition(l.cursorOf(source)); last.numbers() != at.After {
+		logged := last.checkpoint()
+		at.Next, at.Epoch, subscribed = logged.Next, logged.Epoch, subscribed && last.known()
+	}
+	return at, subscribed
+}
+
+// save makes a position durable, and must precede its acknowledgement. It writes a checkpoint only if the log does not
+// tell the position. The log is flushed first, so a power cut leaves no checkpoint that passes a lost message.
+func (l *link) save(ctx context.Context, source string, at checkpoints.Checkpoint) error {
+	if err := l.flush(ctx); err != nil || l.o.Checkpoints == nil {
+		return err
+	}
+	stored, subscribed := l.storedCheckpoint(source)
+	sameEpoch := at.Consumer != 0 || stored.Epoch.End == at.Epoch.End && stored.Epoch.Stored == at.Epoch.Stored
+	if !subscribed || !sameEpoch || stored.Next != at.Next || stored.Consumer != at.Consumer {
+		at.After = l.loggedPosition(l.cursorOf(source)).numbers()
+		at.Epoch.Reset = 0 // with an old number, the broker would send a restored edge to the group's offset
+		l.o.Checkpoints.Set(l.key, l.cursorOf(source), at)
+	}
+	return l.o.Checkpoints.Flush()
+}
+
+// reportGap must precede the move that passes a gap. messages is 0 if their number is unknown.
+func (l *link) reportGap(cause checkpoints.Cause, messages int64) {
+	gap := checkpoints.Gap{Downlink: l.name, From: l.From, Cause: cause, Messages: messages, Filtered: !takesAllTags(l.Tags)}
+	l.missed.Add(messages)
+	l.log.Error("a downlink has found a gap; continuing after it", "gap", gap.String())
+	if l.o.Checkpoints != nil {
+		l.o.Checkpoints.Report(l.To, gap)
+	}
 }
 
 // cursorOf names the position in one of the link's queues or streams.

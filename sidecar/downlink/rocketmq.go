@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -58,7 +59,7 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 		}
 		for _, mq := range route.Read {
 			if running[mq] == nil {
-				p := &puller{link: l, client: c, routes: routes, queue: mq, part: fmt.Sprintf("%s/%d", mq.BrokerName, mq.QueueID)}
+				p := &puller{link: l, client: c, routes: routes, queue: mq, part: partOf(mq), committed: noCommit}
 				l.report(p.part, Offline, errConnecting)
 				running[mq] = start(ctx, p.run)
 			}
@@ -70,6 +71,11 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 	}
 }
 
+func partOf(q protocol.MessageQueue) string { return fmt.Sprintf("%s/%d", q.BrokerName, q.QueueID) }
+
+// noCommit is puller.committed before the first commit.
+const noCommit = -1
+
 // A puller reads one queue. One whose broker is away does not hold up the others.
 type puller struct {
 	*link
@@ -78,16 +84,16 @@ type puller struct {
 	queue  protocol.MessageQueue
 	part   string
 
-	committed, next int64    // they differ while a commit is owed
-	started         bool     // committed has been read from the broker
-	last            position // of the last message that was stored or skipped
-	clock           clock
-	warned          bool // that the broker does not tell its time
-	proxied         bool // a long pull has failed although its connection works
+	at        checkpoints.Checkpoint // where the next pull begins
+	started   bool                   // at is set
+	committed int64                  // the last offset that this puller has committed
+	master    string                 // its address at the start of the session; "" if there was none
+	clock     clock
+	warned    bool // that the broker does not tell its time
+	proxied   bool // a long pull has failed although its connection works
 }
 
 func (p *puller) run(ctx context.Context) {
-	p.last = p.loadPosition(p.part)
 	p.persist(ctx, p.part, p.client.Client, p.session)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,32 +103,52 @@ func (p *puller) run(ctx context.Context) {
 func (p *puller) session(ctx context.Context) error {
 	p.client.UseRoute(p.From)
 	defer p.client.UseRoute(p.From) // a failure may be a fail-over
-	if err := p.synchronize(ctx); err != nil {
+	if err := p.begin(ctx); err != nil {
 		return err
 	}
 	// The first pull is answered at once, and with little, in case that the last one was too much for the link.
 	request := client.PullRequest{Queue: p.queue, Group: p.Group, Subscription: p.Tags, Max: 1}
 	for connected := time.Now(); ctx.Err() == nil; {
-		request.Offset = p.next
-		began := time.Now()
+		request.Offset = p.at.Next
+		began, first := time.Now(), request.Suspend == 0
 		result, err := p.pull(ctx, request)
-		pulled := time.Now()
-		if err == nil {
-			err = p.take(ctx, result)
-		}
-		if err == nil && time.Since(pulled) > unnoticedRestart {
-			err = p.resume(ctx)
-		}
 		if err != nil {
 			return err
 		}
-		p.answered(p.part, result.Max-p.next)
-		if request.Suspend > 0 && p.next == request.Offset { // a broker that holds no pulls is not asked without a pause
+		pulled := time.Now()
+		if err := p.take(ctx, result, first); err != nil {
+			return err
+		}
+		if err := p.commit(ctx, first); err != nil {
+			return err
+		}
+		p.answered(p.part, result.Max-p.at.Next)
+		unobserved := !result.Checked && len(result.Messages) > 0 && time.Since(pulled) > unnoticedRestart
+		if !first && p.at.Next == request.Offset { // a broker that holds no pulls is not asked without a pause
 			wake.Sleep(ctx, time.Second-time.Since(began))
 		}
 		request.Suspend, request.Max = p.hold(ctx, time.Since(connected)), min(2*request.Max, batchSize)
+		if unobserved { // the next pull counts as a first one
+			request.Suspend = 0
+		}
 	}
 	return ctx.Err()
+}
+
+// begin makes the position durable before a session pulls from it, because that pull ends a reset's announcement.
+func (p *puller) begin(ctx context.Context) error {
+	route, err := p.client.Route(ctx, p.From)
+	if err != nil {
+		return err
+	}
+	p.master, _ = route.Master(p.queue.BrokerName)
+	if !p.started {
+		if err := p.subscribe(ctx, route); err != nil {
+			return err
+		}
+		p.started = true
+	}
+	return p.save(ctx, p.part, p.at)
 }
 
 // hold returns how long the broker may hold the next pull.
@@ -134,9 +160,9 @@ func (p *puller) hold(ctx context.Context, connected time.Duration) time.Duratio
 }
 
 // pull makes one request, and draws the conclusions for routes and later holds.
-func (p *puller) pull(ctx context.Context, request client.PullRequest) (client.PullResult, error) {
+func (p *puller) pull(ctx context.Context, request client.PullRequest) (client.CheckedPull, error) {
 	began := time.Now()
-	result, err := p.client.Pull(ctx, request)
+	result, err := p.client.PullChecked(ctx, request, p.at.Epoch)
 	failure, responded := errors.AsType[*protocol.Error](err)
 	switch {
 	case responded && failure.Code == protocol.SystemError && time.Since(began) > shortHold:
@@ -150,28 +176,16 @@ func (p *puller) pull(ctx context.Context, request client.PullRequest) (client.P
 	return result, err
 }
 
-// resume corrects p.next after a time in which the broker may have lost data.
-func (p *puller) resume(ctx context.Context) error {
-	next, err := p.resumeOffset(ctx, p.next)
-	if err == nil {
-		p.next = next
-	}
-	return err
-}
-
-// take stores what a pull has brought, and commits.
-func (p *puller) take(ctx context.Context, result client.PullResult) error {
-	if result.Status == client.PullOffsetIllegal && p.next > 0 {
-		p.missed.Add(max(result.Min-p.next, 0))
-		if p.next > result.Max {
-			var err error
-			if result.Next, err = p.offsetAfterOverflow(ctx, result); err != nil {
-				return err
-			}
-		} else if result.Next <= p.last.offset { // a reset
-			p.last = position{}
+// take stores what a pull has brought, and moves the position. Before a first pull, the broker may have restarted.
+func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool) error {
+	if first && !result.Checked && !result.Reset {
+		asked := p.at
+		if err := p.verify(ctx, result.PullResult); err != nil || p.at != asked {
+			return err
 		}
-		p.log.Warn("the upstream queue does not go on where the downlink was", "queue", p.part, "from", p.next, "to", result.Next)
+	}
+	if result.Status == client.PullOffsetIllegal {
+		return p.redirect(ctx, result)
 	}
 	arrivals := p.arrivals(result.Messages)
 	if slices.ContainsFunc(arrivals, func(a arrival) bool { return p.ttl(&a) > 0 }) {
@@ -182,32 +196,28 @@ func (p *puller) take(ctx context.Context, result client.PullResult) error {
 	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
 		return err
 	}
-	if n := len(result.Messages); n > 0 {
-		p.last = positionOf(result.Messages[n-1])
+	if result.Next >= p.at.Next { // a slave of Apache's that is behind names its own end
+		p.at.Next, p.at.Epoch = result.Next, result.Epoch
 	}
-	p.next = result.Next
-	return p.commit(ctx)
+	return nil
 }
 
-// commit makes p.next the group's offset, unless it is that already.
-func (p *puller) commit(ctx context.Context) error {
-	if p.next == p.committed {
-		return nil
-	}
-	if err := p.flush(ctx); err != nil {
+// commit saves the position and makes it the group's offset, from which the broker learns what the edge lacks. After a
+// first pull it commits even an unchanged one, which the broker may have lost.
+func (p *puller) commit(ctx context.Context, first bool) error {
+	if err := p.save(ctx, p.part, p.at); err != nil || !first && p.at.Next == p.committed {
 		return err
 	}
 	ctx, cancel := lingering(ctx)
 	defer cancel()
-	if err := p.client.CommitOffset(ctx, p.Group, p.queue, p.next); err != nil {
+	if err := p.client.CommitOffset(ctx, p.Group, p.queue, p.at.Next); err != nil {
 		return err
 	}
-	p.committed = p.next
+	p.committed = p.at.Next
 	return nil
 }
 
 func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
-	cursor := p.cursorOf(p.part)
 	for _, m := range messages {
 		props := message.ParseProperties(m.Properties)
 		if !wanted(p.Tags, props[message.PropertyTags]) {
@@ -215,16 +225,22 @@ func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
 		}
 		arrivals = append(arrivals, arrival{
 			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
-				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: p.part, Mark: positionOf(m).mark(cursor)},
+				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: p.part, Mark: p.markOf(p.part, positionOf(m))},
 			properties: props, stored: time.UnixMilli(m.StoreTimestamp), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
 		})
 	}
 	return arrivals
 }
 
+func positionOf(m *message.Message) position {
+	return position{offset: m.QueueOffset, stored: time.UnixMilli(m.StoreTimestamp).UnixNano()}
+}
+
+func takesAllTags(expression string) bool { return expression == "" || expression == "*" }
+
 // wanted compares the text of a tag: brokers compare hashes only.
 func wanted(expression, tag string) bool {
-	return expression == "" || expression == "*" ||
+	return takesAllTags(expression) ||
 		slices.ContainsFunc(strings.Split(expression, "||"), func(t string) bool { return strings.TrimSpace(t) == tag })
 }
 

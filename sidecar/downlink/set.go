@@ -1,6 +1,6 @@
 // Package downlink brings messages from subscriptions on upstreams into local topics:
-// in order, and acknowledged upstream only when they are flushed here. The upstream keeps the position, and so
-// does each local record, which covers a crash and the loss of the upstream's. See docs/forward.md.
+// in order, and acknowledged upstream only when they are flushed here. A downlink's position is what the local store
+// holds, so a crash or a restore of either end neither repeats nor skips a message. See docs/forward.md.
 package downlink
 
 import (
@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )
 
 // Settings are the subscriptions, by name.
@@ -32,6 +33,8 @@ type Options struct {
 
 	// Position is ingest.Door.Position. If it is nil, positions are kept in memory, and a crash can repeat a batch.
 	Position func(cursor landing.ID) (sequence, fingerprint int64, ok bool)
+	// Checkpoints needs Position. If it is nil, a downlink starts at the upstream's position, and only logs gaps.
+	Checkpoints *checkpoints.Store
 
 	Dir        string // may hold the position files of an older release, which are only read
 	MaxMessage int    // bytes to which a body may decompress; default 4 MiB
@@ -109,6 +112,7 @@ func (s *Set) Run(ctx context.Context) error {
 		if ended {
 			return nil
 		}
+		s.forgetRemoved(links)
 		for _, l := range links {
 			if running[l] == nil {
 				running[l] = start(ctx, l.run)
@@ -119,6 +123,19 @@ func (s *Set) Run(ctx context.Context) error {
 		case <-s.changed:
 		}
 	}
+}
+
+// forgetRemoved drops the checkpoints of all but these links. They would be out of date if their subscription returned
+// after its group has read on, as it does when an upstream is renamed.
+func (s *Set) forgetRemoved(links map[string]*link) {
+	if s.o.Checkpoints == nil {
+		return
+	}
+	var keys []string
+	for _, l := range links {
+		keys = append(keys, l.key)
+	}
+	s.o.Checkpoints.Keep(keys)
 }
 
 // start runs f, and returns a function that ends it and waits.

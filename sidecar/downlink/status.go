@@ -34,7 +34,7 @@ type Status struct {
 	Expired   int64     `json:"expired"` // their time to live was over
 	Looped    int64     `json:"looped"`  // this edge had sent them up
 	Refused   int64     `json:"refused"` // they can never be stored here
-	Missed    int64     `json:"missed"`  // a RocketMQ upstream deleted them before they were fetched
+	Missed    int64     `json:"missed"`  // they were gone before they were fetched; with Tags, an upper bound
 }
 
 var (

@@ -30,6 +30,7 @@ func (s *Store) RaiseMins(logOffset int64, releasing func(q *Queue, below int64)
 				releasing(q, to)
 			}
 			err = s.raiseMin(q, to, deletions)
+			q.Wake() // a waiting reader may have begun before the new minimum
 		}
 		if err != nil && first == nil {
 			first = fmt.Errorf("%s queue %d: %w", q.Topic(), q.id, err)

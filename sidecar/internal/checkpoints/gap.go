@@ -1,0 +1,91 @@
+package checkpoints
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
+
+var downlinkGap = health.Kind{Code: "downlink-gap", Severity: health.Degraded,
+	Fix: "Send again what this edge still needs, then run 'sluice status dismiss'."}
+
+// A Cause says why a downlink lacks messages. It is also the cause of the gap record.
+type Cause string
+
+// The causes.
+const (
+	Deleted Cause = "source-deleted" // the upstream deleted them before they were fetched
+	Lost    Cause = "source-lost"    // the upstream has lost the end of its queue or stream
+	Moved   Cause = "group-moved"    // the group is past them, and the broker cannot say whether by a reset
+)
+
+// A Gap describes upstream messages that a downlink will not get.
+type Gap struct {
+	Downlink string `json:"downlink"`
+	From     string `json:"from"` // the upstream topic or subject
+	Cause    Cause  `json:"cause"`
+	Messages int64  `json:"messages,omitempty"` // 0 if unknown
+	Filtered bool   `json:"filtered,omitempty"` // Messages includes those for other edges
+}
+
+func (g Gap) String() string {
+	why := "the upstream deleted before they were fetched"
+	if g.Cause == Moved {
+		why = "its group had passed, because the group was reset or this edge was restored"
+	}
+	switch {
+	case g.Cause == Lost:
+		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced", g.Downlink, g.From)
+	case g.Filtered:
+		return fmt.Sprintf("downlink %s may have missed up to %d messages of %s that %s; it cannot tell how many had its tags", g.Downlink, g.Messages, g.From, why)
+	}
+	return fmt.Sprintf("downlink %s has missed %d messages of %s that %s", g.Downlink, g.Messages, g.From, why)
+}
+
+// Report makes a gap record for a local topic, and a problem. Both become durable no later than the next checkpoint.
+func (s *Store) Report(topic string, g Gap) {
+	skip := ingest.Skip{Topic: topic, Source: g.Downlink, Cause: string(g.Cause)}
+	if !g.Filtered {
+		skip.Messages = g.Messages
+	}
+	s.ledger.Skipped("downlink", skip)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.content.Gaps, func(known Gap) bool {
+		known.Messages = g.Messages
+		return known == g
+	})
+	if i >= 0 {
+		s.content.Gaps[i].Messages += g.Messages
+	} else {
+		s.content.Gaps = append(s.content.Gaps, g)
+	}
+	s.saver.Changed()
+}
+
+// Problems returns the gaps that have not been dismissed. Unlike the store's list of losses, they follow a fail-over.
+func (s *Store) Problems() []health.Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var problems health.List
+	for _, g := range s.content.Gaps {
+		problems.Addf(downlinkGap, g.Downlink, "%s", g)
+	}
+	return problems
+}
+
+// DismissProblems durably ends the problems of the downlink named subject, or all if that is empty.
+func (s *Store) DismissProblems(subject string) (dismissed int, err error) {
+	s.mu.Lock()
+	before := len(s.content.Gaps)
+	s.content.Gaps = slices.DeleteFunc(s.content.Gaps, func(g Gap) bool { return subject == "" || subject == g.Downlink })
+	dismissed = before - len(s.content.Gaps)
+	s.mu.Unlock()
+	if dismissed == 0 {
+		return 0, nil
+	}
+	return dismissed, s.saver.Save()
+}
