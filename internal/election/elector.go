@@ -205,7 +205,7 @@ func (e *Elector) execute(g *group, d decision) {
 			e.o.Logger.Info("opened an election", "group", g.name, "term", d.next.Fence, "reason", d.cause)
 		case d.next.Term > old.Term:
 			e.o.Logger.Info("elected a master", "group", g.name, "master", d.next.Master.ID, "term", d.next.Term, "reason", d.cause)
-		case d.next.InSync.Version > old.InSync.Version:
+		case !slices.Equal(d.next.InSync.Copies, old.InSync.Copies):
 			e.o.Logger.Info("in-sync set changed", "group", g.name, "in_sync", ids(d.next.InSync.Copies))
 		}
 		e.mu.Lock()

@@ -23,6 +23,9 @@
 // Whatever was or will be committed in the old term is on a member that was heard (1, 3, 4), was there when that member
 // reported (5), and is therefore on the winner (2, 6).
 //
+// A barrier stores nothing, and only shows that no successor had taken office when it began. Either the whole set
+// acknowledges it, or the record accepts a version of the set that the master has proposed since (3).
+//
 // # A member that went back in time
 //
 // The argument assumes that a disk keeps what it has flushed. One that was restored from a backup does not, so:

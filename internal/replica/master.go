@@ -85,7 +85,7 @@ func (r *Replica) lead(ctx context.Context) error {
 		m.setStore = r.elections.set.Load()
 	}
 	r.mu.Lock()
-	m.set = newSyncSet(s.spool, m.end, &r.o, r.settings.MinInSync, m.setStore)
+	m.set = newSyncSet(s.spool, m.end, s.source.LastChange, &r.o, r.settings.MinInSync, m.setStore)
 	s.source.Gate(s.spool.End, m.set.waitSequence)
 	r.master.Store(m)
 	r.mu.Unlock()

@@ -97,8 +97,8 @@ type Store struct {
 	// SeeksSlaves is true for the standby of a master that needs slaves and knows none. They cannot connect
 	// unless they are told its address.
 	SeeksSlaves bool
-	// Barrier returns nil once the in-sync slaves have confirmed that this replica was their master
-	// after the call began. It is nil for a standby.
+	// Barrier returns nil once the in-sync slaves, or the controllers, have confirmed that this replica was the
+	// master after the call began. It is nil for a standby.
 	Barrier func() error
 	// Relayed accepts the clients that slaves relay with DialMaster. It is nil for a standby.
 	Relayed net.Listener

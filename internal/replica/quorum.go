@@ -10,7 +10,8 @@ import (
 	"github.com/sluicemq/sluice/internal/replica/wire"
 )
 
-// This file has the quorums of a syncSet, and the changes of its roster. The caller holds the set's mutex, except for save.
+// This file has the quorums of a syncSet, and the changes of its roster. The caller holds the set's mutex, except for
+// save and confirmBarriers.
 
 // quorumOf returns the quorum of a set with that many slaves: a majority, and at least min_in_sync. It is 0 if that
 // is the whole set, or if a slave or a controller could not hold the election that a quorum needs.
@@ -87,10 +88,15 @@ func (s *syncSet) holdsUpSave(slow *member) bool {
 	return s.advanced != nil && quorum > 0 && copies >= quorum
 }
 
+// idleAlone reports whether an elected master has no slave, and nothing but barriers to commit. It then keeps its
+// last slaves in the set, so that they stay electable.
+func (s *syncSet) idleAlone() bool {
+	return s.count() == 1 && s.committed.covers(position{s.end().log, s.lastChange()}) && s.store.elects()
+}
+
 // wanted returns the roster that should be saved.
 func (s *syncSet) wanted() roster {
-	// A master does not drop its last slaves until it has something to commit, so that they stay electable.
-	keepAll := s.count() < s.minInSync || s.count() == 1 && s.committed.covers(s.end()) && s.store.elects()
+	keepAll := s.count() < s.minInSync || s.idleAlone()
 	starting := time.Now().Before(s.graceEnd)
 	var list []election.Copy
 	for _, c := range s.rosters[0].slaves {
@@ -135,8 +141,31 @@ func (s *syncSet) due() (next roster, removal, ok bool) {
 	return next, slices.ContainsFunc(s.rosters[0].slaves, func(c election.Copy) bool { return !slices.Contains(next.slaves, c) }), !s.postponed
 }
 
+// confirmBarriers has the controllers confirm the barriers that wait for the absent slaves of an idle master.
+func (s *syncSet) confirmBarriers(ctx context.Context) error {
+	s.mu.Lock()
+	saved, sequence := s.rosters[0], s.end().sequence
+	due := sequence > s.committed.sequence && !s.halted && s.count() >= s.minInSync && !s.waitsForListed() && s.idleAlone()
+	s.mu.Unlock()
+	if !due {
+		return nil
+	}
+	err := s.store.confirm(ctx, saved)
+	s.change(func() {
+		s.saveErr = err
+		if err == nil && !s.halted {
+			s.rosters, s.committed.sequence = []roster{saved}, max(s.committed.sequence, sequence)
+			s.wakeWaiters()
+		}
+	})
+	return err
+}
+
 // save writes the wanted roster, unless it is saved already. One goroutine calls it.
 func (s *syncSet) save(ctx context.Context) error {
+	if err := s.confirmBarriers(ctx); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	_, removal, ok := s.due()
 	s.mu.Unlock()

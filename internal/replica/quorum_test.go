@@ -141,11 +141,68 @@ func TestSlaveThatStoppedWithEverythingIsElected(t *testing.T) {
 		old, slaves := a.settle(h...)
 		sent := old.sendMany("a", 3)
 		slaves[0].stop()
-		time.Sleep(time.Minute)
+		for range 3 { // as an idle sidecar does before each report
+			time.Sleep(20 * time.Second)
+			within(g.t, time.Second, func() { must(g.t, old.barrier()) })
+		}
 		old.cutPower()
 		slaves[0].start()
 		a.settle(slaves[0])
 		slaves[0].wantMessages(sent)
+	})
+}
+
+func (h *host) barrier() error {
+	store, err := h.running()
+	if err != nil {
+		return err
+	}
+	return store.Barrier()
+}
+
+func TestSlaveThatMissedAChangeBetweenBarriersIsNotElected(t *testing.T) {
+	for _, change := range []func(*host) error{
+		func(h *host) error { return h.saveTable("new") },
+		func(h *host) error { return h.send("t", "new") },
+	} {
+		withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+			g.startAll()
+			old, slaves := a.settle(h...)
+			slaves[0].stop()
+			a.keepSet.Store(true)
+			results := make(chan error, 3)
+			for _, step := range []func(*host) error{(*host).barrier, change, (*host).barrier} {
+				go func() { results <- step(old) }()
+				time.Sleep(100 * time.Millisecond)
+			}
+			if len(results) > 0 {
+				g.t.Error("a step has ended without the slave and the controllers")
+			}
+			a.keepSet.Store(false)
+			for range cap(results) {
+				must(g.t, <-results)
+			}
+			old.cutPower()
+			slaves[0].start()
+			time.Sleep(time.Minute)
+			wantError(g.t, slaves[0].Promote(g.t.Context(), false), "may lack acknowledged messages")
+		})
+	}
+}
+
+func TestBarrierOfAnIsolatedIdleMasterFails(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		slaves[0].stop()
+		must(g.t, old.barrier())
+		g.isolate(old)
+		result := make(chan error, 1)
+		go func() { result <- old.barrier() }()
+		slaves[0].start()
+		a.settle(slaves[0])
+		g.heal()
+		wantError(g.t, <-result, errHalted.Error())
 	})
 }
 

@@ -72,6 +72,8 @@ type syncSet struct {
 	async  bool
 	maxLag time.Duration
 	log    *slog.Logger
+	// lastChange returns the sequence after which the stream has only barriers.
+	lastChange func() uint64
 	// changed is notified when membership or the saved list may have changed.
 	changed wake.Signal
 
@@ -99,11 +101,11 @@ type syncSet struct {
 	advanced   chan struct{} // closed when committed.sequence grows or the set halts; nil without waiters
 }
 
-func newSyncSet(target commitTarget, end func() position, o *Options, minInSync int, store setStore) *syncSet {
+func newSyncSet(target commitTarget, end func() position, lastChange func() uint64, o *Options, minInSync int, store setStore) *syncSet {
 	start := store.start()
 	s := &syncSet{
 		target: target, store: store, end: end, async: o.Async, maxLag: o.MaxLag, log: o.Logger, changed: wake.NewSignal(),
-		minInSync: minInSync, rosters: start.rosters, inherited: end().log,
+		lastChange: lastChange, minInSync: minInSync, rosters: start.rosters, inherited: end().log,
 	}
 	if len(s.rosters) > 1 {
 		s.saveErr = errUnconfirmed
@@ -187,7 +189,7 @@ func (s *syncSet) commit() {
 	}
 	limit := s.end()
 	if !complete && !s.committed.covers(limit) {
-		s.changed.Notify() // the absent slaves must go
+		s.changed.Notify() // the absent slaves must go, or the controllers confirm a barrier
 	}
 	if offset := min(limit.log, s.committable()); offset > s.committed.log {
 		if err := s.target.Commit(offset); err != nil {

@@ -23,6 +23,8 @@ type setStore interface {
 	prepare(ctx context.Context, removal bool) error
 	// write saves a roster. After an error the store may have it.
 	write(ctx context.Context, next roster) error
+	// confirm writes the saved roster again. It returns nil only if this replica was the elected master after the call began.
+	confirm(ctx context.Context, saved roster) error
 }
 
 // A roster is an in-sync set without its master.
@@ -73,6 +75,8 @@ func (s localSet) start() startingSet {
 // A promotion by hand asks a single slave, so each must have everything committed.
 func (localSet) elects() bool  { return false }
 func (localSet) quorums() bool { return false }
+
+func (localSet) confirm(context.Context, roster) error { return errors.ErrUnsupported }
 
 // prepare looks for a successor: a missing slave may have been promoted while this process was paused.
 func (s localSet) prepare(ctx context.Context, removal bool) error {
@@ -176,6 +180,13 @@ func (s *controllerSet) write(ctx context.Context, next roster) error {
 	s.mu.Unlock()
 	_ = s.r.meta.update(func(m *meta) { m.InSync = idsOf(next.slaves) }) // a longer list only matters after a forced promotion
 	return nil
+}
+
+func (s *controllerSet) confirm(ctx context.Context, saved roster) error {
+	s.mu.Lock()
+	s.proposal = nil // the controllers may have accepted it before this call
+	s.mu.Unlock()
+	return s.write(ctx, saved)
 }
 
 // propose returns the version under which a roster is proposed. It is above that of any other proposal, so

@@ -21,6 +21,7 @@ type Source struct {
 	verifiers state.Verifiers
 
 	sequence  atomic.Uint64
+	changed   atomic.Uint64 // see LastChange
 	confirmed atomic.Uint64 // a sequence for which confirm has succeeded
 
 	// mu makes a change of a file and its recording one step. It is not held during a sync.
@@ -55,6 +56,7 @@ func NewSource(inner segment.FS, dir string) *Source {
 		s.dirs[dir] = &dirState{}
 	}
 	s.sequence.Store(1)
+	s.changed.Store(1)
 	return s
 }
 
@@ -73,6 +75,9 @@ func (s *Source) Gate(logEnd func() int64, confirm func(seq uint64) error) {
 
 // Sequence returns the sequence number of the last change, at least 1. It takes no lock.
 func (s *Source) Sequence() uint64 { return s.sequence.Load() }
+
+// LastChange is Sequence without the barriers at the end. It covers all changes up to an earlier result of Sequence.
+func (s *Source) LastChange() uint64 { return s.changed.Load() }
 
 // Barrier records an empty change and waits for its confirmation.
 func (s *Source) Barrier() error {
@@ -105,7 +110,11 @@ func (s *Source) record(o op) uint64 { return s.publish(&change{op: o}) }
 
 // publish numbers a change and queues it for all feeds. It needs mu.
 func (s *Source) publish(c *change) uint64 {
-	c.sequence = s.sequence.Add(1)
+	c.sequence = s.sequence.Load() + 1
+	if c.kind != opBarrier {
+		s.changed.Store(c.sequence)
+	}
+	s.sequence.Store(c.sequence)
 	if len(s.buffer.feeds) > 0 {
 		c.logEnd = s.logEnd()
 		s.buffer.add(c)
