@@ -2,7 +2,11 @@ package broker
 
 import (
 	"context"
+	"strconv"
+	"sync"
+	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -20,5 +24,61 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	}
 	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")
+	if text, asked := req.Fields.Get(fleet.FieldPing); asked {
+		seconds, err := strconv.ParseUint(string(text), 10, 16)
+		if err != nil {
+			return nil, protocol.Errorf(protocol.InvalidParameter, "%s must be 0 to 65535 seconds, not %.20q", fleet.FieldPing, text)
+		}
+		p.pinger.set(c, time.Duration(seconds)*time.Second)
+		resp.AddField(fleet.FieldPing, string(text))
+	}
 	return resp, nil
+}
+
+// A pinger shows sidecars that this broker still runs; see fleet.FieldPing. The zero value is ready, and safe for
+// concurrent use.
+type pinger struct {
+	mu        sync.Mutex
+	schedules map[*remoting.Conn]*pingSchedule
+}
+
+type pingSchedule struct {
+	timer    *time.Timer
+	interval time.Duration // 0: no pings
+}
+
+// set pings a connection at an interval until it closes. An interval of 0 stops that.
+func (p *pinger) set(c *remoting.Conn, interval time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := p.schedules[c]; s != nil {
+		s.interval = interval
+		s.timer.Reset(interval)
+		return
+	}
+	if p.schedules == nil {
+		p.schedules = map[*remoting.Conn]*pingSchedule{}
+	}
+	p.schedules[c] = &pingSchedule{time.AfterFunc(interval, func() { p.ping(c) }), interval}
+	context.AfterFunc(c.Context(), func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.schedules[c].timer.Stop()
+		delete(p.schedules, c)
+	})
+}
+
+func (p *pinger) ping(c *remoting.Conn) {
+	p.mu.Lock()
+	s := p.schedules[c]
+	due := s != nil && s.interval > 0
+	if due {
+		s.timer.Reset(s.interval)
+	}
+	p.mu.Unlock()
+	if due {
+		req := protocol.NewRequest(protocol.Heartbeat, nil, nil)
+		req.Coding = protocol.Binary
+		_ = c.OneWay(req) // it fails if the connection has ended, or has other bytes to deliver
+	}
 }

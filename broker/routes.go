@@ -50,6 +50,7 @@ type parts struct {
 	lander    *lander // nil in a sidecar
 	settings  *operatorSettings
 	upkeep    *upkeep
+	pinger    pinger
 
 	transactions *transaction.Coordinator
 }

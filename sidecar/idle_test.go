@@ -27,6 +27,7 @@ import (
 const (
 	packetHeader = 52   // bytes of IP and TCP
 	packetBody   = 1400 // bytes
+	pingBytes    = 155  // with TLS
 	// noticedWithin is how long an idle edge may take to find that its broker has gone without a word.
 	noticedWithin = 5 * time.Minute
 )
@@ -171,7 +172,7 @@ func (i *instance) wantCommandWithin(t *testing.T, namesrv string, limit time.Du
 func (i *instance) upstreamState() lanes.State { return i.sidecar.lanes.Status().Upstreams[0].State }
 
 // A spool's maintenance makes virtual time expensive, so whole nodes run only for the first idle minutes.
-func TestAnIdleSidecarSendsOnlyReports(t *testing.T) {
+func TestAnIdleSidecarSendsOnlyReportsAndGetsPingsOnlyForADownlink(t *testing.T) {
 	server, client := loopbackTLS()
 	bubble(t, func(t *testing.T) {
 		link := &carrier{Network: network}
@@ -183,15 +184,30 @@ func TestAnIdleSidecarSendsOnlyReports(t *testing.T) {
 			edge.must(topic, "reading")
 		}
 		time.Sleep(10 * time.Second)
-		if n := link.during(time.Minute); n > 0 || edge.sidecar.Status().Backlog > 0 {
+		if n := link.during(time.Minute); n > 2*pingBytes || edge.sidecar.Status().Backlog > 0 {
 			t.Errorf("the first idle minute took %d bytes", n)
 		}
 		time.Sleep(2 * time.Minute) // other connections close
-		n := link.during(6*time.Minute) * 240
-		if t.Logf("%d bytes a day", n); n > 200_000 || edge.upstreamState() != lanes.Online {
-			t.Errorf("status %+v", edge.sidecar.lanes.Status().Upstreams)
+		wantDay := func(least, most int64) {
+			t.Helper()
+			if n := link.during(6*time.Minute) * 240; n < least || n > most || edge.upstreamState() != lanes.Online {
+				t.Errorf("%d bytes a day; status %+v", n, edge.sidecar.lanes.Status().Upstreams)
+			}
 		}
+		reload := func(downlinks downlink.Settings, budget int64) {
+			next := edge.sidecar.Settings()
+			u := next.Upstreams["core"]
+			u.Profiles = map[string]lanes.Profile{lanes.DefaultProfile: {DailyBudget: budget}}
+			next.Downlinks, next.Upstreams = downlinks, map[string]Upstream{"core": u}
+			edge.sidecar.Apply(next)
+			time.Sleep(3 * time.Minute)
+		}
+		wantDay(550_000, 650_000)
 		edge.wantCommandWithin(t, hub.namesrv, 100*time.Millisecond)
+		reload(nil, 0)
+		wantDay(0, 200_000)
+		reload(downlink.Settings{"commands": {Upstream: "core", From: "commands"}}, 2_000_000)
+		wantDay(250_000, 450_000)
 	})
 }
 
@@ -201,6 +217,17 @@ func actAsSluice(c *clienttest.Cluster) {
 		r.Conn.AllowIdle(protocol.KeepAliveTimeout)
 		resp := protocol.NewResponse(protocol.Success, "", nil, nil)
 		resp.AddField(protocol.FieldKeepAlive, "1")
+		if seconds, asked := r.Command.Fields.Get(fleet.FieldPing); asked {
+			resp.AddField(fleet.FieldPing, string(seconds))
+			interval := sure(time.ParseDuration(string(seconds) + "s"))
+			r.Conn.Go(func(ctx context.Context) {
+				ping := protocol.NewRequest(protocol.Heartbeat, nil, nil)
+				ping.Coding = protocol.Binary
+				for interval > 0 && wake.Sleep(ctx, interval) {
+					_ = r.Conn.OneWay(ping)
+				}
+			})
+		}
 		return clienttest.Verdict{Answer: resp}
 	})
 	c.Control(protocol.ReportEdge, func(clienttest.Request) clienttest.Verdict { return clienttest.Refuse(protocol.Success, "") })
@@ -253,9 +280,10 @@ func TestAnIdleDayCostsLittle(t *testing.T) {
 		limit     int64
 	}{
 		{"Sluice", 1, nil, 200_000},
-		{"Sluice, 200 topics and downlinks", 200, []string{"commands", "settings"}, 350_000},
+		{"Sluice, 200 topics and downlinks", 200, []string{"commands", "settings"}, 800_000},
+		{"Sluice, three downlinks", 1, numbered("commands", 3), 800_000},
 		{"Apache", 1, nil, 350_000},
-		{"Apache, 200 topics and downlinks", 200, []string{"commands", "settings"}, 500_000},
+		{"Apache, 200 topics and downlinks", 200, []string{"commands", "settings"}, 800_000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -326,7 +354,8 @@ func TestAnIdleEdgeFindsALossAndItsDownlinkAfterAnUnheardRestart(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		link.cut()
 		restore()
-		edge.wantCommandWithin(t, hub.namesrv, noticedWithin)
+		edge.wantCommandWithin(t, hub.namesrv, 40*time.Second)
+		time.Sleep(time.Minute)
 		for _, topic := range topics {
 			if got := len(hub.read(topic)[0]); got != 1 {
 				t.Errorf("topic %s has %d messages", topic, got)
@@ -343,5 +372,20 @@ func TestAnIdleDownlinkFindsNewQueues(t *testing.T) {
 		time.Sleep(time.Minute)
 		hub.setQueues("commands", 2)
 		edge.wantCommandWithin(t, hub.namesrv, 31*time.Second)
+	})
+}
+
+func TestABrokerRejectsAnInvalidPingInterval(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		hub := startCluster(t)
+		c := newClient(t, hub.namesrv)
+		for _, seconds := range []string{"-1", "0.001", "65536", "soon"} {
+			req := protocol.NewRequest(protocol.Heartbeat, nil, []byte("{}"))
+			req.AddField(protocol.FieldKeepAlive, "plant7")
+			req.AddField(fleet.FieldPing, seconds)
+			if resp := sure(c.Call(deadline(t), hub.address.String(), req)); resp.ResponseCode() != protocol.InvalidParameter {
+				t.Errorf("%s: %v", seconds, resp.Err())
+			}
+		}
 	})
 }

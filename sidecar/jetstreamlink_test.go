@@ -65,20 +65,28 @@ func (h *distantHub) Dial(ctx context.Context, address string) (net.Conn, error)
 	return billedConn{c, &h.bytes}, nil
 }
 
-// A billedConn counts each transfer as a TLS record in a packet, and another packet that acknowledges it.
+// A billedConn counts each transfer as a TLS record in a packet, and an acknowledgement for each one that the edge
+// receives. A response acknowledges its request.
 type billedConn struct {
 	net.Conn
 	bytes *atomic.Int64
 }
 
-func (c billedConn) bill(n int, err error) (int, error) {
+func (c billedConn) bill(n, packets int) {
 	const tlsRecord, packetHeaders = 22, 52
-	c.bytes.Add(int64(n + tlsRecord + 2*packetHeaders))
+	c.bytes.Add(int64(n + tlsRecord + packets*packetHeaders))
+}
+
+func (c billedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.bill(n, 2)
 	return n, err
 }
 
-func (c billedConn) Read(p []byte) (int, error)  { return c.bill(c.Conn.Read(p)) }
-func (c billedConn) Write(p []byte) (int, error) { return c.bill(c.Conn.Write(p)) }
+func (c billedConn) Write(p []byte) (int, error) {
+	c.bill(len(p), 1)
+	return c.Conn.Write(p)
+}
 
 func TestAtomicBatchesOfAllQueuesShareARoundTrip(t *testing.T) {
 	const roundTrip, perQueue = 200 * time.Millisecond, 4000
@@ -124,24 +132,32 @@ func TestIdleJetStreamUpstreamIsQuietForADay(t *testing.T) {
 			settings[fmt.Sprint("d", n)] = downlink.Subscription{Upstream: "core", Sender: sender, Stream: "COMMANDS", From: fmt.Sprint("commands.", n), To: "commands"}
 		}
 		running(t, sender.Run)
-		running(t, sure(downlink.New(downlink.Options{
+		links := sure(downlink.New(downlink.Options{
 			Settings: settings, Edge: "e", Flush: func(context.Context) error { return nil },
 			Put: func(_ context.Context, _ string, messages []ingest.Message) error {
 				commands <- string(messages[0].Body)
 				return nil
 			},
-		})).Run)
-		time.Sleep(time.Minute)
-		before := hub.bytes.Load()
-		time.Sleep(24 * time.Hour)
-		if used := hub.bytes.Load() - before; used > 320_000 {
-			t.Errorf("%d bytes in a day", used)
+		}))
+		running(t, links.Run)
+		wantDay := func(limit int64) {
+			time.Sleep(time.Minute)
+			before := hub.bytes.Load()
+			time.Sleep(24 * time.Hour)
+			used := hub.bytes.Load() - before
+			t.Logf("%d bytes in a day", used)
+			if used > limit {
+				t.Errorf("the limit is %d", limit)
+			}
 		}
+		wantDay(800_000)
 		sent := time.Now()
 		sure(hub.js.Publish(deadline(t), "commands.0", []byte("open")))
 		if got := <-commands; got != "open" || time.Since(sent) > time.Second {
 			t.Errorf("got %q after %s", got, time.Since(sent))
 		}
+		links.Apply(nil)
+		wantDay(220_000)
 	})
 }
 
@@ -160,12 +176,54 @@ func TestIdleJetStreamDownlinkFindsADeadLinkAndADeletedConsumer(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		heal := hub.site.Block(hubAddr, edgeAddr)
-		time.Sleep(5*time.Minute + 15*time.Second)
+		time.Sleep(42 * time.Second)
 		if d := s.downlink(); d.State != downlink.Offline || !strings.Contains(d.LastError, "not connected") {
 			t.Errorf("%+v", d)
 		}
 		heal()
 		sure(hub.js.Publish(deadline(t), "commands.0", []byte("second")))
 		s.wantCommands("first", "second")
+	})
+}
+
+// twoEntrances leads each address to one server, over a carrier of its own.
+type twoEntrances struct {
+	sockets.Network
+	server string
+	links  map[string]*carrier
+	last   atomic.Pointer[carrier]
+}
+
+func (n *twoEntrances) Dial(ctx context.Context, address string) (net.Conn, error) {
+	n.last.Store(n.links[address])
+	return n.links[address].Dial(ctx, n.server)
+}
+
+func TestIdleJetStreamDownlinkLeavesASilentServer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		hub := startDistantHub(t, 200*time.Millisecond)
+		wan := &twoEntrances{
+			Network: hub, server: strings.TrimPrefix(hub.url, "nats://"),
+			links: map[string]*carrier{"a:4222": {Network: hub}, "b:4222": {Network: hub}},
+		}
+		sender := sure(upstream.NewNATS(upstream.NATSOptions{URL: "nats://a:4222,nats://b:4222", Network: wan, Stream: "EDGE"}))
+		s := start(t, t.TempDir(), core(sender), func(o *setup) {
+			u := o.Upstreams["core"]
+			u.Backoff = upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+			o.Upstreams["core"] = u
+			o.Downlinks = downlink.Settings{"d": {Upstream: "core", Stream: "COMMANDS", From: "commands.0", To: "commands"}}
+		})
+		time.Sleep(5 * time.Second)
+		for round := range int64(4) {
+			silent := wan.last.Load()
+			silent.down.Store(true)
+			silent.cut()
+			sure(hub.js.Publish(deadline(t), "commands.0", []byte("stop")))
+			time.Sleep(42 * time.Second)
+			if d := s.downlink(); d.Stored != round+1 {
+				t.Fatalf("round %d: %+v", round, d)
+			}
+			silent.down.Store(false)
+		}
 	})
 }

@@ -11,6 +11,10 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
+// FieldPing in a keep-alive asks the broker to ping the connection at an interval of that many seconds, or with 0 to
+// stop. A ping is an empty one-way heartbeat. A broker that knows the field repeats it in its response.
+const FieldPing = "SLUICE_PING"
+
 // The header fields of requests 7304 to 7306.
 const (
 	FieldTopic = "topic" // of a report: a topic that the edge may send to

@@ -155,11 +155,22 @@ func (d *directory) refresh(ctx context.Context, l *brokerList) {
 	d.changed = make(chan struct{})
 }
 
-func (d *directory) fetch(ctx context.Context, nameServer string) ([]protocol.BrokerData, error) {
-	req := protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil)
+// awaitResponse returns when a name server has responded to a request, or has failed to within listTimeout.
+func (d *directory) awaitResponse(ctx context.Context, nameServer string) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	_, _ = d.client.Call(ctx, nameServer, d.listRequest())
+}
+
+func (d *directory) listRequest() *protocol.Command {
 	if d.cluster != "" { // each broker has a topic with its cluster's name
-		req = protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: d.cluster}, nil)
+		return protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: d.cluster}, nil)
 	}
+	return protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil)
+}
+
+func (d *directory) fetch(ctx context.Context, nameServer string) ([]protocol.BrokerData, error) {
+	req := d.listRequest()
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	resp, err := d.client.Call(ctx, nameServer, req)

@@ -264,11 +264,15 @@ func (s *Server) dial(ctx context.Context, target string) (net.Conn, *rejection)
 	return conn, nil
 }
 
-// dialNameServer begins with another name server each time, so that an edge gets away from one that hangs.
+// dialNameServer begins with another name server each time. One that is frozen still accepts connections, so the race
+// is for a response.
 func (s *Server) dialNameServer(ctx context.Context) (net.Conn, *rejection) {
 	all := s.o.NameServers
 	start := int(s.nextNameServer.Add(1) % uint32(len(all)))
 	conn, _, err := dialFirst(ctx, len(all), start, nameServerStagger, func(ctx context.Context, i int) (net.Conn, error) {
+		if len(all) > 1 {
+			s.brokers.awaitResponse(ctx, all[i])
+		}
 		return s.o.Network.Dial(ctx, all[i])
 	})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/wsstream"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -177,6 +178,26 @@ func TestLaterTunnelsResumeTheSession(t *testing.T) {
 		}
 		if resumed.Load() != 2 {
 			t.Errorf("%d of 3 tunnels resumed a session", resumed.Load())
+		}
+	})
+}
+
+func TestATunnelAvoidsAFrozenNameServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const frozen = "127.0.0.1:1"
+		s := newSite(t)
+		s.respond(frozen, "")
+		server, err := NewServer(Options{
+			Listen: "127.0.0.1:444", TLS: s.serverTLS, NameServers: []string{frozen, nameServerAddr}, Network: s.network, Logger: discard,
+		})
+		must(t, err)
+		start(t, server.Run)
+		for range 2 {
+			began, edge := time.Now(), s.client(s.edge("wss://core.example.com:444"))
+			_, err := edge.Call(t.Context(), "core.example.com:444", protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil))
+			if err != nil || time.Since(began) > nameServerStagger {
+				t.Errorf("%v after %s", err, time.Since(began))
+			}
 		}
 	})
 }

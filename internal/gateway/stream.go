@@ -84,6 +84,9 @@ func (c *edgeConn) Close() error {
 	return err
 }
 
+// NetConn returns the connection to the gateway.
+func (c *edgeConn) NetConn() net.Conn { return c.socket }
+
 func (c *edgeConn) LocalAddr() net.Addr  { return c.socket.LocalAddr() }
 func (c *edgeConn) RemoteAddr() net.Addr { return c.socket.RemoteAddr() }
 

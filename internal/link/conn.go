@@ -37,6 +37,7 @@ type conn struct {
 	packets atomic.Int64 // estimated
 	unsent  atomic.Int64 // bytes that Write has accepted for a closed peer
 	heard   atomic.Bool  // a byte has arrived
+	heardAt atomic.Int64 // time from opened to the last one
 	leaving atomic.Bool  // this side has begun to close
 	ended   atomic.Bool  // a read has reached the peer's end
 	dropped atomic.Bool  // the peer has ended the connection early
@@ -78,6 +79,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.count(n)
+		c.heardAt.Store(int64(time.Since(c.opened)))
 		if !c.heard.Swap(true) && c.judge != nil {
 			c.judge(true)
 		}

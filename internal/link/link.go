@@ -1,7 +1,8 @@
 // Package link is the network under one upstream: its driver, reports, replies and downlinks all dial through one
 // Link. It resolves names (resolver.go, direct.go), passes proxies (proxy.go), counts bytes (conn.go), slows down
 // rejected logins (logins.go), and keeps advertised addresses from leading to this host (loopback.go).
-// A Meter closes a connection whose requests go unanswered while no bytes move.
+// A Meter closes a connection whose requests go unanswered while no bytes move, and silence.go one on which
+// a downlink waits in vain.
 //
 // A Link's lock is a leaf. It is never held across a network call.
 package link
@@ -31,7 +32,8 @@ type Options struct {
 	Network sockets.Network
 	// Hosts are the names or IP addresses of the configured servers. All others count as advertised by those.
 	Hosts []string
-	// Tunnel, if set, returns a Network that carries each connection over one that it dials on below.
+	// Tunnel, if set, returns a Network that carries each connection over one that it dials on below. Its
+	// connections return that one from a method NetConn, as those of TLS do.
 	Tunnel func(below sockets.Network) sockets.Network
 }
 
@@ -43,8 +45,9 @@ type Link struct {
 	resolver *resolver       // nil with Options.Network
 	proxy    *proxy          // nil without one
 
-	untilAlarm atomic.Int64 // estimated bytes; see NotifyAfter
-	alarm      atomic.Pointer[wake.Signal]
+	dailyBudget atomic.Int64 // bytes; 0 without one
+	untilAlarm  atomic.Int64 // estimated bytes; see NotifyAfter
+	alarm       atomic.Pointer[wake.Signal]
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}

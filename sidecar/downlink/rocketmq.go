@@ -22,8 +22,8 @@ const (
 	// unnoticedRestart is the time without a pull in flight in which a broker could restart.
 	unnoticedRestart = time.Second
 
-	// A pull is held for as long as its queue has been connected, within these bounds. Apache's broker keeps the
-	// pulls of closed connections until their time is over.
+	// A pull is held for minHold until its queue has been connected for that long, and then for maxHold. Apache's
+	// broker keeps the pulls of closed connections until their time is over.
 	minHold, maxHold = 30 * time.Minute, 6 * time.Hour
 	// shortHold is within the two minutes after which servers close a connection that is not kept alive.
 	shortHold = 100 * time.Second
@@ -156,7 +156,10 @@ func (p *puller) hold(ctx context.Context, connected time.Duration) time.Duratio
 	if p.proxied || p.client.KeepAlive(ctx, p.queue) != nil { // the pull reports a lasting failure
 		return shortHold
 	}
-	return min(max(connected, minHold), maxHold)
+	if connected < minHold {
+		return minHold
+	}
+	return maxHold
 }
 
 // pull makes one request, and draws the conclusions for routes and later holds.

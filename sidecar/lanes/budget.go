@@ -45,6 +45,7 @@ func (s *scheduler) followLink(sender *sender) {
 		s.enforceBudgetLocked(sender)
 		profile, budget := s.profile, s.limits.DailyBudget
 		used, untilTomorrow := s.quota.today(profile)
+		sender.Link.SetDailyBudget(budget)
 		if budget > 0 {
 			sender.Link.NotifyAfter(min(budget/budgetSteps, max(budget-used, budget/budgetSteps/8)), sender.charges.due)
 		}

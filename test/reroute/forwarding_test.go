@@ -181,15 +181,16 @@ func TestDownlinksResumeAtTheNewMaster(t *testing.T) {
 	})
 }
 
-// An idle sidecar does not watch the name servers, so only a keep-alive finds a silent master.
+// An idle sidecar does not watch the name servers, so only a missing ping shows a silent master.
 func TestIdleDownlinksResumeAtTheNewMaster(t *testing.T) {
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		got := c.startDownlink()
 		time.Sleep(10 * time.Minute)
+		failed := time.Now()
 		promoted := c.failOver(f)
 		c.send("after")
 		if f.name == "silent" {
-			time.Sleep(5*time.Minute - bound)
+			time.Sleep(40*time.Second - bound - time.Since(failed))
 			promoted = time.Now()
 		}
 		if body := within(t, promoted, "the next command", got); body != "after" {

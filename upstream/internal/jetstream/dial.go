@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -22,6 +23,12 @@ type natsServer struct {
 	url string // may hold a login
 	// tlsName is the name to expect in the certificate of a server that was announced by IP address.
 	tlsName string
+}
+
+// A lostConn says where and when a connection has ended.
+type lostConn struct {
+	server natsServer
+	at     time.Time
 }
 
 // maxDiscovered bounds the servers that are remembered from a cluster's announcements.
@@ -48,6 +55,12 @@ func (s *Driver) dial(ctx context.Context, wrap func(net.Conn) net.Conn, extra .
 			}
 		}
 		shuffle(servers[configured:])
+	}
+	if lost := s.lost.Load(); lost != nil { // it may be silent, which takes a whole timeout to find
+		isLost := func(server natsServer) bool { return server == lost.server }
+		if slices.ContainsFunc(servers, isLost) {
+			servers = append(slices.DeleteFunc(servers, isLost), lost.server)
+		}
 	}
 	var first error
 	for _, server := range servers {

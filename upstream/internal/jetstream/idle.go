@@ -10,9 +10,11 @@ import (
 
 // Intervals of a connection's maintenance. An inspection costs about 1.4 KB.
 const (
-	// maxSilence is the time without a byte from the server after which it is pinged. With default settings
-	// its own pings are at most four minutes apart, so this costs nothing.
+	// maxSilence is the time without a byte from the server after which it is pinged, unless a downlink waits.
+	// With default settings its own pings are at most four minutes apart, so this costs nothing.
 	maxSilence = 5 * time.Minute
+	// pingBytes is the size of a ping and its response on the wire, with TLS and the headers of all packets.
+	pingBytes = 220
 	// The stream is inspected every inspectionInterval while messages are published, and otherwise every
 	// idleInspectionInterval. One that gives no description is asked after firstInspection, and then at
 	// doubling intervals.
@@ -21,7 +23,7 @@ const (
 	idleInspectionInterval = 30 * time.Minute
 )
 
-// maintain finds a dead connection, and losses that no acknowledgement shows, until the connection ends.
+// maintain finds losses that no acknowledgement shows, until the connection ends.
 func (s *Driver) maintain(ctx context.Context, c *natsConn) {
 	backoff := wake.Backoff{Min: firstInspection, Max: idleInspectionInterval}
 	inspected, retry := time.Now(), backoff.Next()
@@ -37,7 +39,7 @@ func (s *Driver) maintain(ctx context.Context, c *natsConn) {
 		} else {
 			interval = min(interval, retry)
 		}
-		untilInspection, untilPing := interval-time.Since(inspected), maxSilence-c.socket.silence()
+		untilInspection := interval - time.Since(inspected)
 		switch {
 		case c.alive.Err() != nil:
 			return
@@ -45,23 +47,35 @@ func (s *Driver) maintain(ctx context.Context, c *natsConn) {
 			c.published.Store(false)
 			_ = s.inspect(ctx, c) // fails only with the connection
 			inspected, retry = time.Now(), backoff.Next()
-		case untilPing <= 0:
-			c.ping()
-			wake.Sleep(c.alive, time.Second)
 		default:
-			wake.Sleep(c.alive, min(untilInspection, untilPing, inspectionInterval))
+			wake.Sleep(c.alive, min(untilInspection, inspectionInterval))
 		}
 	}
 }
 
-// ping lets the meter find a dead connection that has no flight to do so.
-func (c *natsConn) ping() {
+// watchSilence pings the server whenever it has been silent, until the connection ends.
+func (c *natsConn) watchSilence() {
+	for c.alive.Err() == nil {
+		limit, grace := maxSilence, c.s.o.AckTimeout
+		if len(c.guests.snapshot()) > 0 {
+			limit, grace = min(limit, c.s.link.PingInterval(pingBytes, 1)), grace/2
+		}
+		wait := limit - c.socket.Silence()
+		if wait <= 0 {
+			c.ping(limit, grace)
+			wait = time.Second
+		}
+		wake.SleepOr(c.alive, wait, c.guests.arrived)
+	}
+}
+
+// ping closes a dead connection. It leaves one with a flight to the meter, which knows how long that may take.
+func (c *natsConn) ping(silence, grace time.Duration) {
 	c.mu.Lock()
 	idle := len(c.flights) == 0
 	c.mu.Unlock()
 	if idle {
-		c.s.meter.Begin(0)
-		defer c.s.meter.End(0)
+		defer c.socket.ExpectResponse(silence, grace)()
 		_ = c.nc.FlushTimeout(math.MaxInt64 / 2) // fails only with the connection
 	}
 }

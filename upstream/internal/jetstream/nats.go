@@ -124,6 +124,7 @@ type Driver struct {
 	socket     atomic.Pointer[net.Conn]     // the last one that Serve dialled
 	down       atomic.Pointer[error]        // why there is no connection
 	discovered atomic.Pointer[[]natsServer] // announced by the cluster
+	lost       atomic.Pointer[lostConn]     // the last connection that has ended
 
 	tried     chan struct{} // closed when the first connection is ready or has failed
 	markTried func()
@@ -170,6 +171,7 @@ func (s *Driver) Serve(ctx context.Context) error {
 		c, server, err := s.connect(ctx)
 		if err == nil {
 			logged, err = false, s.serve(ctx, c, server)
+			s.lost.Store(&lostConn{server, time.Now()})
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -191,7 +193,7 @@ func (s *Driver) Serve(ctx context.Context) error {
 func (s *Driver) connect(ctx context.Context) (*natsConn, natsServer, error) {
 	var socket *queuedConn
 	wrap := func(raw net.Conn) net.Conn {
-		socket = newQueuedConn(s.meter.Wrap(raw), s.meter.Answered)
+		socket = newQueuedConn(raw, s.meter)
 		var conn net.Conn = socket
 		s.socket.Store(&conn)
 		return conn
@@ -225,7 +227,10 @@ func (s *Driver) serve(ctx context.Context, c *natsConn, server natsServer) erro
 	s.greet(c)
 	s.markTried()
 
+	var watching sync.WaitGroup
+	watching.Go(c.watchSilence)
 	s.maintain(ctx, c)
+	watching.Wait()
 	s.rememberServers(server, c.nc)
 	return context.Cause(c.alive)
 }

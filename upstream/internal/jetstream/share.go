@@ -14,6 +14,8 @@ import (
 const (
 	// startGrace is how long Share waits for a driver that is started at the same time as its caller.
 	startGrace = time.Second
+	// reconnectGrace is how long after the loss of a connection Share waits for the next one.
+	reconnectGrace = 5 * time.Second
 	// guestGrace is how long a connection outlasts its driver, so that guests can acknowledge what they have.
 	guestGrace = 2 * time.Second
 )
@@ -31,6 +33,7 @@ func (s *Driver) Share(ctx context.Context, onError func(error)) (nc *nats.Conn,
 	case <-s.tried:
 	case <-ctx.Done():
 	}
+	s.awaitReconnect(ctx)
 	c, err := s.connected()
 	if err != nil {
 		return nil, nil, err
@@ -43,8 +46,20 @@ func (s *Driver) Share(ctx context.Context, onError func(error)) (nc *nats.Conn,
 	return c.nc, release, nil
 }
 
+// awaitReconnect gives the driver time to replace a connection that it has just lost, so that a guest does not
+// begin to back off.
+func (s *Driver) awaitReconnect(ctx context.Context) {
+	for lost := s.lost.Load(); lost != nil && s.conn.Load() == nil && time.Since(lost.at) < reconnectGrace; {
+		if !wake.Sleep(ctx, reconnectGrace/50) {
+			return
+		}
+	}
+}
+
 // guests are the borrowers of a connection. The mutex is a leaf.
 type guests struct {
+	arrived wake.Signal // wakes watchSilence
+
 	mu  sync.Mutex
 	all map[chan struct{}]func(error) // by a channel that is closed at the release
 }
@@ -57,6 +72,7 @@ func (g *guests) add(onError func(error)) (release func()) {
 	}
 	released := make(chan struct{})
 	g.all[released] = onError
+	g.arrived.Notify()
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()

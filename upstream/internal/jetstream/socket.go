@@ -4,8 +4,8 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -21,10 +21,9 @@ const (
 // bound the queue by waiting while full reports true.
 type queuedConn struct {
 	net.Conn
+	link.Socket
 	onData   func()       // called after each read of more than a ping
 	received atomic.Int64 // bytes of those reads
-	heardAt  atomic.Int64 // time from opened to the last read of any size
-	opened   time.Time
 	length   atomic.Int64 // of queue
 	drained  wake.Signal  // signalled when the queue has been emptied
 
@@ -35,23 +34,17 @@ type queuedConn struct {
 	err     error
 }
 
-func newQueuedConn(c net.Conn, onData func()) *queuedConn {
-	return &queuedConn{Conn: c, onData: onData, opened: time.Now(), drained: wake.NewSignal()}
+func newQueuedConn(c net.Conn, meter *link.Meter) *queuedConn {
+	return &queuedConn{Conn: meter.Wrap(c), Socket: link.SocketOf(c), onData: meter.Answered, drained: wake.NewSignal()}
 }
 
 func (c *queuedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.heardAt.Store(int64(time.Since(c.opened)))
 	if n > keepAliveBytes {
 		c.received.Add(int64(n))
 		c.onData()
 	}
 	return n, err
-}
-
-// silence returns the time since the last read.
-func (c *queuedConn) silence() time.Duration {
-	return time.Since(c.opened) - time.Duration(c.heardAt.Load())
 }
 
 func (c *queuedConn) Write(p []byte) (int, error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -19,6 +20,8 @@ type brokerConn struct {
 	s     *Driver
 	addr  string
 	meter *link.Meter
+
+	downlinksChanged wake.Signal // wakes keepAlive
 
 	kept          atomic.Pointer[session]   // the last one; see keepalive.go
 	unsupportedAt atomic.Pointer[time.Time] // when the broker rejected the request code; nil if it has not
@@ -31,6 +34,8 @@ type brokerConn struct {
 const (
 	// unsupportedFor is the time after which a broker is asked again, since it may have been replaced.
 	unsupportedFor = 10 * time.Minute
+	// ignoredTimeouts is how many of Options.Timeout end a request that the broker ignores while it answers others.
+	ignoredTimeouts = 30
 	// fieldBytes and frameBytes approximate what a header field and a frame add to their content.
 	fieldBytes, frameBytes = 6, 21
 )
@@ -39,7 +44,7 @@ func (s *Driver) conn(addr string) *brokerConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conns[addr] == nil {
-		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: s.network.Meter(addr)}
+		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: s.network.Meter(addr), downlinksChanged: wake.NewSignal()}
 	}
 	return s.conns[addr]
 }
@@ -58,8 +63,7 @@ func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan repl
 		size += fieldBytes + len(f.Key) + len(f.Value)
 	}
 	c.meter.Begin(size)
-	// This limit only ends a request that the broker ignores while it answers others.
-	ctx, cancel := context.WithTimeout(ctx, 30*c.s.o.Timeout+time.Duration(c.meter.Largest())*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, ignoredTimeouts*c.s.o.Timeout+time.Duration(c.meter.Largest())*time.Millisecond)
 	defer cancel()
 	var unsent atomic.Bool
 	replied := make(chan reply, 1)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -96,12 +97,16 @@ func (c *brokerConn) keep(ctx context.Context) error {
 	return nil
 }
 
-// heartbeat sends a keep-alive, and reports whether the server has extended its idle timeout.
-func (c *brokerConn) heartbeat(ctx context.Context) (long bool, err error) {
+func (c *brokerConn) heartbeatRequest() *protocol.Command {
 	req := protocol.NewRequest(protocol.Heartbeat, nil, []byte(keepAliveBody))
 	req.Coding = protocol.Binary
 	req.AddField(protocol.FieldKeepAlive, c.s.Ledger().Edge())
-	resp, err := c.s.client.Call(ctx, c.addr, req)
+	return req
+}
+
+// heartbeat sends a keep-alive, and reports whether the server has extended its idle timeout.
+func (c *brokerConn) heartbeat(ctx context.Context) (long bool, err error) {
+	resp, err := c.s.client.Call(ctx, c.addr, c.heartbeatRequest())
 	if err != nil || resp.ResponseCode() == protocol.RequestCodeNotSupported {
 		return false, err
 	}
@@ -119,23 +124,31 @@ func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
 		interval = longKeepAlive
 	}
 	probe := tailProbe{conn: c, off: s.long}
-	heard := time.Now()
-	for wake.Sleep(ctx, interval-time.Since(heard)) {
-		if at := s.reportedAt.Load(); at != nil && at.After(heard) {
-			heard = *at
-			continue
+	pings := pings{conn: c, socket: link.SocketOf(s.conn.Socket()), unsupported: !s.long}
+	for answered := time.Now(); ctx.Err() == nil; {
+		if at := s.reportedAt.Load(); at != nil && at.After(answered) {
+			answered = *at
 		}
-		if err := c.ping(ctx, &probe); err != nil {
+		err := pings.update(ctx)
+		wait := min(interval-time.Since(answered), pings.maxSilence()-pings.socket.Silence())
+		if err == nil && wait <= 0 {
+			err = c.sendKeepAlive(ctx, &probe, &pings)
+			answered = time.Now()
+		}
+		if err != nil {
 			c.s.logger.Debug("a keep-alive failed; closing the connection", "broker", c.addr, "err", err)
 			return
 		}
-		heard = time.Now()
+		if wait <= 0 && pings.socket.Silence() >= pings.maxSilence() {
+			return // another connection has responded, so this one was retired by its server
+		}
+		wake.SleepOr(ctx, wait, c.downlinksChanged)
 	}
 }
 
-// ping makes one request: the probe's if it has one, and else a heartbeat.
-func (c *brokerConn) ping(ctx context.Context, probe *tailProbe) error {
-	ctx, cancel := context.WithTimeout(ctx, keepAliveTimeouts*c.s.o.Timeout)
+// sendKeepAlive makes one request: the probe's if it has one, and else a heartbeat.
+func (c *brokerConn) sendKeepAlive(ctx context.Context, probe *tailProbe, pings *pings) error {
+	ctx, cancel := pings.bound(ctx)
 	defer cancel()
 	if asked, err := probe.ask(ctx); asked {
 		return err

@@ -79,6 +79,7 @@ type Driver struct {
 	reports reportState
 
 	announcer announcer
+	downlinks downlinkBrokers
 
 	mu    sync.Mutex
 	conns map[string]*brokerConn // by address

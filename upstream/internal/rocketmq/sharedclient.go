@@ -24,12 +24,13 @@ type SharedClient struct {
 }
 
 // KeepAlive has the connection to the broker of a queue kept open and checked, so that a pull may wait for hours.
-// It sends nothing if that is so already.
+// It sends nothing if that is so already. Until Release, the connection is closed soon after its broker falls silent.
 func (c *SharedClient) KeepAlive(ctx context.Context, q protocol.MessageQueue) error {
 	conn, err := c.connOf(ctx, q)
 	if err != nil {
 		return err
 	}
+	c.driver.downlinks.set(downlinkBroker{c, q.BrokerName}, conn)
 	return conn.keep(ctx)
 }
 
@@ -64,7 +65,7 @@ func (s *Driver) ShareClient(ctx context.Context) (*SharedClient, error) {
 	select {
 	case <-s.users.started:
 		if s.users.join() {
-			return &SharedClient{Client: s.client, Release: s.users.leave, driver: s}, nil
+			return s.newLoan(), nil
 		}
 	case <-time.After(startWait):
 	case <-ctx.Done():
@@ -76,7 +77,17 @@ func (s *Driver) ShareClient(ctx context.Context) (*SharedClient, error) {
 	}
 	own.UseLedger(s.Ledger()) // its keep-alives name the edge
 	own.users.start(own.client)
-	return &SharedClient{Client: own.client, Release: own.users.leave, driver: own}, nil
+	return own.newLoan(), nil
+}
+
+// newLoan returns the SharedClient for a user that has joined.
+func (s *Driver) newLoan() *SharedClient {
+	loan := &SharedClient{Client: s.client, driver: s}
+	loan.Release = func() {
+		s.downlinks.remove(loan)
+		s.users.leave()
+	}
+	return loan
 }
 
 // clientUsers runs a client until its last user has left. It is safe for concurrent use.
