@@ -31,6 +31,26 @@ func retired(t *testing.T) (*Spool, *Queue) {
 	return s, q
 }
 
+func TestReadReportsADeletionBeforeTheMinimumFollows(t *testing.T) {
+	s, q := retired(t)
+	var got, want ReadResult
+	s.queues.Deletions.WatchDeletions(func(_ string, _ int32, before int64) {
+		if want.Next == 0 { // the read announces the deletion too
+			want = ReadResult{Status: OffsetTooSmall, Next: before, Min: before}
+			var records Records
+			got = s.Read(q, q.Min(), Limit{Messages: 1}, nil, &records)
+			records.Release()
+		}
+	})
+	for range 30 {
+		put(t, s, q, strings.Repeat("x", 600))
+	}
+	runOnce(t, s)
+	if got.Status != OffsetTooSmall || got.Next != want.Next || got.Min != want.Min {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 // F45: what a read outside the queue's range is answered.
 func TestReadStatus(t *testing.T) {
 	s, q := retired(t)

@@ -28,7 +28,12 @@ func testTopicMaxAge(t *testing.T) {
 		if _, err := s.Cursor("c", short, 3); err != nil {
 			t.Fatal(err)
 		}
+		woken := false
+		short.Watch(short.Max(), &Watch{Grown: func() { woken = true }})
 		s.retention.Pass(t.Context())
+		if !woken {
+			t.Error("a waiting reader has not learned of the new minimum")
+		}
 		want := int64(9)
 		if keep {
 			want = 3

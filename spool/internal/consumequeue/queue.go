@@ -59,6 +59,9 @@ func (q *Queue) Deletions() int64 { return q.topic.deletions.Load() }
 
 // Hide makes the messages before an offset unreadable until the next Open.
 func (q *Queue) Hide(before int64) {
+	if before > q.Min() {
+		defer q.Wake() // a waiting reader may have begun before the new minimum
+	}
 	for floor := q.floor.Load(); floor < before && !q.floor.CompareAndSwap(floor, before); {
 		floor = q.floor.Load()
 	}

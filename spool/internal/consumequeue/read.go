@@ -78,7 +78,10 @@ func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *c
 		defer segment.PanicOnFault()()
 		r := reader{store: s, queue: q, limit: limit, filter: filter, at: offset, status: NoMatchedMessage}
 		result.Err = r.read(min(result.Max, offset+int64(max(minScan, limit.Messages))), into)
-		result.Status, result.Next = r.status, r.at
+		result.Status, result.Next = r.status, min(r.at, result.Max)
+		if r.status == OffsetTooSmall { // the queue's minimum is about to follow
+			result.Min = result.Next
+		}
 	}
 	return result
 }
@@ -153,6 +156,11 @@ func (r *reader) take(entries []byte, into *commitlog.Records) (done bool, err e
 			}
 		case !commitlog.Gone(err):
 			return true, err
+		case r.at < r.announced: // passing these silently would hide the deletion from the consumer
+			if into.Len() == 0 {
+				r.status, r.at = OffsetTooSmall, r.announced
+			}
+			return true, nil
 		case into.Len() == 0:
 			r.status = MessageWasRemoving
 		}
@@ -170,7 +178,7 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 	if err != nil {
 		err = r.recoverRecord(e, err, into, &v)
 	}
-	if err != nil && r.at >= r.announced && e.LogOffset < r.store.log.Begin() {
+	if err != nil && e.LogOffset < r.store.log.Begin() {
 		r.announced = r.store.Deletions.announceFrom(r.queue, r.at)
 	}
 	if err == nil && r.filter != nil {
