@@ -40,17 +40,13 @@ func (c *Core) UseLedger(l *Ledger) {
 // Clones returns the watch for other processes of the edge.
 func (c *Core) Clones() *identity.Watch { return c.clones }
 
-// watchClones makes the announcements that are due. A deposed master makes none: its successor is no clone.
+// watchClones makes the announcements that are due.
 func (c *Core) watchClones(ctx context.Context) {
 	announcer, ok := c.driver.(Announcer)
 	if !ok || !c.ledger.OfSidecar() {
 		return
 	}
-	c.clones.Run(ctx, func(ctx context.Context, token identity.Token) {
-		if c.ledger.AfterClaim() == nil {
-			announcer.Announce(ctx, token)
-		}
-	})
+	c.clones.Run(ctx, c.ledger.AfterClaim, announcer.Announce)
 }
 
 // Ledger returns the delivery state of the upstream.

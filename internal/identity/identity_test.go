@@ -3,6 +3,7 @@ package identity
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,20 @@ func FuzzPath(f *testing.F) {
 	})
 }
 
+func TestDeposedMasterTakesItsSuccessorForNoClone(t *testing.T) {
+	for _, deposed := range []error{nil, errors.New("deposed")} {
+		synctest.Test(t, func(t *testing.T) {
+			w, answered := NewProcess("edge").NewWatch("hub"), false
+			go w.Run(t.Context(), func() error { return deposed }, func(context.Context, Token) { answered = true })
+			w.Heard(NewProcess("edge").newToken(greeting))
+			synctest.Wait()
+			if cloned := len(w.process.Problems()) > 0; cloned != (deposed == nil) || answered != cloned {
+				t.Errorf("with the fence's result %v: reports a clone: %t, has answered: %t", deposed, cloned, answered)
+			}
+		})
+	}
+}
+
 func TestManyClonesTakeTurnsAndASingleProcessIsSilent(t *testing.T) {
 	for clones, most := range map[int]int64{1: 0, 2: 360, 50: 360} {
 		synctest.Test(t, func(t *testing.T) {
@@ -47,7 +62,7 @@ func TestManyClonesTakeTurnsAndASingleProcessIsSilent(t *testing.T) {
 			defer stop()
 			for _, w := range watches {
 				running.Go(func() {
-					w.Run(ctx, func(_ context.Context, token Token) {
+					w.Run(ctx, func() error { return nil }, func(_ context.Context, token Token) {
 						announcements.Add(1)
 						for _, other := range watches {
 							other.Heard(token)

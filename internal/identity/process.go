@@ -53,16 +53,20 @@ func (p *Process) newToken(kind string) Token {
 	return t
 }
 
-// hear records an announcement unless it is the process's own. known reports whether a clone was known before.
-func (p *Process) hear(upstream string, t Token) (foreign, known bool) {
+// isForeign reports whether an announcement is another process's.
+func (p *Process) isForeign(t Token) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(t) != TokenBytes || slices.Contains(p.own, t) {
-		return false, false
-	}
+	return len(t) == TokenBytes && !slices.Contains(p.own, t)
+}
+
+// hear records a clone, and reports whether one was known before.
+func (p *Process) hear(upstream string) (known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	known = p.clonedLocked()
 	p.heardAt, p.upstream = time.Now(), upstream
-	return true, known
+	return known
 }
 
 func (p *Process) cloned() bool {

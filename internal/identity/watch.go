@@ -33,6 +33,9 @@ type Watch struct {
 	mu    sync.Mutex
 	greet bool
 	due   time.Time // of the next announcement; zero if none is planned
+
+	heard   bool // another process has announced itself, and Run has not recorded that yet
+	greeted bool // its announcement asks for an answer
 }
 
 // NewWatch returns the watch of one sender to an upstream.
@@ -49,20 +52,37 @@ func (w *Watch) Greet() {
 }
 
 // Heard takes an announcement for the edge that was made while this process ran. It may be the process's own.
-func (w *Watch) Heard(t Token) {
-	if !strings.HasPrefix(string(t), greeting) {
-		w.Noted(t)
-	} else if foreign, known := w.process.hear(w.upstream, t); known {
-		w.plan(rand.N(answerSpread))
-	} else if foreign {
-		w.plan(0)
-	}
-}
+func (w *Watch) Heard(t Token) { w.receive(t, strings.HasPrefix(string(t), greeting)) }
 
 // Noted is Heard for an announcement that needs no answer, as when this process has announced itself since.
-func (w *Watch) Noted(t Token) {
-	if foreign, _ := w.process.hear(w.upstream, t); foreign {
+func (w *Watch) Noted(t Token) { w.receive(t, false) }
+
+func (w *Watch) receive(t Token, greeted bool) {
+	if !w.process.isForeign(t) {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.heard, w.greeted = true, greeted
+	w.changed.Notify()
+}
+
+// recordClone reports the process that was heard, if any, and plans the next announcement.
+func (w *Watch) recordClone(fence func() error) {
+	w.mu.Lock()
+	heard, greeted := w.heard, w.greeted
+	w.heard = false
+	w.mu.Unlock()
+	if !heard || fence() != nil {
+		return
+	}
+	switch known := w.process.hear(w.upstream); {
+	case !greeted:
 		w.plan(listenPause + rand.N(time.Minute))
+	case known:
+		w.plan(rand.N(answerSpread))
+	default:
+		w.plan(0)
 	}
 }
 
@@ -70,16 +90,20 @@ func (w *Watch) plan(pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.due = time.Now().Add(pause)
-	w.changed.Notify()
 }
 
 // Run calls announce whenever the process has to announce itself, until ctx ends. A failed announcement is
 // not repeated: the next connection greets again.
-func (w *Watch) Run(ctx context.Context, announce func(context.Context, Token)) {
+//
+// fence fails at a deposed master, which neither announces itself nor reports what it hears: its successor is no clone.
+func (w *Watch) Run(ctx context.Context, fence func() error, announce func(context.Context, Token)) {
 	for ctx.Err() == nil {
+		w.recordClone(fence)
 		kind, wait := w.next()
 		if kind != "" {
-			announce(ctx, w.process.newToken(kind))
+			if fence() == nil {
+				announce(ctx, w.process.newToken(kind))
+			}
 			continue
 		}
 		select {
