@@ -82,7 +82,7 @@ func (h *host) falseAlarm() error {
 	for _, p := range s.Health {
 		switch {
 		case p.Code == health.Standby.Code, slices.Contains(replicationProblems, p.Code), slices.Contains(outageProblems, p.Code):
-		case p.Code == missedCode: // dismissMissed judges it
+		case p.Code == missedCode, p.Code == gapCode: // dismiss judges them
 		case alarms[p.Code]&events == 0:
 			return fmt.Errorf("false alarm: %w", h.describe(p))
 		}
@@ -101,8 +101,8 @@ func (s *soak) healthy(time.Time) (all error) {
 		status, err := h.status()
 		all = errors.Join(all, err)
 		for _, p := range status.Health {
-			if p.Code == missedCode {
-				all = errors.Join(all, s.dismissMissed(h, p))
+			if p.Code == missedCode || p.Code == gapCode {
+				all = errors.Join(all, h.dismiss(p))
 			}
 			if p.Code != health.Standby.Code {
 				all = errors.Join(all, h.describe(p))

@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// resources are limited on each host after each round, however long the run is. A limit is about twice what the busiest host needs.
+// resources are limited on each host after each round, however long the run is. A limit is two to three times what the busiest host needs.
 var resources = []struct {
 	name    string
 	limit   int
 	measure func(h *host, metrics []byte) int
 }{
-	{"heap MiB", 64, metric("go_memstats_heap_inuse_bytes", 1<<20)},
-	{"resident MiB", 128, metric("process_resident_memory_bytes", 1<<20)},
+	{"heap MiB", 48, metric("go_memstats_heap_inuse_bytes", 1<<20)},
+	{"resident MiB", 96, metric("process_resident_memory_bytes", 1<<20)},
 	{"goroutines", 400, metric("go_goroutines", 1)},
 	{"open files", 200, metric("process_open_fds", 1)},
-	{"files", 300, func(h *host, _ []byte) int {
+	{"files", 200, func(h *host, _ []byte) int {
 		files, _ := h.disk.FS.Usage()
 		return files
 	}},
-	{"disk MiB", 40, func(h *host, _ []byte) int {
+	{"disk MiB", 20, func(h *host, _ []byte) int {
 		_, used := h.disk.FS.Usage()
 		return int(used >> 20)
 	}},

@@ -124,16 +124,18 @@ func TestWipeExcusesOnlyEarlierMessages(t *testing.T) {
 	h.expect("1 stored twice, 3 missing")
 }
 
-func TestGapExcusesDeletedMessagesIfItsCountIsRight(t *testing.T) {
+func TestGapExcusesDeletedMessagesIfItsCountsAreRight(t *testing.T) {
 	forOthers := Message{From: "core", To: []string{"core"}, Sent: start}
-	for count, right := range map[int]bool{1: false, 2: true, 3: true, 4: false} {
+	type counts struct{ site, source int }
+	for count, right := range map[counts]bool{{1, 2}: false, {2, 2}: true, {3, 2}: true, {4, 2}: false, {2, 1}: false} {
 		h := newHistory(t)
 		h.acknowledge(forOthers, command, command, forOthers, command, command)
 		h.store("core", 0, 1, 2, 3, 4, 5)
 		h.store("edge", 1)
-		err := h.Accept(Gap{Site: "edge", Source: "core", Topic: queue.Topic, Count: count, Fetched: Offsets{queue: 2}, Oldest: Offsets{queue: 5}})
+		err := h.Accept(Gap{Site: "edge", Source: "core", Topic: queue.Topic, AtSite: count.site, AtSource: count.source,
+			Fetched: Offsets{queue: 2}, Oldest: Offsets{queue: 5}})
 		if (err == nil) != right {
-			t.Errorf("a count of %d: %v", count, err)
+			t.Errorf("with the counts %+v: %v", count, err)
 		}
 		if right {
 			h.expect("1 missing")

@@ -40,16 +40,16 @@ func (l *Ledger) Wipe(site string) {
 	}
 }
 
-// A Gap is a site's report that Source has deleted Count messages of a topic before the site fetched them.
+// A Gap is the report that Source has deleted messages of a topic before Site fetched them.
 type Gap struct {
 	Site, Source, Topic string
-	Count               int
+	AtSite, AtSource    int // the counts that the two report
 	// Fetched and Oldest are offsets at Source. The site needed nothing before Fetched, and the queues now begin at Oldest.
 	Fetched, Oldest Offsets
 }
 
-// Accept excuses the deleted messages that the site lacks, unless the gap's count is wrong.
-// The count may include messages for other sites, because nobody can read a deleted message's tag.
+// Accept excuses the deleted messages that the site lacks, unless a count is wrong.
+// A count may include messages for other sites, because nobody can read a deleted message's tag.
 func (l *Ledger) Accept(g Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,8 +74,11 @@ func (l *Ledger) Accept(g Gap) error {
 	for _, n := range unfetched {
 		most += n
 	}
-	if g.Count < len(missed) || g.Count > most {
-		return fmt.Errorf("%s reports a gap of %d messages, but has missed between %d and %d", g.Site, g.Count, len(missed), most)
+	if g.AtSite < len(missed) || g.AtSite > most {
+		return fmt.Errorf("%s reports a gap of %d messages, but has missed between %d and %d", g.Site, g.AtSite, len(missed), most)
+	}
+	if g.AtSource < len(missed) {
+		return fmt.Errorf("%s has missed %d messages, but %s reports %d", g.Site, len(missed), g.Source, g.AtSource)
 	}
 	for _, e := range missed {
 		e.excuse(g.Site)
