@@ -11,7 +11,7 @@ const missedFile = "consumerFilter.json.missed.json"
 func (c *core) openMissed(o *Options) (err error) {
 	c.missed, err = missed.Open(missed.Options{
 		FS: o.FS, Path: o.tablePath(missedFile), Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets,
-		Logger: o.Logger, Sidecar: o.ForwardDelayed,
+		Edges: c.access, Logger: o.Logger, Sidecar: o.ForwardDelayed,
 	})
 	return err
 }

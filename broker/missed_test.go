@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/health"
@@ -369,5 +370,23 @@ func TestSidecarNoticesMissedMessagesAtAPullAndForADay(t *testing.T) {
 		e.stop() // or a day of its timers would run
 		time.Sleep(24*time.Hour + time.Second)
 		e.wantMissed()
+	})
+}
+
+func TestAnEdgeWithoutTagsDoesNotMissTheCommandsOfOthers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := startWithTopic(t, keepAMinute)
+		for _, edge := range []string{"a", "b", "c"} {
+			id := enroll.Identity{Edge: edge, Token: edge, Enrollment: edge, Generation: 1, Key: enroll.Fingerprint(edge)}
+			e.want(e.callJSON(protocol.EnrollEdge, enroll.Request{Identity: id, Uses: 1}), protocol.Success)
+			e.subscribeAs("sluice-"+edge+"-commands", "*", 0)
+		}
+		e.subscribeAs("audit", "*", 0)
+		e.sendTags(0, "a", "a", "b")
+		e.deleteAll()
+		e.wantMissed("audit has missed 3", "sluice-a-commands has missed 2", "sluice-b-commands has missed 1")
+		e.sendTags(0, "all")
+		e.deleteAll()
+		e.wantMissed("audit has missed 4", "sluice-a-commands has missed 3", "sluice-b-commands has missed 2", "sluice-c-commands has missed 1")
 	})
 }

@@ -150,8 +150,28 @@ var errForAnother = protocol.Errorf(protocol.NoPermission, "the message is for a
 // it is neither counted nor logged.
 func (r edgeRole) mayDeliver(topic, properties []byte) *protocol.Error {
 	tag, tagged := message.Property(properties, message.PropertyTags)
-	if tagged && string(tag) != r.Edge && string(tag) != broadcastTag && r.control.Enrolled(string(tag)) && string(topic) != enroll.CommandsOf+r.Edge {
+	if tagged && string(tag) != r.Edge && r.control.isAddress(string(tag)) && string(topic) != enroll.CommandsOf+r.Edge {
 		return errForAnother
 	}
 	return nil
+}
+
+func (c *Control) isAddress(tag string) bool { return tag != broadcastTag && c.Enrolled(tag) }
+
+// Addresses returns the tags that reserve a message for one enrolled edge.
+func (c *Control) Addresses() (tags []string) {
+	for edge := range c.edges.Load().View().All() {
+		if c.isAddress(edge) {
+			tags = append(tags, edge)
+		}
+	}
+	return tags
+}
+
+// AddressOf returns the only one of the Addresses whose messages a group gets from a topic, or "" if it gets all.
+func (c *Control) AddressOf(topic, group string) string {
+	if edge := c.groupOwner(group, ""); c.isAddress(edge) && topic != enroll.CommandsOf+edge {
+		return edge
+	}
+	return ""
 }

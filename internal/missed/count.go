@@ -2,6 +2,7 @@ package missed
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -36,6 +37,9 @@ func (t *Table) sweep() {
 	}
 }
 
+// unaddressed stands for all tags that are not the id of an enrolled edge. Real hashes have 32 bits.
+const unaddressed = math.MinInt64
+
 // A miss is what one subscription has not read of the deleted messages of a queue.
 type miss struct {
 	sub      *Subscription
@@ -60,7 +64,7 @@ func (t *Table) count(subs []*Subscription, queue int32, before int64, awaitComm
 		}
 	}
 	if len(filtered) > 0 {
-		countTags(deletion.QueuesOf(t.o.Spool), filtered, queue, before)
+		t.countTags(filtered, queue, before)
 	}
 	for _, m := range misses {
 		m.settle(queue, before, awaitCommit)
@@ -77,7 +81,11 @@ func (s *Subscription) unread(queue int32, before int64) *miss {
 		s.setCountedLocked(queue, before)
 		return nil
 	}
-	return &miss{sub: s, from: from, tags: hashTags(s.record.Tags), messages: before - from, inexact: s.record.Tags == unknownTags}
+	m := &miss{sub: s, from: from, tags: hashTags(s.record.Tags), messages: before - from, inexact: s.record.Tags == unknownTags}
+	if own := s.table.o.Edges.AddressOf(s.key.topic, s.key.group); own != "" && m.tags == nil && !m.inexact {
+		m.tags = []int64{unaddressed, message.TagHash([]byte(own))}
+	}
+	return m
 }
 
 func (s *Subscription) setCountedLocked(queue int32, before int64) {
@@ -122,7 +130,7 @@ func hashTags(expression string) (hashes []int64) {
 
 // countTags reduces each miss to the messages that have one of its tags. One pass over the queue serves all: a miss
 // gets the running totals of its tags at the end, less those at its own start.
-func countTags(queues deletion.Queues, misses []*miss, queue int32, before int64) {
+func (t *Table) countTags(misses []*miss, queue int32, before int64) {
 	slices.SortFunc(misses, func(a, b *miss) int { return cmp.Compare(a.from, b.from) })
 	totals := map[int64]int64{}
 	sum := func(m *miss) (n int64) {
@@ -136,16 +144,25 @@ func countTags(queues deletion.Queues, misses []*miss, queue int32, before int64
 			totals[tag] = 0
 		}
 	}
+	addresses := map[int64]bool{}
+	if _, wanted := totals[unaddressed]; wanted {
+		for _, tag := range t.o.Edges.Addresses() {
+			addresses[message.TagHash([]byte(tag))] = true
+		}
+	}
 	atStart := make([]int64, 0, len(misses))
 	reach := func(offset int64) {
 		for i := len(atStart); i < len(misses) && misses[i].from <= offset; i++ {
 			atStart = append(atStart, sum(misses[i]))
 		}
 	}
-	completeFrom := queues.EachTag(misses[0].sub.key.topic, queue, misses[0].from, before, func(offset, tag int64) {
+	completeFrom := deletion.QueuesOf(t.o.Spool).EachTag(misses[0].sub.key.topic, queue, misses[0].from, before, func(offset, tag int64) {
 		reach(offset)
 		if _, wanted := totals[tag]; wanted {
 			totals[tag]++
+		}
+		if !addresses[tag] {
+			totals[unaddressed]++
 		}
 	})
 	reach(before)

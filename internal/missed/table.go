@@ -40,6 +40,12 @@ const (
 	sweepPause       = 5 * time.Second
 )
 
+// Addressing is the part of access.Control that keeps one edge's commands from the others.
+type Addressing interface {
+	Addresses() (tags []string)
+	AddressOf(topic, group string) (tag string)
+}
+
 // Options configure a Table. All but Sidecar are required.
 type Options struct {
 	FS      segment.FS
@@ -48,6 +54,7 @@ type Options struct {
 	Topics  *topics.Table
 	Groups  *groups.Table
 	Offsets *offsets.Table
+	Edges   Addressing
 	Logger  *slog.Logger
 	// Sidecar is for a store that owes its groups nothing unless a stream names them. The table then has no file,
 	// counts only when a pull asks for deleted messages, and reports that as a notice for a day.
