@@ -151,6 +151,30 @@ func TestRunningEdgeDoesNotOverwriteItsSuccessor(t *testing.T) {
 	}
 }
 
+func TestRestoredEdgeRetriesAJoinThatTheLinkBroke(t *testing.T) {
+	core, backup := newFakeCore(t), t.TempDir()
+	first, _ := core.joined(Claims{Edge: "a"})
+	o := first.o
+	replaceDir(t, backup, o.Dir)
+	_, err := core.run(o)
+	must(t, err)
+	replaceDir(t, o.Dir, backup)
+	o.Token = core.token(Claims{Edge: "a"})
+	m := openMember(t, o)
+	_, err = m.Credential(t.Context(), func(ctx context.Context, config *tls.Config, app Application) (*Grant, error) {
+		if app.Token != "" {
+			return nil, syscall.ECONNRESET
+		}
+		return core.apply(ctx, config, app)
+	}, o.Token, nil)
+	if !errors.Is(err, syscall.ECONNRESET) || len(m.Problems()) > 0 {
+		t.Errorf("after the broken join: %v, %v", err, m.Problems())
+	}
+	if _, err := m.Credential(t.Context(), core.apply, o.Token, nil); err != nil || !m.JoinedWith(o.Token) {
+		t.Errorf("the next attempt has not joined: %v", err)
+	}
+}
+
 func TestTokenForItsOwnIDChangesAnEdgesTopics(t *testing.T) {
 	core := newFakeCore(t)
 	first, _ := core.joined(Claims{Edge: "a", Send: []string{"old"}})

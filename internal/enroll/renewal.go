@@ -95,6 +95,9 @@ func (m *Member) getOwnKey(ctx context.Context, core Core, token *Token) error {
 	if !r.joined() {
 		return cmp.Or(err, error(errNotJoined))
 	}
+	if r.JoinKey != nil && isTransient(err) { // the old key may be a backup's, which the core would refuse permanently
+		return err
+	}
 	m.mu.Lock()
 	m.unused = err
 	m.mu.Unlock()
@@ -112,6 +115,12 @@ func (m *Member) getOwnKey(ctx context.Context, core Core, token *Token) error {
 		}
 	}
 	return nil
+}
+
+// isTransient reports whether an application has failed without a verdict on its token.
+func isTransient(err error) bool {
+	_, otherAuthority := errors.AsType[*tls.CertificateVerificationError](err)
+	return err != nil && ReasonOf(err) == "" && !otherAuthority
 }
 
 func (m *Member) join(ctx context.Context, core Core, token *Token) error {
