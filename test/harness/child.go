@@ -73,6 +73,12 @@ func (c *Child) PID() int { return c.cmd.Process.Pid }
 // Ended is closed when the child has ended.
 func (c *Child) Ended() <-chan struct{} { return c.ended }
 
+// Wait waits for the child's end, and returns nil if its exit status is 0.
+func (c *Child) Wait() error {
+	<-c.ended
+	return c.err
+}
+
 // Kill ends the child as kill -9 does, and returns when it is gone.
 func (c *Child) Kill() {
 	_ = c.cmd.Process.Kill()

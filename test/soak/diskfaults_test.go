@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -43,16 +44,23 @@ func restoreEdge(st step) {
 	st.startOnOtherDisk(h)
 }
 
-// backUpDrained makes a backup without a backlog, which a restored edge would be allowed to send twice.
+// backUpDrained stops the process and makes a backup without a backlog, which a restored edge would be allowed to send twice.
 func (at *site) backUpDrained(h *host) {
 	at.sending.Lock()
 	defer at.sending.Unlock()
 	at.await("an empty backlog at "+h.name, func() error {
 		s, err := h.status()
-		if err == nil && s.Undelivered.Total > 0 {
+		if err != nil {
+			return err
+		}
+		if s.Undelivered.Total > 0 {
 			return fmt.Errorf("%d messages are undelivered", s.Undelivered.Total)
 		}
-		return err
+		if !h.stop() {
+			start(h)
+			return errors.New("the shutdown may not have saved the cursors")
+		}
+		return nil
 	})
 	h.backUp()
 }
@@ -64,6 +72,7 @@ func wipeReplica(st step) {
 
 func restoreReplica(st step) {
 	h := st.victim()
+	h.stop()
 	h.backUp()
 	start(h)
 	st.sleep(st.hold)
@@ -89,9 +98,8 @@ func (st step) replaceDisk(h *host, replace func()) {
 	st.awaitInSync()
 }
 
-// backUp stops the process, and copies its data directory.
+// backUp copies the data directory of a stopped process.
 func (h *host) backUp() {
-	h.stop()
 	h.must(copyTree(h.backing(), h.file(".backup")))
 }
 

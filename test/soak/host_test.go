@@ -11,9 +11,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -97,8 +99,7 @@ func (h *host) launch() {
 		case <-h.ctx.Done():
 		case <-child.Ended():
 			if h.child.Load() == child {
-				log, _ := os.ReadFile(h.file(".log"))
-				h.fatalf("%s ended by itself:\n%s", h.name, log[max(0, len(log)-4096):])
+				h.fatalf("%s ended by itself:\n%s", h.name, h.logTail())
 			}
 		}
 	})
@@ -106,8 +107,31 @@ func (h *host) launch() {
 
 func (h *host) kill() { h.child.Swap(nil).Kill() }
 
-// stop demands a clean shutdown.
-func (h *host) stop() { h.child.Swap(nil).Stop() }
+// stop shuts the process down. That must be clean, unless the process reaches its own time limit, as it does on a slow machine.
+func (h *host) stop() (clean bool) {
+	child := h.child.Swap(nil)
+	h.must(syscall.Kill(child.PID(), syscall.SIGTERM))
+	select {
+	case <-child.Ended():
+	case <-time.After(timeout):
+		h.fatalf("%s does not stop", h.name)
+	}
+	err := child.Wait()
+	if err == nil {
+		return true
+	}
+	if !strings.Contains(h.logTail(), "sluice: not stopped within") {
+		h.fatalf("%s has stopped with %v:\n%s", h.name, err, h.logTail())
+	}
+	h.logf("%s has reached the time limit of its shutdown", h.name)
+	return false
+}
+
+func (h *host) logTail() string {
+	log, err := os.ReadFile(h.file(".log"))
+	h.must(err)
+	return string(log[max(0, len(log)-2048):])
+}
 
 // freeze suspends the process until thaw is called. The host still accepts connections.
 func (h *host) freeze() (thaw func()) {

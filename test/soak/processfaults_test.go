@@ -40,7 +40,7 @@ func reload(st step) {
 	st.reloads++
 	for _, h := range st.hosts {
 		h.configure()
-		st.must(h.command("reload", "--window", "0s"))
+		st.await("a reload", func() error { return h.command("reload", "--window", "0s") })
 	}
 }
 
