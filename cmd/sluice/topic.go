@@ -110,6 +110,7 @@ On a sidecar this also deletes the messages that have not been forwarded yet.`,
 		if err := brokers.checkTopic(ctx, c, args[0]); err != nil {
 			return err
 		}
+		warnUnread(ctx, cmd.ErrOrStderr(), c, brokers, args[0])
 		place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
 		question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
 		if err := user.confirm(question); err != nil {

@@ -1,0 +1,18 @@
+package main
+
+import "testing"
+
+func TestTopicDeleteNamesTheGroupsWithUnreadMessages(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t)
+	for range 3 {
+		s.run("send", "t", "x").want(t, exitOK, "SEND_OK")
+	}
+	s.run("consume", "t", "-g", "behind", "--from", "first", "--count", "1").want(t, exitOK, "x")
+	s.run("consume", "t", "-g", "done", "--from", "first", "--count", "3").want(t, exitOK, "x")
+	r := s.run("topic", "delete", "t", "--yes")
+	r.want(t, exitOK, "deleted")
+	if want := "sluice: warning: group behind has not read 2 messages of t\n"; r.err != want {
+		t.Errorf("the warnings are %q, want %q", r.err, want)
+	}
+}
