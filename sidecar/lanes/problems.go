@@ -12,7 +12,7 @@ import (
 
 var (
 	upstreamOffline = health.Kind{Code: "upstream-offline", Severity: health.Degraded,
-		Fix: "Correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
+		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
 		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
 	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
