@@ -120,6 +120,9 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	result := s.read(&p, p.offset, &s.records)
 	s.counters.reads.add(time.Since(began), 1)
 	p.subscription.Pulled(s.room.conn.Context(), p.queue.ID(), p.offset, result)
+	if result.Status == spool.OffsetTooSmall && p.subscription.HadNothing(p.queue.ID(), p.offset, result.Next) {
+		result.Status = spool.NoMatchedMessage // so that a downlink reports no gap
+	}
 	if p.hold > 0 && result.Err == nil && nothingYet(result.Status, p.offset) && !s.renewsEpoch(&p, asked.Value) {
 		s.records.Release()
 		if busy := s.room.hold(&p, max(result.Next, p.offset)); busy != nil {

@@ -129,7 +129,9 @@ func TestDeletedCommandsAreAGapUntilDismissed(t *testing.T) {
 		queue      int32
 		count      int64
 		guard      remoting.Guard
+		reset      bool
 	}{
+		"after a reset":  {reset: true, text: "has missed 5 messages", count: 5},
 		"all tags":       {text: "has missed 5 messages", count: 5},
 		"some tags":      {tags: "mine", text: "up to 5 messages"},
 		"an added queue": {queue: 1, text: "has missed 5 messages", count: 5},
@@ -147,6 +149,9 @@ func TestDeletedCommandsAreAGapUntilDismissed(t *testing.T) {
 				q.sendTagged("mine", numbered("gone", 5)...)
 				q.deleteAll()
 				q.sendTagged("mine", "kept")
+				if c.reset {
+					q.reset(5)
+				}
 				q.startSubscribed(t, dir).stop()
 
 				s := q.startSubscribed(t, dir)
@@ -202,6 +207,27 @@ func TestCommandsForOthersAreNoGap(t *testing.T) {
 		s.stop()
 		q.startSubscribed(t, dir).wantGap("")
 	})
+}
+
+func TestAnAbsentEdgeHasAGapOnlyIfADeletedCommandWasItsOwn(t *testing.T) {
+	for tags, gap := range map[string]string{"other other": "", "mine other": "up to 2", "other mine": "up to 2"} {
+		t.Run(tags, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q, dir := newTaggedQueue(t), t.TempDir()
+				q.startSubscribed(t, dir).stop()
+				for tag := range strings.FieldsSeq(tags) {
+					q.sendTagged(tag, "gone")
+					q.deleteAll()
+					q.stop()
+					q.start()
+				}
+				q.sendTagged("mine", "kept")
+				s := q.startSubscribed(t, dir)
+				s.wantCommands("kept")
+				s.wantGap(gap)
+			})
+		})
+	}
 }
 
 func TestStoreWithoutCheckpointsContinuesAtItsGroupsOffset(t *testing.T) {
@@ -371,6 +397,8 @@ type commandModel struct {
 	stored []string
 }
 
+func isMine(body string) bool { return strings.HasPrefix(body, "mine") }
+
 // fetch lets the edge catch up, and returns the text of the gap that it must report.
 func (m *commandModel) fetch() (gap string) {
 	next := 0
@@ -379,11 +407,11 @@ func (m *commandModel) fetch() (gap string) {
 	}
 	if next < len(m.passed) {
 		gap = "the upstream has lost"
-	} else if next < m.first {
+	} else if next < m.first && slices.ContainsFunc(m.queue[next:m.first], isMine) {
 		gap = fmt.Sprintf("up to %d messages", m.first-next)
 	}
 	for _, body := range m.queue[max(next, m.first):] {
-		if strings.HasPrefix(body, "mine") {
+		if isMine(body) {
 			m.stored = append(slices.Clip(m.stored), body)
 		}
 	}

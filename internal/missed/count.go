@@ -44,6 +44,7 @@ const unaddressed = math.MinInt64
 type miss struct {
 	sub      *Subscription
 	from     int64
+	filter   string  // record.Tags when the count began
 	tags     []int64 // hashes; nil if all messages count
 	messages int64
 	inexact  bool
@@ -81,7 +82,8 @@ func (s *Subscription) unread(queue int32, before int64) *miss {
 		s.setCountedLocked(queue, before)
 		return nil
 	}
-	m := &miss{sub: s, from: from, tags: hashTags(s.record.Tags), messages: before - from, inexact: s.record.Tags == unknownTags}
+	filter := s.record.Tags
+	m := &miss{sub: s, from: from, filter: filter, tags: hashTags(filter), messages: before - from, inexact: filter == unknownTags}
 	if own := s.table.o.Edges.AddressOf(s.key.topic, s.key.group); own != "" && m.tags == nil && !m.inexact {
 		m.tags = []int64{unaddressed, message.TagHash([]byte(own))}
 	}
@@ -102,7 +104,12 @@ func (m *miss) settle(queue int32, before int64, awaitCommit bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch p := s.record.Queues[queue]; {
-	case m.messages == 0 || s.positionLocked(queue) >= before:
+	case s.positionLocked(queue) >= before:
+	case m.messages == 0:
+		if s.record.Tags == m.filter {
+			p.skip(m.from, before)
+			s.record.Queues[queue] = p
+		}
 	case awaitCommit && p.inFlight(before):
 		s.table.sweepDue.Notify()
 		return

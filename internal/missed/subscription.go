@@ -44,7 +44,7 @@ type record struct {
 type place struct {
 	Start   int64 `json:"start,omitempty"`   // stands for the committed offset while there is none
 	Counted int64 `json:"counted,omitempty"` // the deletion of earlier messages is accounted for
-	// Pulls have found nothing for the group in [SkipFrom, SkipTo). A long poll commits that only hours later.
+	// There is nothing for the group in [SkipFrom, SkipTo). A long poll commits that only hours later.
 	SkipFrom int64 `json:"skip_from,omitempty"`
 	SkipTo   int64 `json:"skip_to,omitempty"`
 
@@ -160,15 +160,31 @@ func (s *Subscription) Pulled(conn context.Context, queue int32, offset int64, r
 		p.Start = r.Next
 	}
 	if r.Status == spool.NoMatchedMessage {
-		if !p.skips(offset) {
-			p.SkipFrom, p.SkipTo = offset, offset
-		}
-		p.SkipTo = max(p.SkipTo, r.Next)
+		p.skip(offset, r.Next)
 	}
 	s.record.Queues[queue] = p
 	if p != before {
 		s.changedLocked()
 	}
+}
+
+// HadNothing reports whether the deleted messages of a queue in [from, to) were all for others.
+func (s *Subscription) HadNothing(queue int32, from, to int64) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.record.Queues[queue]
+	return p.skips(from) && p.skips(to)
+}
+
+// skip records that there is nothing for the group in [from, to).
+func (p *place) skip(from, to int64) {
+	if !p.skips(from) {
+		p.SkipFrom, p.SkipTo = from, from
+	}
+	p.SkipTo = max(p.SkipTo, to)
 }
 
 // skips reports whether there is nothing for the group from an offset up to SkipTo.

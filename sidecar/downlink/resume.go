@@ -59,7 +59,7 @@ func (p *puller) redirect(ctx context.Context, r client.CheckedPull) error {
 	switch {
 	case r.Diverged:
 		p.reportGap(checkpoints.Lost, 0)
-	case !r.Reset && r.Next == r.Min && p.at.Next < r.Min:
+	case r.Next == r.Min && p.at.Next < r.Min: // a reset to the first message does not bring back deleted ones
 		p.reportGap(checkpoints.Deleted, r.Min-p.at.Next)
 	}
 	p.moveTo(r.Next, r.Epoch)

@@ -37,7 +37,8 @@ func (g Gap) String() string {
 	}
 	switch {
 	case g.Cause == Lost:
-		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced", g.Downlink, g.From)
+		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced; "+
+			"any that it stores or releases again arrive twice", g.Downlink, g.From)
 	case g.Filtered:
 		return fmt.Sprintf("downlink %s may have missed up to %d messages of %s that %s; it cannot tell how many had its tags", g.Downlink, g.Messages, g.From, why)
 	}
