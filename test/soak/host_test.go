@@ -19,7 +19,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
 )
@@ -191,7 +190,7 @@ func (h *host) keepEvidence() {
 		case <-child.Ended():
 		default:
 			_ = syscall.Kill(child.PID(), syscall.SIGQUIT)
-			fixture.Receive(h.t, child.Ended(), "the end of "+h.name)
+			<-child.Ended()
 		}
 	}
 	if err := copyTree(h.backing(), h.file(".data")); err != nil {

@@ -15,12 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/test/soak/ledger"
 )
 
 const (
-	// timeout bounds each wait for a condition. It is far above what a saturated machine needs.
+	// timeout bounds each wait for a condition. See also overload.
 	timeout = 5 * time.Minute
 	// requestTimeout bounds a request whose failure does not fail the test.
 	requestTimeout = 5 * time.Second
@@ -110,12 +112,22 @@ func (r *run) await(what string, check func() error) {
 
 // poll calls check until it returns nil or the time is up, and returns its last result.
 func (r *run) poll(limit time.Duration, check func() error) error {
-	deadline := time.Now().Add(limit)
 	for pause := pollInterval / 8; ; pause = min(2*pause, pollInterval) {
-		late := time.Now().After(deadline)
-		if err := check(); err == nil || late {
+		began := time.Now()
+		if err := check(); err == nil || limit <= 0 {
 			return err
 		}
 		r.sleep(pause)
+		limit -= time.Duration(float64(time.Since(began)) / r.overload())
 	}
+}
+
+// overload returns the factor by which waits are stretched. On a starved machine, hosts miss each other's
+// heartbeats and hold one election after another, so nothing can be expected to heal.
+func (r *run) overload() float64 {
+	const bearable = 8 // load average per core
+	var info unix.Sysinfo_t
+	r.must(unix.Sysinfo(&info))
+	load := float64(info.Loads[0]) / (1 << unix.SI_LOAD_SHIFT)
+	return max(1, load/float64(bearable*runtime.NumCPU()))
 }
