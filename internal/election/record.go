@@ -24,7 +24,8 @@
 // reported (5), and is therefore on the winner (2, 6).
 //
 // A barrier stores nothing, and only shows that no successor had taken office when it began. Either the whole set
-// acknowledges it, or the record accepts a version of the set that the master has proposed since (3).
+// acknowledges it, or the record accepts a version of the set that the master has proposed since (3). A save of a
+// sidecar's residence clock counts as a barrier: the master never acts on it, and a successor can use any older one.
 //
 // # A member that went back in time
 //

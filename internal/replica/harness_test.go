@@ -279,13 +279,15 @@ func (h *host) sendMany(prefix string, n int) (bodies []string) {
 
 const tableName = "config/topics.json"
 
-// saveTable replaces a mirrored state file.
-func (h *host) saveTable(text string) error {
+func (h *host) saveTable(text string) error { return h.saveFile(tableName, text) }
+
+// saveFile replaces a mirrored state file.
+func (h *host) saveFile(name, text string) error {
 	s, err := h.running()
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(h.dir, tableName)
+	path := filepath.Join(h.dir, name)
 	if err := s.FS.MkdirAll(filepath.Dir(path)); err != nil {
 		return err
 	}

@@ -86,6 +86,7 @@ func (r *Replica) lead(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	m.set = newSyncSet(s.spool, m.end, s.source.LastChange, &r.o, r.settings.MinInSync, m.setStore)
+	m.set.stopping = func() bool { return ctx.Err() != nil }
 	s.source.Gate(s.spool.End, m.set.waitSequence)
 	r.master.Store(m)
 	r.mu.Unlock()

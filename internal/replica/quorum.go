@@ -94,9 +94,17 @@ func (s *syncSet) idleAlone() bool {
 	return s.count() == 1 && s.committed.covers(position{s.end().log, s.lastChange()}) && s.store.elects()
 }
 
+// stopsAlone reports whether an elected master is stopping without its slaves, and has no record to commit. Its last
+// saves then fail, which costs no more than a crash, so that the slaves stay electable. The set does not halt, because
+// an input may still store what it has buffered.
+func (s *syncSet) stopsAlone() bool {
+	return s.stopping() && s.count() == 1 && len(s.rosters) == 1 && !s.waitsForListed() &&
+		s.committed.log >= s.end().log && s.store.elects()
+}
+
 // wanted returns the roster that should be saved.
 func (s *syncSet) wanted() roster {
-	keepAll := s.count() < s.minInSync || s.idleAlone()
+	keepAll := s.count() < s.minInSync || s.idleAlone() || s.stopsAlone()
 	starting := time.Now().Before(s.graceEnd)
 	var list []election.Copy
 	for _, c := range s.rosters[0].slaves {

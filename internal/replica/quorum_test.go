@@ -144,11 +144,58 @@ func TestSlaveThatStoppedWithEverythingIsElected(t *testing.T) {
 		for range 3 { // as an idle sidecar does before each report
 			time.Sleep(20 * time.Second)
 			within(g.t, time.Second, func() { must(g.t, old.barrier()) })
+			must(g.t, old.saveFile("residence.json", time.Now().String()))
 		}
 		old.cutPower()
 		slaves[0].start()
 		a.settle(slaves[0])
 		slaves[0].wantMessages(sent)
+	})
+}
+
+func TestSlaveIsElectedAfterItsIdleMasterHasStopped(t *testing.T) {
+	for _, minInSync := range []int{1, 2} {
+		withElectedGroup(t, 2, minInSync, func(a *arbiter, g *group, h []*host) {
+			g.startAll()
+			old, slaves := a.settle(h...)
+			sent := old.sendMany("a", 3)
+			must(g.t, old.saveTable("confirmed"))
+			slaves[0].stop()
+			time.Sleep(4 * time.Second)
+			var saveErr, barrierErr error
+			old.atStop = func() {
+				saveErr, barrierErr = old.saveTable("unconfirmed"), old.barrier()
+				time.Sleep(100 * time.Millisecond) // enough to change the set
+			}
+			within(g.t, time.Second, old.stop)
+			wantError(g.t, saveErr, errHalted.Error())
+			wantError(g.t, barrierErr, errHalted.Error()) // or a sidecar would forward without the save
+			old.atStop = nil
+			slaves[0].start()
+			g.await("the slave is elected", func() bool { return slaves[0].Status().Role == Master })
+			old.start()
+			a.settle(h...)
+			slaves[0].wantMessages(sent)
+			if got := old.table(); got != "confirmed" {
+				g.t.Errorf("the former master has the table %q", got)
+			}
+		})
+	}
+}
+
+func TestMessageStoredDuringAStopRemovesTheAbsentSlave(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		old, slaves := a.settle(h...)
+		slaves[0].stop()
+		var sendErr, saveErr error
+		old.atStop = func() { sendErr, saveErr = old.send("t", "buffered"), old.saveTable("last") }
+		within(g.t, time.Second, old.stop)
+		must(g.t, sendErr)
+		must(g.t, saveErr)
+		slaves[0].start()
+		time.Sleep(time.Minute)
+		wantError(g.t, slaves[0].Promote(g.t.Context(), false), "may lack acknowledged messages")
 	})
 }
 

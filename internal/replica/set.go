@@ -72,8 +72,10 @@ type syncSet struct {
 	async  bool
 	maxLag time.Duration
 	log    *slog.Logger
-	// lastChange returns the sequence after which the stream has only barriers.
+	// lastChange returns the sequence after which the stream has only barriers, and what counts as one.
 	lastChange func() uint64
+	// stopping reports whether the replica has been told to stop. It is true before the service learns of that.
+	stopping func() bool
 	// changed is notified when membership or the saved list may have changed.
 	changed wake.Signal
 
@@ -98,7 +100,7 @@ type syncSet struct {
 	inherited  int64
 	committed  position
 	suspension error
-	advanced   chan struct{} // closed when committed.sequence grows or the set halts; nil without waiters
+	advanced   chan struct{} // closed when committed.sequence grows or waits must fail; nil without waiters
 }
 
 func newSyncSet(target commitTarget, end func() position, lastChange func() uint64, o *Options, minInSync int, store setStore) *syncSet {
@@ -106,6 +108,7 @@ func newSyncSet(target commitTarget, end func() position, lastChange func() uint
 	s := &syncSet{
 		target: target, store: store, end: end, async: o.Async, maxLag: o.MaxLag, log: o.Logger, changed: wake.NewSignal(),
 		lastChange: lastChange, minInSync: minInSync, rosters: start.rosters, inherited: end().log,
+		stopping: func() bool { return false },
 	}
 	if len(s.rosters) > 1 {
 		s.saveErr = errUnconfirmed
@@ -123,6 +126,9 @@ func (s *syncSet) change(f func()) {
 	defer s.mu.Unlock()
 	f()
 	s.commit()
+	if s.stopsAlone() {
+		s.wakeWaiters()
+	}
 	if s.count() >= s.minInSync {
 		s.shortSince = time.Time{}
 	} else if s.shortSince.IsZero() {
@@ -232,7 +238,7 @@ func (s *syncSet) waitSequence(sequence uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.commit(); s.committed.sequence < sequence; {
-		if s.halted {
+		if s.halted || s.stopsAlone() {
 			return errHalted
 		}
 		if s.advanced == nil {

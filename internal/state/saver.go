@@ -167,6 +167,8 @@ func (s *Saver) saveLocked() {
 	s.Include()
 	err := s.o.Save()
 	switch before := s.Err(); {
+	case errors.Is(err, ErrSteppedDown) && before == nil:
+		s.o.Logger.Info("the slaves have not confirmed the last save of " + s.o.Subject)
 	case err != nil && before == nil:
 		s.o.Logger.Error("cannot save "+s.o.Subject+"; "+s.o.Effect, "err", err)
 	case err == nil && before != nil:

@@ -18,6 +18,10 @@ const (
 // must be able to save them to free space while no slave responds, so their syncs never wait for slaves.
 func isCursorFile(rel string) bool { return strings.HasPrefix(rel, "cursors.") }
 
+// isClockFile reports whether rel holds a sidecar's residence clock, which is saved as long as messages wait. Nothing
+// depends on such a save, and an old clock only makes messages expire later, so it counts as a barrier.
+func isClockFile(rel string) bool { return strings.HasPrefix(rel, "residence.json") }
+
 // isTemporary reports whether rel is a name that no reader opens.
 func isTemporary(rel string) bool {
 	return strings.HasSuffix(rel, ".tmp") || strings.HasSuffix(rel, ".old")

@@ -38,6 +38,7 @@ type Source struct {
 type dirState struct {
 	unsynced bool   // names have changed since the last recorded sync
 	awaited  bool   // some of those are not cursor files
+	changed  bool   // some of those are not clock files
 	sequence uint64 // of the last sync that covered an awaited change
 }
 
@@ -76,7 +77,8 @@ func (s *Source) Gate(logEnd func() int64, confirm func(seq uint64) error) {
 // Sequence returns the sequence number of the last change, at least 1. It takes no lock.
 func (s *Source) Sequence() uint64 { return s.sequence.Load() }
 
-// LastChange is Sequence without the barriers at the end. It covers all changes up to an earlier result of Sequence.
+// LastChange is Sequence without the barriers and saves of clock files at the end. It covers all other changes up to
+// an earlier result of Sequence.
 func (s *Source) LastChange() uint64 { return s.changed.Load() }
 
 // Barrier records an empty change and waits for its confirmation.
@@ -111,7 +113,7 @@ func (s *Source) record(o op) uint64 { return s.publish(&change{op: o}) }
 // publish numbers a change and queues it for all feeds. It needs mu.
 func (s *Source) publish(c *change) uint64 {
 	c.sequence = s.sequence.Load() + 1
-	if c.kind != opBarrier {
+	if !s.countsAsBarrier(c.op) {
 		s.changed.Store(c.sequence)
 	}
 	s.sequence.Store(c.sequence)
@@ -122,11 +124,20 @@ func (s *Source) publish(c *change) uint64 {
 	return c.sequence
 }
 
+// countsAsBarrier reports whether a slave that lacks o may still be elected. It needs mu.
+func (s *Source) countsAsBarrier(o op) bool {
+	if o.kind == opSyncDir {
+		return !s.dirs[o.name].changed
+	}
+	return o.kind == opBarrier || isClockFile(o.name)
+}
+
 // nameChanged notes that the directory entry rel was added or removed. It needs mu.
 func (s *Source) nameChanged(rel string) {
 	d := s.dirs[path.Dir(rel)]
 	d.unsynced = true
 	d.awaited = d.awaited || !isCursorFile(rel)
+	d.changed = d.changed || !isClockFile(rel)
 }
 
 // recordDirSync records the sync of a directory if names in it have changed. It returns the sequence number that
@@ -142,7 +153,7 @@ func (s *Source) recordDirSync(dir string) uint64 {
 		if seq := s.record(op{kind: opSyncDir, name: dir}); d.awaited {
 			d.sequence = seq
 		}
-		d.unsynced, d.awaited = false, false
+		d.unsynced, d.awaited, d.changed = false, false, false
 	}
 	return d.sequence
 }

@@ -181,3 +181,19 @@ func TestChangesAreReportedOnceComplete(t *testing.T) {
 	must(t, s.Remove(s.store.path("config/topics.json.journal")))
 	want("config/topics.json.journal")
 }
+
+func TestDirectorySyncIsAChangeUnlessItCoversOnlyTheClock(t *testing.T) {
+	dir := t.TempDir()
+	s := NewSource(fastFS(), dir)
+	for _, names := range [][]string{{"edge.json", "residence.json"}, {"residence.json.tmp"}} {
+		for _, name := range names {
+			f, err := s.Create(filepath.Join(dir, name))
+			must(t, err)
+			must(t, f.Close())
+		}
+		must(t, s.SyncDir(dir))
+		if got, want := s.LastChange() == s.Sequence(), names[0] == "edge.json"; got != want {
+			t.Errorf("the sync of %v is a change: %t, want %t", names, got, want)
+		}
+	}
+}
