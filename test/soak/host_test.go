@@ -106,7 +106,7 @@ func (h *host) launch() {
 
 func (h *host) kill() { h.child.Swap(nil).Kill() }
 
-// stop shuts the process down. That must be clean, unless the process reaches its own time limit, as it does on a slow machine.
+// stop shuts the process down. That must be clean, unless the process reaches its own time limit on an overloaded machine.
 func (h *host) stop() (clean bool) {
 	child := h.child.Swap(nil)
 	h.must(syscall.Kill(child.PID(), syscall.SIGTERM))
@@ -119,7 +119,7 @@ func (h *host) stop() (clean bool) {
 	if err == nil {
 		return true
 	}
-	if !strings.Contains(h.logTail(), "sluice: not stopped within") {
+	if h.overload() == 1 || !strings.Contains(h.logTail(), "sluice: not stopped within") {
 		h.fatalf("%s has stopped with %v:\n%s", h.name, err, h.logTail())
 	}
 	h.logf("%s has reached the time limit of its shutdown", h.name)

@@ -40,7 +40,13 @@ func reload(st step) {
 	st.reloads++
 	for _, h := range st.hosts {
 		h.configure()
-		st.await("a reload", func() error { return h.command("reload", "--window", "0s") })
+		st.await("a reload", func() error {
+			err := h.command("reload", "--window", "0s")
+			if st.overload() == 1 { // otherwise the command may time out
+				st.must(err)
+			}
+			return err
+		})
 	}
 }
 
