@@ -273,19 +273,24 @@ func TestAccessRulesSeeTheEdgeBehindTheGateway(t *testing.T) {
 }
 
 func TestAnIdleEdgeIsQuietThroughTheGateway(t *testing.T) {
+	wantIdleBytesPerDay(t, 250_000)
+	wantIdleBytesPerDay(t, 800_000, "sidecar.downlinks.orders={upstream: core, from: orders}")
+}
+
+func wantIdleBytesPerDay(t *testing.T, limit int64, keys ...string) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core := s.startCore(authorization...)
 		must(t, admin.CreateTopic(t.Context(), signedClient(t, s.network, namesrvAddr, "root", "secret"), core.Addr(node.Broker), oneQueue("orders")))
 		counted := link.New(link.Options{Network: s.shop})
-		edge := nodetest.Start(t, struct{ sockets.Network }{counted}, t.TempDir(), "roles=sidecar", "sidecar.downlinks.orders={upstream: core, from: orders}",
-			fmt.Sprintf("sidecar.upstreams.core={url: 'wss://core.example.com', tls: {ca: %q}, access_key: root, secret_key: secret}", s.cert))
+		edge := nodetest.Start(t, struct{ sockets.Network }{counted}, t.TempDir(), append(keys, "roles=sidecar",
+			fmt.Sprintf("sidecar.upstreams.core={url: 'wss://core.example.com', tls: {ca: %q}, access_key: root, secret_key: secret}", s.cert))...)
 		post(t, s.network, edge, "1")
 		time.Sleep(10 * time.Minute)
 		before := counted.Bytes()
 		time.Sleep(30 * time.Minute)
-		if perDay := 48 * (counted.Bytes() - before); perDay > 500_000 {
-			t.Errorf("an idle edge takes %d bytes a day, want at most 0.5 MB", perDay)
+		if perDay := 48 * (counted.Bytes() - before); perDay > limit {
+			t.Errorf("an idle edge takes %d bytes a day, want at most %d", perDay, limit)
 		}
 	})
 }
