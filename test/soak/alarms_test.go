@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,10 @@ var (
 	}
 	outageProblems = []string{"starting", "disk-slow", "namesrv-unreachable", "upstream-offline", "upstream-stalled", "downlink-offline", "downlink-blocked"}
 )
+
+// rewritingDelayed is in the problem of a store that rejects sends at its size limit until it has rewritten the delayed
+// messages of its oldest segment. The small stores of the soak need no fault for that.
+const rewritingDelayed = "delayed messages in it are being stored anew"
 
 // alarms gives the events, in the same round and at the same site, of which a problem needs one. Any other problem is a false alarm.
 var alarms = map[string]cause{
@@ -83,6 +88,7 @@ func (h *host) falseAlarm() error {
 		switch {
 		case p.Code == health.Standby.Code, slices.Contains(replicationProblems, p.Code), slices.Contains(outageProblems, p.Code):
 		case p.Code == missedCode, p.Code == gapCode: // dismiss judges them
+		case p.Code == "store-full" && strings.Contains(p.Cause, rewritingDelayed):
 		case alarms[p.Code]&events == 0:
 			return fmt.Errorf("false alarm: %w", h.describe(p))
 		}
