@@ -65,6 +65,7 @@ func (e *engine) deleteAll() {
 		}
 	}
 	time.Sleep(15 * time.Second) // for a sweep and a save
+	synctest.Wait()              // the broker may be closing the idle connection at this instant
 }
 
 func (e *engine) missed() (reports []string) {
