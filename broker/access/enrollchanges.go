@@ -16,7 +16,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	switch {
 	case known == nil && req.Uses > 0:
 		verdict = mayJoin(now, req)
-	case req.Replaces != "" && row.verify(id) != nil: // else the request is a repetition
+	case req.Replaces != "" && (known == nil || known.Key != id.Key): // else the request is a repetition
 		previous := *id
 		previous.Generation, previous.Key = id.Generation-1, req.Replaces
 		verdict = row.verify(&previous)
@@ -28,6 +28,9 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	}
 	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
 	next.Receive = strings.Join(id.Receive, " ")
+	if known != nil && known.Generation > id.Generation {
+		next.Generation, next.Key = known.Generation, known.Key
+	}
 	if known != nil && *known == next {
 		return nil, nil
 	}

@@ -130,6 +130,9 @@ func (r *edgeRow) find(id *enroll.Identity) *enrollment {
 }
 
 // verify returns why a certificate does not count. The reason is enroll.RenewalDue if it is newer than the row.
+//
+// The generation before the newest counts too, for a recent backup or a frozen root. So do all keys of these two
+// generations, because each copy that renews gets its own.
 func (r *edgeRow) verify(id *enroll.Identity) error {
 	known := r.find(id)
 	ends := func(e enrollment) bool { // an unknown enrollment
@@ -140,8 +143,8 @@ func (r *edgeRow) verify(id *enroll.Identity) error {
 		return revokedError(id.Edge)
 	case known == nil || known.Generation < id.Generation:
 		return enroll.RenewalDue.Refusef("this broker has no record of the certificate")
-	case known.Generation > id.Generation || known.Key != id.Key:
-		return enroll.Cloned.Refusef("the key of edge %s has been replaced, so this data directory is a clone or a restored backup", id.Edge)
+	case known.Generation > id.Generation+1:
+		return enroll.Cloned.Refusef("the key of edge %s has been replaced twice since this copy of its data directory was made", id.Edge)
 	}
 	return nil
 }

@@ -92,18 +92,22 @@ func TestNamedTokenReplacesOtherHosts(t *testing.T) {
 	r.verify(r.join("a", "third", "O", named, ""), "")
 }
 
-func TestOnlyTheNewestKeyCounts(t *testing.T) {
+func TestOnlyTheLastTwoGenerationsOfKeysCount(t *testing.T) {
 	r := newRegistrar(t, t.TempDir())
 	joined := r.join("a", "k0", "T", enroll.Request{Uses: 1}, "")
-	winner := r.replaceKey(joined, "k1", "")
+	first := r.replaceKey(joined, "k1", "")
 	r.replaceKey(joined, "k1", "") // the response was lost
-	loser := r.replaceKey(joined, "other", "cloned")
-	r.replaceKey(loser, "other2", "cloned")
+	restored := r.replaceKey(joined, "other", "")
+	for _, id := range []enroll.Identity{joined, first, restored} {
+		r.verify(id, "")
+	}
+	second := r.replaceKey(first, "k2", "")
+	r.apply(enroll.Request{Identity: first}, "") // must not bring k0 back
+	r.replaceKey(joined, "late", "cloned")
 	r.apply(enroll.Request{Identity: joined}, "cloned")
 	r.join("a", "k0", "T", enroll.Request{Uses: 1}, "cloned")
 	r.verify(joined, "cloned")
-	r.verify(loser, "cloned")
-	r.verify(winner, "")
+	r.verify(second, "")
 }
 
 func TestTableCatchesUpAfterARestore(t *testing.T) {

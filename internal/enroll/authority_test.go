@@ -132,9 +132,6 @@ func TestRotationCarriesEdgesUntilTheFormerAuthorityIsRetired(t *testing.T) {
 	if err, verdict := behind.trustedBy(renewed.TLS), behind.verdictOn(renewed); err != nil || verdict != "" {
 		t.Errorf("at a host with the old file: %v, %q", err, verdict)
 	}
-	if _, err := m.Credential(t.Context(), behind.apply, nil, renewed); err == nil || m.Refusal() != nil {
-		t.Errorf("a renewal at a host with the old file: %v, %v", err, m.Refusal())
-	}
 	late := openMember(t, MemberOptions{Dir: t.TempDir()})
 	if _, err := late.Credential(t.Context(), core.apply, token, nil); ReasonOf(err) != JoinDenied {
 		t.Errorf("a token of the former authority: %v", err)

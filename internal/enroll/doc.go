@@ -6,6 +6,6 @@
 // tables (package broker/access), so an expired one can be renewed, and an edge needs no clock: the gateway tells it
 // when to renew.
 //
-// An edge replaces its key once in each run, and the tables accept only the newest. Of two copies of a data
-// directory, at most one therefore works.
+// An edge replaces its key when its certificate is renewed for its age or for a new authority. The key before stays
+// valid, so a recent backup works. No refusal is final: the edge keeps trying.
 package enroll

@@ -108,9 +108,6 @@ func (a *Authority) renew(client []*x509.Certificate, app Application) (*Request
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(a.Trusted(), id.Authority) { // a certificate of this one would end with its retirement
-		return nil, errors.New("the authority has been rotated at another core host; copy its gateway.authority to this one")
-	}
 	req := &Request{Identity: *id}
 	if app.Key != nil {
 		req.Replaces = id.Key

@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"cmp"
-	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,14 +45,12 @@ type Member struct {
 
 	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
 	turn chan struct{}
-	// offered is the last key that this run has made. A key from an earlier run may be a clone's too.
-	offered ed25519.PrivateKey
 	// stored is the Token of the record in the file, as far as this process knows.
 	stored string
 
 	mu      sync.Mutex
 	record  record      // changed only by the holder of turn
-	current *Credential // nil until the key is this run's own
+	current *Credential // nil until the first connection, and after a refusal
 	refusal error       // the core's last word, if that was a refusal
 	unused  error       // why a join has failed that would have replaced a valid certificate
 }
@@ -76,8 +73,6 @@ func OpenMember(o MemberOptions) (*Member, error) {
 	r := &m.record
 	if r.Refusal != nil {
 		m.refusal = r.Refusal
-	} else if r.joined() && placeOf(o.Dir).isCopyOf(r.Place) {
-		m.refusal = Cloned.Refusef("%s is a clone of %s, which has joined as edge %s", o.Dir, r.Place.Path, r.Edge)
 	}
 	switch {
 	case !r.joined() || m.refusal != nil && o.Token != nil && o.Token.ID() != r.Token:
@@ -165,7 +160,6 @@ func (m *Member) save(r record) error {
 		err = m.o.FS.SyncDir(filepath.Dir(m.o.Dir))
 	}
 	if err == nil {
-		r.Place = placeOf(m.o.Dir)
 		err = m.file.Save(state.JSON(r))
 	}
 	if err != nil {

@@ -30,6 +30,17 @@ func (c *fakeCore) run(o MemberOptions) (*Member, error) {
 	return m, err
 }
 
+// renewAged lets a member's certificate grow old, and has it renewed.
+func (c *fakeCore) renewAged(m *Member) {
+	c.now = c.now.Add(lifetime)
+	_, err := m.Credential(c.t.Context(), c.apply, nil, m.current)
+	must(c.t, err)
+}
+
+func (c *fakeCore) hasKeyOf(m *Member) bool {
+	return c.newest.Key == fingerprintOf(publicOf(m.saved().Key))
+}
+
 // replaceDir gives a directory the content of another.
 func replaceDir(t *testing.T, dir, with string) {
 	must(t, os.RemoveAll(dir))
@@ -55,63 +66,67 @@ func TestPowerCutNeverLocksAnEdgeOut(t *testing.T) {
 	})
 	o := MemberOptions{Dir: filepath.Join(root, DirName), Token: token, FS: fsys}
 	for range 3 {
-		_, err := core.run(o)
+		m, err := core.run(o)
 		must(t, err)
+		core.renewAged(m)
 	}
 	o.FS = segment.OS()
 	for i, c := range cuts {
 		replaceDir(t, root, c.dir)
 		core.newest = c.newest
-		if m, err := core.run(o); err != nil || m.Edge() != "x" {
+		if m, err := core.run(o); err != nil || m.Edge() != "x" || !core.hasKeyOf(m) {
 			t.Fatalf("after cut %d, edge %s: %v", i, m.Edge(), err)
 		}
 	}
 }
 
-func TestOnlyOneCopyWorksWhereverItWasTaken(t *testing.T) {
-	for _, lostResponse := range []bool{false, true} {
-		core, image := newFakeCore(t), t.TempDir()
-		first, _ := core.joined(Claims{})
-		o := first.o
-		if lostResponse { // both copies have the next key
-			_, err := openMember(t, o).Credential(t.Context(), func(ctx context.Context, config *tls.Config, app Application) (*Grant, error) {
-				_, err := core.apply(ctx, config, app)
-				return nil, errors.Join(err, syscall.ECONNRESET)
-			}, nil, nil)
-			if !errors.Is(err, syscall.ECONNRESET) {
-				t.Fatal(err)
-			}
-		}
-		replaceDir(t, image, o.Dir)
-		_, err := core.run(o)
+func TestKeyChangesOnlyForAgeOrANewAuthority(t *testing.T) {
+	core := newFakeCore(t)
+	first, _ := core.joined(Claims{})
+	for i, step := range []struct {
+		change     func()
+		generation int64
+	}{
+		{func() {}, 0},
+		{func() { core.now = core.now.Add(lifetime * 2 / 3) }, 1},
+		{core.rotate, 2},
+		{func() { core.Authority = core.Retire() }, 2},
+	} {
+		step.change()
+		m, err := core.run(first.o)
 		must(t, err)
-
-		replaceDir(t, o.Dir, image)
-		if m, err := core.run(o); ReasonOf(err) != Cloned || len(m.Problems()) != 1 {
-			t.Fatalf("the second copy: %v, %v", err, m.Problems())
-		}
-		core.newest = nil // even a core that would accept it is not asked again
-		if _, err := core.run(o); ReasonOf(err) != Cloned {
-			t.Errorf("the second copy after a restart: %v", err)
-		}
-		o.Token = core.token(Claims{})
-		if m, err := core.run(o); err != nil || m.Edge() != "xx" || len(m.Problems()) > 0 {
-			t.Errorf("with a new token, edge %s: %v, %v", m.Edge(), err, m.Problems())
+		_, err = m.Credential(t.Context(), core.apply, nil, m.current)
+		if err != nil || core.newest.Generation != step.generation || !core.hasKeyOf(m) {
+			t.Errorf("step %d: generation %d, %v", i, core.newest.Generation, err)
 		}
 	}
 }
 
-func TestCopyInAnotherPlaceDoesNotTakeTheIdentity(t *testing.T) {
-	core := newFakeCore(t)
-	m, _ := core.joined(Claims{})
-	clone, moved := filepath.Join(t.TempDir(), "clone"), filepath.Join(t.TempDir(), "moved")
-	replaceDir(t, clone, m.o.Dir)
-	if _, err := core.run(MemberOptions{Dir: clone, Token: m.o.Token}); ReasonOf(err) != Cloned {
-		t.Errorf("the copy: %v", err)
+func TestSavedRefusalIsNotFinal(t *testing.T) {
+	for _, pendingKey := range []bool{false, true} {
+		core := newFakeCore(t)
+		first, _ := core.joined(Claims{})
+		r := first.saved()
+		r.Refusal = &Refusal{Cloned, "another sidecar is connected"}
+		if pendingKey {
+			r.NextKey = newKey()
+		}
+		must(t, first.save(r))
+		m, err := core.run(first.o)
+		must(t, err)
+		m.Observe(t.Context(), nil)
+		if again := openMember(t, first.o); m.Refusal() != nil || again.Refusal() != nil || !core.hasKeyOf(again) {
+			t.Errorf("with a pending key %t: %v, and after a restart %v", pendingKey, m.Refusal(), again.Refusal())
+		}
 	}
-	must(t, os.Rename(m.o.Dir, moved))
+}
+
+func TestCopyInAnotherPlaceIsTheEdge(t *testing.T) {
+	core, moved := newFakeCore(t), t.TempDir()
+	m, _ := core.joined(Claims{})
+	replaceDir(t, moved, m.o.Dir)
 	if m, err := core.run(MemberOptions{Dir: moved, Token: core.token(Claims{Edge: "y"})}); err != nil || m.Edge() != "x" {
-		t.Errorf("the renamed original, with a token that it does not need: edge %s, %v", m.Edge(), err)
+		t.Errorf("with a token that it does not need: edge %s, %v", m.Edge(), err)
 	}
 	if _, err := OpenMember(MemberOptions{Dir: moved, Edge: "y"}); err == nil || !strings.Contains(err.Error(), "has joined as x") {
 		t.Errorf("with another id: %v", err)
@@ -129,6 +144,7 @@ func TestFullDiskKeepsTheKeyAndTheLink(t *testing.T) {
 	fsys.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: syscall.ENOSPC} })
 	credential, err := m.Credential(t.Context(), core.apply, nil, nil)
 	must(t, err)
+	core.rotate()
 	_, err = m.Credential(t.Context(), core.apply, nil, credential)
 	if must(t, err); core.newest.Key != key {
 		t.Error("the core has a key that the edge could not save")

@@ -3,9 +3,6 @@ package enroll
 import (
 	"crypto/ed25519"
 	"errors"
-	"os"
-	"path/filepath"
-	"syscall"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
@@ -18,13 +15,12 @@ type record struct {
 	// These are empty until the edge has joined.
 	Chain [][]byte           `json:"chain,omitempty"`
 	Key   ed25519.PrivateKey `json:"key,omitempty"`
-	Place place              `json:"place,omitzero"`
 
 	// These keys have been offered to the core, which may have accepted them: in a join, and to replace Key.
 	JoinKey ed25519.PrivateKey `json:"join_key,omitempty"`
 	NextKey ed25519.PrivateKey `json:"next_key,omitempty"`
 
-	Refusal *Refusal `json:"refusal,omitempty"` // of the certificate
+	Refusal *Refusal `json:"refusal,omitempty"` // of the certificate, at the last attempt
 }
 
 func (r *record) joined() bool { return len(r.Chain) > 0 }
@@ -42,26 +38,4 @@ func (r *record) check() error {
 	}
 	_, err := parseChain(r.Chain)
 	return errors.Join(err, cargo.CheckEdge(r.Edge))
-}
-
-// A place says where a directory is. It has nothing about the host, because some get a new name and machine id at
-// each boot.
-type place struct {
-	Path  string `json:"path"`
-	Inode uint64 `json:"inode"`
-}
-
-func placeOf(dir string) (p place) {
-	p.Path, _ = filepath.Abs(dir) // an unknown path differs from all others
-	if info, err := os.Stat(dir); err == nil {
-		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-			p.Inode = stat.Ino
-		}
-	}
-	return p
-}
-
-// isCopyOf is false for a directory that has been renamed, mounted elsewhere, or restored where it was.
-func (p place) isCopyOf(original place) bool {
-	return p.Path != original.Path && p.Inode != original.Inode
 }

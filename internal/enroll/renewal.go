@@ -19,28 +19,30 @@ type Credential struct {
 // A Core takes an application to a gateway, over a connection with the given configuration.
 type Core func(context.Context, *tls.Config, Application) (*Grant, error)
 
-// Credential returns the certificate for a new connection. The first call that succeeds joins with the token, which
-// may be nil, or else replaces the key. If stale is still the current one, it is renewed.
+// Credential returns the certificate for a new connection. It first joins with the token, which may be nil, if the
+// member Needs it. If stale is still the current one, it is renewed.
 func (m *Member) Credential(ctx context.Context, core Core, token *Token, stale *Credential) (*Credential, error) {
-	if c, err := m.usable(stale); c != nil || err != nil {
-		return c, err
+	if c := m.usable(stale); c != nil {
+		return c, nil
 	}
 	if !m.awaitTurn(ctx) {
 		return nil, fmt.Errorf("the core has not issued a certificate yet: %w", context.Cause(ctx))
 	}
 	defer m.endTurn()
-	if c, err := m.usable(stale); c != nil || err != nil {
-		return c, err
+	if c := m.usable(stale); c != nil {
+		return c, nil
 	}
 	var err error
 	if stale != nil {
-		err = m.renew(ctx, core, nil)
+		err = m.refresh(ctx, core)
 	} else {
-		err = m.getOwnKey(ctx, core, token)
+		err = m.ensureJoined(ctx, core, token)
 	}
-	if m.note(err); err != nil {
+	if err != nil {
+		m.note(err)
 		return nil, err
 	}
+	m.replaceKey(ctx, core)
 	r := m.saved()
 	c := &Credential{clientConfig(r.Chain, r.Key, r.trusted())}
 	m.mu.Lock()
@@ -49,18 +51,14 @@ func (m *Member) Credential(ctx context.Context, core Core, token *Token, stale 
 	return c, nil
 }
 
-// usable returns nil twice if the core has to be asked. A clone never asks again, or it could win while the
-// original is offline.
-func (m *Member) usable(stale *Credential) (*Credential, error) {
+// usable returns the current certificate, or nil if there is none or it is stale.
+func (m *Member) usable(stale *Credential) *Credential {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch {
-	case ReasonOf(m.refusal) == Cloned:
-		return nil, m.refusal
-	case m.current == stale:
-		return nil, nil
+	if m.current == stale {
+		return nil
 	}
-	return m.current, nil
+	return m.current
 }
 
 func (m *Member) awaitTurn(ctx context.Context) bool {
@@ -83,38 +81,48 @@ func (m *Member) Join(ctx context.Context, core Core, token *Token) error {
 	return m.join(ctx, core, token)
 }
 
-// getOwnKey gets a certificate for a key that this run has made.
-//
-//	step             after a power cut, the next run
-//	save a new key   applies for that key, and then replaces it too
-//	apply            does the same; the core accepts the repetition
-//	save the grant   replaces the key
-func (m *Member) getOwnKey(ctx context.Context, core Core, token *Token) error {
+// ensureJoined returns nil if the member has a certificate to connect with.
+func (m *Member) ensureJoined(ctx context.Context, core Core, token *Token) error {
 	err := m.join(ctx, core, token)
 	r := m.saved()
 	if !r.joined() {
 		return cmp.Or(err, error(errNotJoined))
 	}
-	if r.JoinKey != nil && isTransient(err) { // the old key may be a backup's, which the core would refuse permanently
+	if r.JoinKey != nil && isTransient(err) { // the join may have revoked the old certificate
 		return err
 	}
 	m.mu.Lock()
 	m.unused = err
 	m.mu.Unlock()
-	for ; !m.offered.Equal(r.Key); r = m.saved() {
-		if r.NextKey == nil {
-			r.NextKey = newKey()
-			if err := m.save(r); err != nil { // only forwarding can empty a full disk
-				m.o.Logger.Warn("the edge keeps its key, so a clone may stay unnoticed until the next start", "err", err)
-				return nil
-			}
-			m.offered = r.NextKey
-		}
-		if err := m.renew(ctx, core, r.NextKey); err != nil {
-			return err
+	return nil
+}
+
+// refresh renews the certificate. If that was old or another authority's, it also saves the next key.
+func (m *Member) refresh(ctx context.Context, core Core) error {
+	old, _ := parseChain(m.saved().Chain) // chains in a record have been checked
+	if err := m.renew(ctx, core, nil); err != nil {
+		return err
+	}
+	r := m.saved()
+	renewed, _ := parseChain(r.Chain)
+	aged := renewed[0].NotAfter.Sub(old[0].NotAfter) > lifetime/2
+	if r.NextKey == nil && (aged || !renewed[1].Equal(old[1])) {
+		r.NextKey = newKey()
+		if err := m.save(r); err != nil { // only forwarding can empty a full disk
+			m.o.Logger.Warn("the edge keeps its key until the next renewal", "err", err)
 		}
 	}
 	return nil
+}
+
+// replaceKey applies for the next key, if one is saved. The core accepts a repetition, so after a failure or a power
+// cut, the next start, renewal or refusal leads to another attempt.
+func (m *Member) replaceKey(ctx context.Context, core Core) {
+	if key := m.saved().NextKey; key != nil {
+		if err := m.renew(ctx, core, key); err != nil {
+			m.o.Logger.Debug("cannot replace the edge's key; using the current one", "err", err)
+		}
+	}
 }
 
 // isTransient reports whether an application has failed without a verdict on its token.
@@ -133,7 +141,6 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 		if err := m.save(r); err != nil {
 			return err
 		}
-		m.offered = r.JoinKey
 	}
 	key, template := r.JoinKey, edgeTemplate(Identity{Edge: r.Edge}, never)
 	selfSigned, err := x509.CreateCertificate(rand.Reader, template, template, publicOf(key), key)
@@ -170,6 +177,7 @@ func (m *Member) accept(r record, grant *Grant) error {
 	}
 	r.Chain, r.Refusal = grant.Chain, nil
 	m.keep(r)
+	m.note(nil)
 	return nil
 }
 
@@ -180,7 +188,7 @@ func (r *record) trusted() []Fingerprint {
 
 // Observe takes the outcome of a connection with a Credential.
 func (m *Member) Observe(ctx context.Context, outcome error) {
-	if ReasonOf(outcome) != ReasonOf(m.Refusal()) && m.awaitTurn(ctx) {
+	if (ReasonOf(outcome) != "" || m.Refusal() != nil) && m.awaitTurn(ctx) {
 		defer m.endTurn()
 		m.note(outcome)
 	}
@@ -189,7 +197,7 @@ func (m *Member) Observe(ctx context.Context, outcome error) {
 // note remembers a refusal, or that it has ended. The caller holds turn.
 func (m *Member) note(outcome error) {
 	refusal, refused := errors.AsType[*Refusal](outcome)
-	if outcome != nil && (!refused || refusal.Reason == RenewalDue) || ReasonOf(m.Refusal()) == Cloned {
+	if outcome != nil && (!refused || refusal.Reason == RenewalDue) {
 		return
 	}
 	if r := m.saved(); r.joined() && (r.Refusal == nil) == refused {
@@ -198,7 +206,8 @@ func (m *Member) note(outcome error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.refusal = nil; refused {
-		m.refusal = refusal
+	m.refusal = nil
+	if refused {
+		m.refusal, m.current = refusal, nil
 	}
 }
