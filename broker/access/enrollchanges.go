@@ -31,6 +31,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	if known != nil && known.Generation > id.Generation {
 		next.Generation, next.Key = known.Generation, known.Key
 	}
+	next.Stamp = row.versionOf(next).Stamp
 	if known != nil && *known == next {
 		return nil, nil
 	}
@@ -41,7 +42,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 			hosts = append(hosts, e)
 		}
 	}
-	return edgeChanges{id.Edge: {hosts}}, nil
+	return edgeChanges{id.Edge: {Hosts: hosts}}, nil
 }
 
 // mayJoin returns why a token does not admit another host.
@@ -82,5 +83,5 @@ func revoke(now *edgeView, r enroll.Revocation) edgeChanges {
 	for i := range hosts {
 		hosts[i].Revoked = true
 	}
-	return edgeChanges{r.Edge: {hosts}}
+	return edgeChanges{r.Edge: {Hosts: hosts}}
 }

@@ -22,6 +22,7 @@ const EnrollmentsFile = "enrollments.json"
 type enrollment struct {
 	ID         string             `json:"id"`
 	Token      string             `json:"token"`
+	Stamp      int64              `json:"stamp,omitempty"` // set by changeEdge
 	Joined     int64              `json:"joined"`
 	Generation int64              `json:"generation"`
 	Key        enroll.Fingerprint `json:"key"`
@@ -32,6 +33,9 @@ type enrollment struct {
 
 // An edgeRow has the enrollments of an edge id. It never changes.
 type edgeRow struct {
+	// Stamp orders the versions of all fields but Hosts. changeEdge sets it.
+	Stamp int64 `json:"stamp,omitempty"`
+
 	Hosts []enrollment `json:"hosts"`
 }
 

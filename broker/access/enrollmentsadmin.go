@@ -85,7 +85,17 @@ func (c *Control) changeEdge(edge string, edit func(*edgeView) (edgeChanges, err
 		return errReadOnly
 	}
 	defer c.disconnect(edge)
-	return table.Change(edit)
+	return table.Change(func(now *edgeView) (edgeChanges, error) {
+		change, err := edit(now)
+		for name, row := range change {
+			old := now.Get(name)
+			change[name] = stamped(old, row, c.o.Now().UnixMilli())
+			if sameRow(old, change[name]) {
+				delete(change, name)
+			}
+		}
+		return change, err
+	})
 }
 
 func (c *Control) listOutdatedEdges(_ context.Context, _ *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {
