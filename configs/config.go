@@ -34,6 +34,8 @@ type Config struct {
 	files   map[string]keyFile // by full key
 	notes   []string
 	unread  []string // keys whose secrets are out of reach
+
+	tokenErrors map[string]error // by key, of the join tokens that are needed but cannot be used
 }
 
 // Notes returns warnings about a valid configuration, such as ignored broker.conf properties.
@@ -358,7 +360,7 @@ type Upstream struct {
 	// is a template.
 	URL string `koanf:"url" join:","`
 	// A NATS server's authentication token, an HTTP bearer token or, for kind `rocketmq`, a token of `sluice edge token` to join
-	// with at the first start.
+	// with at the first start. An edge that has joined no longer needs it.
 	Token string `koanf:"token" kind:"rocketmq,nats,http" secret:"true"`
 
 	// Name server addresses. Required unless `url` is set. If both are, the one from the stronger source applies.

@@ -46,12 +46,16 @@ func (k *checker) gateway() {
 // rocketMQAddresses checks that a RocketMQ upstream has either name servers or gateways.
 func (k *checker) rocketMQAddresses(key string, u Upstream) {
 	k.addresses(key+".namesrv", u.Namesrv)
+	if err := k.c.tokenErrors[key+".token"]; err != nil {
+		k.failf(key+".token", "%s", err)
+		return
+	}
 	if slices.Contains(k.c.unread, key+".token") || u.Token != "" && !k.joinToken(key+".token", u) {
 		return
 	}
 	if u.URL == "" {
 		if len(u.Namesrv) == 0 {
-			k.failf(key+".namesrv", "must be given for kind rocketmq, unless url names a gateway")
+			k.failf(key+".namesrv", "must be given for kind rocketmq, unless url names a gateway or there is a token; %s", enroll.MountAdvice(k.c.Data))
 		}
 		return
 	}
@@ -87,14 +91,17 @@ func (k *checker) joinToken(key string, u Upstream) bool {
 	return false
 }
 
-// completeUpstreams takes a missing url from a token, lets namesrv and url replace each other if they come from
-// different sources, and lets a URL that implies TLS enable it.
-func (c *Config) completeUpstreams() {
+// completeUpstreams takes a missing url from a token or the identity, lets namesrv and url replace each other if they
+// come from different sources, and lets a URL that implies TLS enable it.
+func (c *Config) completeUpstreams(expansions map[string]expansion, outside bool) {
 	for name, u := range c.Sidecar.Upstreams {
 		key := "sidecar.upstreams." + name
 		url := c.Origin(key + ".url").Source
-		if token, err := enroll.ParseToken(u.Token); err == nil && u.Kind == KindRocketMQ && u.URL == "" {
-			u.URL, url = gateway.EnrolledURLs(token.Addresses), c.Origin(key+".token").Source
+		if u.URL == "" {
+			url = c.Origin(key + ".token").Source
+		}
+		if u.Kind == KindRocketMQ {
+			c.completeEnrollment(key+".token", &u, expansions[key+".token"], outside)
 		}
 		if u.Kind == KindRocketMQ && u.URL != "" && len(u.Namesrv) > 0 {
 			switch namesrv := c.Origin(key + ".namesrv").Source; {

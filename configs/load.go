@@ -127,7 +127,7 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 	if err := c.applyCluster(l.machine, l.Outside); err != nil {
 		return nil, err
 	}
-	c.completeUpstreams()
+	c.completeUpstreams(b.expansions, l.Outside)
 	c.warnOfLoopback(isBrokerConf(l.File))
 	c.warnOfReplication()
 	c.warnOfController()
@@ -153,6 +153,7 @@ type layers struct {
 func (b *layers) reportExpansions(outside bool) {
 	for _, key := range sortedKeys(b.expansions) {
 		switch e, origin := b.expansions[key], b.origins[key]; {
+		case b.isJoinToken(key): // see completeEnrollment
 		case e.err != nil && e.secretReference && outside:
 			b.notes = append(b.notes, Problem{key, origin, "not checked: " + e.err.Error()}.String())
 			b.unread = append(b.unread, key)
@@ -295,7 +296,7 @@ func (s *source) find(key string) *node {
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
 	b.schema.fillDefaults(b.tree, "", "", b.origins)
-	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}}
+	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}, tokenErrors: map[string]error{}}
 	if err := b.merged().Unmarshal("", c); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}

@@ -20,7 +20,8 @@ func newInit(s streams) *cobra.Command {
 		Use:   "init --address HOST:PORT",
 		Short: "Set up a secured core that edges can join",
 		Long: `Write the configuration of a core, and beside it a certificate authority and the administrator's password.
-The core accepts only signed requests, and edges reach it through its gateway. No file is overwritten.
+The core accepts only signed requests, and edges reach it through its gateway. No file is overwritten,
+except the package's configuration if it was never changed or run.
 
 For a replicated core, list all hosts with --members and their gateways with --address, and copy the files to each.`,
 		Example: `  sluice init --address core.example.com:9443 -c /etc/sluice/core.yaml

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,21 +30,23 @@ func newJoin(s streams) *cobra.Command {
 		Long: `Make a key, get a certificate with a token of 'sluice edge token', and write the configuration of a sidecar that
 forwards to the core. With - as the token, it is read from standard input. HTTPS_PROXY applies.
 
-No file is overwritten. An edge joins again with the same -c, if its status says join-needed or the token is for its id.
+On a host with the package, root's default file is /etc/sluice/sluice.yaml. Only its example address is replaced.
+No other file is changed. An edge joins again with the same -c, if its status says join-needed or the token is for its id.
 It keeps its configuration and its messages, and needs a restart.`,
-		Example: "  sluice join sluice1-eyJh... -c /etc/sluice/edge.yaml\n  sluice join - --id plant-7 < token.txt",
-		Args:    cobra.ExactArgs(1),
+		Example: "  sluice join sluice1-eyJh... -c edge.yaml\n  sluice join - --id plant-7 < token.txt",
+		Args:    cobra.MinimumNArgs(1), // a shell splits a wrapped token
 	}
 	target, asJSON := addSetupFlags(cmd, s), addJSONFlag(cmd)
 	id := cmd.Flags().String("id", "", "the edge's `ID`; default: the token's, or the host name with a random suffix")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		token, err := readToken(cmd, args[0])
+		token, err := readToken(cmd, args)
 		if err != nil {
 			return err
 		}
 		if err := cargo.CheckEdge(*id); err != nil && cmd.Flags().Changed("id") {
 			return usagef("--id: %v", err)
 		}
+		preferPackagedConfig(cmd, s.environ)
 		to, err := target()
 		if err != nil {
 			return err
@@ -62,13 +65,17 @@ It keeps its configuration and its messages, and needs a restart.`,
 	return cmd
 }
 
-func readToken(cmd *cobra.Command, text string) (*enroll.Token, error) {
+func readToken(cmd *cobra.Command, args []string) (*enroll.Token, error) {
+	text := strings.Join(args, "")
 	if text == "-" {
 		input, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 64<<10))
 		if err != nil {
 			return nil, err
 		}
 		text = string(input)
+	}
+	if _, err := enroll.ParseToken(args[0]); err == nil && len(args) > 1 {
+		return nil, usagef("the token is the only argument; give an id with --id, and a file with -c")
 	}
 	token, err := enroll.ParseToken(text)
 	if err != nil {
@@ -83,6 +90,7 @@ type joining struct {
 	token   *enroll.Token
 	id      string
 	ownData bool // --data was given
+	example bool // the file has the package's example address, which the core's replaces
 }
 
 // run returns the edge's id, and what the user does next.
@@ -98,8 +106,14 @@ func (j *joining) run(ctx context.Context, environ []string) (edge, next string,
 		return "", "", err
 	}
 	edge, dir := member.Edge(), filepath.Join(c.Data, enroll.DirName)
-	if onlyFileMissing := !configured && member.Refusal() == nil && member.JoinedWith(j.token); !member.Needs(j.token) && !onlyFileMissing {
+	if onlyFileMissing := (!configured || j.example) && member.Refusal() == nil && member.JoinedWith(j.token); !member.Needs(j.token) && !onlyFileMissing {
 		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", edge, dir)
+	}
+	if j.example {
+		if err := j.join(ctx, member, dir); err != nil {
+			return "", "", err
+		}
+		return edge, fmt.Sprintf("wrote the core's address to %s\nStart or restart the sidecar: %s", j.to.file, j.to.restart()), j.replaceExample()
 	}
 	if configured {
 		return edge, "Restart the sidecar.", j.join(ctx, member, dir)
@@ -130,10 +144,46 @@ sidecar:
 `, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
 }
 
-// existingConfig returns the configuration of an edge that has joined before.
+// replaceExample reads the file again, because it may have been edited during the join.
+func (j *joining) replaceExample() error {
+	text, err := os.ReadFile(j.to.file)
+	if edited := withGateways(text, gateway.EnrolledURLs(j.token.Addresses)); edited != nil {
+		err = replaceFile(j.to.file, edited)
+	}
+	if err != nil {
+		return fmt.Errorf("the edge has joined, but its configuration is unchanged; repeat the command: %w", err)
+	}
+	return nil
+}
+
+// load returns the existing configuration as it will be after the join.
+func (j *joining) load(l configs.Loader) (*configs.Config, error) {
+	text, err := l.Read()
+	if err != nil {
+		return nil, err
+	}
+	c, err := l.Parse(text)
+	if c == nil {
+		return nil, err
+	}
+	for name, u := range c.Sidecar.Upstreams {
+		if u.Kind == configs.KindRocketMQ && len(u.Namesrv) == 0 && (u.URL == "" || err != nil) { // its own token is gone
+			l.Set = append(l.Set, "sidecar.upstreams."+name+".token="+j.token.Text())
+		}
+	}
+	if edited := withGateways(text, gateway.EnrolledURLs(j.token.Addresses)); edited != nil && len(c.Sidecar.Upstreams) == 1 && !c.Has(configs.RoleNamesrv) {
+		text, j.example = edited, true
+	}
+	return l.Parse(text)
+}
+
+// existingConfig returns the package's configuration, or that of an edge that has joined before.
 func (j *joining) existingConfig(environ []string) (*configs.Config, error) {
-	c, err := configs.Loader{File: j.to.file, Environ: environ, Outside: true}.Load()
-	if err != nil || !node.IsEnrolled(c) {
+	c, err := j.load(configs.Loader{File: j.to.file, Environ: environ, Outside: true})
+	if err != nil {
+		return nil, fmt.Errorf("%s exists already, and nothing was changed; it would not be valid after the join: %s", j.to.file, err.Error())
+	}
+	if !node.IsEnrolled(c) {
 		return nil, fmt.Errorf("%s exists already, and nothing was changed; choose another file with -c, or give the token to its upstream with the key token", j.to.file)
 	}
 	if data, err := filepath.Abs(c.Data); j.ownData && (err != nil || data != j.to.data) {

@@ -75,14 +75,8 @@ func TestInitOverwritesNothingAndChecksItsInput(t *testing.T) {
 	failsWithoutChange(t, dir, exitFailure, "no former authority", "authority", "retire", "-c", file)
 }
 
-func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
-	core, dir := filepath.Join(t.TempDir(), "core.yaml"), t.TempDir()
-	file := filepath.Join(dir, "edge.yaml")
-	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
-	token := tokenOf(t, core)
-	call(t, nil, "join", token, "-c", file).want(t, exitFailure, "refused")
-	failsWithoutChange(t, dir, exitUsage, "incomplete", "join", token[:100], "-c", file)
-
+// startInitializedCore runs a file of 'sluice init' until the test ends.
+func startInitializedCore(t *testing.T, core string) {
 	namesrv := harness.FreeAddr(t)
 	n := nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: core, Set: []string{
 		"namesrv.listen=" + namesrv, "broker.namesrv=" + namesrv, "broker.listen=" + harness.FreeAddr(t), "broker.store.segment=16MiB", "broker.store.index=false",
@@ -95,6 +89,17 @@ func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
+	core, dir := filepath.Join(t.TempDir(), "core.yaml"), t.TempDir()
+	file := filepath.Join(dir, "edge.yaml")
+	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
+	token := tokenOf(t, core)
+	call(t, nil, "join", token, "-c", file).want(t, exitFailure, "refused")
+	failsWithoutChange(t, dir, exitUsage, "incomplete", "join", token[:100], "-c", file)
+
+	startInitializedCore(t, core)
 	fixture.WriteFile(t, file, "roles: [sidecar]\n")
 	failsWithoutChange(t, dir, exitFailure, "exists already", "join", token, "-c", file)
 	for range 2 { // the second time, only the file is missing

@@ -67,10 +67,18 @@ func (c setup) start() string {
 	return ownName() + " run -c " + c.shown
 }
 
+// restart is start for the package's file, with which the service may be running.
+func (c setup) restart() string {
+	if c.file == packagedConfig {
+		return "systemctl stop sluice && systemctl enable --now sluice.socket sluice.service"
+	}
+	return c.start()
+}
+
 // yamlText quotes a value, so that it is neither YAML nor a placeholder.
 func yamlText(value string) string { return strconv.Quote(strings.ReplaceAll(value, "${", "$${")) }
 
-// A newFile is a file that must not exist yet.
+// A newFile is a file that must not exist yet, unless it is the package's unused configuration.
 type newFile struct {
 	path string
 	text []byte
@@ -83,7 +91,7 @@ func exists(path string) bool {
 
 // create creates all files or none, durably and in order.
 func (c setup) create(files ...newFile) error {
-	if i := slices.IndexFunc(files, func(f newFile) bool { return exists(f.path) }); i >= 0 {
+	if i := slices.IndexFunc(files, func(f newFile) bool { return exists(f.path) && !isUnusedPackagedConfig(f.path, c.data) }); i >= 0 {
 		if _, err := os.Lstat(files[i].path); err != nil {
 			return err
 		}
@@ -103,6 +111,9 @@ func (c setup) create(files ...newFile) error {
 // create lets the service read what root writes: through the group of a directory that is closed to all others, as
 // the package's is, or else as the owner of the data directory.
 func (f newFile) create(data string) error {
+	if isUnusedPackagedConfig(f.path, data) {
+		return replaceFile(f.path, f.text)
+	}
 	dir := filepath.Dir(f.path)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err

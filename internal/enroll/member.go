@@ -32,6 +32,8 @@ type MemberOptions struct {
 	Dir   string
 	Token *Token // may be nil
 	Edge  string // the id that the operator has chosen; may be empty
+	// Addresses are the configured gateways, which an identity without any saves.
+	Addresses []string
 	// DefaultEdge returns the id for a join without a chosen one. It must not be former, if that is not empty.
 	DefaultEdge func(former string) string
 	FS          segment.FS   // nil: the operating system's
@@ -79,6 +81,9 @@ func OpenMember(o MemberOptions) (*Member, error) {
 		return m, m.begin()
 	case o.Edge != "" && o.Edge != r.Edge:
 		return nil, fmt.Errorf("the edge id is %s, but this host has joined as %s; to join under another id, remove %s", o.Edge, r.Edge, o.Dir)
+	case len(r.Addresses) == 0 && len(o.Addresses) > 0:
+		r.Addresses = o.Addresses
+		m.keep(*r)
 	}
 	return m, nil
 }
@@ -99,7 +104,7 @@ func (m *Member) begin() error {
 	default:
 		id = cmp.Or(old.Edge, m.o.DefaultEdge(""))
 	}
-	m.record, m.refusal = record{Edge: id}, nil
+	m.record, m.refusal = record{Edge: id, Addresses: old.Addresses}, nil
 	if id == old.Edge {
 		m.record.JoinKey = old.JoinKey
 	}

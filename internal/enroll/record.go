@@ -12,6 +12,8 @@ type record struct {
 	Edge  string `json:"edge"`
 	Token string `json:"token,omitempty"` // the ID of the one that it has joined with
 
+	Addresses []string `json:"addresses,omitempty"` // host:port of the core's gateways
+
 	// These are empty until the edge has joined.
 	Chain [][]byte           `json:"chain,omitempty"`
 	Key   ed25519.PrivateKey `json:"key,omitempty"`

@@ -152,7 +152,7 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 		return err
 	}
 	m.o.Logger.Info("joined", "edge", r.Edge)
-	return m.accept(record{Edge: r.Edge, Token: token.ID(), Key: key}, grant)
+	return m.accept(record{Edge: r.Edge, Token: token.ID(), Key: key, Addresses: token.Addresses}, grant)
 }
 
 // renew gets a certificate for key, or for the current key if that is nil.
@@ -176,7 +176,11 @@ func (m *Member) accept(r record, grant *Grant) error {
 		return errors.New("the gateway has not sent a certificate for the edge's key")
 	}
 	r.Chain, r.Refusal = grant.Chain, nil
+	joins := r.Token != m.saved().Token
 	m.keep(r)
+	if joins { // the file's backup must have the certificate too, because the token may be gone when it is needed
+		m.keep(r)
+	}
 	m.note(nil)
 	return nil
 }

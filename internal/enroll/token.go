@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/textfile"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -53,7 +55,9 @@ type Token struct {
 }
 
 // IsToken reports whether a text is meant to be a token. No edge id is that long.
-func IsToken(text string) bool { return strings.HasPrefix(text, tokenPrefix) && len(text) > 64 }
+func IsToken(text string) bool {
+	return strings.Contains(tokenCharacters(text), tokenPrefix) && len(text) > 64
+}
 
 // NewToken signs claims. The core keeps nothing of a token until it is used.
 func (a *Authority) NewToken(c Claims) (*Token, error) {
@@ -92,13 +96,30 @@ func (c *Claims) check() error {
 	return nil
 }
 
-// ParseToken decodes a token. Only its authority can verify it. Errors do not quote the text.
+// notOfTokens matches what terminals, editors and mail put around a token and into it.
+var notOfTokens = regexp.MustCompile(`[^\w.-]+`)
+
+// tokenCharacters returns the characters of a text that can be part of a token.
+func tokenCharacters(text string) string {
+	// A shell removes the NULs from UTF-16, but leaves its byte order mark.
+	if decoded, err := textfile.Decode([]byte(text)); err == nil && strings.Contains(text, "\x00") {
+		text = string(decoded)
+	}
+	return notOfTokens.ReplaceAllString(text, "")
+}
+
+// ParseToken decodes the one token in a text, which may be wrapped, quoted, in JSON or in UTF-16. Only its authority
+// can verify it. Errors do not quote the text.
 func ParseToken(text string) (*Token, error) {
-	rest, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
+	_, rest, ok := strings.Cut(tokenCharacters(text), tokenPrefix)
 	if !ok {
 		return nil, errors.New("this is not a token of 'sluice edge token', which begins with " + tokenPrefix)
 	}
-	claims, mac, _ := strings.Cut(strings.Join(strings.Fields(rest), ""), ".") // a terminal may have wrapped it
+	claims, mac, _ := strings.Cut(rest, ".")
+	if strings.Contains(mac, tokenPrefix) {
+		return nil, errors.New("the text has more than one token; keep only one")
+	}
+	mac = mac[:min(len(mac), encoding.EncodedLen(macBytes))]
 	var t Token
 	var claimsErr, macErr error
 	t.signed, claimsErr = encoding.DecodeString(claims)

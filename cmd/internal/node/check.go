@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -107,7 +108,7 @@ func (k *checker) users() error {
 // identity opens a copy of an enrolled edge's identity in memory.
 func (k *checker) identity() error {
 	o := memberOptions(k.c, configuredToken(k.c), k.log)
-	if err := checkDirectory(o.Dir); err != nil {
+	if err := cmp.Or(checkDirectory(o.Dir), checkDiskPresent(k.c)); err != nil {
 		return err
 	}
 	o.FS = overlay.New()

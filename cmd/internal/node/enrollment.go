@@ -31,6 +31,7 @@ func OpenMember(c *configs.Config, token *enroll.Token, log *slog.Logger) (*enro
 func memberOptions(c *configs.Config, token *enroll.Token, log *slog.Logger) enroll.MemberOptions {
 	return enroll.MemberOptions{
 		Dir: filepath.Join(c.Data, enroll.DirName), Token: token, Edge: c.Sidecar.EdgeID, Logger: log,
+		Addresses: enrolledAddresses(c),
 		DefaultEdge: func(former string) string {
 			return edge.DefaultID(segment.OS(), StoreDir(c, configs.RoleSidecar), former)
 		},
@@ -47,13 +48,20 @@ func Join(ctx context.Context, member *enroll.Member, token *enroll.Token) error
 }
 
 // IsEnrolled reports whether a sidecar has an upstream that it joins, or has joined.
-func IsEnrolled(c *configs.Config) bool {
-	for _, u := range c.Sidecar.Upstreams {
-		if c.Has(configs.RoleSidecar) && u.Kind == configs.KindRocketMQ && gateway.IsEnrolled(u.URL) {
-			return true
+func IsEnrolled(c *configs.Config) bool { return len(enrolledAddresses(c)) > 0 }
+
+// enrolledAddresses returns the gateways of the first such upstream.
+func enrolledAddresses(c *configs.Config) (addresses []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.Sidecar.Upstreams)) {
+		if u := c.Sidecar.Upstreams[name]; c.Has(configs.RoleSidecar) && u.Kind == configs.KindRocketMQ && gateway.IsEnrolled(u.URL) {
+			urls, _ := gateway.ParseURLs(u.URL)
+			for _, url := range urls {
+				addresses = append(addresses, url.Address)
+			}
+			break
 		}
 	}
-	return false
+	return addresses
 }
 
 // openMember loads the edge's identity, if an upstream needs one.

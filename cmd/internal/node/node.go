@@ -166,6 +166,9 @@ func (n *Node) open(inputs *sockets.Set) error {
 }
 
 func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
+	if err := checkDiskPresent(c); err != nil {
+		return err
+	}
 	if err := n.openAdmin(c); err != nil {
 		return fmt.Errorf("admin.listen: %w", err)
 	}

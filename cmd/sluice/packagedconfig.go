@@ -1,0 +1,46 @@
+package main
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/configs"
+)
+
+const (
+	packagedConfig = serviceConfigDir + "/" + defaultConfigFile
+	// packagedSum is the SHA-256 of that file as the package installs it.
+	packagedSum = "8c715a68794cd4f5c141aee86b63fe5c6c9acc59ff7c99963a30fa3ae626a32c"
+)
+
+// exampleUpstream matches the line of the package's file that stands for the upstream's address.
+var exampleUpstream = regexp.MustCompile(`(?m)^( {6})namesrv: \[127\.0\.0\.1:9876\]`)
+
+// withGateways returns a configuration with urls in place of the package's example address, or nil if it does not
+// have exactly one. All other text stays as it is.
+func withGateways(text []byte, urls string) []byte {
+	found := exampleUpstream.FindAllSubmatchIndex(text, -1)
+	if len(found) != 1 {
+		return nil
+	}
+	return fmt.Appendf(nil, "%surl: %s%s", text[:found[0][3]], yamlText(urls), text[found[0][1]:])
+}
+
+// isUnusedPackagedConfig reports whether a file is the package's, unchanged, and no sidecar has a store in data.
+func isUnusedPackagedConfig(file, data string) bool {
+	text, _ := configs.Loader{File: file}.Read() // an unreadable file has another sum
+	return fmt.Sprintf("%x", sha256.Sum256(text)) == packagedSum && !exists(filepath.Join(data, configs.RoleSidecar))
+}
+
+// preferPackagedConfig sets -c to the package's file if root names no place, and the working directory has no file.
+func preferPackagedConfig(cmd *cobra.Command, environ []string) {
+	named := cmd.Flags().Changed("config") || cmd.Flags().Changed("data") || configs.Loader{Environ: environ}.Variable(configs.FileVariable) != ""
+	if !named && os.Geteuid() == 0 && !exists(defaultConfigFile) && exists(packagedConfig) {
+		_ = cmd.Flags().Set("config", packagedConfig) // it takes any text
+	}
+}
