@@ -164,6 +164,7 @@ var standbyCodes = []protocol.RequestCode{
 	protocol.QueryTopicsByConsumer, protocol.QuerySubscriptionByConsumer, protocol.QueryConsumeQueue,
 	protocol.GetBrokerRuntimeInfo, protocol.GetBrokerConfig, protocol.ExchangeBrokerHAInfo, protocol.GetBrokerHAStatus, protocol.GetBrokerEpochCache,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthGetACL, protocol.AuthListACL, protocol.DeclareClient,
+	protocol.ExchangeEnrollments,
 }
 
 // standbyTable returns the routes of a Standby. It relays or rejects every other request that a Broker serves.

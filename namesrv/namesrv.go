@@ -105,7 +105,7 @@ func New(o Options) (*NameServer, error) {
 	table := h.table()
 	if o.Access != nil {
 		so.Guard = o.Access.Guard
-		maps.Copy(table, o.Access.Routes())
+		maps.Copy(table, accessRoutes(o.Access))
 	}
 	if n.server, err = remoting.NewServer(so, table); err != nil {
 		return nil, fmt.Errorf("name server on %s: %w", o.Listen, err)

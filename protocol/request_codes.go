@@ -169,6 +169,7 @@ const (
 	EnrollEdge                           RequestCode = 7309
 	RevokeEdge                           RequestCode = 7310
 	ListOutdatedEdges                    RequestCode = 7311
+	ExchangeEnrollments                  RequestCode = 7315
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -337,6 +338,7 @@ var requestNames = map[RequestCode]string{
 	EnrollEdge:                           "SLUICE_ENROLL_EDGE",
 	RevokeEdge:                           "SLUICE_REVOKE_EDGE",
 	ListOutdatedEdges:                    "SLUICE_LIST_OUTDATED_EDGES",
+	ExchangeEnrollments:                  "SLUICE_EXCHANGE_ENROLLMENTS",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

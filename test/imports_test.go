@@ -43,7 +43,7 @@ var neighbours = map[string][]string{
 	"cmd/internal/demo":           {"cmd/internal/node"},
 	"cmd/internal/clusteradmin":   {"broker/retry", "client/admin", "internal/query"},
 	"cmd/internal/node":           {"configs", "reload"},
-	"internal/gateway":            {"broker/access", "internal/httpguard"},
+	"internal/gateway":            {"broker/access", "internal/fleet", "internal/httpguard"},
 	"internal/grpcapi":            {"broker/access", "broker/landing", "broker/pop", "broker/retry", "internal/grpcapi/rmqv2"},
 	"internal/httpguard":          {"broker/access"},
 	"internal/queueepoch":         {"protocol/..."},

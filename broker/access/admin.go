@@ -31,6 +31,8 @@ func (c *Control) Routes() remoting.Table {
 		protocol.AuthGetACL:     {Handler: handler.WithHeader(c.rules), Limit: limit},
 		protocol.AuthListACL:    {Handler: handler.WithHeader(c.listRules), Limit: limit},
 		protocol.DeclareClient:  {Handler: c.clientDeclared, Inline: true},
+
+		protocol.ExchangeEnrollments: {Handler: sharedTable{c}.exchange, Limit: 1024}, // each gateway keeps some waiting
 	}
 }
 

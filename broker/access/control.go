@@ -76,6 +76,8 @@ type Control struct {
 	held    atomic.Int64  // refusals that no line told of
 
 	edges       atomic.Pointer[edgeTable] // replaced under configuring
+	merging     sync.Mutex                // held while a read-only table of edges is replaced
+	digest      tableDigest
 	edgeConns   edgeConns
 	rosters     rosterCache
 	deniedEdges deniedEdges

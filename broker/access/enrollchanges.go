@@ -16,6 +16,8 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	switch {
 	case known == nil && req.Uses > 0:
 		verdict = mayJoin(now, req)
+	case req.Uses > 0 && tokenUses(now, id.Token) > req.Uses: // it has lost a race at another master
+		verdict = enroll.JoinDenied.Refusef("the token is used up (uses: %d)", req.Uses)
 	case req.Replaces != "" && (known == nil || known.Key != id.Key): // else the request is a repetition
 		previous := *id
 		previous.Generation, previous.Key = id.Generation-1, req.Replaces
@@ -47,14 +49,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 
 // mayJoin returns why a token does not admit another host.
 func mayJoin(now *edgeView, req *enroll.Request) error {
-	id, used := &req.Identity, 0
-	for _, row := range now.All() {
-		for _, e := range row.hosts() {
-			if e.Token == id.Token {
-				used++
-			}
-		}
-	}
+	id, used := &req.Identity, tokenUses(now, req.Identity.Token)
 	hosts := now.Get(id.Edge).hosts()
 	switch {
 	case now.Get(revokedToken(id.Token)) != nil:
@@ -69,6 +64,17 @@ func mayJoin(now *edgeView, req *enroll.Request) error {
 		return enroll.JoinDenied.Refusef("edge %s has been revoked since the token was made", id.Edge)
 	}
 	return nil
+}
+
+func tokenUses(now *edgeView, token string) (used int) {
+	for _, row := range now.All() {
+		for _, e := range row.hosts() {
+			if e.Token == token {
+				used++
+			}
+		}
+	}
+	return used
 }
 
 // revoke returns the change that a revocation makes, which is none for an unknown edge.

@@ -18,7 +18,7 @@ import (
 const EnrollmentsFile = "enrollments.json"
 
 // An enrollment is one host that has joined. It stays after its revocation, because a certificate that the table
-// does not know is accepted: that lets edges renew at a new broker, and at one that was restored from a backup.
+// does not know is accepted: that lets a core keep its edges when all copies of the table are lost or old.
 type enrollment struct {
 	ID         string             `json:"id"`
 	Token      string             `json:"token"`
@@ -35,6 +35,8 @@ type enrollment struct {
 type edgeRow struct {
 	// Stamp orders the versions of all fields but Hosts. changeEdge sets it.
 	Stamp int64 `json:"stamp,omitempty"`
+	// Gone is set in the row of a broker group for which a gateway has waited in vain.
+	Gone bool `json:"gone,omitempty"`
 
 	Hosts []enrollment `json:"hosts"`
 }
@@ -79,7 +81,7 @@ func (c *Control) openEdges(fsys segment.FS, dir string) (*edgeTable, error) {
 		return nil, fmt.Errorf("enrollments: %w", err)
 	}
 	return &edgeTable{Table: statefile.NewTable(protocol.DataVersion{}, loaded.rows(), statefile.TableOptions[edgeRow, edgeFile]{
-		File: file, Now: c.o.Now,
+		File: file, Now: c.o.Now, Saved: c.digest.notify,
 		Form: func(_ protocol.DataVersion, rows iter.Seq2[string, *edgeRow]) *edgeFile {
 			return &edgeFile{maps.Collect(rows)}
 		},
@@ -90,7 +92,7 @@ func readOnlyEdges(rows edgeChanges) *edgeTable {
 	return &edgeTable{statefile.NewTable(protocol.DataVersion{}, rows, statefile.TableOptions[edgeRow, edgeFile]{}), true}
 }
 
-// FollowEnrollments is Follow for the table of enrollments alone, which changes whenever an edge starts.
+// FollowEnrollments is Follow for the table of enrollments alone.
 func (c *Control) FollowEnrollments() error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
@@ -99,11 +101,7 @@ func (c *Control) FollowEnrollments() error {
 
 func (c *Control) followEdgesLocked() error {
 	loaded, err := statefile.ReadCopy(c.o.FS, filepath.Join(c.replica.dir, EnrollmentsFile), (*edgeFile).check)
-	rows := loaded.rows()
-	if err != nil {
-		rows = maps.Collect(c.edges.Load().View().All())
-	}
-	c.useEdges(readOnlyEdges(rows))
+	sharedTable{c}.mergeInMemory(loaded.rows()) // gateways may have brought what the master lacks
 	return err
 }
 

@@ -61,7 +61,7 @@ func (c *Control) revokeEdge(_ context.Context, conn *remoting.Conn, cmd *protoc
 	if err := json.Unmarshal(cmd.Body, &r); err != nil || checkText(r.Token) != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "the body names no edge or token")
 	}
-	var result enroll.Revoked
+	result := enroll.Revoked{Shared: true}
 	err := c.changeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
 		change := revoke(now, r)
 		result.Found = len(change) > 0

@@ -79,6 +79,7 @@ func (c *Control) disconnect(edge string) {
 // useEdges puts a table into force.
 func (c *Control) useEdges(table *edgeTable) {
 	c.edges.Store(table)
+	c.digest.notify()
 	for edge := range table.View().All() {
 		c.disconnect(edge)
 	}

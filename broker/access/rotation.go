@@ -28,7 +28,8 @@ func (p serverPassword) validAt(now time.Time) bool {
 
 // amongServers reports whether brokers or gateways send a kind of request on their own behalf.
 func amongServers(code protocol.RequestCode) bool {
-	return needsOf(code).Asker == rights.Servers || code == protocol.GetBrokerClusterInfo || code == protocol.EnrollEdge
+	return needsOf(code).Asker == rights.Servers || code == protocol.GetBrokerClusterInfo || code == protocol.EnrollEdge ||
+		code == protocol.ExchangeEnrollments
 }
 
 // setPassword applies the password of a request. With keepOld the present one stays valid. Otherwise no

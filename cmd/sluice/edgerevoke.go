@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 func newEdgeRevoke(s streams) *cobra.Command {
@@ -23,7 +24,8 @@ func newEdgeRevoke(s streams) *cobra.Command {
 		Long: `Close an edge's connections, and reject its certificate from now on. Its messages wait in its spool until it
 joins again. For a token, no more hosts can join with it, and those that have joined stay.
 
-This changes every master. If one is away, repeat the command when it is back.`,
+The command names the servers that have stored the revocation. Gateways pass it on to brokers that are away or
+are added later.`,
 		Example: "  sluice edge revoke plant-7 -c core.yaml",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -37,19 +39,47 @@ This changes every master. If one is away, repeat the command when it is back.`,
 			return err
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			body, _ := json.Marshal(revocation) // strings cannot fail
-			var found bool
-			err := askMasters(ctx, c, protocol.RevokeEdge, body, func(r enroll.Revoked) { found = found || r.Found })
+			stored, shared, err := revokeEverywhere(ctx, c, revocation)
 			switch {
-			case err != nil:
+			case err != nil && !shared:
 				return err
-			case !found:
+			case len(stored) == 0:
 				return fmt.Errorf("%s has not joined this core; for an edge with a password, use 'sluice user delete'", name)
+			}
+			cmd.PrintErrf("The revocation is stored at %s. Gateways pass it on to any other broker.\n", strings.Join(stored, ", "))
+			if err != nil {
+				cmd.PrintErrf("Not reached: %v\n", err)
 			}
 			return printOutcome(cmd, *asJSON, revocation, "revoked %s", name)
 		})
 	}
 	return cmd
+}
+
+// revokeEverywhere returns the name servers and masters that have stored a revocation, whether gateways can fetch it
+// from one of them, and the failures of masters.
+func revokeEverywhere(ctx context.Context, c *client.Client, r enroll.Revocation) (stored []string, shared bool, err error) {
+	body, _ := json.Marshal(r) // strings cannot fail
+	revokeAt := func(addr string) error {
+		call := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+			ctx, cancel := context.WithTimeout(ctx, remoting.DefaultCallTimeout) // leaves time for the other servers
+			defer cancel()
+			return c.Call(ctx, addr, req)
+		})
+		var result enroll.Revoked
+		if err := call.Decode(ctx, protocol.NewRequest(protocol.RevokeEdge, nil, body), &result); err != nil && !errors.Is(err, fleet.ErrUnsupported) {
+			return fmt.Errorf("broker %s: %w", addr, err)
+		}
+		if result.Found {
+			stored, shared = append(stored, addr), shared || result.Shared
+		}
+		return nil
+	}
+	for _, addr := range c.NameServers() {
+		_ = revokeAt(addr) // one that shares a process with a slave cannot store it
+	}
+	err = new(where).each(ctx, c, revokeAt)
+	return stored, shared, err
 }
 
 // revocationOf reads an edge id or a token. name does not reveal the token.

@@ -127,7 +127,7 @@ func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
 
 	call(t, nil, "authority", "rotate", "-c", core).want(t, exitOK)
 	call(t, nil, "authority", "retire", "-c", core).want(t, exitFailure, "former authority: 1 (a)")
-	call(t, nil, "edge", "revoke", "a", "-c", core).want(t, exitOK)
+	call(t, nil, "edge", "revoke", "a", "-c", core).want(t, exitOK, "is stored at")
 	call(t, nil, "authority", "retire", "-c", core).want(t, exitOK, "retired")
 }
 

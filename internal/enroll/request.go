@@ -25,7 +25,8 @@ type Revocation struct {
 
 // Revoked is the response to a Revocation.
 type Revoked struct {
-	Found bool `json:"found"`
+	Found  bool `json:"found"`
+	Shared bool `json:"shared,omitempty"` // the server exchanges its table, which older releases do not
 }
 
 // Outdated is the response to protocol.ListOutdatedEdges, whose body is a Fingerprint: the edges that have a

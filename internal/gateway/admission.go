@@ -41,7 +41,15 @@ func (a admission) bound(ctx context.Context) (context.Context, context.CancelFu
 
 // declareEdge tells a server which enrolled edge a tunnel belongs to, and waits for its verdict. A name server may
 // have no table of enrollments, so it need not know the certificate.
-func (s *Server) declareEdge(ctx context.Context, server net.Conn, nameServer bool, id *enroll.Identity, client netip.AddrPort) error {
+func (s *Server) declareEdge(ctx context.Context, server net.Conn, target string, id *enroll.Identity, client netip.AddrPort) error {
+	nameServer := target == anyNameServer
+	err := s.tables.ready(ctx, id.Edge, false)
+	if err == nil && !nameServer { // after the connection was made, so that a broker cannot have been restored since
+		err = s.tables.sync(ctx, target)
+	}
+	if err != nil {
+		return err
+	}
 	req := access.DeclareEdge(id, client)
 	s.o.Signer.Sign(req)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })

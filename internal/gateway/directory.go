@@ -100,8 +100,8 @@ func (d *directory) has(ctx context.Context, address string) (bool, error) {
 	return false, failures
 }
 
-// masters returns the addresses of the masters that the first name server with any lists now, in the order of their names.
-func (d *directory) masters(ctx context.Context) (addresses []string, err error) {
+// groups returns the broker groups with a master that the first name server with any lists now, in the order of their names.
+func (d *directory) groups(ctx context.Context) ([]protocol.BrokerData, error) {
 	failures := link.Failures{errors.New("the gateway knows no master broker")}
 	for _, l := range d.lists {
 		brokers, err := d.fetch(ctx, l.nameServer)
@@ -109,16 +109,21 @@ func (d *directory) masters(ctx context.Context) (addresses []string, err error)
 			failures = append(failures, fmt.Errorf("name server %s: %w", l.nameServer, err))
 		}
 		slices.SortFunc(brokers, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-		for _, b := range brokers {
-			if address, ok := b.BrokerAddrs[0]; ok {
-				addresses = append(addresses, address)
-			}
-		}
-		if len(addresses) > 0 {
-			return addresses, nil
+		brokers = slices.DeleteFunc(brokers, func(b protocol.BrokerData) bool { return b.BrokerAddrs[0] == "" })
+		if len(brokers) > 0 {
+			return brokers, nil
 		}
 	}
 	return nil, failures
+}
+
+// masters returns the address of the master of each of the groups.
+func (d *directory) masters(ctx context.Context) (addresses []string, err error) {
+	groups, err := d.groups(ctx)
+	for _, g := range groups {
+		addresses = append(addresses, g.BrokerAddrs[0])
+	}
+	return addresses, err
 }
 
 // awaitLocked releases the mutex until a request ends.

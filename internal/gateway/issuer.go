@@ -102,8 +102,11 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 }
 
 // record has the masters accept a request. All are asked before any records it, because only one may know of a
-// clone. One that is away learns of the certificate later, when it makes the edge renew.
+// clone. One that is away learns of the certificate from the relay.
 func (s *Server) record(ctx context.Context, req *enroll.Request) error {
+	if err := s.tables.ready(ctx, req.Identity.Edge, req.Uses > 0); err != nil {
+		return err
+	}
 	masters, err := s.brokers.masters(ctx)
 	if err != nil {
 		return err
@@ -138,6 +141,13 @@ func (s *Server) callMaster(ctx context.Context, address string, req *enroll.Req
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
+	// The master decides with the cluster's table, and its change does not depend on its survival.
+	if err := s.tables.sync(ctx, address); err != nil {
+		return err
+	}
+	if !req.Check {
+		defer func() { _ = s.tables.sync(ctx, address) }() // after a failure, a later round fetches the change
+	}
 	resp, err := s.brokers.client.Call(ctx, address, protocol.NewRequest(protocol.EnrollEdge, nil, body))
 	if err != nil {
 		return err

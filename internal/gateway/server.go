@@ -46,6 +46,8 @@ type Options struct {
 	Hosts     []string
 	// NameServers serve the edges' route queries, and list the brokers that edges may reach. There is at least one.
 	NameServers []string
+	// AllNameServers are all that the node knows of. Each keeps a copy of the table of enrollments.
+	AllNameServers []string
 	// Cluster, if set, limits edges to the brokers of that cluster. Unlike the list of all brokers, a name server
 	// gives these to other hosts without a signature.
 	Cluster string
@@ -59,6 +61,7 @@ type Server struct {
 	o              Options
 	listener       net.Listener
 	brokers        *directory
+	tables         *survey                // nil without an authority
 	issuer         atomic.Pointer[issuer] // nil without an authority
 	nextNameServer atomic.Uint32
 	headerMemory   *semaphore.Weighted
@@ -79,6 +82,7 @@ func NewServer(o Options) (*Server, error) {
 		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
 	}
 	if o.Authority != nil {
+		s.tables = newSurvey(o, s.brokers)
 		if _, err := s.SetAuthority(o.Authority); err != nil {
 			return nil, err
 		}
@@ -103,6 +107,10 @@ func (s *Server) Run(ctx context.Context) error {
 		Timeout: httpguard.HeaderTimeout, Logger: s.o.Logger,
 	})
 	group.Go(func() error { return s.brokers.run(ctx) })
+	if s.tables != nil {
+		defer s.tables.running.Wait() // after the handlers, which add peers
+		group.Go(func() error { return s.tables.run(ctx) })
+	}
 	group.Go(func() error { return server.Serve(ctx, s.listener) })
 	err := group.Wait()
 	server.Close()
@@ -220,7 +228,7 @@ func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejec
 	client := access.Distant(visitor.Addr, sockets.AddrPort(visitor.Conn.LocalAddr()).Addr())
 	var err error
 	if id != nil {
-		err = s.declareEdge(ctx, server, target == anyNameServer, id, client)
+		err = s.declareEdge(ctx, server, target, id, client)
 	} else {
 		_, err = server.Write(access.DeclareClient(client, s.o.Signer)) // fits into the empty socket buffer
 	}

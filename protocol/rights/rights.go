@@ -261,6 +261,8 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.RevokeEdge:        from(Operators, cluster(Update)),
 	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),
 
+	protocol.ExchangeEnrollments: from(Operators, cluster(Update)), // and a super user
+
 	// Users and rules.
 	protocol.AuthCreateUser: from(Operators, cluster(Update)),
 	protocol.AuthUpdateUser: from(Operators, cluster(Update)),

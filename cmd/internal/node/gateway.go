@@ -28,6 +28,10 @@ func (n *Node) openGateway(c *configs.Config) error {
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway
 		o.NameServers, o.Cluster = []string{n.Addr(Namesrv)}, ""
 	}
+	o.AllNameServers = o.NameServers
+	if c.Has(configs.RoleBroker) {
+		o.AllNameServers = c.Broker.Namesrv
+	}
 	if c.Gateway.Authority != "" {
 		if o.Authority, err = LoadAuthority(c.Gateway.Authority); err != nil {
 			return err
@@ -43,7 +47,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	}
 	if o.Authority != nil {
 		n.authority = &authorityFile{path: c.Gateway.Authority, server: server, log: o.Logger}
-		n.monitor.Health.Add(health.Process, n.authority)
+		n.monitor.Health.Add(health.Process, n.authority, server)
 	}
 	n.supervisor.addDependency(string(Gateway), server.Run)
 	n.monitor.Sources.Gateway = server.Stats

@@ -224,7 +224,7 @@ func (f userFollower) Run(ctx context.Context) error {
 			if err := f.replication.node.auth.control.FollowEnrollments(); err != nil {
 				f.replication.node.log.Error("cannot load the replicated enrollments; keeping the previous ones", "err", err)
 			}
-			wake.Sleep(ctx, 200*time.Millisecond) // the table is large, and each start of an edge changes it
+			wake.Sleep(ctx, 200*time.Millisecond) // the table is large, and each join changes it
 		case err := <-done:
 			return err
 		}
