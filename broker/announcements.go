@@ -2,9 +2,11 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"sync"
 	"weak"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/protocol"
@@ -15,6 +17,8 @@ import (
 // announcements lets the clones of an edge find each other. It serves request 7308 (docs/reference/protocol.md,
 // "Edge reports") from memory. The zero value is ready, and safe for concurrent use.
 type announcements struct {
+	edges *fleet.Table // gets the lineages of enrolled edges; may be nil
+
 	mu   sync.Mutex
 	last map[string]announcement // by edge id
 }
@@ -33,12 +37,21 @@ func (a *announcements) announce(_ context.Context, c *remoting.Conn, req *proto
 	if len(req.Body) != identity.TokenBytes {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "an announcement has %d bytes", identity.TokenBytes)
 	}
+	a.recordLineage(c, req)
 	token := string(req.Body)
 	previous := a.swap(string(edge), announcement{token, weak.Make(c)})
 	if other := previous.conn.Value(); other != nil && other != c {
 		_ = other.OneWay(protocol.NewRequest(protocol.AnnounceEdge, nil, []byte(token))) // or it learns from its next response
 	}
 	return protocol.NewResponse(protocol.Success, "", nil, []byte(previous.token)), nil
+}
+
+func (a *announcements) recordLineage(c *remoting.Conn, req *protocol.Command) {
+	var lineage identity.Lineage
+	text, _ := req.Fields.Get(fleet.FieldLineage)
+	if id := access.EdgeOf(c); id != nil && a.edges != nil && json.Unmarshal(text, &lineage) == nil && lineage.Starts > 0 {
+		a.edges.Announce(id.Edge, id.Enrollment, lineage, edgePeer(c, req))
+	}
 }
 
 // swap stores the announcement of an edge and returns the one before. A full table forgets any other edge.

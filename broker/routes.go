@@ -150,12 +150,14 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.DeleteExpiredCommitLog:   {Handler: p.upkeep.expired, Limit: adminLimit},
 		protocol.CleanUnusedTopic:         {Handler: p.upkeep.unusedTopics, Limit: adminLimit},
 	}
-	table[protocol.AnnounceEdge] = remoting.Route{Handler: new(announcements).announce, Inline: true}
+	announced := new(announcements)
+	table[protocol.AnnounceEdge] = remoting.Route{Handler: announced.announce, Inline: true}
 	maps.Copy(table, p.access.Routes()) // users and rules: 3001 to 3010
 	if p.delays != nil {                // 45, 60, 61, 370
 		maps.Copy(table, p.delays.routes())
 	}
 	if p.lander != nil { // 7301 to 7306, 7309 to 7311
+		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())

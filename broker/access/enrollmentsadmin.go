@@ -31,6 +31,9 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
+	if req.Claim != "" {
+		return protocol.NewResponse(protocol.Success, "", nil, []byte(c.claim(ctx, &req))), nil
+	}
 	if req.Check {
 		err = c.checkEnrollment(ctx, &req)
 	} else {
@@ -50,8 +53,8 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 
 func (c *Control) checkEnrollment(ctx context.Context, req *enroll.Request) error {
 	change, err := record(c.edges.Load().View(), req)
-	if len(change) > 0 && req.Replaces != "" && c.inUse(ctx, req.Identity.Edge, req.Replaces) {
-		return enroll.Cloned.Refusef("another sidecar is connected as edge %s, so this data directory is a clone", req.Identity.Edge)
+	if len(change) > 0 && req.Replaces != "" && c.inUse(ctx, &req.Identity) {
+		return enroll.InUse(req.Identity.Edge)
 	}
 	return err
 }

@@ -3,22 +3,18 @@ package access
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// probeTimeout is how long a connection may take to show that its process is alive. An edge that starts after a
-// power cut waits this long.
-const probeTimeout = 5 * time.Second
-
-// edgeConns are the open connections of enrolled edges. The zero value is ready.
+// edgeConns are the connections of enrolled edges, until reconnectGrace after their end. The zero value is ready.
 type edgeConns struct {
 	mu     sync.Mutex // held while a connection is compared with the table, so that none escapes a change
 	byEdge map[string]map[*remoting.Conn]*enroll.Identity
+	// claimed means that gateways have dead runs removed here, which they do not at a name server.
+	claimed bool
 }
 
 // EdgeOf returns the identity of an enrolled edge's connection, and nil for any other.
@@ -29,7 +25,7 @@ func EdgeOf(conn *remoting.Conn) *enroll.Identity {
 	return nil
 }
 
-// connectEdge notes a connection until it ends, unless its certificate does not count.
+// connectEdge notes a connection unless its certificate does not count, or another run was first at a master.
 func (c *Control) connectEdge(conn *remoting.Conn, id *enroll.Identity) error {
 	all := &c.edgeConns
 	all.mu.Lock()
@@ -37,6 +33,11 @@ func (c *Control) connectEdge(conn *remoting.Conn, id *enroll.Identity) error {
 	if verdict := c.edges.Load().View().Get(id.Edge).verify(id); !counts(verdict) {
 		c.clones.note(id.Edge, verdict)
 		return verdict
+	}
+	for other, its := range all.byEdge[id.Edge] {
+		if areRivals(id, its) && !other.Closed() && all.claimed && !c.edges.Load().readOnly {
+			return errContested
+		}
 	}
 	if all.byEdge == nil {
 		all.byEdge = map[string]map[*remoting.Conn]*enroll.Identity{}
@@ -46,22 +47,32 @@ func (c *Control) connectEdge(conn *remoting.Conn, id *enroll.Identity) error {
 	}
 	all.byEdge[id.Edge][conn] = id
 	context.AfterFunc(conn.Context(), func() {
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		delete(all.byEdge[id.Edge], conn)
-		if len(all.byEdge[id.Edge]) == 0 {
-			delete(all.byEdge, id.Edge)
-		}
+		time.AfterFunc(reconnectGrace, func() { all.drop(id.Edge, conn) })
 	})
 	return nil
 }
 
-// matching returns the connections of an edge whose identity matches.
+// drop closes and forgets connections of an edge.
+func (all *edgeConns) drop(edge string, conns ...*remoting.Conn) {
+	all.mu.Lock()
+	for _, conn := range conns {
+		delete(all.byEdge[edge], conn)
+	}
+	if len(all.byEdge[edge]) == 0 {
+		delete(all.byEdge, edge)
+	}
+	all.mu.Unlock()
+	for _, conn := range conns {
+		conn.Close()
+	}
+}
+
+// matching returns the open connections of an edge whose identity matches.
 func (all *edgeConns) matching(edge string, matches func(*enroll.Identity) bool) (conns []*remoting.Conn) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for conn, id := range all.byEdge[edge] {
-		if matches(id) {
+		if matches(id) && !conn.Closed() {
 			conns = append(conns, conn)
 		}
 	}
@@ -71,9 +82,7 @@ func (all *edgeConns) matching(edge string, matches func(*enroll.Identity) bool)
 // disconnect closes the connections of an edge whose certificates count no longer.
 func (c *Control) disconnect(edge string) {
 	row := c.edges.Load().View().Get(edge)
-	for _, conn := range c.edgeConns.matching(edge, func(id *enroll.Identity) bool { return !counts(row.verify(id)) }) {
-		conn.Close()
-	}
+	c.edgeConns.drop(edge, c.edgeConns.matching(edge, func(id *enroll.Identity) bool { return !counts(row.verify(id)) })...)
 }
 
 // useEdges puts a table into force.
@@ -83,24 +92,4 @@ func (c *Control) useEdges(table *edgeTable) {
 	for edge := range table.View().All() {
 		c.disconnect(edge)
 	}
-}
-
-// inUse reports whether a live process has a connection with a key. An open connection alone proves nothing,
-// because its host may have lost power.
-func (c *Control) inUse(ctx context.Context, edge string, key enroll.Fingerprint) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	var responded atomic.Bool
-	var probes sync.WaitGroup
-	for _, conn := range c.edgeConns.matching(edge, func(id *enroll.Identity) bool { return id.Key == key }) {
-		probes.Go(func() {
-			// A sidecar ignores an empty announcement, but responds to it.
-			if _, err := conn.Call(ctx, protocol.NewRequest(protocol.AnnounceEdge, nil, nil)); err == nil {
-				responded.Store(true)
-				cancel()
-			}
-		})
-	}
-	probes.Wait()
-	return responded.Load()
 }

@@ -28,6 +28,8 @@ type Identity struct {
 
 	Key       Fingerprint `json:"key,omitempty"`
 	Authority Fingerprint `json:"authority,omitempty"` // that has signed the certificate
+
+	Run Run `json:"run,omitempty"` // that presents the certificate; empty if it is unknown
 }
 
 // A Fingerprint is the SHA-256 of a public key, in base64.
@@ -52,9 +54,9 @@ func shortID(hash string) string { return hash[:16] }
 // uriScheme marks the subject alternative name that holds an Identity.
 const uriScheme = "sluice"
 
-// uri leaves out what the certificate shows elsewhere.
+// uri leaves out the run, and what the certificate shows elsewhere.
 func (id Identity) uri() *url.URL {
-	id.Key, id.Authority = "", ""
+	id.Key, id.Authority, id.Run = "", "", ""
 	text, _ := json.Marshal(id) // strings and numbers cannot fail
 	return &url.URL{Scheme: uriScheme, Opaque: encoding.EncodeToString(text)}
 }

@@ -28,6 +28,7 @@ type Application struct {
 	Edge  string `json:"edge,omitempty"`
 	// Key is set in a renewal that replaces the key of the client certificate.
 	Key ed25519.PublicKey `json:"key,omitempty"`
+	Run Run               `json:"run,omitempty"` // of the process that renews
 }
 
 // A Grant is the response to an Application.
@@ -108,6 +109,7 @@ func (a *Authority) renew(client []*x509.Certificate, app Application) (*Request
 	if err != nil {
 		return nil, err
 	}
+	id.Run = app.Run
 	req := &Request{Identity: *id}
 	if app.Key != nil {
 		req.Replaces = id.Key

@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -42,6 +43,7 @@ type MemberOptions struct {
 
 // A Member is the edge's side: its key and certificate. It is safe for concurrent use, and is a health.Part.
 type Member struct {
+	run  Run
 	o    MemberOptions
 	file *state.File
 
@@ -64,7 +66,7 @@ func OpenMember(o MemberOptions) (*Member, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	m := &Member{o: o, file: state.NewFile(o.FS, filepath.Join(o.Dir, "identity.json"), o.Logger), turn: make(chan struct{}, 1)}
+	m := &Member{run: Run(rand.Text()[:12]), o: o, file: state.NewFile(o.FS, filepath.Join(o.Dir, "identity.json"), o.Logger), turn: make(chan struct{}, 1)}
 	saved, err := state.LoadJSON(m.file, (*record).check)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the edge's identity: %w", err)

@@ -159,7 +159,7 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 func (m *Member) renew(ctx context.Context, core Core, key ed25519.PrivateKey) error {
 	r := m.saved()
 	config := clientConfig(r.Chain, r.Key, r.trusted())
-	var app Application
+	app := Application{Run: m.run}
 	if key != nil {
 		app.Key, r.Key, r.NextKey = publicOf(key), key, nil
 	}

@@ -15,6 +15,10 @@ type Request struct {
 
 	// Check changes nothing, and also asks whether another process is using the key that would be replaced.
 	Check bool `json:"check,omitempty"`
+
+	// Claim asks about the runs of the enrollment instead. It comes with Check, for masters of earlier releases.
+	Claim   Claim `json:"claim,omitempty"`
+	Waiting bool  `json:"waiting,omitempty"` // the run has been refused as a clone before
 }
 
 // A Revocation is the body of protocol.RevokeEdge. It has one of its fields.

@@ -47,6 +47,10 @@ type Edge struct {
 	CloneAge     time.Duration `json:"clone_age_ns,omitempty"` // since a clone of it was refused; 0 if none was
 	// MissedCommands counts the messages that the broker has deleted before a downlink fetched them, until that is dismissed.
 	MissedCommands int64 `json:"missed_commands,omitempty"`
+
+	RollbackAge time.Duration `json:"rollback_age_ns,omitempty"` // since a roll-back of its store was noticed; 0 if none was
+	TurnAge     time.Duration `json:"turn_age_ns,omitempty"`     // since a copy of it came back after another; 0 if none has
+	branches    *branches     // for the state file
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
@@ -115,6 +119,7 @@ func (e *Edge) merge(other Edge) {
 	}
 	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
+	e.RollbackAge, e.TurnAge = latest(e.RollbackAge, other.RollbackAge), latest(e.TurnAge, other.TurnAge)
 	e.MissedCommands += other.MissedCommands
 	if other.State == Online || e.State == Quiet {
 		e.State = other.State

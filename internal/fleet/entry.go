@@ -34,6 +34,7 @@ type entry struct {
 	rejectedUser string        // the last other user who reported under this id
 	rejectedAt   time.Duration
 	history      history
+	branches     *branches // may be nil
 }
 
 // accepts reports whether a user's requests count as this edge's. Unsigned ones do: the broker has admitted
@@ -83,6 +84,8 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	if e.figures != nil {
 		edge.ReportAge = now - e.reportedAt
 	}
+	edge.branches = e.branches
+	edge.RollbackAge, edge.TurnAge = e.branches.ages(date)
 	if e.hasLost {
 		edge.LossAge = max(now-e.lostAt, 1)
 	}

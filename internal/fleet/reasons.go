@@ -23,6 +23,8 @@ const (
 	codeCloneRefused = "clone-refused"
 	codeHalted       = "forwarding-halted"
 	codeOldBacklog   = "old-backlog"
+	codeClonesInTurn = "clones-take-turns"
+	codeRolledBack   = "rolled-back"
 	codeBudgetLow    = "budget-low"
 	codeDeadLetters  = "dead-letters" // also an edge's own
 )
@@ -59,6 +61,7 @@ var reasons = []Problem{
 	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
 	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Find that host, and let it join with a new token. If you have made no copy, revoke the edge."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
+	{codeClonesInTurn, Warning, "Clones of it connect in turns", "Retire one, or run both at once and give the refused one its own id with 'sluice edge admit'. If you have made no copy, revoke the edge."},
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Replay or drop it with 'sluice dlq' on the edge."},
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list' on the edge says why they were rejected. Replay or drop them."},
 	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer' on the edge."},
@@ -76,6 +79,7 @@ var reasons = []Problem{
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
 	{codeRevoked, Warning, "Is revoked", "Let it join with a new token; or save its undelivered messages, and run 'sluice edge forget'."},
 
+	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }

@@ -24,6 +24,8 @@ const (
 type savedTable struct {
 	SavedAt time.Time `json:"saved_at"`
 	Edges   []Edge    `json:"edges"`
+
+	Branches map[string]*branches `json:"branches,omitempty"` // by edge id
 }
 
 func (t *Table) load(data []byte) error {
@@ -39,6 +41,7 @@ func (t *Table) load(data []byte) error {
 	before := func(age time.Duration) time.Duration { return -min(max(age, 0), maxAge) - downtime }
 	for _, edge := range saved.Edges[:min(len(saved.Edges), t.o.MaxEdges)] {
 		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.State != Quiet}
+		e.branches = saved.Branches[edge.ID]
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
 		if e.figures != nil {
 			e.figures.complete()
@@ -69,7 +72,13 @@ func (t *Table) changed() bool {
 func (t *Table) write() error {
 	now := time.Now()
 	edges := t.List()
-	if err := t.file.Save(state.JSON(savedTable{SavedAt: now.UTC(), Edges: edges})); err != nil {
+	byEdge := map[string]*branches{}
+	for _, e := range edges {
+		if e.branches != nil {
+			byEdge[e.ID] = e.branches
+		}
+	}
+	if err := t.file.Save(state.JSON(savedTable{SavedAt: now.UTC(), Edges: edges, Branches: byEdge})); err != nil {
 		return fmt.Errorf("cannot save the list of edges: %w", err)
 	}
 	t.savedAt, t.savedLive = now.Sub(t.opened), slices.ContainsFunc(edges, func(e Edge) bool { return e.State != Quiet })

@@ -116,6 +116,11 @@ func (e *Edge) observed() (found []Problem) {
 	if isShown(e.CloneAge) {
 		found = append(found, reasonFor(codeCloneRefused).with(" %s ago", FormatAge(e.CloneAge)))
 	}
+	if isShown(e.TurnAge) {
+		found = append(found, reasonFor(codeClonesInTurn).with(", last %s ago", FormatAge(e.TurnAge)))
+	} else if isShown(e.RollbackAge) {
+		found = append(found, reasonFor(codeRolledBack).with(", noticed %s ago", FormatAge(e.RollbackAge)))
+	}
 	if e.RejectedUser != "" {
 		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))
 	}

@@ -2,11 +2,14 @@ package forward
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -18,6 +21,7 @@ type LedgerOptions struct {
 	FormerEdges []string // ids that the edge has had before
 	Epoch       string   // of the spool
 	Upstream    string   // its name; two upstreams that lead to one broker have separate cursors there
+	Opened      int64    // the end of the spool's log when the sidecar started
 	Notes       []Note
 	Ranges      []Range
 	Keeper      Keeper
@@ -46,6 +50,7 @@ type Ledger struct {
 	targets targetTable
 	tails   Tails
 	keeper  orderedKeeper // is o.Keeper
+	fencing singleflight.Group
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
@@ -161,4 +166,17 @@ func (l *Ledger) AfterClaim() error {
 		return nil
 	}
 	return l.o.Fence.AfterClaim()
+}
+
+// ConfirmMaster is AfterClaim for callers that cannot wait without limit. They share one call of the Fence.
+func (l *Ledger) ConfirmMaster(ctx context.Context) error {
+	if l.o.Fence == nil {
+		return nil
+	}
+	select {
+	case result := <-l.fencing.DoChan("", func() (any, error) { return nil, l.AfterClaim() }):
+		return result.Err
+	case <-ctx.Done():
+		return fmt.Errorf("cannot confirm that this sidecar is still the master: %w", context.Cause(ctx))
+	}
 }

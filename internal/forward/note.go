@@ -43,6 +43,7 @@ type Note struct {
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
 
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
+	Shared       *Shared      `json:"shared,omitempty"`
 }
 
 // A PreviousSite is the cursor on the Sluice broker that a source left at its last change of route, edge id or user.

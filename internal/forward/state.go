@@ -128,25 +128,24 @@ func (s *State) PendingLoss() error {
 	return nil
 }
 
-// verify checks that those of ms below Acked are the acknowledged messages, and not others at the
-// same offsets. If that cannot be shown it begins a new epoch: a duplicate is better than a loss.
-func (s *State) verify(ms []message.Message) error {
-	if err := s.PendingLoss(); err != nil {
-		return err
-	}
+// verify reports whether those of ms below Acked are the acknowledged messages, and not others at the same offsets.
+func (s *State) verify(ms []message.Message) (bool, error) {
 	first := ms[0].QueueOffset
 	if s.Acked <= first {
 		s.First = min(s.First, first)
-		return nil
+		return true, nil
 	}
-	found, err := s.fingerprintAt(ms, s.Acked-1)
+	same, err := s.has(ms, s.Acked-1, s.Fingerprint)
+	return same && first >= s.First, err
+}
+
+// has reports whether the message at an offset, in ms or in the spool, is the one with a fingerprint.
+func (s *State) has(ms []message.Message, offset, fingerprint int64) (bool, error) {
+	found, err := s.fingerprintAt(ms, offset)
 	if err != nil && !errors.Is(err, ErrGone) {
-		return fmt.Errorf("cannot verify upstream offset %d against the spool: %w", s.Acked-1, err)
+		return false, fmt.Errorf("cannot verify upstream offset %d against the spool: %w", offset, err)
 	}
-	if err != nil || found != s.Fingerprint || first < s.First {
-		s.renew(first, CauseNewEpoch)
-	}
-	return nil
+	return err == nil && found == fingerprint, nil
 }
 
 // fingerprintAt returns the fingerprint of the message at offset, from ms or from the spool.
@@ -180,12 +179,13 @@ func (s *State) ReportDuplicates(from int64, cause Cause) {
 }
 
 // lose records that the upstream no longer has the messages from an offset on, and moves Acked back.
-// If the ledger has a loss handler, verify fails until the handler has called Ledger.Resend.
+// If the ledger has a loss handler, sends fail until the handler has called Ledger.Resend.
 func (s *State) lose(from int64) {
 	from, to := max(from, s.First), max(s.Acked, s.Sent)
 	if from >= to {
 		return
 	}
+	s.Shared = nil
 	if s.Acked > from {
 		s.Acked, s.Fingerprint = from, 0
 	}
@@ -202,7 +202,7 @@ func (s *State) awaitResend(from, to int64, handler func(Source)) {
 	if s.LostTo > 0 {
 		from, to = min(from, s.LostFrom), max(to, s.LostTo)
 	}
-	s.LostFrom, s.LostTo = from, to
+	s.LostFrom, s.LostTo, s.Shared = from, to, nil
 	s.save(s.savedSent)
 	handler(s.Source)
 }

@@ -25,6 +25,8 @@ type session struct {
 
 	// For DedupCursor.
 	Fenced       uint8      // requests in a row that another holder of the cursor has made stale
+	adopted      bool       // the cursor was beyond Acked, and no batch has been verified since
+	verified     bool       // a batch has been verified
 	Ticket       int64      // fencing token of the receiver's cursor; 0 if the cursor must be opened
 	Next         int64      // where that cursor will be when all requests in flight have been stored
 	WaitingSince *time.Time // for a receiver that has left the route; nil if not waiting
@@ -107,21 +109,43 @@ func (t *Transfer) step() error {
 	if err != nil {
 		return err
 	}
-	if err := st.verify(ms); err != nil {
+	if err := st.PendingLoss(); err != nil {
 		return err
+	}
+	switch n, err := st.countShared(ms); {
+	case err != nil:
+		return err
+	case n > 0 && caps.Dedup == DedupCursor:
+		t.skip(n)
+		return nil
+	}
+	switch same, err := st.verify(ms); {
+	case err != nil:
+		return err
+	case same:
+		st.adopted, st.verified = false, true
+	case caps.Dedup == DedupCursor:
+		return t.fork(ms)
+	default:
+		st.renew(ms[0].QueueOffset, CauseNewEpoch)
 	}
 	if caps.Dedup == DedupCursor {
 		if st.Ticket == 0 { // a new epoch has begun; the next step opens its cursor
 			return nil
 		}
 		if n := countBelow(ms, st.Acked); n > 0 {
-			Mark(t.slots[t.next:][:n], Duplicate)
-			t.accept(t.slots[t.next:][:n])
-			t.next += n
+			t.skip(n)
 			return nil
 		}
 	}
 	return t.send(ms, request{caps: caps, slots: t.slots[t.next:]})
+}
+
+// skip accepts the next n messages, which the receiver has.
+func (t *Transfer) skip(n int) {
+	Mark(t.slots[t.next:][:n], Duplicate)
+	t.accept(t.slots[t.next:][:n])
+	t.next += n
 }
 
 // send makes one request.

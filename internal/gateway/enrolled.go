@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -47,7 +48,7 @@ func (n *Network) Join(ctx context.Context) error {
 // Visit opens a tunnel and closes it, which keeps the certificate of a host that forwards nothing up to date.
 func (n *Network) Visit(ctx context.Context) error {
 	conn, _, err := dialFirst(ctx, len(n.gateways), int(n.preferred.Load()), minStagger, func(ctx context.Context, i int) (net.Conn, error) {
-		return n.open(ctx, n.gateways[i], anyNameServer)
+		return n.openEnrolled(ctx, n.gateways[i], anyNameServer, url.Values{}) // it names no run
 	})
 	if err != nil {
 		return err
@@ -63,14 +64,14 @@ func (n *Network) core(first endpoint) enroll.Core {
 }
 
 // openEnrolled opens a tunnel with the edge's certificate, which it renews if the gateway asks for that.
-func (n *Network) openEnrolled(ctx context.Context, g endpoint, target string) (conn net.Conn, err error) {
+func (n *Network) openEnrolled(ctx context.Context, g endpoint, target string, query url.Values) (conn net.Conn, err error) {
 	var credential *enroll.Credential
 	for range 2 {
 		if credential, err = n.enrollment.member.Credential(ctx, n.core(g), n.enrollment.token, credential); err != nil {
 			break
 		}
 		g.tls = n.enrollment.configOf(credential, g)
-		conn, err = n.openTunnel(ctx, g, target)
+		conn, err = n.openTunnel(ctx, g, target, query)
 		if n.enrollment.member.Observe(ctx, err); enroll.ReasonOf(err) != enroll.RenewalDue {
 			break
 		}
@@ -117,6 +118,7 @@ func (n *Network) apply(ctx context.Context, first endpoint, config *tls.Config,
 		}
 		return nil, fmt.Errorf("gateway %s has issued no certificate: %w", n.gateways[i], err)
 	}
+	n.enrollment.next.Store(0) // the gateway that asks for the next renewal may be the only one with its authority
 	return grant, err
 }
 

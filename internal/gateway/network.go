@@ -75,19 +75,20 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 func (n *Network) open(ctx context.Context, g endpoint, target string) (net.Conn, error) {
 	if n.enrollment != nil {
-		return n.openEnrolled(ctx, g, target)
+		return n.openEnrolled(ctx, g, target, runQuery(n.enrollment.member))
 	}
-	return n.openTunnel(ctx, g, target)
+	return n.openTunnel(ctx, g, target, url.Values{})
 }
 
-func (n *Network) openTunnel(ctx context.Context, g endpoint, target string) (net.Conn, error) {
+func (n *Network) openTunnel(ctx context.Context, g endpoint, target string, query url.Values) (net.Conn, error) {
+	query.Set(targetParameter, target)
 	began := time.Now()
 	socket, err := n.Network.Dial(ctx, g.Address)
 	if err != nil {
 		return nil, fmt.Errorf("gateway %s: %w", g, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
-	ws, err := g.upgrade(socket, target)
+	ws, err := g.upgrade(socket, query)
 	if !stop() {
 		err = fmt.Errorf("no response to the handshake: %w", context.Cause(ctx))
 	}
@@ -106,12 +107,12 @@ func dialFirst(ctx context.Context, n, start int, stagger time.Duration, dial fu
 }
 
 // upgrade performs the handshakes of TLS and WebSocket. Closing the socket interrupts it.
-func (g endpoint) upgrade(socket net.Conn, target string) (*websocket.Conn, error) {
+func (g endpoint) upgrade(socket net.Conn, query url.Values) (*websocket.Conn, error) {
 	dialer := websocket.Dialer{
 		TLSClientConfig: g.tls, Subprotocols: []string{subprotocol},
 		ReadBufferSize: readBuffer, WriteBufferSize: edgeWriteBuffer, WriteBufferPool: &edgeWriteBuffers,
 	}
-	ws, response, err := wsstream.Upgrade(socket, dialer, g.withQuery(url.Values{targetParameter: {target}})) //nolint:bodyclose // it is in memory
+	ws, response, err := wsstream.Upgrade(socket, dialer, g.withQuery(query)) //nolint:bodyclose // it is in memory
 	switch {
 	case errors.Is(err, websocket.ErrBadHandshake):
 		return nil, explain(response)

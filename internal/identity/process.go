@@ -26,6 +26,7 @@ type Process struct {
 
 	mu       sync.Mutex
 	own      []Token // oldest first
+	lineage  Lineage
 	heardAt  time.Time
 	upstream string // at which another process was last heard; empty if none was
 }

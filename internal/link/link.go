@@ -45,6 +45,8 @@ type Link struct {
 	resolver *resolver       // nil with Options.Network
 	proxy    *proxy          // nil without one
 
+	fence atomic.Pointer[func(context.Context) error]
+
 	dailyBudget atomic.Int64 // bytes; 0 without one
 	untilAlarm  atomic.Int64 // estimated bytes; see NotifyAfter
 	alarm       atomic.Pointer[wake.Signal]
@@ -84,6 +86,11 @@ func (l *Link) Dial(ctx context.Context, address string) (c net.Conn, err error)
 	if err := l.admit(address); err != nil {
 		return nil, err
 	}
+	if fence := l.fence.Load(); fence != nil && l.tunnel != nil {
+		if err := (*fence)(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if l.tunnel != nil {
 		c, err = l.tunnel.Dial(context.WithValue(ctx, serverKey{}, address), address)
 	} else {
@@ -94,6 +101,9 @@ func (l *Link) Dial(ctx context.Context, address string) (c net.Conn, err error)
 	}
 	return c, err
 }
+
+// FenceTunnels has each new tunnel wait for fence, and fail with its error.
+func (l *Link) FenceTunnels(fence func(context.Context) error) { l.fence.Store(&fence) }
 
 // serverKey is the context key of the address given to Link.Dial.
 type serverKey struct{}

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
+
+	"github.com/sluicemq/sluice/internal/identity"
 )
 
 // maxCopies bounds the list of copies, which grows by one with each boot that stores a message.
@@ -20,12 +22,24 @@ type copies struct {
 	List  []copySpan `json:"list"`  // in the order of the log
 	// Edges are the last ids under which the directory has run, the current one last.
 	Edges []string `json:"edges,omitempty"`
+
+	Lineage identity.Lineage `json:"lineage,omitzero"`
 }
 
 // A copySpan is the part of the log from an offset up to the next span.
 type copySpan struct {
 	From int64  `json:"from"`
 	ID   uint64 `json:"id"`
+}
+
+// started returns the copies after a start; see continued and named. c may be nil.
+func (c *copies) started(place string, end int64, edge string) *copies {
+	next := *c.continued(place, end).named(edge)
+	if c != nil {
+		next.Lineage = c.Lineage
+	}
+	next.Lineage = next.Lineage.Next()
+	return &next
 }
 
 // continued returns the copies for a start at a place, with a log that ends at end. That is c itself if the last

@@ -78,8 +78,9 @@ func Open(o Options) (*Edge, error) {
 			was.Rows.setNote(name, n)
 		}
 	}
-	if c := was.Copies.continued(placeOf(o.Dir), e.opened).named(o.ID); c != was.Copies {
-		e.store.keepCopies(c)
+	c := was.Copies.started(placeOf(o.Dir), e.opened, o.ID)
+	if err := e.store.keepCopies(c); err == nil { // or the next start would look like a roll-back
+		e.process.SetLineage(c.Lineage)
 	}
 	o.Spool.BeforeCursorSave(e.savePositions)
 	return e, nil
@@ -175,7 +176,7 @@ func (e *Edge) Ledger(name string) *upstream.Ledger {
 
 func (e *Edge) ledgerLocked(name string) *forward.Ledger {
 	if e.ledgers[name] == nil {
-		o := forward.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Upstream: name, Keeper: keeper{e, name}, Fence: e.fence, Process: e.process, Logger: e.o.Logger.With("upstream", name)}
+		o := forward.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Opened: e.opened, Upstream: name, Keeper: keeper{e, name}, Fence: e.fence, Process: e.process, Logger: e.o.Logger.With("upstream", name)}
 		edges := e.store.state.Copies.Edges // only Open changes them
 		o.FormerEdges = edges[:len(edges)-1]
 		o.Notes, o.Ranges = e.store.load(name)

@@ -54,11 +54,11 @@ func (s *store) keep(change func(*table)) {
 }
 
 // keepCopies saves a new list of copies. After a failure it is part of the following save.
-func (s *store) keepCopies(c *copies) {
+func (s *store) keepCopies(c *copies) error {
 	s.saver.Lock()
 	s.state.Copies, s.unsavedCopies = c, c
 	s.saver.Unlock()
-	_ = s.saver.Save()
+	return s.saver.Save()
 }
 
 // write makes the queued and the unsaved rows durable. Only the saver calls it.

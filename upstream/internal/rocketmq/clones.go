@@ -2,6 +2,7 @@ package rocketmq
 
 import (
 	"context"
+	"encoding/json"
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -52,6 +53,8 @@ func (s *Driver) Announce(ctx context.Context, token identity.Token) {
 	req := protocol.NewRequest(protocol.AnnounceEdge, nil, []byte(token))
 	req.Coding = protocol.Binary
 	req.AddField(fleet.FieldEdge, s.Ledger().Edge())
+	lineage, _ := json.Marshal(s.Clones().Lineage()) // numbers cannot fail
+	req.AddField(fleet.FieldLineage, string(lineage))
 	resp, err := s.client.CallOK(ctx, addr, req)
 	if err != nil {
 		s.logger.Debug("cannot announce the edge; clones may stay unnoticed", "err", err)
@@ -64,8 +67,13 @@ func (s *Driver) Announce(ctx context.Context, token identity.Token) {
 	a.stored, a.storedAt = token, addr
 }
 
-// hearAnnouncement handles an announcement that a server passes on.
-func (s *Driver) hearAnnouncement(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+// hearAnnouncement handles an announcement that a server passes on. An empty one asks whether this sidecar is live.
+func (s *Driver) hearAnnouncement(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	if len(req.Body) == 0 {
+		if err := s.Ledger().ConfirmMaster(ctx); err != nil {
+			return nil, protocol.Errorf(protocol.SystemError, "%v", err)
+		}
+	}
 	s.Clones().Heard(identity.Token(req.Body))
 	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
 }

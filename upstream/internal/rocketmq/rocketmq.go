@@ -104,11 +104,11 @@ func New(o Options) (*Driver, error) {
 	o.Network, o.TLS = l, link.Resuming(o.TLS)
 	observe := loginObserver{l}.observe
 	s := new(Driver)
+	handlers := remoting.Table{protocol.AnnounceEdge: {Handler: s.hearAnnouncement}}
 	c, err := client.New(client.Options{
 		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
 		CallTimeout: o.Timeout, OnDeposed: func(addr string) { s.remote.Abandon(addr); s.replies.abandon(addr) }, OnOutcome: observe,
-		Handlers: remoting.Table{protocol.AnnounceEdge: {Handler: s.hearAnnouncement, Inline: true}},
-		Quiet:    true,
+		Handlers: handlers, Quiet: true,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)
@@ -128,7 +128,7 @@ func New(o Options) (*Driver, error) {
 	s.users.started = make(chan struct{})
 	s.audit = auditor{s: s, wake: wake.NewSignal(), ended: wake.NewSignal(), brokers: map[string]brokerProcess{}}
 	s.remote = remoting.NewClient(remoting.ClientOptions{
-		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe,
+		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
 		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
 	})
 	s.replies = replyRelay{group: o.Group, logger: o.Logger, admitted: map[string]time.Time{}, options: remoting.ClientOptions{
@@ -144,6 +144,7 @@ func (s *Driver) Destination() string {
 
 // Serve keeps the connections until ctx ends.
 func (s *Driver) Serve(ctx context.Context) error {
+	s.link.FenceTunnels(s.Ledger().ConfirmMaster) // the core would take a deposed master for a clone
 	if !s.users.start(s.client) {
 		return errors.New("the upstream has run already")
 	}

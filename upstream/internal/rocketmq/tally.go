@@ -33,7 +33,7 @@ func (s *Driver) Tally(ctx context.Context, n forward.Note, topic string, from, 
 	for _, q := range queues {
 		addr, _, _ := route.Broker(q.BrokerName, 0)
 		h := protocol.TallyLandedRequest{OpenLandingRequest: origin, QueueID: q.QueueID, From: from, To: to, Singly: !n.Source.Spooled()}
-		oldest, err := s.conn(addr).tally(ctx, h, found)
+		oldest, err := s.conn(addr).tally(ctx, &h, found)
 		if err != nil {
 			return false, fmt.Errorf("%s queue %d of %s: %w", topic, q.QueueID, q.BrokerName, err)
 		}
@@ -59,10 +59,11 @@ func (s *Driver) physicalQueues(ctx context.Context, topic string, route *client
 	return queues, nil
 }
 
-// tally goes through one queue up to where it ends now, and returns where it begins.
-func (c *brokerConn) tally(ctx context.Context, h protocol.TallyLandedRequest, found func(protocol.LandedRun) error) (oldest int64, err error) {
+// tally goes through one queue up to where it ends now, and returns where it begins. If found fails, h is left
+// at the part of the queue that has the run.
+func (c *brokerConn) tally(ctx context.Context, h *protocol.TallyLandedRequest, found func(protocol.LandedRun) error) (oldest int64, err error) {
 	for end := int64(math.MaxInt64); h.Offset < end; {
-		resp, err := c.call(ctx, h.Topic, protocol.NewRequest(protocol.TallyLanded, &h, nil))
+		resp, err := c.call(ctx, h.Topic, protocol.NewRequest(protocol.TallyLanded, h, nil))
 		if err != nil {
 			return 0, err
 		}

@@ -1,0 +1,100 @@
+package forward
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// After a roll-back, or beside a clone, a receiver's cursor has passed messages that this spool lacks. The backlog
+// from before the fork must not be sent again, and what follows it needs a new epoch:
+//
+//	receiver   a b c x y     its cursor is after y
+//	spool        b c d e     b and c are shared; d begins the new epoch
+//
+// Two copies of a queue that have one message in common also have all earlier ones in common.
+
+// A Comparer is a Publisher whose DedupCursor receiver can list what it has stored of the source.
+type Comparer interface {
+	// SharedTo returns the offset after the last message in [from, to) that the receiver has and State.Matches,
+	// or from if it finds none. An error is transient.
+	SharedTo(from, to int64) (int64, error)
+}
+
+// A Shared is a range of offsets that another copy of the spool has delivered. A value is never changed.
+type Shared struct {
+	From        int64 `json:"from"`
+	To          int64 `json:"to"`
+	Fingerprint int64 `json:"fingerprint"` // of the last, in case the queue is recreated
+}
+
+// Matches reports whether the spool has the messages of a receiver's run.
+func (s *State) Matches(run protocol.LandedRun) (bool, error) {
+	var folded int64
+	for i := range run.Count {
+		fingerprint, err := s.fingerprintAt(nil, run.From+i)
+		if errors.Is(err, ErrGone) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		folded = cargo.Fold(folded, fingerprint)
+	}
+	return folded == run.Fingerprints, nil
+}
+
+// countShared returns how many of ms another copy is known to have delivered.
+func (s *State) countShared(ms []message.Message) (int, error) {
+	shared, first := s.Shared, ms[0].QueueOffset
+	if shared == nil || first < shared.From || first >= shared.To {
+		return 0, nil
+	}
+	if same, err := s.has(ms, shared.To-1, shared.Fingerprint); !same {
+		return 0, err
+	}
+	return countBelow(ms, shared.To), nil
+}
+
+// fork handles a receiver whose last message is not the spool's. It sets Shared if the receiver has the first of ms,
+// and otherwise begins a new epoch: a duplicate is better than a loss.
+func (t *Transfer) fork(ms []message.Message) error {
+	st, first := t.State, ms[0].QueueOffset
+	comparer, ok := t.publisher.(Comparer)
+	if !ok || st.Ticket == 0 || !st.Source.Spooled() || first < st.First {
+		st.renew(first, CauseNewEpoch)
+		return nil
+	}
+	if st.adopted {
+		t.core.clones.FoundBehind()
+	}
+	// The search reads the receiver's queue, so a frozen root must not make it at each boot. No other copy has a
+	// message that this process has stored, unless the process itself has been rolled back.
+	if ms[0].PhysicalOffset < st.ledger.o.Opened || st.verified {
+		to, err := comparer.SharedTo(first, st.Acked)
+		if err != nil {
+			return fmt.Errorf("cannot find out which messages another copy of this store has delivered: %w", err)
+		}
+		if to > first {
+			return st.share(first, to)
+		}
+	}
+	// The epoch is not random, so that each copy that has this message finds the cursor.
+	epoch := fmt.Sprintf("%016X", xxhash.Sum64(fmt.Append(nil, st.Epoch, first, cargo.Fingerprint(&ms[0]))))
+	shared := st.Shared
+	st.renew(first, CauseNewEpoch)
+	st.Epoch, st.Shared = epoch, shared // after a crash, the forwarder may be before the fork again
+	return nil
+}
+
+func (s *State) share(from, to int64) error {
+	fingerprint, err := s.fingerprintAt(nil, to-1)
+	if err == nil {
+		s.Shared = &Shared{from, to, fingerprint}
+	}
+	return err
+}
