@@ -26,13 +26,6 @@ type Comparer interface {
 	SharedTo(from, to int64) (int64, error)
 }
 
-// A Shared is a range of offsets that another copy of the spool has delivered. A value is never changed.
-type Shared struct {
-	From        int64 `json:"from"`
-	To          int64 `json:"to"`
-	Fingerprint int64 `json:"fingerprint"` // of the last, in case the queue is recreated
-}
-
 // Matches reports whether the spool has the messages of a receiver's run.
 func (s *State) Matches(run protocol.LandedRun) (bool, error) {
 	var folded int64
@@ -50,17 +43,16 @@ func (s *State) Matches(run protocol.LandedRun) (bool, error) {
 
 // countShared returns how many of ms another copy is known to have delivered.
 func (s *State) countShared(ms []message.Message) (int, error) {
-	shared, first := s.Shared, ms[0].QueueOffset
-	if shared == nil || first < shared.From || first >= shared.To {
+	if first := ms[0].QueueOffset; first < s.SharedFrom || first >= s.SharedTo {
 		return 0, nil
 	}
-	if same, err := s.has(ms, shared.To-1, shared.Fingerprint); !same {
+	if same, err := s.has(ms, s.SharedTo-1, s.SharedFingerprint); !same {
 		return 0, err
 	}
-	return countBelow(ms, shared.To), nil
+	return countBelow(ms, s.SharedTo), nil
 }
 
-// fork handles a receiver whose last message is not the spool's. It sets Shared if the receiver has the first of ms,
+// fork handles a receiver whose last message is not the spool's. It sets SharedTo if the receiver has the first of ms,
 // and otherwise begins a new epoch: a duplicate is better than a loss.
 func (t *Transfer) fork(ms []message.Message) error {
 	st, first := t.State, ms[0].QueueOffset
@@ -83,18 +75,19 @@ func (t *Transfer) fork(ms []message.Message) error {
 			return st.share(first, to)
 		}
 	}
-	// The epoch is not random, so that each copy that has this message finds the cursor.
-	epoch := fmt.Sprintf("%016X", xxhash.Sum64(fmt.Append(nil, st.Epoch, first, cargo.Fingerprint(&ms[0]))))
-	shared := st.Shared
+	old := st.Note
 	st.renew(first, CauseNewEpoch)
-	st.Epoch, st.Shared = epoch, shared // after a crash, the forwarder may be before the fork again
+	// The epoch is not random, so that each copy that has this message finds the cursor.
+	st.Epoch = fmt.Sprintf("%016X", xxhash.Sum64(fmt.Append(nil, old.Epoch, first, cargo.Fingerprint(&ms[0]))))
+	// After a crash, the forwarder may be before the fork again.
+	st.SharedFrom, st.SharedTo, st.SharedFingerprint = old.SharedFrom, old.SharedTo, old.SharedFingerprint
 	return nil
 }
 
 func (s *State) share(from, to int64) error {
 	fingerprint, err := s.fingerprintAt(nil, to-1)
 	if err == nil {
-		s.Shared = &Shared{from, to, fingerprint}
+		s.SharedFrom, s.SharedTo, s.SharedFingerprint = from, to, fingerprint
 	}
 	return err
 }

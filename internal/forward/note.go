@@ -43,7 +43,11 @@ type Note struct {
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
 
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
-	Shared       *Shared      `json:"shared,omitempty"`
+
+	// Another copy of the spool has delivered [SharedFrom, SharedTo), if the last of them has SharedFingerprint.
+	SharedFrom        int64 `json:"shared_from,omitempty"`
+	SharedTo          int64 `json:"shared_to,omitempty"`
+	SharedFingerprint int64 `json:"shared_fingerprint,omitempty"`
 }
 
 // A PreviousSite is the cursor on the Sluice broker that a source left at its last change of route, edge id or user.

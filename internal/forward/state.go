@@ -185,7 +185,7 @@ func (s *State) lose(from int64) {
 	if from >= to {
 		return
 	}
-	s.Shared = nil
+	s.SharedTo = 0
 	if s.Acked > from {
 		s.Acked, s.Fingerprint = from, 0
 	}
@@ -202,7 +202,7 @@ func (s *State) awaitResend(from, to int64, handler func(Source)) {
 	if s.LostTo > 0 {
 		from, to = min(from, s.LostFrom), max(to, s.LostTo)
 	}
-	s.LostFrom, s.LostTo, s.Shared = from, to, nil
+	s.LostFrom, s.LostTo, s.SharedTo = from, to, 0
 	s.save(s.savedSent)
 	handler(s.Source)
 }

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"encoding/json"
 	"math/rand/v2"
 	"slices"
 )
@@ -12,6 +13,12 @@ type Lineage struct {
 	// Behind means that an upstream has messages of the store which the store lacks. That shows a roll-back to a
 	// moment after the last start.
 	Behind bool `json:"behind,omitempty"`
+}
+
+// UnmarshalJSON is for the decoder of state files, which knows no arrays.
+func (l *Lineage) UnmarshalJSON(text []byte) error {
+	type plain Lineage
+	return json.Unmarshal(text, (*plain)(l))
 }
 
 // Next returns the lineage after another start.

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -109,7 +108,9 @@ func TestOneCopyHoldsAllBrokerGroups(t *testing.T) {
 				must(t, err)
 				network := gateway.NewEnrolledNetwork(s.shop, urls, member, token)
 				must(t, network.Join(t.Context()))
-				copies = append(copies, connect(t, client.Options{Network: network, Handlers: remoting.Table{protocol.AnnounceEdge: {Handler: alive}}}).Remote())
+				c := remoting.NewClient(remoting.ClientOptions{Network: network, Table: remoting.Table{protocol.AnnounceEdge: {Handler: alive}}})
+				go func() { _ = c.Run(t.Context()) }()
+				copies = append(copies, c)
 			}
 			brokers := []string{added.Addr(node.Broker), s.core.Addr(node.Broker)}
 			for i, c := range copies {
