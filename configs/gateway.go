@@ -75,7 +75,6 @@ func (k *checker) rocketMQAddresses(key string, u Upstream) {
 // joinToken reports whether the token of a RocketMQ upstream is valid.
 func (k *checker) joinToken(key string, u Upstream) bool {
 	token, err := enroll.ParseToken(u.Token)
-	role, _, replicated := k.c.Replicated()
 	switch id := k.c.Sidecar.EdgeID; {
 	case err != nil:
 		k.failf(key, "%s", err)
@@ -83,8 +82,6 @@ func (k *checker) joinToken(key string, u Upstream) bool {
 		k.failf(key, "has the address of the core; remove namesrv, and remove url unless it begins with sluice://")
 	case id != "" && token.Edge != "" && id != token.Edge:
 		k.failf(key, "is for edge %s, but sidecar.edge_id is %s", token.Edge, id)
-	case token.Edge == "" && role == RoleSidecar && replicated:
-		k.failf(key, "the hosts of a replicated sidecar share one id; make the token with --id and --uses 2")
 	default:
 		return true
 	}

@@ -28,6 +28,8 @@ func (c *Config) completeEnrollment(key string, u *Upstream, e expansion, outsid
 	if err == nil {
 		_, err = gateway.ParseURLs(gateway.EnrolledURLs(token.Addresses))
 	}
+	replicated, _, _ := c.Replicated()
+	inPair := replicated == RoleSidecar || c.Cluster.Witness != "" && !c.Has(RoleSidecar)
 	given, addresses := u.Token != "" || e.err != nil, saved
 	switch err = cmp.Or(e.err, err); {
 	case err == nil:
@@ -36,6 +38,8 @@ func (c *Config) completeEnrollment(key string, u *Upstream, e expansion, outsid
 		u.Namesrv = nil
 	case !given && len(u.Namesrv) > 0:
 		return
+	case !joined && inPair && (!given || e.err != nil): // its peer may have the identity
+		u.Token, addresses = "", []string{enroll.UnknownAddress}
 	case !given, len(saved) > 0, joined && u.URL != "":
 		u.Token = ""
 	case outside && e.err != nil && e.secretReference:
@@ -56,7 +60,7 @@ func hasAddress(addresses []string, address string) bool {
 }
 
 func (c *Config) savedAddresses() (addresses []string, joined bool) {
-	return enroll.SavedAddresses(filepath.Join(c.Data, enroll.DirName))
+	return enroll.SavedAddresses(filepath.Join(c.Data, enroll.DirName), cmp.Or(c.Sidecar.Store.Dir, filepath.Join(c.Data, RoleSidecar)))
 }
 
 // isExample reports whether u is the only RocketMQ upstream, and still has the settings that Sluice comes with.
@@ -67,4 +71,17 @@ func (c *Config) isExample(u *Upstream) bool {
 		}
 	}
 	return slices.Equal(u.Namesrv, []string{exampleNamesrv}) && u.URL+u.AccessKey == "" && u.TLS == ClientTLS{}
+}
+
+// omitEnrollment removes the digests of join tokens and of the URLs derived from them. A pair has one identity,
+// whichever tokens its hosts still have.
+func (c *Config) omitEnrollment(digests map[string]string) {
+	for name, u := range c.Sidecar.Upstreams {
+		if key := "sidecar.upstreams." + name; gateway.IsEnrolled(u.URL) {
+			delete(digests, key+".token")
+			if c.Origin(key+".url").Source == FromDefault {
+				delete(digests, key+".url")
+			}
+		}
+	}
 }

@@ -31,6 +31,7 @@ func (c *Config) SharedDigests() map[string]string {
 		c.addDigests(digests, newSchema().key(role), role, reflect.ValueOf(c.Broker))
 	case RoleSidecar:
 		c.addDigests(digests, newSchema().key(role), role, reflect.ValueOf(c.Sidecar))
+		c.omitEnrollment(digests)
 	}
 	c.addDigests(digests, newSchema().key("access"), "access", reflect.ValueOf(c.Access))
 	return digests

@@ -106,8 +106,11 @@ func (j *joining) run(ctx context.Context, environ []string) (edge, next string,
 		return "", "", err
 	}
 	edge, dir := member.Edge(), filepath.Join(c.Data, enroll.DirName)
+	if role, _, _ := c.Replicated(); role == configs.RoleSidecar && !j.example && member.Refusal() == nil && member.JoinedWith(j.token) {
+		return edge, "The pair has joined with this token already.", nil
+	}
 	if onlyFileMissing := (!configured || j.example) && member.Refusal() == nil && member.JoinedWith(j.token); !member.Needs(j.token) && !onlyFileMissing {
-		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", edge, dir)
+		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", edge, member.Files())
 	}
 	if j.example {
 		if err := j.join(ctx, member, dir); err != nil {

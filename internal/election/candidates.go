@@ -81,7 +81,7 @@ func (s *situation) ranked(members []Report) []Report {
 	slices.SortStableFunc(members, func(a, b Report) int {
 		return cmp.Or(falseFirst(a.Lacks != "", b.Lacks != ""), falseFirst(a.Failing, b.Failing), falseFirst(relieved(&a), relieved(&b)),
 			falseFirst(s.provedWithoutRestart(&b), s.provedWithoutRestart(&a)), falseFirst(a.Damaged, b.Damaged),
-			cmp.Compare(b.End, a.End), falseFirst(a.Restarted, b.Restarted), b.Saved.Compare(a.Saved))
+			cmp.Compare(b.End, a.End), falseFirst(a.Restarted, b.Restarted), b.Saved.Compare(a.Saved), cmp.Compare(a.Lockout, b.Lockout))
 	})
 	return members
 }

@@ -18,6 +18,9 @@ func stranded(r *Report)  { r.Stranded = true }
 func lacking(r *Report)   { r.Lacks = "its topics" }
 func inOffice(r *Report)  { r.Master, r.Fenced = true, false }
 
+func tried(r *Report)     { r.Lockout = LoginTried }
+func loginLost(r *Report) { r.Lockout = LoginLost }
+
 func savedAt(changes int64) func(*Report) {
 	return func(r *Report) { r.Saved = Progress{Term: 5, Epoch: 1, Changes: changes} }
 }
@@ -56,6 +59,13 @@ func TestDecisionsWithQuorumsAndRestores(t *testing.T) {
 			situation{record: pair, alive: []Report{current(1, stranded, func(r *Report) { r.Term = 4 }), current(2, stranded)}}, nothing,
 		},
 		"a slave that has just started": {situation{record: pair, alive: []Report{current(1, inOffice, stranded), current(2)}}, nothing},
+
+		"a master that cannot log in":   {situation{record: pair, alive: []Report{current(1, inOffice, tried), current(2, served)}}, "term 6 master 2"},
+		"stays if its slave has tried":  {situation{record: pair, alive: []Report{current(1, inOffice, tried), current(2, served, tried)}}, nothing},
+		"unless it could at first":      {situation{record: pair, alive: []Report{current(1, inOffice, loginLost), current(2, served, tried)}}, "term 6 master 2"},
+		"a revoked pair":                {situation{record: pair, alive: []Report{current(1, inOffice, loginLost), current(2, served, loginLost)}}, nothing},
+		"a login needs a current slave": {situation{record: pair, alive: []Report{current(1, inOffice, loginLost), current(2, served, restarted)}}, nothing},
+		"a login breaks a tie":          {situation{record: pair, alive: []Report{current(1, restarted, loginLost), current(2, restarted)}}, "term 6 master 2"},
 
 		"a restored member": {
 			situation{record: remembering, alive: []Report{current(1, savedAt(8))}},

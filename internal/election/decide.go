@@ -187,20 +187,24 @@ func (s *situation) relieve() decision {
 		return decision{next: s.elect(master), cause: "another replica is a master of the same term"}
 	}
 	var cause string
-	var cutOff bool
+	helps := anyReport
 	switch {
 	case master.Failing:
 		cause = fmt.Sprintf("the disk of master %d fails", master.ID)
 	case master.Term < s.record.Term && s.overdue:
 		cause = fmt.Sprintf("replica %d has not taken up the master's role", master.ID)
 	case master.Stranded && s.led(master):
-		cause, cutOff = fmt.Sprintf("master %d is cut off from its slaves", master.ID), true
+		cause = fmt.Sprintf("master %d is cut off from its slaves", master.ID)
+		helps = func(r *Report) bool { return r.Stranded && r.LatestTerm == s.record.Term }
+	case master.Lockout > 0 && s.led(master):
+		cause = fmt.Sprintf("master %d cannot log in at an upstream", master.ID)
+		helps = func(r *Report) bool { return r.Lockout < master.Lockout && r.Served && !r.Restarted && !r.Damaged }
 	default:
 		return decision{}
 	}
 	// A fence deposes the master, so it is not set in the hope that a failing member saves it.
 	for _, next := range s.candidates(func(r *Report) bool { return !r.Failing }) {
-		if next.Copy != master.Copy && !next.Failing && next.Lacks == "" && (!cutOff || next.Stranded && next.LatestTerm == s.record.Term) {
+		if next.Copy != master.Copy && !next.Failing && next.Lacks == "" && helps(&next) {
 			return s.succeed(&next, cause)
 		}
 	}

@@ -165,6 +165,8 @@ type Report struct {
 	// Lacks names committed data that the replica has lost and a peer may have. It is then elected only if all
 	// of the in-sync set have reported, and none can do better.
 	Lacks string `json:"lacks,omitempty"`
+	// Lockout makes a master give way to a slave with a lower one.
+	Lockout Lockout `json:"lockout,omitempty"`
 
 	// These fields decide the first election. Led is true if the replica wrote the last epoch of its log, and
 	// Adopted if its store was used without replication before. Peers are the ids of the replicas that it knows.
@@ -179,6 +181,17 @@ type Report struct {
 	// Claim is an operator's request to elect this replica.
 	Claim *Claim `json:"claim,omitempty"`
 }
+
+// A Lockout ranks a sidecar that cannot log in at an upstream. It is 0 if no rejection is known.
+type Lockout int
+
+const (
+	// LoginTried is for a replica that has been rejected as master. If all have, the last one keeps the role.
+	LoginTried Lockout = iota + 1
+	// LoginLost is for a replica without a valid identity, and for a master whose login has stopped working. The
+	// upstream has changed then, so the others get another attempt.
+	LoginLost
+)
 
 // A Claim asks for an election. It lapses with the next one.
 type Claim struct {

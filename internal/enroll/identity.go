@@ -20,7 +20,7 @@ type Identity struct {
 	Send    []string `json:"send,omitempty"`
 	Receive []string `json:"receive,omitempty"`
 
-	// Enrollment identifies the join, by its first key. The hosts of a replicated edge each have their own.
+	// Enrollment identifies the join, by its first key. The hosts of a pair of f62e4ff each have their own.
 	Enrollment string `json:"enrollment"`
 	Token      string `json:"token"`      // the ID of the token that it has joined with
 	Joined     int64  `json:"joined"`     // Unix milliseconds, by the core's clock

@@ -33,6 +33,9 @@ type MemberOptions struct {
 	Dir   string
 	Token *Token // may be nil
 	Edge  string // the id that the operator has chosen; may be empty
+	// Store is the directory of the sidecar's store, if it is known. Master says that FS replicates that store.
+	Store  string
+	Master bool
 	// Addresses are the configured gateways, which an identity without any saves.
 	Addresses []string
 	// DefaultEdge returns the id for a join without a chosen one. It must not be former, if that is not empty.
@@ -50,7 +53,9 @@ type Member struct {
 	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
 	turn chan struct{}
 	// stored is the Token of the record in the file, as far as this process knows.
-	stored string
+	stored   string
+	revision int64 // the last record.Revision
+	borrowed bool  // the record was loaded from the other file
 
 	mu      sync.Mutex
 	record  record      // changed only by the holder of turn
@@ -66,13 +71,9 @@ func OpenMember(o MemberOptions) (*Member, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	m := &Member{run: Run(rand.Text()[:12]), o: o, file: state.NewFile(o.FS, filepath.Join(o.Dir, "identity.json"), o.Logger), turn: make(chan struct{}, 1)}
-	saved, err := state.LoadJSON(m.file, (*record).check)
-	if err != nil {
+	m := &Member{run: Run(rand.Text()[:12]), o: o, turn: make(chan struct{}, 1)}
+	if err := m.load(); err != nil {
 		return nil, fmt.Errorf("cannot load the edge's identity: %w", err)
-	}
-	if saved != nil {
-		m.record, m.stored = *saved, saved.Token
 	}
 	r := &m.record
 	if r.Refusal != nil {
@@ -82,8 +83,8 @@ func OpenMember(o MemberOptions) (*Member, error) {
 	case !r.joined() || m.refusal != nil && o.Token != nil && o.Token.ID() != r.Token:
 		return m, m.begin()
 	case o.Edge != "" && o.Edge != r.Edge:
-		return nil, fmt.Errorf("the edge id is %s, but this host has joined as %s; to join under another id, remove %s", o.Edge, r.Edge, o.Dir)
-	case len(r.Addresses) == 0 && len(o.Addresses) > 0:
+		return nil, fmt.Errorf("the edge id is %s, but this host has joined as %s; to join under another id, remove %s", o.Edge, r.Edge, m.Files())
+	case len(r.Addresses) == 0 && len(o.Addresses) > 0 && o.Addresses[0] != UnknownAddress:
 		r.Addresses = o.Addresses
 		m.keep(*r)
 	}
@@ -162,9 +163,14 @@ func (m *Member) save(r record) error {
 	if m.replaced() {
 		return errors.New("the edge has joined again since this process started; restart it")
 	}
-	err := m.o.FS.MkdirAll(m.o.Dir)
+	if m.o.Master || m.revision > 0 {
+		m.revision++
+	}
+	r.Revision = m.revision
+	dir := filepath.Dir(m.file.Path())
+	err := m.o.FS.MkdirAll(dir)
 	if err == nil {
-		err = m.o.FS.SyncDir(filepath.Dir(m.o.Dir))
+		err = m.o.FS.SyncDir(filepath.Dir(dir))
 	}
 	if err == nil {
 		err = m.file.Save(state.JSON(r))

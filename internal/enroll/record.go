@@ -14,6 +14,9 @@ type record struct {
 
 	Addresses []string `json:"addresses,omitempty"` // host:port of the core's gateways
 
+	// Revision counts the saves since the identity first was a pair's.
+	Revision int64 `json:"revision,omitempty"`
+
 	// These are empty until the edge has joined.
 	Chain [][]byte           `json:"chain,omitempty"`
 	Key   ed25519.PrivateKey `json:"key,omitempty"`

@@ -83,6 +83,9 @@ func (m *Member) Join(ctx context.Context, core Core, token *Token) error {
 
 // ensureJoined returns nil if the member has a certificate to connect with.
 func (m *Member) ensureJoined(ctx context.Context, core Core, token *Token) error {
+	if r := m.saved(); m.o.Master && r.joined() && r.Refusal == nil {
+		return nil // hosts with different tokens would replace each other's enrollment at fail-overs
+	}
 	err := m.join(ctx, core, token)
 	r := m.saved()
 	if !r.joined() {

@@ -45,17 +45,6 @@ func (n *Network) Join(ctx context.Context) error {
 	return n.enrollment.member.Join(ctx, n.core(n.gateways[0]), n.enrollment.token)
 }
 
-// Visit opens a tunnel and closes it, which keeps the certificate of a host that forwards nothing up to date.
-func (n *Network) Visit(ctx context.Context) error {
-	conn, _, err := dialFirst(ctx, len(n.gateways), int(n.preferred.Load()), minStagger, func(ctx context.Context, i int) (net.Conn, error) {
-		return n.openEnrolled(ctx, n.gateways[i], anyNameServer, url.Values{}) // it names no run
-	})
-	if err != nil {
-		return err
-	}
-	return conn.Close()
-}
-
 // core returns the way of an application, which begins at one gateway.
 func (n *Network) core(first endpoint) enroll.Core {
 	return func(ctx context.Context, config *tls.Config, app enroll.Application) (*enroll.Grant, error) {

@@ -108,6 +108,17 @@ func (l *Link) Revoked(address string, cause error) {
 	l.Rejected(address, cause)
 }
 
+// Rejections returns when the first and the last round of rejected logins since the last accepted one began. Without
+// any, both are zero.
+func (l *Link) Rejections() (first, last time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.logins.since.IsZero() {
+		return first, last
+	}
+	return l.logins.since, l.logins.roundAt
+}
+
 // RetryNow allows the next attempt at once. If that is rejected too, the back-off goes on where it was.
 func (l *Link) RetryNow() {
 	l.mu.Lock()

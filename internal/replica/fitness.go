@@ -48,6 +48,9 @@ func (e *elections) report() election.Report {
 		report.Failing = true
 	}
 	report.Lacks = cmp.Or(report.Lacks, sp.Lacks())
+	if r.o.Lockout != nil {
+		report.Lockout = r.o.Lockout(saved.Role)
+	}
 	report.Peers, report.Declared = slices.Clone(r.o.Declared), len(r.o.Declared) > 0
 	for _, peer := range saved.Peers {
 		report.Peers = append(report.Peers, peer.ID)

@@ -47,6 +47,8 @@ type master struct {
 	takeOver wake.Signal
 	// rival is the address of another master of the same term.
 	rival atomic.Pointer[string]
+	// obstacle is the result of the last checkService, unless that was nil.
+	obstacle atomic.Pointer[error]
 
 	commitsMu sync.Mutex
 	service   Service
@@ -232,16 +234,30 @@ func (m *master) buildService() (Service, error) {
 	if err := s.spool.AwaitDispatch(m.serviceCtx); err != nil {
 		return nil, err
 	}
-	for s.spool.LacksQueueOffsets() {
+	for err := m.checkService(); err != nil; err = m.checkService() {
+		m.obstacle.Store(new(err))
+		m.r.markStarted()
 		if !wake.Sleep(m.serviceCtx, m.r.heartbeatInterval()) {
 			return nil, m.serviceCtx.Err()
 		}
 	}
+	m.obstacle.Store(nil)
 	s.led.Store(true)
 	if err := s.standbyTask.stop(); err != nil {
 		return nil, err
 	}
 	return m.r.o.NewService(Store{Spool: s.spool, FS: s.spool.State().On(s.source), Term: m.r.meta.get().Term, Address: m.r.address, Barrier: s.source.Barrier, Relayed: m.relayed})
+}
+
+// checkService returns why the service cannot begin although everything is committed.
+func (m *master) checkService() error {
+	if m.store.spool.LacksQueueOffsets() {
+		return errors.New("waiting for a peer to supply damaged messages, whose queue offsets are unknown; start the other replicas, with empty disks if theirs are lost")
+	}
+	if m.r.o.CheckService == nil {
+		return nil
+	}
+	return m.r.o.CheckService()
 }
 
 // mergeCommits gives the service the consumer offsets that a slave accepted, now or when it starts.

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/election"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
@@ -80,6 +81,10 @@ type Options struct {
 	// NewStandby is made by Open; later calls come from Run, which ends with their error.
 	NewService func(Store) (Service, error)
 	NewStandby func(Store) (Standby, error)
+	// CheckService (may be nil) returns why NewService must not be called yet. The master waits, and serves its slaves.
+	CheckService func() error
+	// Lockout (may be nil) ranks this replica in its current role for elections. It must not block.
+	Lockout func(Role) election.Lockout
 
 	Network sockets.Network // nil: the operating system's
 	Logger  *slog.Logger    // nil discards the log

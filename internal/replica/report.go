@@ -52,13 +52,13 @@ func (m *master) describe(st *Status, suspension error, peers []wire.Peer) {
 	if suspension != nil {
 		st.Problem = suspension.Error()
 	}
-	switch serving := m.serving.Load(); {
+	switch serving, obstacle := m.serving.Load(), m.obstacle.Load(); {
 	case serving && st.Problem == "":
 		st.State = Serving
 	case serving:
 		st.State = Suspended
-	case st.Problem == "" && m.store.spool.LacksQueueOffsets():
-		st.Problem = "waiting for a peer to supply damaged messages, whose queue offsets are unknown; start the other replicas, with empty disks if theirs are lost"
+	case st.Problem == "" && obstacle != nil:
+		st.Problem = (*obstacle).Error()
 	case st.Problem == "":
 		st.Problem = "waiting for the slaves that were in sync, for at most replication.max_lag"
 	}

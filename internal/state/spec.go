@@ -87,6 +87,7 @@ var specs = []Spec{
 	{Name: "config/delayMigration.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/delayOffset.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/edges.json", Class: Replicated},
+	{Name: "config/enrollments.json.identity.json", Class: Replicated, Policy: Report, Private: true, Effect: "the pair may have to join again", Fix: "Check its status"},
 	{Name: "config/enrollments.json", Class: Replicated, Policy: Report, Private: true, Effect: "revoked edges may connect, and used tokens may work again", Fix: "Repeat 'sluice edge revoke' for them"},
 	{Name: "config/keyOrder.json", Class: Replicated, Policy: Report, Effect: "messages with one ordering key may be forwarded out of order", Fix: "Check the consumers of ordered topics"},
 	{Name: "config/landing.json", Class: Replicated, Policy: Report, Effect: "messages that edges and producers send again may be stored twice", Fix: duplicates},

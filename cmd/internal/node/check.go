@@ -116,6 +116,9 @@ func (k *checker) identity() error {
 	if err != nil {
 		return err
 	}
+	if member.Missing() && replicates(k.c, configs.RoleSidecar) { // it starts, and copies its peer
+		return nil
+	}
 	return member.Refusal()
 }
 

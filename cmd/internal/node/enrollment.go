@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -18,9 +17,9 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/textfile"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/segment/overlay"
 )
 
 // OpenMember returns the identity in a configuration's data directory. The token may be nil.
@@ -31,7 +30,7 @@ func OpenMember(c *configs.Config, token *enroll.Token, log *slog.Logger) (*enro
 func memberOptions(c *configs.Config, token *enroll.Token, log *slog.Logger) enroll.MemberOptions {
 	return enroll.MemberOptions{
 		Dir: filepath.Join(c.Data, enroll.DirName), Token: token, Edge: c.Sidecar.EdgeID, Logger: log,
-		Addresses: enrolledAddresses(c),
+		Store: StoreDir(c, configs.RoleSidecar), Addresses: enrolledAddresses(c),
 		DefaultEdge: func(former string) string {
 			return edge.DefaultID(segment.OS(), StoreDir(c, configs.RoleSidecar), former)
 		},
@@ -69,40 +68,25 @@ func (n *Node) openMember(c *configs.Config) error {
 	if !IsEnrolled(c) {
 		return nil
 	}
-	var err error
-	if n.member, err = OpenMember(c, configuredToken(c), n.log); err != nil {
+	o := memberOptions(c, configuredToken(c), n.log)
+	if replicates(c, configs.RoleSidecar) {
+		o.FS = overlay.New() // until leadIdentity
+	}
+	if err := n.useMember(o); err != nil {
 		return err
 	}
-	n.monitor.Health.Add(health.Process, n.member)
-	if replicates(c, configs.RoleSidecar) {
-		n.supervisor.add("enrollment", n.keepSlaveEnrolled)
-	}
+	n.monitor.Health.Add(health.Process, health.Func(func() []health.Problem { return n.member.Load().Problems() }))
 	return nil
 }
 
-// keepSlaveEnrolled has a slave join and renew as its master does, so that a fail-over finds it ready.
-func (n *Node) keepSlaveEnrolled(ctx context.Context) error {
-	backoff := wake.Backoff{Min: 5 * time.Second, Max: time.Hour}
-	for pause := time.Duration(0); wake.Sleep(ctx, pause); {
-		if n.Sidecar() == nil && n.visitCore(ctx) == nil {
-			backoff.Min = backoff.Max // once enrolled, it only has to renew
-		}
-		pause = backoff.Next()
+func (n *Node) useMember(o enroll.MemberOptions) error {
+	member, err := enroll.OpenMember(o)
+	if err != nil {
+		return err
 	}
+	member.TakeOver()
+	n.member.Store(member)
 	return nil
-}
-
-func (n *Node) visitCore(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for name, u := range n.Config().Sidecar.Upstreams {
-		if urls, _ := gateway.ParseURLs(u.URL); len(urls) > 0 && urls[0].Enrolled {
-			if err = gateway.NewEnrolledNetwork(link.New(link.Options{Network: n.options.Network}), urls, n.member, joinToken(u)).Visit(ctx); err != nil {
-				n.log.Warn("this slave cannot connect to the core", "upstream", name, "err", err)
-			}
-		}
-	}
-	return err
 }
 
 // configuredToken returns the first token of the upstreams, or nil.

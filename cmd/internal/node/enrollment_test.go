@@ -334,12 +334,12 @@ func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
 	})
 }
 
-func TestSlaveJoinsBeforeItsTokenExpires(t *testing.T) {
+func TestPairFailsOverAfterItsTokenHasExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		token, err := s.authority.NewToken(enroll.Claims{
-			Addresses: []string{"127.0.0.1:443"}, Edge: "site", Uses: 2, Expires: time.Now().Add(20 * time.Second).Unix(), Send: []string{"*"},
+			Addresses: []string{"127.0.0.1:443"}, Edge: "site", Uses: 1, Expires: time.Now().Add(20 * time.Second).Unix(), Send: []string{"*"},
 		})
 		must(t, err)
 		hosts := declaredHosts(t, s.network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}", upstreamKey+"token="+token.Text())

@@ -2,8 +2,10 @@ package node
 
 import (
 	"net"
+	"strings"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/gateway"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
@@ -57,11 +59,15 @@ func (n *Node) openGateway(c *configs.Config) error {
 
 // throughGateways changes the options of a sender so that it reaches its cluster through gateways.
 func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) error {
+	member := n.member.Load()
+	if member != nil && strings.HasSuffix(u.URL, enroll.UnknownAddress) && len(member.Addresses()) > 0 {
+		u.URL = gateway.EnrolledURLs(member.Addresses())
+	}
 	urls, err := gateway.ParseURLs(u.URL)
 	if err != nil {
 		return err
 	}
-	if urls[0].Enrolled && n.member == nil {
+	if urls[0].Enrolled && member == nil {
 		return errMemberNeedsRestart
 	}
 	for _, u := range urls {
@@ -73,7 +79,7 @@ func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) 
 		Network: o.Network,
 		Tunnel: func(below sockets.Network) sockets.Network {
 			if urls[0].Enrolled {
-				return gateway.NewEnrolledNetwork(below, urls, n.member, joinToken(u))
+				return gateway.NewEnrolledNetwork(below, urls, member, joinToken(u))
 			}
 			return gateway.NewNetwork(below, urls, tlsConfig)
 		},

@@ -18,7 +18,7 @@ func checkDiskPresent(c *configs.Config) error {
 		return nil
 	}
 	dir := filepath.Join(c.Data, enroll.DirName)
-	if _, joined := enroll.SavedAddresses(dir); joined || mayExist(dir) && hasSpool(c) {
+	if _, joined := enroll.SavedAddresses(dir, StoreDir(c, configs.RoleSidecar)); joined || mayExist(dir) && hasSpool(c) {
 		return nil
 	}
 	return errors.New("the upstream has no token; " + enroll.MountAdvice(c.Data))

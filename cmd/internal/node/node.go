@@ -69,13 +69,13 @@ type Node struct {
 	budget      budgets
 	auth        *auth
 	certs       *certificateCache
-	authority   *authorityFile          // nil unless the gateway has one
-	member      *enroll.Member          // nil unless an upstream is an enrolled one
-	stores      map[string]*spool.Spool // the unreplicated ones, by role
-	states      map[string]*state.Store // outside the stores, by directory
-	replication *replication            // nil unless a store is replicated
-	controller  *controller.Controller  // nil without that role
-	routes      http.ServeMux           // of the control API
+	authority   *authorityFile                // nil unless the gateway has one
+	member      atomic.Pointer[enroll.Member] // nil unless an upstream is an enrolled one
+	stores      map[string]*spool.Spool       // the unreplicated ones, by role
+	states      map[string]*state.Store       // outside the stores, by directory
+	replication *replication                  // nil unless a store is replicated
+	controller  *controller.Controller        // nil without that role
+	routes      http.ServeMux                 // of the control API
 	listeners   []Listener
 	console     *console.Console
 

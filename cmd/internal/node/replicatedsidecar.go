@@ -3,12 +3,14 @@ package node
 import (
 	"context"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/listen"
 	"github.com/sluicemq/sluice/internal/replica"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -38,12 +40,16 @@ type replicatedSidecar struct {
 	running  chan struct{} // closed once the node has taken up its first role
 	stopHTTP func()        // stops the standby's HTTP input; nil while that is not bound
 	relayEnd time.Time     // relayPeriod after the end of the last service
+
+	identityChanged wake.Signal
+	logins          loginHistory
 }
 
 // openReplicatedSidecar takes over inputs.
 func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
 	s := &replicatedSidecar{
 		replication: n.newReplication(c), sockets: inputs, reserved: map[string]string{}, running: make(chan struct{}),
+		identityChanged: wake.NewSignal(),
 	}
 	n.closers = append(n.closers, s.close)
 	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
@@ -166,6 +172,10 @@ func (s *replicatedSidecar) closeHTTP() {
 }
 
 func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (replica.Service, error) {
+	if err := s.leadIdentity(c, store.FS); err != nil {
+		return nil, err
+	}
+	s.logins.begin()
 	o, err := s.options(c, store.Barrier)
 	if err != nil {
 		return nil, err
@@ -198,12 +208,20 @@ type sidecarStandby struct {
 	relayEnd time.Time
 }
 
+func (s sidecarStandby) StateChanged(name string) {
+	if strings.HasPrefix(name, enroll.PairFile) {
+		s.role.identityChanged.Notify()
+	}
+	s.KeptOffsets.StateChanged(name)
+}
+
 func (s sidecarStandby) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	defer cancel()
 	keeping.Go(func() { s.KeptOffsets.Run(ctx) })
+	keeping.Go(func() { s.role.followIdentity(ctx) })
 	defer s.role.standby.SetSpool(nil)
 	select {
 	case <-s.role.running:

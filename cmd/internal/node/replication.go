@@ -78,7 +78,7 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 		cluster, client = c.Broker.Cluster, cmp.Or(c.Broker.Advertise, n.Addr(Broker))
 	}
 	store.Logger, store.FS = n.log.With("store", name), n.options.FS
-	r.replica, err = replica.Open(replica.Options{
+	o := replica.Options{
 		Settings: replicaSettings(c), Group: section.Group, ID: section.ID, Listen: section.Listen, Advertise: section.Advertise,
 		Secrets: secrets, Async: section.Ack == configs.AckAsync, MaxLag: time.Duration(section.MaxLag), Match: matchedSettings(c, name),
 		FollowApache: section.Protocol == configs.ProtocolRocketMQ, Signer: n.auth.signer, ApacheSlaves: section.ClassicPrefixes(),
@@ -87,8 +87,11 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 		NewService: func(s replica.Store) (replica.Service, error) { return r.newService(role, s) },
 		NewStandby: func(s replica.Store) (replica.Standby, error) { return r.newStandby(role, s) },
 		Network:    n.options.Network, Logger: n.log.With("replica", section.Group),
-	})
-	if err != nil {
+	}
+	if s, ok := role.(*replicatedSidecar); ok {
+		o.CheckService, o.Lockout = s.refreshIdentity, s.lockout
+	}
+	if r.replica, err = replica.Open(o); err != nil {
 		return err
 	}
 	n.closers = append(n.closers, r.replica.Close)

@@ -72,8 +72,8 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
 	}
-	if n.member != nil {
-		o.EdgeID = n.member.Edge()
+	if member := n.member.Load(); member != nil && !member.Missing() {
+		o.EdgeID = member.Edge()
 	}
 	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err == nil {
 		err = n.setInputOptions(&o, &s.Doors)

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/segment/overlay"
+)
+
+// Only the master of a pair contacts the core. It has a new member in each epoch, whose saves wait for the in-sync
+// slaves. At other times, a host has a copy in memory, for its status and for elections.
+
+// leadIdentity opens the identity on a master's store.
+func (s *replicatedSidecar) leadIdentity(c *configs.Config, store segment.FS) error {
+	if s.node.member.Load() == nil {
+		return nil
+	}
+	o := memberOptions(c, configuredToken(c), s.node.log)
+	o.FS, o.Master = store, true
+	return s.node.useMember(o)
+}
+
+// refreshIdentity reads the identity of a host that is not serving, and returns why it must not serve with that.
+func (s *replicatedSidecar) refreshIdentity() error {
+	c := s.config.Load()
+	if s.node.member.Load() == nil || !IsEnrolled(c) {
+		return nil
+	}
+	o := memberOptions(c, configuredToken(c), nil)
+	o.FS = overlay.New()
+	if err := s.node.useMember(o); err != nil {
+		return err
+	}
+	if s.node.member.Load().Missing() {
+		return errors.New("the upstream has no token, and no peer has supplied the identity; " + enroll.MountAdvice(c.Data))
+	}
+	return nil
+}
+
+// followIdentity reads the identity now, and whenever the master has changed it.
+func (s *replicatedSidecar) followIdentity(ctx context.Context) {
+	s.identityChanged.Notify()
+	for s.identityChanged.Wait(ctx) {
+		if err := s.refreshIdentity(); err != nil {
+			s.node.log.Warn("this host cannot serve yet", "err", err)
+		}
+	}
+}
