@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
@@ -37,6 +38,7 @@ type Conn struct {
 
 	guard  Guard // of requests, called by the reader; nil: everything is served
 	second Guard // of what guard has admitted; may be nil
+	login  *prelogin.Entry
 
 	onRejected func(*protocol.Command, protocol.ResponseCode) // may be nil
 	calls      callTable

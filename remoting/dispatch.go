@@ -71,6 +71,10 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 		c.refuse(req, err.Code, err.Remark)
 		return false
 	}
+	// A gateway signs the declaration of any client. Only that of an enrolled edge has a body.
+	if req.RequestCode() != protocol.DeclareClient || len(req.Body) > 0 {
+		c.login.Leave()
+	}
 	return true
 }
 

@@ -127,6 +127,10 @@ func (c *Conn) waitFor(lease *membudget.Lease, size int) bool {
 // leaseFrame waits for the memory of the frame that has filled the read buffer. The peer is not
 // read meanwhile.
 func (c *Conn) leaseFrame(ctx context.Context) error {
+	c.in.lease = c.in.budget.Lease(membudget.Input)
+	if c.login.Pending() {
+		c.in.lease = c.in.budget.Lease(membudget.Login)
+	}
 	if err := c.in.lease.Acquire(ctx, membudget.BufferSize(c.in.frameSize())); err != nil {
 		if c.ep.stopping.Load() {
 			return errStopping

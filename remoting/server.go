@@ -192,6 +192,7 @@ func (s *Server) start(g *errgroup.Group, nc net.Conn) {
 
 // admit makes a connection of nc, or closes it and returns nil.
 func (s *Server) admit(nc net.Conn) *Conn {
+	login := s.ep.budget.Logins().Enter(nc)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	full := len(s.conns) >= s.o.MaxConns || !fdlimit.AdmitsClient(nc)
@@ -200,11 +201,13 @@ func (s *Server) admit(nc net.Conn) *Conn {
 			s.ep.warn.Warn("connection refused: as many as allowed are open",
 				"remote", nc.RemoteAddr(), "max_conns", s.o.MaxConns, "descriptor_limit", fdlimit.Limit())
 		}
+		login.Leave()
 		nc.Close()
 		return nil
 	}
 	c := newConn(s.ep, nc)
-	c.onRejected = s.o.OnRejected
+	c.onRejected, c.login = s.o.OnRejected, login
+	login.OnEvict(c.Close)
 	if s.o.Guard != nil {
 		c.guard = s.o.Guard(c)
 	}
@@ -217,6 +220,7 @@ func (s *Server) admit(nc net.Conn) *Conn {
 }
 
 func (s *Server) remove(c *Conn) {
+	c.login.Leave()
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.ep.crowded.Store(len(s.conns) > crowd)
@@ -239,8 +243,9 @@ func (s *Server) upgrade(c *Conn) error {
 		}
 		return nil
 	}
-	t := tls.Server(&replayConn{Conn: c.raw, head: slices.Clone(c.in.buf[:c.in.w])}, s.o.TLS)
+	head := slices.Clone(c.in.buf[:c.in.w])
 	c.in = newFrameBuffer(c.in.max, c.in.budget)
+	t := tls.Server(c.login.AwaitSlot(c.ctx, &replayConn{Conn: c.raw, head: head}), s.o.TLS)
 	ctx, cancel := context.WithTimeout(c.ctx, s.o.HandshakeTimeout)
 	defer cancel()
 	if err := t.HandshakeContext(ctx); err != nil {

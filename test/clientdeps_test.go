@@ -20,6 +20,7 @@ var clientDependencies = []string{
 	module + "/internal/javaprops",
 	module + "/internal/longlock",
 	module + "/internal/membudget",
+	module + "/internal/prelogin",
 	module + "/internal/queueepoch",
 	module + "/internal/rawsocket",
 	module + "/internal/wake",

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/httpguard"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -94,6 +95,7 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	if err != nil {
 		return nil, rejectionOf(err, badRequest)
 	}
+	httpguard.VisitorOf(r).Login.Leave() // its token or certificate is genuine
 	// An edge that gives up before a search for clones has ended gets the result at its next attempt.
 	if err := s.record(context.WithoutCancel(r.Context()), req); err != nil {
 		return nil, rejectionOf(err, unreachable)

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -53,6 +54,7 @@ type Options struct {
 	Cluster string
 	Signer  *signature.Signer // of the gateway's own requests, never of an edge's
 	Network sockets.Network   // nil: the operating system's
+	Logins  *prelogin.Table   // may be nil
 	Logger  *slog.Logger
 }
 
@@ -65,6 +67,7 @@ type Server struct {
 	issuer         atomic.Pointer[issuer] // nil without an authority
 	nextNameServer atomic.Uint32
 	headerMemory   *semaphore.Weighted
+	loginHeaders   *semaphore.Weighted // headerMemory for tunnels that have not logged in
 	warnings       *rate.Limiter
 	counters
 
@@ -78,7 +81,7 @@ type Server struct {
 func NewServer(o Options) (*Server, error) {
 	o.Network = sockets.OrSystem(o.Network)
 	s := &Server{
-		o: o, brokers: newDirectory(o), limit: maxTunnels,
+		o: o, brokers: newDirectory(o), limit: maxTunnels, loginHeaders: semaphore.NewWeighted(2 * maxHeader),
 		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
 	}
 	if o.Authority != nil {
@@ -104,7 +107,7 @@ func (s *Server) Run(ctx context.Context) error {
 	server := httpguard.NewServer(ctx, httpguard.Options{
 		Handler: http.HandlerFunc(s.serve), Conns: &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true}, TLS: s.tlsConfig(),
 		Hosts:   httpguard.Hosts{Allowed: []string{"*"}}, // serve rejects all browsers
-		Timeout: httpguard.HeaderTimeout, Logger: s.o.Logger,
+		Timeout: httpguard.HeaderTimeout, Logins: s.o.Logins, Logger: s.o.Logger,
 	})
 	group.Go(func() error { return s.brokers.run(ctx) })
 	if s.tables != nil {
@@ -154,6 +157,10 @@ func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
 		s.reject(w, r, rejectionOf(err, badRequest))
 		return
 	}
+	login := httpguard.VisitorOf(r).Login
+	if admitted.id != nil {
+		login.Leave()
+	}
 	ctx, cancel := admitted.bound(r.Context())
 	defer cancel()
 	if err := s.claimRun(ctx, admitted.id, r.URL.Query()); err != nil {
@@ -173,12 +180,15 @@ func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
 		},
 	}
 	ws, err := upgrader.Upgrade(w, r, nil)
+	if _, responded := errors.AsType[websocket.HandshakeError](err); !responded { // the connection is hijacked
+		defer login.Leave()
+	}
 	if err != nil {
 		_ = server.Close()
 		return
 	}
 	s.opened.Add(1)
-	if err := newTunnel(s, ws, server).run(ctx); err != nil && s.warnings.Allow() {
+	if err := newTunnel(s, ws, server, login).run(ctx); err != nil && s.warnings.Allow() {
 		s.o.Logger.Warn("tunnel closed", "from", r.RemoteAddr, "reason", err)
 	}
 }

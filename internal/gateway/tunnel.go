@@ -15,6 +15,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/internal/wsstream"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -44,14 +45,15 @@ type tunnel struct {
 	edge    wsstream.Stream
 	socket  net.Conn // of edge
 	server  net.Conn
+	login   *prelogin.Entry
 
 	toServer io.Writer
 	toEdge   io.Writer
 	sending  longlock.Mutex // held while a frame is written to the edge
 }
 
-func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn) *tunnel {
-	t := &tunnel{gateway: gateway, edge: wsstream.Stream{WS: ws}, socket: socketOf(ws), server: server}
+func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn, login *prelogin.Entry) *tunnel {
+	t := &tunnel{gateway: gateway, edge: wsstream.Stream{WS: ws}, socket: socketOf(ws), server: server, login: login}
 	t.toServer = timedWriter{server, server.SetWriteDeadline, &gateway.received}
 	t.toEdge = timedWriter{&t.edge, ws.SetWriteDeadline, &gateway.sent}
 	return t
@@ -60,6 +62,7 @@ func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn) *tunnel {
 // run returns when both connections are closed. Its error is the edge's violation of the protocol, if any.
 func (t *tunnel) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
+	t.login.OnEvict(cancel)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
@@ -109,6 +112,9 @@ func (t *tunnel) sendBurst(in *bufio.Reader) error {
 	out := getWriter(t.toEdge)
 	defer putWriter(out)
 	for in.Buffered() >= 4 {
+		if t.login.Pending() && provesLogin(in) {
+			t.login.Leave()
+		}
 		length, _ := in.Peek(4)
 		if err := copyBytes(out, in, 4+int64(binary.BigEndian.Uint32(length))); err != nil {
 			return errors.Join(err, out.Flush())
@@ -173,10 +179,14 @@ func (t *tunnel) receiveHeader(ctx context.Context, in *bufio.Reader, out *bufio
 		defer time.AfterFunc(largeHeaderTimeout, t.close).Stop()
 		ctx, cancel := context.WithTimeout(ctx, largeHeaderTimeout)
 		defer cancel()
-		if err := t.gateway.headerMemory.Acquire(ctx, header); err != nil {
+		memory := t.gateway.headerMemory
+		if t.login.Pending() {
+			memory = t.gateway.loginHeaders
+		}
+		if err := memory.Acquire(ctx, header); err != nil {
 			return false, err
 		}
-		defer t.gateway.headerMemory.Release(header)
+		defer memory.Release(header)
 	}
 	frame := make([]byte, frameStart+header)
 	if _, err := io.ReadFull(in, frame); err != nil {

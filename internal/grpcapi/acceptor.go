@@ -20,6 +20,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/remoting"
@@ -95,18 +96,27 @@ var errSilent = errors.New("no data")
 
 // prepare waits for the start of HTTP/2. The caller must close the result, also after an error.
 func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, error) {
-	open, release := a.open.Add(1), sync.OnceFunc(func() { a.open.Add(-1) })
+	open, login := a.open.Add(1), a.o.Budget.Logins().Enter(socket)
+	release := sync.OnceFunc(func() {
+		a.open.Add(-1)
+		login.Leave()
+	})
 	conn := newClientConn(rawsocket.WrapConn(socket), socket, release)
 	if open > remoting.DefaultMaxConns || !fdlimit.AdmitsClient(socket) {
 		return conn, errors.New("as many connections as allowed are open")
 	}
+	serving := ctx
 	ctx, cancel := context.WithTimeout(ctx, remoting.DefaultHandshakeTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
 	first, err := conn.in.Peek(1)
-	switch {
-	case err != nil:
+	if err != nil {
 		return conn, errSilent
+	}
+	if login != nil {
+		conn = newClientConn(login.AwaitSlot(serving, conn), socket, release)
+	}
+	switch {
 	case first[0] == tlsRecord:
 		encrypted := tls.Server(conn, a.tls)
 		if err := encrypted.HandshakeContext(ctx); err != nil {
@@ -125,6 +135,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 			return conn, errors.New("not HTTP/2: this port is for RocketMQ 5's gRPC clients; remoting clients use the name server's")
 		}
 	}
+	conn.login = login
 	return conn, nil
 }
 
@@ -155,6 +166,7 @@ type clientConn struct {
 	remote, local netip.AddrPort
 	written       atomic.Int64
 	release       func()
+	login         *prelogin.Entry
 }
 
 func newClientConn(conn, socket net.Conn, release func()) *clientConn {

@@ -21,7 +21,8 @@ type identity struct {
 	password string // that the call's signature proves; "" if it proves none
 }
 
-// identify returns the sender of c. It rejects no credentials: the servers do, when the session signs without a password.
+// identify returns the sender of c. Where a login is required, it rejects a call that proves no password, which must
+// not get a session. Otherwise that is left to the servers.
 func (c *call) identify() (identity, error) {
 	id := identity{clientID: c.header("x-mq-client-id"), host: c.conn.remote.Addr()}
 	if id.clientID == "" || len(id.clientID) > maxClientID {
@@ -31,6 +32,12 @@ func (c *call) identify() (identity, error) {
 	if id.user = user; user != "" {
 		id.password = provenPassword(c.o.Engine.Passwords(user), c.header("x-mq-date-time"), signature)
 	}
+	if id.password == "" && c.o.Budget.Logins().Required() {
+		err := failf(rmqv2.Code_UNAUTHORIZED, "requests must be signed here, and the signature does not fit: there is no user %.64q, or the secret key is another", user)
+		c.rejections.Do(func() { c.o.Logger.Warn("request refused", "from", id.host, "reason", err) })
+		return id, err
+	}
+	c.conn.login.Leave()
 	return id, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/tap"
@@ -71,12 +72,16 @@ type Server struct {
 	popSlots sync.Map        // broker address → chan struct{}; see receiver.popOnce
 	stopping context.Context // set by Run; ends long polls and telemetry streams
 
+	rejections rate.Sometimes // limits their log lines
+
 	calls  atomic.Int64
 	unread atomic.Int64 // bytes that calls have buffered while they wait for memory
 }
 
 // NewServer returns a server for a bound listener, which Run closes.
-func NewServer(listener net.Listener, o Options) *Server { return &Server{o: o, listener: listener} }
+func NewServer(listener net.Listener, o Options) *Server {
+	return &Server{o: o, listener: listener, rejections: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
+}
 
 // Run serves until ctx ends, and then gives the calls in flight a few seconds. It may be called once.
 func (s *Server) Run(ctx context.Context) (err error) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/prelogin"
 )
 
 // The server's buffers and parsed headers are outside the memory budget. These limits bound them.
@@ -102,6 +103,9 @@ func (t *Conns) closeAll() {
 // setState is for http.Server.ConnState.
 func (t *Conns) setState(conn net.Conn, state http.ConnState) {
 	c := trackedOf(conn)
+	if state == http.StateClosed {
+		c.login.Leave()
+	}
 	if c.setState(state); state == http.StateClosed || state == http.StateHijacked {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -142,6 +146,8 @@ func (t *Conns) has(states ...http.ConnState) bool {
 // A trackedConn is a connection of a Conns, below TLS. The table's lock is taken before its own.
 type trackedConn struct {
 	net.Conn
+	stream    io.ReadWriter // reads and writes Conn
+	login     *prelogin.Entry
 	table     *Conns
 	allowance int64
 	unread    []byte        // what the listener has read
@@ -175,7 +181,7 @@ func (c *trackedConn) Read(p []byte) (int, error) {
 		c.endRequest()
 		return 0, err
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.stream.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.readSince = (time.Time{}); c.readsHeaders() {
@@ -184,6 +190,8 @@ func (c *trackedConn) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+func (c *trackedConn) Write(p []byte) (int, error) { return c.stream.Write(p) }
 
 // readsHeaders reports whether the server waits for a request's headers. The caller holds c.mu.
 func (c *trackedConn) readsHeaders() bool {

@@ -40,16 +40,23 @@ func newQueueingListener(ctx context.Context, l net.Listener, o *Options, encryp
 
 func (q *queueingListener) enqueue(conn net.Conn) {
 	defer q.table.queued.Add(-1)
+	login := q.o.Logins.Enter(conn)
 	if q.table.queued.Add(1) > maxQueued || !q.table.admits(conn) {
+		login.Leave()
 		_ = conn.Close()
 		return
 	}
 	first := q.awaitFirstByte(conn)
 	if len(first) == 0 && q.ctx.Err() == nil {
+		login.Leave()
 		_ = conn.Close()
 		return
 	}
-	c := &trackedConn{Conn: conn, table: q.table, allowance: q.allowance, unread: first, lingerFor: q.o.Timeout}
+	stream := login.AwaitSlot(q.ctx, conn)
+	if login != nil && !login.Pending() { // evicted
+		return
+	}
+	c := &trackedConn{Conn: conn, stream: stream, login: login, table: q.table, allowance: q.allowance, unread: first, lingerFor: q.o.Timeout}
 	if len(first) > 0 && !q.startsRequest(first[0]) {
 		// The server rejects it. Without lingering, a sender that never reads gets an error from its next write.
 		if c.lingerFor = 0; q.o.OnForeign != nil {

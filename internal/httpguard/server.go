@@ -12,19 +12,22 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // HeaderTimeout is the time for the first byte of a connection, and again for the headers of a request.
 const HeaderTimeout = 10 * time.Second
 
-// Options configure a Server. Only TLS, Hosts and the callbacks may be zero.
+// Options configure a Server. Only TLS, Hosts, Logins and the callbacks may be zero.
 type Options struct {
 	Handler http.Handler
 	Conns   *Conns
 	TLS     *tls.Config // of TCP listeners; nil: plain HTTP
 	Hosts   Hosts
 	Timeout time.Duration // for a client to send a request, or to read a response
+	// Logins bounds connections until the handler calls Leave on Visitor.Login, as it must for one that it hijacks.
+	Logins *prelogin.Table
 	// OnDenied is called for each request that Hosts rejects.
 	OnDenied func()
 	// OnForeign is called for each connection whose first byte shows another protocol.

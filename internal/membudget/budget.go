@@ -15,6 +15,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"github.com/sluicemq/sluice/internal/prelogin"
 )
 
 // A Share is the part of a Budget that serves one purpose.
@@ -33,12 +35,14 @@ const (
 	Staging
 	// Output is for responses, until the socket has accepted them.
 	Output
+	// Login takes the place of Input for a connection that has not logged in, so that it cannot delay those that have.
+	Login
 	shares
 )
 
 // String returns the name of the share in status reports and metrics.
 func (s Share) String() string {
-	return [shares]string{"spare", "input", "decoding", "staging", "output"}[s]
+	return [shares]string{"spare", "input", "decoding", "staging", "output", "login"}[s]
 }
 
 // Sizes in bytes.
@@ -61,6 +65,7 @@ type Budget struct {
 	maxRequest int64
 	shares     [shares]share
 	buffers    bufferCache
+	logins     *prelogin.Table
 }
 
 // A share has two pools. Small requests that find main exhausted queue for reserve, so they never
@@ -104,6 +109,20 @@ func (b *Budget) LimitRequests(size int64) *Budget {
 	return b
 }
 
+// LimitLogins sets the table of connections that have not logged in, and adds their share. Call it before the budget is used.
+func (b *Budget) LimitLogins(t *prelogin.Table) {
+	input, login := &b.shares[Input], &b.shares[Login]
+	b.logins, login.main.limit, login.reserve.limit = t, input.main.limit, input.reserve.limit
+}
+
+// Logins returns the table of LimitLogins, or nil.
+func (b *Budget) Logins() *prelogin.Table {
+	if b == nil {
+		return nil
+	}
+	return b.logins
+}
+
 // WithInput returns a budget of the default size in which large requests share input bytes.
 func WithInput(input int64) *Budget {
 	b := New(Default)
@@ -140,7 +159,7 @@ type Usage struct {
 	Evictions int64  `json:"evictions"`  // connections closed by a Watchdog
 }
 
-// Usage returns the state of each share, indexed by Share. It returns nil for a nil Budget.
+// Usage returns the state of each share in use, indexed by Share. It returns nil for a nil Budget.
 func (b *Budget) Usage() []Usage {
 	if b == nil {
 		return nil
@@ -154,6 +173,9 @@ func (b *Budget) Usage() []Usage {
 			Waiting: len(s.main.queue) + len(s.reserve.queue), Waits: s.waits, Evictions: s.evictions.Load(),
 		}
 		s.mu.Unlock()
+	}
+	if !b.logins.Required() {
+		return all[:Login]
 	}
 	return all
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/prelogin"
 )
 
 // baseMemoryLimit keeps all anonymous memory below 96 MB under load. Stored messages are read from
@@ -94,6 +95,7 @@ func budgetSize(limit int64) int64 {
 type budgets struct {
 	core, sidecar *membudget.Budget // core: name server, broker and controller
 	grpc          *membudget.Budget // of calls that wait for a role
+	size          int64             // bytes of core and sidecar together
 }
 
 // newBudgets gives all roles one budget, unless a sidecar runs beside a broker. Then each gets half:
@@ -104,10 +106,18 @@ func newBudgets(c *configs.Config, limit int64) budgets {
 	grpc := membudget.New(size / 2).FitMessages(message)
 	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
 		core, sidecar := membudget.Halves(size)
-		return budgets{core.FitMessages(message), sidecar.FitMessages(message), grpc}
+		return budgets{core.FitMessages(message), sidecar.FitMessages(message), grpc, size}
 	}
 	one := membudget.New(size).FitMessages(message)
-	return budgets{one, one, grpc}
+	return budgets{one, one, grpc, size}
+}
+
+// limitLogins makes all roles share one table of the connections that have not logged in.
+func (b budgets) limitLogins(required func() bool) {
+	table := prelogin.New(b.size, required)
+	for _, budget := range []*membudget.Budget{b.core, b.sidecar, b.grpc} {
+		budget.LimitLogins(table)
+	}
 }
 
 // lasting returns the part of a collection's live bytes that is not requests in flight. Those are
