@@ -210,6 +210,9 @@ func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte)
 			}
 		}
 		if err := g.demand(n.On, name, actions, group); err != nil {
+			if actions != n.Actions {
+				err = protocol.Errorf(err.Code, "%s to consume, or [Pub] to send", err.Remark)
+			}
 			return nil, err
 		}
 	}

@@ -26,7 +26,8 @@ func newAuthorityRotate(s streams) *cobra.Command {
 		Use:   "rotate",
 		Short: "Begin to use a new authority",
 		Long: `Replace the key in the file of gateway.authority. Edges move to the new authority when they next connect, also after
-months, until you retire the former one. Tokens that were made before stop working.`,
+months, until you retire the former one. Tokens that were made before stop working.
+The credentials files of applications work until you retire it; update them with "sluice user create --out".`,
 		Example: "  sluice authority rotate -c core.yaml",
 		Args:    cobra.NoArgs,
 	}
@@ -39,7 +40,7 @@ months, until you retire the former one. Tokens that were made before stop worki
 		if err != nil {
 			return err
 		}
-		return saveAuthority(cmd, *asJSON, c, authority, "rotated. "+copyAuthority+" Then run 'sluice authority retire'.")
+		return saveAuthority(cmd, *asJSON, c, authority, "rotated. "+copyAuthority+" Update applications' credentials files with 'sluice user create --out'. Then run 'sluice authority retire'.")
 	}
 	return cmd
 }
@@ -49,7 +50,7 @@ func newAuthorityRetire(s streams) *cobra.Command {
 		Use:   "retire",
 		Short: "Stop trusting the former authorities",
 		Long: `Remove the former authorities from the file of gateway.authority. This fails while an edge has not moved to the
-current one: wait for it, or revoke it.`,
+current one: wait for it, or revoke it. Credentials files from before the rotation stop working, which is not checked.`,
 		Example: "  sluice authority retire -c core.yaml",
 		Args:    cobra.NoArgs,
 	}

@@ -44,7 +44,11 @@ func renderClusterBrokers(w io.Writer, brokers []clusteradmin.Broker) error {
 	for _, b := range brokers {
 		row := []any{b.Cluster, b.Name, b.ID, b.Role, b.Address}
 		if b.Error != "" {
-			rows = append(rows, append(row, "unreachable", "-", "-", "-", "-"))
+			state := "unreachable"
+			if b.Denied {
+				state = "access denied"
+			}
+			rows = append(rows, append(row, state, "-", "-", "-", "-"))
 			continue
 		}
 		rows = append(rows, append(row, b.Version, fmt.Sprintf("%.1f", b.InRate), fmt.Sprintf("%.1f", b.OutRate),

@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // nameServerVariable is the environment variable that RocketMQ's tools read too.
@@ -46,7 +47,7 @@ func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	r := addNameServerFlags(cmd, "`ADDR` of a name server or sidecar (host:port or unix:/path); separate several with ';' or ','; $"+
 		nameServerVariable+" or a process on this host replaces the default")
 	r.fromEnviron = strings.TrimSpace(configs.Loader{Environ: s.environ}.Variable(nameServerVariable))
-	cmd.Flags().StringP("config", "c", "", "take the name server and the credential (access.admin) from this configuration `FILE`")
+	cmd.Flags().StringP("config", "c", "", "take the name server and the credential (access.admin) from this configuration `FILE`, or from a credentials file")
 	r.local = newLocator(addProcessFlags(cmd), s.environ)
 	cmd.Flags().Lookup("namesrv").DefValue = "[" + r.local.nameServer + "]"
 	cmd.MarkFlagsMutuallyExclusive("namesrv", "data", "instance")
@@ -177,7 +178,9 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if network == nil {
+	if network == nil && contact.ClientTLS != nil {
+		network = tlsNetwork{sockets.OrSystem(nil), contact.ClientTLS}
+	} else if network == nil {
 		network = contact.TLS.Network(nil)
 	}
 	r.signs = credentials.AccessKey != ""

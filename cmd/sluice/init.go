@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"net"
@@ -23,6 +24,9 @@ func newInit(s streams) *cobra.Command {
 The core accepts only signed requests, and edges reach it through its gateway. No file is overwritten,
 except the package's configuration if it was never changed or run.
 
+If the first --address is this host's, the name server (9876) and the broker (10911) accept applications on other hosts.
+Otherwise, as behind NAT, they stay on loopback unless --applications names an address of this host.
+
 For a replicated core, list all hosts with --members and their gateways with --address, and copy the files to each.`,
 		Example: `  sluice init --address core.example.com:9443 -c /etc/sluice/core.yaml
   sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23`,
@@ -31,12 +35,14 @@ For a replicated core, list all hosts with --members and their gateways with --a
 	target, asJSON := addSetupFlags(cmd, s), addJSONFlag(cmd)
 	addresses := cmd.Flags().StringSlice("address", nil, "`HOST:PORT` at which edges reach a gateway (repeatable); the gateway listens on the first one's port")
 	members := cmd.Flags().StringSlice("members", nil, "the `NAME=HOST` of each host of a replicated core, as in cluster.members")
+	applications := cmd.Flags().String("applications", "", "`HOST` at which applications reach a core of one host; 127.0.0.1 keeps their ports closed")
+	cmd.MarkFlagsMutuallyExclusive("applications", "members")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := target()
 		if err != nil {
 			return err
 		}
-		files, err := coreFiles(c, *addresses, *members)
+		files, err := coreFiles(cmd.Context(), c, *addresses, *members, *applications)
 		if err == nil {
 			err = c.create(files...)
 		}
@@ -50,7 +56,8 @@ For a replicated core, list all hosts with --members and their gateways with --a
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), map[string][]string{"files": paths})
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s\nBack these files up, and keep them secret.\nStart the core:  %s\nAdd an edge:     %s edge token -c %s\n",
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s\nBack these files up, and keep them secret.\nStart the core:  %s\nAdd an edge:     %s edge token -c %s\n"+
+			"Add a consumer:  %[3]s user create NAME --consume TOPIC --out NAME.creds -c %[4]s\n",
 			strings.Join(paths, "\nwrote "), c.start(), ownName(), c.shown)
 		return err
 	}
@@ -58,7 +65,7 @@ For a replicated core, list all hosts with --members and their gateways with --a
 }
 
 // coreFiles returns the files of a new core. The configuration comes last, so that it never lacks the others.
-func coreFiles(c setup, addresses, members []string) ([]newFile, error) {
+func coreFiles(ctx context.Context, c setup, addresses, members []string, applications string) ([]newFile, error) {
 	listen, err := gatewayListen(addresses)
 	if err != nil {
 		return nil, err
@@ -94,12 +101,31 @@ access:
 		for _, member := range members {
 			layout += "\n    - " + yamlText(member)
 		}
+	} else if host := applicationHost(ctx, applications, addresses[0]); host != "" {
+		layout = "roles: [namesrv, broker]\nnamesrv:\n  listen: 0.0.0.0:9876\nbroker:\n  listen: 0.0.0.0:10911\n  advertise: " + yamlText(net.JoinHostPort(host, "10911"))
 	}
 	add(filepath.Base(c.file), []byte("# A core that edges join. See docs/fleet.md.\n"+layout+"\n"+text+peers))
 	if _, err := (configs.Loader{Outside: true}).Parse(files[len(files)-1].text); err != nil {
 		return nil, usageError{err}
 	}
 	return files, nil
+}
+
+// applicationHost returns the host that the broker advertises, or "" for loopback. The gateway dials that host too, so
+// its own address is the default only if it leads here without a firewall or NAT on the way.
+func applicationHost(ctx context.Context, host, gatewayAddress string) string {
+	if host == "" {
+		host, _, _ = net.SplitHostPort(gatewayAddress)
+		probe, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			return ""
+		}
+		_ = probe.Close()
+	}
+	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return ""
+	}
+	return host
 }
 
 // gatewayListen checks the addresses of the gateways, and returns the one to listen on.

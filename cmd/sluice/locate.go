@@ -9,9 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -59,10 +61,15 @@ func (l locator) find(ctx context.Context) (node.Contact, error) {
 	return node.Contact{NameServers: []string{l.nameServer}}, nil
 }
 
-// fromFile returns the contact for the file of -c. It prefers the process that runs with the file, whose working
+// fromFile returns the contact for the file of -c. For a configuration, it prefers the process that runs with the file, whose working
 // directory, variables and systemd credentials a command lacks.
 func (l locator) fromFile(ctx context.Context) (node.Contact, error) {
 	file := l.process.file()
+	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+		if o, err := client.LoadCredentials(file); !errors.Is(err, client.ErrNoCredentials) && !errors.Is(err, os.ErrPermission) {
+			return node.Contact{NameServers: o.NameServers, Admin: signature.Credentials{AccessKey: o.AccessKey, SecretKey: o.SecretKey}, ClientTLS: o.TLS}, err
+		}
+	}
 	if own, err := l.askProcess(ctx); err == nil && sameFile(own.File, file) {
 		return own, nil
 	}

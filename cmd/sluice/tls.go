@@ -148,7 +148,7 @@ func (e handshakeError) Error() string {
 	if _, ok := errors.AsType[x509.HostnameError](e.cause); ok {
 		hint = "give a name from the certificate with --tls-server-name"
 	} else if _, ok := errors.AsType[*tls.CertificateVerificationError](e.cause); ok {
-		hint = "check the server's certificate, and give its authority with --tls-ca"
+		hint = "check the server's certificate, and give its authority with --tls-ca, or use an up-to-date credentials file"
 	} else if op, ok := errors.AsType[*net.OpError](e.cause); ok && op.Op == "remote error" {
 		hint = "if the server requires a client certificate, check --tls-cert and --tls-key"
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
-	"github.com/sluicemq/sluice/protocol"
 )
 
 func newUser(s streams) *cobra.Command {
@@ -41,31 +40,6 @@ func renderUsers(w io.Writer, users []clusteradmin.User) error {
 		rows = append(rows, []any{u.Name, yesNo(u.Super), yesNo(u.Enabled), listCell(u.Servers), yesNo(u.OldPassword)})
 	}
 	return table(w, rows)
-}
-
-func newUserCreate(s streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "create USER",
-		Short: "Create a user on the servers that lack it",
-		Long: `Create a user on the servers that lack it. The password comes from --password-file, or else from a prompt
-or stdin. With authorization on, a new user can do nothing until "sluice acl grant" gives it a rule.`,
-		Example: "  sluice user create shop\n  sluice user create ops --super --password-file ops.key --with-namesrv",
-		Args:    userArgument,
-	}
-	scope := addAccessScope(cmd, s)
-	file := cmd.Flags().String("password-file", "-", "read the password from `FILE`; - is a prompt or stdin")
-	super := cmd.Flags().Bool("super", false, "allow the user everything")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		password, err := readPassword(cmd, s, *file)
-		if err != nil {
-			return err
-		}
-		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
-			changes, err := a.CreateUser(ctx, args[0], clusteradmin.UserSettings{Password: password, Super: protocol.Some(*super)})
-			return scope.printChanges(changes, err, "created", "already exists; not changed")
-		})
-	}
-	return cmd
 }
 
 func newUserUpdate(s streams) *cobra.Command {

@@ -23,6 +23,8 @@ const maxAuthorities = 8
 type Authority struct {
 	key   ed25519.PrivateKey
 	chain []*x509.Certificate // the newest first
+	// crossSigned has the applicationCA of each rotation, signed by the one before; the newest first.
+	crossSigned [][]byte
 }
 
 // NewAuthority creates an authority without predecessors.
@@ -40,18 +42,24 @@ func (a *Authority) Rotate() (*Authority, error) {
 	}
 	signer := a
 	if a.key == nil {
-		signer = &Authority{key, []*x509.Certificate{template}}
+		signer = &Authority{key: key, chain: []*x509.Certificate{template}}
 	}
 	signed, err := signer.sign(template, publicOf(key))
 	if err != nil {
 		return nil, err
 	}
 	cert, err := x509.ParseCertificate(signed[0])
-	return &Authority{key, slices.Concat([]*x509.Certificate{cert}, a.chain)}, err
+	next := &Authority{key: key, chain: slices.Concat([]*x509.Certificate{cert}, a.chain)}
+	if err != nil || a.key == nil {
+		return next, err
+	}
+	cross, err := a.certifyCA(next)
+	next.crossSigned = append([][]byte{cross}, a.crossSigned...)
+	return next, err
 }
 
 // Retire returns a without its predecessors, whose edges can then neither connect nor renew.
-func (a *Authority) Retire() *Authority { return &Authority{a.key, a.chain[:1]} }
+func (a *Authority) Retire() *Authority { return &Authority{key: a.key, chain: a.chain[:1]} }
 
 // Fingerprint identifies the current key.
 func (a *Authority) Fingerprint() Fingerprint { return fingerprintOf(publicOf(a.key)) }
@@ -63,6 +71,9 @@ func (a *Authority) Trusted() []Fingerprint { return fingerprintsOf(a.chain) }
 func (a *Authority) PEM() (text []byte) {
 	for _, cert := range a.chain {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
+	}
+	for _, der := range a.crossSigned {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: crossSignedType, Bytes: der})...)
 	}
 	key, _ := x509.MarshalPKCS8PrivateKey(a.key) // fails only for unknown types
 	return append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
@@ -79,7 +90,7 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	if err != nil || !ok || slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return !c.IsCA || keyOf(c) == nil }) {
 		return nil, errors.New("not an authority of 'sluice init': it needs CA certificates with Ed25519 keys")
 	}
-	return &Authority{key, chain}, nil
+	return &Authority{key, chain, parseCrossSigned(text)}, nil
 }
 
 // sign returns a new certificate, followed by those of a.
@@ -102,18 +113,7 @@ func (a *Authority) sign(template *x509.Certificate, key ed25519.PublicKey) ([][
 // what is wrong.
 func (a *Authority) ServerConfigs(hosts []string) (edges, others *tls.Config, err error) {
 	key := newKey()
-	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "Sluice gateway"}, NotBefore: always, NotAfter: never,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else {
-			template.DNSNames = append(template.DNSNames, host)
-		}
-	}
-	chain, err := a.sign(template, publicOf(key))
+	chain, err := a.sign(serverTemplate("Sluice gateway", hosts), publicOf(key))
 	others = &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}}}
 	edges = others.Clone()
 	edges.MinVersion, edges.ClientAuth = tls.VersionTLS13, tls.RequireAnyClientCert
@@ -124,4 +124,19 @@ func (a *Authority) ServerConfigs(hosts []string) (edges, others *tls.Config, er
 		return nil
 	}
 	return edges, others, err
+}
+
+func serverTemplate(name string, hosts []string) *x509.Certificate {
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: always, NotAfter: never,
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	return template
 }

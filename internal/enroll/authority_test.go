@@ -153,7 +153,7 @@ func TestOnlyTheAuthorityMakesIdentities(t *testing.T) {
 	m, own := core.joined(Claims{})
 	_, foreign := other.joined(Claims{})
 	ownChain := chainOf(t, own.TLS)
-	signed, err := (&Authority{m.saved().Key, ownChain}).sign(edgeTemplate(Identity{Edge: "other"}, never), publicOf(newKey()))
+	signed, err := (&Authority{key: m.saved().Key, chain: ownChain}).sign(edgeTemplate(Identity{Edge: "other"}, never), publicOf(newKey()))
 	must(t, err)
 	byEdge, err := parseChain(signed)
 	must(t, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -23,7 +24,8 @@ type Broker struct {
 	ID          int64        `json:"id"`
 	Role        string       `json:"role"` // master or slave
 	Address     string       `json:"address"`
-	Error       string       `json:"error,omitempty"` // why the fields below are unknown
+	Error       string       `json:"error,omitempty"`  // why the fields below are unknown
+	Denied      bool         `json:"denied,omitempty"` // Error is a rejected password or a missing right
 	Version     string       `json:"version"`
 	InRate      float64      `json:"in_per_second"`
 	OutRate     float64      `json:"out_per_second"`
@@ -71,7 +73,7 @@ func replicaSet(ctx context.Context, c *client.Client, name protocol.BrokerData)
 			b.Role = "master"
 		}
 		info, err := admin.RuntimeInfo(ctx, c, b.Address)
-		b.Error = errorText(err)
+		b.Error, b.Denied = errorText(err), errcode.Is(err, protocol.NoPermission)
 		b.read(info)
 		return b, nil
 	})

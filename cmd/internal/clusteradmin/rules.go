@@ -86,17 +86,21 @@ func (a *Admin) Grant(ctx context.Context, g Grant) ([]Change, error) {
 		if exists, err := s.hasUser(ctx, g.User); !exists {
 			return false, cmp.Or(err, errNoUser(g.User))
 		}
-		old, err := s.rules(ctx, g.User)
-		if err != nil {
-			return false, err
-		}
-		entries, changes, err := g.entries(old)
-		if err != nil {
-			return false, err
-		}
-		acl := protocol.ACLInfo{Subject: subjectPrefix + g.User, Policies: []protocol.PolicyInfo{{PolicyType: customPolicy, Entries: entries}}}
-		return changes, put(ctx, s, protocol.AuthCreateACL, &protocol.ACLRequest{Subject: acl.Subject}, acl)
+		return s.grant(ctx, g)
 	})
+}
+
+func (s server) grant(ctx context.Context, g Grant) (changed bool, err error) {
+	old, err := s.rules(ctx, g.User)
+	if err != nil {
+		return false, err
+	}
+	entries, changes, err := g.entries(old)
+	if err != nil {
+		return false, err
+	}
+	acl := protocol.ACLInfo{Subject: subjectPrefix + g.User, Policies: []protocol.PolicyInfo{{PolicyType: customPolicy, Entries: entries}}}
+	return changes, put(ctx, s, protocol.AuthCreateACL, &protocol.ACLRequest{Subject: acl.Subject}, acl)
 }
 
 // entries returns the rules of the grant's resources after it, and whether any differs from the user's old ones.

@@ -26,6 +26,8 @@ const (
 	masterID = 0
 	// maxParallel bounds the servers, or the groups of one broker, that are queried at once.
 	maxParallel = 8
+	// readOnlyRemark is in the response of a slave's process to a change of users or rules.
+	readOnlyRemark = "read-only on this replica"
 )
 
 var errNoMaster = errors.New("no master is registered")
@@ -69,7 +71,7 @@ func Connect(ctx context.Context, c *client.Client, selection Selection) (*Admin
 	}
 	if selection.NameServers {
 		for _, addr := range c.NameServers() {
-			a.servers = append(a.servers, server{client: c, name: addr, addr: addr})
+			a.servers = append(a.servers, server{client: c, name: addr, addr: addr, nameServer: true})
 		}
 	}
 	return a, nil
@@ -119,7 +121,8 @@ type server struct {
 	name   string
 	addr   string // empty if the broker name has no master
 
-	warnings *[]string // nil except during Admin.change
+	nameServer bool      // selected by Selection.NameServers
+	warnings   *[]string // nil except during Admin.change
 }
 
 // failed adds the server's name to an error, which may be nil.
@@ -225,6 +228,9 @@ func (a *Admin) change(unneeded error, f func(server) (changed bool, err error))
 	for _, s := range a.servers {
 		s.warnings = new([]string)
 		changed, err := f(s)
+		if s.nameServer && strings.Contains(errorText(err), readOnlyRemark) { // it copies its master's table
+			changed, err = false, nil
+		}
 		changes = append(changes, Change{Server: s.name, Changed: changed && err == nil, Error: errorText(err), Warnings: *s.warnings})
 		failures = append(failures, s.failed(err))
 	}

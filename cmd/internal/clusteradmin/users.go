@@ -25,6 +25,10 @@ type UserSettings struct {
 	Password        string
 	KeepOldPassword bool
 	Super, Enabled  protocol.Opt[bool]
+
+	// These are for CreateUser only.
+	Grants   []Grant
+	MayExist bool // an existing user is no error, and gets the Grants too
 }
 
 func (u UserSettings) info(name string) protocol.UserInfo {
@@ -95,11 +99,27 @@ func (a *Admin) CheckUser(ctx context.Context, name string) error {
 
 // CreateUser creates a user on the servers that lack it.
 func (a *Admin) CreateUser(ctx context.Context, name string, settings UserSettings) ([]Change, error) {
-	return a.change(fmt.Errorf("user %q already exists", name), func(s server) (bool, error) {
-		if exists, err := s.hasUser(ctx, name); exists || err != nil {
+	unneeded := fmt.Errorf("user %q already exists", name)
+	if settings.MayExist {
+		unneeded = nil
+	}
+	return a.change(unneeded, func(s server) (bool, error) {
+		exists, err := s.hasUser(ctx, name)
+		if !exists && err == nil {
+			err = put(ctx, s, protocol.AuthCreateUser, &protocol.UserRequest{Username: name}, settings.info(name))
+		}
+		if err != nil || exists && !settings.MayExist {
 			return false, err
 		}
-		return true, put(ctx, s, protocol.AuthCreateUser, &protocol.UserRequest{Username: name}, settings.info(name))
+		changed := !exists
+		for _, g := range settings.Grants {
+			granted, err := s.grant(ctx, g)
+			if err != nil {
+				return false, err
+			}
+			changed = changed || granted
+		}
+		return changed, nil
 	})
 }
 

@@ -73,7 +73,7 @@ func (n *Node) holdBroker(b serving.Broker) func(context.Context) error {
 
 func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 	b := &c.Broker
-	tlsConfig, err := n.certs.serverConfig(b.TLS)
+	tlsConfig, err := n.coreTLS(b.TLS)
 	if err != nil {
 		return broker.Options{}, err
 	}

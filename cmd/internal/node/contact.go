@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -24,6 +25,12 @@ type Contact struct {
 	Admin       signature.Credentials `json:"admin"`        // zero without access.admin
 	AdminError  string                `json:"admin_error"`  // why the password cannot be read
 	TLS         ClusterTLS            `json:"tls"`
+
+	Authority  string `json:"authority"`   // absolute path of gateway.authority, if the listeners' certificates come from it
+	Public     string `json:"public"`      // the node's name server, as other hosts reach it
+	PublicGRPC string `json:"public_grpc"` // likewise
+	// ClientTLS replaces TLS in a contact that comes from a credentials file.
+	ClientTLS *tls.Config `json:"-"`
 }
 
 // ContactAt returns the addresses of a node with these listeners.
@@ -57,6 +64,10 @@ func (n *Node) contact(*http.Request) (_ any, err error) {
 func newContact(c *configs.Config, listeners map[ListenerName]string) Contact {
 	contact := ContactAt(listeners)
 	contact.TLS = newClusterTLS(c, listeners).withAbsolutePaths()
+	contact.Public, contact.PublicGRPC = publicAddress(c, listeners[Namesrv]), publicAddress(c, listeners[BrokerGRPC])
+	if c.Gateway.Authority != "" && c.Namesrv.TLS.Cert+c.Broker.TLS.Cert == "" {
+		contact.Authority, _ = filepath.Abs(c.Gateway.Authority) // without a working directory, the file cannot be read either
+	}
 	// Deleting a topic or changing a user concerns all name servers, and one of several may be down.
 	if c.Has(configs.RoleBroker) && (contact.NameServers == nil || !contact.Sidecar && len(c.Broker.Namesrv) > 1) {
 		contact.NameServers = c.Broker.Namesrv

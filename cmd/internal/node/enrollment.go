@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -121,22 +122,37 @@ func LoadAuthority(file string) (*enroll.Authority, error) {
 	return authority, nil
 }
 
-// An authorityFile keeps a gateway's authority the same as its file, and reports when it cannot.
+// An authorityFile keeps a gateway's authority and the certificate for applications the same as its file, and reports when it cannot.
 type authorityFile struct {
-	path    string
-	server  *gateway.Server
-	log     *slog.Logger
-	failure atomic.Pointer[error]
+	path        string
+	hosts       []string // of certificate
+	certificate atomic.Pointer[tls.Certificate]
+	server      *gateway.Server // nil if the node has no gateway
+	log         *slog.Logger
+	failure     atomic.Pointer[error]
 }
 
 func (f *authorityFile) watch(ctx context.Context) error {
 	return configs.WatchFiles(ctx, func() []string { return []string{f.path} }, nil, f.reload)
 }
 
-func (f *authorityFile) reload() {
+// load reads the file, and replaces the certificate.
+func (f *authorityFile) load() (*enroll.Authority, error) {
 	authority, err := LoadAuthority(f.path)
-	var changed bool
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := authority.ListenerCertificate(f.hosts)
 	if err == nil {
+		f.certificate.Store(certificate)
+	}
+	return authority, err
+}
+
+func (f *authorityFile) reload() {
+	authority, err := f.load()
+	var changed bool
+	if err == nil && f.server != nil {
 		changed, err = f.server.SetAuthority(authority)
 	}
 	if f.failure.Store(&err); changed {

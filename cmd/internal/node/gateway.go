@@ -1,7 +1,6 @@
 package node
 
 import (
-	"net"
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
@@ -38,18 +37,15 @@ func (n *Node) openGateway(c *configs.Config) error {
 		if o.Authority, err = LoadAuthority(c.Gateway.Authority); err != nil {
 			return err
 		}
-		for _, address := range c.Gateway.Addresses() {
-			host, _, _ := net.SplitHostPort(address)
-			o.Hosts = append(o.Hosts, host)
-		}
+		o.Hosts = hostsOf(c.Gateway.Addresses())
 	}
 	server, err := gateway.NewServer(o)
 	if err != nil {
 		return err
 	}
 	if o.Authority != nil {
-		n.authority = &authorityFile{path: c.Gateway.Authority, server: server, log: o.Logger}
-		n.monitor.Health.Add(health.Process, n.authority, server)
+		n.monitor.Health.Add(health.Process, server)
+		n.authority.server = server
 	}
 	n.supervisor.addDependency(string(Gateway), server.Run)
 	n.monitor.Sources.Gateway = server.Stats

@@ -31,7 +31,7 @@ func (n *Node) openGRPC(c *configs.Config, inputs *sockets.Set) error {
 		o.Engine, o.Sidecar, o.MaxMessage = sidecarEngine{n}, true, int(c.Sidecar.MaxMessage)
 	}
 	var err error
-	if o.TLS, err = n.certs.serverConfig(security); err != nil {
+	if o.TLS, err = n.coreTLS(security); err != nil {
 		return err
 	}
 	o.TLSOnly, o.Logger = security.RejectsPlainText(), n.log.With("listener", name)

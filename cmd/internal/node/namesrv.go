@@ -11,7 +11,7 @@ import (
 )
 
 func (n *Node) openNamesrv(c *configs.Config) error {
-	tlsConfig, err := n.certs.serverConfig(c.Namesrv.TLS)
+	tlsConfig, err := n.coreTLS(c.Namesrv.TLS)
 	if err != nil {
 		return err
 	}

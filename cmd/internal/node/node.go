@@ -179,6 +179,9 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 	if err := n.openAuth(c); err != nil {
 		return err
 	}
+	if err := n.openAuthority(c); err != nil {
+		return err
+	}
 	n.openConsole(c)
 	if c.Has(configs.RoleNamesrv) {
 		if err := n.openNamesrv(c); err != nil {
