@@ -128,7 +128,7 @@ func (c *Conn) handleAndShrink() (err error) {
 	done, late := make(chan error, 1), time.NewTimer(burstTurn)
 	go func() {
 		err := c.handleReceived()
-		if err == nil && len(c.in.buf) < readStart && c.in.filled && c.in.r < c.in.w { // the rest is probably there
+		if err == nil && len(c.in.buf) < readStart && c.in.filled && c.in.r < c.in.w && !c.login.Pending() { // the rest is probably there
 			if err = c.fill(); err == nil {
 				err = c.handleReceived()
 			}

@@ -52,15 +52,15 @@ func tokenOf(t *testing.T, core string, flags ...string) string {
 func TestInitOverwritesNothingAndChecksItsInput(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), `a "b": ${c} #d`)
 	file := filepath.Join(dir, "core.yaml")
-	call(t, nil, "init", "--address", "core.example.com:9443", "-c", file).want(t, exitOK, "edge token")
+	call(t, nil, "init", "--address", "core.example.com:9443", "--applications", "localhost", "-c", file).want(t, exitOK, "edge token")
 	call(t, nil, "config", "check", file).want(t, exitOK)
 	for path := range filesIn(t, dir) {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", path, info.Mode(), err)
 		}
 	}
-	failsWithoutChange(t, dir, exitFailure, "exists already", "init", "--address", "other:1", "-c", file)
-	failsWithoutChange(t, dir, exitFailure, "authority.pem exists already", "init", "--address", "other:1", "-c", file+"2")
+	failsWithoutChange(t, dir, exitFailure, "exists already", "init", "--address", "other:1", "--applications", "localhost", "-c", file)
+	failsWithoutChange(t, dir, exitFailure, "authority.pem exists already", "init", "--address", "other:1", "--applications", "localhost", "-c", file+"2")
 
 	empty := t.TempDir()
 	for _, flags := range [][]string{
@@ -133,7 +133,7 @@ func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
 
 func TestTokenAloneConfiguresAnUpstream(t *testing.T) {
 	core := filepath.Join(t.TempDir(), "core.yaml")
-	call(t, nil, "init", "--address", "a.example.com:9443,[2001:db8::1]:443", "-c", core).want(t, exitOK)
+	call(t, nil, "init", "--address", "a.example.com:9443,[2001:db8::1]:443", "--applications", "localhost", "-c", core).want(t, exitOK)
 	token := tokenOf(t, core, "--id", "a")
 	environ := []string{"SLUICE_SIDECAR_UPSTREAMS_CORE_TOKEN=" + token}
 	for _, file := range []string{"", "../../deploy/image/sluice.yaml"} {

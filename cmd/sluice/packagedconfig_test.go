@@ -49,7 +49,7 @@ func TestJoinChangesOnlyThePackagesExampleAddress(t *testing.T) {
 
 func TestInitReplacesOnlyAnUntouchedPackagedFile(t *testing.T) {
 	dir := t.TempDir()
-	args := []string{"init", "--address", "core:9443", "-c", filepath.Join(dir, "sluice.yaml")}
+	args := []string{"init", "--address", "127.0.0.1:9443", "-c", filepath.Join(dir, "sluice.yaml")}
 	fixture.WriteFile(t, args[4], packagedText(t)+"# an edit\n")
 	failsWithoutChange(t, dir, exitFailure, "exists already", args...)
 	fixture.WriteFile(t, args[4], packagedText(t))

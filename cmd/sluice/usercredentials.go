@@ -63,7 +63,8 @@ func createWithCredentials(ctx context.Context, scope *clusterScope, a *clustera
 	if contact.PublicGRPC != "" {
 		usage += fmt.Sprintf("\nApache gRPC:  endpoint %s with TLS, and GRPC_DEFAULT_SSL_ROOTS_FILE_PATH=%s", contact.PublicGRPC, filepath.Base(file))
 	}
-	return printLine(scope.cmd.OutOrStdout(), "%s", usage)
+	_, err = fmt.Fprintln(scope.cmd.OutOrStdout(), usage)
+	return err
 }
 
 // choosePassword returns the given password, or else that in the user's existing file, or else a new one.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/url"
 	"os"
 	"reflect"
 	"strings"
@@ -199,7 +200,7 @@ func TestATunnelExposesItsSocketAndBuffersNoWrite(t *testing.T) {
 		edge, raw := s.edge(gatewayURL), new(struct{ syscall.RawConn })
 		socket, err := edge.Network.Dial(t.Context(), edge.gateways[0].Address)
 		must(t, err)
-		ws, err := edge.gateways[0].upgrade(socket, brokerAddr)
+		ws, err := edge.gateways[0].upgrade(socket, url.Values{targetParameter: {brokerAddr}})
 		must(t, err)
 		conn := newEdgeConn(ws, socketConn{socket, raw})
 		defer func() { must(t, conn.Close()) }()

@@ -74,7 +74,7 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 func createSecrets(k *kubelet, gatewayPort uint16) {
 	t, program, dir := k.t, repository+"/bin/sluice-linux-"+runtime.GOARCH, k.t.TempDir()
 	config := filepath.Join(dir, "sluice.yaml")
-	run(t, program, "init", "--address", fmt.Sprintf("%s:%d", gatewayService, gatewayPort), "-c", config)
+	run(t, program, "init", "--address", fmt.Sprintf("%s:%d", gatewayService, gatewayPort), "--applications", "localhost", "-c", config)
 	k.secrets["sluice-core"] = map[string]string{"peer.key": strings.Repeat("5a", 32)}
 	for _, name := range []string{"authority.pem", "admin.secret"} {
 		k.secrets["sluice-core"][name] = string(readFile(t, filepath.Join(dir, name)))

@@ -20,7 +20,7 @@ type options struct {
 	count, batch, expect, timeout                   int
 	first, delayLevel, delayMillis                  int
 	fail, level, retries                            int
-	orderly, stay, renew                            bool
+	orderly, stay, renew, tls                       bool
 }
 
 var errTime = errors.New("time is up")
@@ -51,7 +51,7 @@ func main() {
 	flags.IntVar(&o.fail, "fail", 0, "")
 	flags.IntVar(&o.level, "level", 0, "")
 	flags.IntVar(&o.retries, "retries", -1, "")
-	for name, to := range map[string]*bool{"stay": &o.stay, "orderly": &o.orderly, "renew": &o.renew} { // "--stay true", as for Java
+	for name, to := range map[string]*bool{"stay": &o.stay, "orderly": &o.orderly, "renew": &o.renew, "tls": &o.tls} { // "--stay true", as for Java
 		flags.Func(name, "", func(text string) (err error) { *to, err = strconv.ParseBool(text); return err })
 	}
 	_ = flags.Parse(os.Args[2:])

@@ -16,7 +16,7 @@ import (
 
 func (o options) producer() []producer.Option {
 	return []producer.Option{producer.WithNameServer([]string{o.namesrv}), producer.WithGroupName(o.group),
-		producer.WithInstanceName(o.instance), producer.WithRetry(2), producer.WithCredentials(o.keys)}
+		producer.WithInstanceName(o.instance), producer.WithRetry(2), producer.WithCredentials(o.keys), producer.WithTls(o.tls)}
 }
 
 // withProducer runs a command with a producer that has started.

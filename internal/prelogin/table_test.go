@@ -1,0 +1,125 @@
+package prelogin
+
+import (
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A socket has endless input, and discards its output.
+type socket struct {
+	net.Conn
+	from   string
+	closed atomic.Bool
+}
+
+func (s *socket) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(s.from), 1))
+}
+func (*socket) LocalAddr() net.Addr         { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 443} }
+func (*socket) Read(p []byte) (int, error)  { return len(p), nil }
+func (*socket) Write(p []byte) (int, error) { return len(p), nil }
+func (s *socket) Close() error              { s.closed.Store(true); return nil }
+
+const nat = "2001:db8::1"
+
+func newTable(slots int64) *Table { return New(slots*budgetPerSlot, func() bool { return true }) }
+
+// logIn reports whether a client gets through two round trips.
+func logIn(t *testing.T, table *Table, from string, roundTrip time.Duration) bool {
+	s := &socket{from: from}
+	e := table.Enter(s)
+	defer e.Leave()
+	conn := e.AwaitSlot(t.Context(), s)
+	for range 2 {
+		_, _ = conn.Write(nil)
+		time.Sleep(roundTrip)
+	}
+	return !s.closed.Load()
+}
+
+func TestAFleetBehindOneAddressGetsInOverSlowLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table, began := newTable(256), time.Now()
+		var edges sync.WaitGroup
+		for range 5000 {
+			edges.Go(func() {
+				for !logIn(t, table, nat, time.Second) {
+					time.Sleep(5 * time.Second)
+				}
+			})
+		}
+		edges.Wait()
+		ideal := 5000 * 2 * time.Second / time.Duration(table.slots)
+		if took := time.Since(began); took > 2*ideal || len(table.sources) > 0 {
+			t.Errorf("took %v, ideally %v; %d sources are left", took, ideal, len(table.sources))
+		}
+	})
+}
+
+func TestAnEndlessFloodYieldsToOtherAddressesAndStages(t *testing.T) {
+	for name, c := range map[string]struct {
+		from           string
+		strangerWrites int
+	}{"another address": {"192.0.2.1", 1}, "another stage": {"2001:db8::2", 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			table := newTable(16)
+			var flood sync.WaitGroup
+			defer flood.Wait()
+			flood.Go(func() {
+				for range 2000 {
+					s := &socket{from: nat}
+					e := table.Enter(s)
+					go func() {
+						conn := e.AwaitSlot(t.Context(), s)
+						for range c.strangerWrites {
+							_, _ = conn.Write(nil)
+						}
+					}()
+					time.Sleep(10 * time.Millisecond)
+				}
+			})
+			time.Sleep(5005 * time.Millisecond)
+			if !logIn(t, table, c.from, 2*grace) {
+				t.Errorf("%s: the slow client was evicted", name)
+			}
+		})
+	}
+}
+
+func TestOnlyAFewConnectionsSendMuchBeforeTheirLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newTable(32)
+		var entries []*Entry
+		var read atomic.Int64
+		for range bulkSlots + 2 {
+			s := &socket{from: nat}
+			e := table.Enter(s)
+			entries = append(entries, e)
+			go func() {
+				_, _ = e.AwaitSlot(t.Context(), s).Read(make([]byte, bulkBytes))
+				read.Add(1)
+			}()
+			synctest.Wait()
+		}
+		for i, step := range []func(){func() {}, entries[bulkSlots].Leave, func() { time.Sleep(bulkGrace) }} {
+			step()
+			synctest.Wait()
+			if evicted := entries[0].conn.(*socket).closed.Load(); read.Load() != int64(bulkSlots+i) || evicted != (i == 2) {
+				t.Errorf("step %d: %d have read; the oldest is evicted: %t", i, read.Load(), evicted)
+			}
+		}
+	})
+}
+
+func TestNothingIsLimitedWithoutAuthentication(t *testing.T) {
+	for _, table := range []*Table{nil, New(0, func() bool { return false })} {
+		if table.Enter(&socket{from: nat}).Pending() || !logIn(t, table, nat, 0) {
+			t.Error("a connection needs a login")
+		}
+	}
+}
