@@ -39,7 +39,7 @@ func (a *announcements) announce(_ context.Context, c *remoting.Conn, req *proto
 	}
 	a.recordLineage(c, req)
 	token := string(req.Body)
-	previous := a.swap(string(edge), announcement{token, weak.Make(c)})
+	previous := a.swap(hostID(c, string(edge)), announcement{token, weak.Make(c)})
 	if other := previous.conn.Value(); other != nil && other != c {
 		_ = other.OneWay(protocol.NewRequest(protocol.AnnounceEdge, nil, []byte(token))) // or it learns from its next response
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -20,6 +21,15 @@ func edgePeer(c *remoting.Conn, req *protocol.Command) fleet.Peer {
 	const maxUserBytes = 255 // no verified name is longer
 	user, _ := req.Fields.Get(signature.AccessKey)
 	return fleet.Peer{Addr: c.RemoteAddr().Addr(), User: strings.ToValidUTF8(string(user[:min(len(user), maxUserBytes)]), "?")}
+}
+
+// hostID returns the id under which the sender of a request is listed and looks for its clones. A rescued disk has
+// its own, so that it does not pass for its replacement.
+func hostID(c *remoting.Conn, claimed string) string {
+	if id := access.EdgeOf(c); id != nil {
+		return id.Edge
+	}
+	return claimed
 }
 
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
@@ -42,6 +52,7 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
+	report.Edge = hostID(c, report.Edge)
 	// NoPermission would make the edge try its other topics.
 	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)

@@ -20,7 +20,7 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	}
 	c.AllowIdle(protocol.KeepAliveTimeout)
 	if p.lander != nil {
-		p.lander.edges.KeepAlive(string(edge), edgePeer(c, req))
+		p.lander.edges.KeepAlive(hostID(c, string(edge)), edgePeer(c, req))
 	}
 	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")

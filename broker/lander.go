@@ -51,7 +51,7 @@ func cursorOf(c *remoting.Conn, req *protocol.Command, h *protocol.OpenLandingRe
 		return landing.ID{}, protocol.Errorf(protocol.InvalidParameter, "user and source have more than %d bytes", maxSource)
 	}
 	if id := access.EdgeOf(c); id != nil {
-		return landing.EnrolledID(id.Edge, h.Source), nil
+		return landing.EnrolledID(id.Origin(), h.Source), nil
 	}
 	return landing.IDOf(user, h.Edge, h.Source), nil
 }
@@ -61,7 +61,7 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	if err != nil {
 		return nil, err
 	}
-	l.edges.Touch(h.Edge, edgePeer(c, req))
+	l.edges.Touch(hostID(c, h.Edge), edgePeer(c, req))
 	var claim protocol.OpenLandingResponse
 	if former, given := req.Fields.Get(protocol.FieldFormerCursor); given && string(former) != id.String() {
 		if !id.MayRead(former) { // not logged: an edge that has joined again under a new id asks for it
@@ -112,7 +112,7 @@ func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
 	u := unloading{lander: s.lander, conn: s.conn, req: req}
 	err := u.run()
 	if u.last.Cursor != (landing.ID{}) { // the header is valid
-		s.contacts.Touch(u.header.Edge, began, func() fleet.Peer { return edgePeer(s.conn, req) })
+		s.contacts.Touch(hostID(s.conn, u.header.Edge), began, func() fleet.Peer { return edgePeer(s.conn, req) })
 	}
 	landed, end := u.landed, u.end
 	if end > 0 && s.waiting.Load() < maxLandWaits {

@@ -243,7 +243,7 @@ func TestEveryNamedRequestIsCovered(t *testing.T) {
 		protocol.ViewMessageByID, protocol.GetBrokerConsumeStats, protocol.GetAllConsumerOffset, protocol.GetAllProducerInfo, protocol.UpdateBrokerConfig,
 		protocol.GetAllMessageRequestMode, protocol.PopRollback, protocol.CleanExpiredConsumeQueue, protocol.DeleteExpiredCommitLog, protocol.CleanUnusedTopic,
 		protocol.ReportEdge, protocol.ListEdges, protocol.ForgetEdge, protocol.AnnounceEdge, // see edges_test.go
-		protocol.ExchangeEnrollments,
+		protocol.ExchangeEnrollments, protocol.AdmitEdge,
 		protocol.EnrollEdge, protocol.RevokeEdge, protocol.ListOutdatedEdges, // names stand in one file
 	}
 	covered := map[protocol.RequestCode]bool{}

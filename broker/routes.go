@@ -161,6 +161,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())
+		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
 	}
 	refuse(table)
 	p.positions.mapLogical(table)

@@ -167,6 +167,7 @@ const (
 	DeclareClient                        RequestCode = 7307
 	AnnounceEdge                         RequestCode = 7308
 	EnrollEdge                           RequestCode = 7309
+	AdmitEdge                            RequestCode = 7314
 	RevokeEdge                           RequestCode = 7310
 	ListOutdatedEdges                    RequestCode = 7311
 	ExchangeEnrollments                  RequestCode = 7315
@@ -336,6 +337,7 @@ var requestNames = map[RequestCode]string{
 	DeclareClient:                        "SLUICE_DECLARE_CLIENT",
 	AnnounceEdge:                         "SLUICE_ANNOUNCE_EDGE",
 	EnrollEdge:                           "SLUICE_ENROLL_EDGE",
+	AdmitEdge:                            "SLUICE_ADMIT_EDGE",
 	RevokeEdge:                           "SLUICE_REVOKE_EDGE",
 	ListOutdatedEdges:                    "SLUICE_LIST_OUTDATED_EDGES",
 	ExchangeEnrollments:                  "SLUICE_EXCHANGE_ENROLLMENTS",

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -17,6 +18,9 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	s.checkpoints, err = checkpoints.Open(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, checkpoints.Path), o.Logger), s.streams)
 	if err != nil {
 		return err
+	}
+	for name := range o.Upstreams {
+		s.checkpoints.FormerEdges = (*forward.Ledger)(s.edge.Ledger(name)).Edges()[1:] // the same for all
 	}
 	s.downlinks, err = downlink.New(downlink.Options{
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,

@@ -31,6 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -81,7 +82,7 @@ type Control struct {
 	edgeConns   edgeConns
 	rosters     rosterCache
 	deniedEdges deniedEdges
-	clones      refusedClones
+	edgeList    atomic.Pointer[fleet.Table] // nil until a broker serves
 
 	configuring sync.RWMutex // held shared by requests that change the table
 	replacing   sync.Mutex   // held while now and signer change

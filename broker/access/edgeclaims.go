@@ -41,7 +41,7 @@ func (c *Control) MayActAs(conn *remoting.Conn, edge string) bool {
 		return true
 	}
 	if id := EdgeOf(conn); id != nil {
-		return id.Edge == edge
+		return id.Origin() == edge
 	}
 	u := signerOf(conn)
 	return u != nil && u.super || !c.Authenticates()

@@ -50,7 +50,7 @@ func (g *guard) authorizeEdge(r edgeRole, req *protocol.Command) *protocol.Error
 	if !sidecarRequests[g.code] {
 		return protocol.Errorf(protocol.NoPermission, "edge %s may not send %s, which no sidecar needs", r.Edge, g.code)
 	}
-	if claimed, ok := claimedEdge(req); ok && string(claimed) != r.Edge {
+	if claimed, ok := claimedEdge(req); ok && string(claimed) != r.Origin() {
 		return protocol.Errorf(protocol.NoPermission, "the certificate is that of edge %s, but the request is for edge %.64q", r.Edge, claimed)
 	}
 	switch g.code {

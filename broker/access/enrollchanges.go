@@ -59,7 +59,9 @@ func mayJoin(now *edgeView, req *enroll.Request) error {
 	case used >= req.Uses:
 		return enroll.JoinDenied.Refusef("the token is used up (uses: %d)", req.Uses)
 	case len(hosts) > 0 && !req.Named:
-		return enroll.JoinDenied.Refusef("the edge id %s is taken; choose another, or replace that edge with 'sluice edge token --id %[1]s'", id.Edge)
+		return enroll.JoinDenied.Refusef("the edge id %s is taken", id.Edge)
+	case now.Get(id.Edge).hasReplaced(req.Former, id.Token):
+		return enroll.JoinDenied.Refusef("another host has replaced this one as edge %s, and a join would evict it", id.Edge)
 	case slices.ContainsFunc(hosts, func(e enrollment) bool { return e.Token == id.Token && e.Revoked }):
 		return enroll.JoinDenied.Refusef("edge %s has been revoked since the token was made", id.Edge)
 	}

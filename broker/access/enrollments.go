@@ -39,6 +39,8 @@ type edgeRow struct {
 	Gone bool `json:"gone,omitempty"`
 
 	Hosts []enrollment `json:"hosts"`
+
+	Admitted *enroll.Identity `json:"admitted,omitempty"` // only in the row of an admittedKey
 }
 
 // revokedToken returns the name of the empty row that stands for a revoked token. No edge id has a colon.

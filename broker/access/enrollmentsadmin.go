@@ -41,12 +41,14 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	}
 	switch {
 	case enroll.ReasonOf(err) != "":
-		c.clones.note(id.Edge, err)
 		return nil, refuse("%v", err)
 	case err != nil:
 		return nil, err
 	case req.Uses > 0 && !req.Check:
 		c.o.Logger.Info("edge joined", "edge", id.Edge)
+		if list := c.edgeList.Load(); list != nil {
+			list.Accept(id.Key, id.Edge)
+		}
 	}
 	return handler.Success(), nil
 }

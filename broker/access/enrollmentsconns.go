@@ -31,7 +31,6 @@ func (c *Control) connectEdge(conn *remoting.Conn, id *enroll.Identity) error {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if verdict := c.edges.Load().View().Get(id.Edge).verify(id); !counts(verdict) {
-		c.clones.note(id.Edge, verdict)
 		return verdict
 	}
 	for other, its := range all.byEdge[id.Edge] {

@@ -36,9 +36,7 @@ func (c *Control) claim(ctx context.Context, req *enroll.Request) enroll.Run {
 	rivals := c.edgeConns.matching(id.Edge, func(other *enroll.Identity) bool { return areRivals(id, other) })
 	switch req.Claim {
 	case enroll.Probe:
-		if c.edgeConns.probe(ctx, id.Edge, rivals, req.Waiting) {
-			c.clones.note(id.Edge, enroll.InUse(id.Edge))
-		}
+		c.edgeConns.probe(ctx, id.Edge, rivals, req.Waiting)
 	case enroll.Evict:
 		c.edgeConns.drop(id.Edge, rivals...)
 	}

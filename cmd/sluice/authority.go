@@ -26,7 +26,8 @@ func newAuthorityRotate(s streams) *cobra.Command {
 		Use:   "rotate",
 		Short: "Begin to use a new authority",
 		Long: `Replace the key in the file of gateway.authority. Edges move to the new authority when they next connect, also after
-months, until you retire the former one. Tokens that were made before stop working.
+months, until you retire the former one. Tokens that were made before stop working, and the core cannot list or admit
+the hosts that have yet to join with them.
 The credentials files of applications work until you retire it; update them with "sluice user create --out".`,
 		Example: "  sluice authority rotate -c core.yaml",
 		Args:    cobra.NoArgs,
@@ -40,7 +41,8 @@ The credentials files of applications work until you retire it; update them with
 		if err != nil {
 			return err
 		}
-		return saveAuthority(cmd, *asJSON, c, authority, "rotated. "+copyAuthority+" Update applications' credentials files with 'sluice user create --out'. Then run 'sluice authority retire'.")
+		return saveAuthority(cmd, *asJSON, c, authority, "rotated. "+copyAuthority+" Update applications' credentials files with 'sluice user create --out'. Then run 'sluice authority retire'. "+
+			"Hosts that have not joined yet need new tokens: the core can neither list nor admit them with earlier ones.")
 	}
 	return cmd
 }

@@ -23,7 +23,7 @@ var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, 
 
 func newEdge(s streams) *cobra.Command {
 	cmd := group("edge", "Add, list and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
-	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeRevoke(s))
+	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeRevoke(s))
 	return cmd
 }
 
@@ -54,12 +54,13 @@ func newEdgeList(s streams) *cobra.Command {
 
 An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
 unreported when it is in contact without a recent report. The figures are those of its last report.
+Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
 If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Example: "  sluice edge list\n  sluice edge list --state quiet\n  sluice edge list 'plant7-*' --json",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
-	state := cmd.Flags().String("state", "", "list only edges in this state: `online|unreported|quiet`")
+	state := cmd.Flags().String("state", "", "list only edges in this state: `online|unreported|quiet|refused`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
 		if err != nil {
@@ -95,13 +96,16 @@ func matchingID(pattern string) func(fleet.Edge) bool {
 // edgeFilter returns a function that reports whether an edge is left out.
 func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error) {
 	if state != "" && !slices.Contains(fleet.States(), state) {
-		return nil, usagef("--state: %q is not online, unreported or quiet", state)
+		return nil, usagef("--state: %q is not online, unreported, quiet or refused", state)
 	}
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, usagef("invalid pattern %q: %v", pattern, err)
 	}
 	matches := matchingID(pattern)
-	return func(e fleet.Edge) bool { return !matches(e) || state != "" && e.State != state }, nil
+	return func(e fleet.Edge) bool {
+		inState := state == "" || e.State == state || state == fleet.Refused && len(e.RefusedHosts()) > 0
+		return !matches(e) || !inState
+	}, nil
 }
 
 func printEdges(w io.Writer, edges []fleet.Assessment) error {
@@ -112,7 +116,7 @@ func printEdges(w io.Writer, edges []fleet.Assessment) error {
 	fixes, explained, count := [][]any{{"PROBLEM", "WHAT TO DO"}}, map[string]bool{}, map[fleet.State]int{}
 	for _, e := range edges {
 		count[e.State]++
-		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", e.Address}, figureCells(e.Edge), []any{problemCell(e.Problems)}))
+		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{problemCell(e.Problems)}))
 		if e.NeedsAttention() && !explained[e.Problems[0].Code] {
 			explained[e.Problems[0].Code] = true
 			fixes = append(fixes, []any{e.Problems[0].Code, e.Problems[0].Fix})
@@ -120,7 +124,17 @@ func printEdges(w io.Writer, edges []fleet.Assessment) error {
 	}
 	return errors.Join(table(w, rows),
 		printLine(w, "%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet]),
-		furtherTable(w, fixes))
+		furtherTable(w, refusedRows(edges)), furtherTable(w, fixes))
+}
+
+func refusedRows(edges []fleet.Assessment) [][]any {
+	rows := [][]any{{"REFUSED", "FINGERPRINT", "ADDRESS", "LAST ATTEMPT", "REASON", "TO LET IT IN"}}
+	for _, e := range edges {
+		for _, h := range e.RefusedHosts() {
+			rows = append(rows, []any{e.ID, h.Fingerprint, h.Address, fleet.FormatAge(h.Age) + " ago", h.Reason, h.Command})
+		}
+	}
+	return rows
 }
 
 func figureCells(e fleet.Edge) []any {

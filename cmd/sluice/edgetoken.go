@@ -2,13 +2,18 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/protocol/signature"
 )
 
 func newEdgeToken(s streams) *cobra.Command {
@@ -18,7 +23,8 @@ func newEdgeToken(s streams) *cobra.Command {
 		Long: `Print a secret token for 'sluice join'. It has the core's addresses and its authority's fingerprint.
 Run this on a core host, with the core's configuration; the core need not be running.
 
-A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces an edge that has that id.`,
+A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces an edge that has that id;
+the command warns if that edge is connected.`,
 		Example: "  sluice edge token -c core.yaml --id plant-7\n  sluice edge token -c core.yaml --uses 500 --expires 720h --topics 'readings,logs-*'",
 		Args:    cobra.NoArgs,
 	}
@@ -51,12 +57,32 @@ A topic may end with *, and {edge} in it stands for the edge's id. A token with 
 		if err != nil {
 			return usageError{err}
 		}
+		if claims.Edge != "" && isConnected(cmd.Context(), node.ContactOf(c), claims.Edge) {
+			cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", claims.Edge)
+		}
 		return printOutcome(cmd, *asJSON, struct {
 			Token   string    `json:"token"`
 			Expires time.Time `json:"expires"`
 		}{token.Text(), time.Unix(claims.Expires, 0).UTC()}, "%s", token.Text())
 	}
 	return cmd
+}
+
+// isConnected reports whether an edge is live. It is false if the core does not say so at once.
+func isConnected(ctx context.Context, core node.Contact, edge string) bool {
+	c, err := client.New(client.Options{
+		NameServers: core.NameServers, Network: core.TLS.Network(nil), Signer: signature.NewSigner(core.Admin), Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		return false
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	running.Go(func() { _ = c.Run(ctx) })
+	standing, _ := askStanding(ctx, c, enroll.AdmissionRequest{Edge: edge})
+	return standing.Live
 }
 
 // loadAuthority returns a core's configuration and its authority.

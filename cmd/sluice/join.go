@@ -52,14 +52,14 @@ It keeps its configuration and its messages, and needs a restart.`,
 			return err
 		}
 		j := joining{to: to, token: token, id: *id, ownData: cmd.Flags().Changed("data")}
-		edge, next, err := j.run(cmd.Context(), s.environ)
+		next, err := j.run(cmd.Context(), s.environ)
 		if err != nil {
 			return err
 		}
 		if *asJSON {
-			return printJSON(cmd.OutOrStdout(), map[string]string{"edge": edge, "config": to.file})
+			return printJSON(cmd.OutOrStdout(), map[string]string{"edge": j.edge, "config": to.file})
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "joined as edge %s\n%s\n", edge, next)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "joined as edge %s\n%s\n", j.edge, next)
 		return err
 	}
 	return cmd
@@ -91,44 +91,47 @@ type joining struct {
 	id      string
 	ownData bool // --data was given
 	example bool // the file has the package's example address, which the core's replaces
+
+	edge string // the id that the core has given
 }
 
-// run returns the edge's id, and what the user does next.
-func (j *joining) run(ctx context.Context, environ []string) (edge, next string, err error) {
+// run returns what the user does next.
+func (j *joining) run(ctx context.Context, environ []string) (next string, err error) {
 	c, configured := &configs.Config{Data: j.to.data}, exists(j.to.file)
 	if configured {
 		if c, err = j.existingConfig(environ); err != nil {
-			return "", "", err
+			return "", err
 		}
 	}
 	member, err := j.openMember(c)
 	if err != nil {
-		return "", "", err
+		return "", err
 	}
-	edge, dir := member.Edge(), filepath.Join(c.Data, enroll.DirName)
+	j.edge = member.Edge()
+	dir := filepath.Join(c.Data, enroll.DirName)
 	if role, _, _ := c.Replicated(); role == configs.RoleSidecar && !j.example && member.Refusal() == nil && member.JoinedWith(j.token) {
-		return edge, "The pair has joined with this token already.", nil
+		return "The pair has joined with this token already.", nil
 	}
 	if onlyFileMissing := (!configured || j.example) && member.Refusal() == nil && member.JoinedWith(j.token); !member.Needs(j.token) && !onlyFileMissing {
-		return "", "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", edge, member.Files())
+		return "", fmt.Errorf("this host has joined as edge %s already, and nothing was changed; use a new token with --id %[1]s, or stop the sidecar and remove %s", j.edge, member.Files())
 	}
 	if j.example {
 		if err := j.join(ctx, member, dir); err != nil {
-			return "", "", err
+			return "", err
 		}
-		return edge, fmt.Sprintf("wrote the core's address to %s\nStart or restart the sidecar: %s", j.to.file, j.to.restart()), j.replaceExample()
+		return fmt.Sprintf("wrote the core's address to %s\nStart or restart the sidecar: %s", j.to.file, j.to.restart()), j.replaceExample()
 	}
 	if configured {
-		return edge, "Restart the sidecar.", j.join(ctx, member, dir)
+		return "Restart the sidecar.", j.join(ctx, member, dir)
 	}
 	// The file comes first, so that no token is used up for one that cannot be written.
 	if err := j.to.create(newFile{j.to.file, j.edgeConfig()}); err != nil {
-		return "", "", err
+		return "", err
 	}
 	if err := j.join(ctx, member, dir); err != nil {
-		return "", "", errors.Join(err, os.Remove(j.to.file))
+		return "", errors.Join(err, os.Remove(j.to.file))
 	}
-	return edge, fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
+	return fmt.Sprintf("wrote %s\nStart the sidecar: %s", j.to.file, j.to.start()), nil
 }
 
 func (j *joining) edgeConfig() []byte {
@@ -206,7 +209,12 @@ func (j *joining) openMember(c *configs.Config) (*enroll.Member, error) {
 func (j *joining) join(ctx context.Context, member *enroll.Member, dir string) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	return errors.Join(node.Join(ctx, member, j.token), adoptTree(dir))
+	err := node.Join(ctx, member, j.token)
+	if enroll.IsListed(err) {
+		err = fmt.Errorf("%w; this host keeps its key, so repeat this command after that", err)
+	}
+	j.edge = member.Edge()
+	return errors.Join(err, adoptTree(dir))
 }
 
 // adoptTree gives a directory and its files to the owner of its parent, who is the service's user.

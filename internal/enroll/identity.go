@@ -19,6 +19,8 @@ type Identity struct {
 	// Send and Receive are the topics of its messages and of its downlinks: names, or prefixes that end with *.
 	Send    []string `json:"send,omitempty"`
 	Receive []string `json:"receive,omitempty"`
+	// Rescues is the edge whose replaced disk this host has. It forwards under that id, and is Edge in all else.
+	Rescues string `json:"rescues,omitempty"`
 
 	// Enrollment identifies the join, by its first key. The hosts of a pair of f62e4ff each have their own.
 	Enrollment string `json:"enrollment"`

@@ -29,11 +29,20 @@ type Application struct {
 	// Key is set in a renewal that replaces the key of the client certificate.
 	Key ed25519.PublicKey `json:"key,omitempty"`
 	Run Run               `json:"run,omitempty"` // of the process that renews
+
+	// Former is set in a join by a host that has had this edge id: it is the Identity.Enrollment of that time.
+	Former string `json:"former,omitempty"`
+	// Appeal is the key under which the core lists an edge with its Refusal. Without a Refusal, the edge has got in.
+	Appeal    ed25519.PublicKey `json:"appeal,omitempty"`
+	Refusal   *Refusal          `json:"refusal,omitempty"`
+	CanAppeal bool              `json:"can_appeal,omitempty"` // false for an edge of f62e4ff
 }
 
 // A Grant is the response to an Application.
 type Grant struct {
 	Chain [][]byte `json:"chain"` // the edge's certificate, and then the authorities that it trusts from now on
+	// Admitted marks the certificate of an admission. Without it, the response to an appeal has no use.
+	Admitted bool `json:"admitted,omitempty"`
 }
 
 // Verify returns the identity in a client's certificates, and the time until they have to be renewed.
@@ -80,7 +89,7 @@ func (a *Authority) Issue(client []*x509.Certificate, app Application, now time.
 	}
 	req.Identity.Key, req.Identity.Authority = fingerprintOf(key), a.Fingerprint()
 	chain, err := a.sign(edgeTemplate(req.Identity, now.Add(lifetime)), key)
-	return req, &Grant{chain}, err
+	return req, &Grant{Chain: chain}, err
 }
 
 func (a *Authority) join(app Application, key ed25519.PublicKey, now time.Time) (*Request, error) {
@@ -98,7 +107,7 @@ func (a *Authority) join(app Application, key ed25519.PublicKey, now time.Time) 
 	case cmp.Or(t.Edge, app.Edge) != app.Edge:
 		return nil, JoinDenied.Refusef("the token is for edge %s, not %s", t.Edge, app.Edge)
 	}
-	return &Request{Uses: t.Uses, Named: t.Edge != "", Expired: t.expired(now), Identity: Identity{
+	return &Request{Uses: t.Uses, Named: t.Edge != "", Expired: t.expired(now), Former: app.Former, Identity: Identity{
 		Edge: app.Edge, Send: topicsOf(t.Send, app.Edge), Receive: topicsOf(t.Receive, app.Edge),
 		Enrollment: shortID(string(fingerprintOf(key))), Token: t.ID(), Joined: now.UnixMilli(),
 	}}, nil

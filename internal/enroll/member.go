@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -42,6 +43,8 @@ type MemberOptions struct {
 	DefaultEdge func(former string) string
 	FS          segment.FS   // nil: the operating system's
 	Logger      *slog.Logger // nil: discard
+	// Restart is notified when ErrNewIdentity applies. It may be nil.
+	Restart wake.Signal
 }
 
 // A Member is the edge's side: its key and certificate. It is safe for concurrent use, and is a health.Part.
@@ -51,7 +54,9 @@ type Member struct {
 	file *state.File
 
 	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
-	turn chan struct{}
+	turn     chan struct{}
+	appeals  appealState
+	obsolete bool // see ErrNewIdentity
 	// stored is the Token of the record in the file, as far as this process knows.
 	stored   string
 	revision int64 // the last record.Revision
@@ -65,7 +70,7 @@ type Member struct {
 }
 
 // OpenMember loads the edge's identity, without using the network. It begins a new one if there is none, or if the
-// core has refused it and there is another token.
+// core has refused it and there is a token for another id.
 func OpenMember(o MemberOptions) (*Member, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.FS == nil {
@@ -80,9 +85,9 @@ func OpenMember(o MemberOptions) (*Member, error) {
 		m.refusal = r.Refusal
 	}
 	switch {
-	case !r.joined() || m.refusal != nil && o.Token != nil && o.Token.ID() != r.Token:
+	case !r.joined() || m.refusal != nil && o.Token != nil && o.Token.ID() != r.Token && !r.hasHad(o.Token.Edge):
 		return m, m.begin()
-	case o.Edge != "" && o.Edge != r.Edge:
+	case o.Edge != "" && !r.hasHad(o.Edge):
 		return nil, fmt.Errorf("the edge id is %s, but this host has joined as %s; to join under another id, remove %s", o.Edge, r.Edge, m.Files())
 	case len(r.Addresses) == 0 && len(o.Addresses) > 0 && o.Addresses[0] != UnknownAddress:
 		r.Addresses = o.Addresses
@@ -110,6 +115,8 @@ func (m *Member) begin() error {
 	m.record, m.refusal = record{Edge: id, Addresses: old.Addresses}, nil
 	if id == old.Edge {
 		m.record.JoinKey = old.JoinKey
+	} else if old.joined() { // the join ends the entry of its appeals
+		m.appeals.spare = old.JoinKey
 	}
 	if m.o.Token == nil {
 		m.refusal = errNotJoined
@@ -143,7 +150,7 @@ func (m *Member) Problems() []health.Problem {
 	edge := m.record.Edge
 	switch refusal, refused := errors.AsType[*Refusal](m.refusal); {
 	case refused:
-		return health.List{JoinNeeded.Problemf(edge, "the edge has to join again: %s", refusal.Detail)}
+		return health.List{m.record.refusalProblem(refusal)}
 	case !m.record.joined():
 		return health.List{joinPending.Problemf(edge, "edge %s has not joined its core yet", edge)}
 	case m.unused != nil:

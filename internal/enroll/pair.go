@@ -38,6 +38,9 @@ func (m *Member) load() error {
 		m.borrowed = !m.record.supersedes(&second)
 	}
 	if m.borrowed {
+		if second.JoinKey == nil && m.o.Master && m.record.joined() { // to end the entry of its appeals
+			second.JoinKey = m.record.JoinKey
+		}
 		m.record = second
 	}
 	m.revision = m.record.Revision

@@ -13,6 +13,8 @@ type record struct {
 	Token string `json:"token,omitempty"` // the ID of the one that it has joined with
 
 	Addresses []string `json:"addresses,omitempty"` // host:port of the core's gateways
+	// FormerEdges are the ids that admissions have replaced. The configuration may still name them.
+	FormerEdges []string `json:"former_edges,omitempty"`
 
 	// Revision counts the saves since the identity first was a pair's.
 	Revision int64 `json:"revision,omitempty"`
@@ -21,7 +23,7 @@ type record struct {
 	Chain [][]byte           `json:"chain,omitempty"`
 	Key   ed25519.PrivateKey `json:"key,omitempty"`
 
-	// These keys have been offered to the core, which may have accepted them: in a join, and to replace Key.
+	// These keys have been offered to the core, which may have accepted them: in a join or an appeal, and to replace Key.
 	JoinKey ed25519.PrivateKey `json:"join_key,omitempty"`
 	NextKey ed25519.PrivateKey `json:"next_key,omitempty"`
 

@@ -11,6 +11,8 @@ import (
 	"fmt"
 )
 
+var errOtherKey = errors.New("the gateway has not sent a certificate for the edge's key")
+
 // A Credential is one certificate of an edge. It never changes.
 type Credential struct {
 	TLS *tls.Config // without a session cache
@@ -41,6 +43,9 @@ func (m *Member) Credential(ctx context.Context, core Core, token *Token, stale 
 	if err != nil {
 		m.note(err)
 		return nil, err
+	}
+	if m.obsolete {
+		return nil, ErrNewIdentity
 	}
 	m.replaceKey(ctx, core)
 	r := m.saved()
@@ -140,7 +145,7 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 		return nil
 	}
 	if r.JoinKey == nil {
-		r.JoinKey = newKey()
+		r.JoinKey = m.appeals.joinKey()
 		if err := m.save(r); err != nil {
 			return err
 		}
@@ -150,12 +155,15 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 	if err != nil {
 		return err
 	}
-	grant, err := core(ctx, clientConfig([][]byte{selfSigned}, key, []Fingerprint{token.Authority}), Application{Token: token.Text(), Edge: r.Edge})
+	app := Application{Token: token.Text(), Edge: r.Edge}
+	if former, err := identityIn(r.Chain); err == nil {
+		app.Former = former.Enrollment
+	}
+	grant, err := core(ctx, clientConfig([][]byte{selfSigned}, key, []Fingerprint{token.Authority}), app)
 	if err != nil {
 		return err
 	}
-	m.o.Logger.Info("joined", "edge", r.Edge)
-	return m.accept(record{Edge: r.Edge, Token: token.ID(), Key: key, Addresses: token.Addresses}, grant)
+	return m.acceptEnrollment(record{Edge: r.Edge, Token: token.ID(), Key: key, Addresses: token.Addresses}, grant)
 }
 
 // renew gets a certificate for key, or for the current key if that is nil.
@@ -176,14 +184,10 @@ func (m *Member) renew(ctx context.Context, core Core, key ed25519.PrivateKey) e
 func (m *Member) accept(r record, grant *Grant) error {
 	chain, err := parseChain(grant.Chain)
 	if err != nil || len(chain) < 2 || !publicOf(r.Key).Equal(chain[0].PublicKey) {
-		return errors.New("the gateway has not sent a certificate for the edge's key")
+		return errOtherKey
 	}
 	r.Chain, r.Refusal = grant.Chain, nil
-	joins := r.Token != m.saved().Token
 	m.keep(r)
-	if joins { // the file's backup must have the certificate too, because the token may be gone when it is needed
-		m.keep(r)
-	}
 	m.note(nil)
 	return nil
 }

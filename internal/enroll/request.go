@@ -10,6 +10,8 @@ type Request struct {
 	Named   bool `json:"named,omitempty"`   // the token is for this edge id, so it replaces the hosts that have it
 	Expired bool `json:"expired,omitempty"` // the token only serves to repeat a join whose response was lost
 
+	Former string `json:"former,omitempty"` // see Application
+
 	// Replaces is the key of the generation before, if a renewal has a new one.
 	Replaces Fingerprint `json:"replaces,omitempty"`
 

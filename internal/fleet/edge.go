@@ -22,11 +22,12 @@ const (
 	// Unreported is an edge that is in contact without a recent report: it is an older release, has used up
 	// its daily budget, reports to another broker, or has not reported since this broker started.
 	Unreported State = "unreported"
-	Quiet      State = "quiet" // no request has arrived for too long
+	Quiet      State = "quiet"   // no request has arrived for too long
+	Refused    State = "refused" // the broker knows the id only from hosts that it turns away
 )
 
 // States lists all states.
-func States() []State { return []State{Online, Unreported, Quiet} }
+func States() []State { return []State{Online, Unreported, Quiet, Refused} }
 
 // An Edge is what a broker knows about one sidecar.
 type Edge struct {
@@ -51,6 +52,11 @@ type Edge struct {
 	RollbackAge time.Duration `json:"rollback_age_ns,omitempty"` // since a roll-back of its store was noticed; 0 if none was
 	TurnAge     time.Duration `json:"turn_age_ns,omitempty"`     // since a copy of it came back after another; 0 if none has
 	branches    *branches     // for the state file
+
+	// Awaited marks an edge that has joined, at LastContact, and has made no request since.
+	Awaited bool `json:"awaited,omitempty"`
+	// Refused are the hosts with this id that the core turns away; see RefusedHosts. The pointer keeps an Edge comparable.
+	Refused *[]RefusedHost `json:"refused,omitempty"`
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
@@ -107,11 +113,31 @@ func Merge(lists ...[]Edge) []Edge {
 			merged = append(merged, e)
 		}
 	}
+	for i, e := range merged {
+		if e.Refused != nil {
+			merged[i].Refused = new(distinctHosts(*e.Refused))
+		}
+	}
 	return merged
 }
 
+// contactRank is higher for an entry that says more about the contact with the edge.
+func (e *Edge) contactRank() int {
+	switch {
+	case e.State == Refused:
+		return 0
+	case e.Awaited:
+		return 1
+	}
+	return 2
+}
+
 func (e *Edge) merge(other Edge) {
-	if other.Silent < e.Silent {
+	if other.contactRank() > e.contactRank() {
+		*e, other = other, *e
+	}
+	alike := other.contactRank() == e.contactRank()
+	if alike && other.Silent < e.Silent {
 		e.Address, e.LastContact, e.Silent = other.Address, other.LastContact, other.Silent
 	}
 	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
@@ -121,7 +147,10 @@ func (e *Edge) merge(other Edge) {
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
 	e.RollbackAge, e.TurnAge = latest(e.RollbackAge, other.RollbackAge), latest(e.TurnAge, other.TurnAge)
 	e.MissedCommands += other.MissedCommands
-	if other.State == Online || e.State == Quiet {
+	if other.Refused != nil {
+		e.Refused = new(append(e.RefusedHosts(), *other.Refused...))
+	}
+	if alike && (other.State == Online || e.State == Quiet) {
 		e.State = other.State
 	}
 }

@@ -28,6 +28,8 @@ type entry struct {
 	// liveAtSave marks a loaded edge that was not quiet when it was saved. It could not reach a broker that was
 	// down, and the file may be minutes old, so its timeout starts when the table is opened.
 	liveAtSave bool
+	// awaited is Edge.Awaited. Such an edge is never quiet, because it may use only other brokers.
+	awaited bool
 
 	hasLost      bool
 	lostAt       time.Duration // of the last report with a new loss
@@ -52,7 +54,7 @@ func (e *entry) timeout() time.Duration {
 // silence returns the time since the last request, and whether that makes the edge quiet.
 func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
 	silent = max(now-time.Duration(e.contact.Load()), 0)
-	return silent, silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
+	return silent, !e.awaited && silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
 }
 
 // touch records a request.
@@ -61,6 +63,7 @@ func (e *entry) touch(now time.Duration) {
 		e.history.addEvent(now, "Back after "+FormatAge(silent)+" without contact")
 	}
 	e.contact.Store(int64(now))
+	e.awaited = false
 }
 
 // report records a report, and returns whether it shows a new loss.
@@ -77,7 +80,7 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 
 func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	silent, quiet := e.silence(now)
-	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user}
+	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
 	if e.address.IsValid() {
 		edge.Address = e.address.String()
 	}

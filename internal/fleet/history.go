@@ -111,11 +111,17 @@ func (h *history) addMissing(at time.Duration, prefix string, problems, others [
 
 // Detail returns a listed edge with its problems and history.
 func (t *Table) Detail(id string) (d Detail, found bool) {
+	edges := slices.DeleteFunc(t.refusedEdges(), func(e Edge) bool { return e.ID != id })
 	if d, found = t.copyHistory(id); found {
-		t.addEnrollment(&d.Edge)
-		d.Assessment = Triage([]Edge{d.Edge})[0]
+		edges = append(edges, d.Edge)
 	}
-	return d, found
+	if len(edges) == 0 {
+		return Detail{}, false
+	}
+	edges = Merge(edges)
+	t.addEnrollment(&edges[0])
+	d.Assessment = Triage(edges)[0]
+	return d, true
 }
 
 func (t *Table) copyHistory(id string) (d Detail, found bool) {
@@ -123,7 +129,7 @@ func (t *Table) copyHistory(id string) (d Detail, found bool) {
 	defer t.mu.Unlock()
 	e := t.entries[id]
 	if e == nil {
-		return Detail{}, false
+		return Detail{Samples: []Sample{}, Events: []Event{}}, false
 	}
 	date := time.Now()
 	now := date.Sub(t.opened)

@@ -21,6 +21,9 @@ const (
 	codeIDConflict   = "id-conflict"
 	codeRevoked      = "revoked"
 	codeCloneRefused = "clone-refused"
+	codeJoinRefused  = "join-refused"
+	codeHostReplaced = "host-replaced"
+	codeAwaited      = "never-reported"
 	codeHalted       = "forwarding-halted"
 	codeOldBacklog   = "old-backlog"
 	codeClonesInTurn = "clones-take-turns"
@@ -52,14 +55,16 @@ var reasons = []Problem{
 	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit on the edge."},
 	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
 	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Replay or drop some with 'sluice dlq' on the edge."},
-	{"join-needed", Failing, "Cannot forward: it has to join again", "Give it a new token from 'sluice edge token'."},
+	{"join-needed", Failing, "Cannot forward: it has to join again", "Let it in with 'sluice edge admit'."},
 	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status' on the edge has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status."},
 	{codeHalted, Failing, "Cannot forward", askEdge},
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
 
 	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
-	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Find that host, and let it join with a new token. If you have made no copy, revoke the edge."},
+	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Let that host in with 'sluice edge admit'. If you have made no copy, revoke the edge."},
+	{codeJoinRefused, Warning, "A host cannot join under this id", "If the host is yours, let it in with 'sluice edge admit'."},
+	{codeHostReplaced, Warning, "A host that was replaced under this id is running", "'sluice edge admit' lets the evicted host deliver its messages. With --id, it becomes an edge again."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
 	{codeClonesInTurn, Warning, "Clones of it connect in turns", "Retire one, or run both at once and give the refused one its own id with 'sluice edge admit'. If you have made no copy, revoke the edge."},
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Replay or drop it with 'sluice dlq' on the edge."},
@@ -77,10 +82,11 @@ var reasons = []Problem{
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
 	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status' on the edge names the file."},
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
-	{codeRevoked, Warning, "Is revoked", "Let it join with a new token; or save its undelivered messages, and run 'sluice edge forget'."},
+	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
+	{codeAwaited, Notice, "Has joined, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }
 

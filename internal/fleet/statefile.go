@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -25,7 +26,8 @@ type savedTable struct {
 	SavedAt time.Time `json:"saved_at"`
 	Edges   []Edge    `json:"edges"`
 
-	Branches map[string]*branches `json:"branches,omitempty"` // by edge id
+	Branches   map[string]*branches `json:"branches,omitempty"` // by edge id
+	Applicants []*applicant         `json:"applicants,omitempty"`
 }
 
 func (t *Table) load(data []byte) error {
@@ -40,8 +42,8 @@ func (t *Table) load(data []byte) error {
 	downtime := min(max(t.opened.Sub(saved.SavedAt), 0), maxAge)
 	before := func(age time.Duration) time.Duration { return -min(max(age, 0), maxAge) - downtime }
 	for _, edge := range saved.Edges[:min(len(saved.Edges), t.o.MaxEdges)] {
-		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.State != Quiet}
-		e.branches = saved.Branches[edge.ID]
+		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.isLive()}
+		e.awaited, e.branches = edge.Awaited, saved.Branches[edge.ID]
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
 		if e.figures != nil {
 			e.figures.complete()
@@ -50,6 +52,11 @@ func (t *Table) load(data []byte) error {
 		e.address, _ = netip.ParseAddr(edge.Address) // it may be empty
 		e.contact.Store(int64(before(edge.Silent)))
 		t.entries[edge.ID], t.savedLive = e, t.savedLive || e.liveAtSave
+	}
+	for _, a := range saved.Applicants {
+		if a != nil {
+			t.applicants[a.Key.Short()] = a
+		}
 	}
 	return nil
 }
@@ -66,21 +73,31 @@ func (t *Table) changed() bool {
 			return true
 		}
 	}
+	for _, a := range t.applicants {
+		if a.At.Sub(t.opened) >= t.savedAt {
+			return true
+		}
+	}
 	return t.savedLive
 }
 
 func (t *Table) write() error {
 	now := time.Now()
-	edges := t.List()
+	edges := slices.DeleteFunc(t.List(), func(e Edge) bool { return e.State == Refused })
+	t.mu.Lock()
+	applicants := slices.Collect(maps.Values(t.applicants))
+	t.mu.Unlock()
 	byEdge := map[string]*branches{}
 	for _, e := range edges {
 		if e.branches != nil {
 			byEdge[e.ID] = e.branches
 		}
 	}
-	if err := t.file.Save(state.JSON(savedTable{SavedAt: now.UTC(), Edges: edges, Branches: byEdge})); err != nil {
+	if err := t.file.Save(state.JSON(savedTable{SavedAt: now.UTC(), Edges: edges, Branches: byEdge, Applicants: applicants})); err != nil {
 		return fmt.Errorf("cannot save the list of edges: %w", err)
 	}
-	t.savedAt, t.savedLive = now.Sub(t.opened), slices.ContainsFunc(edges, func(e Edge) bool { return e.State != Quiet })
+	t.savedAt, t.savedLive = now.Sub(t.opened), slices.ContainsFunc(edges, func(e Edge) bool { return e.isLive() })
 	return nil
 }
+
+func (e *Edge) isLive() bool { return e.State != Quiet && !e.Awaited }

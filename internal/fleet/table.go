@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,7 +33,6 @@ type Peer struct {
 // Enrollments is what a Table needs of access.Control, where the methods are described.
 type Enrollments interface {
 	Revoked(edge string) bool
-	CloneRefused(edge string) time.Time
 }
 
 // Options configure a Table. All but MaxEdges, Enrollments and Missed are required.
@@ -58,14 +57,16 @@ type Table struct {
 	savedAt   time.Duration // when the last saved list was taken
 	savedLive bool          // that list has an edge that is not quiet
 
-	mu      sync.Mutex
-	entries map[string]*entry
+	mu         sync.Mutex
+	entries    map[string]*entry
+	applicants map[string]*applicant // by short fingerprint; replaced, never changed
 }
 
 // Open loads the saved edges. It logs a file that cannot be read and starts empty: edges report again.
 func Open(o Options) *Table {
 	o.MaxEdges = cmp.Or(o.MaxEdges, MaxEdges)
 	t := &Table{o: o, opened: time.Now(), file: state.NewFile(o.FS, o.Path, o.Logger), entries: map[string]*entry{}}
+	t.applicants = map[string]*applicant{}
 	t.saver = state.NewSaver(state.SaverOptions{
 		Save: t.write, Delay: saveDelay, Interval: saveInterval, Unaligned: true, Due: t.changed,
 		Logger: o.Logger, Subject: "the list of edges", Effect: "a restart would list an older one",
@@ -187,25 +188,22 @@ func (t *Table) List() []Edge {
 		edges = append(edges, e.describe(id, now, now.Sub(t.opened)))
 	}
 	t.mu.Unlock()
+	edges = Merge(edges, t.refusedEdges())
 	for i := range edges {
 		t.addEnrollment(&edges[i])
 	}
-	slices.SortFunc(edges, byID)
 	if t.o.Missed != nil {
 		addMissed(edges, t.o.Missed())
 	}
 	return edges
 }
 
-// addEnrollment sets Revoked and CloneAge. The caller does not hold mu.
+// addEnrollment sets Revoked. The caller does not hold mu.
 func (t *Table) addEnrollment(e *Edge) {
 	if t.o.Enrollments == nil {
 		return
 	}
 	e.Revoked = t.o.Enrollments.Revoked(e.ID)
-	if at := t.o.Enrollments.CloneRefused(e.ID); !at.IsZero() {
-		e.CloneAge = max(time.Since(at), 1)
-	}
 }
 
 // Unlisted returns the number of requests from edges that the full table could not add.
@@ -217,11 +215,16 @@ func (t *Table) Forget(id string) (found bool, err error) {
 	t.mu.Lock()
 	e := t.entries[id]
 	delete(t.entries, id)
+	applicants := len(t.applicants)
+	maps.DeleteFunc(t.applicants, func(_ string, a *applicant) bool { return a.Identity.Edge == id })
+	found = e != nil || len(t.applicants) < applicants
 	t.mu.Unlock()
-	if e == nil {
+	if !found {
 		return false, nil
 	}
-	e.forgotten.Store(true)
+	if e != nil {
+		e.forgotten.Store(true)
+	}
 	if err = t.saver.Save(); err != nil {
 		t.saver.Changed()
 	}

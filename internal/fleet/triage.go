@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/enroll"
 )
 
 const (
@@ -120,6 +122,15 @@ func (e *Edge) observed() (found []Problem) {
 		found = append(found, reasonFor(codeClonesInTurn).with(", last %s ago", FormatAge(e.TurnAge)))
 	} else if isShown(e.RollbackAge) {
 		found = append(found, reasonFor(codeRolledBack).with(", noticed %s ago", FormatAge(e.RollbackAge)))
+	}
+	if e.hasRefused(enroll.CauseToken) {
+		found = append(found, reasonFor(codeJoinRefused))
+	}
+	if e.hasRefused(enroll.CauseReplaced) {
+		found = append(found, reasonFor(codeHostReplaced))
+	}
+	if e.Awaited {
+		found = append(found, reasonFor(codeAwaited))
 	}
 	if e.RejectedUser != "" {
 		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))

@@ -48,6 +48,7 @@ func (n *Network) Join(ctx context.Context) error {
 // core returns the way of an application, which begins at one gateway.
 func (n *Network) core(first endpoint) enroll.Core {
 	return func(ctx context.Context, config *tls.Config, app enroll.Application) (*enroll.Grant, error) {
+		app.CanAppeal = true
 		return n.apply(ctx, first, config, app)
 	}
 }

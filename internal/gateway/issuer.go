@@ -91,6 +91,9 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxApplication)).Decode(&app); err != nil {
 		return nil, &rejection{badRequest, errors.New("the body is no application for a certificate")}
 	}
+	if app.Appeal != nil && app.Token == "" {
+		return s.appeal(r, app, *cmp.Or(app.Refusal, new(enroll.Refusal)))
+	}
 	req, grant, err := s.issuer.Load().Issue(r.TLS.PeerCertificates, app, time.Now())
 	if err != nil {
 		return nil, rejectionOf(err, badRequest)
@@ -98,6 +101,9 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	httpguard.VisitorOf(r).Login.Leave() // its token or certificate is genuine
 	// An edge that gives up before a search for clones has ended gets the result at its next attempt.
 	if err := s.record(context.WithoutCancel(r.Context()), req); err != nil {
+		if refusal, ok := errors.AsType[*enroll.Refusal](err); ok && (app.Token != "" || !app.CanAppeal) {
+			return s.appeal(r, app, *refusal)
+		}
 		return nil, rejectionOf(err, unreachable)
 	}
 	return grant, nil

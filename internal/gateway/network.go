@@ -75,7 +75,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 func (n *Network) open(ctx context.Context, g endpoint, target string) (net.Conn, error) {
 	if n.enrollment != nil {
-		return n.openEnrolled(ctx, g, target, runQuery(n.enrollment.member))
+		return n.openOrAppeal(ctx, g, target)
 	}
 	return n.openTunnel(ctx, g, target, url.Values{})
 }

@@ -164,12 +164,12 @@ func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := admitted.bound(r.Context())
 	defer cancel()
 	if err := s.claimRun(ctx, admitted.id, r.URL.Query()); err != nil {
-		s.reject(w, r, &rejection{refused, err})
+		s.reject(w, r, s.appealFor(r, &rejection{refused, err}))
 		return
 	}
 	server, rejected := s.connect(r, admitted.id)
 	if rejected != nil {
-		s.reject(w, r, rejected)
+		s.reject(w, r, s.appealFor(r, rejected))
 		return
 	}
 	upgrader := websocket.Upgrader{

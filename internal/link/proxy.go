@@ -75,6 +75,8 @@ func (p *proxy) appliesTo(address string) bool {
 // A refusal is a proxy's response that only other credentials or rules can change.
 type refusal struct{ error }
 
+func (r refusal) Unwrap() error { return r.error }
+
 // Refusal marks the error of a tunnel as such a response, so that Dial backs off as after a rejected login.
 func Refusal(err error) error { return refusal{err} }
 

@@ -257,6 +257,7 @@ var table = map[protocol.RequestCode]*Rights{
 	// Edges.
 	protocol.ListEdges:         from(Operators, cluster(Get|List)),
 	protocol.ForgetEdge:        from(Operators, cluster(Update)),
+	protocol.AdmitEdge:         from(Operators, cluster(Update)),
 	protocol.EnrollEdge:        from(Operators, cluster(Update)),
 	protocol.RevokeEdge:        from(Operators, cluster(Update)),
 	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),

@@ -29,6 +29,10 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 	if err != nil {
 		return err
 	}
+	if inherited, ok := p.inheritedCheckpoint(p.part); ok && (!known || start == 0) { // a broker may say 0 for a new group
+		p.at = inherited
+		return nil
+	}
 	if !known { // what was deleted before now is no gap
 		r, err := p.peek(ctx, 0)
 		if err != nil {

@@ -134,6 +134,9 @@ func (s *Set) forgetRemoved(links map[string]*link) {
 	var keys []string
 	for _, l := range links {
 		keys = append(keys, l.key)
+		for _, former := range l.underFormerIDs() {
+			keys = append(keys, former.key)
+		}
 	}
 	s.o.Checkpoints.Keep(keys)
 }

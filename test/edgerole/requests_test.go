@@ -91,7 +91,7 @@ var otherRequests = []protocol.RequestCode{
 	protocol.SuspendConsumer, protocol.ResumeConsumer, protocol.ResetConsumerOffsetInConsumer, protocol.ResetConsumerOffsetInBroker,
 	protocol.InvokeBrokerToResetOffset, protocol.InvokeBrokerToGetConsumerStatus, protocol.QueryConsumeTimeSpan,
 	protocol.QueryCorrectionOffset, protocol.CloneGroupOffset, protocol.QueryTopicsByConsumer, protocol.QuerySubscriptionByConsumer,
-	protocol.ExchangeEnrollments,
+	protocol.ExchangeEnrollments, protocol.AdmitEdge,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.ListEdges, protocol.ForgetEdge, protocol.EnrollEdge,
 	protocol.RevokeEdge, protocol.ListOutdatedEdges, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
@@ -69,6 +70,13 @@ func (n *Node) openMember(c *configs.Config) error {
 	if !IsEnrolled(c) {
 		return nil
 	}
+	n.newIdentity = wake.NewSignal()
+	n.supervisor.add("identity", func(ctx context.Context) error {
+		if n.newIdentity.Wait(ctx) {
+			return enroll.ErrNewIdentity
+		}
+		return nil
+	})
 	o := memberOptions(c, configuredToken(c), n.log)
 	if replicates(c, configs.RoleSidecar) {
 		o.FS = overlay.New() // until leadIdentity
@@ -81,6 +89,7 @@ func (n *Node) openMember(c *configs.Config) error {
 }
 
 func (n *Node) useMember(o enroll.MemberOptions) error {
+	o.Restart = n.newIdentity
 	member, err := enroll.OpenMember(o)
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -90,6 +91,8 @@ type Node struct {
 	monitor *monitor.Monitor // each role adds its source while it opens
 
 	electionGrace time.Duration // tests change it
+
+	newIdentity wake.Signal // from the member; it ends Run
 
 	drainScope drainScope
 	supervisor supervisor

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -12,17 +13,31 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 // RunService opens and runs a node that owns its process. In addition to Open and Run, it reloads on
 // SIGHUP, manages the Go memory limit, uses the sockets that systemd has passed, and reports to systemd.
-// It calls ready once all listeners are bound.
+// It calls ready once all listeners are bound, and again if the node has restarted with a new identity.
 func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // first, because an unhandled SIGHUP would kill a recovery
 	defer signal.Stop(hangups)
 
+	// Inherited sockets can be taken only once, so the service manager has to restart a process that has them.
+	_, activated := os.LookupEnv("LISTEN_FDS")
+	for {
+		switch err := runServiceOnce(ctx, o, ready, hangups); {
+		case activated || !errors.Is(err, enroll.ErrNewIdentity):
+			return err
+		case ctx.Err() != nil:
+			return nil
+		}
+	}
+}
+
+func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <-chan os.Signal) error {
 	starting, endStart := beginStart(os.LookupEnv)
 	defer endStart()
 	n, err := load(o)
@@ -52,7 +67,9 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 		for {
 			select {
 			case <-ctx.Done():
-				systemd.send(daemon.SdNotifyStopping)
+				if !errors.Is(context.Cause(ctx), enroll.ErrNewIdentity) {
+					systemd.send(daemon.SdNotifyStopping)
+				}
 				return nil
 			case <-hangups:
 				// The reloader logs a failure, and the status line shows it.

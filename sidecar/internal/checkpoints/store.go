@@ -38,6 +38,9 @@ type content struct {
 
 // A Store is the checkpoints of a sidecar. It is safe for concurrent use.
 type Store struct {
+	// FormerEdges are the earlier ids of the sidecar, the latest last. They are set before the first use.
+	FormerEdges []string
+
 	file   *state.File
 	ledger ingest.Gaps
 	saver  *state.Saver

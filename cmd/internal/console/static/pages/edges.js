@@ -4,7 +4,7 @@ import { el } from "../dom.js";
 import { count, duration, plural, time, visible } from "../format.js";
 import { changed } from "../route.js";
 import {
-  badge, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
+  badge, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
 } from "../widgets.js";
 
 const TONES = { failing: "bad", warning: "warning", notice: "muted" };
@@ -53,6 +53,18 @@ function firstProblem({ problems }) {
   ];
 }
 
+// refusedHosts lists the hosts that the core turns away under the ids of some edges.
+function refusedHosts(edges) {
+  const hosts = edges.flatMap((e) => (e.refused ?? []).map((host) => ({ id: e.id, ...host })));
+  return hosts.length > 0 && section("Refused hosts", table(hosts, [
+    textColumn("Edge", (h) => visible(h.id)),
+    column("Address", (h) => visible(h.address)),
+    numberColumn("Last attempt", (h) => ago(h.age_ns)),
+    textColumn("Reason", (h) => visible(h.reason)),
+    textColumn("To let it in", (h) => code(h.command)),
+  ]));
+}
+
 export async function edges({ parameters }) {
   const page = await get(["edges"], { ...listParameters(parameters), cause: parameters.cause });
   return [
@@ -67,6 +79,7 @@ export async function edges({ parameters }) {
       column("State", (e) => badge(e.state)),
       column("Version", (e) => e.version && visible(e.version)),
     ], parameters.cause ? "No edge has this problem now." : "No sidecar has contacted this broker yet."),
+    refusedHosts(page.items),
   ];
 }
 
@@ -79,6 +92,7 @@ export async function edge({ parameters }) {
     el("section", { "aria-label": "Problems" },
       e.problems?.map((p) => note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`))) ??
         (e.state === "online" ? note("good", "No problems.") : note("", "It sends no reports here: it is an older release, or reports to another broker."))),
+    refusedHosts([e]),
     tiles(["Last contact", ago(e.silent_ns), reported ? `reported ${ago(e.report_age_ns ?? 0)}` : "never reported"], ...(reported ? figures(e) : [])),
     reported && charts(e),
     section("History", table(e.events, [

@@ -1,0 +1,42 @@
+package enroll
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestIdentityOfAnAdmission(t *testing.T) {
+	const (
+		same    = "a [data sales-a] [commands commands-a]"
+		another = "a-00000000 [data sales-a sales-a-00000000] [commands commands-a-00000000]"
+	)
+	held, live := Standing{Taken: true, Held: true}, Standing{Taken: true, Held: true, Live: true}
+	for name, c := range map[string]struct {
+		applicant  Applicant
+		standing   Standing
+		edge, want string
+	}{
+		"free id":              {Applicant{Joining: true}, Standing{}, "", same},
+		"taken id":             {Applicant{Joining: true}, held, "", "a-00000000 [data sales-a-00000000] [commands commands-a-00000000]"},
+		"token of a dead edge": {Applicant{Joining: true, Named: true}, held, "", same},
+		"token of a live edge": {Applicant{Joining: true, Named: true}, live, "", another},
+		"clone":                {Applicant{Cause: CauseClone}, held, "", another},
+		"lone old backup":      {Applicant{Cause: CauseOutdated}, held, "", same},
+		"second old backup":    {Applicant{Cause: CauseOutdated}, live, "", another},
+		"revoked":              {Applicant{Cause: CauseRevoked}, Standing{Taken: true}, "", same},
+		"replaced":             {Applicant{Cause: CauseReplaced, FixedID: true}, held, "", "rescue-00000000 [data sales-a] []"},
+		"replaced, with --id":  {Applicant{Cause: CauseReplaced}, live, "a", same},
+		"older release":        {Applicant{Cause: CauseClone, FixedID: true}, live, "", "error"},
+	} {
+		c.applicant.Key = Fingerprint(strings.Repeat("A", 43))
+		c.applicant.Identity = Identity{Edge: "a", Send: []string{"data", "sales-a"}, Receive: []string{"commands", "commands-a"}}
+		got := "error"
+		if id, err := c.applicant.NewIdentity(c.edge, false, c.standing); err == nil {
+			got = fmt.Sprintf("%s %v %v", id.Edge, id.Send, id.Receive)
+		}
+		if got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package enroll
+
+import (
+	"cmp"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/hex"
+	"strings"
+	"time"
+)
+
+// An Applicant is a host that has shown a genuine token or certificate, and that the core has refused.
+type Applicant struct {
+	Key      Fingerprint `json:"key"`      // that an admission lets in
+	Identity Identity    `json:"identity"` // of its certificate, or the one that its token would give
+	Address  string      `json:"address"`
+	Refusal  Refusal     `json:"refusal"`         // zero once the host has got in
+	Cause    Cause       `json:"cause,omitempty"` // a master sets it
+
+	Joining bool   `json:"joining,omitempty"`  // it has shown a token
+	Named   bool   `json:"named,omitempty"`    // see Request
+	Former  string `json:"former,omitempty"`   // see Application
+	FixedID bool   `json:"fixed_id,omitempty"` // it runs f62e4ff, which cannot adopt another id
+}
+
+// A Cause is the kind of an Applicant. It decides what an admission does by default.
+type Cause string
+
+// The causes.
+const (
+	CauseToken    Cause = "token"
+	CauseClone    Cause = "clone"
+	CauseOutdated Cause = "outdated-key"
+	CauseRevoked  Cause = "revoked"
+	CauseReplaced Cause = "replaced" // another host has joined under its id
+)
+
+// Short returns the form that operators type: the first 96 bits in hexadecimal, which cannot look like a flag.
+func (f Fingerprint) Short() string {
+	sum, _ := encoding.DecodeString(string(f)) // a malformed one matches no key
+	return hex.EncodeToString(sum[:min(len(sum), 12)])
+}
+
+const admitCommand = "sluice edge admit "
+
+// IsListed reports whether the refusal of a join names the command that admits the host.
+func IsListed(err error) bool {
+	return ReasonOf(err) != "" && strings.Contains(err.Error(), admitCommand)
+}
+
+// AdmitCommand returns the command that lets the key in.
+func (f Fingerprint) AdmitCommand() string { return admitCommand + f.Short() }
+
+// Credential identifies the token or the enrollment that the applicant has shown.
+func (a *Applicant) Credential() string {
+	if a.Joining {
+		return a.Identity.Token
+	}
+	return a.Identity.Enrollment
+}
+
+// Applicant describes the sender of an application. It fails for a stranger.
+func (a *Authority) Applicant(client []*x509.Certificate, app Application, now time.Time) (*Applicant, error) {
+	req, _, err := a.Issue(client, Application{Token: app.Token, Edge: app.Edge}, now)
+	if err != nil {
+		return nil, err
+	}
+	return &Applicant{
+		Key: fingerprintOf(app.applicantKey(client)), Identity: req.Identity,
+		Joining: app.Token != "", Named: req.Named, Former: app.Former, FixedID: !app.CanAppeal,
+	}, nil
+}
+
+// IssueAdmitted is Issue for an applicant that has been admitted with an identity.
+func (a *Authority) IssueAdmitted(id Identity, client []*x509.Certificate, app Application, now time.Time) (*Request, *Grant, error) {
+	signed, err := a.sign(edgeTemplate(id, now), app.applicantKey(client))
+	if err != nil {
+		return nil, nil, err
+	}
+	admitted, err := parseChain(signed)
+	if err != nil {
+		return nil, nil, err
+	}
+	req, grant, err := a.Issue(admitted, Application{Key: app.Key}, now)
+	if err == nil {
+		grant.Admitted = true
+	}
+	return req, grant, err
+}
+
+func (app *Application) applicantKey(client []*x509.Certificate) ed25519.PublicKey {
+	if len(app.Appeal) == ed25519.PublicKeySize {
+		return app.Appeal
+	}
+	return keyOf(client[0])
+}
+
+// Origin returns the edge id under which the host forwards.
+func (id *Identity) Origin() string { return cmp.Or(id.Rescues, id.Edge) }

@@ -1,0 +1,36 @@
+package downlink
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+)
+
+// underFormerIDs returns the link as it was under each earlier edge id, the latest first. Those links do not run.
+func (l *link) underFormerIDs() (links []*link) {
+	if l.o.Checkpoints == nil {
+		return nil
+	}
+	for _, edge := range slices.Backward(l.o.Checkpoints.FormerEdges) {
+		sub := l.Subscription
+		sub.Group = strings.ReplaceAll(l.Group, l.o.Edge, edge)
+		if l.Group == identity.DownlinkGroup(l.o.Edge, l.name) {
+			sub.Group = identity.DownlinkGroup(edge, l.name)
+		}
+		links = append(links, newLink(l.name, sub, l.o, nil))
+	}
+	return links
+}
+
+// inheritedCheckpoint returns where a source was before the edge got another id, and with it another group. The store
+// has the commands up to there, so they must not be fetched again.
+func (l *link) inheritedCheckpoint(source string) (at checkpoints.Checkpoint, found bool) {
+	for _, former := range l.underFormerIDs() {
+		if at, found = former.storedCheckpoint(source); found {
+			break
+		}
+	}
+	return at, found
+}
