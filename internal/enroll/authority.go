@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
+	"time"
 )
 
 // maxAuthorities bounds the chain, which every handshake carries.
@@ -44,6 +46,7 @@ func (a *Authority) Rotate() (*Authority, error) {
 	if a.key == nil {
 		signer = &Authority{key: key, chain: []*x509.Certificate{template}}
 	}
+	template.Subject.SerialNumber = strconv.FormatInt(max(time.Now().Unix(), rankOf(signer.chain[0])+1), 10)
 	signed, err := signer.sign(template, publicOf(key))
 	if err != nil {
 		return nil, err

@@ -70,12 +70,14 @@ func FromEdge(hello *tls.ClientHelloInfo) bool {
 
 // clientConfig returns the configuration of an edge's connections to its gateways.
 func clientConfig(chain [][]byte, key ed25519.PrivateKey, trusted []Fingerprint) *tls.Config {
+	own, _ := parseChain(chain) // it has been checked
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolName, "http/1.1"},
 		Certificates:       []tls.Certificate{{Certificate: chain, PrivateKey: key}},
 		InsecureSkipVerify: true, // VerifyConnection does it
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if verify(s.PeerCertificates, x509.ExtKeyUsageServerAuth, trusted) == nil {
+			// A gateway no longer sends the authority that it has retired.
+			if verify(withParent(s.PeerCertificates, own[1:]), x509.ExtKeyUsageServerAuth, trusted) == nil {
 				return nil
 			}
 			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: errors.New(

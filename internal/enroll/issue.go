@@ -8,7 +8,6 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -53,7 +52,7 @@ func (a *Authority) Verify(chain []*x509.Certificate, now time.Time) (*Identity,
 		return nil, 0, err
 	}
 	retired := id.Authority == a.Fingerprint() && len(chain)-1 > len(a.chain) // the edge must stop trusting them
-	if retired || slices.Contains(a.Trusted()[1:], id.Authority) {
+	if retired || a.supersedes(chain[1:]) {
 		return nil, 0, RenewalDue.Refusef("the authority has changed")
 	}
 	left := chain[0].NotAfter.Sub(now)

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -32,6 +33,7 @@ type issuer struct {
 	edges, others *tls.Config
 	replaced      context.Context // ends the tunnels that it has admitted
 	replace       context.CancelFunc
+	lockout       atomic.Pointer[lockout]
 }
 
 // SetAuthority replaces the authority of a Server that has one. If it differs, all enrolled edges are disconnected,
@@ -45,6 +47,7 @@ func (s *Server) SetAuthority(a *enroll.Authority) (changed bool, err error) {
 	if next.edges, next.others, err = a.ServerConfigs(s.o.Hosts); err != nil {
 		return false, err
 	}
+	next.watchLockouts()
 	next.replaced, next.replace = context.WithCancel(context.Background())
 	if old := s.issuer.Swap(next); old != nil {
 		old.replace()

@@ -148,8 +148,8 @@ func (s *survey) ready(ctx context.Context, edge string, joins bool) error {
 	}
 }
 
-// Problems implements health.Part for a Server that has an authority.
-func (s *Server) Problems() []health.Problem {
+// surveyProblems implements health.Part for a Server that has an authority.
+func (s *Server) surveyProblems() []health.Problem {
 	awaited := s.tables.awaited.Load()
 	if awaited == nil || len(*awaited) == 0 || time.Since(s.tables.began) < 2*registrationTime {
 		return nil

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync/atomic"
@@ -8,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -55,5 +58,26 @@ func TestFailedSaveStopsOnlyADeposedMaster(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		c.has("a")
+	})
+}
+
+func TestDeposedMasterFailsTheCoresProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c, deposed := replicatedPair(t)
+		var toEdge atomic.Pointer[remoting.Conn]
+		c.meddle(protocol.OpenLanding, func(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			toEdge.Store(conn)
+			return c.pass(req)
+		})
+		s.put("a")
+		s.send(0, 1)
+		for _, live := range []bool{true, false} {
+			deposed.Store(!live)
+			resp, err := toEdge.Load().Call(t.Context(), protocol.NewRequest(protocol.AnnounceEdge, nil, nil))
+			must(t, err)
+			if (resp.Err() == nil) != live {
+				t.Errorf("live %t: %v", live, resp.Err())
+			}
+		}
 	})
 }
