@@ -67,7 +67,7 @@ func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protoco
 	case applicant == nil:
 	case admitted != nil:
 		a.list.Accept(applicant.Key, admitted.Edge)
-	case applicant.Refusal.Reason == "":
+	case applicant.Refusal.Reason == "" && !applicant.Retired:
 		a.list.Accept(applicant.Key, applicant.Identity.Edge)
 	default:
 		a.list.Refuse(withCause(now.Get(applicant.Identity.Edge), *applicant))
@@ -112,6 +112,8 @@ func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 		a.Cause, a.Refusal.Detail = enroll.CauseReplaced, "it was replaced by another host, which has evicted it"
 	case a.Joining:
 		a.Cause = enroll.CauseToken
+	case a.Retired && verdict != enroll.EdgeRevoked:
+		a.Cause, a.Refusal.Detail = enroll.CauseOutdated, "its certificate is from a retired authority, as that of an old backup or a forged one"
 	case verdict == enroll.EdgeRevoked || a.Refusal.Reason == enroll.EdgeRevoked:
 		a.Cause, a.Refusal.Detail = enroll.CauseRevoked, "it has been revoked"
 	case verdict == enroll.Cloned:

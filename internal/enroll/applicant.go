@@ -21,6 +21,7 @@ type Applicant struct {
 	Named   bool   `json:"named,omitempty"`    // see Request
 	Former  string `json:"former,omitempty"`   // see Application
 	FixedID bool   `json:"fixed_id,omitempty"` // it runs f62e4ff, which cannot adopt another id
+	Retired bool   `json:"retired,omitempty"`  // its certificate is from the last retired authority, whose key may have leaked
 }
 
 // A Cause is the kind of an Applicant. It decides what an admission does by default.
@@ -53,6 +54,9 @@ func (f Fingerprint) AdmitCommand() string { return admitCommand + f.Short() }
 
 // Credential identifies the token or the enrollment that the applicant has shown.
 func (a *Applicant) Credential() string {
+	if a.Retired { // one key can have made them all
+		return "retired"
+	}
 	if a.Joining {
 		return a.Identity.Token
 	}
@@ -61,13 +65,15 @@ func (a *Applicant) Credential() string {
 
 // Applicant describes the sender of an application. It fails for a stranger.
 func (a *Authority) Applicant(client []*x509.Certificate, app Application, now time.Time) (*Applicant, error) {
-	req, _, err := a.Issue(client, Application{Token: app.Token, Edge: app.Edge}, now)
+	withRetired := Authority{key: a.key, chain: withParent(a.chain, client)} // the grant is discarded
+	req, _, err := withRetired.Issue(client, Application{Token: app.Token, Edge: app.Edge}, now)
 	if err != nil {
 		return nil, err
 	}
 	return &Applicant{
 		Key: fingerprintOf(app.applicantKey(client)), Identity: req.Identity,
 		Joining: app.Token != "", Named: req.Named, Former: app.Former, FixedID: !app.CanAppeal,
+		Retired: app.Token == "" && verify(client, x509.ExtKeyUsageClientAuth, a.Trusted()) != nil,
 	}, nil
 }
 

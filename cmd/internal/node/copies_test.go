@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -135,4 +136,82 @@ func TestOneCopyHoldsAllBrokerGroups(t *testing.T) {
 
 func alive(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 	return protocol.NewResponse(protocol.Success, "", nil, nil), nil
+}
+
+// changeAuthority gives the running core an authority, and its edges the time to renew.
+func (s *securedSite) changeAuthority(a *enroll.Authority, err error) {
+	s.setAuthority(a, err)
+	_, err = s.core.Reload(s.t.Context())
+	must(s.t, err)
+	time.Sleep(time.Minute)
+}
+
+func TestBackupFromBeforeARotationIsListedOnlyAfterTheRetirement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, dir := newSecuredSite(t), t.TempDir()
+		token := s.token("a")
+		s.runCore()
+		edge := s.runEdge(dir, token)
+		awaitHealthy(t, edge)
+		early, late := cloneOf(t, dir), cloneOf(t, dir)
+		s.changeAuthority(s.authority.Rotate())
+		edge.Stop()
+		edge = s.runEdge(early, token)
+		post(t, s.network, edge, "1")
+		awaitBodies(t, s.admin, "demo", "1")
+		edge.Stop()
+
+		s.changeAuthority(s.authority.Retire(), nil)
+		post(t, s.network, s.runEdge(late, token), "2")
+		host := s.awaitRefused("a", enroll.CauseOutdated)
+		time.Sleep(10 * time.Second)
+		awaitBodies(t, s.admin, "demo", "1")
+		if id := s.admit(host); id.Edge != "a" {
+			t.Errorf("admitted as %s", id.Edge)
+		}
+		s.wantNoneRefused()
+		awaitBodies(t, s.admin, "demo", "1", "2")
+	})
+}
+
+func TestCoreWithARetiredAuthoritySaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		s.runCore()
+		awaitHealthy(t, s.runEdge(t.TempDir(), s.token("a")))
+		first := s.authority
+		second, err := first.Rotate()
+		must(t, err)
+		const lockedOut = 3
+		for i, a := range []*enroll.Authority{second, first, second.Retire(), lockedOut: first, second.Retire()} {
+			s.changeAuthority(a, nil)
+			w := httptest.NewRecorder()
+			s.core.ControlHandler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/status", nil))
+			if strings.Contains(w.Body.String(), "authority-retired") != (i == lockedOut) {
+				t.Errorf("step %d: %s", i, w.Body)
+			}
+		}
+	})
+}
+
+func TestFailoverOfAPairIsNoRollback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		s.runCore()
+		hosts := declaredHosts(t, s.network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}",
+			upstreamKey+"token="+s.token("site").Text(), upstreamKey+"url=sluice://127.0.0.1:443")
+		startDeclared(hosts...)
+		var sent []string
+		for i := range 3 {
+			master, slaves := awaitElected(t, hosts[:2]...)
+			sent = append(sent, fmt.Sprint(i))
+			master.post("demo", sent[i])
+			awaitBodies(t, s.admin, "demo", sent...)
+			master.Stop()
+			awaitElected(t, slaves...)
+			startDeclared(master)
+		}
+		time.Sleep(2 * time.Minute)
+		s.wantFindings("")
+	})
 }
