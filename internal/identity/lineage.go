@@ -13,6 +13,8 @@ type Lineage struct {
 	// Behind means that an upstream has messages of the store which the store lacks. That shows a roll-back to a
 	// moment after the last start.
 	Behind bool `json:"behind,omitempty"`
+	// Replicated marks a pair's lineage. It begins again after each master of f62e4ff, which does not save it.
+	Replicated bool `json:"replicated,omitempty"`
 }
 
 // UnmarshalJSON is for the decoder of state files, which knows no arrays.
@@ -34,6 +36,9 @@ func (l Lineage) Has(id uint32) bool { return slices.Contains(l.IDs[:], id) }
 
 // Continues reports whether l descends from an earlier lineage, or has had too many starts since to tell.
 func (l Lineage) Continues(earlier Lineage) bool {
+	if l.Replicated && l.Starts > 0 && l.Starts <= int64(len(l.IDs)) && !earlier.Has(l.IDs[l.Starts-1]) {
+		return true // it has another first start
+	}
 	return l.Has(earlier.IDs[0]) || l.Starts-earlier.Starts >= int64(len(l.IDs))
 }
 
@@ -42,6 +47,13 @@ func (p *Process) SetLineage(l Lineage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lineage = l
+}
+
+// MarkReplicated sets Lineage.Replicated.
+func (p *Process) MarkReplicated() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lineage.Replicated = true
 }
 
 // Lineage returns what the process announces about its store.

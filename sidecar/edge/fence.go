@@ -8,6 +8,7 @@ func (e *Edge) Replicate(barrier func() error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.fence = fence{e.store, barrier}
+	e.process.MarkReplicated()
 }
 
 // fence implements forward.Fence.
