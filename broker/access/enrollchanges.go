@@ -33,6 +33,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	if known != nil && known.Generation > id.Generation {
 		next.Generation, next.Key = known.Generation, known.Key
 	}
+	next.Shared = id.Run != "" || known != nil && known.Shared
 	next.Stamp = row.versionOf(next).Stamp
 	if known != nil && *known == next {
 		return nil, nil

@@ -29,6 +29,8 @@ type enrollment struct {
 	Authority  enroll.Fingerprint `json:"authority"`
 	Receive    string             `json:"receive,omitempty"` // Identity.Receive, with spaces between
 	Revoked    bool               `json:"revoked,omitempty"`
+	// Shared marks one that a release after f62e4ff has renewed. Both hosts of such a pair use it, and no other.
+	Shared bool `json:"shared,omitempty"`
 }
 
 // An edgeRow has the enrollments of an edge id. It never changes.

@@ -106,9 +106,10 @@ func (c *Control) changeEdge(edge string, edit func(*edgeView) (edgeChanges, err
 func (c *Control) listOutdatedEdges(_ context.Context, _ *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {
 	const listed = 10
 	outdated := func(e enrollment) bool { return !e.Revoked && string(e.Authority) != string(cmd.Body) }
+	moved := func(e enrollment) bool { return e.Shared && !e.Revoked && !outdated(e) }
 	var edges []string
 	for edge, row := range c.edges.Load().View().All() {
-		if slices.ContainsFunc(row.hosts(), outdated) {
+		if slices.ContainsFunc(row.hosts(), outdated) && !slices.ContainsFunc(row.hosts(), moved) {
 			edges = append(edges, edge)
 		}
 	}

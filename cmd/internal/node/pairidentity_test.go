@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/gateway"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 const (
@@ -197,6 +199,32 @@ func TestRevokedPairKeepsItsMasterUntilItsSlaveHasJoined(t *testing.T) {
 		p.forwardThroughBoth()
 		p.stopCore()
 		p.expectSteady()
+	})
+}
+
+func TestPairsSpareEnrollmentDoesNotHoldUpARetirement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSecuredPair(t)
+		token := p.newToken("site", 2)
+		p.join(p.hosts[0], token)
+		p.join(p.hosts[1], token)
+		p.setAuthority(p.authority.Rotate())
+		_, err := p.core.Reload(t.Context())
+		must(t, err)
+		expectOutdated := func(want int) {
+			req := protocol.NewRequest(protocol.ListOutdatedEdges, nil, []byte(p.authority.Fingerprint()))
+			resp, err := p.admin.CallOK(t.Context(), p.core.Addr(node.Broker), req)
+			must(t, err)
+			var outdated enroll.Outdated
+			must(t, json.Unmarshal(resp.Body, &outdated))
+			if outdated.Count != want {
+				t.Fatalf("want %d outdated edges, have %+v", want, outdated)
+			}
+		}
+		expectOutdated(1)
+		p.start(pairURL)
+		p.forwardThroughBoth()
+		expectOutdated(0)
 	})
 }
 
