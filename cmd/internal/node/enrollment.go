@@ -67,9 +67,6 @@ func enrolledAddresses(c *configs.Config) (addresses []string) {
 
 // openMember loads the edge's identity, if an upstream needs one.
 func (n *Node) openMember(c *configs.Config) error {
-	if !IsEnrolled(c) {
-		return nil
-	}
 	n.newIdentity = wake.NewSignal()
 	n.supervisor.add("identity", func(ctx context.Context) error {
 		if n.newIdentity.Wait(ctx) {
@@ -77,6 +74,9 @@ func (n *Node) openMember(c *configs.Config) error {
 		}
 		return nil
 	})
+	if !IsEnrolled(c) {
+		return nil
+	}
 	o := memberOptions(c, configuredToken(c), n.log)
 	if replicates(c, configs.RoleSidecar) {
 		o.FS = overlay.New() // until leadIdentity

@@ -18,10 +18,15 @@ func checkDiskPresent(c *configs.Config) error {
 		return nil
 	}
 	dir := filepath.Join(c.Data, enroll.DirName)
-	if _, joined := enroll.SavedAddresses(dir, StoreDir(c, configs.RoleSidecar)); joined || mayExist(dir) && hasSpool(c) {
+	if hasJoined(c) || mayExist(dir) && hasSpool(c) {
 		return nil
 	}
 	return errors.New("the upstream has no token; " + enroll.MountAdvice(c.Data))
+}
+
+func hasJoined(c *configs.Config) bool {
+	_, joined := enroll.SavedAddresses(filepath.Join(c.Data, enroll.DirName), StoreDir(c, configs.RoleSidecar))
+	return joined
 }
 
 func hasSpool(c *configs.Config) bool {

@@ -27,7 +27,7 @@ func (s *replicatedSidecar) leadIdentity(c *configs.Config, store segment.FS) er
 func (s *replicatedSidecar) refreshIdentity() error {
 	c := s.config.Load()
 	if s.node.member.Load() == nil || !IsEnrolled(c) {
-		return nil
+		return s.restartIfEnrolled(c)
 	}
 	o := memberOptions(c, configuredToken(c), nil)
 	o.FS = overlay.New()
@@ -36,6 +36,19 @@ func (s *replicatedSidecar) refreshIdentity() error {
 	}
 	if s.node.member.Load().Missing() {
 		return errors.New("the upstream has no token, and no peer has supplied the identity; " + enroll.MountAdvice(c.Data))
+	}
+	return nil
+}
+
+// restartIfEnrolled restarts a host that learns only from the copied identity that its upstream is a core. Its token
+// was in a variable, without which the configuration has the default upstream.
+func (s *replicatedSidecar) restartIfEnrolled(c *configs.Config) error {
+	if !s.beganUnjoined || !hasJoined(c) {
+		return nil
+	}
+	if next, err := s.node.options.Loader.Load(); err == nil && IsEnrolled(next) {
+		s.node.newIdentity.Notify()
+		return enroll.ErrNewIdentity
 	}
 	return nil
 }

@@ -1,7 +1,9 @@
 package node_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -141,6 +143,29 @@ func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEmptyHostWithTheDefaultUpstreamRestartsAsJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSecuredPair(t)
+		token := upstreamKey + "token=" + p.newToken("site", 1).Text()
+		for _, h := range p.hosts {
+			h.startWith(token)
+		}
+		master, slave := p.roles()
+		p.forward(master)
+		slave.Stop()
+		must(t, os.RemoveAll(slave.Config().Data))
+		empty, err := node.Open(slave.options)
+		must(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := empty.Run(ctx); !errors.Is(err, enroll.ErrNewIdentity) {
+			t.Fatalf("the host has not asked for a restart: %v", err)
+		}
+		slave.startWith()
+		p.forwardThroughBoth()
+	})
 }
 
 // outdateBackup copies a host's data, and then has the pair replace its key twice.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -42,6 +43,7 @@ type replicatedSidecar struct {
 	relayEnd time.Time     // relayPeriod after the end of the last service
 
 	identityChanged wake.Signal
+	beganUnjoined   bool
 	logins          loginHistory
 }
 
@@ -49,7 +51,7 @@ type replicatedSidecar struct {
 func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
 	s := &replicatedSidecar{
 		replication: n.newReplication(c), sockets: inputs, reserved: map[string]string{}, running: make(chan struct{}),
-		identityChanged: wake.NewSignal(),
+		identityChanged: wake.NewSignal(), beganUnjoined: !hasJoined(c),
 	}
 	n.closers = append(n.closers, s.close)
 	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
@@ -64,6 +66,9 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	o, err := s.options(c, nil)
 	if err != nil {
 		return err
+	}
+	if s.beganUnjoined && n.member.Load() != nil { // an id that this host has made up is not the pair's
+		o.EdgeID = cmp.Or(c.Sidecar.EdgeID, cmp.Or(configuredToken(c), new(enroll.Token)).Edge)
 	}
 	if s.standby, err = sidecar.NewStandby(o); err != nil {
 		return err

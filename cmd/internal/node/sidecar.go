@@ -72,7 +72,7 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
 	}
-	if member := n.member.Load(); member != nil && !member.Missing() {
+	if member := n.member.Load(); member != nil {
 		o.EdgeID = member.Edge()
 	}
 	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err == nil {
