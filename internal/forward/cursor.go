@@ -21,7 +21,6 @@ func (s *Site) Continues(cluster int64, broker string, c *Cursor) bool {
 
 // Adopt takes the broker's word on what is stored. verify then checks that it speaks of the same messages.
 func (s *State) Adopt(c *Cursor) {
-	s.adopted = s.adopted || c.Next > s.Acked
 	if c.Next >= s.Acked {
 		s.Acked, s.Fingerprint = c.Next, c.Fingerprint
 	}

@@ -26,6 +26,20 @@ type Comparer interface {
 	SharedTo(from, to int64) (int64, error)
 }
 
+// ErrBeyondEnd is ErrGone for an offset that its queue has not reached.
+var ErrBeyondEnd = fmt.Errorf("%w yet", ErrGone)
+
+// CheckBehind has it announced if another copy of the spool has moved a cursor. It precedes State.Adopt.
+func (c *Core) CheckBehind(st *State, cursor *Cursor) {
+	if cursor.Next <= st.Acked {
+		return
+	}
+	found, err := st.fingerprintAt(nil, cursor.Next-1)
+	if errors.Is(err, ErrBeyondEnd) || err == nil && found != cursor.Fingerprint {
+		c.clones.FoundBehind()
+	}
+}
+
 // Matches reports whether the spool has the messages of a receiver's run.
 func (s *State) Matches(run protocol.LandedRun) (bool, error) {
 	var folded int64
@@ -60,9 +74,6 @@ func (t *Transfer) fork(ms []message.Message) error {
 	if !ok || st.Ticket == 0 || !st.Source.Spooled() || first < st.First {
 		st.renew(first, CauseNewEpoch)
 		return nil
-	}
-	if st.adopted {
-		t.core.clones.FoundBehind()
 	}
 	// The search reads the receiver's queue, so a frozen root must not make it at each boot. No other copy has a
 	// message that this process has stored, unless the process itself has been rolled back.

@@ -25,7 +25,6 @@ type session struct {
 
 	// For DedupCursor.
 	Fenced       uint8      // requests in a row that another holder of the cursor has made stale
-	adopted      bool       // the cursor was beyond Acked, and no batch has been verified since
 	verified     bool       // a batch has been verified
 	Ticket       int64      // fencing token of the receiver's cursor; 0 if the cursor must be opened
 	Next         int64      // where that cursor will be when all requests in flight have been stored
@@ -123,7 +122,7 @@ func (t *Transfer) step() error {
 	case err != nil:
 		return err
 	case same:
-		st.adopted, st.verified = false, true
+		st.verified = true
 	case caps.Dedup == DedupCursor:
 		return t.fork(ms)
 	default:

@@ -32,6 +32,9 @@ func (k keeper) KeepRanges(all []forward.Range) {
 func (k keeper) Fingerprint(source forward.Source, offset int64) (fingerprint int64, err error) {
 	gone := forward.ErrGone
 	if q := k.edge.queue(source); q != nil && source.Spooled() {
+		if offset >= q.Max() {
+			gone = forward.ErrBeyondEnd
+		}
 		err = k.edge.each(q, offset, offset+1, func(m *message.Message) { fingerprint, gone = cargo.Fingerprint(m), nil })
 		if err == nil && offset >= q.Max() && k.edge.o.Spool.Dispatched() < k.edge.opened {
 			err = fmt.Errorf("queue %s/%d is still being made of the log", q.Topic(), q.ID())

@@ -163,13 +163,14 @@ func TestSecureFleetFromTheGuide(t *testing.T) {
 	edge.Child.Stop()
 	clone := newEdgeHost(t, proxy)
 	must(t, exec.Command("cp", "-a", edge.dir+"/.", clone.dir).Run())
+	edge.startEdge()
+	edge.await(`^Status +ok`, "status", "-c", "edge.yaml")
 	clone.startEdge()
-	awaitStatus(t, clone.Edge, "is a clone")
+	awaitStatus(t, clone.Edge, "another sidecar is connected")
 	post(t, clone.Edge, "third")
 	core.run("send", "commands", "open", "--tag", "shop-7", "-c", "core.yaml")
 	clone.Child.Stop() // its downlink keeps the original's tag
 	joined(clone, core, "shop-9").await("", drained...)
-	edge.startEdge()
 	awaitBodies(t, connect(t, edge.RocketMQ), "commands", "open")
 
 	got := strings.Fields(core.run("consume", "up", "--group", "audit", "--from", "first", "--count", "3", "-c", "core.yaml"))

@@ -215,3 +215,29 @@ func TestFailoverOfAPairIsNoRollback(t *testing.T) {
 		s.wantFindings("")
 	})
 }
+
+func TestSnapshotOfARunIsARollbackOnlyIfItLacksMessages(t *testing.T) {
+	for _, findings := range []string{"", "rolled-back"} {
+		synctest.Test(t, func(t *testing.T) {
+			s, dir := newSecuredSite(t), t.TempDir()
+			token := s.token("a")
+			s.runCore()
+			edge := s.runEdge(dir, token)
+			postToAllQueues := func() {
+				for range 8 {
+					post(t, s.network, edge, "x")
+				}
+				time.Sleep(time.Minute)
+				synctest.Wait()
+			}
+			postToAllQueues()
+			snapshot := backupOf(t, dir)
+			if findings != "" {
+				postToAllQueues()
+			}
+			edge.Stop()
+			s.runEdge(snapshot, token)
+			s.wantFindings(findings)
+		})
+	}
+}

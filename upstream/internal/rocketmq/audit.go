@@ -211,6 +211,7 @@ func (a *auditor) check(ctx context.Context, st *forward.State, conn *brokerConn
 		lost := continues && st.CheckLoss(&c)
 		if continues && !lost && c.Ticket != 0 { // a former cursor may be a clone's by now
 			st.Landed = c.Next
+			a.s.CheckBehind(st, &c)
 			st.Adopt(&c)
 		}
 		st.Site.Boot = a.observe(broker, conn, c.Boot, lost && n.Site.Boot == a.process(broker).boot)

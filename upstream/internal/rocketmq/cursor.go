@@ -73,6 +73,7 @@ func (a *attempt) open() (idempotent bool, err error) {
 	if idempotent {
 		site.Boot = a.s.audit.observe(name, a.conn, c.Boot, lost)
 		st.Site = site
+		a.s.CheckBehind(st, &c)
 		st.Adopt(&c)
 		st.CheckClone(first)
 	}
