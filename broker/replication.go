@@ -2,12 +2,14 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -128,6 +130,13 @@ var tableWriters = [...]protocol.RequestCode{
 	protocol.ForgetEdge, protocol.EnrollEdge, protocol.RevokeEdge,
 	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
+	protocol.ExchangeEnrollments,
+}
+
+// onlyReadsEnrollments keeps a suspended master open to edges while its table is current.
+func onlyReadsEnrollments(req *protocol.Command) bool {
+	var exchange enroll.Exchange
+	return req.RequestCode() == protocol.ExchangeEnrollments && json.Unmarshal(req.Body, &exchange) == nil && exchange.Rows == nil
 }
 
 // rejectWhileSuspended makes the tableWriters fail at once while the spool is suspended. A request that
@@ -140,7 +149,7 @@ func rejectWhileSuspended(table remoting.Table, sp *spool.Spool) {
 			continue
 		}
 		route.Handler = func(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-			if err := sp.Suspended(); err != nil {
+			if err := sp.Suspended(); err != nil && !onlyReadsEnrollments(req) {
 				return nil, storeError(err)
 			}
 			return handler(ctx, c, req)

@@ -117,6 +117,8 @@ func TestConsumersAndStatusDoNotWaitForATableThatWaitsForTheSlave(t *testing.T) 
 		names.awaitTopic("t")
 	}
 	m.want(m.await(firstSend), protocol.ServiceNotAvailable)
+	m.must(protocol.ExchangeEnrollments, nil, []byte(`{"buckets":[1]}`))
+	m.want(m.call(protocol.ExchangeEnrollments, nil, []byte(`{"rows":{"token:a":{}}}`)), protocol.ServiceNotAvailable)
 	for _, code := range tableWriters {
 		if response := m.call(code, nil, nil); response.ResponseCode() != protocol.ServiceNotAvailable || !strings.Contains(response.Remark, errNoSlave.Error()) {
 			t.Errorf("%v: %d %q", code, response.Code, response.Remark)

@@ -58,6 +58,9 @@ func (t sharedTable) Rows(buckets []int) json.RawMessage {
 			rows[name] = row
 		}
 	}
+	if len(rows) == 0 { // a request without rows needs no writable table
+		return nil
+	}
 	text, _ := json.Marshal(rows) // what the table can save cannot fail
 	return text
 }

@@ -43,13 +43,12 @@ func mergeHosts(a, b enrollment) enrollment {
 // stamped returns next, in which the parts that differ from old have later stamps. now is in Unix milliseconds.
 //
 // A change that records a certificate only counts the stamp up. A restored master may be repeating it long after the
-// others, and the time would let it win over all that has happened since.
+// others, and the time would let it win over all that has happened since. So does a change of a row without hosts,
+// whose edge may have joined at another master.
 func stamped(old, next *edgeRow, now int64) *edgeRow {
 	before, row, hosts := old.withoutHosts(), next.withoutHosts(), slices.Clone(next.Hosts)
-	for _, host := range hosts {
-		if old.versionOf(host).Key != host.Key {
-			now = 0
-		}
+	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(e enrollment) bool { return old.versionOf(e).Key != e.Key }) {
+		now = 0
 	}
 	for i := range hosts {
 		was := old.versionOf(hosts[i])

@@ -81,6 +81,16 @@ func TestRepeatedJoinUndoesNoUpdate(t *testing.T) {
 	}
 }
 
+func TestMasterThatLacksAnEdgeUndoesNoUpdate(t *testing.T) {
+	random := rand.New(rand.NewPCG(5, 6))
+	updated := &edgeRow{Stamp: 100, Hosts: []enrollment{{ID: "a"}}}
+	for range 50 {
+		if got := mergeRows(updated, stamped(nil, new(randomRow(random).withoutHosts()), 1000)); !sameRow(updated, got) {
+			t.Fatalf("%+v became %+v", updated, got)
+		}
+	}
+}
+
 func TestOldCertificateUndoesNoRevocationOrKey(t *testing.T) {
 	current, wiped := newRegistrar(t, t.TempDir()), newRegistrar(t, t.TempDir())
 	wiped.control.o.Now = func() time.Time { return time.Now().AddDate(10, 0, 0) }
