@@ -32,6 +32,14 @@ func hostID(c *remoting.Conn, claimed string) string {
 	return claimed
 }
 
+// limiterOf returns the limiter of an enrolled edge's connection, and nil for any other.
+func limiterOf(table *fleet.Table, c *remoting.Conn) *fleet.Limiter {
+	if id := access.EdgeOf(c); id != nil {
+		return table.Limiter(id.Edge)
+	}
+	return nil
+}
+
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
 type edgeHandlers struct{ table *fleet.Table }
 
@@ -57,7 +65,7 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
-	return handler.Success(), nil
+	return limiterOf(h.table, c).Announce(handler.Success()), nil
 }
 
 func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

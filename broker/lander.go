@@ -31,7 +31,7 @@ type lander struct {
 
 func (l *lander) routes() remoting.Table {
 	streams := &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
-		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker()}
+		return &landStream{lander: l, conn: c, contacts: l.edges.Tracker(), limiter: limiterOf(l.edges, c)}
 	}}
 	return remoting.Table{
 		protocol.OpenLanding:  {Handler: handler.WithHeader(l.open)},
@@ -62,6 +62,9 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 		return nil, err
 	}
 	l.edges.Touch(hostID(c, h.Edge), edgePeer(c, req))
+	if err := limiterOf(l.edges, c).Check(); err != nil { // before the edge uploads a batch
+		return nil, err
+	}
 	var claim protocol.OpenLandingResponse
 	if former, given := req.Fields.Get(protocol.FieldFormerCursor); given && string(former) != id.String() {
 		if !id.MayRead(former) { // not logged: an edge that has joined again under a new id asks for it
@@ -100,6 +103,8 @@ type landStream struct {
 	*lander
 	conn     *remoting.Conn
 	contacts fleet.Tracker
+	limiter  *fleet.Limiter
+	pace     fleet.Pace
 	waiting  atomic.Int32
 }
 
@@ -108,25 +113,41 @@ const maxLandWaits = 32
 
 // Request lands a request and sees to its answer.
 func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
+	s.limiter.Hold(s.conn.Context(), &s.pace, len(req.Body))
 	began := time.Now()
 	u := unloading{lander: s.lander, conn: s.conn, req: req}
-	err := u.run()
+	var due time.Time
+	err := s.limiter.Check()
+	if err == nil {
+		err = u.run()
+		due = s.limiter.Charge(&s.pace, len(req.Body))
+	}
 	if u.last.Cursor != (landing.ID{}) { // the header is valid
 		s.contacts.Touch(hostID(s.conn, u.header.Edge), began, func() fleet.Peer { return edgePeer(s.conn, req) })
+		s.contacts.Count(u.landed, len(req.Body))
 	}
 	landed, end := u.landed, u.end
-	if end > 0 && s.waiting.Load() < maxLandWaits {
+	if (end > 0 || due.After(began)) && s.waiting.Load() < maxLandWaits {
 		asked := &protocol.Command{Opaque: req.Opaque, Coding: req.Coding, Flag: req.Flag}
 		s.waiting.Add(1)
 		if s.conn.Go(func(context.Context) {
 			defer s.waiting.Add(-1)
-			_ = s.conn.Reply(asked, s.outcome(began, landed, end, err)) // who is gone asks for the cursor
+			_ = s.conn.Reply(asked, s.whenDue(due, s.outcome(began, landed, end, err))) // who is gone asks for the cursor
 		}) {
 			return
 		}
 		s.waiting.Add(-1)
 	}
-	w.Buf = remoting.AppendResponse(w.Buf, req, s.outcome(began, landed, end, err))
+	w.Buf = remoting.AppendResponse(w.Buf, req, s.whenDue(due, s.outcome(began, landed, end, err)))
+	if due.After(began) { // the next request may wait too
+		_ = w.Drain()
+	}
+}
+
+// whenDue returns a response once the edge's rate allows it.
+func (s *landStream) whenDue(due time.Time, resp *protocol.Command) *protocol.Command {
+	s.limiter.Wait(s.conn.Context(), due)
+	return s.limiter.Announce(resp)
 }
 
 // Flush has nothing left to answer.

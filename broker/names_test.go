@@ -244,7 +244,7 @@ func TestEveryNamedRequestIsCovered(t *testing.T) {
 		protocol.GetAllMessageRequestMode, protocol.PopRollback, protocol.CleanExpiredConsumeQueue, protocol.DeleteExpiredCommitLog, protocol.CleanUnusedTopic,
 		protocol.ReportEdge, protocol.ListEdges, protocol.ForgetEdge, protocol.AnnounceEdge, // see edges_test.go
 		protocol.ExchangeEnrollments, protocol.AdmitEdge,
-		protocol.EnrollEdge, protocol.RevokeEdge, protocol.ListOutdatedEdges, // names stand in one file
+		protocol.EnrollEdge, protocol.RevokeEdge, protocol.UpdateEdges, protocol.ListOutdatedEdges, // names stand in one file
 	}
 	covered := map[protocol.RequestCode]bool{}
 	for code := range new(access.Control).Routes() { // names of users stand in one file

@@ -13,7 +13,7 @@ import (
 const (
 	// propertyOrigin names the edge that wrote a gap record, if another has relayed it.
 	propertyOrigin = "SLUICE_ORIGIN"
-	// unverified precedes the id of an enrolled edge in a message that did not come from it. Such a message is
+	// unverified precedes the id of an edge in a message that did not come from its owner. Such a message is
 	// not rejected, because consumers republish messages with their properties, and sidecars relay gap records.
 	unverified = "unverified:"
 
@@ -52,7 +52,15 @@ func (a *admission) verifyOrigin(conn *remoting.Conn, m *message.Message, t *tra
 	return nil
 }
 
-// namesAnother reports whether properties name an enrolled edge for which conn may not act.
+// originFor returns an edge's id as a message from conn may have it.
+func (a *admission) originFor(conn *remoting.Conn, edge string) string {
+	if a.access.MayActAs(conn, edge) {
+		return edge
+	}
+	return unverified + edge
+}
+
+// namesAnother reports whether properties name an edge for which conn may not act.
 func (a *admission) namesAnother(conn *remoting.Conn, props []byte) (found bool) {
 	message.EachProperty(props, func(name, value []byte) bool {
 		found = (string(name) == cargo.PropertyEdge || string(name) == propertyOrigin) && !a.access.MayActAs(conn, string(value))
@@ -68,8 +76,8 @@ func (a *admission) withOrigin(conn *remoting.Conn, edge string, props []byte) (
 		switch {
 		case name == cargo.PropertyMark, name == cargo.PropertyEdge && edge != "":
 			return true
-		case (name == cargo.PropertyEdge || name == propertyOrigin) && !a.access.MayActAs(conn, value):
-			value = unverified + value
+		case name == cargo.PropertyEdge, name == propertyOrigin:
+			value = a.originFor(conn, value)
 		case name == message.PropertyReplyToClient && edge != "":
 			value = edgeClientID(edge, value)
 		}

@@ -20,6 +20,7 @@ type unloading struct {
 	req     *protocol.Command
 	header  protocol.LandMessagesRequest
 	topic   string
+	origin  string // the edge that its messages name
 	queueID int32
 	last    landing.Mark // of the message staged last
 
@@ -43,6 +44,7 @@ func (u *unloading) run() (err error) {
 		return err
 	}
 	u.topic, u.queueID = topic.Name, queueID
+	u.origin = u.originFor(u.conn, h.Edge)
 	if h.Compression == "" {
 		return u.store(u.req.Body)
 	}
@@ -106,7 +108,7 @@ func (u *unloading) stageNext(entries []byte) (rest []byte, err error) {
 	}
 	mark := landing.Mark{Cursor: u.last.Cursor, Sequence: m.QueueOffset, Fingerprint: fingerprint}
 	m.Topic, m.QueueID, m.BornHost = u.topic, u.queueID, u.conn.RemoteAddr()
-	s.extra = u.cursors.AppendMark(message.AppendProperty(s.extra[:0], cargo.PropertyEdge, u.header.Edge), mark, u.last.Sequence+1)
+	s.extra = u.cursors.AppendMark(message.AppendProperty(s.extra[:0], cargo.PropertyEdge, u.origin), mark, u.last.Sequence+1)
 	if err := s.stage(&stageOptions{kind: newMessage, conn: u.conn, req: u.req, extra: s.extra}); err != nil {
 		return nil, err
 	}

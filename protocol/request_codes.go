@@ -171,6 +171,7 @@ const (
 	RevokeEdge                           RequestCode = 7310
 	ListOutdatedEdges                    RequestCode = 7311
 	ExchangeEnrollments                  RequestCode = 7315
+	UpdateEdges                          RequestCode = 7313
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -341,6 +342,7 @@ var requestNames = map[RequestCode]string{
 	RevokeEdge:                           "SLUICE_REVOKE_EDGE",
 	ListOutdatedEdges:                    "SLUICE_LIST_OUTDATED_EDGES",
 	ExchangeEnrollments:                  "SLUICE_EXCHANGE_ENROLLMENTS",
+	UpdateEdges:                          "SLUICE_UPDATE_EDGES",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

@@ -100,6 +100,7 @@ func admit(now *edgeView, req *enroll.AdmissionRequest) (edgeChanges, error) {
 	if len(change) == 0 {
 		return nil, err
 	}
+	inheritUpdates(change[req.Admit.Edge], now, req)
 	change[admittedKey(req.Fingerprint)] = &edgeRow{Admitted: req.Admit}
 	return change, nil
 }

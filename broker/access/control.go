@@ -81,6 +81,7 @@ type Control struct {
 	digest      tableDigest
 	edgeConns   edgeConns
 	rosters     rosterCache
+	roles       edgeRoles
 	deniedEdges deniedEdges
 	edgeList    atomic.Pointer[fleet.Table] // nil until a broker serves
 

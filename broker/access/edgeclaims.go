@@ -20,31 +20,27 @@ func claimedEdge(req *protocol.Command) (edge []byte, claims bool) {
 	case protocol.ReportEdge:
 		report, _ := fleet.ParseReport(req.Body)
 		return []byte(report.Edge), true
+	case protocol.GetMaxOffset:
+		return req.Fields.Get(fleet.FieldEdge)
 	case protocol.Heartbeat:
 		return req.Fields.Get(protocol.FieldKeepAlive)
 	}
 	return nil, false
 }
 
-// checkClaim denies all but super users the id of an enrolled edge.
+// checkClaim denies all but super users the id of an enrolled edge. Under another user's id, an edge still forwards,
+// since it may only have changed its user. The broker marks its messages and rejects its reports.
 func (g *guard) checkClaim(req *protocol.Command) *protocol.Error {
 	edge, claims := claimedEdge(req)
-	if !claims || !g.control.Enrolled(string(edge)) || g.user.super {
+	switch {
+	case !claims || g.user.super:
+		return nil
+	case g.code == protocol.AnnounceEdge && !g.control.MayActAs(g.conn, string(edge)):
+		return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access the announcements of edge %s", g.user.name, edge)
+	case !g.control.Enrolled(string(edge)):
 		return nil
 	}
 	return protocol.Errorf(protocol.NoPermission, "edge %s has enrolled, so its id needs its certificate; join with a token, or choose another edge id", edge)
-}
-
-// MayActAs reports whether a message that came over a connection may name an edge as its origin.
-func (c *Control) MayActAs(conn *remoting.Conn, edge string) bool {
-	if !c.Enrolled(edge) {
-		return true
-	}
-	if id := EdgeOf(conn); id != nil {
-		return id.Origin() == edge
-	}
-	u := signerOf(conn)
-	return u != nil && u.super || !c.Authenticates()
 }
 
 // checkEdgeGroup denies a user the consumption with a group of an enrolled edge, which would take its commands. A

@@ -72,8 +72,7 @@ func TestTopicsOfAnEdge(t *testing.T) {
 		{"b*", "bikes", "bikes b-in", ""},
 		{"", "", "", "orders"},
 	} {
-		sender := edgeRole{&enroll.Identity{Edge: "a", Send: []string{tt.pattern}}, c}
-		receiver := edgeRole{&enroll.Identity{Edge: "a", Receive: []string{tt.pattern}}, c}
+		sender, receiver := newRole(c, "a", []string{tt.pattern}, nil), newRole(c, "a", nil, []string{tt.pattern})
 		has := func(list, topic string) bool { return strings.Contains(" "+list+" ", " "+topic+" ") }
 		tt.sends += " SLUICE_GAPS RMQ_SYS_TRACE_TOPIC"
 		for topic := range strings.FieldsSeq(tt.sends + " " + tt.receives + " " + tt.neither) {
@@ -81,5 +80,17 @@ func TestTopicsOfAnEdge(t *testing.T) {
 				t.Errorf("with %q, %s: sends %v, receives %v", tt.pattern, topic, sends, receives)
 			}
 		}
+	}
+}
+
+func TestDecisionsAboutAnEdgeDoNotAllocate(t *testing.T) {
+	c := withEdges("a", "b")
+	id, topic, tag := &enroll.Identity{Edge: "a", Send: []string{"*"}, Receive: []string{"a-in"}}, []byte("commands"), []byte("b")
+	if n := testing.AllocsPerRun(10, func() {
+		if !c.roleOf(id).maySend("orders") || !c.isForAnother("a", topic, tag) {
+			t.Error("wrong decision")
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
 	}
 }

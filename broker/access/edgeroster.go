@@ -1,27 +1,38 @@
 package access
 
 import (
-	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/identity"
-	"github.com/sluicemq/sluice/protocol/rights"
 )
 
 const (
 	groupPrefix = "sluice-"
 	// checksumLen is that of the end of a default group whose name had to be changed.
 	checksumLen = len("-0123abcd")
+	// groupsRow and an edge id name the row of the groups that the edge keeps, up to maxKeptGroups.
+	groupsRow     = "downlinks:"
+	maxKeptGroups = 64
 )
 
 // A roster indexes the table of enrollments for the edge role. It never changes.
 type roster struct {
-	of         *edgeView
-	downlinked ruleSet             // the topics that edges receive
-	dotted     map[string][]string // the ids with a dot, by their spelling in a group
+	of       *edgeView
+	reserved ruleSet // the topics of commands that no edge's * covers
+	dotted   dottedIDs
+}
+
+// dottedIDs are the ids with a dot, by their spelling in a group.
+type dottedIDs map[string][]string
+
+func (d dottedIDs) add(edge string) {
+	if strings.Contains(edge, ".") {
+		d[undotted(edge)] = append(d[undotted(edge)], edge)
+	}
 }
 
 // rosterCache has the latest roster. The zero value is ready.
@@ -47,33 +58,24 @@ func (c *Control) roster() *roster {
 }
 
 func newRoster(table *edgeView) *roster {
-	r := &roster{of: table, dotted: map[string][]string{}}
+	r := &roster{of: table, dotted: dottedIDs{}}
 	// The defaults count before any edge has them, so that no command can be planted for a later one.
 	rules := []rule{topicRule(enroll.CommandTopic), topicRule(enroll.CommandsOf + "*")}
 	for edge, row := range table.All() {
-		if len(row.hosts()) > 0 && strings.Contains(edge, ".") {
-			r.dotted[undotted(edge)] = append(r.dotted[undotted(edge)], edge)
+		if len(row.hosts()) > 0 {
+			r.dotted.add(edge)
 		}
 		for _, host := range row.hosts() {
 			for p := range strings.FieldsSeq(host.Receive) {
 				// An edge that reads everything must not stop the others from sending.
-				if !host.Revoked && p != "*" && p != enroll.CommandTopic && !strings.HasPrefix(p, enroll.CommandsOf) {
+				if host.reserves() && !host.Revoked && p != "*" && p != enroll.CommandTopic && !strings.HasPrefix(p, enroll.CommandsOf) {
 					rules = append(rules, topicRule(p))
 				}
 			}
 		}
 	}
-	r.downlinked = newRuleSet(rules)
+	r.reserved = newRuleSet(rules)
 	return r
-}
-
-func topicRule(text string) rule {
-	name, prefix := strings.CutSuffix(text, "*")
-	return rule{pattern: pattern{rights.Topic, name, prefix}, actions: rights.Sub}
-}
-
-func (r *roster) isDownlinked(topic string) bool {
-	return r.downlinked.closest(rights.Topic, []byte(topic), rights.Sub, netip.Addr{}) != nil
 }
 
 func undotted(edge string) string { return strings.ReplaceAll(edge, ".", "_") }
@@ -81,25 +83,31 @@ func undotted(edge string) string { return strings.ReplaceAll(edge, ".", "_") }
 // groupOwner returns the edge that has a group as the default of a downlink, or "". asker, unless it is "", counts
 // as enrolled.
 //
-// sluice-shop-7-prices can be a group of shop or of shop-7, and the longer id gets it. An id with a dot is spelled
-// like others, so its groups end in a checksum, which is proof. That cannot be checked if the downlink's name has
-// been changed too; such a group goes to an id with a dot only if no other id has the spelling.
-func (c *Control) groupOwner(group, asker string) (owner string) {
+// sluice-shop-7-prices can be a group of shop or of shop-7. The longer id gets it, unless the other has used it before
+// that one joined. An id with a dot is spelled like others, so its groups end in a checksum, which is proof. That cannot
+// be checked if the downlink's name has been changed too; such a group goes to an id with a dot only if no other id has
+// the spelling.
+func (c *Control) groupOwner(group, asker string) string {
+	return c.groupOwnerAmong(c.Enrolled, c.roster().dotted, group, asker)
+}
+
+// groupOwnerAmong is groupOwner for the known ids.
+func (c *Control) groupOwnerAmong(known func(edge string) bool, dotted dottedIDs, group, asker string) (owner string) {
 	name, ok := strings.CutPrefix(group, groupPrefix)
 	if !ok {
 		return ""
 	}
-	dotted, sum := c.roster().dotted, len(name)-checksumLen
+	table, sum := c.edges.Load().View(), len(name)-checksumLen
 	for end := strings.LastIndexByte(name, '-'); end > 0; end = strings.LastIndexByte(name[:end], '-') {
 		spelling := name[:end]
-		if owner == "" && (spelling == asker || c.Enrolled(spelling)) {
+		if owner == "" && (spelling == asker || known(spelling)) || slices.Contains(keptGroups(table, spelling), group) {
 			owner = spelling
 		}
 		if end >= sum || name[sum] != '-' {
 			continue
 		}
 		ids := dotted[spelling]
-		if asker != spelling && undotted(asker) == spelling && !c.Enrolled(asker) {
+		if asker != spelling && undotted(asker) == spelling && !known(asker) {
 			ids = append([]string{asker}, ids...)
 		}
 		for _, id := range ids {
@@ -112,4 +120,23 @@ func (c *Control) groupOwner(group, asker string) (owner string) {
 		}
 	}
 	return owner
+}
+
+func keptGroups(table *edgeView, edge string) []string {
+	return table.Get(groupsRow + edge).withoutHosts().Groups
+}
+
+// keepGroup records the first use of one of the edge's groups that a longer id could have too.
+func (r *edgeRole) keepGroup(group string) {
+	downlink, own := strings.CutPrefix(group, groupPrefix+r.edge+"-")
+	isNew := func(kept []string) bool { return len(kept) < maxKeptGroups && !slices.Contains(kept, group) }
+	if !own || !strings.Contains(downlink, "-") || !isNew(keptGroups(r.control.edges.Load().View(), r.edge)) || checkText(group) != nil {
+		return
+	}
+	_ = r.control.changeEdge("", func(now *edgeView) (edgeChanges, error) { // the next request tries again
+		if kept := keptGroups(now, r.edge); isNew(kept) {
+			return edgeChanges{groupsRow + r.edge: {Groups: append(slices.Clip(kept), group)}}, nil
+		}
+		return nil, nil
+	})
 }

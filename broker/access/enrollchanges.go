@@ -30,6 +30,9 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	}
 	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
 	next.Receive = strings.Join(id.Receive, " ")
+	if known == nil || !known.reserves() {
+		next.Send = strings.Join(id.Send, " ")
+	}
 	if known != nil && known.Generation > id.Generation {
 		next.Generation, next.Key = known.Generation, known.Key
 	}
@@ -45,7 +48,12 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 			hosts = append(hosts, e)
 		}
 	}
-	return edgeChanges{id.Edge: {Hosts: hosts}}, nil
+	changed := row.withoutHosts()
+	changed.Hosts = hosts
+	if !slices.ContainsFunc(row.hosts(), func(e enrollment) bool { return e.Token == id.Token }) { // a new token sets the topics
+		changed.Send, changed.Receive = nil, nil
+	}
+	return edgeChanges{id.Edge: &changed}, nil
 }
 
 // mayJoin returns why a token does not admit another host.
@@ -92,5 +100,7 @@ func revoke(now *edgeView, r enroll.Revocation) edgeChanges {
 	for i := range hosts {
 		hosts[i].Revoked = true
 	}
-	return edgeChanges{r.Edge: {Hosts: hosts}}
+	row := *now.Get(r.Edge)
+	row.Hosts = hosts
+	return edgeChanges{r.Edge: &row}
 }

@@ -28,6 +28,7 @@ type enrollment struct {
 	Key        enroll.Fingerprint `json:"key"`
 	Authority  enroll.Fingerprint `json:"authority"`
 	Receive    string             `json:"receive,omitempty"` // Identity.Receive, with spaces between
+	Send       string             `json:"send,omitempty"`    // likewise; see reserves
 	Revoked    bool               `json:"revoked,omitempty"`
 	// Shared marks one that a release after f62e4ff has renewed. Both hosts of such a pair use it, and no other.
 	Shared bool `json:"shared,omitempty"`
@@ -41,6 +42,14 @@ type edgeRow struct {
 	Gone bool `json:"gone,omitempty"`
 
 	Hosts []enrollment `json:"hosts"`
+
+	// Send and Receive, unless they are nil, replace the topics in the edge's certificate.
+	Send     *topicList `json:"send,omitempty"`
+	Receive  *topicList `json:"receive,omitempty"`
+	Received []string   `json:"received,omitempty"` // all that Receive has ever had
+	Rate     int64      `json:"rate,omitempty"`     // bytes per second
+	User     string     `json:"user,omitempty"`     // who owns an id that has not enrolled
+	Groups   []string   `json:"groups,omitempty"`   // see groupsRow
 
 	Admitted *enroll.Identity `json:"admitted,omitempty"` // only in the row of an admittedKey
 }

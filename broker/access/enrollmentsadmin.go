@@ -17,6 +17,7 @@ func (c *Control) EnrollmentRoutes() remoting.Table {
 	return remoting.Table{
 		protocol.EnrollEdge:        {Handler: c.enrollEdge, Limit: 4096}, // a fleet can start at one moment
 		protocol.RevokeEdge:        {Handler: c.revokeEdge, Limit: 16},
+		protocol.UpdateEdges:       {Handler: fleetAccess{c}.updateEdges, Limit: 16},
 		protocol.ListOutdatedEdges: {Handler: c.listOutdatedEdges, Limit: 4},
 	}
 }

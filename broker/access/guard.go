@@ -91,6 +91,7 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		return errUnverifiedGateway
 	}
 	if !now.Authentication && (g.needs.Asker != rights.Operators || g.near || now.UnsignedRemoteOperators) {
+		g.claimID(req)
 		return nil
 	}
 	err := g.authenticate(req)
@@ -101,8 +102,10 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		if g.control.refused(g, err); g.denied != nil {
 			g.denied()
 		}
+		return err
 	}
-	return err
+	g.claimID(req)
+	return nil
 }
 
 // unknown is what a code that nobody described needs.
@@ -235,7 +238,7 @@ func (c *Control) MaySendTo(conn *remoting.Conn, req *protocol.Command, topic []
 
 func (c *Control) mayUse(conn *remoting.Conn, req *protocol.Command, topic []byte, actions rights.Actions) error {
 	if id := EdgeOf(conn); id != nil {
-		if err := (edgeRole{id, c}).demand(rights.Topic, string(topic), actions&^rights.Get); err != nil {
+		if err := c.roleOf(id).demand(rights.Topic, string(topic), actions&^rights.Get); err != nil {
 			c.denyEdge(conn, req.RequestCode(), err)
 			return err
 		}

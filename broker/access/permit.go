@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"net/netip"
 
-	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -20,8 +19,8 @@ type Permit struct {
 	conn    *remoting.Conn // nil unless the request came by remoting
 	from    netip.Addr
 	of      *state
-	user    *user            // nil if the request names none that exists
-	edge    *enroll.Identity // nil unless an enrolled edge has sent the request
+	user    *user     // nil if the request names none that exists
+	edge    *edgeRole // nil unless an enrolled edge has sent the request
 	code    protocol.RequestCode
 	group   string // on which the sender has a right, or ""
 }
@@ -30,7 +29,10 @@ type Permit struct {
 // the guard has checked, or "". It does not allocate.
 func (c *Control) Permit(conn *remoting.Conn, req *protocol.Command, group string) Permit {
 	p := Permit{control: c, conn: conn, from: conn.RemoteAddr().Addr(), of: c.now.Load(), code: req.RequestCode(), group: group}
-	if p.edge = EdgeOf(conn); p.edge != nil || !p.of.Authentication {
+	if id := EdgeOf(conn); id != nil {
+		p.edge = c.roleOf(id)
+	}
+	if p.edge != nil || !p.of.Authentication {
 		return p
 	}
 	name, _ := req.Fields.Get(signature.AccessKey)
@@ -64,7 +66,7 @@ func (p *Permit) Outdated() bool {
 	}
 	now := p.control.now.Load()
 	return now.Authentication != p.of.Authentication || now.Authorization != p.of.Authorization ||
-		p.user != nil && now.users.Get(p.user.name) != p.user
+		p.user != nil && now.users.Get(p.user.name) != p.user || p.edge != nil && p.edge != p.control.roleOf(EdgeOf(p.conn))
 }
 
 // restricted reports whether rules apply to the sender.
@@ -81,7 +83,10 @@ func (p *Permit) Selective(topic string) bool {
 // letter and a waiting message also need a right on the topic that they come from.
 func (p *Permit) MayDeliver(topic, properties []byte) *protocol.Error {
 	if p.edge != nil {
-		return edgeRole{p.edge, p.control}.mayDeliver(topic, properties)
+		if tag, _ := message.Property(properties, message.PropertyTags); p.control.isForAnother(p.edge.edge, topic, tag) {
+			return errForAnother // routine, so it is neither counted nor logged
+		}
+		return nil
 	}
 	if !p.restricted() || !holdsCopies(topic) {
 		return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/units"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
@@ -23,7 +24,7 @@ var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, 
 
 func newEdge(s streams) *cobra.Command {
 	cmd := group("edge", "Add, list and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
-	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeRevoke(s))
+	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeUpdate(s), newEdgeRevoke(s))
 	return cmd
 }
 
@@ -54,6 +55,7 @@ func newEdgeList(s streams) *cobra.Command {
 
 An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
 unreported when it is in contact without a recent report. The figures are those of its last report.
+VOLUME is what the brokers have received from it since it was first listed, after compression.
 Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
 If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Example: "  sluice edge list\n  sluice edge list --state quiet\n  sluice edge list 'plant7-*' --json",
@@ -61,6 +63,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 	}
 	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
 	state := cmd.Flags().String("state", "", "list only edges in this state: `online|unreported|quiet|refused`")
+	rights := cmd.Flags().Bool("rights", false, "show the topics and the rate of each edge that has joined")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
 		if err != nil {
@@ -80,6 +83,9 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)
 			}
 			edges := fleet.Triage(slices.DeleteFunc(fleet.Merge(lists...), unwanted))
+			if *rights {
+				return errors.Join(printAs(cmd, *asJSON, edges, printListedRights), err)
+			}
 			return errors.Join(printAs(cmd, *asJSON, edges, printEdges), err)
 		})
 	}
@@ -112,14 +118,17 @@ func printEdges(w io.Writer, edges []fleet.Assessment) error {
 	if len(edges) == 0 {
 		return printLine(w, "no edges")
 	}
-	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "PROBLEM"}}
+	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "VOLUME", "PROBLEM"}}
 	fixes, explained, count := [][]any{{"PROBLEM", "WHAT TO DO"}}, map[string]bool{}, map[fleet.State]int{}
 	for _, e := range edges {
 		count[e.State]++
-		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{problemCell(e.Problems)}))
-		if e.NeedsAttention() && !explained[e.Problems[0].Code] {
-			explained[e.Problems[0].Code] = true
-			fixes = append(fixes, []any{e.Problems[0].Code, e.Problems[0].Fix})
+		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{units.Size(e.Bytes), problemCell(e.Problems)}))
+		for i, p := range e.Problems {
+			// A command for this very edge is shown even if another problem comes first.
+			if (i == 0 && e.NeedsAttention() || p.IsSpecific()) && !explained[p.Code+p.Fix] {
+				explained[p.Code+p.Fix] = true
+				fixes = append(fixes, []any{p.Code, p.Fix})
+			}
 		}
 	}
 	return errors.Join(table(w, rows),

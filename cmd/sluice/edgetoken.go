@@ -24,7 +24,7 @@ func newEdgeToken(s streams) *cobra.Command {
 Run this on a core host, with the core's configuration; the core need not be running.
 
 A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces an edge that has that id;
-the command warns if that edge is connected.`,
+the command warns if that edge is connected. 'sluice edge update' changes the topics after the join.`,
 		Example: "  sluice edge token -c core.yaml --id plant-7\n  sluice edge token -c core.yaml --uses 500 --expires 720h --topics 'readings,logs-*'",
 		Args:    cobra.NoArgs,
 	}
@@ -57,8 +57,13 @@ the command warns if that edge is connected.`,
 		if err != nil {
 			return usageError{err}
 		}
-		if claims.Edge != "" && isConnected(cmd.Context(), node.ContactOf(c), claims.Edge) {
-			cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", claims.Edge)
+		core, err := newLocator(&controlFlags{cmd: cmd}, nil).askProcess(cmd.Context())
+		if err != nil || !sameFile(core.File, loader().File) { // a running process knows its own addresses best
+			core = node.ContactOf(c)
+		}
+		if warnOfToken(cmd, core, &claims) != nil && cmd.Flags().Changed("receive") {
+			cmd.PrintErrln("warning: cannot ask the core whether other edges may send to the topics of --receive. If those have commands, " +
+				"see 'sluice edge list --rights', and exclude them with: sluice edge update ID --topics '*,!TOPIC'")
 		}
 		return printOutcome(cmd, *asJSON, struct {
 			Token   string    `json:"token"`
@@ -68,21 +73,31 @@ the command warns if that edge is connected.`,
 	return cmd
 }
 
-// isConnected reports whether an edge is live. It is false if the core does not say so at once.
-func isConnected(ctx context.Context, core node.Contact, edge string) bool {
+// warnOfToken prints what a join with a token would mean for other edges. It fails unless the core responds at once.
+func warnOfToken(cmd *cobra.Command, core node.Contact, claims *enroll.Claims) error {
 	c, err := client.New(client.Options{
 		NameServers: core.NameServers, Network: core.TLS.Network(nil), Signer: signature.NewSigner(core.Admin), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
-		return false
+		return err
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second)
 	defer cancel()
 	running.Go(func() { _ = c.Run(ctx) })
-	standing, _ := askStanding(ctx, c, enroll.AdmissionRequest{Edge: edge})
-	return standing.Live
+	preview := enroll.Update{Edges: []string{cmp.Or(claims.Edge, enroll.AnyEdge)}, Send: claims.Send, Receive: claims.Receive, Preview: true}
+	var standing enroll.Standing
+	var asking sync.WaitGroup // either request may use up the time
+	if claims.Edge != "" {
+		asking.Go(func() { standing, _ = askStanding(ctx, c, enroll.AdmissionRequest{Edge: claims.Edge}) })
+	}
+	_, err = updateEdges(ctx, c, &preview, cmd.ErrOrStderr())
+	asking.Wait()
+	if standing.Live {
+		cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", claims.Edge)
+	}
+	return err
 }
 
 // loadAuthority returns a core's configuration and its authority.

@@ -66,7 +66,7 @@ func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identit
 // TopicsFor returns the applicant's topics for another id, in which that id stands for its own. It keeps the former
 // topics to send to, because they have its backlog, unless it has merely chosen an id that is another edge's.
 func (a *Applicant) TopicsFor(edge string, send, receive []string) (newSend, newReceive []string) {
-	own := regexp.MustCompile(`(^|[-_])` + regexp.QuoteMeta(a.Identity.Origin()) + `($|[-_*])`)
+	own := regexp.MustCompile(`(^|[-_!])` + regexp.QuoteMeta(a.Identity.Origin()) + `($|[-_*])`)
 	rename := func(topic string) string { return own.ReplaceAllString(topic, "${1}"+edge+"${2}") }
 	for _, topic := range send {
 		if !a.Joining || a.Named {

@@ -87,7 +87,11 @@ func (c *Claims) check() error {
 	if err := cargo.CheckEdge(c.Edge); err != nil && c.Edge != "" {
 		return err
 	}
-	for _, topic := range slices.Concat(c.Send, c.Receive) {
+	return checkTopics(slices.Concat(c.Send, c.Receive))
+}
+
+func checkTopics(topics []string) error {
+	for _, topic := range topics {
 		name := strings.TrimSuffix(strings.ReplaceAll(topic, edgePlaceholder, "edge"), "*")
 		if err := message.ValidateTopic(name); err != nil && topic != "*" {
 			return fmt.Errorf("%q is no topic, and no prefix with * at its end: %w", topic, err)
@@ -146,9 +150,10 @@ func (t *Token) expired(now time.Time) bool { return now.Unix() > t.Expires }
 
 // topicsOf fills in an edge's id. Topics cannot have dots, and replacing those could give two edges one topic, so a
 // pattern with such an id matches nothing.
-func topicsOf(patterns []string, edge string) (topics []string) {
-	for _, pattern := range patterns {
-		topics = append(topics, strings.ReplaceAll(pattern, edgePlaceholder, edge))
+func topicsOf(patterns []string, edge string) []string {
+	topics := slices.Clone(patterns)
+	for i, pattern := range patterns {
+		topics[i] = strings.ReplaceAll(pattern, edgePlaceholder, edge)
 	}
 	return topics
 }

@@ -37,10 +37,18 @@ type Edge struct {
 	LastContact time.Time     `json:"last_contact"` // the broker's date less Silent
 	Silent      time.Duration `json:"silent_ns"`    // since its last request, by the broker's monotonic clock
 
+	// Messages and Bytes are the volume that it has forwarded since it was first listed. Bytes counts batches as they
+	// arrive, which may be compressed.
+	Messages int64   `json:"volume_messages"`
+	Bytes    int64   `json:"volume_bytes"`
+	Rights   *Rights `json:"rights,omitempty"`       // nil unless it has enrolled
+	Limited  bool    `json:"rate_limited,omitempty"` // its rate holds it back
+	Denial   *Denial `json:"denial,omitempty"`
+
 	// Figures is nil, and its JSON fields are absent, if the edge has never reported.
 	*Figures
 	ReportAge time.Duration `json:"report_age_ns,omitempty"` // since Figures arrived
-	User      string        `json:"user,omitempty"`          // who signed that report
+	User      string        `json:"user,omitempty"`          // who owns the id
 	LossAge   time.Duration `json:"loss_age_ns,omitempty"`   // since the last report that showed a new loss; 0 if none has
 	// RejectedUser is another user whose report under this id was rejected in the last hour.
 	RejectedUser string        `json:"rejected_user,omitempty"`
@@ -146,6 +154,11 @@ func (e *Edge) merge(other Edge) {
 	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
 	e.RollbackAge, e.TurnAge = latest(e.RollbackAge, other.RollbackAge), latest(e.TurnAge, other.TurnAge)
+	e.Messages, e.Bytes = e.Messages+other.Messages, e.Bytes+other.Bytes
+	e.Limited, e.Denial = e.Limited || other.Limited, cmp.Or(e.Denial, other.Denial)
+	if e.Rights == nil || e.Rights.SendUnknown {
+		e.Rights = cmp.Or(other.Rights, e.Rights)
+	}
 	e.MissedCommands += other.MissedCommands
 	if other.Refused != nil {
 		e.Refused = new(append(e.RefusedHosts(), *other.Refused...))

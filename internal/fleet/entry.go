@@ -17,8 +17,9 @@ const (
 
 // An entry is one edge of a Table. Its times are durations since the table was opened, and negative before that.
 type entry struct {
-	contact   atomic.Int64 // time.Duration
-	forgotten atomic.Bool
+	contact         atomic.Int64 // time.Duration
+	forgotten       atomic.Bool
+	messages, bytes atomic.Int64
 
 	// Guarded by Table.mu.
 	address    netip.Addr
@@ -38,10 +39,6 @@ type entry struct {
 	history      history
 	branches     *branches // may be nil
 }
-
-// accepts reports whether a user's requests count as this edge's. Unsigned ones do: the broker has admitted
-// them because they are an enrolled edge's, or because it has no users.
-func (e *entry) accepts(user string) bool { return e.user == "" || user == "" || user == e.user }
 
 // timeout returns the silence after which the edge is quiet.
 func (e *entry) timeout() time.Duration {
@@ -81,6 +78,7 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	silent, quiet := e.silence(now)
 	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
+	edge.Messages, edge.Bytes = e.messages.Load(), e.bytes.Load()
 	if e.address.IsValid() {
 		edge.Address = e.address.String()
 	}

@@ -120,6 +120,7 @@ func (t *Table) Detail(id string) (d Detail, found bool) {
 	}
 	edges = Merge(edges)
 	t.addEnrollment(&edges[0])
+	t.addAccess(edges, nil)
 	d.Assessment = Triage(edges)[0]
 	return d, true
 }

@@ -17,6 +17,8 @@ var levels = []Level{Failing, Warning, Notice}
 const (
 	codeNewLoss      = "new-loss"
 	codeMissed       = "commands-deleted"
+	codeDenied       = "access-denied"
+	codeLimited      = "rate-limited"
 	codeQuiet        = "quiet"
 	codeIDConflict   = "id-conflict"
 	codeRevoked      = "revoked"
@@ -45,6 +47,7 @@ var reasons = []Problem{
 	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss' there."},
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
 	{"downlink-gap", Failing, "May have missed commands", "'sluice status' on the edge says why. Send again what it still needs, then run 'sluice status dismiss' there."},
+	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
 	{"disk-hung", Failing, "Is stuck: its disk hangs", checkDisk},
 	{"part-stuck", Failing, "Is stuck", checkDisk},
@@ -85,6 +88,7 @@ var reasons = []Problem{
 	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
+	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
 	{codeAwaited, Notice, "Has joined, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},

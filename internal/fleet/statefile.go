@@ -50,6 +50,11 @@ func (t *Table) load(data []byte) error {
 			e.history.addSample(e.reportedAt, e.figures)
 		}
 		e.address, _ = netip.ParseAddr(edge.Address) // it may be empty
+		e.messages.Store(edge.Messages)
+		e.bytes.Store(edge.Bytes)
+		if edge.User != "" {
+			t.signed = append(t.signed, edge)
+		}
 		e.contact.Store(int64(before(edge.Silent)))
 		t.entries[edge.ID], t.savedLive = e, t.savedLive || e.liveAtSave
 	}
@@ -62,7 +67,15 @@ func (t *Table) load(data []byte) error {
 }
 
 // Run saves the table until ctx ends, and once more then. A broker without edges writes no file.
-func (t *Table) Run(ctx context.Context) { _ = t.saver.Run(ctx) }
+func (t *Table) Run(ctx context.Context) {
+	if len(t.signed) > 0 && t.o.Access != nil {
+		if err := t.o.Access.Adopt(t.signed); err != nil {
+			t.o.Logger.Error("cannot save the users of the listed edges; each id goes to its next user", "err", err)
+		}
+	}
+	t.signed = nil
+	_ = t.saver.Run(ctx)
+}
 
 // changed reports whether an edge was in contact, or may have become quiet, since the last save.
 func (t *Table) changed() bool {

@@ -35,12 +35,13 @@ type Enrollments interface {
 	Revoked(edge string) bool
 }
 
-// Options configure a Table. All but MaxEdges, Enrollments and Missed are required.
+// Options configure a Table. All but MaxEdges, Enrollments, Access and Missed are required.
 type Options struct {
 	FS          segment.FS
 	Path        string // of the state file
 	MaxEdges    int    // default MaxEdges
 	Enrollments Enrollments
+	Access      Access
 	Missed      func() map[string]int64 // the messages that were deleted unread, by consumer group
 	Logger      *slog.Logger
 }
@@ -51,6 +52,8 @@ type Table struct {
 	opened   time.Time    // all times in the table are durations since this one
 	unlisted atomic.Int64 // requests of edges that the full table could not add
 	losses   atomic.Int64 // reports that showed a new loss
+	held     atomic.Int32 // see Limiter
+	signed   []Edge       // the loaded edges that have a user, until Run has passed them on
 
 	saver     *state.Saver // its lock guards the fields below
 	file      *state.File
@@ -59,6 +62,7 @@ type Table struct {
 
 	mu         sync.Mutex
 	entries    map[string]*entry
+	limiters   map[string]*Limiter
 	applicants map[string]*applicant // by short fingerprint; replaced, never changed
 }
 
@@ -67,6 +71,7 @@ func Open(o Options) *Table {
 	o.MaxEdges = cmp.Or(o.MaxEdges, MaxEdges)
 	t := &Table{o: o, opened: time.Now(), file: state.NewFile(o.FS, o.Path, o.Logger), entries: map[string]*entry{}}
 	t.applicants = map[string]*applicant{}
+	t.limiters = map[string]*Limiter{}
 	t.saver = state.NewSaver(state.SaverOptions{
 		Save: t.write, Delay: saveDelay, Interval: saveInterval, Unaligned: true, Due: t.changed,
 		Logger: o.Logger, Subject: "the list of edges", Effect: "a restart would list an older one",
@@ -96,13 +101,12 @@ func (t *Table) touch(id string, from Peer) *entry {
 func (t *Table) KeepAlive(id string, from Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.entries[id]; e != nil && e.accepts(from.User) {
+	if e := t.entries[id]; e != nil && t.owns(from, id) {
 		e.touch(time.Since(t.opened))
 	}
 }
 
-// Report records a report, or returns ErrFull or ErrOtherUser. An id belongs to the user of its last signed
-// report until it is forgotten.
+// Report records a report, or returns ErrFull or ErrOtherUser.
 func (t *Table) Report(r Report, from Peer) error {
 	err := t.report(&r, from)
 	t.countUnlisted(r.Edge, err)
@@ -144,7 +148,8 @@ func (t *Table) admitLocked(id string, from Peer) (*entry, error) {
 		e.contact.Store(int64(now))
 		t.entries[strings.Clone(id)] = e
 		t.saver.Changed()
-	case !e.accepts(from.User):
+	}
+	if !t.owns(from, id) {
 		return e, ErrOtherUser
 	}
 	e.touch(now)
@@ -180,6 +185,14 @@ func (k *Tracker) Touch(id string, now time.Time, from func() Peer) {
 	}
 }
 
+// Count adds a batch to the volume of the edge of the last Touch.
+func (k *Tracker) Count(messages, bytes int) {
+	if k.entry != nil {
+		k.entry.messages.Add(int64(messages))
+		k.entry.bytes.Add(int64(bytes))
+	}
+}
+
 // List returns all edges, sorted by id. It never waits for the disk.
 func (t *Table) List() []Edge {
 	t.mu.Lock()
@@ -192,9 +205,11 @@ func (t *Table) List() []Edge {
 	for i := range edges {
 		t.addEnrollment(&edges[i])
 	}
+	var missed map[string]int64
 	if t.o.Missed != nil {
-		addMissed(edges, t.o.Missed())
+		missed = t.o.Missed()
 	}
+	t.addAccess(edges, missed)
 	return edges
 }
 
@@ -212,6 +227,11 @@ func (t *Table) Unlisted() int64 { return t.unlisted.Load() }
 // Forget removes an edge and saves the table. The edge is listed again at its next request. After an error it
 // is removed too, but can return at a restart until a later save has succeeded.
 func (t *Table) Forget(id string) (found bool, err error) {
+	if t.o.Access != nil {
+		if err := t.o.Access.Release(id); err != nil {
+			return false, err
+		}
+	}
 	t.mu.Lock()
 	e := t.entries[id]
 	delete(t.entries, id)

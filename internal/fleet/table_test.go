@@ -242,8 +242,12 @@ func TestAnIdBelongsToItsUserUntilItIsForgotten(t *testing.T) {
 		if err := table.saver.Save(); err != nil {
 			t.Fatal(err)
 		}
-		table = Open(options(dir))
-		time.Sleep(time.Hour)
+		o := options(dir)
+		o.Access = owners{}
+		table = Open(o)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		table.Run(ctx)
 		connection := table.Tracker()
 		for range 2 {
 			connection.Touch("plant7", time.Now(), func() Peer { return other })

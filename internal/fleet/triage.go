@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/units"
 )
 
 const (
@@ -32,6 +33,9 @@ func (p Problem) with(format string, args ...any) Problem {
 	p.Reason += fmt.Sprintf(format, args...)
 	return p
 }
+
+// IsSpecific reports whether the fix is written for one edge.
+func (p Problem) IsSpecific() bool { return p.Fix != reasonFor(p.Code).Fix }
 
 // rank is lower for a more urgent problem.
 func (p Problem) rank() int {
@@ -107,6 +111,14 @@ func (e *Edge) observed() (found []Problem) {
 		}
 		found = append(found, loss)
 	}
+	if e.Denial != nil {
+		denied := reasonFor(codeDenied).with(" %s", e.Denial.What)
+		denied.Fix = e.Denial.Fix
+		found = append(found, denied)
+	}
+	if e.Limited && e.Rights != nil {
+		found = append(found, reasonFor(codeLimited).with(" of %s/s", units.Size(e.Rights.Rate)))
+	}
 	if e.MissedCommands > 0 {
 		found = append(found, reasonFor(codeMissed).with(": %d", e.MissedCommands))
 	}
@@ -133,7 +145,9 @@ func (e *Edge) observed() (found []Problem) {
 		found = append(found, reasonFor(codeAwaited))
 	}
 	if e.RejectedUser != "" {
-		found = append(found, reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User))
+		conflict := reasonFor(codeIDConflict).with(": %q, not %q", e.RejectedUser, e.User)
+		conflict.Fix = strings.Replace(conflict.Fix, "edge forget", "edge forget "+e.ID, 1)
+		found = append(found, conflict)
 	}
 	return found
 }

@@ -59,6 +59,8 @@ type Features struct {
 	// Problems returns what the status must say beyond the results of batches. It does not wait for the network.
 	Problems func(upstream string) health.List
 
+	// Rate returns the bytes per second that the upstream last said it allows, or 0 for no limit.
+	Rate func() int64
 	// Reports takes the edge reports.
 	Reports fleet.Sender
 	// RelayReplies passes replies to forwarded requests on to the local clients that find returns.

@@ -153,7 +153,7 @@ func (t *Table) countTags(misses []*miss, queue int32, before int64) {
 	}
 	addresses := map[int64]bool{}
 	if _, wanted := totals[unaddressed]; wanted {
-		for _, tag := range t.o.Edges.Addresses() {
+		for _, tag := range t.o.Edges.Addresses(misses[0].sub.key.topic) {
 			addresses[message.TagHash([]byte(tag))] = true
 		}
 	}

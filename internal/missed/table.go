@@ -42,7 +42,7 @@ const (
 
 // Addressing is the part of access.Control that keeps one edge's commands from the others.
 type Addressing interface {
-	Addresses() (tags []string)
+	Addresses(topic string) (tags []string)
 	AddressOf(topic, group string) (tag string)
 }
 

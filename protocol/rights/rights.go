@@ -259,6 +259,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.ForgetEdge:        from(Operators, cluster(Update)),
 	protocol.AdmitEdge:         from(Operators, cluster(Update)),
 	protocol.EnrollEdge:        from(Operators, cluster(Update)),
+	protocol.UpdateEdges:       from(Operators, cluster(Update)),
 	protocol.RevokeEdge:        from(Operators, cluster(Update)),
 	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),
 

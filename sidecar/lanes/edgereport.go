@@ -38,6 +38,7 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	bytes := to.SendReport(sender.life, figures, link, topics)
 	rejection := to.ReportRejection()
 	sched.mu.Lock()
+	sched.setRateLocked()
 	sender.contact.rejection, sender.contact.rejectedTopic = rejection, topics[0]
 	sender.contact.reported = sender.contact.reported || bytes > 0
 	sched.mu.Unlock()

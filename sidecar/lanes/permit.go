@@ -178,6 +178,7 @@ func (p *permit) complete(r forward.Result) {
 	wire := p.sender.Stats().WireBytes
 	p.locked(func(s *scheduler) {
 		p.chargeWireLocked(wire)
+		s.setRateLocked()
 		if r.Accepted > 0 {
 			if r.Err == nil {
 				s.window.Update(p.load, time.Since(p.since))

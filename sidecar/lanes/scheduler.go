@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -192,16 +193,31 @@ func (s *scheduler) chooseProfile(profile string) error {
 }
 
 func (s *scheduler) setProfileLocked(name string) {
-	u, now, sender := s.settings.Load(), time.Now(), s.sender.Load()
+	u, sender := s.settings.Load(), s.sender.Load()
 	if s.profile != "" {
 		s.chargeLinkLocked(sender)
 	}
 	s.profile, s.limits, s.throttleUntil = name, u.Profiles[name], time.Time{}
-	s.rate.setRate(now, float64(s.limits.Rate))
-	s.share.setRate(now, float64(s.limits.Rate)*u.FreshShare)
+	s.setRateLocked()
 	s.enforceBudgetLocked(sender)
 	sender.charges.due.Notify()
 	s.changed.Notify()
+}
+
+// setRateLocked puts the lower of the profile's rate and the upstream's into force.
+func (s *scheduler) setRateLocked() {
+	u, now := s.settings.Load(), time.Now()
+	rate := u.Profiles[s.profile].Rate
+	if stated := s.sender.Load().Rate; stated != nil {
+		allowed := cmp.Or(stated(), rate)
+		rate = min(cmp.Or(rate, allowed), allowed)
+	}
+	if rate != s.limits.Rate {
+		s.limits.Rate, s.throttleUntil = rate, time.Time{}
+		s.changed.Notify()
+	}
+	s.rate.setRate(now, float64(rate))
+	s.share.setRate(now, float64(rate)*u.FreshShare)
 }
 
 // nextLocked issues a permit, or returns when time alone may allow one.

@@ -1,5 +1,5 @@
-// Package edgerole tests what an enrolled edge may do at a core. Its connections are declared as a gateway would,
-// but pass none, so the servers' own checks must hold.
+// Package edgerole tests what an enrolled edge may do at a core. The edges of startCluster pass a gateway. Those of
+// startCore are declared as a gateway would, but pass none, so the servers' own checks must hold.
 package edgerole
 
 import (
@@ -27,6 +27,9 @@ const (
 	nameServer = "10.0.0.1:9876"
 	broker     = "10.0.0.1:10911"
 	adminHTTP  = "10.0.0.1:8080"
+
+	secured        = "access={authentication: true, authorization: true, admin: {user: admin, password: admin-password}}"
+	directUpstream = "sidecar.upstreams.core.namesrv=[" + nameServer + "]"
 )
 
 func signer(user string) *signature.Signer {
@@ -42,20 +45,29 @@ type core struct {
 	dir   string
 	last  netip.Addr // of the newest host
 	admin *peer
+
+	settings  []string
+	second    *nodetest.Node    // another broker group, or nil
+	authority *enroll.Authority // nil without a gateway
 }
 
 func startCore(t *testing.T) *core {
+	c := newCore(t)
+	c.settings = []string{"roles=[namesrv,broker]", "namesrv.listen=" + nameServer}
+	c.start()
+	return c
+}
+
+func newCore(t *testing.T) *core {
 	c := &core{t: t, site: memnet.NewSite(0), dir: t.TempDir(), last: netip.MustParseAddr("10.0.0.1")}
 	c.host = c.site.Boot(c.last)
-	c.start()
 	c.admin = c.dial(c.newHost(), signer("admin"))
 	return c
 }
 
 func (c *core) start() {
-	c.Node = nodetest.Start(c.t, c.host, c.dir, "roles=[namesrv,broker]", "namesrv.listen="+nameServer, "broker.listen="+broker,
-		"broker.namesrv=["+nameServer+"]", "broker.trace_topic=true", "admin.listen="+adminHTTP,
-		"access.authentication=true", "access.authorization=true", "access.admin.user=admin", "access.admin.password=admin-password")
+	c.Node = nodetest.Start(c.t, c.host, c.dir, append(c.settings, secured, "broker.listen="+broker,
+		"broker.namesrv=["+nameServer+"]", "broker.trace_topic=true", "admin.listen="+adminHTTP)...)
 	time.Sleep(time.Second) // the broker registers
 }
 
@@ -115,10 +127,12 @@ type peer struct {
 	t       *testing.T
 	client  *remoting.Client
 	replies chan string // the bodies that the broker has pushed
+
+	broker, nameServer string
 }
 
 func (c *core) dial(network sockets.Network, s *signature.Signer) *peer {
-	p := &peer{t: c.t, replies: make(chan string, 8)}
+	p := &peer{t: c.t, replies: make(chan string, 8), broker: broker, nameServer: nameServer}
 	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Signer: s, Table: remoting.Table{
 		protocol.PushReplyMessageToClient: {Handler: func(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 			p.replies <- string(req.Body)
@@ -144,7 +158,7 @@ func (p *peer) callAt(addr string, req *protocol.Command) *protocol.Command {
 // want makes a request of the broker, and checks the response's code.
 func (p *peer) want(code protocol.ResponseCode, req *protocol.Command) *protocol.Command {
 	p.t.Helper()
-	resp := p.callAt(broker, req)
+	resp := p.callAt(p.broker, req)
 	if resp.ResponseCode() != code {
 		p.t.Errorf("%s: %s %q, want %s", req.RequestCode(), resp.ResponseCode(), resp.Remark, code)
 	}
@@ -181,7 +195,7 @@ func pull(group, topic, subscription string) *protocol.Command {
 func (p *peer) messages(req *protocol.Command) (all []*message.Message) {
 	p.t.Helper()
 	time.Sleep(time.Second)
-	for records := p.callAt(broker, req).Body; len(records) > 0; {
+	for records := p.callAt(p.broker, req).Body; len(records) > 0; {
 		v, err := message.ViewOf(records)
 		if err != nil {
 			p.t.Fatal(err)

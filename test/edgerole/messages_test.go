@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -166,14 +167,17 @@ func TestAnEdgeNeverGetsACommandForAnother(t *testing.T) {
 	})
 }
 
-func TestAWildcardCoversNoTopicOfADownlink(t *testing.T) {
+func TestTopicsThatAnOlderReleaseReservedStayReserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		a.must(send(protocol.SendMessageV2, "prices-eu", "before"))
 		id := identity("b")
 		id.Receive = []string{"*", "prices-*", "b-in"}
+		id.Send = nil // as that release records a join
 		c.enroll(id)
+		id.Send, id.Generation = []string{"*"}, 1
+		c.ask(protocol.EnrollEdge, enroll.Request{Identity: *id})
 		c.Stop()
 		c.start()
 		a.must(send(protocol.SendMessageV2, "orders", "after"))

@@ -95,7 +95,7 @@ var otherRequests = []protocol.RequestCode{
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.ListEdges, protocol.ForgetEdge, protocol.EnrollEdge,
 	protocol.RevokeEdge, protocol.ListOutdatedEdges, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
-	protocol.AuthGetACL, protocol.AuthListACL,
+	protocol.AuthGetACL, protocol.AuthListACL, protocol.UpdateEdges,
 }
 
 // request returns a request that has the names in all fields that any code has for them. It claims to be the admin's.
@@ -162,59 +162,73 @@ func (c *core) dataOfB() string {
 }
 
 func TestEveryRequestOfAnEdgeAgainstAnothersData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCore(t)
-		a, b := c.edge(identity("a")), c.edge(identity("b"))
-		for _, topic := range []string{"commands", "commands-a", "commands-b"} {
-			c.admin.must(send(protocol.SendMessageV2, topic, "open"))
-		}
-		b.land(asB, "first")
-		next, cursor := b.landing(asB, "second")
-		b.must(request(protocol.ReportEdge, allOfB))
-		b.must(request(protocol.AnnounceEdge, allOfB))
-		b.must(pull(groupOfB.group, "commands", "*"))
-		commit := request(protocol.UpdateConsumerOffset, groupOfB)
-		set(commit, "commitOffset", "0")
-		b.must(commit)
-		const want = "report true, offset 0, commands [open] [open]"
-		if got := c.dataOfB(); got != want {
-			t.Fatalf("edge b has %s, want %s", got, want)
-		}
-
-		for _, code := range protocol.RequestCodes() {
-			row, needed := sidecarRequests[code]
-			if needed == slices.Contains(otherRequests, code) {
-				t.Errorf("%s needs one row", code)
-			} else if needed {
-				a.wantServed(code, row.own)
-			} else {
-				row.denied = []names{allOfB, sending, receiving}
-			}
-			for _, n := range row.denied {
-				a.wantDenied(code, n)
-			}
-		}
-		a.want(protocol.NoPermission, request(protocol.OpenLanding, names{edge: "a", topic: "orders", cursor: cursor}))
-
-		if got := c.dataOfB(); got != want {
-			t.Errorf("edge b has %s, want %s", got, want)
-		}
-		b.must(next) // its cursor is neither moved nor fenced
-		if token := b.must(request(protocol.AnnounceEdge, allOfB)).Body; string(token) != "sluice-b-in " {
-			t.Errorf("the last announcement of edge b is %q", token)
-		}
-		if n := strings.Count(c.Log.String(), "request of an edge denied"); n != 1 {
-			t.Errorf("%d denials are logged, want 1", n)
-		}
+	t.Run("gateway", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t)
+			a, b := c.join(identity("a")), c.join(identity("b"))
+			testEveryRequest(t, c, a, b)
+			c.Node, c.admin.broker, a.broker, b.broker = c.second, secondBroker, secondBroker, secondBroker
+			testEveryRequest(t, c, a, b)
+		})
 	})
+	t.Run("servers alone", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCore(t)
+			testEveryRequest(t, c, c.edge(identity("a")), c.edge(identity("b")))
+		})
+	})
+}
+
+func testEveryRequest(t *testing.T, c *core, a, b *peer) {
+	for _, topic := range []string{"commands", "commands-a", "commands-b"} {
+		c.admin.must(send(protocol.SendMessageV2, topic, "open"))
+	}
+	b.land(asB, "first")
+	next, cursor := b.landing(asB, "second")
+	b.must(request(protocol.ReportEdge, allOfB))
+	b.must(request(protocol.AnnounceEdge, allOfB))
+	b.must(pull(groupOfB.group, "commands", "*"))
+	commit := request(protocol.UpdateConsumerOffset, groupOfB)
+	set(commit, "commitOffset", "0")
+	b.must(commit)
+	const want = "report true, offset 0, commands [open] [open]"
+	if got := c.dataOfB(); got != want {
+		t.Fatalf("edge b has %s, want %s", got, want)
+	}
+
+	for _, code := range protocol.RequestCodes() {
+		row, needed := sidecarRequests[code]
+		if needed == slices.Contains(otherRequests, code) {
+			t.Errorf("%s needs one row", code)
+		} else if needed {
+			a.wantServed(code, row.own)
+		} else {
+			row.denied = []names{allOfB, sending, receiving}
+		}
+		for _, n := range row.denied {
+			a.wantDenied(code, n)
+		}
+	}
+	a.want(protocol.NoPermission, request(protocol.OpenLanding, names{edge: "a", topic: "orders", cursor: cursor}))
+
+	if got := c.dataOfB(); got != want {
+		t.Errorf("edge b has %s, want %s", got, want)
+	}
+	b.must(next) // its cursor is neither moved nor fenced
+	if token := b.must(request(protocol.AnnounceEdge, allOfB)).Body; string(token) != "sluice-b-in " {
+		t.Errorf("the last announcement of edge b is %q", token)
+	}
+	if n := strings.Count(c.Log.String(), "request of an edge denied"); n != 1 {
+		t.Errorf("%d denials are logged, want 1", n)
+	}
 }
 
 func (p *peer) wantServed(code protocol.RequestCode, n names) {
 	p.t.Helper()
-	req, addr := request(code, n), broker
+	req, addr := request(code, n), p.broker
 	switch code {
 	case protocol.GetRouteInfoByTopic, protocol.GetBrokerClusterInfo:
-		addr = nameServer
+		addr = p.nameServer
 	case protocol.LandMessages:
 		req, _ = p.landing(n, "body")
 	}
@@ -225,9 +239,9 @@ func (p *peer) wantServed(code protocol.RequestCode, n names) {
 
 func (p *peer) wantDenied(code protocol.RequestCode, n names) {
 	p.t.Helper()
-	for _, addr := range []string{broker, nameServer} {
+	for _, addr := range []string{p.broker, p.nameServer} {
 		resp := p.callAt(addr, request(code, n))
-		denied := resp.ResponseCode() == protocol.NoPermission && strings.Contains(resp.Remark, "edge a")
+		denied := resp.ResponseCode() == protocol.NoPermission && (strings.Contains(resp.Remark, "edge a") || strings.HasPrefix(resp.Remark, "the gateway passes on only"))
 		if !denied && resp.ResponseCode() != protocol.RequestCodeNotSupported {
 			p.t.Errorf("%s about %+v at %s: %s %q", code, n, addr, resp.ResponseCode(), resp.Remark)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // A shop is the sidecar of an enrolled edge, and a local producer.
@@ -32,12 +33,16 @@ type shop struct {
 
 func (c *core) startShop(id *enroll.Identity, dir string, settings ...string) *shop {
 	network := c.enroll(id).(tunnels)
+	return c.runShop(network, network.Network, dir, append(settings, "sidecar.edge_id="+id.Edge, directUpstream)...)
+}
+
+// runShop starts a sidecar on the newest host, which it uses through network.
+func (c *core) runShop(network, host sockets.Network, dir string, settings ...string) *shop {
 	input := c.last.String() + ":9876"
 	s := &shop{t: c.t, Node: nodetest.Start(c.t, network, dir, append([]string{
-		"roles=[sidecar]", "sidecar.doors.http.listen=",
-		"sidecar.edge_id=" + id.Edge, "sidecar.doors.rocketmq.listen=" + input, "sidecar.upstreams.core.namesrv=[" + nameServer + "]",
+		"roles=[sidecar]", "sidecar.doors.http.listen=", "sidecar.doors.rocketmq.listen=" + input,
 	}, settings...)...)}
-	s.client, s.producer = connect(c.t, client.Options{NameServers: []string{input}, Network: network.Network})
+	s.client, s.producer = connect(c.t, client.Options{NameServers: []string{input}, Network: host})
 	return s
 }
 
@@ -129,7 +134,7 @@ func testTheRoleSuffices(t *testing.T, topics []string) {
 	if d := r.Downlinks[0]; r.Backlog != 0 || d.State != "online" || d.Stored != 2 {
 		t.Errorf("backlog %d, downlink %+v, problems %q", r.Backlog, d, r.Problems)
 	}
-	if edges := c.Broker().Edges().List(); len(edges) != 1 || edges[0].Gaps != 1 {
+	if edges := c.Broker().Edges().List(); len(edges) != 2 || !edges[0].Awaited || edges[1].Gaps != 1 {
 		t.Errorf("the core lists %+v", edges)
 	}
 	s.send("orders", "last")
@@ -184,10 +189,10 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 				t.Errorf("the backlog is %d a second after message %d", r.Backlog, i)
 			}
 		}
-		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "Topic:logs: its token lets it send to orders") {
+		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "sluice edge update a --topics 'orders,logs'") {
 			t.Errorf("%s: %q", r.Status, r.Problems)
 		}
-		c.wantNoDenial()
+		wantText(t, c.listed("a").Problems[0].Fix, "sluice edge update a --topics 'orders,logs'")
 		s.Stop()
 
 		s = c.startShop(identity("b"), dir)

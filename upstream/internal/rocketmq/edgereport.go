@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 )
 
@@ -129,7 +130,7 @@ func (s *Driver) findReceiver(ctx context.Context, topic string) (addr string, e
 	if err = errNoReceiver; len(masters) == 0 {
 		err = errHidden
 	}
-	for _, addr := range masters {
+	for i, addr := range masters {
 		if s.conn(addr).apache.Load() {
 			continue
 		}
@@ -138,10 +139,24 @@ func (s *Driver) findReceiver(ctx context.Context, topic string) (addr string, e
 		if failure != nil {
 			err = failure
 		} else if resp.Language != protocol.LanguageJava {
+			s.claimID(ctx, masters[i+1:], topic)
 			return addr, nil
 		}
 	}
 	return "", err
+}
+
+// claimID has the masters that get no reports give the edge's id to its user too, before another user takes it there.
+func (s *Driver) claimID(ctx context.Context, masters []string, topic string) {
+	for _, addr := range masters {
+		req := protocol.NewRequest(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic}, nil)
+		req.AddField(fleet.FieldEdge, s.Ledger().Edge())
+		signed := *req
+		s.o.Signer.Sign(&signed)
+		if _, hasUser := signed.Fields.Get(signature.AccessKey); hasUser {
+			_, _ = s.client.Call(ctx, addr, req) // the first batch for that master claims the id too
+		}
+	}
 }
 
 // reportAsAny sends a report with the topic of the last one, and with each other topic while it lacks permission.
@@ -186,6 +201,7 @@ func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Lin
 	case code == protocol.Success:
 		session.reportedAt.Store(new(time.Now()))
 		s.reports.deliveredIn = session
+		s.noteRate(resp)
 	case code == protocol.RequestCodeNotSupported:
 		err = errNoReceiver
 	case forward.Forbidden(err), code == protocol.SystemError, code == protocol.InvalidParameter:

@@ -3,8 +3,10 @@ package rocketmq
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -93,6 +95,7 @@ func (r *request) response() (stored int, err error) {
 	var h protocol.LandMessagesResponse
 	if resp.DecodeHeader(&h) == nil { // a rejection by the authorizer has no header
 		stored = int(h.Landed)
+		r.s.noteRate(resp)
 	}
 	err = resp.Err()
 	switch {
@@ -106,4 +109,13 @@ func (r *request) response() (stored int, err error) {
 		err = &forward.BusyError{After: time.Duration(min(h.RetryAfter, maxRetryAfter.Milliseconds())) * time.Millisecond, Err: err}
 	}
 	return stored, fmt.Errorf("cannot store in %s queue %d of %s: %w", r.topic, r.target.QueueID, r.target.BrokerName, err)
+}
+
+// noteRate keeps the rate in a response of a kind that has fleet.FieldRate.
+func (s *Driver) noteRate(resp *protocol.Command) {
+	var rate int64
+	if text, limited := resp.Fields.Get(fleet.FieldRate); limited {
+		rate, _ = strconv.ParseInt(string(text), 10, 64) // the broker enforces one that is malformed
+	}
+	s.rate.Store(max(rate, 0))
 }

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -77,6 +78,7 @@ type Driver struct {
 	plain   plainState
 	replies replyRelay
 	reports reportState
+	rate    atomic.Int64 // see fleet.FieldRate
 
 	announcer announcer
 	downlinks downlinkBrokers
@@ -161,7 +163,7 @@ func (s *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: s.Destination(), Pipelined: true, UseLedger: s.UseLedger, Link: s.link,
 		Probe: s.Probe, Verify: s.Verify, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
-		Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
+		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
 	}
 }
 

@@ -1,7 +1,7 @@
 import { get } from "../api.js";
 import { chart } from "../chart.js";
 import { el } from "../dom.js";
-import { count, duration, plural, time, visible } from "../format.js";
+import { count, duration, plural, size, time, visible } from "../format.js";
 import { changed } from "../route.js";
 import {
   badge, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
@@ -75,6 +75,7 @@ export async function edges({ parameters }) {
       textColumn("Edge", (e) => link(visible(e.id), "edge", { id: e.id })),
       { ...textColumn("Problem", firstProblem), class: "text problem" },
       numberColumn("Undelivered", (e) => count(e.undelivered)),
+      numberColumn("Volume", (e) => size(e.volume_bytes)),
       numberColumn("Last contact", (e) => ago(e.silent_ns)),
       column("State", (e) => badge(e.state)),
       column("Version", (e) => e.version && visible(e.version)),
@@ -94,6 +95,7 @@ export async function edge({ parameters }) {
         (e.state === "online" ? note("good", "No problems.") : note("", "It sends no reports here: it is an older release, or reports to another broker."))),
     refusedHosts([e]),
     tiles(["Last contact", ago(e.silent_ns), reported ? `reported ${ago(e.report_age_ns ?? 0)}` : "never reported"], ...(reported ? figures(e) : [])),
+    tiles(["Volume", size(e.volume_bytes), plural(e.volume_messages, "message")], ...(e.rights ? rights(e.rights) : [])),
     reported && charts(e),
     section("History", table(e.events, [
       column("Time", (event) => time(Date.parse(e.last_contact) + (e.silent_ns - event.age_ns) / 1e6)),
@@ -108,6 +110,12 @@ const figures = (e) => [
   ["Dead letters", count(e.dead_letters)],
   ["Lost", count(e.loss_mark && (e.lost ?? 0)), plural(e.gaps, "gap record")],
   ["Forwarding", visible(e.forwarding), e.state !== "online" && "as last reported"],
+];
+
+const rights = ({ topics, topics_unknown: unknown, receive, rate }) => [
+  ["Rate limit", rate > 0 ? `${size(rate)}/s` : "none"],
+  ["May send to", unknown ? "its token's topics" : visible(topics?.join(", ") || "nothing")],
+  ["May receive", visible(receive?.join(", ") || "nothing")],
 ];
 
 function charts(e) {

@@ -1,0 +1,57 @@
+package access
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+)
+
+// fleetAccess is the part of a Control that serves the list of edges and its operators.
+type fleetAccess struct{ *Control }
+
+// Fleet returns what a broker's list of edges needs.
+func (c *Control) Fleet() fleet.Access { return fleetAccess{c} }
+
+func (a fleetAccess) Rate(edge string) int64 {
+	return a.edges.Load().View().Get(edge).withoutHosts().Rate
+}
+
+// rightsOf returns nil for an edge that has not enrolled.
+func (a fleetAccess) rightsOf(edge string) *fleet.Rights {
+	row := a.edges.Load().View().Get(edge)
+	if len(row.hosts()) == 0 {
+		return nil
+	}
+	host := row.Hosts[max(slices.IndexFunc(row.Hosts, func(e enrollment) bool { return !e.Revoked }), 0)]
+	var send []string
+	if host.Send != "" {
+		send = strings.Fields(host.Send)
+	} else if r := a.roles.latest(edge); r != nil {
+		send = r.send
+	}
+	return &fleet.Rights{
+		Send: row.Send.or(send), Receive: row.Receive.or(strings.Fields(host.Receive)), Rate: row.Rate,
+		SendUnknown: row.Send == nil && send == nil,
+	}
+}
+
+func (a fleetAccess) Describe(edges []fleet.Edge, missed map[string]int64) {
+	byID, dotted := make(map[string]*fleet.Edge, len(edges)), dottedIDs{}
+	for i := range edges {
+		e := &edges[i]
+		byID[e.ID] = e
+		dotted.add(e.ID)
+		e.Rights, e.User = a.rightsOf(e.ID), cmp.Or(a.Owner(e.ID), e.User)
+		if r := a.roles.latest(e.ID); r != nil && e.Rights != nil && slices.Equal(r.send, e.Rights.Send) && slices.Equal(r.receive, e.Rights.Receive) {
+			e.Denial = r.denials.current()
+		}
+	}
+	known := func(edge string) bool { return byID[edge] != nil || a.Enrolled(edge) }
+	for group, messages := range missed {
+		if e := byID[a.groupOwnerAmong(known, dotted, group, "")]; e != nil {
+			e.MissedCommands += messages
+		}
+	}
+}

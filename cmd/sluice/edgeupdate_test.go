@@ -1,0 +1,35 @@
+package main
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
+	core := filepath.Join(t.TempDir(), "core.yaml")
+	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
+	startInitializedCore(t, core)
+	for _, id := range []string{"shop-1", "shop-2", "office"} {
+		call(t, nil, "join", tokenOf(t, core, "--id", id), "-c", filepath.Join(t.TempDir(), "edge.yaml")).want(t, exitOK)
+	}
+	edge := func(code int, text string, args ...string) {
+		t.Helper()
+		call(t, nil, slices.Concat([]string{"edge"}, args, []string{"-c", core})...).want(t, code, text)
+	}
+	edge(exitOK, "sluice edge update shop-1 --topics '*,!sales'", "token", "--receive", "sales")
+	edge(exitOK, "logs-shop-2", "update", "shop-*", "--topics", "sales,logs-{edge}", "--rate", "64KiB")
+	edge(exitOK, "unlimited", "update", "shop-2", "--receive", "", "--rate", "0")
+	edge(exitFailure, `matches "plant-*"`, "update", "plant-*", "--rate", "1MB")
+	edge(exitUsage, "", "update", "office")
+	edge(exitUsage, "not a size", "update", "office", "--rate", "-1")
+	edge(exitUsage, "no topic", "update", "office", "--topics", "a*b")
+	want := regexp.MustCompile(`\noffice +\* +commands,commands-office +unlimited\n` +
+		`shop-1 +sales,logs-shop-1 +commands,commands-shop-1 +64KiB/s\nshop-2 +sales,logs-shop-2 +- +unlimited\n$`)
+	if out := call(t, nil, "edge", "list", "--rights", "-c", core).out; !want.MatchString(out) {
+		t.Errorf("the list is\n%s", out)
+	}
+}
