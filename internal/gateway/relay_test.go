@@ -179,7 +179,7 @@ func TestEveryGroupHonorsTheTable(t *testing.T) {
 				if accident == "slave" {
 					fixture.Must(t, b.Follow())
 				}
-				if got := b.Addresses(); len(got) != 2 {
+				if got := b.Addresses(enroll.CommandTopic); len(got) != 2 {
 					t.Errorf("commands are reserved for %q", got)
 				}
 				wantAtOnce(t, func() error { return g.login("kept", address) })
@@ -318,7 +318,7 @@ func TestCostOfALargeTable(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.exchanged.Store(0)
 		c.call(groupA, protocol.RevokeEdge, enroll.Revocation{Edge: "e7"})
-		if n := c.exchanged.Swap(0); n > 150_000 || !names.Revoked("e7") || len(names.Addresses()) != len(rows) {
+		if n := c.exchanged.Swap(0); n > 150_000 || !names.Revoked("e7") || len(names.Addresses(enroll.CommandTopic)) != len(rows) {
 			t.Errorf("a revocation took %d bytes, and has arrived: %v", n, names.Revoked("e7"))
 		}
 		time.Sleep(10 * time.Minute)
