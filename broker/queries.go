@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -48,9 +49,17 @@ func offsetAnswer(offset int64) (*protocol.Command, error) {
 // message is still at hand begins at 0: a message that arrives while a new
 // consumer starts would else fall between its two questions. When the offsets were lost, a group
 // begins again at the oldest message.
-func (p *positions) committed(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
+func (p *positions) committed(_ context.Context, conn *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
 	if offset, ok := p.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID); ok {
 		return offsetAnswer(offset)
+	}
+	var inherited int64 // an edge with a new id must not run the commands that its host has run
+	for _, group := range access.FormerGroups(conn, h.ConsumerGroup) {
+		offset, _ := p.offsets.Query(h.Topic, group, h.QueueID)
+		inherited = max(inherited, offset)
+	}
+	if inherited > 0 {
+		return offsetAnswer(inherited)
 	}
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if gate, ok := p.gate.(retainingGate); ok && err == nil {

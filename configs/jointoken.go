@@ -33,7 +33,7 @@ func (c *Config) completeEnrollment(key string, u *Upstream, e expansion, outsid
 	given, addresses := u.Token != "" || e.err != nil, saved
 	switch err = cmp.Or(e.err, err); {
 	case err == nil:
-		addresses = slices.Concat(token.Addresses, slices.DeleteFunc(saved, func(a string) bool { return hasAddress(token.Addresses, a) }))
+		addresses = slices.Concat(token.Addresses, slices.DeleteFunc(saved, func(a string) bool { return enroll.HasAddress(token.Addresses, a) }))
 	case !given && len(saved) > 0 && c.isExample(u): // a variable has replaced namesrv, and is now unset
 		u.Namesrv = nil
 	case !given && len(u.Namesrv) > 0:
@@ -53,10 +53,6 @@ func (c *Config) completeEnrollment(key string, u *Upstream, e expansion, outsid
 	if u.URL == "" && len(addresses) > 0 {
 		u.URL = gateway.EnrolledURLs(addresses)
 	}
-}
-
-func hasAddress(addresses []string, address string) bool {
-	return slices.ContainsFunc(addresses, func(a string) bool { return strings.EqualFold(a, address) })
 }
 
 func (c *Config) savedAddresses() (addresses []string, joined bool) {

@@ -37,7 +37,7 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 		next.Generation, next.Key = known.Generation, known.Key
 	}
 	next.Shared = id.Run != "" || known != nil && known.Shared
-	next.Stamp = row.versionOf(next).Stamp
+	next.Stamp, next.Place = row.versionOf(next).Stamp, row.versionOf(next).Place
 	if known != nil && *known == next {
 		return nil, nil
 	}

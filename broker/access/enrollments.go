@@ -31,7 +31,8 @@ type enrollment struct {
 	Send       string             `json:"send,omitempty"`    // likewise; see reserves
 	Revoked    bool               `json:"revoked,omitempty"`
 	// Shared marks one that a release after f62e4ff has renewed. Both hosts of such a pair use it, and no other.
-	Shared bool `json:"shared,omitempty"`
+	Shared bool      `json:"shared,omitempty"`
+	Place  placement `json:"place,omitzero"`
 }
 
 // An edgeRow has the enrollments of an edge id. It never changes.

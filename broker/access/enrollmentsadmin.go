@@ -35,8 +35,11 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	if req.Claim != "" {
 		return protocol.NewResponse(protocol.Success, "", nil, []byte(c.claim(ctx, &req))), nil
 	}
+	if req.CheckIn != nil && req.Uses == 0 {
+		return protocol.NewJSONResponse(nil, new(checkIns{c}.checkIn(ctx, id, req.CheckIn)))
+	}
 	if req.Check {
-		err = c.checkEnrollment(ctx, &req)
+		err = checkIns{c}.explainDenial(ctx, &req, c.checkEnrollment(ctx, &req))
 	} else {
 		err = c.changeEdge(id.Edge, func(now *edgeView) (edgeChanges, error) { return record(now, &req) })
 	}

@@ -1,6 +1,10 @@
 package enroll
 
-import "path/filepath"
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+)
 
 // UnknownAddress stands for the gateways in the configuration of a pair's host that has yet to copy the identity.
 // It is never dialed.
@@ -18,3 +22,8 @@ func SavedAddresses(dir, store string) (addresses []string, joined bool) {
 
 // Addresses returns the gateways in the identity.
 func (m *Member) Addresses() []string { return m.saved().Addresses }
+
+// HasAddress reports whether a list has an address. Host names are not case-sensitive.
+func HasAddress(addresses []string, address string) bool {
+	return slices.ContainsFunc(addresses, func(a string) bool { return strings.EqualFold(a, address) })
+}

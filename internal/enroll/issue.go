@@ -35,11 +35,14 @@ type Application struct {
 	Appeal    ed25519.PublicKey `json:"appeal,omitempty"`
 	Refusal   *Refusal          `json:"refusal,omitempty"`
 	CanAppeal bool              `json:"can_appeal,omitempty"` // false for an edge of f62e4ff
+
+	CheckIn *CheckIn `json:"check_in,omitempty"`
 }
 
 // A Grant is the response to an Application.
 type Grant struct {
-	Chain [][]byte `json:"chain"` // the edge's certificate, and then the authorities that it trusts from now on
+	Chain [][]byte `json:"chain"`         // the edge's certificate, and then the authorities that it trusts from now on
+	Swap  Swap     `json:"swap,omitzero"` // the response to a CheckIn
 	// Admitted marks the certificate of an admission. Without it, the response to an appeal has no use.
 	Admitted bool `json:"admitted,omitempty"`
 }
@@ -85,6 +88,9 @@ func (a *Authority) Issue(client []*x509.Certificate, app Application, now time.
 	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if app.CheckIn != nil && validMark.MatchString(app.CheckIn.Mark) {
+		req.CheckIn = app.CheckIn
 	}
 	req.Identity.Key, req.Identity.Authority = fingerprintOf(key), a.Fingerprint()
 	chain, err := a.sign(edgeTemplate(req.Identity, now.Add(lifetime)), key)

@@ -39,6 +39,11 @@ type MemberOptions struct {
 	Master bool
 	// Addresses are the configured gateways, which an identity without any saves.
 	Addresses []string
+	// Empty means that the sidecar has no store yet.
+	Empty bool
+	// Mark is the HostMark of a member that checks in. Report then adds lasting problems, and says if they are durable.
+	Mark   string
+	Report func([]health.Problem) bool
 	// DefaultEdge returns the id for a join without a chosen one. It must not be former, if that is not empty.
 	DefaultEdge func(former string) string
 	FS          segment.FS   // nil: the operating system's
@@ -54,9 +59,10 @@ type Member struct {
 	file *state.File
 
 	// turn is held while the record changes, which can take a request to the core. It is taken before mu.
-	turn     chan struct{}
-	appeals  appealState
-	obsolete bool // see ErrNewIdentity
+	turn      chan struct{}
+	checkedIn bool // guarded by turn
+	appeals   appealState
+	obsolete  bool // see ErrNewIdentity
 	// stored is the Token of the record in the file, as far as this process knows.
 	stored   string
 	revision int64 // the last record.Revision
@@ -112,7 +118,7 @@ func (m *Member) begin() error {
 	default:
 		id = cmp.Or(old.Edge, m.o.DefaultEdge(""))
 	}
-	m.record, m.refusal = record{Edge: id, Addresses: old.Addresses}, nil
+	m.record, m.refusal = record{Edge: id, Addresses: old.Addresses, Empty: old.Empty || m.o.Empty}, nil
 	if id == old.Edge {
 		m.record.JoinKey = old.JoinKey
 	} else if old.joined() { // the join ends the entry of its appeals

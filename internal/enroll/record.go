@@ -13,6 +13,7 @@ type record struct {
 	Token string `json:"token,omitempty"` // the ID of the one that it has joined with
 
 	Addresses []string `json:"addresses,omitempty"` // host:port of the core's gateways
+	Empty     bool     `json:"empty,omitempty"`     // see CheckIn; until the first one
 	// FormerEdges are the ids that admissions have replaced. The configuration may still name them.
 	FormerEdges []string `json:"former_edges,omitempty"`
 

@@ -47,6 +47,9 @@ func (m *Member) Credential(ctx context.Context, core Core, token *Token, stale 
 	if m.obsolete {
 		return nil, ErrNewIdentity
 	}
+	if err := m.checkIn(ctx, core); err != nil {
+		return nil, err
+	}
 	m.replaceKey(ctx, core)
 	r := m.saved()
 	c := &Credential{clientConfig(r.Chain, r.Key, r.trusted())}
@@ -155,7 +158,7 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 	if err != nil {
 		return err
 	}
-	app := Application{Token: token.Text(), Edge: r.Edge}
+	app := Application{Token: token.Text(), Edge: r.Edge, CheckIn: m.newCheckIn()}
 	if former, err := identityIn(r.Chain); err == nil {
 		app.Former = former.Enrollment
 	}
@@ -163,7 +166,7 @@ func (m *Member) join(ctx context.Context, core Core, token *Token) error {
 	if err != nil {
 		return err
 	}
-	return m.acceptEnrollment(record{Edge: r.Edge, Token: token.ID(), Key: key, Addresses: token.Addresses}, grant)
+	return m.acceptEnrollment(record{Edge: r.Edge, Token: token.ID(), Key: key, Addresses: token.Addresses, Empty: r.Empty}, grant)
 }
 
 // renew gets a certificate for key, or for the current key if that is nil.

@@ -21,6 +21,9 @@ type Request struct {
 	// Claim asks about the runs of the enrollment instead. It comes with Check, for masters of earlier releases.
 	Claim   Claim `json:"claim,omitempty"`
 	Waiting bool  `json:"waiting,omitempty"` // the run has been refused as a clone before
+
+	// CheckIn, unless it is part of a join, makes the response a Swap, and no certificate is recorded.
+	CheckIn *CheckIn `json:"check_in,omitempty"`
 }
 
 // A Revocation is the body of protocol.RevokeEdge. It has one of its fields.

@@ -48,6 +48,8 @@ var reasons = []Problem{
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
 	{"downlink-gap", Failing, "May have missed commands", "'sluice status' on the edge says why. Send again what it still needs, then run 'sluice status dismiss' there."},
 	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
+	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss' on the edge."},
+	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss' on the edge."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
 	{"disk-hung", Failing, "Is stuck: its disk hangs", checkDisk},
 	{"part-stuck", Failing, "Is stuck", checkDisk},

@@ -102,6 +102,9 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 		return nil, rejectionOf(err, badRequest)
 	}
 	httpguard.VisitorOf(r).Login.Leave() // its token or certificate is genuine
+	if req.CheckIn != nil && app.Token == "" {
+		return s.checkIn(r.Context(), req)
+	}
 	// An edge that gives up before a search for clones has ended gets the result at its next attempt.
 	if err := s.record(context.WithoutCancel(r.Context()), req); err != nil {
 		if refusal, ok := errors.AsType[*enroll.Refusal](err); ok && (app.Token != "" || !app.CanAppeal) {
@@ -126,12 +129,12 @@ func (s *Server) record(ctx context.Context, req *enroll.Request) error {
 	check.Check = true
 	var checks sync.WaitGroup
 	for i, master := range masters {
-		checks.Go(func() { outcomes[i] = s.callMaster(ctx, master, &check) })
+		checks.Go(func() { _, outcomes[i] = s.callMaster(ctx, master, &check) })
 	}
 	checks.Wait()
 	for i, master := range masters { // in one order, so that the first decides a race
 		if outcomes[i] == nil && !slices.ContainsFunc(outcomes, isRefusal) {
-			outcomes[i] = s.callMaster(ctx, master, req)
+			_, outcomes[i] = s.callMaster(ctx, master, req)
 		}
 	}
 	if i := slices.IndexFunc(outcomes, isRefusal); i >= 0 {
@@ -145,26 +148,26 @@ func (s *Server) record(ctx context.Context, req *enroll.Request) error {
 
 func isRefusal(err error) bool { return enroll.ReasonOf(err) != "" }
 
-func (s *Server) callMaster(ctx context.Context, address string, req *enroll.Request) error {
+func (s *Server) callMaster(ctx context.Context, address string, req *enroll.Request) ([]byte, error) {
 	body, err := json.Marshal(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	// The master decides with the cluster's table, and its change does not depend on its survival.
 	if err := s.tables.sync(ctx, address); err != nil {
-		return err
+		return nil, err
 	}
 	if !req.Check {
 		defer func() { _ = s.tables.sync(ctx, address) }() // after a failure, a later round fetches the change
 	}
 	resp, err := s.brokers.client.Call(ctx, address, protocol.NewRequest(protocol.EnrollEdge, nil, body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if refusal := enroll.ParseRefusal(resp.Remark); refusal != nil {
-		return refusal
+		return nil, refusal
 	}
-	return resp.Err()
+	return resp.Body, resp.Err()
 }

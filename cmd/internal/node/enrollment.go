@@ -32,7 +32,7 @@ func OpenMember(c *configs.Config, token *enroll.Token, log *slog.Logger) (*enro
 func memberOptions(c *configs.Config, token *enroll.Token, log *slog.Logger) enroll.MemberOptions {
 	return enroll.MemberOptions{
 		Dir: filepath.Join(c.Data, enroll.DirName), Token: token, Edge: c.Sidecar.EdgeID, Logger: log,
-		Store: StoreDir(c, configs.RoleSidecar), Addresses: enrolledAddresses(c),
+		Store: StoreDir(c, configs.RoleSidecar), Addresses: enrolledAddresses(c), Empty: !hasSpool(c),
 		DefaultEdge: func(former string) string {
 			return edge.DefaultID(segment.OS(), StoreDir(c, configs.RoleSidecar), former)
 		},
@@ -80,6 +80,8 @@ func (n *Node) openMember(c *configs.Config) error {
 	o := memberOptions(c, configuredToken(c), n.log)
 	if replicates(c, configs.RoleSidecar) {
 		o.FS = overlay.New() // until leadIdentity
+	} else {
+		o.Mark, o.Report = enroll.HostMark(c.Data), n.reportLosses
 	}
 	if err := n.useMember(o); err != nil {
 		return err

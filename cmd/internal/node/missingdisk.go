@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/health"
 )
 
 // checkDiskPresent fails for an enrolled edge with neither identity nor token, which would acknowledge messages into
@@ -29,8 +30,19 @@ func hasJoined(c *configs.Config) bool {
 	return joined
 }
 
+// reportLosses adds problems to those of the sidecar's store, and reports whether they are durable.
+func (n *Node) reportLosses(problems []health.Problem) bool {
+	files := n.stores[configs.RoleSidecar].State()
+	for _, p := range problems {
+		n.log.Error(p.Cause, "fix", p.Fix)
+		files.Report(p)
+	}
+	return files.Save()
+}
+
+// hasSpool reports whether a sidecar has run in the store. Merely opening the store does not change that.
 func hasSpool(c *configs.Config) bool {
-	return mayExist(filepath.Join(StoreDir(c, configs.RoleSidecar), "commitlog"))
+	return mayExist(filepath.Join(StoreDir(c, configs.RoleSidecar), "edge.json"))
 }
 
 func mayExist(path string) bool {
