@@ -42,7 +42,7 @@ func (a *admission) verifyOrigin(conn *remoting.Conn, m *message.Message, t *tra
 	case t.recall || t.half:
 		return errNotOfEdges
 	case !landed:
-		m.Properties = message.AppendProperty(a.withOrigin(conn, id.Edge, m.Properties), cargo.PropertyEdge, id.Edge)
+		m.Properties = message.AppendProperty(a.withOrigin(conn, id.Edge, m.Properties), cargo.PropertyEdge, id.Origin())
 	case t.forwarded || t.relayed || t.asker != nil:
 		m.Properties = a.withOrigin(conn, id.Edge, m.Properties)
 	default:

@@ -105,6 +105,17 @@ func admit(now *edgeView, req *enroll.AdmissionRequest) (edgeChanges, error) {
 	return change, nil
 }
 
+// withRescues returns a revocation, followed by those of the disks that forward under its edge's id.
+func withRescues(now *edgeView, r enroll.Revocation) []enroll.Revocation {
+	all := []enroll.Revocation{r}
+	for _, row := range now.All() {
+		if id := row.withoutHosts().Admitted; id != nil && id.Rescues != "" && id.Rescues == r.Edge {
+			all = append(all, enroll.Revocation{Edge: id.Edge})
+		}
+	}
+	return all
+}
+
 // withCause sets the cause of an applicant. An edge chooses the text in its appeal, so that is replaced.
 func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 	id := &a.Identity

@@ -46,6 +46,9 @@ func (g *guard) authorizeEdge(id *enroll.Identity, req *protocol.Command) *proto
 	if !sidecarRequests[g.code] {
 		return protocol.Errorf(protocol.NoPermission, "edge %s may not send %s, which no sidecar needs", r.edge, g.code)
 	}
+	if id.Rescues != "" && (g.code == protocol.PullMessage || g.code == protocol.QueryConsumerOffset || g.code == protocol.UpdateConsumerOffset) {
+		return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access commands: it only delivers the messages of %s", r.edge, id.Rescues)
+	}
 	if claimed, ok := claimedEdge(req); ok && string(claimed) != id.Origin() {
 		return protocol.Errorf(protocol.NoPermission, "the certificate is that of edge %s, but the request is for edge %.64q", r.edge, claimed)
 	}

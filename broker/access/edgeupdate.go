@@ -76,11 +76,9 @@ func inheritUpdates(row *edgeRow, now *edgeView, req *enroll.AdmissionRequest) {
 		return
 	}
 	former := now.Get(req.Applicant.Identity.Edge).withoutHosts()
-	send, receive := req.Applicant.TopicsFor(req.Admit.Origin(), former.Send.or(nil), former.Receive.or(nil))
+	send, receive := req.Applicant.TopicsFor(req.Admit.Edge, former.Send.or(nil), former.Receive.or(nil))
 	row.Send, row.Rate = former.Send.replacedBy(send), cmp.Or(row.Rate, former.Rate)
-	if req.Admit.Rescues == "" {
-		row.Receive, row.Received = former.Receive.replacedBy(receive), union(row.Received, receive)
-	}
+	row.Receive, row.Received = former.Receive.replacedBy(receive), union(row.Received, receive)
 }
 
 // listedRole returns the role of an enrolled edge that need not be connected. Unknown topics count as the default.

@@ -71,13 +71,15 @@ func (c *Control) revokeEdge(_ context.Context, conn *remoting.Conn, cmd *protoc
 		return nil, protocol.Errorf(protocol.InvalidParameter, "the body names no edge or token")
 	}
 	result := enroll.Revoked{Shared: true}
-	err := c.changeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
-		change := revoke(now, r)
-		result.Found = len(change) > 0
-		return change, nil
-	})
-	if err != nil {
-		return nil, err
+	for _, r := range withRescues(c.edges.Load().View(), r) {
+		err := c.changeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
+			change := revoke(now, r)
+			result.Found = result.Found || len(change) > 0
+			return change, nil
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
 	if result.Found {
 		c.o.Logger.Info("revoked", "edge", r.Edge, "token", r.Token, "from", conn.RemoteAddr())

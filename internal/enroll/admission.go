@@ -44,7 +44,7 @@ func (s *Standing) Merge(other Standing) {
 func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identity, error) {
 	old := &a.Identity
 	id := &Identity{
-		Edge: old.Edge, Send: old.Send, Key: a.Key, Authority: old.Authority,
+		Edge: old.Edge, Key: a.Key, Authority: old.Authority,
 		Enrollment: shortID(string(a.Key)), Token: shortID(rand.Text()), Joined: of.Joined,
 	}
 	switch {
@@ -52,11 +52,10 @@ func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identit
 		id.Edge = edge
 	case rescue, old.Rescues != "", of.Held && (a.Cause == CauseReplaced || a.Cause == CauseRevoked):
 		id.Edge, id.Rescues = "rescue-"+a.Key.Short()[:8], old.Origin()
-		return id, nil
 	case of.Live, a.Cause == CauseClone, of.Taken && a.Joining && !a.Named:
 		id.Edge = fmt.Sprintf("%.50s-%.8s", old.Edge, a.Key.Short())
 	}
-	if a.FixedID && id.Edge != old.Origin() {
+	if a.FixedID && id.Origin() != old.Origin() {
 		return nil, fmt.Errorf("the host runs an older release, which cannot adopt another id; upgrade it, or let it replace edge %s with --id %[1]s", old.Origin())
 	}
 	id.Send, id.Receive = a.TopicsFor(id.Edge, old.Send, old.Receive)
@@ -66,10 +65,10 @@ func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identit
 // TopicsFor returns the applicant's topics for another id, in which that id stands for its own. It keeps the former
 // topics to send to, because they have its backlog, unless it has merely chosen an id that is another edge's.
 func (a *Applicant) TopicsFor(edge string, send, receive []string) (newSend, newReceive []string) {
-	own := regexp.MustCompile(`(^|[-_!])` + regexp.QuoteMeta(a.Identity.Origin()) + `($|[-_*])`)
+	own := regexp.MustCompile(`(^|[-_!])(?:` + regexp.QuoteMeta(a.Identity.Edge) + `|` + regexp.QuoteMeta(a.Identity.Origin()) + `)($|[-_*])`)
 	rename := func(topic string) string { return own.ReplaceAllString(topic, "${1}"+edge+"${2}") }
 	for _, topic := range send {
-		if !a.Joining || a.Named {
+		if !a.Joining || a.Named || a.Former != "" {
 			newSend = append(newSend, topic)
 		}
 		newSend = append(newSend, rename(topic))

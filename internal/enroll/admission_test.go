@@ -25,7 +25,7 @@ func TestIdentityOfAnAdmission(t *testing.T) {
 		"lone old backup":      {Applicant{Cause: CauseOutdated}, held, "", same},
 		"second old backup":    {Applicant{Cause: CauseOutdated}, live, "", another},
 		"revoked":              {Applicant{Cause: CauseRevoked}, Standing{Taken: true}, "", same},
-		"replaced":             {Applicant{Cause: CauseReplaced, FixedID: true}, held, "", "rescue-00000000 [data sales-a] []"},
+		"replaced":             {Applicant{Cause: CauseReplaced, FixedID: true}, held, "", "rescue-00000000 [data sales-a sales-rescue-00000000] [commands commands-rescue-00000000]"},
 		"replaced, with --id":  {Applicant{Cause: CauseReplaced}, live, "a", same},
 		"older release":        {Applicant{Cause: CauseClone, FixedID: true}, live, "", "error"},
 	} {
@@ -38,5 +38,20 @@ func TestIdentityOfAnAdmission(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+func credentialOf(m *Member) *Credential {
+	r := m.saved()
+	return &Credential{clientConfig(r.Chain, r.Key, nil)}
+}
+
+func TestLateRefusalOfAReplacedKeyIsIgnored(t *testing.T) {
+	m := &Member{turn: make(chan struct{}, 1), record: record{Key: newKey()}}
+	before := credentialOf(m)
+	m.record.Key = newKey()
+	m.Observe(t.Context(), before, InUse("a"))
+	if err := m.Refusal(); err != nil {
+		t.Errorf("the admitted edge reports %v", err)
 	}
 }

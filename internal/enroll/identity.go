@@ -20,6 +20,7 @@ type Identity struct {
 	Send    []string `json:"send,omitempty"`
 	Receive []string `json:"receive,omitempty"`
 	// Rescues is the edge whose replaced disk this host has. It forwards under that id, and is Edge in all else.
+	// It receives nothing; Receive only keeps it from sending commands.
 	Rescues string `json:"rescues,omitempty"`
 
 	// Enrollment identifies the join, by its first key. The hosts of a pair of f62e4ff each have their own.

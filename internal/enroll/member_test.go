@@ -114,7 +114,7 @@ func TestSavedRefusalIsNotFinal(t *testing.T) {
 		must(t, first.save(r))
 		m, err := core.run(first.o)
 		must(t, err)
-		m.Observe(t.Context(), nil)
+		m.Observe(t.Context(), credentialOf(m), nil)
 		if again := openMember(t, first.o); m.Refusal() != nil || again.Refusal() != nil || !core.hasKeyOf(again) {
 			t.Errorf("with a pending key %t: %v, and after a restart %v", pendingKey, m.Refusal(), again.Refusal())
 		}
@@ -161,7 +161,7 @@ func TestRunningEdgeDoesNotOverwriteItsSuccessor(t *testing.T) {
 	core.newest = nil
 	_, err := core.run(MemberOptions{Dir: running.o.Dir, Token: core.token(Claims{Edge: "a"})})
 	must(t, err)
-	running.Observe(t.Context(), EdgeRevoked.Refusef("replaced"))
+	running.Observe(t.Context(), credentialOf(running), EdgeRevoked.Refusef("replaced"))
 	if _, err := core.run(MemberOptions{Dir: running.o.Dir}); err != nil || running.Refusal() == nil {
 		t.Errorf("the successor: %v; the predecessor: %v", err, running.Refusal())
 	}

@@ -200,11 +200,13 @@ func (r *record) trusted() []Fingerprint {
 	return fingerprintsOf(chain[1:])
 }
 
-// Observe takes the outcome of a connection with a Credential.
-func (m *Member) Observe(ctx context.Context, outcome error) {
+// Observe takes the outcome of a connection with a Credential, unless an admission has replaced its key meanwhile.
+func (m *Member) Observe(ctx context.Context, c *Credential, outcome error) {
 	if (ReasonOf(outcome) != "" || m.Refusal() != nil) && m.awaitTurn(ctx) {
 		defer m.endTurn()
-		m.note(outcome)
+		if m.saved().Key.Equal(c.TLS.Certificates[0].PrivateKey) {
+			m.note(outcome)
+		}
 	}
 }
 

@@ -63,7 +63,8 @@ func (n *Network) openEnrolled(ctx context.Context, g endpoint, target string, q
 		g.tls = n.enrollment.configOf(credential, g)
 		conn, err = n.openTunnel(ctx, g, target, query)
 		n.showCertificate(ctx, g, credential, err)
-		if n.enrollment.member.Observe(ctx, err); enroll.ReasonOf(err) != enroll.RenewalDue {
+		n.enrollment.member.Observe(ctx, credential, err)
+		if enroll.ReasonOf(err) != enroll.RenewalDue {
 			break
 		}
 	}

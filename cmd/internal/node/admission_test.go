@@ -238,7 +238,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 					token = s.token("a")
 				}
 				rescue := s.runEdge(copyOfDisk(t, dir), token)
-				s.admit(s.awaitRefused("a", enroll.CauseReplaced))
+				id := s.admit(s.awaitRefused("a", enroll.CauseReplaced))
 				awaitDrained(t, rescue)
 				s.command("open")
 				post(t, s.network, replacement, "late")
@@ -254,6 +254,8 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 						t.Errorf("the rescued disk has received commands: %+v", downlink)
 					}
 				}
+				s.revoke(s.core, "a")
+				s.awaitRefused(id.Edge, enroll.CauseRevoked)
 			})
 		})
 	}
