@@ -115,8 +115,8 @@ func TestTheListShowsARefusedCloneAndARevocation(t *testing.T) {
 		if got := e.edges()[0]; got.Revoked || got.CloneAge != 0 {
 			t.Errorf("listed as %+v", got)
 		}
-		id.Key = "copy"
-		ask(protocol.EnrollEdge, enroll.Request{Identity: id})
+		clone := &enroll.Applicant{Key: "copy", Identity: id, Refusal: enroll.Refusal{Reason: enroll.Cloned}}
+		e.want(ask(protocol.AdmitEdge, enroll.AdmissionRequest{Applicant: clone}), protocol.Success)
 		e.want(ask(protocol.RevokeEdge, enroll.Revocation{Edge: id.Edge}), protocol.Success)
 		if got := e.edges()[0]; !got.Revoked || got.CloneAge == 0 {
 			t.Errorf("listed as %+v", got)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/replica"
@@ -28,7 +30,12 @@ type statusCommand struct {
 	view                      status.View
 	json, watch, drain, check bool
 	interval                  time.Duration
+
+	refusedAt time.Time // of the first report in which the core refuses the edge
 }
+
+// admissionWait is how long --until-drained waits for a refused edge, which may just have been admitted.
+const admissionWait = 10 * time.Second
 
 func newStatus(stdio streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -77,7 +84,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 			if s.drain {
 				left = r.Sidecar.Remaining()
 			}
-			if done, err := s.outcome(r); done {
+			if done, err := s.outcome(ctx, r); done {
 				return err
 			}
 		}
@@ -93,14 +100,17 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 }
 
 // outcome reports whether the command ends with a report, and with which error.
-func (s *statusCommand) outcome(r *monitor.Report) (done bool, err error) {
+func (s *statusCommand) outcome(ctx context.Context, r *monitor.Report) (done bool, err error) {
 	switch {
 	case s.drain && r.Sidecar.Replication != nil && r.Sidecar.Replication.Role == replica.Slave:
 		return true, errors.New("this replica is a slave and does not know what is undelivered; run the command at the master")
 	case s.drain && r.Sidecar.Drained():
 		err = r.Sidecar.Remaining().Err()
 	case s.drain && slices.ContainsFunc(r.Health, func(p health.Problem) bool { return p.Code == enroll.JoinNeeded.Code }):
-		return true, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Sidecar.Remaining().Total)
+		if s.refusedAt.IsZero() && s.ctl.call(ctx, http.MethodPost, node.RetryRoute, nil, new(struct{})) == nil {
+			s.refusedAt = time.Now()
+		}
+		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Sidecar.Remaining().Total)
 	case s.watch:
 		return false, nil
 	}

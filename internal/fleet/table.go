@@ -103,6 +103,7 @@ func (t *Table) KeepAlive(id string, from Peer) {
 	defer t.mu.Unlock()
 	if e := t.entries[id]; e != nil && t.owns(from, id) {
 		e.touch(time.Since(t.opened))
+		e.address = cmp.Or(e.address, from.Addr.Unmap())
 	}
 }
 

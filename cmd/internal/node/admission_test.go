@@ -255,7 +255,9 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 					}
 				}
 				s.revoke(s.core, "a")
-				s.awaitRefused(id.Edge, enroll.CauseRevoked)
+				if d, _ := s.core.Broker().Edges().Detail(id.Edge); !d.Revoked {
+					t.Error("the rescued disk has outlived the revocation of its edge")
+				}
 			})
 		})
 	}

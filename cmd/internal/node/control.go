@@ -84,6 +84,10 @@ func (n *Node) openControlSocket(c *configs.Config) {
 	routes := http.NewServeMux()
 	routes.Handle("/", n.ControlHandler())
 	routes.Handle("GET "+ContactRoute, control.Handle(n.contact))
+	routes.Handle("POST "+RetryRoute, control.Handle(func(*http.Request) (any, error) {
+		n.retryUpstreams()
+		return struct{}{}, nil
+	}))
 	n.supervisor.add("control socket", func(ctx context.Context) error { return socket.Run(ctx, routes) })
 }
 

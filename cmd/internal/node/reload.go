@@ -79,6 +79,9 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	return nil
 }
 
+// RetryRoute is the control route that has a sidecar try its upstreams at once.
+const RetryRoute = "/v1/retry"
+
 // retryUpstreams ends the pauses after rejected logins, whose cause may have been corrected.
 func (n *Node) retryUpstreams() {
 	if s := n.Sidecar(); s != nil {
