@@ -23,6 +23,8 @@ const (
 	joining
 	reloading
 	missedCommands
+	refused
+	cloned
 )
 
 // causes has the events at a site, in this round and in the whole run.
@@ -43,12 +45,18 @@ var (
 		"slave-not-following", "slave-disconnected", "slave-behind", "master-waiting", "replication-at-risk",
 		"controller-no-leader", "controller-membership", "voter-unreachable", "group-without-master",
 	}
-	outageProblems = []string{"starting", "disk-slow", "namesrv-unreachable", "upstream-offline", "upstream-stalled", "downlink-offline", "downlink-blocked"}
+	outageProblems = []string{
+		"starting", "disk-slow", "namesrv-unreachable", "enrollments-awaited",
+		"upstream-offline", "upstream-stalled", "downlink-offline", "downlink-blocked",
+	}
 )
 
 // rewritingDelayed is in the problem of a store that rejects sends at its size limit until it has rewritten the delayed
 // messages of its oldest segment. The small stores of the soak need no fault for that.
 const rewritingDelayed = "delayed messages in it are being stored anew"
+
+// replacedCode is the problem of a wiped edge whose host the core has recognized.
+const replacedCode = "store-replaced"
 
 // alarms gives the events, in the same round and at the same site, of which a problem needs one. Any other problem is a false alarm.
 var alarms = map[string]cause{
@@ -58,13 +66,16 @@ var alarms = map[string]cause{
 	"streams-failing": fullDisk,
 	"settings-differ": joining | reloading,
 	"join-pending":    joining,
-	"join-needed":     lostDisk,
+	"join-needed":     refused | cloned,
+	replacedCode:      refused,
 }
 
 // fleetAlarms is the same for the problems that stay in the list of edges for a day.
 var fleetAlarms = map[string]cause{
-	"new-loss":      missedCommands,
-	"clone-refused": lostDisk,
+	"new-loss":          missedCommands,
+	"clone-refused":     cloned,
+	"clones-take-turns": cloned,
+	"rolled-back":       lostDisk | cloned,
 }
 
 // watch fails the run at the first false alarm.
@@ -110,6 +121,9 @@ func (s *soak) healthy(time.Time) (all error) {
 			if p.Code == missedCode || p.Code == gapCode {
 				all = errors.Join(all, h.dismiss(p))
 			}
+			if p.Code == replacedCode {
+				all = errors.Join(all, h.command("status", "dismiss", p.Subject, "--yes"))
+			}
 			if p.Code != health.Standby.Code {
 				all = errors.Join(all, h.describe(p))
 			}
@@ -120,9 +134,12 @@ func (s *soak) healthy(time.Time) (all error) {
 
 type listedProblem struct{ Code, Reason string }
 
+type refusedHost struct{ Reason, Command string }
+
 type listedEdge struct {
 	ID, State string
 	Problems  []listedProblem
+	Refused   []refusedHost
 }
 
 // listing returns an edge's entry in the core's list.
@@ -144,7 +161,7 @@ func (s *soak) fleetHealthy() error {
 			return err
 		}
 		for _, p := range e.Problems {
-			if fleetAlarms[p.Code]&at.causes.inRun() == 0 {
+			if fleetAlarms[p.Code]&at.causes.inRun() == 0 || p.Code == "rolled-back" && at.kind == pair {
 				return fmt.Errorf("%s is listed with %s: %s", at.name, p.Code, p.Reason)
 			}
 		}

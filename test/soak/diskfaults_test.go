@@ -5,7 +5,6 @@ package soak
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/test/soak/ledger"
@@ -18,6 +17,7 @@ func fillDisk(st step) {
 	release()
 }
 
+// wipeEdge installs the image again, with its used token.
 func wipeEdge(st step) {
 	h := st.victim()
 	powerOff(h)
@@ -25,26 +25,38 @@ func wipeEdge(st step) {
 	st.checkLedger()
 	st.ledger.Wipe(st.name)
 	h.disk.Replace()
+	st.causes.add(refused)
+	st.installToken()
 	st.startOnOtherDisk(h)
+	st.admit()
 }
 
-func restoreEdge(st step) {
+func restoreEdge(st step) { st.rollBack(1) }
+
+func freezeRoot(st step) { st.rollBack(2) }
+
+// rollBack takes an edge back to one backup, once or repeatedly.
+func (st step) rollBack(times int) {
+	st.backups.RLock()
+	defer st.backups.RUnlock()
 	h := st.victim()
 	st.backUpDrained(h)
 	kept := st.consumer.position()
 	start(h)
-	started := time.Now()
-	st.await("a command after the backup", func() error { return st.ledger.Flows(st.core.name, st.name, started) })
-	st.sleep(st.hold)
-	powerOff(h)
-	st.consumer.seek(kept)
-	st.checkLedger()
-	st.ledger.Restore(st.name, kept)
-	h.restoreBackup()
-	st.startOnOtherDisk(h)
+	for range times {
+		started := time.Now()
+		st.await("a command after the backup", func() error { return st.ledger.Flows(st.core.name, st.name, started) })
+		st.sleep(st.hold)
+		powerOff(h)
+		st.consumer.seek(kept)
+		st.checkLedger()
+		st.ledger.Restore(st.name, kept)
+		h.restoreBackup()
+		st.startOnOtherDisk(h)
+	}
 }
 
-// backUpDrained stops the process and makes a backup without a backlog, which a restored edge would be allowed to send twice.
+// backUpDrained stops the process and makes a backup without a backlog, which a restored edge would send twice if the core has deleted it.
 func (at *site) backUpDrained(h *host) {
 	at.sending.Lock()
 	defer at.sending.Unlock()
@@ -111,21 +123,5 @@ func (st step) startOnOtherDisk(h *host) {
 	st.note("has replaced the disk")
 	st.causes.add(lostDisk)
 	h.boot()
-	if st.kind != core && slices.Contains(st.stores, h) {
-		st.rejoinByOperator(h)
-		return
-	}
 	start(h)
-}
-
-// rejoinByOperator starts a sidecar whose key is lost or outdated, with the steps of "Join again" in docs/fleet.md.
-// This is the only repair that the soak does for the product.
-func (at *site) rejoinByOperator(h *host) {
-	at.issueToken()
-	start(h)
-	for _, peer := range without(at.stores, h) {
-		at.awaitInSync()
-		peer.stop()
-		start(peer)
-	}
 }

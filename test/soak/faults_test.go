@@ -34,7 +34,15 @@ var faults = []fault{
 
 	{"full disk", anySite, 1, fillDisk},
 	{"wiped edge", single, 1, wipeEdge},
-	{"restored edge", single, 2, restoreEdge},
+	{"restored edge", single, 1, restoreEdge},
 	{"wiped replica", replicated, 1, wipeReplica},
 	{"restored replica", replicated, 1, restoreReplica},
+
+	{"frozen root", single, 1, freezeRoot},
+	{"moved directory", single, 1, moveData},
+	{"deleted token", single | pair, 1, deleteToken},
+	{"missing disk", single, 1, loseMount},
+	{"clone", single, 1, runClone},
+	{"revoked edge", anyEdge, 1, revokeByMistake},
+	{"older authority", core, 1, restoreAuthority},
 }

@@ -32,8 +32,8 @@ func (at *site) acceptGaps() error {
 	if err := errors.Join(edgeErr, coreErr, at.listedWithGap(), at.consumer.catchUp(), at.core.consumer.catchUp()); err != nil {
 		return err
 	}
-	if at.kind == single && at.causes.inRound()&lostDisk != 0 {
-		atCore = atEdge // the lost disk may have fetched them, so the core knows only what the edge tells its list
+	if at.kind == single && at.causes.inRound()&(lostDisk|cloned) != 0 {
+		atCore = atEdge // the other disk may have fetched them, so the core knows only what the edge tells its list
 	}
 	return at.ledger.Accept(ledger.Gap{
 		Site: at.name, Source: at.core.name, Topic: commands,

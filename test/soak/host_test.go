@@ -33,6 +33,7 @@ type host struct {
 	site  *site
 	name  string
 	disk  *harness.LossyDisk
+	moves int // of the data directory
 	admin *http.Client
 
 	boots  *rand.Rand
@@ -42,17 +43,19 @@ type host struct {
 
 func newHost(at *site, name string) *host {
 	h := &host{run: at.run, Host: at.network.AddHost(), site: at, name: name, boots: at.random("boots of " + name)}
-	h.disk = harness.NewLossyDisk(h.t, h.random("disk of "+name), "data")
+	h.disk = harness.NewLossyDisk(h.t, h.random("disk of "+name), h.dataName())
 	h.admin = h.HTTPClient()
 	h.admin.Timeout = requestTimeout
 	h.boot()
 	return h
 }
 
-func (h *host) data() string { return filepath.Join(h.disk.Mountpoint, "data") }
+func (h *host) dataName() string { return fmt.Sprint("data-", h.moves) }
+
+func (h *host) data() string { return filepath.Join(h.disk.Mountpoint, h.dataName()) }
 
 // backing returns the real directory behind data.
-func (h *host) backing() string { return filepath.Join(h.disk.Backing(), "data") }
+func (h *host) backing() string { return filepath.Join(h.disk.Backing(), h.dataName()) }
 
 func (h *host) file(suffix string) string { return h.path(h.name + suffix) }
 

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/sluicemq/sluice/client"
@@ -47,7 +46,7 @@ sidecar:
   store: {segment: 128KiB, max_bytes: 2MiB}
   doors: {rocketmq: {listen: "{ip}:9800"}, http: {listen: "{ip}:9801"}}
   streams: [{name: default, retain_for: [` + consumerGroup + `]}]
-  upstreams: {core: {kind: rocketmq, token: "{token}", timeout: {reloaded}}}
+  upstreams: {core: {kind: rocketmq, token: "${file:{token}}", timeout: {reloaded}}}
   downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}
 `
 	singleConfig = "roles: [sidecar]\n" + sidecarConfig
@@ -74,7 +73,7 @@ func (h *host) configure() {
 		"{data}", h.data(),
 		"{ip}", h.IP(),
 		"{site}", at.name,
-		"{token}", at.token,
+		"{token}", at.tokenFile(),
 		"{members}", members(at.stores),
 		"{witness}", members(at.hosts[len(at.stores):]),
 		"{gateways}", strings.Join(at.addresses(gatewayPort), ","),
@@ -115,10 +114,17 @@ func (s *soak) startEdges() {
 	}
 }
 
-// issueToken makes a token with which the edge's hosts join at their next start.
+// issueToken makes the edge's only token, which has one use.
 func (at *site) issueToken() {
-	token, err := at.core.hosts[0].sluice("edge", "token", "-c", at.path("init.yaml"), "--id", at.name, "--uses", strconv.Itoa(len(at.stores)))
+	token, err := at.core.hosts[0].sluice("edge", "token", "-c", at.path("init.yaml"), "--id", at.name)
 	at.must(err)
-	at.token = strings.TrimSpace(string(token))
+	at.token = token
+	at.installToken()
+}
+
+func (at *site) tokenFile() string { return at.path(at.name + ".token") }
+
+func (at *site) installToken() {
+	at.must(os.WriteFile(at.tokenFile(), at.token, 0o600))
 	at.causes.add(joining)
 }

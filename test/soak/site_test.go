@@ -37,10 +37,11 @@ type site struct {
 	kind   kind
 	hosts  []*host
 	stores []*host // the hosts without the witness
+	spare  *host   // runs the clones of a single edge
 	causes causes
 
 	config  string // template
-	token   string
+	token   []byte
 	reloads int
 
 	app       *netns.Host // runs the producers and the consumer
@@ -62,6 +63,9 @@ func (s *soak) newSite(name string, k kind, config string, hosts ...string) *sit
 		if !strings.HasSuffix(name, "witness") {
 			at.stores = append(at.stores, h)
 		}
+	}
+	if k == single {
+		at.spare = newHost(at, name+"-clone")
 	}
 	return at
 }

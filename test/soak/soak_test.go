@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +21,8 @@ type soak struct {
 	settled time.Time      // the end of the last round's checks
 	fetched ledger.Offsets // of the core; no edge needs a command before them
 	peaks   map[string]int // by the name of a resource
+	// backups is held for reading while the backup of an edge is in use. Two rotations would outdate its key.
+	backups sync.RWMutex
 }
 
 func (s *soak) sites() []*site { return append([]*site{s.core}, s.edges...) }
