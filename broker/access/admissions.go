@@ -101,6 +101,9 @@ func admit(now *edgeView, req *enroll.AdmissionRequest) (edgeChanges, error) {
 		return nil, err
 	}
 	inheritUpdates(change[req.Admit.Edge], now, req)
+	if req.Applicant.Cause == enroll.CauseReturned {
+		change[req.Admit.Edge].find(req.Admit).Place.Swap.Hidden = req.Applicant.Identity.Edge
+	}
 	change[admittedKey(req.Fingerprint)] = &edgeRow{Admitted: req.Admit}
 	return change, nil
 }
@@ -122,6 +125,9 @@ func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 	switch verdict := enroll.ReasonOf(row.verify(id)); {
 	case a.Joining && row.hasReplaced(a.Former, id.Token), !a.Joining && verdict == enroll.EdgeRevoked && row.hasReplaced(id.Enrollment, id.Token):
 		a.Cause, a.Refusal.Detail = enroll.CauseReplaced, "it was replaced by another host, which has evicted it"
+		if a.Mark != "" && slices.ContainsFunc(row.hosts(), func(e enrollment) bool { return !e.Revoked && e.Place.Mark == a.Mark }) {
+			a.Cause, a.Refusal.Detail = enroll.CauseReturned, "its data disk is back, and another store has taken its id meanwhile"
+		}
 	case a.Joining:
 		a.Cause = enroll.CauseToken
 	case a.Retired && verdict != enroll.EdgeRevoked:

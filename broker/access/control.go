@@ -76,14 +76,13 @@ type Control struct {
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
 
-	edges       atomic.Pointer[edgeTable] // replaced under configuring
-	merging     sync.Mutex                // held while a read-only table of edges is replaced
-	digest      tableDigest
-	edgeConns   edgeConns
-	rosters     rosterCache
-	roles       edgeRoles
-	deniedEdges deniedEdges
-	edgeList    atomic.Pointer[fleet.Table] // nil until a broker serves
+	edges     atomic.Pointer[edgeTable] // replaced under configuring
+	merging   sync.Mutex                // held while a read-only table of edges is replaced
+	digest    tableDigest
+	edgeConns edgeConns
+	rosters   rosterCache
+	roles     edgeRoles
+	edgeList  atomic.Pointer[fleet.Table] // nil until a broker serves
 
 	configuring sync.RWMutex // held shared by requests that change the table
 	replacing   sync.Mutex   // held while now and signer change

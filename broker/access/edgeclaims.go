@@ -1,13 +1,9 @@
 package access
 
 import (
-	"sync"
-	"time"
-
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
-	"github.com/sluicemq/sluice/remoting"
 )
 
 // claimedEdge returns the edge that a request claims to come from, if it is of a kind that names one. A malformed
@@ -57,35 +53,4 @@ func (g *guard) checkEdgeGroup(group []byte, actions rights.Actions) *protocol.E
 		return nil
 	}
 	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access Group:%.255s, which is of the enrolled edge %s", g.user.name, group, owner)
-}
-
-// edgeDenialInterval is the time in which one denial of an edge is logged. A sidecar repeats a denied request until
-// an operator acts, and has the cause in its own status.
-const edgeDenialInterval = time.Hour
-
-// deniedEdges are the edges with a logged denial in the current interval. The zero value is ready.
-type deniedEdges struct {
-	mu    sync.Mutex
-	since time.Time
-	edges map[string]bool
-}
-
-// add reports whether an edge is new.
-func (d *deniedEdges) add(edge string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.edges == nil || time.Since(d.since) >= edgeDenialInterval {
-		d.since, d.edges = time.Now(), map[string]bool{}
-	}
-	known := d.edges[edge]
-	d.edges[edge] = true
-	return !known
-}
-
-// denyEdge counts a denial on the connection of an enrolled edge, and logs some.
-func (c *Control) denyEdge(conn *remoting.Conn, code protocol.RequestCode, err *protocol.Error) {
-	countDenial(conn)
-	if edge := EdgeOf(conn).Edge; c.deniedEdges.add(edge) && c.pace.Allow() {
-		c.o.Logger.Warn("request of an edge denied; logging one an hour", "edge", edge, "code", code, "from", conn.RemoteAddr().Addr(), "reason", err.Remark)
-	}
 }

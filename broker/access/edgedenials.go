@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 // denials are what an edge has recently asked for in vain. The zero value is ready.
 type denials struct {
 	mu            sync.Mutex
-	at            time.Time
+	at, loggedAt  time.Time
 	last          *fleet.Denial
 	send, receive []string
 }
@@ -115,5 +116,18 @@ func (r *edgeRole) checkTags(req *protocol.Command) {
 		if r.control.isForAnother(r.edge, topic, tag) {
 			r.denials.note("the tag "+string(tag)+", which is another edge's id", "Use a tag that is no edge's id, in its downlink and in the commands.")
 		}
+	}
+}
+
+// denyEdge counts a denial on the connection of an enrolled edge, and logs one an hour. A sidecar repeats a denied
+// request until an operator acts, and has the cause in its own status.
+func (c *Control) denyEdge(conn *remoting.Conn, code protocol.RequestCode, err *protocol.Error) {
+	countDenial(conn)
+	r := c.roleOf(EdgeOf(conn))
+	r.denials.mu.Lock()
+	defer r.denials.mu.Unlock()
+	if time.Since(r.denials.loggedAt) >= time.Hour && c.pace.Allow() {
+		r.denials.loggedAt = time.Now()
+		c.o.Logger.Warn("request of an edge denied; logging one an hour", "edge", r.edge, "code", code, "from", conn.RemoteAddr().Addr(), "reason", err.Remark)
 	}
 }

@@ -55,3 +55,12 @@ func TestLateRefusalOfAReplacedKeyIsIgnored(t *testing.T) {
 		t.Errorf("the admitted edge reports %v", err)
 	}
 }
+
+func TestAppealCannotExchangeAnAdmittedKey(t *testing.T) {
+	core, admitted, other := newFakeCore(t), publicOf(newKey()), publicOf(newKey())
+	req, _, err := core.IssueAdmitted(Identity{Edge: "a"}, nil, Application{Appeal: admitted, Key: other}, core.now)
+	must(t, err)
+	if req.Identity.Key != fingerprintOf(admitted) {
+		t.Error("whoever knows an admitted public key gets a certificate for a key of their own")
+	}
+}

@@ -84,7 +84,7 @@ func (m *Member) appeal(ctx context.Context, core Core, refusal *Refusal) {
 		r.JoinKey = m.appeals.joinKey()
 		m.keep(r)
 	}
-	grant, err := core(ctx, clientConfig(r.Chain, r.Key, r.trusted()), Application{Appeal: publicOf(r.JoinKey), Refusal: refusal})
+	grant, err := core(ctx, clientConfig(r.Chain, r.Key, r.trusted()), Application{Appeal: publicOf(r.JoinKey), Refusal: refusal, CheckIn: m.newCheckIn()})
 	switch {
 	case isTransient(err):
 		m.o.Logger.Debug("cannot appeal to the core", "err", err)
@@ -120,7 +120,7 @@ func (m *Member) acceptEnrollment(r record, grant *Grant) error {
 	}
 	m.keep(r) // the file's backup must have the certificate too, because the token may be gone when it is needed
 	m.o.Logger.Info("joined", "edge", id.Edge)
-	m.appeals = appealState{}
+	m.appeals, m.checkedIn = appealState{}, false
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.current, m.refusal = nil, nil

@@ -20,6 +20,7 @@ type Applicant struct {
 	Joining bool   `json:"joining,omitempty"`  // it has shown a token
 	Named   bool   `json:"named,omitempty"`    // see Request
 	Former  string `json:"former,omitempty"`   // see Application
+	Mark    string `json:"mark,omitempty"`     // see CheckIn
 	FixedID bool   `json:"fixed_id,omitempty"` // it runs f62e4ff, which cannot adopt another id
 	Retired bool   `json:"retired,omitempty"`  // its certificate is from the last retired authority, whose key may have leaked
 }
@@ -34,6 +35,7 @@ const (
 	CauseOutdated Cause = "outdated-key"
 	CauseRevoked  Cause = "revoked"
 	CauseReplaced Cause = "replaced" // another host has joined under its id
+	CauseReturned Cause = "returned" // it is back in the place of the store that had replaced it
 )
 
 // Short returns the form that operators type: the first 96 bits in hexadecimal, which cannot look like a flag.
@@ -66,12 +68,12 @@ func (a *Applicant) Credential() string {
 // Applicant describes the sender of an application. It fails for a stranger.
 func (a *Authority) Applicant(client []*x509.Certificate, app Application, now time.Time) (*Applicant, error) {
 	withRetired := Authority{key: a.key, chain: withParent(a.chain, client)} // the grant is discarded
-	req, _, err := withRetired.Issue(client, Application{Token: app.Token, Edge: app.Edge}, now)
+	req, _, err := withRetired.Issue(client, Application{Token: app.Token, Edge: app.Edge, CheckIn: app.CheckIn}, now)
 	if err != nil {
 		return nil, err
 	}
 	return &Applicant{
-		Key: fingerprintOf(app.applicantKey(client)), Identity: req.Identity,
+		Key: fingerprintOf(app.applicantKey(client)), Identity: req.Identity, Mark: cmp.Or(req.CheckIn, new(CheckIn)).Mark,
 		Joining: app.Token != "", Named: req.Named, Former: app.Former, FixedID: !app.CanAppeal,
 		Retired: app.Token == "" && verify(client, x509.ExtKeyUsageClientAuth, a.Trusted()) != nil,
 	}, nil
@@ -86,6 +88,9 @@ func (a *Authority) IssueAdmitted(id Identity, client []*x509.Certificate, app A
 	admitted, err := parseChain(signed)
 	if err != nil {
 		return nil, nil, err
+	}
+	if app.Appeal != nil { // the sender has not proved that it has this key, so it must not exchange it for another
+		app.Key = nil
 	}
 	req, grant, err := a.Issue(admitted, Application{Key: app.Key}, now)
 	if err == nil {

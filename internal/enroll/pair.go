@@ -77,8 +77,7 @@ func (r *record) supersedes(pair *record) bool {
 }
 
 func (r *record) joinedAt() int64 {
-	chain, _ := parseChain(r.Chain) // it has been checked
-	id, err := identityOf(chain)
+	id, err := identityIn(r.Chain)
 	if err != nil {
 		return 0
 	}

@@ -33,8 +33,7 @@ type record struct {
 
 func (r *record) joined() bool { return len(r.Chain) > 0 }
 
-// needs reports whether the edge joins with a token. One that has joined takes only another token for its own id, as
-// when its topics change.
+// needs reports whether the edge joins with a token. One that has joined takes only another token for its own id.
 func (r *record) needs(t *Token) bool {
 	return t != nil && (!r.joined() || t.Edge == r.Edge && t.ID() != r.Token)
 }

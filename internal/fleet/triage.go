@@ -135,7 +135,7 @@ func (e *Edge) observed() (found []Problem) {
 	} else if isShown(e.RollbackAge) {
 		found = append(found, reasonFor(codeRolledBack).with(", noticed %s ago", FormatAge(e.RollbackAge)))
 	}
-	if e.hasRefused(enroll.CauseToken) {
+	if e.hasRefused(enroll.CauseToken) || e.hasRefused(enroll.CauseReturned) {
 		found = append(found, reasonFor(codeJoinRefused))
 	}
 	if e.hasRefused(enroll.CauseReplaced) {

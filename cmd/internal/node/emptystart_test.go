@@ -129,3 +129,17 @@ func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
 		awaitHealthy(t, m.edge)
 	})
 }
+
+func TestReturnedDiskIsAdmittedUnderItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMountPoint(t, "a", 1)
+		m.toggle()
+		post(t, m.network, m.edge, "hidden")
+		m.admit(m.awaitRefused("a", enroll.CauseToken))
+		awaitBodies(t, m.admin, "demo", "hidden")
+		m.toggle("new")
+		m.admit(m.awaitRefused("a", enroll.CauseReturned))
+		m.awaitCommands(m.edge, "old", "new")
+		m.reportsUntilDismissed("store-hidden", "another store has run")
+	})
+}
