@@ -6,6 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 )
@@ -61,4 +62,16 @@ func (s *replicatedSidecar) followIdentity(ctx context.Context) {
 			s.node.log.Warn("this host cannot serve yet", "err", err)
 		}
 	}
+}
+
+// identityProblems leaves a pair's problems to its master, unless this host has caught up and still has no identity.
+func (n *Node) identityProblems() []health.Problem {
+	c, problems := n.Config(), n.member.Load().Problems()
+	if len(problems) == 0 || !replicates(c, configs.RoleSidecar) || n.Sidecar() != nil {
+		return problems
+	}
+	if n.replication.replica.Status().InSync && !hasJoined(c) {
+		return problems
+	}
+	return nil
 }
