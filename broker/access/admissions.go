@@ -132,12 +132,12 @@ func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 		a.Cause = enroll.CauseToken
 	case a.Retired && verdict != enroll.EdgeRevoked:
 		a.Cause, a.Refusal.Detail = enroll.CauseOutdated, "its certificate is from a retired authority, as that of an old backup or a forged one"
+	case verdict == enroll.Cloned, verdict == enroll.EdgeRevoked && row.isHeldBy(id.Enrollment):
+		a.Cause, a.Refusal.Detail = enroll.CauseOutdated, "its key is outdated, as that of an old backup"
 	case verdict == enroll.EdgeRevoked || a.Refusal.Reason == enroll.EdgeRevoked:
 		a.Cause, a.Refusal.Detail = enroll.CauseRevoked, "it has been revoked"
-	case verdict == enroll.Cloned:
-		a.Cause, a.Refusal.Detail = enroll.CauseOutdated, "its key is outdated, as that of an old backup"
 	default:
-		a.Cause, a.Refusal.Detail = enroll.CauseClone, "it is a clone of a connected edge"
+		a.Cause, a.Refusal.Detail = enroll.CauseClone, "it is a clone of a connected edge; if it is the original, add --id "+id.Edge
 	}
 	a.Former, a.Refusal.Reason = "", "" // the host has chosen their sizes
 	return a
@@ -145,6 +145,9 @@ func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 
 // hasReplaced reports whether an enrollment, which may be "", has lost the id to a host of another token than this.
 func (r *edgeRow) hasReplaced(enrollmentID, token string) bool {
-	holds := slices.ContainsFunc(r.hosts(), func(e enrollment) bool { return !e.Revoked && e.ID == enrollmentID })
-	return enrollmentID != "" && !holds && slices.ContainsFunc(r.hosts(), func(e enrollment) bool { return !e.Revoked && e.Token != token })
+	return enrollmentID != "" && !r.isHeldBy(enrollmentID) && slices.ContainsFunc(r.hosts(), func(e enrollment) bool { return !e.Revoked && e.Token != token })
+}
+
+func (r *edgeRow) isHeldBy(enrollmentID string) bool {
+	return slices.ContainsFunc(r.hosts(), func(e enrollment) bool { return !e.Revoked && e.ID == enrollmentID })
 }

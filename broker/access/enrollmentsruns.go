@@ -22,9 +22,11 @@ func sameEnrollment(a, b *enroll.Identity) bool {
 	return a.Enrollment == b.Enrollment && a.Token == b.Token
 }
 
-// areRivals reports whether two identities are known to be different runs of one enrollment.
+// areRivals reports whether two identities are known to be different runs of one edge. Two enrollments of one
+// token are too, except in a pair of f62e4ff.
 func areRivals(a, b *enroll.Identity) bool {
-	return sameEnrollment(a, b) && a.Run != b.Run && a.Run != "" && b.Run != ""
+	oneEdge := sameEnrollment(a, b) || a.Token == b.Token && a.NamesRun() && b.NamesRun()
+	return oneEdge && a.Run != b.Run && a.Run != "" && b.Run != ""
 }
 
 // claim takes a step of a gateway, and returns the run that holds the enrollment here.

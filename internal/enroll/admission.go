@@ -58,6 +58,9 @@ func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identit
 	if a.FixedID && id.Origin() != old.Origin() {
 		return nil, fmt.Errorf("the host runs an older release, which cannot adopt another id; upgrade it, or let it replace edge %s with --id %[1]s", old.Origin())
 	}
+	if id.Edge == old.Edge && !a.Joining { // so that its backups are not taken for a replaced host
+		id.Enrollment = old.Enrollment
+	}
 	id.Send, id.Receive = a.TopicsFor(id.Edge, old.Send, old.Receive)
 	return id, nil
 }

@@ -92,7 +92,7 @@ var reasons = []Problem{
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
-	{codeAwaited, Notice, "Has joined, but has not reported here", "Start its sidecar, unless it reports to another broker."},
+	{codeAwaited, Notice, "Has joined or was admitted, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }
 

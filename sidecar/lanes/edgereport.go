@@ -45,6 +45,9 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	if bytes == 0 { // the lookups of a failed attempt use the link too
 		return link.Interval(fleet.UsualBytes)
 	}
+	if figures.Problem == "join-needed" && s.figures(sched.name).Problem != figures.Problem { // this report got the edge in
+		return secondReport
+	}
 	return link.Interval(bytes)
 }
 

@@ -262,3 +262,37 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 		})
 	}
 }
+
+func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, dir := newSecuredSite(t), t.TempDir()
+		s.runCore()
+		token := s.token("a")
+		edge := s.runEdge(dir, token)
+		awaitHealthy(t, edge)
+		edge.Stop()
+		backup := copyOfDisk(t, dir)
+		_, err := s.admin.CallOK(t.Context(), s.core.Addr(node.Broker), protocol.NewRequest(protocol.RevokeEdge, nil, []byte(`{"edge":"a"}`)))
+		must(t, err)
+		edge = s.runEdge(dir, token)
+		s.admit(s.awaitRefused("a", enroll.CauseRevoked))
+		awaitHealthy(t, edge)
+		edge.Stop()
+		edge = s.runEdge(backup, token)
+		s.admit(s.awaitRefused("a", enroll.CauseOutdated))
+		s.command("open")
+		s.awaitCommands(edge, "open")
+		awaitHealthy(t, edge)
+	})
+}
+
+func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMountPoint(t, "a", 2)
+		post(t, m.network, m.runEdge(t.TempDir(), m.token), "second")
+		m.awaitRefused("a", enroll.CauseClone)
+		post(t, m.network, m.edge, "first")
+		awaitBodies(t, m.admin, "demo", "first")
+		awaitHealthy(t, m.edge)
+	})
+}
