@@ -43,7 +43,7 @@ func (a *announcements) announce(_ context.Context, c *remoting.Conn, req *proto
 	if other := previous.conn.Value(); other != nil && other != c {
 		_ = other.OneWay(protocol.NewRequest(protocol.AnnounceEdge, nil, []byte(token))) // or it learns from its next response
 	}
-	if access.EdgeOf(c) != nil { // that host may have been evicted; lineages show the copies that take turns
+	if access.EdgeOf(c) != nil && previous.conn != weak.Make(c) { // that host may have been evicted; lineages show copies that take turns
 		previous.token = ""
 	}
 	return protocol.NewResponse(protocol.Success, "", nil, []byte(previous.token)), nil

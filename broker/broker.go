@@ -231,6 +231,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		replier.store = b.Put
 	}
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
+	b.notices = newRouteNotices(b.routes)
 	answering := b.readParts(o, remover, b.settings)
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
 		drops: newDropReporter(o, b.topics)}
@@ -280,6 +281,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { return b.landed.Run(keeping) })
 	group.Go(func() error { b.edges.Run(keeping); return nil })
 	group.Go(func() error { b.missed.Run(keeping); return nil })
+	group.Go(func() error { b.notices.run(ctx); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

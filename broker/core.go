@@ -68,6 +68,7 @@ type core struct {
 	counters  *Counters
 	traffic   *brokerstats.TrafficTable
 	missed    *missed.Table // nil in a Standby
+	notices   *routeNotices // likewise
 	live      live
 	address   netip.AddrPort
 	route     string // the address that clients are told
@@ -137,7 +138,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 	return &parts{
 		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
 			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
-			history: history, commits: commits, missed: c.missed, brokers: c.routes, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
+			history: history, commits: commits, missed: c.missed, brokers: c.routes, notices: c.notices, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
 		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, brokers: c.routes, nearEnd: memoryShare()},
 		modes:     c.modes,
 		lookup:    &lookup{store: store, access: c.access},

@@ -32,7 +32,8 @@ type heldPull struct {
 	over  atomic.Bool // its time is, or its connection
 	next  *heldPull   // in the list of those that are ready
 
-	limited bool // limitSkipping has set its time
+	limited  bool        // limitSkipping has set its time
+	rerouted atomic.Bool // see routeNotices
 }
 
 // A waitingRoom has the held pulls of one connection. One goroutine serves all that are
@@ -80,11 +81,13 @@ func (r *waitingRoom) enter(h *heldPull) bool {
 	}
 	r.pulls[h] = struct{}{}
 	h.timer = time.AfterFunc(h.pull.hold, h.expire)
+	r.notices.track(h, true)
 	return true
 }
 
 func (r *waitingRoom) leave(h *heldPull) {
 	h.timer.Stop()
+	r.notices.track(h, false)
 	r.mu.Lock()
 	delete(r.pulls, h)
 	r.mu.Unlock()
@@ -223,7 +226,7 @@ const checkedFor = 5 * time.Minute
 // outdated reports whether the client must ask again: because it may have lost the right to read, or to learn of
 // the topic's new queues during a very long poll.
 func (h *heldPull) outdated(found spool.ReadStatus) bool {
-	if h.permit.Outdated() {
+	if h.permit.Outdated() || h.rerouted.Load() {
 		return true
 	}
 	if h.logical != nil { // the queue may have moved

@@ -124,6 +124,8 @@ func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
 	}
 	if u.last.Cursor != (landing.ID{}) { // the header is valid
 		s.contacts.Touch(hostID(s.conn, u.header.Edge), began, func() fleet.Peer { return edgePeer(s.conn, req) })
+	}
+	if u.landed > 0 {
 		s.contacts.Count(u.landed, len(req.Body))
 	}
 	landed, end := u.landed, u.end

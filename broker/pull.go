@@ -50,6 +50,7 @@ type puller struct {
 	commits  *commits
 	missed   *missed.Table
 	brokers  *readQueues
+	notices  *routeNotices
 }
 
 func (p *puller) streams() *remoting.StreamFactory {

@@ -81,7 +81,11 @@ func (r *edgeRole) denyTopic(topic string, actions rights.Actions) string {
 		return "to let it send, run at the core: " + r.updateCommand(wanted, nil) + "; to let it receive: " + r.updateCommand(nil, wanted)
 	}
 	command := r.updateCommand(send, receive)
-	r.denials.note("topic "+strings.Join(slices.Concat(send, receive), ", "), "To allow that, run: "+command)
+	advice := "To allow that, run: "
+	if slices.ContainsFunc(send, r.isReserved) {
+		advice = "It sends to a topic that is reserved for commands or the system, so correct its producer or route. To let it command other edges, run: "
+	}
+	r.denials.note("topic "+strings.Join(slices.Concat(send, receive), ", "), advice+command)
 	return "to allow that, run at the core: " + command
 }
 
@@ -107,12 +111,16 @@ func (r *edgeRole) updateCommand(send, receive []string) string {
 	return command
 }
 
-// checkTags lists a pull that asks for a tag which is, or has become, the address of another edge.
+// checkTags lists a pull that asks for a tag which is, or has become, the address of another edge, or for the
+// placeholder that older releases take literally.
 func (r *edgeRole) checkTags(req *protocol.Command) {
 	topic, _ := req.Fields.Get("topic")
 	subscription, _ := req.Fields.Get("subscription")
 	for tag := range bytes.SplitSeq(subscription, []byte("||")) {
 		tag = bytes.TrimSpace(tag)
+		if string(tag) == "{edge}" {
+			r.denials.note("the tag {edge}, so it misses the commands for its id", "Upgrade it, or write its id in its downlink's tags. Then send those commands again.")
+		}
 		if r.control.isForAnother(r.edge, topic, tag) {
 			r.denials.note("the tag "+string(tag)+", which is another edge's id", "Use a tag that is no edge's id, in its downlink and in the commands.")
 		}

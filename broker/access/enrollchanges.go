@@ -2,6 +2,7 @@ package access
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -88,19 +89,26 @@ func tokenUses(now *edgeView, token string) (used int) {
 	return used
 }
 
+// unknownHosts is the Token of a revoked enrollment that stands for all earlier ones.
+const unknownHosts = "unknown"
+
 // revoke returns the change that a revocation makes, which is none for an unknown edge.
 func revoke(now *edgeView, r enroll.Revocation) edgeChanges {
 	if r.Token != "" {
 		return edgeChanges{revokedToken(r.Token): {}}
 	}
 	hosts := slices.Clone(now.Get(r.Edge).hosts())
+	unknown := enrollment{ID: strconv.FormatInt(r.Before, 10), Token: unknownHosts, Joined: r.Before}
+	if r.Before > 0 && !slices.ContainsFunc(hosts, unknown.sameHost) {
+		hosts = append(hosts, unknown)
+	}
 	if len(hosts) == 0 {
 		return nil
 	}
 	for i := range hosts {
 		hosts[i].Revoked = true
 	}
-	row := *now.Get(r.Edge)
+	row := now.Get(r.Edge).withoutHosts()
 	row.Hosts = hosts
 	return edgeChanges{r.Edge: &row}
 }

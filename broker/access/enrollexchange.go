@@ -120,7 +120,9 @@ func mergeChanges(now *edgeView, rows edgeChanges) edgeChanges {
 // host of another authority may belong to another cluster with the same name servers.
 func revokeReplaced(hosts []enrollment) {
 	for i, host := range hosts {
-		replaces := func(e enrollment) bool { return !e.Revoked && e.Token != host.Token && e.Authority == host.Authority }
+		replaces := func(e enrollment) bool {
+			return e.Token == unknownHosts || !e.Revoked && e.Token != host.Token && e.Authority == host.Authority
+		}
 		hosts[i].Revoked = host.Revoked || slices.ContainsFunc(hosts[:i], replaces)
 	}
 }

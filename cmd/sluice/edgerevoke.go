@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,7 @@ func newEdgeRevoke(s streams) *cobra.Command {
 		Use:   "revoke ID|TOKEN",
 		Short: "Lock out an edge that has joined, or end a token",
 		Long: `Close an edge's connections, and reject its certificate from now on. Its messages wait in its spool until it
-joins again. For a token, no more hosts can join with it, and those that have joined stay.
+is admitted or joins again. For a token, no more hosts can join with it, and those that have joined stay.
 
 The command names the servers that have stored the revocation. Gateways pass it on to brokers that are away or
 are added later.`,
@@ -30,10 +31,14 @@ are added later.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	r, asJSON, yes := addReachFlags(cmd, s), addJSONFlag(cmd), addYesFlag(cmd, s)
+	force := cmd.Flags().Bool("force", false, "also revoke the hosts with this id that the core does not know, as after its restore from a backup")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		revocation, name, err := revocationOf(args[0])
 		if err != nil {
 			return usageError{err}
+		}
+		if *force {
+			revocation.Before = time.Now().UnixMilli()
 		}
 		if err := yes.confirm("Revoke " + name + "?"); err != nil {
 			return err
@@ -44,7 +49,7 @@ are added later.`,
 			case err != nil && !shared:
 				return err
 			case len(stored) == 0:
-				return fmt.Errorf("%s has not joined this core; for an edge with a password, use 'sluice user delete'", name)
+				return fmt.Errorf("%s has not joined this core; if the core was restored, add --force; for an edge with a password, use 'sluice user delete'", name)
 			}
 			cmd.PrintErrf("The revocation is stored at %s. Gateways pass it on to any other broker.\n", strings.Join(stored, ", "))
 			if err != nil {

@@ -124,6 +124,7 @@ func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
 	call(t, nil, "edge", "revoke", ended, "-c", core).want(t, exitOK, "revoked the token")
 	call(t, nil, append(other, "join", ended, "--id", "b")...).want(t, exitFailure, "token has been revoked")
 	call(t, nil, "edge", "revoke", "b", "-c", core).want(t, exitFailure, "has not joined")
+	call(t, nil, "edge", "revoke", "unknown", "--force", "-c", core).want(t, exitOK, "revoked edge unknown")
 
 	call(t, nil, "authority", "rotate", "-c", core).want(t, exitOK)
 	call(t, nil, "authority", "retire", "-c", core).want(t, exitFailure, "former authority: 1 (a)")

@@ -26,10 +26,12 @@ type Request struct {
 	CheckIn *CheckIn `json:"check_in,omitempty"`
 }
 
-// A Revocation is the body of protocol.RevokeEdge. It has one of its fields.
+// A Revocation is the body of protocol.RevokeEdge. It has an Edge or a Token.
 type Revocation struct {
 	Edge  string `json:"edge,omitempty"`
 	Token string `json:"token,omitempty"` // a Token.ID; edges that have joined with it stay
+	// Before also revokes the hosts of Edge that the table lacks, if they have joined before this Identity.Joined.
+	Before int64 `json:"before,omitempty"`
 }
 
 // Revoked is the response to a Revocation.

@@ -44,6 +44,8 @@ type Limiter struct {
 	paidAt time.Time // when the rate will have covered all bytes so far
 	// busyUntil is paidAt for four fifths of the rate. It runs ahead even if the edge paces itself.
 	busyUntil time.Time
+	// activeUntil is the same for a tenth of the rate.
+	activeUntil time.Time
 }
 
 // Limiter returns the limiter of an enrolled edge.
@@ -122,6 +124,7 @@ func (l *Limiter) Charge(p *Pace, bytes int) time.Time {
 	now, cost := time.Now(), time.Duration(bytes)*time.Second/time.Duration(l.rate)
 	l.paidAt = now.Add(debt + cost)
 	l.busyUntil = now.Add(min(max(l.busyUntil.Sub(now), 0)+cost*5/4, debt+cost+lead))
+	l.activeUntil = now.Add(min(max(l.activeUntil.Sub(now), 0)+cost*10, debt+cost+MinInterval))
 	p.due = now.Add(min(debt+cost, max(p.due.Sub(now), 0)+maxSilence+time.Duration(bytes)*silencePerByte, maxDelay))
 	return p.due
 }
@@ -141,9 +144,10 @@ func (l *Limiter) Announce(resp *protocol.Command) *protocol.Command {
 	return resp
 }
 
-// saturated reports whether the edge has been sending at about its rate.
-func (l *Limiter) saturated() bool {
+// saturated reports whether the edge has been sending at about its rate. One that spreads the rate over broker groups
+// reaches it at none, but reports that it is throttled, as it also does while a broker is busy.
+func (l *Limiter) saturated(throttled bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.rate == l.Rate() && time.Until(l.busyUntil) > time.Second
+	return l.rate == l.Rate() && (time.Until(l.busyUntil) > time.Second || throttled && time.Until(l.activeUntil) > time.Second)
 }

@@ -30,7 +30,7 @@ func TestALimiterStopsASenderThatIgnoresDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &Limiter{access: owners{}}
 		for range 100 {
-			if due := l.Charge(&Pace{}, 1<<10); time.Until(due) > time.Millisecond || l.saturated() {
+			if due := l.Charge(&Pace{}, 1<<10); time.Until(due) > time.Millisecond || l.saturated(false) {
 				t.Fatal("a trickle is limited")
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -39,11 +39,11 @@ func TestALimiterStopsASenderThatIgnoresDelays(t *testing.T) {
 			t.Errorf("%v allocations; after 64 MiB: %v", n, l.Check())
 		}
 		l.Charge(&Pace{}, 1<<20)
-		if l.Check() == nil || !l.saturated() {
+		if l.Check() == nil || !l.saturated(false) {
 			t.Error("the sender may go on")
 		}
 		time.Sleep(80 * time.Second)
-		if l.Check() != nil || l.saturated() {
+		if l.Check() != nil || l.saturated(false) {
 			t.Error("the debt is never paid")
 		}
 	})

@@ -53,9 +53,8 @@ func (t *Table) addAccess(edges []Edge, missed map[string]int64) {
 	t.o.Access.Describe(edges, missed)
 	for i := range edges {
 		if e := &edges[i]; e.Rights != nil && e.Rights.Rate > 0 {
-			// An edge that spreads its rate over broker groups reaches it at none.
 			reported := e.State == Online && e.Forwarding == "throttled" && !e.BudgetLow
-			e.Limited = reported || t.Limiter(e.ID).saturated()
+			e.Limited = t.Limiter(e.ID).saturated(reported)
 		}
 	}
 }

@@ -55,6 +55,7 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 			if !slices.Contains(route.Read, mq) {
 				stop()
 				delete(running, mq)
+				routes.suspect() // its broker may be back before the others notice its absence
 			}
 		}
 		for _, mq := range route.Read {

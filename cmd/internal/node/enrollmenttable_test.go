@@ -61,3 +61,45 @@ func TestGroupAddedWhileTheFirstIsDown(t *testing.T) {
 		s.awaitCommands(kept, "for kept")
 	})
 }
+
+func TestRunningEdgeGetsTheCommandsOfAnAddedGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const address = "127.0.0.1:11911"
+		s := newSecuredSite(t)
+		s.runCore()
+		edge := s.runEdge(t.TempDir(), s.token("a"))
+		awaitHealthy(t, edge)
+		time.Sleep(time.Minute)
+		s.core = nodetest.Start(t, s.network, t.TempDir(), "roles=broker", securedAccess, "broker.name=added", "broker.listen="+address)
+		fixture.Must(t, admin.CreateTopic(t.Context(), s.admin, address, oneQueue("orders")))
+		s.command("open")
+		sent := time.Now()
+		time.Sleep(55 * time.Second)
+		s.awaitCommands(edge, "open")
+		if took := time.Since(sent); took > time.Minute {
+			t.Errorf("the command took %v", took)
+		}
+	})
+}
+
+func TestRestoredCoreRevokesAnEdgeThatItDoesNotKnow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, dir := newSecuredSite(t), t.TempDir()
+		s.runCore()
+		token := s.token("stolen")
+		edge := s.runEdge(dir, token)
+		awaitHealthy(t, edge)
+		edge.Stop()
+		s.stopCore()
+		time.Sleep(time.Minute)
+		s.coreDir = t.TempDir()
+		s.runCore()
+		body, err := json.Marshal(enroll.Revocation{Edge: "stolen", Before: time.Now().UnixMilli()})
+		fixture.Must(t, err)
+		_, err = s.admin.CallOK(t.Context(), s.core.Addr(node.Broker), protocol.NewRequest(protocol.RevokeEdge, nil, body))
+		fixture.Must(t, err)
+		edge = s.runEdge(dir, token)
+		s.admit(s.awaitRefused("stolen", enroll.CauseRevoked))
+		awaitHealthy(t, edge)
+	})
+}

@@ -77,7 +77,7 @@ export async function edges({ parameters }) {
       numberColumn("Undelivered", (e) => count(e.undelivered)),
       numberColumn("Volume", (e) => size(e.volume_bytes)),
       numberColumn("Last contact", (e) => ago(e.silent_ns)),
-      column("State", (e) => badge(e.state)),
+      column("State", (e) => badge(e.revoked ? "revoked" : e.state)),
       column("Version", (e) => e.version && visible(e.version)),
     ], parameters.cause ? "No edge has this problem now." : "No sidecar has contacted this broker yet."),
     refusedHosts(page.items),
@@ -89,7 +89,7 @@ export async function edge({ parameters }) {
   const reported = e.samples.length > 0;
   const facts = [e.address, e.version && `version ${e.version}`, e.user && `user ${e.user}`].filter(Boolean);
   return [
-    heading(visible(e.id), badge(e.state), muted(visible(facts.join(" · ")))),
+    heading(visible(e.id), badge(e.revoked ? "revoked" : e.state), muted(visible(facts.join(" · ")))),
     el("section", { "aria-label": "Problems" },
       e.problems?.map((p) => note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`))) ??
         (e.state === "online" ? note("good", "No problems.") : note("", "It sends no reports here: it is an older release, or reports to another broker."))),

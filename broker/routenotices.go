@@ -1,0 +1,109 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/wake"
+)
+
+// The routes of topics with very long polls are checked every routeCheckInterval for each topicsPerInterval of them.
+const (
+	routeCheckInterval = 20 * time.Second
+	topicsPerInterval  = 200
+)
+
+// routeNotices ends the very long polls of a topic when it gets queues on another broker. A downlink rarely asks for its
+// route, because its link is metered, and would not read an added or returning broker for hours.
+type routeNotices struct {
+	routes *readQueues
+	added  wake.Signal
+
+	mu     sync.Mutex
+	topics map[string]*polledTopic
+}
+
+type polledTopic struct {
+	pulls  map[*heldPull]struct{} // guarded by routeNotices.mu
+	queues int                    // of other brokers in the last route; only run uses it
+	known  bool                   // a route has arrived; likewise
+}
+
+func newRouteNotices(routes *readQueues) *routeNotices {
+	return &routeNotices{routes: routes, added: wake.NewSignal(), topics: map[string]*polledTopic{}}
+}
+
+// track adds or removes a pull. A nil routeNotices does nothing.
+func (n *routeNotices) track(h *heldPull, held bool) {
+	if n == nil || h.pull.hold <= checkedFor {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch t := n.topics[h.queue.Topic()]; {
+	case !held:
+		delete(t.pulls, h)
+	case t == nil:
+		n.topics[h.queue.Topic()] = &polledTopic{pulls: map[*heldPull]struct{}{h: {}}}
+		n.added.Notify()
+	default:
+		t.pulls[h] = struct{}{}
+	}
+}
+
+func (n *routeNotices) run(ctx context.Context) {
+	var due <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.added:
+			wake.Sleep(ctx, 100*time.Millisecond) // a fleet that connects adds many topics
+		case <-due:
+			due = nil
+		}
+		topics := n.polled(due == nil)
+		for name, t := range topics {
+			if due == nil || !t.known {
+				n.check(ctx, name, t)
+			}
+		}
+		if due == nil && len(topics) > 0 {
+			due = wake.Tick(routeCheckInterval * time.Duration(1+len(topics)/topicsPerInterval))
+		}
+	}
+}
+
+// polled returns the topics, and with prune forgets those without a pull.
+func (n *routeNotices) polled(prune bool) map[string]*polledTopic {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	maps.DeleteFunc(n.topics, func(_ string, t *polledTopic) bool { return prune && len(t.pulls) == 0 })
+	return maps.Clone(n.topics)
+}
+
+func (n *routeNotices) check(ctx context.Context, name string, t *polledTopic) {
+	route, err := n.routes.ask(ctx, name)
+	if err != nil {
+		return
+	}
+	before, known := t.queues, t.known
+	t.queues, t.known = 0, true
+	for _, q := range route.queues {
+		if q.BrokerName != n.routes.header.BrokerName {
+			t.queues++
+		}
+	}
+	if !known || t.queues <= before {
+		return
+	}
+	n.mu.Lock()
+	pulls := maps.Clone(t.pulls)
+	n.mu.Unlock()
+	for h := range pulls {
+		h.rerouted.Store(true)
+		h.expire()
+	}
+}
