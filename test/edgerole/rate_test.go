@@ -88,11 +88,12 @@ func testRate(t *testing.T, tt rateCase) {
 		} else {
 			s.send(fmt.Sprint("orders", i%3), string(body))
 		}
+		synctest.Wait() // the forwarders do not race with the producer
 	}
 	const seconds = 160
 	inFlight := 128<<10 + 16*size // two initial windows, or a message for each of their batches
-	if tt.older && !tt.oneQueue {
-		inFlight *= 12 // batches that overtake each other can make each window six times that
+	if tt.older {
+		inFlight += 60 * rate // its window can grow with the delay of acknowledgements, which is at most a minute
 	}
 	for elapsed := int64(0); elapsed < seconds; elapsed += 5 {
 		if got := c.listed("a").Bytes; got > elapsed*rate+inFlight {
