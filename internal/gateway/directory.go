@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
@@ -26,6 +28,7 @@ const (
 type directory struct {
 	cluster string
 	client  *remoting.Client
+	listing singleflight.Group
 
 	mu      sync.Mutex
 	lists   []*brokerList
@@ -117,10 +120,10 @@ func (d *directory) groups(ctx context.Context) ([]protocol.BrokerData, error) {
 	return nil, failures
 }
 
-// masters returns the address of the master of each of the groups.
+// masters returns the address of the master of each of the groups. Every tunnel needs them, so callers share a request.
 func (d *directory) masters(ctx context.Context) (addresses []string, err error) {
-	groups, err := d.groups(ctx)
-	for _, g := range groups {
+	groups, err, _ := d.listing.Do("", func() (any, error) { return d.groups(context.WithoutCancel(ctx)) })
+	for _, g := range groups.([]protocol.BrokerData) {
 		addresses = append(addresses, g.BrokerAddrs[0])
 	}
 	return addresses, err

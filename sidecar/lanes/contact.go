@@ -22,6 +22,7 @@ type contact struct {
 
 	reported      bool // an edge report was sent while there was a budget left
 	lastReportDue bool // the Link stops after it
+	skipped       bool // the last attempt has sent no report
 
 	rejection     error  // of the last edge report
 	rejectedTopic string // the most certain topic of that report

@@ -41,11 +41,13 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	sched.setRateLocked()
 	sender.contact.rejection, sender.contact.rejectedTopic = rejection, topics[0]
 	sender.contact.reported = sender.contact.reported || bytes > 0
+	resumed := sender.contact.skipped
+	sender.contact.skipped = bytes == 0
 	sched.mu.Unlock()
 	if bytes == 0 { // the lookups of a failed attempt use the link too
 		return link.Interval(fleet.UsualBytes)
 	}
-	if figures.Problem == "join-needed" && s.figures(sched.name).Problem != figures.Problem { // this report got the edge in
+	if resumed && figures.Problem != "" { // lanes and downlinks may have yet to notice that the upstream is back
 		return secondReport
 	}
 	return link.Interval(bytes)

@@ -296,3 +296,21 @@ func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
 		awaitHealthy(t, m.edge)
 	})
 }
+
+func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		token := s.token("a")
+		time.Sleep(2 * time.Hour)
+		s.runCore()
+		edge := s.runEdge(t.TempDir(), token)
+		post(t, s.network, edge, "1")
+		time.Sleep(5 * time.Second)
+		s.admit(s.awaitRefused("a", enroll.CauseToken))
+		awaitHealthy(t, edge)
+		time.Sleep(10 * time.Second)
+		if d, _ := s.core.Broker().Edges().Detail("a"); d.NeedsAttention() {
+			t.Errorf("the edge is listed with %v", d.Problems)
+		}
+	})
+}
