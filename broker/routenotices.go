@@ -37,7 +37,7 @@ func newRouteNotices(routes *readQueues) *routeNotices {
 
 // track adds or removes a pull. A nil routeNotices does nothing.
 func (n *routeNotices) track(h *heldPull, held bool) {
-	if n == nil || h.pull.hold <= checkedFor {
+	if n == nil || h.hold <= checkedFor {
 		return
 	}
 	n.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -124,6 +125,9 @@ func (s *staging) validate(m *message.Message, t *traits, o *stageOptions) (err 
 	}
 	if err == nil && o.conn != nil && strings.HasPrefix(m.Topic, "%") {
 		err = s.access.MayClaimOrigin(o.conn, o.req, []byte(m.Topic), m.Properties)
+	}
+	if err == nil && o.conn != nil {
+		err = access.MayCommand(o.conn, m.Topic, m.Properties)
 	}
 	return err
 }

@@ -82,8 +82,8 @@ func (r *edgeRole) denyTopic(topic string, actions rights.Actions) string {
 	}
 	command := r.updateCommand(send, receive)
 	advice := "To allow that, run: "
-	if slices.ContainsFunc(send, r.isReserved) {
-		advice = "It sends to a topic that is reserved for commands or the system, so correct its producer or route. To let it command other edges, run: "
+	if slices.ContainsFunc(send, func(topic string) bool { return r.isReserved(topic) || r.maySend(topic) }) { // see MayCommand
+		advice = "It sends commands, or to a system topic, so correct its producer or route. To let it command other edges, run: "
 	}
 	r.denials.note("topic "+strings.Join(slices.Concat(send, receive), ", "), advice+command)
 	return "to allow that, run at the core: " + command

@@ -1,10 +1,13 @@
 package access
 
 import (
+	"strings"
+
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // The role of an enrolled edge. It may make the requests of a sidecar, under its own id. Their needs in
@@ -107,6 +110,28 @@ func (r *edgeRole) demand(on rights.Resource, name string, actions rights.Action
 	}
 	// A sidecar tells a missing permission from a rejected login by these words.
 	return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access %s:%.255s: %s", r.edge, on, name, hint)
+}
+
+// MayCommand returns an error if an enrolled edge addresses a message to other edges, in a topic that they receive and
+// that only * lets it send to.
+func MayCommand(conn *remoting.Conn, topic string, properties []byte) error {
+	id := EdgeOf(conn)
+	if id == nil {
+		return nil
+	}
+	c := conn.Guard().(*guard).control
+	tag, _ := message.Property(properties, message.PropertyTags)
+	addressed := string(tag) == broadcastTag || len(tag) > 0 && string(tag) != id.Origin() && c.isAddress(topic, string(tag))
+	if !addressed || c.roster().received.grant(topic) == nil {
+		return nil
+	}
+	r := c.roleOf(id)
+	if by := r.pub.grant(topic); by != nil && by.name != "" {
+		return nil
+	}
+	countDenial(conn)
+	return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access Topic:%s with the tag %s, which makes it a command for other edges: %s",
+		id.Edge, topic, tag, r.denyTopic(strings.Clone(topic), rights.Pub))
 }
 
 var errForAnother = protocol.Errorf(protocol.NoPermission, "the message is for another edge")

@@ -23,6 +23,7 @@ const (
 type roster struct {
 	of       *edgeView
 	reserved ruleSet // the topics of commands that no edge's * covers
+	received ruleSet // the other topics that edges receive
 	dotted   dottedIDs
 }
 
@@ -61,21 +62,34 @@ func newRoster(table *edgeView) *roster {
 	r := &roster{of: table, dotted: dottedIDs{}}
 	// The defaults count before any edge has them, so that no command can be planted for a later one.
 	rules := []rule{topicRule(enroll.CommandTopic), topicRule(enroll.CommandsOf + "*")}
+	var received []rule
 	for edge, row := range table.All() {
 		if len(row.hosts()) > 0 {
 			r.dotted.add(edge)
 		}
 		for _, host := range row.hosts() {
-			for p := range strings.FieldsSeq(host.Receive) {
-				// An edge that reads everything must not stop the others from sending.
-				if host.reserves() && !host.Revoked && p != "*" && p != enroll.CommandTopic && !strings.HasPrefix(p, enroll.CommandsOf) {
-					rules = append(rules, topicRule(p))
-				}
+			if host.Revoked {
+				continue
+			}
+			topics := strings.Fields(host.Receive)
+			received = appendCustomTopics(received, row.Receive.or(topics))
+			if host.reserves() {
+				rules = appendCustomTopics(rules, topics)
 			}
 		}
 	}
-	r.reserved = newRuleSet(rules)
+	r.reserved, r.received = newRuleSet(rules), newRuleSet(received)
 	return r
+}
+
+// appendCustomTopics leaves out the default topics, and *: an edge that reads everything must not stop the others.
+func appendCustomTopics(rules []rule, topics []string) []rule {
+	for _, text := range topics {
+		if r := topicRule(text); !r.deny && text != "*" && text != enroll.CommandTopic && !strings.HasPrefix(text, enroll.CommandsOf) {
+			rules = append(rules, r)
+		}
+	}
+	return rules
 }
 
 func undotted(edge string) string { return strings.ReplaceAll(edge, ".", "_") }

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -144,4 +145,25 @@ func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
 		c.admin.must(request(protocol.ForgetEdge, names{edge: "shop"}))
 		seven.must(shared())
 	})
+}
+
+func TestAWildcardSendsNoCommandInATopicOfOtherEdges(t *testing.T) {
+	for _, tag := range []string{"pump", "all"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t)
+			c.join(receiver("pump", "valves"))
+			s := c.joinShop(identity("a"))
+			s.send("valves", "data", client.WithTag("a"), client.WithOrderingKey("key"))
+			s.send("valves", "open", client.WithTag(tag), client.WithOrderingKey("key"))
+			s.send("orders", "no edge receives this", client.WithTag(tag))
+			if r := s.after(100 * time.Second); r.Backlog != 1 || c.listed("a").Messages != 2 {
+				t.Errorf("the backlog is %d, with %q", r.Backlog, r.Problems)
+			}
+			wantText(t, fmt.Sprint(c.listed("a").Problems), "command other edges, run: sluice edge update a --topics '*,valves'")
+			c.update(enroll.Update{Send: []string{"*", "valves"}}, "a")
+			if r := s.after(100 * time.Second); r.Backlog != 0 || c.listed("a").Messages != 3 {
+				t.Errorf("with the right, the backlog is %d, with %q", r.Backlog, r.Problems)
+			}
+		})
+	}
 }
