@@ -89,11 +89,11 @@ func documentedSetup(t *testing.T) (initialize, token, join []string) {
 	guide, err := os.ReadFile("../../docs/install.md")
 	must(t, err)
 	text := strings.ReplaceAll(string(guide), "/etc/sluice/", "")
-	found := regexp.MustCompile(`sudo sluice ((?:init|edge token|join) .*?\.yaml)`).FindAllStringSubmatch(text, -1)
+	found := regexp.MustCompile(`sudo sluice ((?:init|edge token) .*?\.yaml|join TOKEN)`).FindAllStringSubmatch(text, -1)
 	if len(found) != 3 {
 		t.Fatalf("the guide's set-up has the commands %q", found)
 	}
-	return strings.Fields(found[0][1]), strings.Fields(found[1][1]), strings.Fields(found[2][1])
+	return strings.Fields(found[0][1]), strings.Fields(found[1][1]), append(strings.Fields(found[2][1]), "-c", "edge.yaml")
 }
 
 func replaced(t *testing.T, args []string, old, with string) []string {

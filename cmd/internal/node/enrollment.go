@@ -86,7 +86,7 @@ func (n *Node) openMember(c *configs.Config) error {
 	if err := n.useMember(o); err != nil {
 		return err
 	}
-	n.monitor.Health.Add(health.Process, health.Func(n.identityProblems))
+	n.monitor.Health.Add(health.Process, health.Func(func() []health.Problem { return n.identityProblems(c) }))
 	return nil
 }
 

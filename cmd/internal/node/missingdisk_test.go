@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -102,5 +103,30 @@ func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
 		edge = s.runEdge(dir, s.token("a"))
 		awaitBodies(t, s.admin, "demo", "1", "2")
 		awaitHealthy(t, edge)
+	})
+}
+
+func TestJoinedEdgeServesNewConnectionsDuringAReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		s.runCore()
+		keys := "token: " + s.token("a").Text()
+		o := s.withUpstream(t.TempDir(), keys)
+		o.Loader.Set = append(o.Loader.Set, "reload.window=30s")
+		edge := nodetest.StartWith(t, o)
+		post(t, s.network, edge, "1")
+		awaitHealthy(t, edge)
+		fixture.WriteFile(t, o.Loader.File, "sidecar: {upstreams: {core: {kind: rocketmq, timeout: 11s, "+keys+"}}}")
+		reloaded := make(chan error, 1)
+		go func() {
+			_, err := edge.Reload(t.Context())
+			reloaded <- err
+		}()
+		synctest.Wait()
+		awaitBodies(t, connect(t, client.Options{Network: s.network, NameServers: []string{edge.Addr(node.SidecarRocketMQ)}}), "demo", "1")
+		if len(reloaded) > 0 {
+			t.Error("the consumer was served only after the reload")
+		}
+		must(t, <-reloaded)
 	})
 }

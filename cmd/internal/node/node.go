@@ -137,7 +137,7 @@ func load(o Options) (*Node, error) {
 // open opens every part. The sidecar's inputs take their sockets from inputs.
 func (n *Node) open(inputs *sockets.Set) error {
 	c := n.Config()
-	n.budget.limitLogins(func() bool { return n.Config().Access.Authentication })
+	n.budget.limitLogins(func() bool { return n.auth.control.Authenticates() }) // Config waits for a reload
 	if err := n.openRoles(c, inputs); err != nil {
 		for _, release := range slices.Backward(n.closers) {
 			if err := release(); err != nil {

@@ -65,8 +65,8 @@ func (s *replicatedSidecar) followIdentity(ctx context.Context) {
 }
 
 // identityProblems leaves a pair's problems to its master, unless this host has caught up and still has no identity.
-func (n *Node) identityProblems() []health.Problem {
-	c, problems := n.Config(), n.member.Load().Problems()
+func (n *Node) identityProblems(c *configs.Config) []health.Problem {
+	problems := n.member.Load().Problems()
 	if len(problems) == 0 || !replicates(c, configs.RoleSidecar) || n.Sidecar() != nil {
 		return problems
 	}
