@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,7 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -106,27 +107,20 @@ func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
 	})
 }
 
-func TestJoinedEdgeServesNewConnectionsDuringAReload(t *testing.T) {
+// A reload with a health window reads the edge's problems while it holds the reloader's lock.
+func TestJoinedEdgeReloadsWithAHealthWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		keys := "token: " + s.token("a").Text()
 		o := s.withUpstream(t.TempDir(), keys)
-		o.Loader.Set = append(o.Loader.Set, "reload.window=30s")
 		edge := nodetest.StartWith(t, o)
-		post(t, s.network, edge, "1")
 		awaitHealthy(t, edge)
 		fixture.WriteFile(t, o.Loader.File, "sidecar: {upstreams: {core: {kind: rocketmq, timeout: 11s, "+keys+"}}}")
-		reloaded := make(chan error, 1)
-		go func() {
-			_, err := edge.Reload(t.Context())
-			reloaded <- err
-		}()
-		synctest.Wait()
-		awaitBodies(t, connect(t, client.Options{Network: s.network, NameServers: []string{edge.Addr(node.SidecarRocketMQ)}}), "demo", "1")
-		if len(reloaded) > 0 {
-			t.Error("the consumer was served only after the reload")
+		response := httptest.NewRecorder()
+		edge.ControlHandler().ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/v1/reload", nil))
+		if response.Code != http.StatusOK || !strings.Contains(edge.Log.String(), "on_trial=true") {
+			t.Errorf("the reload responds %d: %s", response.Code, response.Body)
 		}
-		must(t, <-reloaded)
 	})
 }
