@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -66,12 +65,6 @@ func wantCommandInStatus(t *testing.T, edge *nodetest.Node, host fleet.RefusedHo
 	if status, _ := json.Marshal(edge.Sidecar().Status()); !strings.Contains(string(status), host.Command) {
 		t.Errorf("the edge's status lacks %q: %s", host.Command, status)
 	}
-}
-
-func copyOfDisk(t *testing.T, dir string) string {
-	copied := t.TempDir()
-	must(t, os.CopyFS(copied, os.DirFS(dir)))
-	return copied
 }
 
 func TestHostWithAnExpiredTokenIsListedAndAdmitted(t *testing.T) {
@@ -146,7 +139,7 @@ func TestAdmittedCloneRestartsUnderItsOwnID(t *testing.T) {
 		s.command("old")
 		s.awaitCommands(edge, "old")
 		edge.Stop()
-		o := s.edgeOptions(copyOfDisk(t, dir), token)
+		o := s.edgeOptions(backupOf(t, dir), token)
 		o.Loader.Set = append(o.Loader.Set, "sidecar.edge_id=a")
 		edge = s.runEdge(dir, token)
 		awaitHealthy(t, edge)
@@ -187,7 +180,7 @@ func TestEntryOfACloneEndsWhenItIsAlone(t *testing.T) {
 		edge := s.runEdge(dir, token)
 		awaitHealthy(t, edge)
 		edge.Stop()
-		copied := copyOfDisk(t, dir)
+		copied := backupOf(t, dir)
 		edge = s.runEdge(dir, token)
 		awaitHealthy(t, edge)
 		post(t, s.network, s.runEdge(copied, token), "1")
@@ -221,7 +214,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 				dead.Stop()
 				before, rescued := []string{"1"}, []string{"2", "3"}
 				if c.fromBackup {
-					spare, before, rescued = copyOfDisk(t, dir), []string{"1", "2"}, []string{"3"}
+					spare, before, rescued = backupOf(t, dir), []string{"1", "2"}, []string{"3"}
 				}
 				dead = s.runEdge(dir, token)
 				post(t, s.network, dead, "3")
@@ -237,7 +230,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 				if c.newToken {
 					token = s.token("a")
 				}
-				rescue := s.runEdge(copyOfDisk(t, dir), token)
+				rescue := s.runEdge(backupOf(t, dir), token)
 				id := s.admit(s.awaitRefused("a", enroll.CauseReplaced))
 				awaitDrained(t, rescue)
 				s.command("open")
@@ -271,9 +264,8 @@ func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
 		edge := s.runEdge(dir, token)
 		awaitHealthy(t, edge)
 		edge.Stop()
-		backup := copyOfDisk(t, dir)
-		_, err := s.admin.CallOK(t.Context(), s.core.Addr(node.Broker), protocol.NewRequest(protocol.RevokeEdge, nil, []byte(`{"edge":"a"}`)))
-		must(t, err)
+		backup := backupOf(t, dir)
+		s.revoke(s.core, "a")
 		edge = s.runEdge(dir, token)
 		s.admit(s.awaitRefused("a", enroll.CauseRevoked))
 		awaitHealthy(t, edge)
