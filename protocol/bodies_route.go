@@ -49,6 +49,10 @@ type TopicRouteData struct {
 	OrderTopicConf            string                           `json:"orderTopicConf,omitempty"` // "broker-a:4;broker-b:4"
 	QueueDatas                []QueueData                      `json:"queueDatas"`
 	TopicQueueMappingByBroker map[string]TopicQueueMappingInfo `json:"topicQueueMappingByBroker,omitempty"`
+
+	// AbsentQueueDatas has the last known queues of the topic's broker groups that are away, sorted by
+	// name. None of them is in QueueDatas or BrokerDatas. See GetRouteInfoRequest.WithAbsent.
+	AbsentQueueDatas []QueueData `json:"absentQueueDatas,omitempty"`
 }
 
 // AppendFastjson appends the route in the form that clients older than

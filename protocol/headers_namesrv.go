@@ -141,6 +141,9 @@ type GetRouteInfoRequest struct {
 	AcceptStandardJSONOnly bool
 	ZoneName               string // optional
 	ZoneMode               bool   // answer with brokers of ZoneName alone
+	// WithAbsent asks for TopicRouteData.AbsentQueueDatas, and for a route even if all of the topic's
+	// brokers are away. Apache's name server ignores it.
+	WithAbsent bool
 }
 
 func (h *GetRouteInfoRequest) bind(b *binder) {
@@ -148,6 +151,7 @@ func (h *GetRouteInfoRequest) bind(b *binder) {
 	b.flagIfSet("acceptStandardJsonOnly", &h.AcceptStandardJSONOnly)
 	b.str("__ZONE_NAME", &h.ZoneName, optional)
 	b.flagIfSet("__ZONE_MODE", &h.ZoneMode)
+	b.flagIfSet("SLUICE_ABSENT", &h.WithAbsent)
 }
 
 // RegisterTopicRequest (217) adds queues of known brokers to a topic's route;
