@@ -119,10 +119,14 @@ func (h *handlers) route(q *protocol.GetRouteInfoRequest, strict bool) ([]byte, 
 		order, _ = h.kv.get(orderNamespace, q.Topic)
 	}
 	zoned := q.ZoneMode && q.ZoneName != ""
-	if order == "" && !zoned {
+	if order == "" && !zoned && !q.WithAbsent {
 		return h.routes.EncodedRoute(q.Topic, strict)
 	}
-	route, found := h.routes.Route(q.Topic)
+	lookUp := h.routes.Route
+	if q.WithAbsent {
+		lookUp = h.routes.routeWithAbsent
+	}
+	route, found := lookUp(q.Topic)
 	if !found {
 		return nil, false, nil
 	}

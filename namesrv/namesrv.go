@@ -1,7 +1,7 @@
 // Package namesrv is the role that tells clients which brokers serve which
 // topic. Brokers register with every name server and name servers do not know
-// each other, so all state but the key-value settings is in memory and comes
-// back with the brokers' next registrations.
+// each other, so routes come back with the brokers' next registrations. Only
+// settings and the last known queues of each broker group are saved.
 package namesrv
 
 import (
@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -33,7 +34,7 @@ const (
 type Options struct {
 	Listen string // host:port, DefaultListen; port 0 takes a free one
 	// KVPath is the JSON file of the key-value settings; empty keeps them in
-	// memory only.
+	// memory only. The last known queues are saved beside it, in routes.json.
 	KVPath string
 	// SettingsPath is the file of what operators have changed by request; empty keeps
 	// that in memory only.
@@ -79,6 +80,7 @@ type NameServer struct {
 	o      Options
 	live   live
 	routes *RouteTable
+	saver  *state.Saver // of routes; nil without a file
 	server *remoting.Server
 }
 
@@ -95,6 +97,11 @@ func New(o Options) (*NameServer, error) {
 	})}
 	if err := n.live.resume(&o); err != nil {
 		return nil, err
+	}
+	if o.KVPath != "" {
+		if n.saver, err = openRoutesFile(n.routes, &o); err != nil {
+			return nil, err
+		}
 	}
 	h := &handlers{
 		routes: n.routes, kv: kv, kvPath: o.KVPath, log: o.Logger, live: &n.live,
@@ -131,6 +138,10 @@ func (n *NameServer) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.server.Run(ctx) })
 	g.Go(func() error { return expireSilent(ctx, n.routes, n.live.scanInterval, n.o.Logger) })
+	if n.saver != nil {
+		g.Go(func() error { n.saver.Loop(ctx); return nil })
+		defer func() { _ = n.saver.Flush() }() // after the last request; it logs a failure
+	}
 	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("name server on %v: %w", n.Addr(), err)
 	}

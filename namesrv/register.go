@@ -84,6 +84,12 @@ func (t *RouteTable) Register(r *Registration, now time.Time) (Registered, error
 	}
 
 	first := t.takePlaceLocked(r, old)
+	if _, returns := t.absent[r.Name]; b == nil && !returns {
+		t.forgetFormerNameLocked(r)
+	}
+	if r.ID == masterID { // its first registration has all topics, while a slave's copy may lack some
+		t.forgetLocked(r.Name)
+	}
 	b = t.brokers[r.Name]
 	res.New = known == nil
 	res.Changed = known == nil || known.version != r.Version

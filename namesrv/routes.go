@@ -29,6 +29,9 @@ type RouteTable struct {
 	queues   int // queue data of all topics
 	answers  answers
 
+	absent  groupRecords // the queues that are not in topics because their group is away
+	changed func()       // called, with mu held, when records would return other queues
+
 	terms          map[string]*masterTerm // of replicated brokers, by name
 	mastersVersion uint64                 // see protocol.FieldMastersVersion; it starts at random
 	mastersChanged chan struct{}          // closed and replaced with each version
@@ -107,6 +110,8 @@ func NewRouteTable(o RouteOptions) *RouteTable {
 		clusters: make(map[string]map[string]struct{}),
 		live:     make(map[member]*liveBroker),
 		answers:  make(answers),
+		absent:   make(groupRecords),
+		changed:  func() {},
 
 		terms:          make(map[string]*masterTerm),
 		mastersVersion: uint64(rand.Uint32()) + 1,
@@ -140,6 +145,9 @@ func (t *RouteTable) setQueueLocked(name string, q protocol.QueueData) bool {
 	if tp != nil {
 		var there bool
 		if at, there = tp.of(q.BrokerName); there {
+			if tp.queues[at] != q {
+				t.changed()
+			}
 			tp.queues[at] = q
 			return true
 		}
@@ -156,6 +164,8 @@ func (t *RouteTable) setQueueLocked(name string, q protocol.QueueData) bool {
 	b.topics, b.sum = b.topics+1, 0
 	tp.queues = slices.Insert(tp.queues, at, q)
 	t.queues++
+	delete(t.absent[b.name].Topics, name)
+	t.changed()
 	return true
 }
 
@@ -170,6 +180,7 @@ func (t *RouteTable) dropQueueLocked(name string, tp *topic, brokerName string) 
 	delete(tp.mapping, brokerName)
 	if b := t.brokers[brokerName]; b != nil {
 		b.topics, b.sum = b.topics-1, 0
+		t.changed()
 	}
 	t.queues--
 	if len(tp.queues) == 0 {
@@ -200,6 +211,12 @@ func (t *RouteTable) RegisterTopic(name string, queues []protocol.QueueData) boo
 func (t *RouteTable) DeleteTopic(name, cluster string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	for _, group := range t.absent {
+		if cluster == "" || cluster == group.Cluster {
+			delete(group.Topics, name)
+			t.changed()
+		}
+	}
 	tp := t.topics[name]
 	if tp == nil {
 		return
@@ -214,11 +231,16 @@ func (t *RouteTable) DeleteTopic(name, cluster string) {
 
 // SetWritePerm gives all topics of a broker read and write permission, or takes
 // the write permission away, until the broker registers with another data
-// version. It returns the number of topics.
+// version. It returns the number of topics. Taking the permission from a group
+// that is away retires it: the table forgets its queues.
 func (t *RouteTable) SetWritePerm(brokerName string, writable bool) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := 0
+	if !writable {
+		n = t.forgetLocked(brokerName)
+	}
+	t.changed()
 	for _, tp := range t.topics {
 		at, ok := tp.of(brokerName)
 		if !ok {

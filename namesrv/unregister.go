@@ -103,6 +103,7 @@ func (t *RouteTable) removeLostLocked(lost []Lost) {
 		case len(b.addrs) == 0:
 			delete(t.brokers, l.Name)
 			t.forgetNameLocked(l.Name)
+			t.absent.open(l.Name, l.Cluster, l.Addr)
 			gone[l.Name] = true
 			if newest := t.terms[l.Name]; newest != nil {
 				newest.leftAt = time.Now()
@@ -116,13 +117,15 @@ func (t *RouteTable) removeLostLocked(lost []Lost) {
 	}
 	for name, tp := range t.topics {
 		for brokerName, wholly := range gone {
-			if wholly {
+			if at, ok := tp.of(brokerName); ok && wholly {
+				t.absent[brokerName].Topics[name] = recordOf(tp.queues[at])
 				t.dropQueueLocked(name, tp, brokerName)
-			} else if at, ok := tp.of(brokerName); ok {
+			} else if ok {
 				tp.queues[at].Perm &^= protocol.PermWrite
 			}
 		}
 	}
+	t.trimAbsentLocked()
 }
 
 func (t *RouteTable) forgetNameLocked(brokerName string) {

@@ -132,6 +132,7 @@ var specs = []Spec{
 	// Outside the stores:
 	{Name: "identity.json", Policy: Report, Private: true, Effect: "the edge may have to join again", Fix: "Check its status"},
 	{Name: "kvConfig.json", Policy: Refuse, Effect: "settings of the name server may be missing", Fix: "Set them again"},
+	{Name: "routes.json", Policy: Rebuild},
 	{Name: "broker", Policy: Report, Effect: emptyStore, Fix: findStore},
 	{Name: "sidecar", Policy: Report, Effect: emptyStore, Fix: findStore},
 }
