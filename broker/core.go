@@ -77,7 +77,7 @@ type core struct {
 // init creates the parts that have no files, and the directory for the others.
 func (c *core) init(o *Options, sp *spool.Spool) error {
 	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
-	c.routes = &readQueues{registrar: c.registrar}
+	c.routes = newReadQueues(c.registrar)
 	c.rates = &rates{counters: c.counters, now: o.Now}
 	c.traffic = new(brokerstats.TrafficTable)
 	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})

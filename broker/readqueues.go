@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/errcode"
+	routelookup "github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -20,15 +23,20 @@ const (
 // there is no name server.
 type readQueues struct {
 	*registrar
+	names routelookup.Servers
 	mu    sync.Mutex
 	known map[string]knownQueues
 }
 
 type knownQueues struct {
-	queues  []protocol.MessageQueue
-	masters map[string]string       // addresses by broker name; only of a static topic
-	leaders []protocol.MessageQueue // queues, with the names of their brokers; likewise
+	*routelookup.Route
+	queues  []protocol.MessageQueue // as Apache's clients name them
+	leaders []protocol.MessageQueue // of a static topic: queues, with the names of their brokers
 	until   time.Time
+}
+
+func newReadQueues(r *registrar) *readQueues {
+	return &readQueues{registrar: r, names: routelookup.Servers{Addrs: r.servers, Timeout: askTimeout / 3, LastTimeout: askTimeout}}
 }
 
 // of returns the queues of a topic, none when nobody knows it. While no name server can be
@@ -44,10 +52,10 @@ func (r *readQueues) of(ctx context.Context, topic string) ([]protocol.MessageQu
 // masterOf returns the address of the master of a broker that has a static topic.
 func (r *readQueues) masterOf(ctx context.Context, topic, broker string) (string, error) {
 	route, err := r.route(ctx, topic)
-	if err == nil && route.masters[broker] == "" {
-		err = errors.New("the route has no master of that name")
+	if err != nil || route.Broker(broker).Address == "" {
+		return "", cmp.Or(err, errors.New("the route has no master of that name"))
 	}
-	return route.masters[broker], err
+	return route.Broker(broker).Address, nil
 }
 
 func (r *readQueues) route(ctx context.Context, topic string) (knownQueues, error) {
@@ -76,65 +84,29 @@ func (r *readQueues) route(ctx context.Context, topic string) (knownQueues, erro
 
 func (r *readQueues) own(name string) (queues []protocol.MessageQueue) {
 	if topic, ok := r.topics.Get(name); ok && topic.Readable {
-		queues = appendQueues(nil, name, r.header.BrokerName, topic.ReadQueueNums)
+		queues = routelookup.Queues{}.Append(name, r.header.BrokerName, topic.ReadQueueNums)
 	}
 	return queues
 }
 
-// ask asks one name server after the other.
+// ask asks the name servers. A topic that none of them knows has an empty route.
 func (r *readQueues) ask(ctx context.Context, topic string) (knownQueues, error) {
-	var errs []error
-	for _, server := range r.servers {
-		queues, err := r.askOne(ctx, server, topic)
-		if err == nil {
-			return queues, nil
-		}
-		errs = append(errs, err)
+	route, _, err := r.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
+		return r.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic,
+			&protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil))
+	})
+	switch {
+	case errcode.Is(err, protocol.TopicNotExist):
+		return knownQueues{Route: new(routelookup.Route)}, nil
+	case err != nil:
+		return knownQueues{}, err
+	case !route.Static:
+		return knownQueues{Route: route, queues: route.Readable()}, nil
 	}
-	return knownQueues{}, errors.Join(errs...)
-}
-
-func (r *readQueues) askOne(ctx context.Context, server, topic string) (found knownQueues, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	answer, err := r.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic,
-		&protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil))
-	if err != nil {
-		return found, err
-	}
-	if answer.ResponseCode() == protocol.TopicNotExist {
-		return found, nil
-	}
-	var route protocol.TopicRouteData
-	if err := errors.Join(answer.Err(), protocol.Unmarshal(answer.Body, &route)); err != nil {
-		return found, err
-	}
-	if len(route.TopicQueueMappingByBroker) > 0 {
-		return staticQueues(topic, &route), nil
-	}
-	for _, q := range route.QueueDatas {
-		if q.Perm&protocol.PermRead != 0 {
-			found.queues = appendQueues(found.queues, topic, q.BrokerName, q.ReadQueueNums)
-		}
+	found := knownQueues{Route: route, leaders: route.Data.LogicalQueues(topic)}
+	for _, q := range found.leaders {
+		q.BrokerName = protocol.LogicalBrokerName(route.Data.TopicQueueMappingByBroker[q.BrokerName].Scope)
+		found.queues = append(found.queues, q)
 	}
 	return found, nil
-}
-
-// staticQueues returns the logical queues of a static topic as Apache's clients name them, and its masters.
-func staticQueues(topic string, route *protocol.TopicRouteData) knownQueues {
-	found := knownQueues{queues: route.LogicalQueues(topic), leaders: route.LogicalQueues(topic), masters: map[string]string{}}
-	for i, q := range found.queues {
-		found.queues[i].BrokerName = protocol.LogicalBrokerName(route.TopicQueueMappingByBroker[q.BrokerName].Scope)
-	}
-	for _, b := range route.BrokerDatas {
-		found.masters[b.BrokerName] = b.BrokerAddrs[0]
-	}
-	return found
-}
-
-func appendQueues(list []protocol.MessageQueue, topic, broker string, count int32) []protocol.MessageQueue {
-	for id := range max(count, 0) {
-		list = append(list, protocol.MessageQueue{Topic: topic, BrokerName: broker, QueueID: id})
-	}
-	return list
 }

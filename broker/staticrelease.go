@@ -72,7 +72,7 @@ func (l *leaderSender) send(mapping *topics.Mapping, m *message.Message) error {
 		SysFlag: int32(m.SysFlag &^ message.TransactionMask), BornTimestamp: m.BornTimestamp, Flag: m.Flag, Properties: withoutWait(m),
 	}, m.Body)
 	req.Coding = protocol.Binary
-	resp, err := l.routes.client.Call(ctx, route.masters[queue.BrokerName], req)
+	resp, err := l.routes.client.Call(ctx, route.Broker(queue.BrokerName).Address, req)
 	if err != nil {
 		return err
 	}

@@ -72,13 +72,13 @@ func New(o Options) (*Client, error) {
 		o:      o,
 		id:     ip.String() + "@" + o.InstanceName,
 		logger: o.Logger,
-		names:  newNameServers(o.NameServers),
 		routes: newRouteTable(),
 		keys:   newUniqueKeys(ip),
 
 		ns:      namespace(o.Namespace),
 		stopped: make(chan struct{}),
 	}
+	c.names = newNameServers(c)
 	c.closing, c.beginClose = context.WithCancel(context.Background())
 	connections := remoting.ClientOptions{
 		ConnectTimeout: max(o.CallTimeout, remoting.DefaultConnectTimeout),

@@ -93,7 +93,7 @@ func (m *member) properties() map[string]string {
 	}
 	data := m.heartbeat()
 	return map[string]string{
-		"PROP_NAMESERVER_ADDR":          strings.Join(m.c.names.addrs, ";"),
+		"PROP_NAMESERVER_ADDR":          strings.Join(m.c.names.Addrs, ";"),
 		"PROP_CONSUME_TYPE":             string(m.o.consumeType),
 		"PROP_CONSUMEORDERLY":           strconv.FormatBool(m.o.lockQueues),
 		"PROP_THREADPOOL_CORE_SIZE":     strconv.Itoa(workers),

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/sluicemq/sluice/client/rebalance"
 )
 
 const (
@@ -117,13 +115,7 @@ func (r *Route) withMembers(broker string, members map[int64]string) *Route {
 	c := r.withTopic(r.Topic)
 	c.brokers = maps.Clone(r.brokers)
 	c.brokers[broker] = members
-	if c.static {
-		c.Write = c.logicalWithMaster()
-	} else if _, had := r.Master(broker); !had {
-		c.Write = rebalance.Sorted(appendQueues(c.Write, c.Topic, broker, r.dormant[broker]))
-		c.dormant = maps.Clone(r.dormant)
-		delete(c.dormant, broker)
-	}
+	c.Write = c.withMaster()
 	return c
 }
 

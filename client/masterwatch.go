@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -64,7 +65,7 @@ func (w *masterWatch) observe(topic string, info protocol.RouteTerms) {
 // expectsFailOvers reports whether the client has met a replicated broker, or cannot tell yet. Several name
 // servers that have never responded may be an edge pair, whose ports are both closed during a fail-over.
 func (w *masterWatch) expectsFailOvers() bool {
-	return !w.informed.Load() && len(w.c.names.addrs) > 1 || w.topic.Load() != nil
+	return !w.informed.Load() && len(w.c.names.Addrs) > 1 || w.topic.Load() != nil
 }
 
 // run watches until ctx ends.
@@ -77,10 +78,10 @@ func (w *masterWatch) run(ctx context.Context) error {
 	var group errgroup.Group
 	group.Go(func() error { return w.remote.Run(ctx) })
 	defer context.AfterFunc(ctx, w.remote.CloseConns)()
-	for i := range w.c.names.addrs {
+	for i := range w.c.names.Addrs {
 		group.Go(func() error { w.follow(ctx, uint32(i)); return nil })
 	}
-	if w.edgePair.Load() && len(w.c.names.addrs) > 1 {
+	if w.edgePair.Load() && len(w.c.names.Addrs) > 1 {
 		w.reportQuiet(ctx)
 	}
 	return group.Wait()
@@ -176,7 +177,7 @@ func (w *masterWatch) ask(ctx context.Context, server uint32, seen *uint64) erro
 
 // query sends a route request and follows the masters that its response names.
 func (w *masterWatch) query(ctx context.Context, server uint32, topic string, seen uint64) (*protocol.Command, error) {
-	c, addr := w.c, w.c.names.addrs[server]
+	c, addr := w.c, w.c.names.Addrs[server]
 	timeout := c.o.CallTimeout
 	if seen != 0 {
 		timeout += protocol.RouteHold
@@ -188,8 +189,8 @@ func (w *masterWatch) query(ctx context.Context, server uint32, topic string, se
 		w.remote.CloseConn(addr)
 		return nil, fmt.Errorf("cannot watch name server %s: %w", addr, err)
 	}
-	if data, err := routeData(resp); err == nil {
-		route := newRoute(topic, data)
+	if found, err := lookup.Decode(topic, resp); err == nil {
+		route := newRoute(found)
 		if route.terms = protocol.RouteTermsOf(resp).Terms; len(route.terms) > 0 {
 			w.adopt(server, route)
 		}

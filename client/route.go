@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"weak"
 
 	"github.com/sluicemq/sluice/client/rebalance"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -42,11 +44,10 @@ type Route struct {
 	Provisional bool
 
 	brokers map[string]map[int64]string // broker name → broker id → address
-	dormant map[string]int32            // by broker name: write queues that lack only a master
 	terms   map[string]int64            // by broker name, as the name server has told them
 
-	static bool    // the queues are logical; see static.go
-	byID   []Queue // of a static topic: the writable queues, with or without a master, in an order that moves do not change
+	static   bool          // the queues are logical; see static.go
+	writable lookup.Queues // with or without a master; see lookup.Route.Writable
 }
 
 // Master returns the address of a broker name's master.
@@ -70,51 +71,36 @@ func (r *Route) Broker(brokerName string, id int64) (addr string, found int64, o
 // newRoute makes a route of what a name server answered. The two sides count
 // queues differently: a producer needs a master and the write bit, or obeys the
 // order configuration; a consumer needs the read bit.
-func newRoute(topic string, data *protocol.TopicRouteData) *Route {
-	r := &Route{Topic: topic, brokers: make(map[string]map[int64]string, len(data.BrokerDatas))}
-	for _, b := range data.BrokerDatas {
-		r.brokers[b.BrokerName] = maps.Clone(b.BrokerAddrs)
+func newRoute(found *lookup.Route) *Route {
+	r := &Route{Topic: found.Topic, Read: rebalance.Sorted(found.Readable()), static: found.Static, brokers: map[string]map[int64]string{}}
+	for _, b := range found.Data.BrokerDatas {
+		r.brokers[b.BrokerName] = b.BrokerAddrs
 	}
-	if len(data.TopicQueueMappingByBroker) > 0 {
-		r.addLogical(data)
-		return r
+	if found.Data.OrderTopicConf != "" && !found.Static {
+		applyOrderConf(found)
 	}
-	for _, q := range data.QueueDatas {
-		if q.Perm&protocol.PermRead != 0 {
-			r.Read = appendQueues(r.Read, topic, q.BrokerName, q.ReadQueueNums)
-		}
-		if q.Perm&protocol.PermWrite != 0 && data.OrderTopicConf == "" {
-			r.addWritable(q.BrokerName, q.WriteQueueNums)
-		}
-	}
-	r.addOrdered(data.OrderTopicConf)
-	r.Write = rebalance.Sorted(r.Write)
-	r.Read = rebalance.Sorted(r.Read)
+	r.writable = found.Writable()
+	r.Write = r.withMaster()
 	return r
 }
 
-// addOrdered adds the write queues of an order configuration such as
+// applyOrderConf takes the counts of write queues from an order configuration such as
 // "broker-a:4;broker-b:4"; parts that are malformed are left out.
-func (r *Route) addOrdered(conf string) {
-	for part := range strings.SplitSeq(conf, ";") {
-		colon := strings.LastIndexByte(part, ':')
-		n, err := strconv.ParseInt(part[colon+1:], 10, 32)
-		if err != nil || colon < 0 {
-			continue
+func applyOrderConf(r *lookup.Route) {
+	for _, b := range r.Brokers {
+		b.Write = 0
+		for part := range strings.SplitSeq(r.Data.OrderTopicConf, ";") {
+			count, named := strings.CutPrefix(part, b.Name+":")
+			if n, err := strconv.ParseInt(count, 10, 32); named && err == nil {
+				b.Write = max(b.Write, int32(n))
+			}
 		}
-		r.addWritable(part[:colon], int32(n))
 	}
 }
 
-func (r *Route) addWritable(broker string, count int32) {
-	if _, ok := r.Master(broker); ok {
-		r.Write = appendQueues(r.Write, r.Topic, broker, count)
-		return
-	}
-	if r.dormant == nil {
-		r.dormant = make(map[string]int32)
-	}
-	r.dormant[broker] = count
+// withMaster returns the writable queues that have a master.
+func (r *Route) withMaster() []Queue {
+	return slices.DeleteFunc(rebalance.Sorted(r.writable), func(q Queue) bool { _, ok := r.Master(q.BrokerName); return !ok })
 }
 
 // lacksMaster reports whether a broker of the route has only slaves.
@@ -127,13 +113,6 @@ func (r *Route) lacksMaster() bool {
 	return false
 }
 
-func appendQueues(list []protocol.MessageQueue, topic, broker string, count int32) []protocol.MessageQueue {
-	for id := range max(count, 0) {
-		list = append(list, protocol.MessageQueue{Topic: topic, BrokerName: broker, QueueID: id})
-	}
-	return list
-}
-
 // provisional is the route that the default topic's one lends to a new topic:
 // on every broker at most queues queues.
 func (r *Route) provisional(topic string, queues int32) *Route {
@@ -144,13 +123,13 @@ func (r *Route) provisional(topic string, queues int32) *Route {
 			p.Write = append(p.Write, q)
 		}
 	}
+	p.writable = p.Write
 	return p
 }
 
 // equal reports whether two routes lead to the same queues at the same addresses.
 func (r *Route) equal(o *Route) bool {
-	return slices.Equal(r.Write, o.Write) && slices.Equal(r.Read, o.Read) && maps.Equal(r.dormant, o.dormant) &&
-		r.static == o.static && slices.Equal(r.byID, o.byID) &&
+	return slices.Equal(r.Write, o.Write) && slices.Equal(r.Read, o.Read) && r.static == o.static && slices.Equal(r.writable, o.writable) &&
 		maps.EqualFunc(r.brokers, o.brokers, maps.Equal[map[int64]string, map[int64]string])
 }
 
@@ -182,10 +161,10 @@ func newRouteTable() *routeTable {
 // withTopic returns a copy of the route for another topic.
 func (r *Route) withTopic(topic string) *Route {
 	c := &Route{
-		Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers, dormant: r.dormant,
-		static: r.static, byID: slices.Clone(r.byID),
+		Topic: topic, Write: slices.Clone(r.Write), Read: slices.Clone(r.Read), Provisional: r.Provisional, brokers: r.brokers,
+		static: r.static, writable: slices.Clone(r.writable),
 	}
-	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read, c.byID} {
+	for _, queues := range [...][]protocol.MessageQueue{c.Write, c.Read, c.writable} {
 		for i := range queues {
 			queues[i].Topic = topic
 		}
@@ -297,7 +276,7 @@ func (c *Client) masterOf(ctx context.Context, topic, broker string) (string, er
 }
 
 func noMasterError(broker string) error {
-	return fmt.Errorf("%w: %w: broker %s has no master; %w", ErrUnavailable, ErrNotSent, broker, errNoMaster)
+	return fmt.Errorf("%w: %w: broker %s has no master; %w", ErrUnavailable, ErrNotSent, cmp.Or(broker, "that leads the queue"), errNoMaster)
 }
 
 // RefreshRoute asks a name server for the topic's route now. When the topic is
@@ -307,7 +286,7 @@ func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error)
 }
 
 func (c *Client) refreshRoute(ctx context.Context, topic string) (*Route, error) {
-	data, info, server, err := c.queryRoute(ctx, topic)
+	found, info, server, err := c.queryRoute(ctx, topic)
 	c.watch.observe(topic, info)
 	if err == nil || errors.Is(err, ErrTopicNotFound) {
 		c.watch.informed.Store(true)
@@ -315,11 +294,11 @@ func (c *Client) refreshRoute(ctx context.Context, topic string) (*Route, error)
 	if err != nil {
 		return nil, err
 	}
-	r := newRoute(topic, data)
+	r := newRoute(found)
 	r.terms = info.Terms
 	update := c.routes.update(r)
 	if update.stale {
-		c.names.leave(server)
+		c.names.Leave(server)
 	}
 	c.followMasters(update.masters)
 	if r = update.route; update.changed {
@@ -337,15 +316,20 @@ func (c *Client) ForgetRoutes() {
 
 // QueryRoute asks a name server for what it knows of a topic, keeping nothing.
 func (c *Client) QueryRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	data, _, _, err := c.queryRoute(ctx, topic)
-	return data, err
+	found, _, _, err := c.queryRoute(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	return found.Data, nil
 }
 
-func (c *Client) queryRoute(ctx context.Context, topic string) (data *protocol.TopicRouteData, info protocol.RouteTerms, server uint32, err error) {
-	resp, err := c.lookUp(ctx, func() *protocol.Command { return routeRequest(topic, 0) }, isSuccess)
-	if err == nil {
-		info = protocol.RouteTermsOf(resp.Command)
-		data, err = routeData(resp.Command)
+func (c *Client) queryRoute(ctx context.Context, topic string) (found *lookup.Route, info protocol.RouteTerms, server uint32, err error) {
+	found, resp, err := c.names.Route(ctx, topic, calling(c, func() *protocol.Command { return routeRequest(topic, 0) }))
+	if resp.Command != nil {
+		info, err = protocol.RouteTermsOf(resp.Command), cmp.Or(responseError(resp.Command), err)
+	}
+	if hasCode(err, protocol.TopicNotExist) {
+		err = fmt.Errorf("%w: %w", ErrTopicNotFound, resp.Err())
 	}
 	if errors.Is(err, ErrTopicNotFound) && len(info.Terms) > 0 {
 		err = fmt.Errorf("%w; %w", err, errNoMaster)
@@ -353,7 +337,7 @@ func (c *Client) queryRoute(ctx context.Context, topic string) (data *protocol.T
 	if err != nil {
 		return nil, info, 0, fmt.Errorf("route of %s: %w", topic, err)
 	}
-	return data, info, resp.server, nil
+	return found, info, resp.Server, nil
 }
 
 // routeRequest asks for a route. seen is the value of protocol.FieldMastersSeen.
@@ -362,17 +346,6 @@ func routeRequest(topic string, seen uint64) *protocol.Command {
 	request := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil)
 	request.AddField(protocol.FieldMastersSeen, strconv.FormatUint(seen, 10))
 	return request
-}
-
-func routeData(resp *protocol.Command) (*protocol.TopicRouteData, error) {
-	if resp.ResponseCode() == protocol.TopicNotExist {
-		return nil, fmt.Errorf("%w: %w", ErrTopicNotFound, resp.Err())
-	}
-	if err := responseError(resp); err != nil {
-		return nil, err
-	}
-	data := new(protocol.TopicRouteData)
-	return data, protocol.Unmarshal(resp.Body, data)
 }
 
 // PublishRoute returns where messages of a topic can be sent. A topic that does

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -20,6 +21,10 @@ func twoBrokers(conf string, permA, permB int32) *protocol.TopicRouteData {
 			{BrokerName: "b", BrokerAddrs: map[int64]string{2: "10.0.0.3:10911"}}, // its master is down
 		},
 	}
+}
+
+func routeOf(topic string, data *protocol.TopicRouteData) *Route {
+	return newRoute(lookup.NewRoute(topic, data))
 }
 
 func names(queues []protocol.MessageQueue) (list string) {
@@ -40,7 +45,7 @@ func TestRouteQueues(t *testing.T) {
 		{"write only", twoBrokers("", 2, 6), "a0 a1 ", "b0 b1 "},
 		{"order configuration counts instead of the queues", twoBrokers("a:3;b:2;x:1;nonsense", 6, 6), "a0 a1 a2 ", "a0 b0 b1 "},
 	} {
-		r := newRoute("T", tt.data)
+		r := routeOf("T", tt.data)
 		if names(r.Write) != tt.write || names(r.Read) != tt.read {
 			t.Errorf("%s: write %q, read %q", tt.name, names(r.Write), names(r.Read))
 		}
@@ -48,7 +53,7 @@ func TestRouteQueues(t *testing.T) {
 }
 
 func TestRouteBrokerFallsBackToMasterThenToAny(t *testing.T) {
-	r := newRoute("T", twoBrokers("", 6, 6))
+	r := routeOf("T", twoBrokers("", 6, 6))
 	for _, tt := range []struct {
 		name      string
 		id, found int64
@@ -70,16 +75,16 @@ func TestRouteBrokerFallsBackToMasterThenToAny(t *testing.T) {
 
 func TestUnchangedRouteStaysTheSamePointer(t *testing.T) {
 	table := newRouteTable()
-	first := table.update(newRoute("T", twoBrokers("", 6, 6)))
+	first := table.update(routeOf("T", twoBrokers("", 6, 6)))
 	if !first.changed {
 		t.Error("the first route is no change")
 	}
-	if again := table.update(newRoute("T", twoBrokers("", 6, 6))); again.changed || again.route != first.route {
+	if again := table.update(routeOf("T", twoBrokers("", 6, 6))); again.changed || again.route != first.route {
 		t.Error("an equal route replaced the old one")
 	}
 	moved := twoBrokers("", 6, 6)
 	moved.BrokerDatas[0].BrokerAddrs[0] = "10.0.0.9:10911"
-	if u := table.update(newRoute("T", moved)); !u.changed || u.route == first.route {
+	if u := table.update(routeOf("T", moved)); !u.changed || u.route == first.route {
 		t.Error("a new address went unnoticed")
 	}
 	if addrs := table.addresses(false); len(addrs) != 1 || addrs[0] != "10.0.0.9:10911" {
@@ -91,7 +96,7 @@ func TestUnchangedRouteStaysTheSamePointer(t *testing.T) {
 }
 
 func TestProvisionalRoute(t *testing.T) {
-	lender := newRoute(DefaultTopic, twoBrokers("", 7, 7))
+	lender := routeOf(DefaultTopic, twoBrokers("", 7, 7))
 	p := lender.provisional("new", 1)
 	if !p.Provisional || names(p.Write) != "a0 " || p.Write[0].Topic != "new" || lender.Write[0].Topic != DefaultTopic {
 		t.Errorf("%+v", p)
@@ -123,13 +128,13 @@ func TestChooseIP(t *testing.T) {
 
 func TestCollectedRouteIsRebuiltFromASharedLayout(t *testing.T) {
 	table := newRouteTable()
-	held := table.update(newRoute("held", twoBrokers("", 6, 6))).route
-	table.update(newRoute("idle", twoBrokers("", 6, 6)))
+	held := table.update(routeOf("held", twoBrokers("", 6, 6))).route
+	table.update(routeOf("idle", twoBrokers("", 6, 6)))
 	runtime.GC()
 	if table.routes["idle"].route.Value() != nil || table.routes["idle"].layout != table.routes["held"].layout {
 		t.Error("an idle topic keeps a route or a layout of its own")
 	}
-	if r := table.get("idle"); r.Topic != "idle" || !r.equal(newRoute("idle", twoBrokers("", 6, 6))) {
+	if r := table.get("idle"); r.Topic != "idle" || !r.equal(routeOf("idle", twoBrokers("", 6, 6))) {
 		t.Errorf("rebuilt as %+v", r)
 	}
 	if table.get("held") != held || table.get("unknown") != nil {

@@ -54,7 +54,7 @@ func (p *Producer) place(route *Route, m *Message, wish brokerWish) (placement, 
 		return placement{}, route.unwritable()
 	}
 	if route.static {
-		queues = route.byID
+		queues = route.writable
 	}
 	if p.o.Selector != nil {
 		i := p.o.Selector.Select(m, queues)

@@ -10,28 +10,6 @@ import (
 // The queues of a static topic are its logical ones. Each has the name of the broker that leads it, so a move
 // replaces a queue by one with the same id and offsets.
 
-// addLogical adds the queues of a static topic to a route that has its brokers.
-func (r *Route) addLogical(data *protocol.TopicRouteData) {
-	perms := make(map[string]int32, len(data.QueueDatas))
-	for _, q := range data.QueueDatas {
-		perms[q.BrokerName] = q.Perm
-	}
-	r.static = true
-	for _, q := range data.LogicalQueues(r.Topic) {
-		if perms[q.BrokerName]&protocol.PermRead != 0 {
-			r.Read = append(r.Read, q)
-		}
-		if perms[q.BrokerName]&protocol.PermWrite != 0 {
-			r.byID = append(r.byID, q)
-		}
-	}
-	r.Read, r.Write = rebalance.Sorted(r.Read), r.logicalWithMaster()
-}
-
-func (r *Route) logicalWithMaster() []Queue {
-	return slices.DeleteFunc(rebalance.Sorted(r.byID), func(q Queue) bool { _, ok := r.Master(q.BrokerName); return !ok })
-}
-
 // withLeader returns the queue of queues that has the id of q, or q.
 func withLeader(q Queue, queues []Queue) Queue {
 	if i := slices.IndexFunc(queues, func(other Queue) bool { return other.QueueID == q.QueueID }); i >= 0 {

@@ -2,6 +2,7 @@ package grpcapi
 
 import (
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -13,8 +14,8 @@ func (c *call) queryRoute(req *rmqv2.QueryRouteRequest) (*rmqv2.QueryRouteRespon
 		return nil, err
 	}
 	resp := &rmqv2.QueryRouteResponse{Status: statusOK}
-	for _, b := range r.brokers {
-		for id := range max(b.read, b.write, 1) {
+	for _, b := range r.Brokers {
+		for id := range max(b.Read, b.Write, 1) {
 			resp.MessageQueues = append(resp.MessageQueues, c.messageQueue(req.Topic, req.Endpoints, r, b, id))
 		}
 	}
@@ -32,9 +33,9 @@ func (c *call) queryAssignment(req *rmqv2.QueryAssignmentRequest) (*rmqv2.QueryA
 		return nil, err
 	}
 	resp := &rmqv2.QueryAssignmentResponse{Status: statusOK}
-	for _, b := range r.brokers {
-		first, end := int32(0), b.read
-		if !group.ConsumeMessageOrderly && b.read > 0 {
+	for _, b := range r.Brokers {
+		first, end := int32(0), b.Read
+		if !group.ConsumeMessageOrderly && b.Read > 0 {
 			first, end = protocol.AnyQueue, protocol.AnyQueue+1
 		}
 		for id := first; id < end; id++ {
@@ -42,7 +43,7 @@ func (c *call) queryAssignment(req *rmqv2.QueryAssignmentRequest) (*rmqv2.QueryA
 		}
 	}
 	if len(resp.Assignments) == 0 {
-		return nil, errNotReadable(r.topic)
+		return nil, errNotReadable(r.Topic)
 	}
 	return resp, nil
 }
@@ -55,7 +56,7 @@ func errNotReadable(topic string) error {
 var allTypes = []rmqv2.MessageType{rmqv2.MessageType_NORMAL, rmqv2.MessageType_FIFO, rmqv2.MessageType_DELAY, rmqv2.MessageType_TRANSACTION}
 
 // messageQueue describes a queue. It is at the endpoints that the client has used, which work behind any NAT.
-func (c *call) messageQueue(topic *rmqv2.Resource, endpoints *rmqv2.Endpoints, r *route, b *brokerRoute, id int32) *rmqv2.MessageQueue {
+func (c *call) messageQueue(topic *rmqv2.Resource, endpoints *rmqv2.Endpoints, r *route, b *lookup.Broker, id int32) *rmqv2.MessageQueue {
 	if len(endpoints.GetAddresses()) == 0 {
 		local := c.conn.local
 		endpoints = &rmqv2.Endpoints{Scheme: rmqv2.AddressScheme_IPv4, Addresses: []*rmqv2.Address{{Host: local.Addr().String(), Port: int32(local.Port())}}}
@@ -63,11 +64,11 @@ func (c *call) messageQueue(topic *rmqv2.Resource, endpoints *rmqv2.Endpoints, r
 			endpoints.Scheme = rmqv2.AddressScheme_IPv6
 		}
 	}
-	q := &rmqv2.MessageQueue{Topic: topic, Id: id, Broker: &rmqv2.Broker{Name: text(b.name), Endpoints: endpoints}, AcceptMessageTypes: allTypes}
+	q := &rmqv2.MessageQueue{Topic: topic, Id: id, Broker: &rmqv2.Broker{Name: text(b.Name), Endpoints: endpoints}, AcceptMessageTypes: allTypes}
 	if r.kind != rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 		q.AcceptMessageTypes = []rmqv2.MessageType{r.kind}
 	}
-	switch read, write := max(id, 0) < b.read, max(id, 0) < b.write; {
+	switch read, write := max(id, 0) < b.Read, max(id, 0) < b.Write; {
 	case read && write:
 		q.Permission = rmqv2.Permission_READ_WRITE
 	case read:

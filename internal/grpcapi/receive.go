@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/internal/membudget"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
@@ -44,7 +45,7 @@ type receiver struct {
 	queued    int // bytes of the response
 
 	// Of the last pop.
-	broker   *brokerRoute
+	broker   *lookup.Broker
 	received []received
 }
 
@@ -179,7 +180,7 @@ func (r *receiver) wait(d time.Duration, topicPending bool, empty int) (found bo
 }
 
 func (r *receiver) awaitNotification(ctx context.Context, d time.Duration) (found bool, err error) {
-	resp, err := r.session.request(ctx, r.broker.address, protocol.Notification, &protocol.NotificationRequest{
+	resp, err := r.session.request(ctx, r.broker.Address, protocol.Notification, &protocol.NotificationRequest{
 		ConsumerGroup: r.pop.ConsumerGroup, Topic: r.pop.Topic, QueueID: r.pop.QueueID, Order: r.pop.Order, AttemptID: r.pop.AttemptID,
 		PollTime: d.Milliseconds(), BornTime: time.Now().UnixMilli(),
 	}, nil)
@@ -188,7 +189,7 @@ func (r *receiver) awaitNotification(ctx context.Context, d time.Duration) (foun
 		err = resp.DecodeHeader(&notice)
 	}
 	if notice.PollingFull {
-		err = failf(rmqv2.Code_TOO_MANY_REQUESTS, "too many consumers wait at the broker %s", r.broker.name)
+		err = failf(rmqv2.Code_TOO_MANY_REQUESTS, "too many consumers wait at the broker %s", r.broker.Name)
 	}
 	return notice.HasMsg, err
 }
@@ -198,17 +199,17 @@ func (r *receiver) awaitNotification(ctx context.Context, d time.Duration) (foun
 func (r *receiver) selectQueues(route *route) (*protocol.SubscriptionGroupConfig, error) {
 	asked := r.request.GetMessageQueue()
 	if r.broker = route.readable(asked.GetBroker().GetName(), rand.Uint32()); r.broker == nil {
-		return nil, errNotReadable(route.topic)
+		return nil, errNotReadable(route.Topic)
 	}
-	if r.broker.address == "" {
-		return nil, errNoMaster(r.broker.name, route.topic)
+	if r.broker.Address == "" {
+		return nil, errNoMaster(r.broker.Name, route.Topic)
 	}
-	group, err := r.session.groupAt(r.ctx, r.request.GetGroup().GetName(), r.broker.address)
+	group, err := r.session.groupAt(r.ctx, r.request.GetGroup().GetName(), r.broker.Address)
 	if err != nil {
 		return nil, err
 	}
 	r.pop.Order, r.pop.QueueID, r.pop.BornTime = group.ConsumeMessageOrderly, protocol.AnyQueue, time.Now().UnixMilli()
-	if r.pop.Order && r.request.AutoRenew && asked.GetId() >= 0 && asked.GetId() < r.broker.read {
+	if r.pop.Order && r.request.AutoRenew && asked.GetId() >= 0 && asked.GetId() < r.broker.Read {
 		r.pop.QueueID = asked.GetId()
 	}
 	return group, nil
@@ -220,9 +221,9 @@ func (r *receiver) popOnce(route *route) error {
 	if err != nil {
 		return err
 	}
-	slots, known := r.popSlots.Load(r.broker.address)
+	slots, known := r.popSlots.Load(r.broker.Address)
 	if !known {
-		slots, _ = r.popSlots.LoadOrStore(r.broker.address, make(chan struct{}, maxPops))
+		slots, _ = r.popSlots.LoadOrStore(r.broker.Address, make(chan struct{}, maxPops))
 	}
 	select {
 	case slots.(chan struct{}) <- struct{}{}:
@@ -234,7 +235,7 @@ func (r *receiver) popOnce(route *route) error {
 	ctx, cancel := context.WithTimeout(r.session.ctx, requestTimeout)
 	defer cancel()
 	visible := time.Now().Add(r.invisible).UnixMilli()
-	resp, err := r.session.request(ctx, r.broker.address, protocol.PopMessage, &r.pop, nil)
+	resp, err := r.session.request(ctx, r.broker.Address, protocol.PopMessage, &r.pop, nil)
 	switch {
 	case errcode.Is(err, protocol.PollingTimeout, protocol.PullNotFound):
 		return nil
@@ -269,7 +270,7 @@ func (r *receiver) decode(resp *protocol.Command, visible int64) error {
 			return false
 		}
 		carried, _ := message.Property(m.Properties, message.PropertyPopCheckPoint)
-		next.PopHandle, next.earlier, failed = info.handleOf(r.broker.name, m.QueueID, m.QueueOffset, carried)
+		next.PopHandle, next.earlier, failed = info.handleOf(r.broker.Name, m.QueueID, m.QueueOffset, carried)
 		next.logOffset, m.ReconsumeTimes = m.PhysicalOffset, m.ReconsumeTimes+next.earlier
 		r.received = append(r.received, next)
 		return failed == nil

@@ -1,7 +1,6 @@
 package grpcapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,7 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
-	"github.com/sluicemq/sluice/internal/javahash"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -25,113 +24,49 @@ const (
 
 // A route says where a topic's queues are. It never changes.
 type route struct {
-	topic   string
-	brokers []*brokerRoute    // by name
-	queues  []queue           // the writable ones, in the same order at every endpoint
-	kind    rmqv2.MessageType // that the topic is limited to; unspecified if it takes all
+	*lookup.Route
+	queues lookup.Queues     // the writable ones, in the same order at every endpoint
+	kind   rmqv2.MessageType // that the topic is limited to; unspecified if it takes all
 	// pending says that the topic does not exist yet. Its first message creates it on the one broker.
 	pending bool
 }
 
-type brokerRoute struct {
-	name        string
-	address     string // of the master; "" while there is none
-	read, write int32  // queues; 0 without the permission
-}
-
-type queue struct {
-	broker *brokerRoute
-	id     int32
-}
-
-func newRoute(topic string, data *protocol.TopicRouteData) *route {
-	r := &route{topic: topic}
-	for _, q := range data.QueueDatas {
-		b := &brokerRoute{name: q.BrokerName}
-		if q.Perm&protocol.PermRead != 0 {
-			b.read = min(q.ReadQueueNums, maxRouteQueues)
-		}
-		if q.Perm&protocol.PermWrite != 0 {
-			b.write = min(q.WriteQueueNums, maxRouteQueues)
-		}
-		if i := slices.IndexFunc(data.BrokerDatas, func(d protocol.BrokerData) bool { return d.BrokerName == b.name }); i >= 0 {
-			b.address = data.BrokerDatas[i].BrokerAddrs[0]
-		}
-		r.brokers = append(r.brokers, b)
+func newRoute(found *lookup.Route) *route {
+	for _, b := range found.Brokers {
+		b.Read, b.Write = min(b.Read, maxRouteQueues), min(b.Write, maxRouteQueues)
 	}
-	slices.SortFunc(r.brokers, func(a, b *brokerRoute) int { return cmp.Compare(a.name, b.name) })
-	if len(data.TopicQueueMappingByBroker) > 0 {
-		r.addLogicalQueues(data.TopicQueueMappingByBroker)
-	} else {
-		r.addQueues()
-	}
-	return r
-}
-
-func (r *route) addQueues() {
-	for _, b := range r.brokers {
-		for id := range b.write {
-			r.queues = append(r.queues, queue{b, id})
-		}
-	}
-}
-
-// addLogicalQueues adds the queues of a static topic. Each is led by the broker that claims it in the highest epoch.
-// One that nobody claims keeps its place, so that message groups do not move to other queues.
-func (r *route) addLogicalQueues(mappings map[string]protocol.TopicQueueMappingInfo) {
-	var total int32
-	for _, m := range mappings {
-		total = max(total, min(m.TotalQueues, maxRouteQueues*int32(len(mappings))))
-	}
-	for id := range total {
-		leader, epoch := &brokerRoute{name: "that leads the queue"}, int64(-1)
-		for _, b := range r.brokers {
-			m := mappings[b.name]
-			if _, claims := m.CurrIDMap[id]; claims && m.Epoch > epoch && b.write > 0 {
-				leader, epoch = b, m.Epoch
-			}
-		}
-		r.queues = append(r.queues, queue{leader, id})
-	}
+	return &route{Route: found, queues: found.Writable()}
 }
 
 // pendingRoute returns the route that a topic will have once a message has created it from the template.
 // All endpoints select the same broker.
-func pendingRoute(topic string, template *protocol.TopicRouteData) *route {
-	r := newRoute(topic, template)
-	r.brokers = slices.DeleteFunc(r.brokers, func(b *brokerRoute) bool { return b.write <= 0 || b.address == "" })
-	if len(r.brokers) == 0 {
+func pendingRoute(topic string, template *lookup.Route) *route {
+	brokers := slices.DeleteFunc(template.Brokers, func(b *lookup.Broker) bool { return b.Write == 0 || b.Address == "" })
+	if len(brokers) == 0 {
 		return nil
 	}
-	r.brokers, r.queues, r.pending = []*brokerRoute{r.brokers[slotOf(topic, len(r.brokers))]}, nil, true
-	r.addQueues()
+	selected := brokers[message.QueueOf([]byte(topic), len(brokers))]
+	r := newRoute(&lookup.Route{Topic: topic, Brokers: []*lookup.Broker{selected}, Data: template.Data})
+	r.pending = true
 	return r
 }
 
-// slotOf maps a key to one of count slots, as the hash selector of Apache's remoting client does.
-func slotOf(key string, count int) int {
-	slot := int(javahash.Append(0, []byte(key))) % count
-	return max(slot, -slot)
-}
-
 // master returns a broker of the route that can be asked now.
-func (r *route) master(name string) (*brokerRoute, error) {
-	for _, b := range r.brokers {
-		if b.name == name && b.address != "" {
-			return b, nil
-		}
+func (r *route) master(name string) (*lookup.Broker, error) {
+	if b := r.Broker(name); b.Address != "" {
+		return b, nil
 	}
-	return nil, errNoMaster(name, r.topic)
+	return nil, errNoMaster(name, r.Topic)
 }
 
 // readable returns the broker of a name if it has readable queues, else another one that has, or nil.
 // turn selects among the others.
-func (r *route) readable(name string, turn uint32) *brokerRoute {
-	var others []*brokerRoute
-	for _, b := range r.brokers {
-		if b.read > 0 && b.name == name {
+func (r *route) readable(name string, turn uint32) *lookup.Broker {
+	var others []*lookup.Broker
+	for _, b := range r.Brokers {
+		if b.Read > 0 && b.Name == name {
 			return b
-		} else if b.read > 0 {
+		} else if b.Read > 0 {
 			others = append(others, b)
 		}
 	}
@@ -142,7 +77,7 @@ func (r *route) readable(name string, turn uint32) *brokerRoute {
 }
 
 func errNoMaster(broker, topic string) error {
-	return failf(rmqv2.Code_HA_NOT_AVAILABLE, "the broker %.127s has no master that serves the topic %s", broker, topic)
+	return failf(rmqv2.Code_HA_NOT_AVAILABLE, "the broker %.127s is away, or has no master that serves the topic %s", broker, topic)
 }
 
 // route returns the route of a topic.
@@ -164,7 +99,7 @@ func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
 	if err := s.checkAtEngine(ctx, nil); err != nil {
 		return nil, err
 	}
-	data, err := s.lookUpRoute(ctx, topic)
+	found, err := s.lookUpRoute(ctx, topic)
 	if errcode.Is(err, protocol.TopicNotExist) && !message.IsSystemTopic(topic) {
 		if template, err := s.lookUpRoute(ctx, message.TopicAutoCreate); err == nil {
 			if r := pendingRoute(topic, template); r != nil {
@@ -175,7 +110,7 @@ func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := newRoute(topic, data)
+	r := newRoute(found)
 	r.kind = s.lookUpType(ctx, r)
 	return r, nil
 }
@@ -190,54 +125,45 @@ func (s *session) checkAtEngine(ctx context.Context, subscription *protocol.Subs
 	return err
 }
 
-func (s *session) lookUpRoute(ctx context.Context, topic string) (data *protocol.TopicRouteData, err error) {
-	h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}
-	switch {
-	case s.o.Sidecar: // it may have to create the topic
-		return requestJSON[protocol.TopicRouteData](ctx, s, engineAddress, protocol.GetRouteInfoByTopic, h)
-	case len(s.o.NameServers) == 0:
+// newNameServers returns the servers that have the routes. A sidecar is its own, because it may have to create the topic.
+func newNameServers(o *Options) *lookup.Servers {
+	names := &lookup.Servers{Addrs: o.NameServers, Timeout: lookupTimeout, LastTimeout: requestTimeout}
+	if o.Sidecar {
+		names.Addrs = []string{engineAddress}
+	}
+	return names
+}
+
+func (s *session) lookUpRoute(ctx context.Context, topic string) (*lookup.Route, error) {
+	if len(s.names.Addrs) == 0 {
 		return s.engineRoute(ctx, topic)
 	}
-	first := int(s.nameServer.Load())
-	for i := range s.o.NameServers {
-		index := (first + i) % len(s.o.NameServers)
-		timeout := lookupTimeout
-		if i == len(s.o.NameServers)-1 {
-			timeout = requestTimeout
-		}
-		attempt, cancel := context.WithTimeout(ctx, timeout)
-		found, failed := requestJSON[protocol.TopicRouteData](attempt, s, s.o.NameServers[index], protocol.GetRouteInfoByTopic, h)
-		cancel()
-		if failed == nil {
-			s.nameServer.Store(int32(index))
-			return found, nil
-		}
-		if err == nil || errors.As(err, new(*remoting.CallError)) { // a response says more
-			err = failed
-		}
-	}
-	return nil, err
+	found, _, err := s.names.Route(ctx, topic, func(ctx context.Context, address string) (*protocol.Command, error) {
+		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
+		return s.request(ctx, address, protocol.GetRouteInfoByTopic, h, nil)
+	})
+	return found, err
 }
 
 // engineRoute returns the route of a broker that has no name server.
-func (s *session) engineRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
+func (s *session) engineRoute(ctx context.Context, topic string) (*lookup.Route, error) {
 	c, err := requestJSON[protocol.TopicConfig](ctx, s, engineAddress, protocol.GetTopicConfig, &protocol.TopicRequest{Topic: topic})
 	if err != nil {
 		return nil, err
 	}
-	return &protocol.TopicRouteData{
+	return lookup.NewRoute(topic, &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{BrokerName: s.o.Broker, BrokerAddrs: map[int64]string{0: engineAddress}}},
 		QueueDatas:  []protocol.QueueData{{BrokerName: s.o.Broker, Perm: c.Perm, ReadQueueNums: c.ReadQueueNums, WriteQueueNums: c.WriteQueueNums}},
-	}, nil
+	}), nil
 }
 
 // masters returns the addresses of a route's masters, this node's first.
 func (s *session) masters(r *route) (addresses []string) {
-	for _, b := range r.brokers {
-		if b.address != "" && s.o.Engine.Is(b.address) {
-			addresses = slices.Insert(addresses, 0, b.address)
-		} else if b.address != "" {
-			addresses = append(addresses, b.address)
+	for _, b := range r.Brokers {
+		if b.Address != "" && s.o.Engine.Is(b.Address) {
+			addresses = slices.Insert(addresses, 0, b.Address)
+		} else if b.Address != "" {
+			addresses = append(addresses, b.Address)
 		}
 	}
 	return addresses
@@ -254,7 +180,7 @@ func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
 		ctx, cancel = context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
 	}
-	config, err := requestJSON[protocol.TopicConfig](ctx, s, masters[0], protocol.GetTopicConfig, &protocol.TopicRequest{Topic: r.topic})
+	config, err := requestJSON[protocol.TopicConfig](ctx, s, masters[0], protocol.GetTopicConfig, &protocol.TopicRequest{Topic: r.Topic})
 	if err != nil {
 		return rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED
 	}
@@ -266,7 +192,7 @@ func (s *session) requestAt(ctx context.Context, topic, broker string, code prot
 	err = s.withRoute(ctx, topic, func(r *route) error {
 		b, err := r.master(broker)
 		if err == nil {
-			resp, err = s.request(ctx, b.address, code, h, nil)
+			resp, err = s.request(ctx, b.Address, code, h, nil)
 		}
 		return err
 	})

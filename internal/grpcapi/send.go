@@ -1,9 +1,13 @@
 package grpcapi
 
 import (
+	"cmp"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -23,25 +27,27 @@ func (c *call) send(req *rmqv2.SendMessageRequest) (*rmqv2.SendMessageResponse, 
 		code = protocol.SendBatchMessage
 	}
 	var stored protocol.SendMessageResponse
-	var target queue
+	var target *lookup.Broker
 	s.recheckPending(topic)
-	err = s.withRoute(c.ctx, topic, func(r *route) (err error) {
+	err = s.withRoute(c.ctx, topic, func(r *route) error {
 		if r.kind != rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED && r.kind != kind {
 			return failf(rmqv2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s has the type %v, and the message the type %v", topic, r.kind, kind)
 		}
-		if target, err = s.selectQueue(r, first.GetMessageGroup()); err != nil {
+		queue, err := s.selectQueue(r, first.GetMessageGroup())
+		if err != nil {
 			return err
 		}
+		target = r.Broker(queue.BrokerName)
 		if kind == rmqv2.MessageType_TRANSACTION {
 			s.addTransactionTopic(c.ctx, topic)
 		}
-		h.QueueID, h.DefaultTopicQueueNums = target.id, target.broker.write
-		resp, err := s.request(c.ctx, target.broker.address, code, (*protocol.SendMessageRequestV2)(h), body)
+		h.QueueID, h.DefaultTopicQueueNums = queue.QueueID, target.Write
+		resp, err := s.request(c.ctx, target.Address, code, (*protocol.SendMessageRequestV2)(h), body)
 		if mayHaveMoved(err) {
-			s.failed.Store(target.broker.name, time.Now().Add(avoidBroker))
+			s.failed.Store(target.Name, time.Now().Add(avoidBroker))
 		}
 		if err != nil {
-			return err
+			return fmt.Errorf("cannot send to the broker %s: %w", target.Name, err)
 		}
 		return resp.DecodeHeader(&stored)
 	})
@@ -59,7 +65,7 @@ func (c *call) send(req *rmqv2.SendMessageRequest) (*rmqv2.SendMessageResponse, 
 		if err != nil {
 			return nil, err
 		}
-		resp.Entries[0].TransactionId = transactionID{target.broker.name, stored.QueueOffset, logOffset}.String()
+		resp.Entries[0].TransactionId = transactionID{target.Name, stored.QueueOffset, logOffset}.String()
 	}
 	return resp, nil
 }
@@ -105,32 +111,47 @@ func (c *call) sendRequest(messages []*rmqv2.Message) (h *protocol.SendMessageRe
 	return h, body, nil
 }
 
-// selectQueue returns the queue of a message group. Messages without one take the queues in turn.
-func (s *session) selectQueue(r *route, group string) (q queue, err error) {
+// selectQueue returns the queue of a message group, and fails while that has no master. Messages without a group
+// take the queues that have one in turn.
+func (s *session) selectQueue(r *route, group string) (q protocol.MessageQueue, err error) {
 	if len(r.queues) == 0 {
-		return q, failf(rmqv2.Code_FORBIDDEN, "the topic %s has no writable queue", r.topic)
+		return q, failf(rmqv2.Code_FORBIDDEN, "the topic %s has no writable queue", r.Topic)
 	}
 	if group != "" {
-		q = r.queues[slotOf(group, len(r.queues))]
+		q = r.queues.OfKey([]byte(group))
 	} else {
-		for range r.queues {
-			next := r.queues[s.sends.Add(1)%uint32(len(r.queues))]
-			if q.broker == nil || next.broker.address != "" {
-				q = next
-			}
-			if next.broker.address != "" && !s.avoids(next.broker) {
-				break
+		q = s.nextQueue(r)
+	}
+	if q.BrokerName == "" { // the route does not say which broker without a master leads a logical queue
+		var names []string
+		for _, b := range r.Brokers {
+			if b.Address == "" {
+				names = append(names, b.Name)
 			}
 		}
+		return q, errNoMaster(cmp.Or(strings.Join(names, " or "), "that leads the queue"), r.Topic)
 	}
-	if q.broker.address == "" {
-		return q, errNoMaster(q.broker.name, r.topic)
-	}
-	return q, nil
+	_, err = r.master(q.BrokerName)
+	return q, err
 }
 
-func (s *session) avoids(b *brokerRoute) bool {
-	until, failed := s.failed.Load(b.name)
+// nextQueue returns the next queue that has a master, if possible one that has not failed lately. Without any, it returns the first.
+func (s *session) nextQueue(r *route) protocol.MessageQueue {
+	q, turn := r.queues[0], s.sends.Add(1)
+	for i := range uint32(len(r.queues)) {
+		next := r.queues[(turn+i)%uint32(len(r.queues))]
+		if b := r.Broker(next.BrokerName); b.Address != "" && !s.avoids(b) {
+			s.sends.Add(i) // or this queue would get the turns of all that were skipped
+			return next
+		} else if b.Address != "" {
+			q = next
+		}
+	}
+	return q
+}
+
+func (s *session) avoids(b *lookup.Broker) bool {
+	until, failed := s.failed.Load(b.Name)
 	return failed && time.Now().Before(until.(time.Time))
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -41,11 +42,11 @@ type session struct {
 	terminated context.Context // ends when the client says that it is closing
 	terminate  context.CancelFunc
 
-	routes     cache[string, *route]
-	groups     cache[groupKey, *protocol.SubscriptionGroupConfig]
-	nameServer atomic.Int32  // index of the last one that responded
-	sends      atomic.Uint32 // selects the next queue
-	failed     sync.Map      // broker name → time.Time until which sends avoid it
+	routes cache[string, *route]
+	groups cache[groupKey, *protocol.SubscriptionGroupConfig]
+	names  *lookup.Servers
+	sends  atomic.Uint32 // selects the next queue
+	failed sync.Map      // broker name → time.Time until which sends avoid it
 
 	member   membership
 	renewals renewals
@@ -57,6 +58,7 @@ func newSession(c *call, client identity) *session {
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.terminated, s.terminate = context.WithCancel(s.ctx)
+	s.names = newNameServers(s.o)
 	s.sends.Store(uint32(s.from.Port()))
 	const unsupported = "a gRPC client does not support this request"
 	s.client = remoting.NewClient(remoting.ClientOptions{
