@@ -19,6 +19,7 @@ var clientDependencies = []string{
 	module + "/internal/javahash",
 	module + "/internal/javaprops",
 	module + "/internal/longlock",
+	module + "/internal/lookup",
 	module + "/internal/membudget",
 	module + "/internal/prelogin",
 	module + "/internal/queueepoch",

@@ -95,3 +95,13 @@ func (c *cache[K, V]) invalidateIf(key K, outdated func(V) bool) {
 		e.loaded = time.Time{}
 	}
 }
+
+// last returns the value of a key whatever its age, or the zero value. It loads nothing.
+func (c *cache[K, V]) last(key K) (value V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[key]; e != nil {
+		return e.value
+	}
+	return value
+}

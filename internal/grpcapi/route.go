@@ -111,6 +111,9 @@ func (s *session) loadRoute(ctx context.Context, topic string) (*route, error) {
 		return nil, err
 	}
 	r := newRoute(found)
+	if last := s.routes.last(topic); last != nil {
+		r.kind = last.kind
+	}
 	r.kind = s.lookUpType(ctx, r)
 	return r, nil
 }
@@ -169,11 +172,11 @@ func (s *session) masters(r *route) (addresses []string) {
 	return addresses
 }
 
-// lookUpType returns the message type of a topic at one of its brokers. A topic takes all types while that does not tell.
+// lookUpType returns the message type of a topic at one of its brokers, or r.kind if that cannot be asked.
 func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
 	masters := s.masters(r)
 	if len(masters) == 0 {
-		return rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED
+		return r.kind
 	}
 	if !s.o.Engine.Is(masters[0]) {
 		var cancel context.CancelFunc
@@ -182,7 +185,7 @@ func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
 	}
 	config, err := requestJSON[protocol.TopicConfig](ctx, s, masters[0], protocol.GetTopicConfig, &protocol.TopicRequest{Topic: r.Topic})
 	if err != nil {
-		return rmqv2.MessageType_MESSAGE_TYPE_UNSPECIFIED
+		return r.kind
 	}
 	return rmqv2.MessageType(rmqv2.MessageType_value[config.Attributes["message.type"]])
 }
