@@ -5,13 +5,28 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/dispatch"
+	"github.com/sluicemq/sluice/internal/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
 
+// errExpired is the response to a strict acknowledgement that may have come too late.
+var errExpired = protocol.Errorf(protocol.NoMessage, "the receipt handle has expired, so the message may be delivered again")
+
 // acknowledge answers 200051. To acknowledge twice, or when the message is visible again,
-// is no error.
-func (s *stream) acknowledge(req *protocol.Command) error {
+// is no error, unless the request has popext.Strict.
+func (s *stream) acknowledge(req *protocol.Command, w *remoting.Writer) {
+	_, strict := req.Fields.Get(popext.Strict)
+	err := s.ackRequest(req, strict)
+	if err != nil || !strict || req.IsOneWay() {
+		s.answer(req, w, err)
+		return
+	}
+	f := protocol.BeginFrame(w.Buf, req.Coding, int32(protocol.Success), protocol.FlagResponse, req.Opaque, popext.Strict)
+	w.Buf = f.End(f.BeginBody())
+}
+
+func (s *stream) ackRequest(req *protocol.Command, strict bool) error {
 	h := &s.ack
 	if err := req.DecodeHeader(h); err != nil {
 		return err
@@ -20,7 +35,7 @@ func (s *stream) acknowledge(req *protocol.Command) error {
 	if err != nil {
 		return err
 	}
-	return s.ackOne(p, &handle, h.Offset)
+	return s.ackOne(p, &handle, h.Offset, strict)
 }
 
 // delivered checks what a handle is given back with.
@@ -47,11 +62,17 @@ func (s *stream) delivered(h *protocol.AckMessageRequest) (handle protocol.PopHa
 	return handle, place{topic.Name, group.Name, h.QueueID}, err
 }
 
-func (s *Service) ackOne(p place, h *protocol.PopHandle, offset int64) error {
+func (s *Service) ackOne(p place, h *protocol.PopHandle, offset int64, strict bool) error {
 	if h.ReviveQueueID == protocol.PopOrdered {
-		return s.ackOrdered(p, h.PopTime, offset)
+		return s.ackOrdered(p, h.PopTime, offset, strict)
 	}
-	s.inflight.ack(p, h.Start, h.PopTime, offset)
+	final := s.inflight.ack(p, h.Start, h.PopTime, offset)
+	if !strict {
+		return nil
+	}
+	if committed, _ := s.Offsets.Query(p.topic, p.group, p.queue); !final || offset >= committed {
+		return errExpired
+	}
 	return nil
 }
 
@@ -93,7 +114,7 @@ func (s *Service) ackBatch(a *protocol.BatchAck) error {
 	for i, b := range a.Bits {
 		for ; b != 0; b &= b - 1 {
 			offset := a.StartOffset + int64(8*i+bits.TrailingZeros8(b))
-			if err := s.ackOne(p, &handle, offset); err != nil && first == nil {
+			if err := s.ackOne(p, &handle, offset, false); err != nil && first == nil {
 				first = err
 			}
 		}
@@ -103,22 +124,31 @@ func (s *Service) ackBatch(a *protocol.BatchAck) error {
 
 // ackOrdered acknowledges a message of an order, and moves the group's offset behind what
 // is acknowledged without a gap.
-func (s *Service) ackOrdered(p place, popTime, offset int64) error {
-	l := s.inflight.enter(p)
-	defer s.inflight.leave(l)
-	l.taking.Lock()
-	defer l.taking.Unlock()
+func (s *Service) ackOrdered(p place, popTime, offset int64, strict bool) error {
+	defer s.unlock(s.lock(p))
+	var late error
+	if strict {
+		late = errExpired
+	}
 	committed, _ := s.Offsets.Query(p.topic, p.group, p.queue)
 	o := s.orders.get(p)
-	if offset < committed || o == nil || o.PopTime != popTime || o.next != committed {
-		return nil // done long ago, or the group was moved
+	switch {
+	case offset < committed:
+		return nil
+	case o == nil || o.next != committed: // the group was moved
+		return late
+	case o.isDone(offset):
+		return nil
+	case o.PopTime != popTime:
+		return late
 	}
-	after, next, ok := o.ack(offset)
+	o.lease.renew()
+	after, next, ok := o.ack(offset, strict)
 	if !ok {
 		return protocol.Errorf(protocol.MessageIllegal, "offset %d of %s@%d was not popped by %s", offset, p.topic, p.queue, p.group)
 	}
 	if !s.Offsets.Advance(p.topic, p.group, p.queue, committed, next) {
-		return nil
+		return late
 	}
 	s.noteMove()
 	if after != nil {
@@ -150,12 +180,16 @@ func (s *stream) change(req *protocol.Command, h *protocol.ChangeInvisibleTimeRe
 	if err != nil {
 		return answer, err
 	}
+	_, strict := req.Fields.Get(popext.Strict)
+	_, unsent := req.Fields.Get(popext.Unsent)
 	if handle.ReviveQueueID == protocol.PopOrdered {
-		s.changeOrdered(p, &handle, h, answer)
+		if changed := s.changeOrdered(p, &handle, h, answer, unsent); strict && !changed {
+			return answer, errExpired
+		}
 		return answer, nil
 	}
 	again, ok, err := s.inflight.change(p, handle.Start, handle.PopTime, h.Ack.Offset, s.Now().UnixMilli(),
-		time.Duration(h.InvisibleTime)*time.Millisecond)
+		time.Duration(h.InvisibleTime)*time.Millisecond, unsent)
 	if err == nil && !ok {
 		err = protocol.Errorf(protocol.NoMessage, "offset %d of %s@%d is not in flight with this handle", h.Ack.Offset, h.Ack.Topic, h.Ack.QueueID)
 	}
@@ -167,21 +201,20 @@ func (s *stream) change(req *protocol.Command, h *protocol.ChangeInvisibleTimeRe
 }
 
 // changeOrdered does it for a message of an order. Its handle stays, but for the time.
-func (s *Service) changeOrdered(p place, handle *protocol.PopHandle, h *protocol.ChangeInvisibleTimeRequest, answer *protocol.ChangeInvisibleTimeResponse) {
-	l := s.inflight.enter(p)
-	defer s.inflight.leave(l)
-	l.taking.Lock()
-	defer l.taking.Unlock()
+func (s *Service) changeOrdered(p place, handle *protocol.PopHandle, h *protocol.ChangeInvisibleTimeRequest, answer *protocol.ChangeInvisibleTimeResponse, unsent bool) (changed bool) {
+	defer s.unlock(s.lock(p))
 	committed, _ := s.Offsets.Query(p.topic, p.group, p.queue)
 	if h.Ack.Offset < committed {
-		return
-	}
-	visible := s.clock.now() + h.InvisibleTime
-	if o := s.orders.get(p); o != nil && o.PopTime == handle.PopTime {
-		s.orders.set(p, o.hide(h.Ack.Offset, visible))
-		s.freed(p) // who waits looks when the queue is free now
+		return false
 	}
 	*answer = protocol.ChangeInvisibleTimeResponse{
 		PopTime: handle.PopTime, InvisibleTime: s.Now().UnixMilli() + h.InvisibleTime - handle.PopTime, ReviveQueueID: handle.ReviveQueueID,
 	}
+	o := s.orders.get(p)
+	if o == nil || o.PopTime != handle.PopTime || unsent && o.repeated {
+		return false
+	}
+	s.orders.set(p, o.hide(h.Ack.Offset, s.clock.now()+h.InvisibleTime))
+	s.freed(p) // who waits looks when the queue is free now
+	return true
 }

@@ -18,7 +18,7 @@ func (t *taker) appendAnswer(dst []byte, coding protocol.Coding, opaque int32, c
 	}
 	f := protocol.BeginFrame(dst, coding, int32(code), protocol.FlagResponse, opaque, remark)
 	f.Int("popTime", t.popTime)
-	f.Int("invisibleTime", t.want.invisible)
+	f.Int("invisibleTime", t.invisible)
 	f.Int("reviveQid", int64(revive))
 	f.Int("restNum", t.rest)
 	if t.used == 0 || t.want.peek {
@@ -57,11 +57,18 @@ func (t *taker) appendBody(body []byte) []byte {
 // appendRecords appends the messages that one queue gave. Those of a retry topic come
 // under the name of the topic that was popped, with their handles.
 func (t *taker) appendRecords(dst []byte, k *taken) []byte {
-	if k.topic == t.want.topic || t.want.peek {
+	unchanged := k.topic == t.want.topic || t.want.peek
+	if unchanged && len(k.offsets) == k.records.Len() {
 		return k.records.AppendTo(dst)
 	}
 	k.records.Each(func(record []byte) bool {
-		dst = t.appendRetried(dst, k, record)
+		switch {
+		case !k.includes(record):
+		case unchanged:
+			dst = append(dst, record...)
+		default:
+			dst = t.appendRetried(dst, k, record)
+		}
 		return true
 	})
 	return dst
@@ -73,7 +80,7 @@ func (t *taker) appendRetried(dst []byte, k *taken, record []byte) []byte {
 		return dst // it was read a moment ago; if it is lost now, it comes again
 	}
 	handle := protocol.PopHandle{
-		Start: k.start, PopTime: t.popTime, InvisibleTime: t.want.invisible, Retry: k.retry,
+		Start: k.start, PopTime: t.popTime, InvisibleTime: t.invisible, Retry: k.retry,
 		BrokerName: []byte(t.Broker), QueueID: k.queue, Offset: m.QueueOffset,
 	}
 	m.Topic = t.want.topic

@@ -46,6 +46,30 @@ type check struct {
 	saved   int64         // number of the save that wrote it first; 0: the file does not have it
 	stale   bool          // the file has it otherwise, if at all
 	tries   uint8         // to give its messages back
+
+	attempt  string        // see want.attemptName
+	repeated bool          // a later pop with that attempt id has delivered it again
+	lease    *lease        // moves due while it lasts
+	added    time.Duration // on the table's clock
+	// firstPopped is the pop time in the first handle of a message whose invisible time has been changed, and
+	// which is then alone in its check point. Otherwise it is 0.
+	firstPopped int64
+}
+
+// A position is one message of a lane.
+type position struct {
+	lane   *lane
+	offset int64
+}
+
+// unacknowledged returns the offsets of the messages that are left.
+func (c *check) unacknowledged() (offsets []int64) {
+	for i := range maxMessages {
+		if c.left&(1<<i) != 0 {
+			offsets = append(offsets, c.offset(i))
+		}
+	}
+	return offsets
 }
 
 func (c *check) falls() time.Duration { return c.due }

@@ -12,8 +12,11 @@
 // older than a second. Groups that pop in order have no check points: their offset
 // stays until they acknowledge (order).
 //
-// Locks, outermost first: Service.starting, lane.taking, then inflight.mu, orders.mu, parking.mu and the
-// offsets' own, which never nest in one another.
+// A pop that repeats an attempt id gets the same messages again (repeat.go). The messages of a gRPC push consumer
+// stay invisible while its lease lasts (lease.go).
+//
+// Locks, outermost first: Service.starting or Service.attempting, lane.taking, then inflight.mu, orders.mu,
+// parking.mu and the offsets' own, which never nest in one another, and last leaseTable.mu.
 //
 // Offsets move when messages are popped, before they are processed. So consumerOffset.json is never written before
 // popInFlight.json has the messages that the offsets pass (offsets.Options.First). An offset that is not where the

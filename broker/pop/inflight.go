@@ -1,7 +1,9 @@
 package pop
 
 import (
+	"cmp"
 	"math/bits"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,6 +27,14 @@ type inflight struct {
 	agenda agenda[*check]
 	stale  []*check // to be saved
 	rows   int64    // row numbers given
+
+	attempts map[string][]*check // by check.attempt
+	changed  map[position]*check // those with a firstPopped
+	// expired has the latest pop time of each group's deliveries that have ended without an acknowledgement.
+	// Nothing is known about those that ended before opened, in ms since 1970.
+	expired map[string]int64
+	opened  int64
+
 	// sooner is told when a check point falls due before revive looks next.
 	sooner wake.Signal
 }
@@ -34,6 +44,7 @@ func newInflight(limit int, activity *wake.Activity) *inflight {
 		activity: activity,
 		epoch:    time.Now(), limit: limit, lanes: map[place]*lane{}, checks: map[delivery]*check{},
 		groups: map[string]int{}, sooner: wake.NewSignal(),
+		attempts: map[string][]*check{}, changed: map[position]*check{}, expired: map[string]int64{},
 	}
 }
 
@@ -102,6 +113,13 @@ func (t *inflight) addLocked(c *check) {
 		c.row = t.rows
 	}
 	t.checks[c.delivery] = c
+	if c.attempt != "" {
+		t.attempts[c.attempt] = append(t.attempts[c.attempt], c)
+	}
+	if c.firstPopped != 0 {
+		t.changed[position{c.lane, c.start}] = c
+	}
+	c.added = t.now()
 	c.lane.checks++
 	t.groups[c.lane.group]++
 	c.lane.messages += bits.OnesCount32(c.left)
@@ -113,6 +131,13 @@ func (t *inflight) scheduleLocked(c *check) {
 	if t.agenda.add(c) {
 		t.sooner.Notify()
 	}
+}
+
+// moveLocked changes when a check point falls due.
+func (t *inflight) moveLocked(c *check, due time.Duration) {
+	t.agenda.remove(c)
+	c.due = due
+	t.scheduleLocked(c)
 }
 
 // touchLocked notes that a check point is to be saved.
@@ -134,7 +159,7 @@ func (t *inflight) clearLocked(c *check, messages uint32) {
 	c.lane.messages -= bits.OnesCount32(messages)
 	if c.left == 0 {
 		t.agenda.remove(c)
-		delete(t.checks, c.delivery)
+		t.unindexLocked(c)
 		c.lane.checks--
 		if t.groups[c.lane.group]--; t.groups[c.lane.group] == 0 {
 			delete(t.groups, c.lane.group)
@@ -146,22 +171,43 @@ func (t *inflight) clearLocked(c *check, messages uint32) {
 	}
 }
 
-func (t *inflight) findLocked(p place, start, popped int64) *check {
-	l := t.lanes[p]
-	if l == nil {
-		return nil
+func (t *inflight) unindexLocked(c *check) {
+	delete(t.checks, c.delivery)
+	if c.firstPopped != 0 {
+		delete(t.changed, position{c.lane, c.start})
 	}
-	return t.checks[delivery{l, start, popped}]
+	if others := slices.DeleteFunc(t.attempts[c.attempt], func(other *check) bool { return other == c }); len(others) > 0 {
+		t.attempts[c.attempt] = others
+	} else {
+		delete(t.attempts, c.attempt)
+	}
 }
 
-// ack ends the flight of one message. Who acknowledges twice, or too late, changes
-// nothing.
-func (t *inflight) ack(p place, start, popped, offset int64) {
+// findLocked returns the check point that has a message, by any handle of its current delivery, or nil.
+func (t *inflight) findLocked(p place, start, popped, offset int64) *check {
+	l := t.lanes[p]
+	if c := t.checks[delivery{l, start, popped}]; c != nil && c.left&c.bit(offset) != 0 {
+		return c
+	}
+	if c := t.changed[position{l, offset}]; c != nil && c.firstPopped <= popped && popped <= c.popped {
+		return c
+	}
+	return nil
+}
+
+// ack ends the flight of one message, and reports whether it is certain not to come again. A repeated or late
+// acknowledgement changes nothing.
+func (t *inflight) ack(p place, start, popped, offset int64) (final bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c := t.findLocked(p, start, popped); c != nil {
-		t.clearLocked(c, c.bit(offset))
+	c := t.findLocked(p, start, popped, offset)
+	if c == nil {
+		return popped > max(t.expired[p.group], t.opened)
 	}
+	final = c.at != notInAgenda // else it is being copied to the retry topic
+	c.lease.renew()
+	t.clearLocked(c, c.bit(offset))
+	return final
 }
 
 // undo takes back an add.
@@ -171,14 +217,14 @@ func (t *inflight) undo(c *check) {
 	t.clearLocked(c, c.left)
 }
 
-// change lets a message be visible at another time. It gets a check point, and so a
+// change lets a message be visible at another time. It gets a check point, and so a further
 // handle, of its own, whose pop time it returns. ok is false when the message is not in
-// flight any more.
-func (t *inflight) change(p place, start, popped, offset, now int64, invisible time.Duration) (again int64, ok bool, err error) {
+// flight any more. For unsent, see popext.Unsent.
+func (t *inflight) change(p place, start, popped, offset, now int64, invisible time.Duration, unsent bool) (again int64, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := t.findLocked(p, start, popped)
-	if c == nil || c.at == notInAgenda || c.left&c.bit(offset) == 0 {
+	c := t.findLocked(p, start, popped, offset)
+	if c == nil || c.at == notInAgenda || unsent && c.repeated {
 		return 0, false, nil
 	}
 	if err := t.roomLocked(p.group); err != nil && c.left != c.bit(offset) {
@@ -187,10 +233,11 @@ func (t *inflight) change(p place, start, popped, offset, now int64, invisible t
 	l := c.lane
 	l.users++ // it must outlive its last check point
 	t.clearLocked(c, c.bit(offset))
-	for now == popped || t.checks[delivery{l, offset, now}] != nil {
-		now++ // the old handle must not be the new one
+	now = max(now, c.popped+1)
+	for t.checks[delivery{l, offset, now}] != nil {
+		now++
 	}
-	t.addLocked(&check{delivery: delivery{l, offset, now}, due: t.now() + invisible, end: c.end, left: 1})
+	t.addLocked(&check{delivery: delivery{l, offset, now}, due: t.now() + invisible, end: c.end, left: 1, firstPopped: cmp.Or(c.firstPopped, c.popped)})
 	l.users--
 	return now, true, nil
 }
@@ -206,12 +253,24 @@ func (t *inflight) due(messages int) (due []*check) {
 		if !ok || c.due > now {
 			return due
 		}
+		if c.lease != nil {
+			if end := min(now+c.lease.remaining(), c.added+longestLease); end > now {
+				t.moveLocked(c, end)
+				continue
+			}
+		}
 		if messages -= bits.OnesCount32(c.left); messages < 0 && len(due) > 0 {
 			return due
 		}
 		t.agenda.remove(c)
+		t.expireLocked(c)
 		due = append(due, c)
 	}
+}
+
+// expireLocked notes that messages of a check point will be delivered again.
+func (t *inflight) expireLocked(c *check) {
+	t.expired[c.lane.group] = max(t.expired[c.lane.group], c.popped)
 }
 
 // pause is how long nothing falls due; ok is false when nothing is in the agenda.
@@ -253,7 +312,7 @@ func (t *inflight) hurry() (newest int64) {
 	defer t.mu.Unlock()
 	now := t.now()
 	for _, c := range t.agenda.entries { // those that fall due together are in order
-		c.due = min(c.due, now)
+		c.due, c.lease = min(c.due, now), nil
 	}
 	t.sooner.Notify()
 	return t.rows
@@ -288,6 +347,7 @@ func (t *inflight) forget(l *lane, from int64) {
 				gone |= 1 << i
 			}
 		}
+		t.expireLocked(c)
 		t.clearLocked(c, gone)
 	}
 }

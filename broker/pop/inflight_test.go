@@ -73,7 +73,7 @@ func TestNothingStaysOfWhatEnds(t *testing.T) {
 		case 1:
 			table.undo(c)
 		case 2:
-			if _, ok, err := table.change(p, i, i, i, i, 0); !ok || err != nil {
+			if _, ok, err := table.change(p, i, i, i, i, 0, false); !ok || err != nil {
 				t.Fatal(ok, err)
 			}
 			table.ack(p, i, i, i+1)
@@ -153,7 +153,7 @@ func TestOneGroupCannotTakeAllRoom(t *testing.T) {
 	if err.Code != protocol.FlowControl {
 		t.Errorf("group a: %v", err)
 	}
-	if _, _, err := table.change(place{"T", "a", 0}, 0, 1, 5, 2, time.Minute); err == nil {
+	if _, _, err := table.change(place{"T", "a", 0}, 0, 1, 5, 2, time.Minute, false); err == nil {
 		t.Error("a message got a check point of its own beyond the limit")
 	}
 	for i := range int64(5) {
@@ -165,7 +165,7 @@ func TestOneGroupCannotTakeAllRoom(t *testing.T) {
 	if err := table.room("c"); err == nil {
 		t.Error("there is room beyond the limit")
 	}
-	if again, ok, err := table.change(place{"T", "b", 0}, 0, 1, 0, 1, time.Minute); !ok || err != nil || again == 1 {
+	if again, ok, err := table.change(place{"T", "b", 0}, 0, 1, 0, 1, time.Minute, false); !ok || err != nil || again == 1 {
 		t.Errorf("the only message of a check point: %d %v %v", again, ok, err)
 	}
 }

@@ -2,6 +2,7 @@ package pop
 
 import (
 	"maps"
+	"math/bits"
 	"slices"
 	"strconv"
 )
@@ -18,6 +19,13 @@ type order struct {
 	Last      int64           `json:"l"`           // time of the last pop
 	Acked     int64           `json:"cm"`          // bit i: message i
 	AttemptID string          `json:"a,omitempty"` // who repeats a pop with the same is not kept waiting
+
+	// Apache's broker ignores these.
+	Lease string  `json:"sluiceLease,omitempty"` // see lease.savedName
+	Done  []int64 `json:"sluiceDone,omitempty"`  // offsets after a gap that were acknowledged with popext.Strict
+
+	lease    *lease // takes the place of Invisible
+	repeated bool   // a later pop with AttemptID has delivered it again
 
 	// next is the group's committed offset as this order left it; popped is PopTime by the
 	// broker's own clock, which decides.
@@ -52,11 +60,64 @@ func (o *order) blockedUntil(attempt []byte) (until int64) {
 		}
 		visible, changed := o.Visible[o.offset(i)]
 		if !changed {
-			visible = o.popped + o.Invisible
+			visible = o.visible()
 		}
 		until = max(until, visible)
 	}
 	return until
+}
+
+// visible returns when the messages are visible whose time has not been changed.
+func (o *order) visible() int64 {
+	if o.lease != nil {
+		return min(o.lease.end.Load(), o.Last+longestLease.Milliseconds())
+	}
+	return o.popped + o.Invisible
+}
+
+// setLease completes an order that is not in the table yet.
+func (o *order) setLease(l *lease) { o.lease, o.Lease = l, l.savedName(false) }
+
+// unacknowledged returns the offsets of the messages that are left.
+func (o *order) unacknowledged() (offsets []int64) {
+	for i := range o.Offsets {
+		if o.Acked&(1<<i) == 0 {
+			offsets = append(offsets, o.offset(i))
+		}
+	}
+	return offsets
+}
+
+// repeatedBy reports whether a pop with an attempt id gets messages of o, which may be nil, again.
+func (o *order) repeatedBy(attempt []byte) bool {
+	return o != nil && o.AttemptID == string(attempt) && len(o.unacknowledged()) > 0
+}
+
+// repeat returns the order with a new invisible time.
+func (o *order) repeat(now, invisible int64, held *lease) *order {
+	n := *o
+	n.Invisible, n.Visible, n.Last, n.repeated = now-o.popped+invisible, nil, now, true
+	n.setLease(held)
+	return &n
+}
+
+func (o *order) isDone(offset int64) bool { return slices.Contains(o.Done, offset) }
+
+// doneFrom returns the part of Done that the group has not passed.
+func (o *order) doneFrom(next int64) []int64 {
+	return slices.DeleteFunc(slices.Clone(o.Done), func(offset int64) bool { return offset < next })
+}
+
+// finished returns what remains of an order once the group's offset has moved on to next: an order that only
+// keeps Done for the next pop, or nil.
+func (o *order) finished(next int64) *order {
+	done := o.doneFrom(next)
+	if len(done) == 0 {
+		return nil
+	}
+	n := *o
+	n.Acked, n.Done, n.next = 1<<len(o.Offsets)-1, done, next
+	return &n
 }
 
 // follow is the order of a pop that comes after o, which may be nil: messages that were
@@ -69,15 +130,13 @@ func (o *order) follow(attempt []byte, popTime, now, invisible int64, offsets []
 	for i := range n.Offsets[1:] {
 		n.Offsets[i+1] -= offsets[0]
 	}
-	switch {
-	case o == nil:
-	case o.AttemptID != "" && o.AttemptID == n.AttemptID:
-		n.Delivered = o.Delivered
-	default:
-		for _, offset := range offsets {
-			if o.index(offset) >= 0 {
-				n.Delivered[offset] = o.Delivered[offset] + 1
-			}
+	if o == nil {
+		return n
+	}
+	n.Done = o.doneFrom(next)
+	for _, offset := range offsets {
+		if o.index(offset) >= 0 {
+			n.Delivered[offset] = o.Delivered[offset] + 1
 		}
 	}
 	return n
@@ -114,20 +173,26 @@ func beginInfo(dst []byte, retry byte) []byte {
 }
 
 // ack acknowledges the message at an offset. next is the group's offset then: that of the
-// first message not acknowledged, or the one behind all.
-func (o *order) ack(offset int64) (after *order, next int64, ok bool) {
+// first message not acknowledged, or the one behind all. A message after a gap comes again
+// with the earlier ones, unless the acknowledgement is strict.
+func (o *order) ack(offset int64, strict bool) (after *order, next int64, ok bool) {
 	i := o.index(offset)
 	if i < 0 {
 		return o, 0, false
 	}
 	n := *o
 	n.Acked |= 1 << i
-	for i := range n.Offsets {
-		if n.Acked&(1<<i) == 0 {
-			return &n, n.offset(i), true
+	if first := bits.TrailingZeros64(^uint64(n.Acked)); first < len(n.Offsets) {
+		if strict && first < i && !n.isDone(offset) {
+			n.Done = append(slices.Clip(n.Done), offset)
 		}
+		return &n, n.offset(first), true
 	}
-	return nil, n.offset(len(n.Offsets)-1) + 1, true
+	next = n.offset(len(n.Offsets)-1) + 1
+	for n.isDone(next) {
+		next++
+	}
+	return n.finished(next), next, true
 }
 
 // reached takes it for acknowledged what is before the group's committed offset: Apache's

@@ -14,7 +14,7 @@ import (
 // TestOrderOutlivesLongTimes: messages that are hidden for days stay so, and the group gets
 // no others.
 func TestOrderOutlivesLongTimes(t *testing.T) {
-	table, err := openOrders(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), time.Now(), nil, new(wake.Activity))
+	table, err := openOrders(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), time.Now(), nil, nil, new(wake.Activity))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,11 +49,11 @@ func TestOrderBehindTheOffset(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	table, err := openOrders(segment.OS(), path, slog.New(slog.DiscardHandler), time.Now(), func(place) int64 { return 2 }, new(wake.Activity))
+	table, err := openOrders(segment.OS(), path, slog.New(slog.DiscardHandler), time.Now(), func(place) int64 { return 2 }, nil, new(wake.Activity))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if after, next, ok := table.get(place{"T", "g", 0}).ack(2); after != nil || next != 3 || !ok {
+	if after, next, ok := table.get(place{"T", "g", 0}).ack(2, false); after != nil || next != 3 || !ok {
 		t.Errorf("the last acknowledgement leaves %+v and moves the group to %d", after, next)
 	}
 }

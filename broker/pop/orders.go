@@ -49,7 +49,7 @@ func (g groupTopic) String() string { return g.topic + "@" + g.group }
 
 // openOrders loads the table. committed tells how far a group has read a queue; now is in
 // ms since 1970.
-func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, committed func(place) int64, activity *wake.Activity) (*orders, error) {
+func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, committed func(place) int64, leases *leaseTable, activity *wake.Activity) (*orders, error) {
 	t := &orders{activity: activity,
 		table: map[groupTopic]map[int32]*order{}, stale: map[groupTopic]bool{},
 		file: statefile.New(fsys, path, log, (*orderFile).check),
@@ -70,6 +70,7 @@ func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, c
 				continue
 			}
 			o.next, o.popped = committed(p), o.PopTime
+			o.lease = leases.grant(o.Lease)
 			o.reached(o.next)
 			t.set(p, o)
 		}
@@ -82,6 +83,33 @@ func (t *orders) get(p place) *order {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.table[groupTopic{p.topic, p.group}][p.queue]
+}
+
+// ofAttempt returns the queues whose orders a pop repeats.
+func (t *orders) ofAttempt(w *want) (places []place) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for queue, o := range t.table[groupTopic{w.topic, w.group}] {
+		if p := (place{w.topic, w.group, queue}); w.covers(p) && o.repeatedBy(w.attempt) {
+			places = append(places, p)
+		}
+	}
+	return places
+}
+
+// leased returns the orders that have a lease.
+func (t *orders) leased() map[place]*order {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	found := map[place]*order{}
+	for key, queues := range t.table {
+		for queue, o := range queues {
+			if o.lease != nil {
+				found[place{key.topic, key.group, queue}] = o
+			}
+		}
+	}
+	return found
 }
 
 // set puts another order into the place of one; nil is none.

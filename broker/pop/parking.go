@@ -25,6 +25,8 @@ type waiter struct {
 	deadline time.Duration // when its client wants an answer, on the parking's clock
 	idle     int           // tries in a row that took nothing and passed nothing
 
+	superseded bool // see Service.supersede
+
 	look       time.Duration // when to look again, at the latest at deadline
 	at         int32         // in the agenda
 	line       *line
@@ -43,6 +45,16 @@ type lineKey struct {
 	topic, group string
 	queue        int32 // or protocol.AnyQueue
 	notice       bool
+}
+
+// An attemptKey finds the waiter that a request repeats.
+type attemptKey struct {
+	place
+	id string
+}
+
+func (w *want) attemptKey() attemptKey {
+	return attemptKey{place{w.topic, w.group, w.queue}, string(w.attempt)}
 }
 
 type line struct {
@@ -70,6 +82,8 @@ type parking struct {
 	grown  []growth        // nobody was woken for yet
 	swept  time.Duration   // when those who had gone were looked for
 
+	attempts map[attemptKey]*waiter
+
 	woken  wake.Signal // grown is not empty
 	sooner wake.Signal // the agenda's first entry changed
 }
@@ -77,7 +91,7 @@ type parking struct {
 func newParking(limit int) *parking {
 	return &parking{
 		epoch: time.Now(), limit: limit, topics: map[string]map[lineKey]*line{}, armed: map[growth]bool{},
-		woken: wake.NewSignal(), sooner: wake.NewSignal(),
+		woken: wake.NewSignal(), sooner: wake.NewSignal(), attempts: map[attemptKey]*waiter{},
 	}
 }
 
@@ -137,6 +151,9 @@ func (p *parking) addLocked(w *waiter) {
 	}
 	l.last = w
 	l.length++
+	if len(w.attempt) > 0 && !w.superseded {
+		p.attempts[w.attemptKey()] = w
+	}
 	if p.agenda.add(w) {
 		p.sooner.Notify()
 	}
@@ -172,7 +189,24 @@ func (p *parking) removeLocked(w *waiter) bool {
 		}
 	}
 	p.agenda.remove(w)
+	if key := w.attemptKey(); p.attempts[key] == w {
+		delete(p.attempts, key)
+	}
 	return true
+}
+
+// takeAttempt takes out the waiter with the attempt id of a request, if there is one.
+func (p *parking) takeAttempt(repeat *want) *waiter {
+	if len(repeat.attempt) == 0 {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.attempts[repeat.attemptKey()]
+	if w != nil {
+		p.removeLocked(w)
+	}
+	return w
 }
 
 // first takes the first of a line out, nil when nobody waits there.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -45,7 +46,8 @@ func (s *stream) Request(req *protocol.Command, w *remoting.Writer) {
 		s.peek(req, w)
 		return
 	case protocol.AckMessage:
-		err = s.acknowledge(req)
+		s.acknowledge(req, w)
+		return
 	case protocol.BatchAckMessage:
 		err = s.acknowledgeAll(req)
 	case protocol.ChangeMessageInvisibleTime:
@@ -150,6 +152,7 @@ func (s *stream) popMessages(req *protocol.Command, w *remoting.Writer) {
 	t := s.takers.Get().(*taker)
 	defer s.takers.Put(t)
 	defer t.release()
+	s.supersede(&s.want)
 	t.take(&s.want)
 	code := protocol.Success
 	if t.used == 0 {
@@ -188,6 +191,13 @@ func (s *stream) read(req *protocol.Command) error {
 	s.want = want{
 		subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: int(h.MaxMsgNums), invisible: h.InvisibleTime,
 		fromLast: h.InitMode == protocol.PopFromLast, ordered: h.Order, attempt: h.AttemptID, filter: filter, permit: s.permit(req, sub),
+	}
+	s.want.age, s.want.hasAge = millisField(req, popext.Age)
+	if client, ok := req.Fields.Get(popext.Client); ok {
+		if len(client) > maxClientID {
+			return protocol.Errorf(protocol.InvalidParameter, "the client id has %d bytes, at most %d are allowed", len(client), maxClientID)
+		}
+		s.want.lease, s.want.invisible = leaseName(sub.group, client), leaseTerm.Milliseconds()
 	}
 	return nil
 }
@@ -254,37 +264,6 @@ func (s *stream) peek(req *protocol.Command, w *remoting.Writer) {
 	}
 	w.Reserve(t.responseSize())
 	w.Buf = t.appendAnswer(w.Buf, req.Coding, req.Opaque, code)
-}
-
-// notify answers 200054: whether there is something to pop, now or within the time.
-func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
-	var h protocol.NotificationRequest
-	err := req.DecodeHeader(&h)
-	if err == nil {
-		err = checkAttempt(h.AttemptID)
-	}
-	var sub *subject
-	if err == nil {
-		sub, err = s.subjectOf(h.Topic, h.ConsumerGroup, h.QueueID)
-	}
-	if req.IsOneWay() {
-		return
-	}
-	if err != nil {
-		w.Buf = appendRefusal(w.Buf, req.Coding, req.Opaque, true, err)
-		return
-	}
-	s.want = want{subject: sub, queue: max(h.QueueID, protocol.AnyQueue), ordered: h.Order, attempt: h.AttemptID, permit: s.permit(req, sub)}
-	found, full := s.available(&s.want), false
-	if !found {
-		switch s.park(req, h.PollTime, s.nextFree(&s.want), true) {
-		case protocol.Success:
-			return
-		case protocol.PollingFull:
-			full = true
-		}
-	}
-	w.Buf = appendNotice(w.Buf, req.Coding, req.Opaque, found, full)
 }
 
 // pollingInfo answers 200055: how many pops wait.

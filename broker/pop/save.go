@@ -35,6 +35,10 @@ type checkRow struct {
 	Wait      int64   `json:"wait"`    // until then from the time it was saved, ms
 	End       int64   `json:"end"`     // log offset of the last message
 	Distances []int32 `json:"offsets"` // from start, of the messages not acknowledged
+
+	FirstPopped int64  `json:"firstPopTime,omitempty"`
+	Attempt     string `json:"attempt,omitempty"`
+	Lease       string `json:"lease,omitempty"`
 }
 
 // A keeper makes an inflight table durable.
@@ -45,6 +49,8 @@ type keeper struct {
 	now  func() time.Time // wall clock
 	// number is that of the save that runs, or of the last one; guarded by inflight.mu.
 	number int64
+	leases *leaseTable
+	final  bool // see lease.savedName; guarded by inflight.mu
 }
 
 // loaded is the number that stands for all saves before the table was opened.
@@ -54,6 +60,7 @@ const loaded = 1
 // that will be popped again anyway.
 func (k *keeper) open(fsys segment.FS, path string, log *slog.Logger, committed func(place) int64) error {
 	k.file, k.number = statefile.New(fsys, path, log, (*checkFile).check), loaded
+	k.opened = k.now().UnixMilli()
 	state, lost, err := k.file.LoadOrSetAside(k.now())
 	if err != nil {
 		return fmt.Errorf("messages in flight: %w", err)
@@ -102,6 +109,7 @@ func (k *keeper) restoreLocked(id int64, row *checkRow, wall, committed int64) b
 	k.addLocked(&check{
 		delivery: d, due: k.inflight.now() + time.Duration(max(wait, 0))*time.Millisecond, end: row.End,
 		offsets: kept, left: 1<<len(kept) - 1, row: id, saved: loaded,
+		firstPopped: row.FirstPopped, attempt: row.Attempt, lease: k.leases.grant(row.Lease),
 	})
 	return true
 }
@@ -191,11 +199,10 @@ func (k *keeper) rowLocked(c *check) *checkRow {
 	row := &checkRow{
 		Topic: c.lane.topic, Group: c.lane.group, Queue: c.lane.queue, Start: c.start, Popped: c.popped, End: c.end,
 		Visible: k.now().UnixMilli() + wait, Wait: wait,
+		FirstPopped: c.firstPopped, Attempt: c.attempt, Lease: c.lease.savedName(k.final),
 	}
-	for i := range maxMessages {
-		if c.left&(1<<i) != 0 {
-			row.Distances = append(row.Distances, int32(c.offset(i)-c.start))
-		}
+	for _, offset := range c.unacknowledged() {
+		row.Distances = append(row.Distances, int32(offset-c.start))
 	}
 	return row
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -77,9 +78,13 @@ type Service struct {
 	keeper   keeper
 	orders   *orders
 	parking  *parking
+	leases   *leaseTable
 	starting sync.Mutex  // held while a group gets its start in a topic
 	takers   sync.Pool   // of *taker
 	moved    atomic.Bool // an offset was, since the last save
+
+	// attempting keeps two pops with one attempt id from taking different messages. The id's hash selects the lock.
+	attempting [64]longlock.Mutex
 }
 
 // A clock gives the wall clock's time in ms since 1970, and does not follow its steps.
@@ -92,7 +97,8 @@ func New(o Options) (*Service, error) {
 	o.setDefaults()
 	s := &Service{Options: o, clock: clock{time.Now()}, inflight: newInflight(o.MaxInFlight, o.Spool.Activity()), parking: newParking(o.MaxWaiting)}
 	s.takers.New = func() any { return &taker{Service: s} }
-	s.keeper = keeper{inflight: s.inflight, now: o.Now}
+	s.leases = newLeaseTable(s.clock)
+	s.keeper = keeper{inflight: s.inflight, leases: s.leases, now: o.Now}
 	committed := func(p place) int64 {
 		if offset, ok := o.Offsets.Query(p.topic, p.group, p.queue); ok {
 			return offset
@@ -103,7 +109,11 @@ func New(o Options) (*Service, error) {
 		return nil, err
 	}
 	var err error
-	s.orders, err = openOrders(o.FS, filepath.Join(o.Dir, "consumerOrderInfo.json"), o.Logger, o.Now(), committed, o.Spool.Activity())
+	s.orders, err = openOrders(o.FS, filepath.Join(o.Dir, "consumerOrderInfo.json"), o.Logger, o.Now(), committed, s.leases, o.Spool.Activity())
+	if err == nil && len(s.leases.byName) > 0 {
+		s.renameLeases(false)
+		_ = s.Save() // keep retries, and reports a failure
+	}
 	return s, err
 }
 
@@ -116,7 +126,9 @@ func (s *Service) Run(ctx context.Context) error {
 	group.Go(func() error { return s.expire(ctx) })
 	group.Go(func() error { return s.keep(ctx) })
 	group.Go(func() error { return s.adopt(ctx) })
-	return errors.Join(group.Wait(), s.Save(), s.keeper.settle(), s.orders.settle())
+	err := group.Wait()
+	s.renameLeases(true)
+	return errors.Join(err, s.Save(), s.keeper.settle(), s.orders.settle())
 }
 
 // Save makes durable what is in flight. It must be called before offsets are saved: they
@@ -127,6 +139,7 @@ func (s *Service) Save() error { return errors.Join(s.keeper.save(), s.orders.sa
 // acknowledged comes again after a crash.
 func (s *Service) keep(ctx context.Context) error {
 	save := func() error {
+		s.leases.expire()
 		s.orders.expire(s.clock.now())
 		if s.moved.Swap(false) {
 			return s.Offsets.Save() // which saves this first
@@ -138,6 +151,18 @@ func (s *Service) keep(ctx context.Context) error {
 		Logger: s.Logger, Subject: "popped messages", Effect: "retrying",
 	}).Loop(ctx)
 	return nil
+}
+
+// lock returns the lane of a place with its taking lock held. unlock must follow.
+func (s *Service) lock(p place) *lane {
+	l := s.inflight.enter(p)
+	l.taking.Lock()
+	return l
+}
+
+func (s *Service) unlock(l *lane) {
+	l.taking.Unlock()
+	s.inflight.leave(l)
 }
 
 // noteMove makes keep save the offsets.

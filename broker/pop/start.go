@@ -36,11 +36,12 @@ func (s *Service) storeStart(w *want, queues int32) (skips bool) {
 		if latest {
 			start = s.latestStart(queue)
 		}
-		l := s.inflight.enter(place{w.topic, w.group, id})
-		l.taking.Lock()
+		if w.hasAge && start > queue.Min() {
+			start = min(start, s.Spool.OffsetByTime(queue, s.Now().UnixMilli()-w.age, false))
+		}
+		l := s.lock(place{w.topic, w.group, id})
 		s.committed(l, start)
-		l.taking.Unlock()
-		s.inflight.leave(l)
+		s.unlock(l)
 		skips = skips || start > queue.Min()
 	}
 	return skips
@@ -56,10 +57,8 @@ func (s *Service) latestStart(queue *spool.Queue) int64 {
 
 // Drop ends a group's deliveries from a queue, so that none of them returns or blocks the queue.
 func (s *Service) Drop(topic, group string, queue int32) {
-	l := s.inflight.enter(place{topic, group, queue})
-	defer s.inflight.leave(l)
-	l.taking.Lock()
-	defer l.taking.Unlock()
+	l := s.lock(place{topic, group, queue})
+	defer s.unlock(l)
 	s.inflight.forget(l, 0)
 	s.orders.set(l.place, nil)
 }

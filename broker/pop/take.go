@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"hash/crc32"
 	"math/rand/v2"
 	"time"
 
@@ -44,6 +45,9 @@ type want struct {
 	peek      bool  // only to see what there is
 	ordered   bool
 	attempt   []byte
+	lease     string // its name; "" if the invisible time is fixed
+	age       int64  // see popext.Age
+	hasAge    bool
 	filter    spool.Filter
 	permit    access.Permit
 }
@@ -51,16 +55,18 @@ type want struct {
 // A taker takes messages for one request at a time, and keeps its memory for the next.
 type taker struct {
 	*Service
-	want    *want
-	popTime int64
-	taken   []taken // of which used are filled
-	used    int
-	count   int
-	bytes   int
-	rest    int64 // messages that are left
-	passed  bool  // messages that the filter does not want
-	full    bool  // nothing more may be taken, although there is space
-	text    []byte
+	want      *want
+	popTime   int64
+	invisible int64   // ms from popTime
+	attempt   string  // see want.attemptName
+	taken     []taken // of which used are filled
+	used      int
+	count     int
+	bytes     int
+	rest      int64 // messages that are left
+	passed    bool  // messages that the filter does not want
+	full      bool  // nothing more may be taken, although there is space
+	text      []byte
 	// free is when the next of the queues is free that wait for messages popped in order;
 	// 0 when none does.
 	free int64
@@ -68,13 +74,22 @@ type taker struct {
 
 // take takes what w wants. The caller owes release.
 func (t *taker) take(w *want) {
-	t.want, t.popTime = w, t.Now().UnixMilli()
+	t.want, t.popTime, t.invisible, t.attempt = w, t.Now().UnixMilli(), w.invisible, w.attemptName()
 	topic, ok := t.Topics.Get(w.topic)
 	if !ok {
 		return
 	}
 	if !w.peek && !t.started(w, topic.ReadQueueNums) {
 		t.fixStart(w, topic.ReadQueueNums)
+	}
+	if t.attempt != "" {
+		attempting := &t.attempting[crc32.ChecksumIEEE(w.attempt)%uint32(len(t.attempting))]
+		attempting.Lock()
+		defer attempting.Unlock()
+		t.repeat()
+	}
+	if t.used > 0 {
+		return
 	}
 	if t.followsPriorities(topic) {
 		t.takeByPriority(topic)
@@ -132,10 +147,8 @@ func (t *taker) takeFrom(topic string, id int32) {
 		t.peekAt(p, queue, max(offset, queue.Min()))
 		return
 	}
-	l := t.inflight.enter(p)
-	defer t.inflight.leave(l)
-	l.taking.Lock()
-	defer l.taking.Unlock()
+	l := t.lock(p)
+	defer t.unlock(l)
 	if offset, known = t.committed(l, queue.Min()); !known {
 		return
 	}
@@ -146,7 +159,10 @@ func (t *taker) takeFrom(topic string, id int32) {
 		}
 	}
 	k := t.slot(p, offset)
-	next := t.read(k, queue, offset)
+	next := t.read(k, queue, offset, t.space())
+	if before != nil {
+		k.omit(before.isDone)
+	}
 	if len(k.offsets) > 0 && !t.hide(l, k, before, next) {
 		k.offsets, next = k.offsets[:0], offset
 	}
@@ -154,6 +170,9 @@ func (t *taker) takeFrom(topic string, id int32) {
 		k.records.Release()
 		if next != offset && t.Offsets.Advance(topic, p.group, id, offset, next) {
 			t.inflight.pass(l, next)
+			if before != nil {
+				t.orders.set(p, before.finished(next))
+			}
 			t.passed = true
 			t.noteMove()
 		}
@@ -166,7 +185,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 // peekAt looks at messages without taking them.
 func (t *taker) peekAt(p place, queue *spool.Queue, offset int64) {
 	k := t.slot(p, offset)
-	next := t.read(k, queue, offset)
+	next := t.read(k, queue, offset, t.space())
 	if len(k.offsets) > 0 {
 		t.keepSlot(k)
 	}
@@ -234,11 +253,15 @@ func (t *taker) blocked(o *order) bool {
 	return true
 }
 
+// space returns what the response can still take.
+func (t *taker) space() spool.Limit {
+	return spool.Limit{Messages: t.want.messages - t.count, Bytes: maxBytes - t.bytes}
+}
+
 // read finds messages from an offset on that the filter wants, and returns where to read
 // on.
-func (t *taker) read(k *taken, queue *spool.Queue, offset int64) (next int64) {
+func (t *taker) read(k *taken, queue *spool.Queue, offset int64, limit spool.Limit) (next int64) {
 	k.offsets = k.offsets[:0]
-	limit := spool.Limit{Messages: t.want.messages - t.count, Bytes: maxBytes - t.bytes}
 	filter := t.want.filter
 	if k.topic != t.want.topic {
 		filter = poppedFrom(t.want.topic)
@@ -251,7 +274,7 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64) (next int64) {
 	filter = t.want.permit.Filter(k.topic, filter, nil)
 	for range maxScans {
 		r := t.Spool.Read(queue, offset, limit, filter, &k.records)
-		if t.count > 0 && t.bytes+k.records.Bytes() > maxBytes {
+		if t.count > 0 && k.records.Bytes() > limit.Bytes {
 			k.records.Release()
 			break // a first message is read whatever its size
 		}
@@ -288,15 +311,17 @@ func (topic poppedFrom) MatchProperties(properties []byte) bool {
 // hide takes the messages of k from the queue for a time: with a check point, or as the
 // order that the group works on.
 func (t *taker) hide(l *lane, k *taken, before *order, next int64) bool {
-	w := t.want
+	w, held := t.want, t.leases.grant(t.want.lease)
 	if w.ordered {
 		k.order = before.follow(w.attempt, t.popTime, t.clock.now(), w.invisible, k.offsets, k.start)
+		k.order.setLease(held)
 		t.orders.set(k.place, k.order)
 		return true
 	}
 	c := &check{
 		delivery: delivery{l, k.start, t.popTime}, end: k.end, left: 1<<len(k.offsets) - 1,
-		due: t.inflight.now() + time.Duration(w.invisible)*time.Millisecond,
+		due:     t.inflight.now() + time.Duration(w.invisible)*time.Millisecond,
+		attempt: t.attempt, lease: held,
 	}
 	if k.offsets[len(k.offsets)-1] != k.start+int64(len(k.offsets)-1) {
 		c.offsets = make([]int32, len(k.offsets))

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -28,6 +29,17 @@ func (k *taken) note() {
 		}
 		return err == nil
 	})
+}
+
+// omit leaves messages out of the response.
+func (k *taken) omit(unwanted func(offset int64) bool) {
+	k.offsets = slices.DeleteFunc(k.offsets, unwanted)
+}
+
+// includes reports whether a record has not been omitted.
+func (k *taken) includes(record []byte) bool {
+	v, err := message.ViewOf(record)
+	return err == nil && slices.Contains(k.offsets, offsetIn(k.topic, v.QueueOffset(), v.Properties()))
 }
 
 // offsetIn is a message's offset in the queue that it was read from. In a light queue it is

@@ -129,6 +129,8 @@ func (s *Service) begin(w *waiter) bool {
 // errAskAgain ends the wait of a pop whose rights must be checked again.
 var errAskAgain = protocol.Errorf(protocol.PollingTimeout, "NO_MESSAGE_IN_QUEUE")
 
+var errSuperseded = protocol.Errorf(protocol.PollingTimeout, "a later request has the same attempt id")
+
 // look takes what there is for w and answers, or lets it wait on.
 func (s *Service) look(w *waiter) {
 	last := w.deadline <= s.parking.now()
@@ -139,6 +141,8 @@ func (s *Service) look(w *waiter) {
 		_ = w.conn.Write(func(dst []byte) []byte {
 			return appendRefusal(dst, w.coding, w.opaque, w.notice, errNoTopic(w.topic))
 		})
+	case w.superseded:
+		_ = w.conn.Write(func(dst []byte) []byte { return appendRefusal(dst, w.coding, w.opaque, w.notice, errSuperseded) })
 	case w.permit.Outdated():
 		s.resume(s.parking.first(w.key())) // the message may be for the next
 		_ = w.conn.Write(func(dst []byte) []byte {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
@@ -37,6 +38,7 @@ type record struct {
 	Missed    int64           `json:"missed,omitempty"`  // messages since the last dismissal
 	Inexact   bool            `json:"inexact,omitempty"` // Missed is an upper bound
 	Away      bool            `json:"away,omitempty"`    // the group has not read since it last missed a message
+	Since     int64           `json:"since,omitempty"`   // when it began, in ms since 1970
 }
 
 // A place has what is known of a group in one queue, apart from its committed offset. The zero value suits a
@@ -54,7 +56,7 @@ type place struct {
 
 // newRecord begins a subscription. Where the group has no offset, it is not owed the messages that exist already.
 func (t *Table) newRecord(k key) record {
-	r := record{Queues: map[int32]place{}}
+	r := record{Queues: map[int32]place{}, Since: time.Now().UnixMilli()}
 	retries := strings.HasPrefix(k.topic, message.RetryPrefix)
 	if retries {
 		r.Tags = allTags
@@ -70,6 +72,19 @@ func (t *Table) newRecord(k key) record {
 		}
 	}
 	return r
+}
+
+// Age returns how long ago the subscription began, or 0 if that is not known.
+func (s *Subscription) Age() time.Duration {
+	if s == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.record.Since == 0 {
+		return 0
+	}
+	return max(time.Since(time.UnixMilli(s.record.Since)), 0)
 }
 
 // Declare records what a heartbeat says. The filter of a read takes precedence.

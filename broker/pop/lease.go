@@ -1,0 +1,140 @@
+package pop
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// leaseTerm is how long a lease lasts after a renewal. SDKs send a heartbeat at least every 30 s.
+	leaseTerm = time.Minute
+	// longestLease bounds the invisibility of one delivery to a client that runs but never settles it.
+	longestLease = 3 * time.Hour
+	// afterCrash begins the name of a lease that only acknowledgements renew; see lease.savedName.
+	afterCrash = "?"
+	// maxClientID bounds the name of a lease.
+	maxClientID = 255
+)
+
+// A lease keeps the messages of one push consumer invisible while it runs. Its heartbeats, pops and
+// acknowledgements renew it, through any endpoint. A nil lease belongs to a pop with a fixed invisible time.
+type lease struct {
+	name         string
+	clock        clock
+	renewed, end atomic.Int64 // ms by the clock
+}
+
+func leaseName(group string, client []byte) string { return group + " " + string(client) }
+
+func (l *lease) renew() {
+	if l != nil {
+		now := l.clock.now()
+		l.renewed.Store(now)
+		l.end.Store(now + leaseTerm.Milliseconds())
+	}
+}
+
+func (l *lease) remaining() time.Duration {
+	return time.Duration(l.end.Load()-l.clock.now()) * time.Millisecond
+}
+
+// savedName returns the name under which the next start continues the lease. A crash loses the last
+// acknowledgements, and heartbeats would hide those messages for hours. So only the final save of a clean
+// shutdown writes the name that heartbeats renew.
+func (l *lease) savedName(final bool) string {
+	switch {
+	case l == nil:
+		return ""
+	case final || strings.HasPrefix(l.name, afterCrash):
+		return l.name
+	}
+	return afterCrash + l.name
+}
+
+// A leaseTable finds leases by name.
+type leaseTable struct {
+	clock  clock
+	mu     sync.Mutex
+	byName map[string]*lease
+}
+
+func newLeaseTable(c clock) *leaseTable { return &leaseTable{clock: c, byName: map[string]*lease{}} }
+
+// grant begins or renews a lease. It returns nil for an empty name.
+func (t *leaseTable) grant(name string) *lease {
+	if name == "" {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.byName[name]
+	if l == nil {
+		l = &lease{name: name, clock: t.clock}
+		t.byName[name] = l
+	}
+	l.renew()
+	return l
+}
+
+// find returns a lease, or nil.
+func (t *leaseTable) find(name string) *lease {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byName[name]
+}
+
+// expire forgets the leases that have been over for a term.
+func (t *leaseTable) expire() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.byName, func(_ string, l *lease) bool { return l.remaining() < -leaseTerm })
+}
+
+// endLease ends a lease some ms after its last renewal, unless it is renewed by then.
+func (s *Service) endLease(l *lease, after int64) {
+	if l == nil {
+		return
+	}
+	end := l.end.Load()
+	sooner := l.renewed.Load() + after
+	if sooner >= end || !l.end.CompareAndSwap(end, sooner) {
+		return
+	}
+	s.inflight.reschedule(l)
+	for p, o := range s.orders.leased() {
+		if o.lease == l {
+			s.freed(p)
+		}
+	}
+}
+
+// reschedule makes the check points of a lease fall due when that ends.
+func (t *inflight) reschedule(l *lease) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.checks {
+		if c.lease == l && c.at != notInAgenda {
+			t.moveLocked(c, min(c.due, t.now()+l.remaining()))
+		}
+	}
+}
+
+// renameLeases makes the next save write all leased deliveries again; see lease.savedName. No request may run.
+func (s *Service) renameLeases(final bool) {
+	for p, o := range s.orders.leased() {
+		renamed := *o
+		renamed.Lease = o.lease.savedName(final)
+		s.orders.set(p, &renamed)
+	}
+	s.inflight.mu.Lock()
+	defer s.inflight.mu.Unlock()
+	s.keeper.final = final
+	for _, c := range s.inflight.checks {
+		if c.lease != nil {
+			s.inflight.touchLocked(c)
+		}
+	}
+}
