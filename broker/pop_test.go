@@ -348,9 +348,8 @@ func testChangeInvisibleTime(t *testing.T) {
 	e.want(answer, protocol.Success)
 	answer, _ = e.changeTime("T", got.handles[1], 0)
 	e.want(answer, protocol.Success)
-	answer, _ = e.changeTime("T", got.handles[0], time.Minute) // which is an old one now
-	e.want(answer, protocol.NoMessage)
-	e.ack("T", got.handles[0])
+	answer, _ = e.changeTime("T", got.handles[0], time.Minute) // an extended handle stays valid
+	e.want(answer, protocol.Success)
 	eventually(t, "2 messages in flight", func() bool { return e.broker.pops.InFlight("T", "g", 0) == 2 })
 	soon := e.popUntil(popHeader("T", 1, time.Minute, 100*time.Millisecond), 1)
 	wantBodies(t, "at once", soon.messages, numbered(1, 2))

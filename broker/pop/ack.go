@@ -183,8 +183,13 @@ func (s *stream) change(req *protocol.Command, h *protocol.ChangeInvisibleTimeRe
 	_, strict := req.Fields.Get(popext.Strict)
 	_, unsent := req.Fields.Get(popext.Unsent)
 	if handle.ReviveQueueID == protocol.PopOrdered {
-		if changed := s.changeOrdered(p, &handle, h, answer, unsent); strict && !changed {
+		if changed := s.changeOrdered(p, handle.PopTime, h.Ack.Offset, h.InvisibleTime, unsent); strict && !changed {
 			return answer, errExpired
+		}
+		if committed, _ := s.Offsets.Query(p.topic, p.group, p.queue); h.Ack.Offset >= committed {
+			*answer = protocol.ChangeInvisibleTimeResponse{
+				PopTime: handle.PopTime, InvisibleTime: s.Now().UnixMilli() + h.InvisibleTime - handle.PopTime, ReviveQueueID: handle.ReviveQueueID,
+			}
 		}
 		return answer, nil
 	}
@@ -201,20 +206,13 @@ func (s *stream) change(req *protocol.Command, h *protocol.ChangeInvisibleTimeRe
 }
 
 // changeOrdered does it for a message of an order. Its handle stays, but for the time.
-func (s *Service) changeOrdered(p place, handle *protocol.PopHandle, h *protocol.ChangeInvisibleTimeRequest, answer *protocol.ChangeInvisibleTimeResponse, unsent bool) (changed bool) {
+func (s *Service) changeOrdered(p place, popTime, offset, invisible int64, unsent bool) (changed bool) {
 	defer s.unlock(s.lock(p))
-	committed, _ := s.Offsets.Query(p.topic, p.group, p.queue)
-	if h.Ack.Offset < committed {
-		return false
-	}
-	*answer = protocol.ChangeInvisibleTimeResponse{
-		PopTime: handle.PopTime, InvisibleTime: s.Now().UnixMilli() + h.InvisibleTime - handle.PopTime, ReviveQueueID: handle.ReviveQueueID,
-	}
 	o := s.orders.get(p)
-	if o == nil || o.PopTime != handle.PopTime || unsent && o.repeated {
+	if o == nil || o.PopTime != popTime || offset < o.next || unsent && o.repeated {
 		return false
 	}
-	s.orders.set(p, o.hide(h.Ack.Offset, s.clock.now()+h.InvisibleTime))
+	s.orders.set(p, o.hide(offset, s.clock.now()+invisible))
 	s.freed(p) // who waits looks when the queue is free now
 	return true
 }

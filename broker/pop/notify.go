@@ -15,6 +15,12 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 	if err == nil {
 		err = checkAttempt(h.AttemptID)
 	}
+	client, subscribes := req.Fields.Get(popext.Client)
+	if after, ends := millisField(req, popext.EndLease); ends && err == nil { // which must not create a deleted group again
+		s.endLease(s.leases.find(leaseName(string(h.ConsumerGroup), client)), after)
+		s.answerWith(req, w, nil, &protocol.NotificationResponse{})
+		return
+	}
 	var sub *subject
 	if err == nil {
 		sub, err = s.subjectOf(h.Topic, h.ConsumerGroup, h.QueueID)
@@ -26,7 +32,7 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 		w.Buf = appendRefusal(w.Buf, req.Coding, req.Opaque, true, err)
 		return
 	}
-	if client, ok := req.Fields.Get(popext.Client); ok {
+	if subscribes {
 		s.subscribe(req, w, sub, client)
 		return
 	}
@@ -48,12 +54,7 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 
 // subscribe responds to a notification with popext.Client.
 func (s *stream) subscribe(req *protocol.Command, w *remoting.Writer, sub *subject, client []byte) {
-	held := s.leases.find(leaseName(sub.group, client))
-	if after, ok := millisField(req, popext.EndLease); ok {
-		s.endLease(held, after)
-	} else {
-		held.renew()
-	}
+	s.leases.find(leaseName(sub.group, client)).renew()
 	start := want{subject: sub, fromLast: true}
 	start.age, start.hasAge = millisField(req, popext.Age)
 	if topic, ok := s.Topics.Get(sub.topic); ok && start.hasAge && !s.started(&start, topic.ReadQueueNums) && s.Spool.Suspended() == nil {

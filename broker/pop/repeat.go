@@ -38,6 +38,11 @@ func (t *taker) repeat() {
 		span := b.offsets[len(b.offsets)-1] - b.offsets[0] + 1
 		t.read(k, t.Spool.Queue(b.topic, b.queue), b.offsets[0], spool.Limit{Messages: int(min(span, maxMessages)), Bytes: maxBytes})
 		k.omit(func(offset int64) bool { return !slices.Contains(b.offsets, offset) })
+		for _, offset := range b.offsets {
+			if !slices.Contains(k.offsets, offset) {
+				t.returnUnread(&b, offset)
+			}
+		}
 		if len(k.offsets) == 0 {
 			k.records.Release()
 			continue
@@ -45,6 +50,15 @@ func (t *taker) repeat() {
 		t.keepSlot(k)
 		t.invisible += max(t.popTime-b.popTime, 0) // clients count it from the pop time
 		t.popTime = b.popTime
+	}
+}
+
+// returnUnread makes a message visible that a repeat cannot deliver. Else its lease would hide it for hours.
+func (t *taker) returnUnread(b *batch, offset int64) {
+	if b.order != nil {
+		t.changeOrdered(b.place, b.popTime, offset, 0, false)
+	} else {
+		_, _, _ = t.inflight.change(b.place, b.start, b.popTime, offset, t.popTime, 0, false) // it fails only in a full table
 	}
 }
 

@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -16,13 +17,10 @@ func (c *call) ack(req *rmqv2.AckMessageRequest) (*rmqv2.AckMessageResponse, err
 	resp := &rmqv2.AckMessageResponse{Entries: make([]*rmqv2.AckMessageResultEntry, len(req.Entries))}
 	ackEntry := func(i int) {
 		entry := req.Entries[i]
-		err := c.settle(req.Topic, req.Group, entry.ReceiptHandle, func(d *delivery) error {
-			expired := d.checkCurrent()
-			if err := c.session.acknowledge(c.ctx, d); err != nil { // it still counts if only this host's clock has jumped
-				return err
-			}
-			return expired
-		})
+		d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), entry.ReceiptHandle)
+		if err == nil {
+			err = c.session.acknowledge(c.ctx, d)
+		}
 		resp.Entries[i] = &rmqv2.AckMessageResultEntry{MessageId: text(entry.MessageId), ReceiptHandle: text(entry.ReceiptHandle), Status: statusOf(err)}
 	}
 	for first := 0; first < len(req.Entries); first += maxBatch {
@@ -43,15 +41,13 @@ func (c *call) ack(req *rmqv2.AckMessageRequest) (*rmqv2.AckMessageResponse, err
 // changeInvisibleDuration returns the old handle after a failure, because SDKs replace theirs in any case.
 func (c *call) changeInvisibleDuration(req *rmqv2.ChangeInvisibleDurationRequest) (*rmqv2.ChangeInvisibleDurationResponse, error) {
 	handle, duration := text(req.ReceiptHandle), req.InvisibleDuration.AsDuration()
-	err := checkInvisible(duration, 0)
+	d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), req.ReceiptHandle)
+	err = cmp.Or(checkInvisible(duration, 0), err)
 	if err == nil {
-		err = c.settle(req.Topic, req.Group, req.ReceiptHandle, func(d *delivery) error {
-			err := c.session.hide(c.ctx, d, duration)
-			if err == nil {
-				handle = d.handle()
-			}
-			return err
-		})
+		err = c.session.hide(c.ctx, d, duration, strict)
+	}
+	if err == nil {
+		handle = d.handle()
 	}
 	return &rmqv2.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: handle}, nil
 }
@@ -64,25 +60,9 @@ func checkInvisible(duration, least time.Duration) error {
 }
 
 func (c *call) forwardToDeadLetters(req *rmqv2.ForwardMessageToDeadLetterQueueRequest) (*rmqv2.ForwardMessageToDeadLetterQueueResponse, error) {
-	err := c.settle(req.Topic, req.Group, req.ReceiptHandle, func(d *delivery) error { return c.session.deadLetter(c.ctx, d, req.MessageId) })
+	d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), req.ReceiptHandle)
+	if err == nil {
+		err = c.session.deadLetter(c.ctx, d, req.MessageId)
+	}
 	return &rmqv2.ForwardMessageToDeadLetterQueueResponse{Status: statusOf(err)}, nil
-}
-
-// settle calls decide with the current form of a handle. Renewal ends unless the client can repeat the decision.
-func (c *call) settle(topic, group *rmqv2.Resource, handle string, decide func(*delivery) error) error {
-	d, err := parseHandle(topic.GetName(), group.GetName(), handle)
-	if err != nil {
-		return err
-	}
-	renewed := c.session.renewals.find(handle)
-	if renewed == nil {
-		return decide(d)
-	}
-	renewed.mu.Lock()
-	defer renewed.mu.Unlock()
-	err = decide(&renewed.delivery)
-	if err == nil || statusOf(err).Code == rmqv2.Code_INVALID_RECEIPT_HANDLE {
-		c.session.renewals.remove(renewed)
-	}
-	return err
 }

@@ -40,9 +40,9 @@ func TestOneAddressReachesEveryQueue(t *testing.T) {
 				t.Errorf("both messages of %s are in one queue", broker)
 			}
 			expectStatus(t, c.Ack("g", messages...), rmqv2.Code_OK)
-			time.Sleep(2 * time.Minute)
-			c.expect(receiveAt(broker, "t", "g"))
 		}
+		time.Sleep(2 * time.Minute)
+		c.expect(grpctest.NewReceive("t", "g"))
 	})
 }
 

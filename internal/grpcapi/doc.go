@@ -10,7 +10,7 @@
 // rules, rate limits, metrics and the lists of clients treat it like any other client.
 //
 // Receipt handles and transaction ids have everything that a broker needs, and stay valid at any endpoint of the
-// cluster. A session keeps only cached routes, the client's settings and the handles that it renews.
+// cluster. A session keeps only cached routes and the client's settings.
 //
 // The messages use protobuf-go-lite, which needs no reflection. Build with the tag grpcnotrace, as the Makefile does:
 // package grpc's tracing imports html/template, which keeps the linker from dropping 5 MB of unused methods.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/popext"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -45,7 +46,7 @@ func parseHandle(topic, group, handle string) (*delivery, error) {
 	return nil, failf(rmqv2.Code_INVALID_RECEIPT_HANDLE, "%.128q is not a receipt handle of this cluster", handle)
 }
 
-// checkCurrent returns an error if the message is visible again. A broker accepts a late acknowledgement without effect.
+// checkCurrent returns an error if the message is visible again. It stands in for a broker that ignores popext.Strict.
 func (d *delivery) checkCurrent() error {
 	if late := time.Since(time.UnixMilli(d.visible)); late >= 0 {
 		return failf(rmqv2.Code_INVALID_RECEIPT_HANDLE,
@@ -61,16 +62,22 @@ func (d *delivery) ackRequest() protocol.AckMessageRequest {
 	}
 }
 
+var strict = extField(popext.Strict, "true")
+
+// acknowledge fails if the message may be delivered again.
 func (s *session) acknowledge(ctx context.Context, d *delivery) error {
-	_, err := s.requestAt(ctx, d.topic, string(d.BrokerName), protocol.AckMessage, new(d.ackRequest()))
-	return err
+	resp, err := s.requestAt(ctx, d.topic, string(d.BrokerName), protocol.AckMessage, new(d.ackRequest()), strict)
+	if err != nil || resp.Remark == popext.Strict {
+		return err
+	}
+	return d.checkCurrent()
 }
 
 // hide makes a message visible after a duration from now, and updates d.
-func (s *session) hide(ctx context.Context, d *delivery, duration time.Duration) error {
+func (s *session) hide(ctx context.Context, d *delivery, duration time.Duration, condition protocol.Field) error {
 	began := time.Now()
 	resp, err := s.requestAt(ctx, d.topic, string(d.BrokerName), protocol.ChangeMessageInvisibleTime,
-		&protocol.ChangeInvisibleTimeRequest{Ack: d.ackRequest(), InvisibleTime: duration.Milliseconds()})
+		&protocol.ChangeInvisibleTimeRequest{Ack: d.ackRequest(), InvisibleTime: duration.Milliseconds()}, condition)
 	var changed protocol.ChangeInvisibleTimeResponse
 	if err == nil {
 		err = resp.DecodeHeader(&changed)
@@ -94,7 +101,10 @@ func (s *session) deadLetter(ctx context.Context, d *delivery, messageID string)
 	if err != nil {
 		return err
 	}
-	return s.acknowledge(ctx, d)
+	if err := s.acknowledge(ctx, d); statusOf(err).Code != rmqv2.Code_INVALID_RECEIPT_HANDLE {
+		return err
+	}
+	return nil // SDKs would repeat the request, and so the copy, without end
 }
 
 // A popInfo is the header of a pop's response, from which a client makes the handles.

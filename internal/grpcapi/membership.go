@@ -144,13 +144,13 @@ func (s *session) addTransactionTopic(ctx context.Context, topic string) {
 }
 
 func (c *call) heartbeat(req *rmqv2.HeartbeatRequest) (*rmqv2.HeartbeatResponse, error) {
-	var err error
 	if group := req.GetGroup().GetName(); group != "" {
-		err = checkGroup(group)
+		if err := checkGroup(group); err != nil {
+			return nil, err
+		}
+		c.session.noteAlive(group)
 	}
-	if err == nil {
-		err = c.session.checkAtEngine(c.ctx, nil)
-	}
+	err := c.session.checkAtEngine(c.ctx, nil)
 	if err == nil {
 		err = c.session.register(c.ctx)
 	}
@@ -160,6 +160,7 @@ func (c *call) heartbeat(req *rmqv2.HeartbeatRequest) (*rmqv2.HeartbeatResponse,
 // terminate ends the client's session once its other calls have ended. Its long polls end at once.
 func (c *call) terminate(*rmqv2.NotifyClientTerminationRequest) (*rmqv2.NotifyClientTerminationResponse, error) {
 	c.sessions.remove(c.session)
+	c.session.subscribed.noteClosing()
 	c.session.terminate()
 	return &rmqv2.NotifyClientTerminationResponse{Status: statusOK}, nil
 }

@@ -13,6 +13,7 @@ func (c *call) queryRoute(req *rmqv2.QueryRouteRequest) (*rmqv2.QueryRouteRespon
 	if err != nil {
 		return nil, err
 	}
+	c.session.noteRoute(r.Topic)
 	resp := &rmqv2.QueryRouteResponse{Status: statusOK}
 	for _, b := range r.Brokers {
 		for id := range max(b.Read, b.Write, 1) {
@@ -32,6 +33,7 @@ func (c *call) queryAssignment(req *rmqv2.QueryAssignmentRequest) (*rmqv2.QueryA
 	if err != nil {
 		return nil, err
 	}
+	c.session.noteAlive(req.Group.Name, r.Topic)
 	resp := &rmqv2.QueryAssignmentResponse{Status: statusOK}
 	for _, b := range r.Brokers {
 		first, end := int32(0), b.Read

@@ -3,34 +3,28 @@ package grpcapi
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/timestamppb"
 
 	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
-	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 )
 
 const (
-	maxBatch    = 32 // messages of one pop
-	defaultPoll = 20 * time.Second
-	maxPoll     = time.Minute
-	// notifyWait bounds one wait at a broker. A broker notifies one consumer at a time, which may have left.
-	notifyWait = 5 * time.Second
+	maxBatch = 32 // messages of one pop
+	// unleased is the invisible time of a push consumer's messages at a broker that has no leases; see popext.Client.
+	unleased = 5 * time.Minute
 	// maxPops is how many pops at one broker may lack a lease. Their size is known only from the response.
 	maxPops = 3
 	// maxInflated is how many bytes of one pop are decompressed at once. The rest is, one body at a time.
 	maxInflated = 1 << 20
 )
-
-var errNoMessage = failf(rmqv2.Code_MESSAGE_NOT_FOUND, "no new message")
 
 // A receiver serves one ReceiveMessage. It pops without waiting, and waits for the broker's notification in between.
 // So a long poll holds no memory, and takes no messages after its client has left.
@@ -44,9 +38,10 @@ type receiver struct {
 	output    membudget.Lease
 	queued    int // bytes of the response
 
-	// Of the last pop.
-	broker   *lookup.Broker
-	received []received
+	subscription *subscription
+	first        string   // the broker to look at first
+	empty        []source // where the last look has found no message
+	received     []received
 }
 
 type received struct {
@@ -98,10 +93,9 @@ func (r *receiver) prepare() error {
 	req := r.request
 	r.topic, r.invisible = req.GetMessageQueue().GetTopic().GetName(), req.InvisibleDuration.AsDuration()
 	if req.AutoRenew {
-		if r.invisible = renewedInvisible; r.session.renewals.full() {
-			return failf(rmqv2.Code_TOO_MANY_REQUESTS, "the client has %d messages that it has not acknowledged, as many as it may", maxRenewals)
-		}
+		r.invisible = unleased
 	}
+	r.first = req.GetMessageQueue().GetBroker().GetName()
 	r.filter = subscriptionOf(r.topic, req.FilterExpression)
 	r.pop = protocol.PopMessageRequest{
 		ConsumerGroup: []byte(req.GetGroup().GetName()), Topic: []byte(r.topic), MaxMsgNums: min(req.BatchSize, maxBatch),
@@ -111,119 +105,12 @@ func (r *receiver) prepare() error {
 	return errors.Join(checkGroup(req.GetGroup().GetName()), checkInvisible(r.invisible, time.Millisecond))
 }
 
-// pollEnd returns when the client wants to hear that there is no message.
-func (r *receiver) pollEnd() time.Time {
-	wait := defaultPoll
-	if asked := r.request.LongPollingTimeout; asked != nil {
-		wait = min(asked.AsDuration(), maxPoll)
-	}
-	if deadline, limited := r.ctx.Deadline(); limited {
-		left := time.Until(deadline)
-		wait = min(wait, left-min(left/4, time.Second))
-	}
-	return time.Now().Add(wait)
-}
-
-// poll pops until there are messages or the time is over.
-func (r *receiver) poll() error {
-	end := r.pollEnd()
-	for empty := 0; ; {
-		err := r.session.withRoute(r.ctx, r.topic, r.popOnce)
-		if err == nil {
-			r.session.member.noteReceive(r.request.Group.Name, &r.filter)
-		}
-		switch {
-		case len(r.received) > 0:
-			return nil
-		case err != nil && !errors.Is(err, errTopicPending):
-			return err
-		case !time.Now().Before(end):
-			return errNoMessage
-		}
-		found, err := r.wait(min(time.Until(end), notifyWait), err != nil, empty)
-		if err != nil {
-			return err
-		}
-		if empty++; !found {
-			empty = 0
-		}
-	}
-}
-
-// errTopicPending means that the first message will create the topic.
-var errTopicPending = errors.New("the topic does not exist yet")
-
-// wait returns after at most d, and earlier with true if the broker has a message. empty is how many of its last
-// notifications have led to none, as happens when a filter rejects them.
-func (r *receiver) wait(d time.Duration, topicPending bool, empty int) (found bool, err error) {
-	ctx, cancel := context.WithTimeout(r.ctx, d+remoting.DefaultCallTimeout)
-	defer cancel()
-	defer context.AfterFunc(r.stopping, cancel)()
-	defer context.AfterFunc(r.session.terminated, cancel)()
-	switch {
-	case topicPending:
-		wake.Sleep(ctx, min(d, 250*time.Millisecond))
-	case d < 100*time.Millisecond: // a broker responds 50 ms early
-		wake.Sleep(ctx, d)
-	case empty < 4 || wake.Sleep(ctx, 10*time.Millisecond):
-		found, err = r.awaitNotification(ctx, d)
-	}
-	if r.ctx.Err() != nil || r.stopping.Err() != nil || r.session.terminated.Err() != nil {
-		return false, errNoMessage
-	}
-	if mayHaveMoved(err) { // the next pop finds the new master, or reports the failure
-		r.session.routes.invalidate(r.topic)
-		wake.Sleep(ctx, min(d, 100*time.Millisecond))
-		return false, nil
-	}
-	return found, err
-}
-
-func (r *receiver) awaitNotification(ctx context.Context, d time.Duration) (found bool, err error) {
-	resp, err := r.session.request(ctx, r.broker.Address, protocol.Notification, &protocol.NotificationRequest{
-		ConsumerGroup: r.pop.ConsumerGroup, Topic: r.pop.Topic, QueueID: r.pop.QueueID, Order: r.pop.Order, AttemptID: r.pop.AttemptID,
-		PollTime: d.Milliseconds(), BornTime: time.Now().UnixMilli(),
-	}, nil)
-	var notice protocol.NotificationResponse
-	if err == nil {
-		err = resp.DecodeHeader(&notice)
-	}
-	if notice.PollingFull {
-		err = failf(rmqv2.Code_TOO_MANY_REQUESTS, "too many consumers wait at the broker %s", r.broker.Name)
-	}
-	return notice.HasMsg, err
-}
-
-// selectQueues sets where the next pop goes. Only a push consumer of a FIFO group reads a single queue: it has
-// one receive open for each. The others would wait at an empty queue while the next has messages.
-func (r *receiver) selectQueues(route *route) (*protocol.SubscriptionGroupConfig, error) {
-	asked := r.request.GetMessageQueue()
-	if r.broker = route.readable(asked.GetBroker().GetName(), rand.Uint32()); r.broker == nil {
-		return nil, errNotReadable(route.Topic)
-	}
-	if r.broker.Address == "" {
-		return nil, errNoMaster(r.broker.Name, route.Topic)
-	}
-	group, err := r.session.groupAt(r.ctx, r.request.GetGroup().GetName(), r.broker.Address)
-	if err != nil {
-		return nil, err
-	}
-	r.pop.Order, r.pop.QueueID, r.pop.BornTime = group.ConsumeMessageOrderly, protocol.AnyQueue, time.Now().UnixMilli()
-	if r.pop.Order && r.request.AutoRenew && asked.GetId() >= 0 && asked.GetId() < r.broker.Read {
-		r.pop.QueueID = asked.GetId()
-	}
-	return group, nil
-}
-
-// popOnce fills r.received with the messages that are there now.
-func (r *receiver) popOnce(route *route) error {
-	group, err := r.selectQueues(route)
-	if err != nil {
-		return err
-	}
-	slots, known := r.popSlots.Load(r.broker.Address)
+// popAt fills r.received with the messages that a broker has now.
+func (r *receiver) popAt(from source) error {
+	r.pop.Order, r.pop.QueueID, r.pop.BornTime = from.group.ConsumeMessageOrderly, from.queue, time.Now().UnixMilli()
+	slots, known := r.popSlots.Load(from.Address)
 	if !known {
-		slots, _ = r.popSlots.LoadOrStore(r.broker.Address, make(chan struct{}, maxPops))
+		slots, _ = r.popSlots.LoadOrStore(from.Address, make(chan struct{}, maxPops))
 	}
 	select {
 	case slots.(chan struct{}) <- struct{}{}:
@@ -234,21 +121,23 @@ func (r *receiver) popOnce(route *route) error {
 	// The response is awaited even if the client leaves, so that its messages can be released.
 	ctx, cancel := context.WithTimeout(r.session.ctx, requestTimeout)
 	defer cancel()
+	fields := []protocol.Field{r.session.ageOf(r.subscription)}
+	if r.request.AutoRenew {
+		fields = append(fields, extField(popext.Client, r.session.clientID))
+	}
 	visible := time.Now().Add(r.invisible).UnixMilli()
-	resp, err := r.session.request(ctx, r.broker.Address, protocol.PopMessage, &r.pop, nil)
+	resp, err := r.session.request(ctx, from.Address, protocol.PopMessage, &r.pop, nil, fields...)
 	switch {
 	case errcode.Is(err, protocol.PollingTimeout, protocol.PullNotFound):
 		return nil
-	case errcode.Is(err, protocol.TopicNotExist) && route.pending:
-		return errTopicPending
 	case err != nil:
 		return err
 	}
-	if err := r.decode(resp, visible); err != nil {
+	if err := r.decode(resp, from.Name, visible); err != nil {
 		r.received = nil
 		return err
 	}
-	r.dropExhausted(ctx, maxAttempts(group))
+	r.dropExhausted(ctx, maxAttempts(from.group))
 	if size := len(resp.Body) + r.inflate(); size > membudget.Allowance && len(r.received) > 0 {
 		_ = r.output.Acquire(r.ctx, size) // it fails if the client has gone, which deliver notices
 	}
@@ -256,7 +145,7 @@ func (r *receiver) popOnce(route *route) error {
 }
 
 // decode fills r.received from the response to a pop.
-func (r *receiver) decode(resp *protocol.Command, visible int64) error {
+func (r *receiver) decode(resp *protocol.Command, broker string, visible int64) error {
 	info, err := newPopInfo(resp)
 	if err != nil {
 		return err
@@ -270,7 +159,7 @@ func (r *receiver) decode(resp *protocol.Command, visible int64) error {
 			return false
 		}
 		carried, _ := message.Property(m.Properties, message.PropertyPopCheckPoint)
-		next.PopHandle, next.earlier, failed = info.handleOf(r.broker.Name, m.QueueID, m.QueueOffset, carried)
+		next.PopHandle, next.earlier, failed = info.handleOf(broker, m.QueueID, m.QueueOffset, carried)
 		next.logOffset, m.ReconsumeTimes = m.PhysicalOffset, m.ReconsumeTimes+next.earlier
 		r.received = append(r.received, next)
 		return failed == nil
@@ -316,9 +205,6 @@ func (r *receiver) deliver(next *received) error {
 	}
 	handle, delivered := next.handle(), fromStored(&m, r.request.MessageQueue.Topic)
 	delivered.SystemProperties.ReceiptHandle = &handle
-	if r.request.AutoRenew {
-		r.session.startRenewing(handle, &next.delivery)
-	}
 	return r.write(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Message{Message: delivered}})
 }
 
@@ -328,10 +214,6 @@ func (r *receiver) releaseAll() {
 	ctx, cancel := context.WithTimeout(r.session.ctx, remoting.DefaultCallTimeout)
 	defer cancel()
 	for i := range r.received {
-		d := &r.received[i].delivery
-		if entry := r.session.renewals.find(d.handle()); entry != nil {
-			r.session.renewals.remove(entry)
-		}
-		r.session.release(ctx, d)
+		_ = r.session.hide(ctx, &r.received[i].delivery, 0, extField(popext.Unsent, "true")) // else it returns later
 	}
 }

@@ -173,12 +173,12 @@ func TestPushConsumersMessagesStayInvisibleWhileItRuns(t *testing.T) {
 				held := c.expect(pushReceive("t", "g"), "slow", "never")
 				other := &cluster{t: t, Client: c.newClient()}
 				for range 10 {
-					time.Sleep(time.Minute)
+					c.workFor(time.Minute)
 					other.expect(grpctest.NewReceive("t", "g"))
 				}
 				expectStatus(t, c.Ack("g", held[0]), rmqv2.Code_OK)
 				crash()
-				time.Sleep(12 * time.Second)
+				time.Sleep(15 * time.Second)
 				expectStatus(t, other.Ack("g", other.expect(grpctest.NewReceive("t", "g"), "never")...), rmqv2.Code_OK)
 				time.Sleep(5 * time.Minute)
 				other.expect(grpctest.NewReceive("t", "g"))

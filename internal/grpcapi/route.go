@@ -59,23 +59,6 @@ func (r *route) master(name string) (*lookup.Broker, error) {
 	return nil, errNoMaster(name, r.Topic)
 }
 
-// readable returns the broker of a name if it has readable queues, else another one that has, or nil.
-// turn selects among the others.
-func (r *route) readable(name string, turn uint32) *lookup.Broker {
-	var others []*lookup.Broker
-	for _, b := range r.Brokers {
-		if b.Read > 0 && b.Name == name {
-			return b
-		} else if b.Read > 0 {
-			others = append(others, b)
-		}
-	}
-	if len(others) == 0 {
-		return nil
-	}
-	return others[turn%uint32(len(others))]
-}
-
 func errNoMaster(broker, topic string) error {
 	return failf(rmqv2.Code_HA_NOT_AVAILABLE, "the broker %.127s is away, or has no master that serves the topic %s", broker, topic)
 }
@@ -191,11 +174,11 @@ func (s *session) lookUpType(ctx context.Context, r *route) rmqv2.MessageType {
 }
 
 // requestAt sends a request to the master of one of a topic's brokers.
-func (s *session) requestAt(ctx context.Context, topic, broker string, code protocol.RequestCode, h protocol.Header) (resp *protocol.Command, err error) {
+func (s *session) requestAt(ctx context.Context, topic, broker string, code protocol.RequestCode, h protocol.Header, fields ...protocol.Field) (resp *protocol.Command, err error) {
 	err = s.withRoute(ctx, topic, func(r *route) error {
 		b, err := r.master(broker)
 		if err == nil {
-			resp, err = s.request(ctx, b.Address, code, h, nil)
+			resp, err = s.request(ctx, b.Address, code, h, nil, fields...)
 		}
 		return err
 	})

@@ -48,8 +48,8 @@ type session struct {
 	sends  atomic.Uint32 // selects the next queue
 	failed sync.Map      // broker name → time.Time until which sends avoid it
 
-	member   membership
-	renewals renewals
+	member     membership
+	subscribed subscriptions
 }
 
 func newSession(c *call, client identity) *session {
@@ -75,20 +75,22 @@ func newSession(c *call, client identity) *session {
 }
 
 // run serves the session's connections until it ends. Closing them removes the client from its groups.
-func (s *session) run() {
+func (s *session) run(stopping context.Context) {
 	connected, disconnect := context.WithCancel(context.Background())
 	go func() {
 		defer disconnect()
 		<-s.ctx.Done()
 		s.tasks.Wait()
-		s.releaseAll()
+		s.endLeases(stopping)
+		s.tasks.Wait() // for the routes that this has looked up
 	}()
 	_ = s.client.Run(connected) // it fails only for wrong options
 }
 
 // request sends a request to a server, and returns the response if its code is success.
-func (s *session) request(ctx context.Context, address string, code protocol.RequestCode, h protocol.Header, body []byte) (*protocol.Command, error) {
+func (s *session) request(ctx context.Context, address string, code protocol.RequestCode, h protocol.Header, body []byte, fields ...protocol.Field) (*protocol.Command, error) {
 	req := protocol.NewRequest(code, h, body)
+	req.Fields = append(req.Fields, fields...)
 	req.Coding = protocol.Binary
 	if code == protocol.Heartbeat {
 		req.Language = s.language

@@ -52,7 +52,7 @@ func (t *sessionTable) enter(c *call, client identity) (*session, error) {
 			t.open = map[identity]*session{}
 		}
 		t.open[client] = s
-		t.running.Go(s.run)
+		t.running.Go(func() { s.run(c.stopping) })
 	}
 	s.use.calls++
 	t.running.Add(1)

@@ -108,6 +108,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	s, subscription := c.session, settings.GetSubscription()
 	consumer := newConsumer(subscription.GetGroup().GetName())
 	var first *route
+	var topics []string
 	for _, entry := range subscription.Subscriptions {
 		data := subscriptionOf(entry.GetTopic().GetName(), entry.GetExpression())
 		r, err := s.route(c.ctx, data.Topic)
@@ -121,6 +122,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 			return err
 		}
 		consumer.SubscriptionDataSet = append(consumer.SubscriptionDataSet, data)
+		topics = append(topics, data.Topic)
 	}
 	group, err := s.group(c.ctx, consumer.GroupName, first)
 	if err != nil {
@@ -129,6 +131,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	subscription.Fifo, subscription.ReceiveBatchSize = new(group.ConsumeMessageOrderly), new(int32(maxBatch))
 	subscription.LongPollingTimeout, settings.BackoffPolicy = durationpb.New(defaultPoll), retryPolicy(group, s.language)
 	s.member.setConsumer(consumer)
+	s.noteAlive(consumer.GroupName, topics...)
 	if err := s.register(c.ctx); errcode.Is(err, protocol.NoPermission) {
 		return err
 	}
