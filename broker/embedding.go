@@ -10,7 +10,8 @@ import (
 // get replies any more.
 func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) {
 	c, ok := b.clients.Reach(clientID)
-	if conn, remote := c.(*remoting.Conn); remote && !b.access.MayGetReply(conn) {
+	_, relayed := c.(relayedProducer)
+	if conn, remote := c.(*remoting.Conn); relayed || remote && !b.access.MayGetReply(conn) {
 		return nil, false
 	}
 	return c, ok

@@ -33,8 +33,9 @@ type membership struct {
 // passed over, as Apache's broker does; each other group gets its retry topic,
 // which every Java consumer subscribes to.
 func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	client, relayed := m.registrant(c, req)
 	sum := maphash.Bytes(m.seed, req.Body)
-	if groups, subChange, ok := m.clients.Repeat(c, sum); ok && m.haveTables(groups) {
+	if groups, subChange, ok := m.clients.Repeat(client, sum); ok && m.haveTables(groups) {
 		return heartbeatAnswer(subChange), nil
 	}
 	var beat protocol.HeartbeatData
@@ -44,7 +45,10 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 	if err := confineHeartbeat(c, &beat); err != nil {
 		return nil, err
 	}
-	if err := m.clients.Check(c, &beat); err != nil {
+	if relayed && (len(beat.ConsumerDataSet) > 0 || m.clients.Stats().Producers >= maxRelayed) {
+		return nil, protocol.Errorf(protocol.SystemError, "only producers may share a connection, up to %d registrations", maxRelayed)
+	}
+	if err := m.clients.Check(client, &beat); err != nil {
 		return nil, err
 	}
 	// An illegal name fails the heartbeat, which then creates nothing. The client's other groups stay members.
@@ -75,7 +79,7 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 		known = append(known, consumer)
 	}
 	beat.ConsumerDataSet = known
-	subChange, err := m.clients.HeartbeatOf(c, clients.Client{Language: req.Language, Version: req.Version}, &beat, sum)
+	subChange, err := m.clients.HeartbeatOf(client, clients.Client{Language: req.Language, Version: req.Version}, &beat, sum)
 	if err == nil {
 		m.subscribe(known)
 	}
@@ -115,8 +119,9 @@ func (m *membership) haveTables(groups []string) bool {
 }
 
 // unregister answers 35.
-func (m *membership) unregister(_ context.Context, c *remoting.Conn, _ *protocol.Command, h *protocol.UnregisterClientRequest) (*protocol.Command, error) {
-	m.clients.Unregister(c, h.ProducerGroup, h.ConsumerGroup)
+func (m *membership) unregister(_ context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.UnregisterClientRequest) (*protocol.Command, error) {
+	client, _ := m.registrant(c, req)
+	m.clients.Unregister(client, h.ProducerGroup, h.ConsumerGroup)
 	return handler.Success(), nil
 }
 

@@ -20,6 +20,9 @@ var errStranger = errors.New("its user may not send to the topic")
 // OneWay sends a question about a half message, or fails: then another producer is asked.
 func (p producer) OneWay(question *protocol.Command) error {
 	topic, _ := question.Fields.Get("topic")
+	if relayed, ok := p.Conn.(relayedProducer); ok {
+		p.Conn = relayed.Conn
+	}
 	if conn, ok := p.Conn.(*remoting.Conn); ok && !p.mayHear(conn, topic) {
 		return errStranger
 	}

@@ -149,8 +149,9 @@ func (t *Table) expire(now time.Time) {
 	var changed []string
 	t.mu.Lock()
 	for id, entry := range t.conns {
+		closed := entry.conn.Context().Err() != nil // ConnClosed is not called for producers that share a connection
 		for group := range entry.producers {
-			if now.Sub(t.producers[group][id].seen) > t.o.Expiry {
+			if closed || now.Sub(t.producers[group][id].seen) > t.o.Expiry {
 				t.leaveProducerLocked(entry, group)
 			}
 		}
@@ -160,7 +161,7 @@ func (t *Table) expire(now time.Time) {
 				changed = append(changed, group)
 			}
 		}
-		if entry.groups() == 0 {
+		if entry.groups() == 0 && !closed {
 			silent = append(silent, entry.conn)
 		}
 	}

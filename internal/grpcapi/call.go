@@ -38,6 +38,9 @@ func (s *Server) method(name string, serve func(*call) error) grpc.StreamDesc {
 		}
 		// Every response of the protocol has its status in field 1.
 		failed := statusOf(err)
+		if failed.Code == rmqv2.Code_NOT_IMPLEMENTED {
+			s.logUnsupported(stream, failed.Message)
+		}
 		if err := stream.SendMsg(&rmqv2.HeartbeatResponse{Status: failed}); err != nil || name != telemetryMethod {
 			return err
 		}
@@ -83,6 +86,9 @@ func unary[Request any, P interface {
 	return s.method(name, func(c *call) error {
 		request := P(new(Request))
 		if err := c.read(request); err != nil {
+			return err
+		}
+		if err := checkSupported(request); err != nil {
 			return err
 		}
 		response, err := serve(c, request)

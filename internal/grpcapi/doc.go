@@ -7,7 +7,9 @@
 //	                                     └─ TCP ──▶ name servers and other brokers
 //
 // The session's connections have the client's address, and its requests are signed as the client's user. So access
-// rules, rate limits, metrics and the lists of clients treat it like any other client.
+// rules, rate limits, metrics and the lists of clients treat it like any other client. A connection is open only
+// while it is in use, or registers a consumer. An idle producer has none: its look-ups and heartbeats go through a
+// session that it shares with all clients of the same rights.
 //
 // Receipt handles and transaction ids have everything that a broker needs, and stay valid at any endpoint of the
 // cluster. A session keeps only cached routes and the client's settings.

@@ -45,7 +45,7 @@ func (s *session) groupAt(ctx context.Context, name, address string) (*protocol.
 	if err := checkGroup(name); err != nil {
 		return nil, err
 	}
-	return s.groups.get(ctx, s, groupKey{name, address}, s.loadGroup)
+	return s.groups.get(ctx, s, groupKey{name, address}, s.shared.loadGroup)
 }
 
 func (s *session) loadGroup(ctx context.Context, key groupKey) (*protocol.SubscriptionGroupConfig, error) {

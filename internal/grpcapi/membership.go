@@ -11,10 +11,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/javahash"
 	"github.com/sluicemq/sluice/protocol"
 )
+
+// maxClientTopics bounds the topics for which one client is registered.
+const maxClientTopics = 4096
 
 // membership is what a session tells brokers about its client. They use it to list clients and to ask producers about
 // transactions. Messages flow without it.
@@ -35,11 +39,17 @@ func (m *membership) addTopics(topics ...string) bool {
 	}
 	before := len(m.topics)
 	for _, topic := range topics {
-		if len(m.topics) < maxCached {
+		if len(m.topics) < maxClientTopics {
 			m.topics[topic] = true
 		}
 	}
 	return len(m.topics) > before
+}
+
+func (m *membership) sendsTo(topic string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.topics[topic]
 }
 
 func (m *membership) setConsumer(consumer *protocol.ConsumerData) {
@@ -57,7 +67,7 @@ func (m *membership) noteReceive(group string, subscription *protocol.Subscripti
 		m.consumer = newConsumer(group)
 	}
 	known := m.consumer.SubscriptionDataSet
-	if m.consumer.GroupName == group && len(known) < maxCached &&
+	if m.consumer.GroupName == group && len(known) < maxClientTopics &&
 		!slices.ContainsFunc(known, func(s protocol.SubscriptionData) bool { return s.Topic == subscription.Topic }) {
 		m.consumer.SubscriptionDataSet = append(known, *subscription)
 	}
@@ -127,13 +137,52 @@ func (s *session) register(ctx context.Context) error {
 	errs := make([]error, len(masters))
 	var sending sync.WaitGroup
 	for i, address := range masters {
-		sending.Go(func() { _, errs[i] = s.request(ctx, address, protocol.Heartbeat, nil, body) })
+		sending.Go(func() { errs[i] = s.registerAt(ctx, address, body, beat.ConsumerDataSet == nil) })
 	}
 	sending.Wait()
 	if slices.Contains(errs, nil) {
 		return nil
 	}
 	return errors.Join(errs...)
+}
+
+// registerAt sends a heartbeat to one broker. A producer uses the shared session's connection, unless the broker
+// takes no more registrations on that.
+func (s *session) registerAt(ctx context.Context, address string, body []byte, producer bool) error {
+	req := protocol.NewRequest(protocol.Heartbeat, nil, body)
+	req.Language = s.language
+	req.AddField("clientID", s.clientID)
+	if producer {
+		if err := s.relay(ctx, address, req.Clone()); !errcode.Is(err, protocol.SystemError) {
+			return err
+		}
+	}
+	_, err := s.call(ctx, address, req)
+	return err
+}
+
+// relay sends a request about the producer's registration over the shared session's connection. A broker that
+// ignores the address takes all producers of that connection for one, which is enough for transactions.
+func (s *session) relay(ctx context.Context, address string, req *protocol.Command) error {
+	req.AddField(protocol.FieldClientAddress, s.from.String())
+	_, err := s.shared.call(ctx, address, req)
+	return err
+}
+
+// unregister removes the producer of a session that has ended from its brokers. If that fails, its registrations expire.
+func (s *session) unregister(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	for topic := range s.member.topics {
+		r, err := s.route(ctx, topic)
+		if err != nil || ctx.Err() != nil {
+			continue
+		}
+		h := &protocol.UnregisterClientRequest{ClientID: s.clientID, ProducerGroup: producerGroup(topic)}
+		for _, address := range s.masters(r) {
+			_ = s.relay(ctx, address, protocol.NewRequest(protocol.UnregisterClient, h, nil))
+		}
+	}
 }
 
 // addTransactionTopic registers the client as a producer of a topic that its settings did not name.

@@ -68,8 +68,8 @@ func checkMessage(m *rmqv2.Message) error {
 		return failf(rmqv2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is not between the years 1970 and 9999")
 	case p.GetPriority() < 0:
 		return failf(rmqv2.Code_BAD_REQUEST, "the priority is %d, want 0 or more", p.GetPriority())
-	case p.GetLiteTopic() != "":
-		return failf(rmqv2.Code_NOT_IMPLEMENTED, "lite topics are not supported")
+	case p.GetLiteTopic() != "" || p.MessageType == rmqv2.MessageType_LITE:
+		return errLiteTopic
 	}
 	for name, value := range m.UserProperties {
 		switch {

@@ -68,7 +68,7 @@ func (s *session) route(ctx context.Context, topic string) (*route, error) {
 	if err := message.ValidateTopic(topic); err != nil {
 		return nil, failf(rmqv2.Code_ILLEGAL_TOPIC, "%v", err)
 	}
-	return s.routes.get(ctx, s, topic, s.loadRoute)
+	return s.routes.get(ctx, s, topic, s.shared.loadRoute)
 }
 
 // recheckPending makes the next use of a topic look up whether it exists by now. Consumers do without it, because a
@@ -107,7 +107,7 @@ func (s *session) checkAtEngine(ctx context.Context, subscription *protocol.Subs
 	if err != nil {
 		return err
 	}
-	_, err = s.request(ctx, engineAddress, protocol.CheckClientConfig, nil, body)
+	_, err = s.shared.request(ctx, engineAddress, protocol.CheckClientConfig, nil, body)
 	return err
 }
 

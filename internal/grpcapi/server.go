@@ -30,6 +30,8 @@ const (
 
 	// streamWindow is what a client may send of a request before the server reads it, in bytes.
 	streamWindow = 64 << 10
+	// readBuffer is what each connection keeps for reading, in bytes. Larger frames bypass it.
+	readBuffer = 2 << 10
 	// workers is how many goroutines are kept for calls. A new one spends much of a short call growing its stack.
 	workers = 256
 )
@@ -72,7 +74,8 @@ type Server struct {
 	popSlots sync.Map        // broker address → chan struct{}; see receiver.popOnce
 	stopping context.Context // set by Run; ends long polls and telemetry streams
 
-	rejections rate.Sometimes // limits their log lines
+	rejections  rate.Sometimes // limits their log lines
+	unsupported loggedReasons
 
 	calls  atomic.Int64
 	unread atomic.Int64 // bytes that calls have buffered while they wait for memory
@@ -112,7 +115,7 @@ func (s *Server) serve(ctx context.Context, conns net.Listener) {
 		grpc.ForceServerCodecV2(codec{}), grpc.MaxRecvMsgSize(s.maxSend()), grpc.MaxHeaderListSize(8<<10),
 		grpc.MaxConcurrentStreams(maxConnCalls), grpc.NumStreamWorkers(workers), grpc.InTapHandle(s.endTelemetryAtStop),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(4<<20),
-		grpc.ReadBufferSize(16<<10), grpc.ConnectionTimeout(stopGrace),
+		grpc.ReadBufferSize(readBuffer), grpc.ConnectionTimeout(stopGrace), grpc.UnknownServiceHandler(s.rejectMethod),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 2 * time.Minute, Time: time.Minute, Timeout: 30 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)

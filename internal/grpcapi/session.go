@@ -26,13 +26,18 @@ const engineAddress = "this node"
 const requestTimeout = 10 * time.Second
 
 // A session is the remoting client that acts for one gRPC client.
+//
+// Clients that access rules cannot tell apart also have a shared session, which has no client id. It looks up their
+// routes and groups, and registers their producers. It carries no messages, so a slow or throttled client does not hold it up.
 type session struct {
 	identity
 	o        *Options
 	from     netip.AddrPort
 	near     bool // the client is on this host
 	language protocol.Language
-	client   *remoting.Client
+	table    *sessionTable
+	shared   *session // itself in a shared session
+	conns    serverConns
 	use      sessionUse
 
 	ctx   context.Context // ends when the session does; it has no calls then
@@ -52,18 +57,32 @@ type session struct {
 	subscribed subscriptions
 }
 
-func newSession(c *call, client identity) *session {
+// newSession returns the session of a client, or a shared session if shared is nil.
+func newSession(c *call, client identity, shared *session) *session {
 	s := &session{
-		identity: client, o: &c.o, from: c.conn.remote, near: access.IsNear(client.host, c.conn.local.Addr()), language: c.language(),
+		identity: client, o: &c.o, from: c.conn.remote, near: access.IsNear(c.conn.remote.Addr(), c.conn.local.Addr()), language: c.language(),
+		table: &c.sessions,
 	}
+	if shared == nil {
+		shared = s
+		s.routes.cacheTable, s.groups.cacheTable = new(cacheTable[string, *route]), new(cacheTable[groupKey, *protocol.SubscriptionGroupConfig])
+	}
+	s.shared, s.routes, s.groups = shared, shared.routes, shared.groups
+	// A client that starts after a change expects to see it. A consumer keeps its group's first settings, so they must be current.
+	s.routes.since, s.groups.since = time.Now().Add(-time.Second), time.Now()
+	s.conns = serverConns{newClient: s.newClient, byAddress: map[string]*serverConn{}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.terminated, s.terminate = context.WithCancel(s.ctx)
 	s.names = newNameServers(s.o)
 	s.sends.Store(uint32(s.from.Port()))
+	return s
+}
+
+func (s *session) newClient() *remoting.Client {
 	const unsupported = "a gRPC client does not support this request"
-	s.client = remoting.NewClient(remoting.ClientOptions{
-		Network: sessionNetwork{s}, SmallBuffers: true, Logger: c.o.Logger,
-		Signer: signature.NewSigner(signature.Credentials{AccessKey: client.user, SecretKey: cmp.Or(client.password, rand.Text())}),
+	return remoting.NewClient(remoting.ClientOptions{
+		Network: sessionNetwork{s}, SmallBuffers: true, Logger: s.o.Logger,
+		Signer: signature.NewSigner(signature.Credentials{AccessKey: s.user, SecretKey: cmp.Or(s.password, rand.Text())}),
 		Table: remoting.Table{
 			protocol.CheckTransactionState:       {Handler: s.checkTransaction},
 			protocol.GetConsumerRunningInfo:      {Refusal: unsupported},
@@ -71,30 +90,25 @@ func newSession(c *call, client identity) *session {
 			protocol.GetConsumerStatusFromClient: {Refusal: unsupported},
 		},
 	})
-	return s
 }
 
-// run serves the session's connections until it ends. Closing them removes the client from its groups.
-func (s *session) run(stopping context.Context) {
-	connected, disconnect := context.WithCancel(context.Background())
-	go func() {
-		defer disconnect()
-		<-s.ctx.Done()
-		s.tasks.Wait()
-		s.endLeases(stopping)
-		s.tasks.Wait() // for the routes that this has looked up
-	}()
-	_ = s.client.Run(connected) // it fails only for wrong options
+// close cleans up after the session has ended. Closing its connections removes a consumer from its group.
+func (s *session) close(stopping context.Context) {
+	s.tasks.Wait()
+	s.endLeases(stopping)
+	s.conns.close()
+	s.unregister(stopping)
 }
 
 // request sends a request to a server, and returns the response if its code is success.
 func (s *session) request(ctx context.Context, address string, code protocol.RequestCode, h protocol.Header, body []byte, fields ...protocol.Field) (*protocol.Command, error) {
 	req := protocol.NewRequest(code, h, body)
 	req.Fields = append(req.Fields, fields...)
+	return s.call(ctx, address, req)
+}
+
+func (s *session) call(ctx context.Context, address string, req *protocol.Command) (*protocol.Command, error) {
 	req.Coding = protocol.Binary
-	if code == protocol.Heartbeat {
-		req.Language = s.language
-	}
 	if address != engineAddress && s.o.Engine.Is(address) {
 		address = engineAddress
 	}
@@ -103,7 +117,7 @@ func (s *session) request(ctx context.Context, address string, code protocol.Req
 		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 	}
-	resp, err := s.client.Call(ctx, address, req)
+	resp, err := s.conns.call(ctx, address, req)
 	if err == nil {
 		err = resp.Err()
 	}

@@ -1,6 +1,9 @@
 package grpcapi
 
 import (
+	"context"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +22,7 @@ const (
 type sessionTable struct {
 	mu      sync.Mutex
 	open    map[identity]*session
+	shared  map[identity]*session
 	closed  bool
 	running sync.WaitGroup // of sessions and their calls
 }
@@ -29,6 +33,8 @@ type sessionUse struct {
 	parked int         // calls that do not use the session now, and do not delay its end
 	idle   *time.Timer // runs while there are neither
 	linger time.Duration
+
+	members []*session // of a shared session, which ends with the last; see nextProducer for their order
 }
 
 // enter returns the session of a call, which it starts if there is none. The caller must call leave.
@@ -44,19 +50,66 @@ func (t *sessionTable) enter(c *call, client identity) (*session, error) {
 	case len(t.open) >= remoting.DefaultMaxConns:
 		return nil, failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d clients are connected, as many as may be", len(t.open))
 	default:
-		s = newSession(c, client)
-		s.use.linger = sessionLinger
-		s.use.idle = time.AfterFunc(sessionLinger, func() { t.expire(s) })
-		s.use.idle.Stop()
-		if t.open == nil {
-			t.open = map[identity]*session{}
-		}
-		t.open[client] = s
-		t.running.Go(func() { s.run(c.stopping) })
+		s = t.startLocked(c, client)
 	}
 	s.use.calls++
 	t.running.Add(1)
 	return s, nil
+}
+
+func (t *sessionTable) startLocked(c *call, client identity) *session {
+	if t.open == nil {
+		t.open, t.shared = map[identity]*session{}, map[identity]*session{}
+	}
+	rights := client
+	rights.clientID = ""
+	if client.password == "" { // source addresses count only in the rules of an authenticated user
+		rights.host = netip.Addr{}
+	}
+	if t.shared[rights] == nil {
+		t.shared[rights] = newSession(c, rights, nil)
+	}
+	s, stopping := newSession(c, client, t.shared[rights]), c.stopping
+	s.shared.use.members = append(s.shared.use.members, s)
+	s.use.linger = sessionLinger
+	s.use.idle = time.AfterFunc(sessionLinger, func() { t.expire(s) })
+	s.use.idle.Stop()
+	t.open[client] = s
+	t.running.Add(1)
+	context.AfterFunc(s.ctx, func() {
+		defer t.running.Done()
+		s.close(stopping)
+		if t.leaveShared(s) {
+			s.shared.end()
+			s.shared.close(stopping)
+		}
+	})
+	return s
+}
+
+// leaveShared removes a session from its shared session, and reports whether it was the last.
+func (t *sessionTable) leaveShared(s *session) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	use := &s.shared.use
+	use.members = slices.DeleteFunc(use.members, func(m *session) bool { return m == s })
+	if len(use.members) == 0 {
+		delete(t.shared, s.shared.identity)
+	}
+	return len(use.members) == 0
+}
+
+// nextProducer returns the stream of one of a shared session's producers of a topic, or nil. They take turns.
+func (t *sessionTable) nextProducer(shared *session, topic string) *telemetryStream {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i, s := range shared.use.members {
+		if stream := s.member.stream.Load(); stream != nil && s.terminated.Err() == nil && s.member.sendsTo(topic) {
+			shared.use.members = append(slices.Delete(shared.use.members, i, i+1), s)
+			return stream
+		}
+	}
+	return nil
 }
 
 func (t *sessionTable) leave(s *session) {

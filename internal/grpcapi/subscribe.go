@@ -47,7 +47,7 @@ func (s *session) noteRoute(topic string) {
 	defer s.subscribed.mu.Unlock()
 	if all := &s.subscribed; all.group != "" {
 		s.subscribeLocked(topicGroup{topic, all.group})
-	} else if len(all.routed) < maxCached && !slices.Contains(all.routed, topic) {
+	} else if len(all.routed) < maxClientTopics && !slices.Contains(all.routed, topic) {
 		all.routed = append(all.routed, topic)
 	}
 }
@@ -83,7 +83,7 @@ func (s *session) subscribeLocked(key topicGroup) *subscription {
 	if sub := all.known[key]; sub != nil {
 		return sub
 	}
-	if all.known == nil || len(all.known) >= maxCached {
+	if all.known == nil || len(all.known) >= maxClientTopics {
 		all.known = map[topicGroup]*subscription{}
 	}
 	sub := &subscription{topicGroup: key, asked: make(chan struct{}), since: time.Now(), renewed: time.Now()}

@@ -71,9 +71,9 @@ func (c *call) telemetry() error {
 // take all of them from the response, also zeros.
 func (c *call) applySettings(settings *rmqv2.Settings) error {
 	settings.Metric = new(rmqv2.Metric)
-	switch kind := settings.GetClientType(); {
-	case kind == rmqv2.ClientType_LITE_PUSH_CONSUMER || kind == rmqv2.ClientType_LITE_SIMPLE_CONSUMER || kind == rmqv2.ClientType_PULL_CONSUMER:
-		return failf(rmqv2.Code_UNRECOGNIZED_CLIENT_TYPE, "the client type %v is not supported", kind)
+	switch err := checkSupported(settings); {
+	case err != nil:
+		return err
 	case settings.GetPublishing() != nil:
 		return c.applyProducer(settings)
 	case settings.GetSubscription() != nil:

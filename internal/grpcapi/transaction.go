@@ -58,7 +58,7 @@ func (c *call) endTransaction(req *rmqv2.EndTransactionRequest) (*rmqv2.EndTrans
 	return &rmqv2.EndTransactionResponse{Status: statusOK}, nil
 }
 
-// checkTransaction passes a broker's question about an open transaction to the client. If that fails, the broker asks again later.
+// checkTransaction passes a broker's question about an open transaction to a producer. If that fails, the broker asks again later.
 func (s *session) checkTransaction(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var h protocol.CheckTransactionStateRequest
 	var half message.Message
@@ -69,7 +69,7 @@ func (s *session) checkTransaction(_ context.Context, _ *remoting.Conn, req *pro
 		return nil, err
 	}
 	decompress(&half, s.o.maxPlain())
-	if stream := s.member.stream.Load(); stream != nil {
+	if stream := s.table.nextProducer(s.shared, half.Topic); stream != nil {
 		stream.send(&rmqv2.TelemetryCommand{Command: &rmqv2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 			RecoverOrphanedTransactionCommand: &rmqv2.RecoverOrphanedTransactionCommand{
 				Message:       fromStored(&half, &rmqv2.Resource{Name: text(half.Topic)}),

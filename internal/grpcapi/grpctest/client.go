@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -86,9 +87,9 @@ func ReadFrame(r io.Reader, m Message) error {
 	return m.UnmarshalVT(data)
 }
 
-// Post starts a call. The caller must close the response's body.
+// Post starts a call. A method of another service begins with "../". The caller must close the response's body.
 func (c *Client) Post(ctx context.Context, method string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+"/apache.rocketmq.v2.MessagingService/"+method, body)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path.Join("/apache.rocketmq.v2.MessagingService", method), body)
 	if err != nil {
 		return nil, err
 	}
