@@ -45,9 +45,10 @@ type Broker struct {
 	replicatedLocks *locks.Replicated // nil without replication
 	slaveOffsets    string            // the path of slaveOffsetsFile
 
-	produce  *producePath
-	delays   *delay.Scheduler
-	settings *settings.Table
+	produce   *producePath
+	delays    *delay.Scheduler
+	settings  *settings.Table
+	groupSync *groupSync
 }
 
 // New opens the tables and the door of an engine on an open spool, which the
@@ -233,6 +234,10 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
 	b.notices = newRouteNotices(b.routes)
 	answering := b.readParts(o, remover, b.settings)
+	b.groupSync = &groupSync{routes: b.routes, groups: b.groups, tried: make(chan struct{})}
+	if len(o.NameServers) > 0 {
+		answering.groups.synced = b.groupSync.tried
+	}
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
 		drops: newDropReporter(o, b.topics)}
 	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
@@ -282,6 +287,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { b.edges.Run(keeping); return nil })
 	group.Go(func() error { b.missed.Run(keeping); return nil })
 	group.Go(func() error { b.notices.run(ctx); return nil })
+	registered := b.registrar.nextAttempt()
+	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

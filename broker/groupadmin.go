@@ -2,11 +2,13 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -18,6 +20,7 @@ type groupAdmin struct {
 	offsets *offsets.Table
 	stats   *stats.Table
 	remover *remover
+	synced  <-chan struct{} // groupSync.tried; nil in a Standby, and without name servers
 }
 
 func (a *groupAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
@@ -38,12 +41,15 @@ func (a *groupAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 }
 
 // all answers 201: the table, or a page of it.
-func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
+func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
 	table := a.groups.Snapshot()
+	if _, asked := req.Fields.Get(fieldChangeTimes); !asked {
+		table.Changed = nil
+	}
 	return protocol.NewJSONResponse(
 		&protocol.GetAllSubscriptionGroupResponse{TotalGroupNum: protocol.Some(int32(len(table.Groups)))},
 		protocol.SubscriptionGroupWrapper{
-			DataVersion: table.Version, ForbiddenTable: table.Forbidden,
+			DataVersion: table.Version, ForbiddenTable: table.Forbidden, ChangeTimeTable: table.Changed,
 			SubscriptionGroupTable: page(pager{h.GroupSeq, h.DataVersion}, table.Groups, table.Version),
 		})
 }
@@ -76,7 +82,10 @@ func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.C
 	return handler.Success(), nil
 }
 
-func (a *groupAdmin) config(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
+func (a *groupAdmin) config(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
+	if a.synced != nil { // the response decides whether the caller pops in order
+		wake.SleepOr(ctx, time.Second, a.synced)
+	}
 	group, ok := a.groups.Get(h.Group)
 	if !ok {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "No group in this broker. group: %s", h.Group)

@@ -209,6 +209,13 @@ func (r *registrar) record(server string, version protocol.DataVersion, err erro
 	r.recorded = make(chan struct{})
 }
 
+// nextAttempt returns a channel that is closed when the next registration ends.
+func (r *registrar) nextAttempt() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.recorded
+}
+
 // await waits up to a second until the name servers have the current topics. It skips those that fail.
 func (r *registrar) await(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

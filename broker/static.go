@@ -128,6 +128,35 @@ func (r *readQueues) forward(ctx context.Context, topic string, item *mappingIte
 	return resp, nil
 }
 
+// drained reports whether a group is known to have acknowledged the messages of all items but the last.
+func (r *readQueues) drained(ctx context.Context, topic, group string, items []mappingItem) bool {
+	last := len(items) - 1
+	if items[last].LogicOffset < 0 { // the old leader may still accept messages
+		return false
+	}
+	for _, item := range items[:last] {
+		ask := func(code protocol.RequestCode, h protocol.Header) int64 {
+			var found protocol.OffsetResponse
+			resp, err := r.forward(ctx, topic, &item, protocol.NewRequest(code, h, nil))
+			if err != nil || resp.Err() != nil || resp.DecodeHeader(&found) != nil {
+				return -1
+			}
+			return found.Offset
+		}
+		end := item.EndOffset
+		if end <= item.StartOffset {
+			end = ask(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic, QueueID: item.QueueID})
+		}
+		if end < 0 || end > max(
+			ask(protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: item.QueueID}),
+			ask(protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: topic, QueueID: item.QueueID}),
+		) {
+			return false
+		}
+	}
+	return true
+}
+
 // A logicalRequest is a request about the offsets of a logical queue.
 type logicalRequest struct {
 	logicalQueue

@@ -198,7 +198,7 @@ func (m *member) take(ctx context.Context, sub *subscription, queues []Queue) er
 	leases, lockErr := m.lockQueues(ctx, missing)
 	startErr := inParallel(missing, func(queue Queue) error {
 		lease, locked := leases[queue]
-		if m.o.lockQueues && !locked {
+		if m.o.lockQueues && !locked || m.readsAtFormerLeader(queue) {
 			return errPending
 		}
 		from, err := m.startOf(ctx, sub, queue)

@@ -75,6 +75,9 @@ func (c *Client) callMaster(ctx context.Context, mq protocol.MessageQueue, cmd *
 	if err != nil {
 		return nil, err
 	}
+	if route.static {
+		mq = withLeader(mq, route.Read)
+	}
 	addr, _, ok := route.Broker(mq.BrokerName, masterID)
 	if !ok {
 		return nil, fmt.Errorf("%s: %w: broker %s is not in the route of %s", cmd.RequestCode(), ErrUnavailable, mq.BrokerName, mq.Topic)

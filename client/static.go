@@ -10,6 +10,9 @@ import (
 // The queues of a static topic are its logical ones. Each has the name of the broker that leads it, so a move
 // replaces a queue by one with the same id and offsets.
 
+// Static reports whether the topic is static, so that a queue keeps its id and offsets when it moves to another broker.
+func (r *Route) Static() bool { return r.static }
+
 // withLeader returns the queue of queues that has the id of q, or q.
 func withLeader(q Queue, queues []Queue) Queue {
 	if i := slices.IndexFunc(queues, func(other Queue) bool { return other.QueueID == q.QueueID }); i >= 0 {
@@ -29,6 +32,14 @@ func allocateLogical(strategy rebalance.Strategy, self string, members []string,
 		own[i] = withLeader(q, queues)
 	}
 	return own
+}
+
+// readsAtFormerLeader reports whether a moved queue still has handlers or its last commit ahead under its old name.
+func (m *member) readsAtFormerLeader(queue Queue) bool {
+	route := m.c.routes.get(queue.Topic)
+	return route != nil && route.static && slices.ContainsFunc(m.processQueues(), func(q *processQueue) bool {
+		return q.queue.Topic == queue.Topic && q.queue.QueueID == queue.QueueID
+	})
 }
 
 // toLogical gives pulled messages of a static topic their logical queue and offsets.

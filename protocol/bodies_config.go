@@ -147,6 +147,8 @@ type SubscriptionGroupWrapper struct {
 	DataVersion            DataVersion                        `json:"dataVersion"`
 	ForbiddenTable         map[string]map[string]int32        `json:"forbiddenTable"`
 	SubscriptionGroupTable map[string]SubscriptionGroupConfig `json:"subscriptionGroupTable"`
+	// ChangeTimeTable (only Sluice) has when the order or the retry settings of groups were last changed, in ms since 1970.
+	ChangeTimeTable map[string]int64 `json:"changeTimeTable,omitempty"`
 }
 
 // ConsumerOffsetSerializeWrapper is a broker's offset table: the

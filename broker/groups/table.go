@@ -28,6 +28,8 @@ type Group struct {
 	protocol.SubscriptionGroupConfig
 	// Name is the one copy of the group's name that the broker passes around.
 	Name string
+
+	changed int64 // when an operator last changed the delivery settings, in ms since 1970; 0 if unknown
 }
 
 // Options configure a Table. Zero values take the defaults.
@@ -79,6 +81,7 @@ type (
 
 // groupsFile is the text of subscriptionGroup.json.
 type groupsFile struct {
+	ChangeTimeTable        map[string]int64                             `json:"changeTimeTable,omitempty"`
 	DataVersion            protocol.DataVersion                         `json:"dataVersion"`
 	ForbiddenTable         map[string]map[string]int32                  `json:"forbiddenTable"`
 	SubscriptionGroupTable map[string]*protocol.SubscriptionGroupConfig `json:"subscriptionGroupTable"`
@@ -93,19 +96,22 @@ func (f *groupsFile) check() error {
 
 func form(version protocol.DataVersion, rows iter.Seq2[string, *entry]) *groupsFile {
 	file := &groupsFile{
-		DataVersion: version, ForbiddenTable: map[string]map[string]int32{},
+		DataVersion: version, ForbiddenTable: map[string]map[string]int32{}, ChangeTimeTable: map[string]int64{},
 		SubscriptionGroupTable: map[string]*protocol.SubscriptionGroupConfig{},
 	}
 	for name, e := range rows {
 		switch {
 		case e == nil:
-			file.ForbiddenTable[name], file.SubscriptionGroupTable[name] = nil, nil
+			file.ForbiddenTable[name], file.SubscriptionGroupTable[name], file.ChangeTimeTable[name] = nil, nil, 0
 			continue
 		case e.forbidden != nil: // an empty row replaces what a journal says
 			file.ForbiddenTable[name] = e.forbidden
 		}
 		if e.group != nil {
 			file.SubscriptionGroupTable[name] = &e.group.SubscriptionGroupConfig
+			if e.group.changed != 0 {
+				file.ChangeTimeTable[name] = e.group.changed
+			}
 		}
 	}
 	return file
@@ -154,6 +160,7 @@ func rowsOf(loaded *groupsFile, path string, log *slog.Logger) changes {
 		}
 		c.GroupName = name
 		rows[name] = &entry{group: newGroup(*c)}
+		rows[name].group.changed = loaded.ChangeTimeTable[name]
 	}
 	for name, topics := range loaded.ForbiddenTable {
 		if len(topics) == 0 {
@@ -338,7 +345,7 @@ func (t *Table) Update(configs ...protocol.SubscriptionGroupConfig) error {
 				count++
 			}
 			c.Attributes = changedAttributes(old, c.Attributes)
-			if g := newGroup(c); old == nil || !reflect.DeepEqual(old, g) {
+			if g := t.updated(old, c); old == nil || !reflect.DeepEqual(old, g) {
 				put(next, now, g)
 			}
 		}
@@ -377,6 +384,7 @@ type Snapshot struct {
 	Groups    map[string]protocol.SubscriptionGroupConfig
 	Forbidden map[string]map[string]int32 // inner maps must not be changed
 	Version   protocol.DataVersion
+	Changed   map[string]int64 // see protocol.SubscriptionGroupWrapper.ChangeTimeTable
 }
 
 // Snapshot returns the settings of all groups, what they must not read, and the
@@ -386,7 +394,7 @@ func (t *Table) Snapshot() Snapshot {
 	all := form(v.Version(), v.All())
 	s := Snapshot{
 		Groups:    make(map[string]protocol.SubscriptionGroupConfig, len(all.SubscriptionGroupTable)),
-		Forbidden: all.ForbiddenTable, Version: all.DataVersion,
+		Forbidden: all.ForbiddenTable, Version: all.DataVersion, Changed: all.ChangeTimeTable,
 	}
 	for name, c := range all.SubscriptionGroupTable {
 		s.Groups[name] = *c

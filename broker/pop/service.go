@@ -19,6 +19,8 @@ import (
 	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/missed"
 	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -48,6 +50,8 @@ type Options struct {
 	Missed *missed.Table
 	// AtHand tells whether a queue's first message is near the log's end.
 	AtHand func(*spool.Queue) bool
+	// Drained (may be nil) reports whether a group has acknowledged all ranges of a logical queue but the last. It may block.
+	Drained func(ctx context.Context, topic, group string, items []protocol.LogicQueueMappingItem) bool
 	// Popped (may be nil) counts what was given out.
 	Popped func(topic, group string, messages, bytes int)
 	Logger *slog.Logger
@@ -79,6 +83,7 @@ type Service struct {
 	orders   *orders
 	parking  *parking
 	leases   *leaseTable
+	moves    *moves
 	starting sync.Mutex  // held while a group gets its start in a topic
 	takers   sync.Pool   // of *taker
 	moved    atomic.Bool // an offset was, since the last save
@@ -96,6 +101,7 @@ func (c clock) now() int64 { return c.began.UnixMilli() + time.Since(c.began).Mi
 func New(o Options) (*Service, error) {
 	o.setDefaults()
 	s := &Service{Options: o, clock: clock{time.Now()}, inflight: newInflight(o.MaxInFlight, o.Spool.Activity()), parking: newParking(o.MaxWaiting)}
+	s.moves = &moves{waiting: map[place]move{}, added: wake.NewSignal()}
 	s.takers.New = func() any { return &taker{Service: s} }
 	s.leases = newLeaseTable(s.clock)
 	s.keeper = keeper{inflight: s.inflight, leases: s.leases, now: o.Now}
@@ -125,6 +131,7 @@ func (s *Service) Run(ctx context.Context) error {
 	group.Go(func() error { return s.wake(ctx) })
 	group.Go(func() error { return s.expire(ctx) })
 	group.Go(func() error { return s.keep(ctx) })
+	group.Go(func() error { return s.watchMoves(ctx) })
 	group.Go(func() error { return s.adopt(ctx) })
 	err := group.Wait()
 	s.renameLeases(true)

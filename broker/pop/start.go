@@ -33,7 +33,7 @@ func (s *Service) storeStart(w *want, queues int32) (skips bool) {
 		}
 		queue := s.Spool.Queue(w.topic, id)
 		start := queue.Min()
-		if latest {
+		if latest && s.movedHere(place{w.topic, w.group, id}, 0) == nil { // else the group may have started at the old broker
 			start = s.latestStart(queue)
 		}
 		if w.hasAge && start > queue.Min() {

@@ -154,7 +154,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 	}
 	var before *order
 	if t.want.ordered {
-		if before = t.orderAt(p, offset); t.blocked(before) {
+		if before = t.orderAt(p, offset); t.blocked(before) || t.awaitsOlder(p, offset) {
 			return
 		}
 	}

@@ -86,7 +86,7 @@ func (s *Service) available(w *want) (any bool) {
 		if !known {
 			offset = queue.Min()
 		}
-		if offset >= dispatch.Clamp(queue, offset+1) {
+		if offset >= dispatch.Clamp(queue, offset+1) || w.ordered && s.awaitsOlder(p, offset) {
 			return true
 		}
 		if w.ordered {

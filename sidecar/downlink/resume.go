@@ -17,7 +17,7 @@ var errNoMaster = errors.New("waiting for the broker's master to say where the q
 func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 	at, subscribed := p.storedCheckpoint(p.part)
 	first, _ := p.storedCheckpoint(partOf(protocol.MessageQueue{BrokerName: p.queue.BrokerName}))
-	added := first.Queues > 0 && p.queue.QueueID >= first.Queues // since the subscription, which covers all of it
+	added := !route.Static() && first.Queues > 0 && p.queue.QueueID >= first.Queues // since the subscription, which covers all of it
 	if subscribed || added {
 		p.at = at
 		return nil
@@ -40,7 +40,7 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 		}
 		start = r.Min
 	}
-	p.at = p.loadPosition(p.part).checkpoint()
+	p.at = p.loadPosition(partOf(p.queue)).checkpoint() // earlier releases name a static queue by its leader too
 	p.at.Next = max(p.at.Next, start)
 	for _, q := range route.Read {
 		if q.BrokerName == p.queue.BrokerName {

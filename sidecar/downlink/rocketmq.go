@@ -61,6 +61,9 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 		for _, mq := range route.Read {
 			if running[mq] == nil {
 				p := &puller{link: l, client: c, routes: routes, queue: mq, part: partOf(mq), committed: noCommit}
+				if route.Static() { // the position and the local queue stay when the queue moves
+					p.part = fmt.Sprintf("(static)/%d", mq.QueueID)
+				}
 				l.report(p.part, Offline, errConnecting)
 				running[mq] = start(ctx, p.run)
 			}

@@ -1,0 +1,68 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/internal/errcode"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// fieldChangeTimes asks for the ChangeTimeTable in the response to 201.
+const fieldChangeTimes = "changeTimes"
+
+// groupSync fetches the group settings that operators have made while this broker was not in the cluster.
+type groupSync struct {
+	routes *readQueues
+	groups *groups.Table
+	tried  chan struct{} // closed after the first pass
+}
+
+// run merges the table of each other master once, and again if that has been away. Each pass follows a
+// registration, because operators' tools reach this broker themselves from then on.
+func (s *groupSync) run(ctx context.Context, registered <-chan struct{}) {
+	var merged map[string]bool
+	for first := true; wake.SleepOr(ctx, wake.Forever, registered); first = false {
+		registered = s.routes.nextAttempt()
+		merged = s.pass(ctx, merged)
+		if first {
+			close(s.tried)
+		}
+		wake.Sleep(ctx, queuesFresh)
+	}
+}
+
+// pass returns the registered masters whose tables have been merged, now or before.
+func (s *groupSync) pass(ctx context.Context, before map[string]bool) map[string]bool {
+	route, err := s.routes.route(ctx, s.routes.header.ClusterName) // each broker has this topic
+	if err != nil {
+		return before
+	}
+	merged := map[string]bool{}
+	for _, b := range route.Brokers {
+		if b.Name != s.routes.header.BrokerName && b.Address != "" {
+			merged[b.Name] = before[b.Name] || s.merge(ctx, b.Address)
+		}
+	}
+	return merged
+}
+
+// merge reports false if it must be tried again.
+func (s *groupSync) merge(ctx context.Context, address string) bool {
+	req := protocol.NewRequest(protocol.GetAllSubscriptionGroupConfig, nil, nil)
+	req.AddField(fieldChangeTimes, "true")
+	var table protocol.SubscriptionGroupWrapper
+	resp, err := s.routes.client.Call(ctx, address, req)
+	if err == nil {
+		err = cmp.Or(resp.Err(), protocol.Unmarshal(resp.Body, &table))
+	}
+	if err == nil {
+		err = s.groups.Merge(&table)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.routes.log.Warn("cannot copy the settings of consumer groups; an ordered group may be unordered here", "from", address, "err", err)
+	}
+	return err == nil || errcode.Is(err, protocol.NoPermission) // repeats would count as failed logins
+}
