@@ -18,7 +18,6 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/offsets"
-	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -34,7 +33,6 @@ import (
 type Broker struct {
 	core
 	filters *filter.Table
-	pops    *pop.Service
 	landed  *landing.Table
 	barrier *func() error // to Replication.Barrier or nil; a pointer keeps a Broker comparable
 	edges   *fleet.Table

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/brokerstats"
@@ -69,6 +70,7 @@ type core struct {
 	traffic   *brokerstats.TrafficTable
 	missed    *missed.Table // nil in a Standby
 	notices   *routeNotices // likewise
+	pops      *pop.Service  // likewise
 	live      live
 	address   netip.AddrPort
 	route     string // the address that clients are told
@@ -123,7 +125,7 @@ func (c *core) newClients(o *Options) *clients.Table {
 
 // Queries returns the read-only operations that request handlers and the console share.
 func (c *core) Queries() *query.Store {
-	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats}
+	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats, Pops: c.pops}
 }
 
 // readParts makes the parts that serve consumers and queries. remover is nil for a Standby.

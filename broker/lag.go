@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// lag answers operators how far queues reach and how far groups have read: 202, 208,
+// lag answers operators how far queues reach and how far groups have read: 43, 202, 208,
 // 303, 308, 315 and 317. It changes nothing.
 type lag struct {
 	broker  string
@@ -23,6 +23,19 @@ type lag struct {
 	mayRead topicRight
 	address func() string
 	now     func() time.Time
+}
+
+// allOffsets answers 43, for the group commands and for a broker that follows this one.
+func (l *lag) allOffsets(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+	table, version := l.store.Offsets.Snapshot()
+	unacknowledged := map[string]map[int32]int64{}
+	for key := range table {
+		topic, group, _ := strings.Cut(key, "@")
+		if sum, byQueue := l.store.Unacknowledged(group, topic); sum > 0 {
+			unacknowledged[key] = byQueue
+		}
+	}
+	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged})
 }
 
 // reach answers 202.

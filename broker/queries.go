@@ -15,8 +15,8 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// positions answers what is asked about offsets: those of groups (14, 15, and 43 for
-// all of them) and those of queues (29 to 32).
+// positions answers what is asked about offsets: those of groups (14 and 15)
+// and those of queues (29 to 32).
 type positions struct {
 	topics  *topics.Table
 	groups  *groups.Table
@@ -114,12 +114,6 @@ func (p *positions) commit(_ context.Context, conn *remoting.Conn, req *protocol
 		remark = "Offset has been previously reset"
 	}
 	return protocol.NewResponse(protocol.Success, remark, nil, nil), nil
-}
-
-// all answers 43, for a broker that follows this one.
-func (p *positions) all(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
-	table, version := p.offsets.Snapshot()
-	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table})
 }
 
 // byTime answers 29.

@@ -96,7 +96,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.SearchOffsetByTimestamp: {Handler: handler.WithHeader(p.positions.byTime), Limit: adminLimit},
 		protocol.GetEarliestMsgStoreTime: {Handler: handler.WithHeader(p.positions.earliest), Limit: adminLimit},
 
-		protocol.GetAllConsumerOffset: {Handler: p.positions.all, Limit: adminLimit},
+		protocol.GetAllConsumerOffset: {Handler: p.lag.allOffsets, Limit: adminLimit},
 
 		protocol.QueryMessage:    {Handler: handler.WithHeader(p.lookup.byKey), Limit: adminLimit},
 		protocol.ViewMessageByID: {Handler: handler.WithHeader(p.lookup.byOffset), Limit: adminLimit},

@@ -55,6 +55,7 @@ func (c *core) statistics(detail brokerstats.Detail) *brokerstats.Reading {
 	}
 	if detail&brokerstats.Traffic != 0 {
 		c.traffic.Update(c.stats.Totals, r)
+		r.GroupUnacknowledged = brokerstats.Rank(c.Queries().UnacknowledgedByGroup())
 	}
 	return r
 }

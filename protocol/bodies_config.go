@@ -156,4 +156,6 @@ type SubscriptionGroupWrapper struct {
 type ConsumerOffsetSerializeWrapper struct {
 	DataVersion *DataVersion               `json:"dataVersion,omitempty"`
 	OffsetTable map[string]map[int32]int64 `json:"offsetTable"` // "topic@group" to queue id to offset
+	// Unacknowledged counts popped messages, with the keys of OffsetTable. Only Sluice's responses have it.
+	Unacknowledged map[string]map[int32]int64 `json:"unacknowledgedTable,omitempty"`
 }

@@ -21,6 +21,8 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 		Memory:      o.Budget.Usage,
 		Downlinks:   s.downlinks.Status,
 		Health:      o.Health.Roles(health.Process, healthRole),
+
+		Unacknowledged: s.engine.Queries().UnacknowledgedByGroup,
 	}
 	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.edge.Clones())
 	if o.Replication != nil {

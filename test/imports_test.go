@@ -134,7 +134,7 @@ var neighbours = map[string][]string{
 	"internal/missed":   {"broker/groups", "broker/offsets", "broker/statefile", "broker/topics"},
 	"broker/filter":     {"broker/statefile"},
 	"broker/access":     {"internal/fleet", "broker/statefile"},
-	"internal/query":    {"broker/clients", "broker/groups", "broker/offsets", "broker/stats", "broker/topics"},
+	"internal/query":    {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics"},
 	"broker/locks":      {"broker/statefile"},
 }
 

@@ -183,9 +183,16 @@ func (s *Service) Settled(topic, group string, queue int32, at int64) int64 {
 	return s.inflight.least(place{topic, group, queue}, at)
 }
 
-// InFlight is how many messages of a queue a group has popped and not acknowledged.
+// InFlight is how many messages of a queue a group has popped, in order or not, and not acknowledged.
 func (s *Service) InFlight(topic, group string, queue int32) int {
-	return s.inflight.count(place{topic, group, queue})
+	p := place{topic, group, queue}
+	n := s.inflight.count(p)
+	if o := s.orders.get(p); o != nil {
+		if committed, ok := s.Offsets.Query(topic, group, queue); ok && committed == o.next { // otherwise the group was reset
+			n += len(o.unacknowledged())
+		}
+	}
+	return n
 }
 
 // Waiting is how many requests wait for messages.

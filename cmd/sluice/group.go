@@ -86,16 +86,23 @@ type groupLag struct {
 	Lag     int64                   `json:"lag"`
 	Retries int64                   `json:"retries"`
 	Queues  []clusteradmin.QueueLag `json:"queues"`
+
+	Unacknowledged int64 `json:"unacknowledged"`
 }
 
-func lagOfGroup(g *clusteradmin.Group) groupLag { return groupLag{g.Name, g.Lag, g.Retries, g.Queues} }
+func lagOfGroup(g *clusteradmin.Group) groupLag {
+	return groupLag{g.Name, g.Lag, g.Retries, g.Queues, g.Unacknowledged}
+}
 
 func newGroupLag(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lag [GROUP]",
 		Short: "Show how many messages groups have not consumed yet",
 		Long: `Show the lag of one group in each queue, or of all groups in each topic. Lag is the number of stored
-messages from the group's committed offset on, including those that its filter will skip.`,
+messages from the group's committed offset on, including those that its filter will skip.
+
+Unacknowledged messages are those that gRPC and pop consumers have received and not acknowledged. They are part of
+the lag only in an ordered group. A broker that does not report them, such as Apache's, shows 0.`,
 		Example: "  sluice group lag\n  sluice group lag billing --json",
 		Args:    firstArgument(cobra.MaximumNArgs(1), message.ValidateGroup),
 	}

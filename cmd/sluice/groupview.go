@@ -30,18 +30,20 @@ func renderConsumerGroup(w io.Writer, g *clusteradmin.Group) error {
 	for _, s := range g.Subscriptions {
 		subscriptions = append(subscriptions, []any{s.Topic, s.Type, s.Expression})
 	}
-	err := table(w, [][]any{{"Group:", g.Name}, {"Mode:", g.Mode}, {"Lag:", g.Lag}, {"Retries:", g.Retries}, {"Dead letters:", g.DeadLetters}})
+	err := table(w, [][]any{
+		{"Group:", g.Name}, {"Mode:", g.Mode}, {"Lag:", g.Lag}, {"Retries:", g.Retries}, {"Dead letters:", g.DeadLetters}, {"Unacknowledged:", g.Unacknowledged},
+	})
 	return errors.Join(err, furtherTable(w, settings), furtherTable(w, members), furtherTable(w, subscriptions), furtherTable(w, queueLagRows(g.Queues)))
 }
 
 func queueLagRows(queues []clusteradmin.QueueLag) [][]any {
-	rows := [][]any{{"TOPIC", "BROKER", "QUEUE", "MIN", "MAX", "COMMITTED", "LAG", "OLDEST"}}
+	rows := [][]any{{"TOPIC", "BROKER", "QUEUE", "MIN", "MAX", "COMMITTED", "LAG", "OLDEST", "UNACKNOWLEDGED"}}
 	for _, q := range queues {
 		age := "-"
 		if q.OldestAge > 0 {
 			age = q.OldestAge.Round(time.Second).String()
 		}
-		rows = append(rows, []any{q.Topic, q.Broker, q.Queue, q.Min, q.Max, offsetCell(q.Committed), q.Lag, age})
+		rows = append(rows, []any{q.Topic, q.Broker, q.Queue, q.Min, q.Max, offsetCell(q.Committed), q.Lag, age, q.Unacknowledged})
 	}
 	return rows
 }
@@ -57,23 +59,24 @@ func renderQueueLags(w io.Writer, g groupLag) error {
 	if len(g.Queues) == 0 {
 		return printLine(w, "The brokers have no offsets of group %s.", g.Group)
 	}
-	return errors.Join(table(w, queueLagRows(g.Queues)), printLine(w, "Lag: %d, retries: %d", g.Lag, g.Retries))
+	return errors.Join(table(w, queueLagRows(g.Queues)), printLine(w, "Lag: %d, retries: %d, unacknowledged: %d", g.Lag, g.Retries, g.Unacknowledged))
 }
 
-// renderTopicLags prints one row for each group and topic. It omits retry topics without lag.
+// renderTopicLags prints one row for each group and topic. It omits retry topics with nothing to show.
 func renderTopicLags(w io.Writer, groups []groupLag) error {
-	rows := [][]any{{"GROUP", "TOPIC", "LAG"}}
+	rows := [][]any{{"GROUP", "TOPIC", "LAG", "UNACKNOWLEDGED"}}
 	for _, g := range groups {
-		var lag int64
+		var lag, unacknowledged int64
 		for i, q := range g.Queues { // sorted by topic
 			lag += q.Lag
+			unacknowledged += q.Unacknowledged
 			if i+1 < len(g.Queues) && g.Queues[i+1].Topic == q.Topic {
 				continue
 			}
-			if lag > 0 || !q.Retry {
-				rows = append(rows, []any{g.Group, q.Topic, lag})
+			if lag > 0 || unacknowledged > 0 || !q.Retry {
+				rows = append(rows, []any{g.Group, q.Topic, lag, unacknowledged})
 			}
-			lag = 0
+			lag, unacknowledged = 0, 0
 		}
 	}
 	return table(w, rows)

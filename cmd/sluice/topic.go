@@ -111,6 +111,12 @@ On a sidecar this also deletes the messages that have not been forwarded yet.`,
 			return err
 		}
 		warnUnread(ctx, cmd.ErrOrStderr(), c, brokers, args[0])
+		var plans []topicPlan
+		_ = brokers.each(ctx, c, func(addr string) error { // deleteTopic reports a failure
+			plans = append(plans, topicPlan{brokerTopic: brokerTopic{c, addr, args[0]}})
+			return nil
+		})
+		warnReordering(ctx, cmd.ErrOrStderr(), c, args[0], plans, "")
 		place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
 		question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
 		if err := user.confirm(question); err != nil {

@@ -39,7 +39,8 @@ func newTopicUpdate(s streams) *cobra.Command {
 
 Consumers cannot read a queue beyond the number of read queues. The command therefore changes nothing if a removed
 queue has unread messages. To shrink a topic, lower --write-queues, wait until consumers have caught up, then lower
---read-queues. Changing the number of write queues moves ordering keys to other queues.
+--read-queues. Changing the number of write queues moves ordering keys to other queues, so the command warns if
+a FIFO topic has unread messages.
 
 Unread messages are those that a consumer group has not committed, or all if the topic has no group; delayed messages and
 open transactions do not count. More write queues than read queues are rejected too. --force overrides both checks.`,
@@ -77,6 +78,7 @@ func withTopicChange(s streams, change *topicChange, cmd *cobra.Command) *cobra.
 			if len(plans) == 0 {
 				return err
 			}
+			warnReordering(ctx, cmd.ErrOrStderr(), c, args[0], plans, change.topicType)
 			saved, saveErr := saveTopics(ctx, plans, change.topicType)
 			return errors.Join(err, saveErr, printAs(cmd, *asJSON, saved, renderSavedTopics))
 		})

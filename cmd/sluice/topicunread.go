@@ -6,9 +6,11 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // warnUnread names the consumer groups that would lose messages with a topic. A failure to find them does not
@@ -19,14 +21,8 @@ func warnUnread(ctx context.Context, w io.Writer, c *client.Client, brokers *whe
 	if brokers.broker != "" {
 		selection.Addresses = []string{brokers.broker}
 	}
-	var unread map[string]int64
-	a, err := clusteradmin.Connect(ctx, c, selection)
-	if err == nil {
-		unread, err = a.Unread(ctx, topic)
-	}
-	if err != nil {
-		_, _ = fmt.Fprintln(w, "sluice: warning: cannot tell whether all messages have been read:", printable(err.Error()))
-	}
+	unread := findUnread(ctx, w, c, selection, topic)
+	delete(unread, "") // the confirmation says that all messages are deleted
 	for i, group := range slices.Sorted(maps.Keys(unread)) {
 		if i == maxListed {
 			_, _ = fmt.Fprintf(w, "sluice: warning: %d more groups have unread messages\n", len(unread)-i)
@@ -34,4 +30,56 @@ func warnUnread(ctx context.Context, w io.Writer, c *client.Client, brokers *whe
 		}
 		_, _ = fmt.Fprintf(w, "sluice: warning: group %s has not read %d messages of %s\n", printable(group), unread[group], topic)
 	}
+}
+
+// warnReordering warns if plans, which are not saved yet, change the write queues of a FIFO topic that has unread
+// messages. A plan without queues deletes the topic. A failure to find out does not prevent the change.
+func warnReordering(ctx context.Context, w io.Writer, c *client.Client, topic string, plans []topicPlan, newType string) {
+	after := map[string]protocol.TopicConfig{}
+	addrs, _ := clusteradmin.Masters(ctx, c, "") // --broker needs no name server
+	for _, p := range plans {
+		after[p.addr] = p.config
+		addrs = append(addrs, p.addr)
+	}
+	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
+	var fifo, resized, remains, toggled, staysWritable bool
+	for _, addr := range addrs {
+		old, exists, _ := brokerTopic{c, addr, topic}.config(ctx) // findUnread reports a broker that fails
+		next, planned := after[addr]
+		if !planned {
+			next = old
+		}
+		fifo = fifo || typeOf(old) == protocol.TopicFIFO || exists && newType == protocol.TopicFIFO
+		resized = resized || next.WriteQueueNums != old.WriteQueueNums
+		remains = remains || next.WriteQueueNums > 0
+		toggled = toggled || (old.Perm^next.Perm)&protocol.PermWrite != 0
+		staysWritable = staysWritable || old.Perm&next.Perm&protocol.PermWrite != 0
+	}
+	// No message group moves if all brokers delete the topic, or all stop or resume writes.
+	moves := resized && remains || toggled && staysWritable
+	if !fifo || !moves {
+		return
+	}
+	unread := findUnread(ctx, w, c, clusteradmin.Selection{Addresses: addrs}, topic)
+	if len(unread) == 0 {
+		return
+	}
+	backlog := "for these consumer groups: " + strings.Join(slices.Sorted(maps.Keys(unread)), ", ")
+	if unread[""] > 0 {
+		backlog = "that no consumer group has read"
+	}
+	_, _ = fmt.Fprintf(w, "sluice: warning: FIFO topic %s has a backlog %s. A change of its write queues moves message groups to other queues, "+
+		"where new messages can overtake the backlog. To keep the order, pause the producers until 'sluice group lag' shows 0.\n", topic, printable(backlog))
+}
+
+// findUnread returns what clusteradmin's Unread finds at the selected brokers, and writes a warning if any of them fails.
+func findUnread(ctx context.Context, w io.Writer, c *client.Client, selection clusteradmin.Selection, topic string) (unread map[string]int64) {
+	a, err := clusteradmin.Connect(ctx, c, selection)
+	if err == nil {
+		unread, err = a.Unread(ctx, topic)
+	}
+	if err != nil {
+		_, _ = fmt.Fprintln(w, "sluice: warning: cannot tell whether all messages have been read:", printable(err.Error()))
+	}
+	return unread
 }

@@ -28,7 +28,7 @@ type Detail int
 const (
 	Lag     Detail = 1 << iota // lag, consumers and dead letters
 	Ages                       // with Lag: the age of the lag, which reads the log
-	Traffic                    // messages by topic and group
+	Traffic                    // messages by topic and group, including unacknowledged ones
 )
 
 // Totals describe a whole broker. Counts are since its start or its last role change.
@@ -55,6 +55,7 @@ type Reading struct {
 	Send, Pull Histogram
 
 	GroupLag, GroupDeadLetters Ranking
+	GroupUnacknowledged        Ranking
 	Consumers                  map[string]int           // of the groups that GroupLag names
 	LagAge                     map[string]time.Duration // of the same groups
 

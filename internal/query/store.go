@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/dispatch"
@@ -25,6 +26,7 @@ type Store struct {
 	Offsets *offsets.Table
 	Clients *clients.Table
 	Stats   *stats.Table
+	Pops    *pop.Service // nil in a standby
 
 	caughtUp bool // see CaughtUp
 }
@@ -144,6 +146,32 @@ func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 	committed, _ := s.Offsets.Query(topic, group, queue)
 	from := max(committed, q.Min())
 	return Unconsumed{q, from, max(s.end(q)-from, 0)}
+}
+
+// Unacknowledged counts the messages of a topic that a group has popped and not acknowledged. A standby knows of none.
+// Retried messages count in their retry topic, which Consumed may leave out because members do not subscribe to it.
+func (s *Store) Unacknowledged(group, topic string) (sum int64, byQueue map[int32]int64) {
+	if s.Pops == nil {
+		return 0, nil
+	}
+	byQueue = s.Offsets.Queues(topic, group) // a copy
+	for queue := range byQueue {
+		byQueue[queue] = int64(s.Pops.InFlight(topic, group, queue))
+		sum += byQueue[queue]
+	}
+	return sum, byQueue
+}
+
+// UnacknowledgedByGroup sums Unacknowledged over all topics, for each group but the system groups.
+func (s *Store) UnacknowledgedByGroup() map[string]int64 {
+	sums := map[string]int64{}
+	s.Offsets.ForEach(func(topic, group string, queue int32, _ int64) bool {
+		if s.Pops != nil && !message.IsSystemGroup(group) {
+			sums[group] += int64(s.Pops.InFlight(topic, group, queue))
+		}
+		return true
+	})
+	return sums
 }
 
 // RedeliveryGroup's offset in a dead-letter topic is the first message that has not been redelivered.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/brokerstats"
 	"github.com/sluicemq/sluice/internal/metrics"
 	"github.com/sluicemq/sluice/internal/metrics/exposition"
 	"github.com/sluicemq/sluice/internal/storestatus"
@@ -39,6 +40,7 @@ func (r *Report) collect(s series) {
 	s.delayed(r.Delayed)
 	s.undelivered(r.Remaining())
 	s.doors(r)
+	brokerstats.CollectUnacknowledged(s.Series, brokerstats.Rank(ask(r.unacknowledged)))
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
 	}

@@ -51,6 +51,8 @@ type Sources struct {
 	Unrouted    func() []UnroutedTopic
 	Memory      func() []membudget.Usage
 	Replication func() replica.Status
+	// Unacknowledged counts popped messages by consumer group.
+	Unacknowledged func() map[string]int64
 	// Health has the problems that parts report themselves. Default: those of Spool and Lanes.
 	Health health.Part
 }
@@ -187,7 +189,7 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused, Repeated: totals.Repeated,
 		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
 		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: unrouted,
-		Memory: ask(m.from.Memory), Replication: store.Replication, Spool: Spool(store.Spool),
+		Memory: ask(m.from.Memory), Replication: store.Replication, Spool: Spool(store.Spool), unacknowledged: m.from.Unacknowledged,
 	}
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason

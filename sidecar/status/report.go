@@ -65,6 +65,8 @@ type Report struct {
 	Memory      []membudget.Usage      `json:"memory,omitempty"` // the shares of the process's memory budget
 
 	Replication *replica.Status `json:"replication,omitempty"` // nil without replication
+
+	unacknowledged func() map[string]int64 // called only for metrics, so that probes do not read all offsets
 }
 
 // An Outlook sums up lanes, and says when they will have caught up.

@@ -25,6 +25,8 @@ type Group struct {
 	Members       []Member       `json:"members"`
 	Subscriptions []Subscription `json:"subscriptions"`
 	Queues        []QueueLag     `json:"queues"`
+
+	Unacknowledged int64 `json:"unacknowledged"` // the sum over Queues
 }
 
 // Settings are the settings of a group on one broker.
@@ -62,6 +64,8 @@ type QueueLag struct {
 	Committed *int64        `json:"committed_offset"` // nil if the group has none
 	Lag       int64         `json:"lag"`              // stored messages from the committed offset on
 	OldestAge time.Duration `json:"oldest_age_ns"`    // of the first of them; 0 if unknown
+	// Unacknowledged counts popped messages. Lag includes them only if they were popped in order.
+	Unacknowledged int64 `json:"unacknowledged"`
 }
 
 // A Detail selects the parts of a Group that need further requests.
@@ -167,6 +171,7 @@ func (b *snapshot) lag(ctx context.Context, group, topic string) ([]QueueLag, er
 			row.Committed = &offset
 		}
 		row.Lag = q.max - q.clamp(offset)
+		row.Unacknowledged = b.unacknowledged[topic+"@"+group][q.id]
 		rows = append(rows, row)
 	}
 	return rows, err
@@ -212,6 +217,7 @@ func (g *Group) add(part Group) {
 	}
 	g.DeadLetters += part.DeadLetters
 	for _, q := range part.Queues {
+		g.Unacknowledged += q.Unacknowledged
 		if q.Retry {
 			g.Retries += q.Lag
 		} else {

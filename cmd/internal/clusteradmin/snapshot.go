@@ -21,6 +21,8 @@ type snapshot struct {
 	groups  map[string]protocol.SubscriptionGroupConfig
 	offsets map[string]map[string]map[int32]int64 // by group, topic and queue
 
+	unacknowledged map[string]map[int32]int64 // by "topic@group" and queue; empty if the broker does not report them
+
 	mu     sync.Mutex
 	topics map[string][]queueRange // cache of queues
 }
@@ -43,6 +45,7 @@ func takeSnapshot(ctx context.Context, s server) (*snapshot, error) {
 		return nil, err
 	}
 	b := &snapshot{server: s, groups: groups, offsets: map[string]map[string]map[int32]int64{}, topics: map[string][]queueRange{}}
+	b.unacknowledged = offsets.Unacknowledged
 	for key, queues := range offsets.OffsetTable {
 		topic, group, _ := strings.Cut(key, "@")
 		if b.offsets[group] == nil {

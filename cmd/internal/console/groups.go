@@ -28,10 +28,11 @@ func listGroups(r *request, s store) (any, error) {
 		}
 	}
 	slices.SortFunc(all, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Name, b.Name)) })
-	page := pageOf(p, all)
+	page, unacknowledged := pageOf(p, all), s.UnacknowledgedByGroup()
 	for i := range page.Items {
 		if g := &page.Items[i]; !g.Restricted {
 			g.Members, g.DeadLetters = len(s.Clients.Members(g.Name)), s.deadLetterCount(r, g.Name)
+			g.Unacknowledged = unacknowledged[g.Name]
 		}
 	}
 	return page, nil
@@ -79,6 +80,14 @@ func showGroup(r *request, s store) (any, error) {
 	slices.SortStableFunc(lags, func(a, b GroupTopic) int { return cmp.Compare(b.Lag, a.Lag) })
 	d := GroupDetail{Group: sumLag(name, lags), Clients: s.members(name), ByTopic: head(lags), Queues: s.groupQueues(name, list, p)}
 	d.Members, d.DeadLetters = len(s.Clients.Members(name)), s.deadLetterCount(r, name)
+	d.UnacknowledgedByTopic = map[string]int64{}
+	for _, topic := range s.Offsets.Topics(name) {
+		n, _ := s.Unacknowledged(name, topic)
+		d.Unacknowledged += n
+		if n > 0 && len(d.UnacknowledgedByTopic) < maxLimit {
+			d.UnacknowledgedByTopic[topic] = n
+		}
+	}
 	return d, nil
 }
 

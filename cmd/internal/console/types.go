@@ -225,6 +225,8 @@ type Group struct {
 	Members int    `json:"members"`
 	Topics  int    `json:"topics"`
 	Lag     int64  `json:"lag"`
+	// Unacknowledged counts popped messages, including retries.
+	Unacknowledged int64 `json:"unacknowledged"`
 	// DeadLetters counts the messages in the topic %DLQ%name. It is left out if the user may not see that topic.
 	DeadLetters *int64 `json:"dead_letters,omitempty"`
 	// Restricted means that the user may list the group but not see its statistics, which are then 0.
@@ -237,6 +239,8 @@ type GroupDetail struct {
 	Clients []Member         `json:"clients"`  // at most 500
 	ByTopic []GroupTopic     `json:"by_topic"` // at most 500, the largest lag first
 	Queues  Page[GroupQueue] `json:"queues"`   // sorted by topic and queue
+	// UnacknowledgedByTopic has at most 500 topics, and none whose count is 0.
+	UnacknowledgedByTopic map[string]int64 `json:"unacknowledged_by_topic"`
 }
 
 // A Member is a connected consumer.

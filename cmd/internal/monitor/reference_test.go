@@ -61,7 +61,7 @@ var metricSections = []metricSection{
 		"`edge` name at most 20, and none whose value is 0.", []string{"fleet_"}},
 	{"Replication", "", []string{"replica_"}},
 	{"Controller, name server and gateway", "", []string{"controller_", "namesrv_", "gateway_"}},
-	{"Sidecar", "Each forwarded topic has five series for each of its upstreams.", []string{""}},
+	{"Sidecar", "Each forwarded topic has five series for each of its upstreams. The label `group` names at most 100, as at a broker.", []string{""}},
 }
 
 // fullReport returns a report of all roles that has a series of every metric.

@@ -233,7 +233,7 @@ func TestBrokerMetricsAreBounded(t *testing.T) {
 			`sluice_broker_group_lag_messages{group="g0"} 2`, `sluice_broker_group_lag_messages{group="(other)"} 20`,
 			`sluice_broker_group_lag_age_seconds{group="g0"} 60`, `sluice_broker_group_dead_letter_messages{group="g0"} 1`,
 			`sluice_broker_group_messages_out_total{group="g0"} 1`, "sluice_broker_pull_duration_seconds_count 1")
-		if series := strings.Count(text, "\nsluice_"); series > 8*(brokerstats.Top+1)+100 {
+		if series := strings.Count(text, "\nsluice_"); series > 9*(brokerstats.Top+1)+100 {
 			t.Errorf("%d series", series)
 		}
 		admin.expect("/v1/status", http.StatusOK, fmt.Sprintf(`"lag":%d`, names+1), `"dead_letters":1`)

@@ -134,7 +134,7 @@ func TestGroupShowsLagMembersAndDeadLetters(t *testing.T) {
 	b.seeFigure("Members", "0")
 	b.seeFigure("Lag", "12")
 	b.click("Groups")
-	b.see("tbody", `^billing 12 0 \d 1`)
+	b.see("tbody", `^billing 12 0 0 \d 1`)
 	b.checkLayout("groups")
 	b.click("1")
 	b.see("h1", "^%DLQ%billing$")

@@ -16,6 +16,7 @@ export async function groups(view) {
     list(page, parameters, [
       textColumn("Group", (g) => link(g.name, "group", { store, name: g.name })),
       numberColumn("Lag", (g) => statistic(g, "lag")),
+      numberColumn("Unacknowledged", (g) => statistic(g, "unacknowledged")),
       numberColumn("Members", (g) => statistic(g, "members")),
       numberColumn("Topics", (g) => statistic(g, "topics")),
       numberColumn("Dead letters", (g) => deadLetters(store, g)),
@@ -26,9 +27,11 @@ export async function groups(view) {
 export async function group({ store, parameters }) {
   const g = await get([store, "groups", parameters.name], listParameters(parameters));
   const topicColumn = textColumn("Topic", ({ topic }) => link(topic, "topic", { store, name: topic }));
+  const unacknowledged = Object.entries(g.unacknowledged_by_topic).map(([topic, messages]) => ({ topic, messages }));
   return [
     heading(g.name, muted(`consumer group in the ${store}`)),
-    tiles(["Lag", count(g.lag)], ["Members", count(g.members)], ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
+    tiles(["Lag", count(g.lag)], ["Unacknowledged", count(g.unacknowledged)], ["Members", count(g.members)],
+      ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
     el("section", { hidden: !g.dead_letters },
       note("", "To deliver the dead letters to this group again, run ", code(`sluice group dlq redeliver ${g.name}`), ".")),
     section("Members", table(g.clients, [
@@ -37,6 +40,8 @@ export async function group({ store, parameters }) {
       column("Language", (c) => c.language),
     ], "No consumer is connected.")),
     section("Topics", table(g.by_topic, [topicColumn, numberColumn("Lag", (t) => count(t.lag))], "The group has no offsets.")),
+    section("Unacknowledged messages", table(unacknowledged, [topicColumn, numberColumn("Messages", (t) => count(t.messages))],
+      "No gRPC or pop consumer has a message to acknowledge.")),
     bar(el("h2", {}, "Queues"), filter(parameters, "Filter by topic")),
     list(g.queues, parameters, [
       topicColumn,
