@@ -21,6 +21,7 @@ type admission struct {
 	gate       Gate // may be nil
 	topics     *topics.Table
 	autoQueues func(topic string) int
+	creation   *creationGuard
 	storeHost  netip.AddrPort
 	maxMessage int
 	keys       *message.UniqueKeys
@@ -120,6 +121,11 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	}
 	if asked <= 0 {
 		asked = defaultTopicQueues
+	}
+	if a.topics.Template().On {
+		if err := a.creation.check(name); err != nil {
+			return nil, err
+		}
 	}
 	topic, err := a.topics.AutoCreate(name, defaultTopic, asked, sysFlag)
 	if errors.Is(err, topics.ErrNotCreated) {

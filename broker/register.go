@@ -216,6 +216,14 @@ func (r *registrar) nextAttempt() <-chan struct{} {
 	return r.recorded
 }
 
+// registeredAt reports whether a server has accepted the last registration.
+func (r *registrar) registeredAt(server string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err, tried := r.outcomes[server]
+	return tried && err == nil
+}
+
 // await waits up to a second until the name servers have the current topics. It skips those that fail.
 func (r *registrar) await(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

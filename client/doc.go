@@ -72,8 +72,9 @@
 //     master stops responding, set it to 10 s or use SendAsync.
 //   - A master with too few slaves or a full disk looks like a fail-over, so a send can take the whole timeout
 //     before it returns ErrBusy.
-//   - If the topic is also on other brokers, an ordering key waits 10 s for its broker before it moves. Other
-//     messages go elsewhere at once.
+//   - If the topic is also on other brokers, an ordering key or a Selector keeps its queue, and its sends fail with
+//     ErrUnavailable until the broker is back or "sluice cluster forget" has retired it. Other messages go elsewhere at
+//     once. Apache's name server forgets a broker group when its last member stops, so keys move there.
 //   - If a name server still lists the old master, the higher term wins, and the client changes its name server.
 //   - While a broker has no master, consumers read from a slave and commit there, and never rewind. Orderly and pop
 //     consumers wait.

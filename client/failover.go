@@ -43,8 +43,14 @@ func (c *Client) untilMaster(ctx context.Context, topic string, repeat func(erro
 		}
 		c.startRefresh(topic, err)
 		wake.SleepOr(ctx, masterPause, changed)
-		if ctx.Err() != nil {
+		if expired(ctx) {
 			return err
 		}
 	}
+}
+
+// expired reports whether ctx has ended or is due to. Another attempt would replace the real error with a timeout.
+func expired(ctx context.Context) bool {
+	deadline, limited := ctx.Deadline()
+	return ctx.Err() != nil || limited && !time.Now().Before(deadline)
 }

@@ -13,7 +13,7 @@ const (
 	// that is set up again starts with a low term.
 	termMemory = 2 * time.Minute
 	// failoverGrace is how long a route keeps a replicated broker that has lost its master while other brokers
-	// have one. Without it, each fail-over would move ordering keys and consumers to other queues.
+	// have one. Without it, each fail-over would move consumers to other queues, and with an older name server keys too.
 	failoverGrace = 10 * time.Second
 )
 

@@ -22,7 +22,7 @@ import (
 // that it creates at their first message.
 const DefaultTopic = "TBW102"
 
-// ErrTopicNotFound is wrapped by errors of topics that no name server knows.
+// ErrTopicNotFound is wrapped by errors of topics that no name server knows, or whose brokers are all away.
 var ErrTopicNotFound = errors.New("topic has no route")
 
 // masterID is the broker id of masters.
@@ -101,6 +101,14 @@ func applyOrderConf(r *lookup.Route) {
 // withMaster returns the writable queues that have a master.
 func (r *Route) withMaster() []Queue {
 	return slices.DeleteFunc(rebalance.Sorted(r.writable), func(q Queue) bool { _, ok := r.Master(q.BrokerName); return !ok })
+}
+
+// AwaitsMaster reports whether Write lacks queues of a broker only because that is away or has no master.
+func (r *Route) AwaitsMaster(brokerName string) bool {
+	_, hasMaster := r.Master(brokerName)
+	return !hasMaster && slices.ContainsFunc(r.writable, func(q Queue) bool {
+		return q.BrokerName == brokerName || q.BrokerName == "" // a static topic does not say who leads such a queue
+	})
 }
 
 // lacksMaster reports whether a broker of the route has only slaves.
@@ -276,7 +284,7 @@ func (c *Client) masterOf(ctx context.Context, topic, broker string) (string, er
 }
 
 func noMasterError(broker string) error {
-	return fmt.Errorf("%w: %w: broker %s has no master; %w", ErrUnavailable, ErrNotSent, cmp.Or(broker, "that leads the queue"), errNoMaster)
+	return fmt.Errorf("%w: %w: %w; %w", ErrUnavailable, ErrNotSent, lookup.AwayError(broker), errNoMaster)
 }
 
 // RefreshRoute asks a name server for the topic's route now. When the topic is
@@ -331,6 +339,9 @@ func (c *Client) queryRoute(ctx context.Context, topic string) (found *lookup.Ro
 	if hasCode(err, protocol.TopicNotExist) {
 		err = fmt.Errorf("%w: %w", ErrTopicNotFound, resp.Err())
 	}
+	if err == nil && len(found.Data.QueueDatas) == 0 && len(found.Brokers) > 0 {
+		err = fmt.Errorf("%w: %w", ErrTopicNotFound, lookup.AwayError(found.Brokers[0].Name))
+	}
 	if errors.Is(err, ErrTopicNotFound) && len(info.Terms) > 0 {
 		err = fmt.Errorf("%w; %w", err, errNoMaster)
 	}
@@ -343,7 +354,7 @@ func (c *Client) queryRoute(ctx context.Context, topic string) (found *lookup.Ro
 // routeRequest asks for a route. seen is the value of protocol.FieldMastersSeen.
 func routeRequest(topic string, seen uint64) *protocol.Command {
 	// Newer name servers then answer strict JSON instead of fastjson's dialect.
-	request := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil)
+	request := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}, nil)
 	request.AddField(protocol.FieldMastersSeen, strconv.FormatUint(seen, 10))
 	return request
 }
@@ -358,6 +369,9 @@ func (c *Client) PublishRoute(ctx context.Context, topic, defaultTopic string, q
 
 func (c *Client) publishRoute(ctx context.Context, topic, defaultTopic string, queues int32) (*Route, error) {
 	r, err := c.currentRoute(ctx, topic)
+	if broker, away := errors.AsType[lookup.AwayError](err); away { // the topic is not new
+		return nil, noMasterError(string(broker))
+	}
 	if err == nil || !errors.Is(err, ErrTopicNotFound) {
 		return r, err
 	}

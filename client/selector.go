@@ -9,7 +9,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// A Selector chooses the queue of a message. Retries stay with that queue.
+// A Selector chooses the queue of a message. Retries stay with that queue. It is also offered the queues
+// of brokers that are away, so that its keys do not move.
 type Selector interface {
 	// Select returns an index into queues, which is sorted and never empty; its topic names include the
 	// namespace. Select must be quick and safe for concurrent use. It must not change its arguments or send.
@@ -49,13 +50,10 @@ type placement struct {
 
 // place chooses the queue of m.
 func (p *Producer) place(route *Route, m *Message, wish brokerWish) (placement, error) {
-	queues := route.Write
-	if len(queues) == 0 {
+	if len(route.Write) == 0 {
 		return placement{}, route.unwritable()
 	}
-	if route.static {
-		queues = route.writable
-	}
+	queues := route.writable
 	if p.o.Selector != nil {
 		i := p.o.Selector.Select(m, queues)
 		if i < 0 || i >= len(queues) {

@@ -53,7 +53,7 @@ func (p *Producer) sendWithRetries(ctx context.Context, topic string, m *Message
 		} else {
 			refresh.wait(ctx, err)
 		}
-		if ctx.Err() != nil {
+		if expired(ctx) {
 			return SendResult{}, out.doubt.qualify(err)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 func newCluster(s streams) *cobra.Command {
-	cmd := group("cluster", "Show the brokers of a cluster", "  sluice cluster list")
-	cmd.AddCommand(newClusterList(s))
+	cmd := group("cluster", "Show the brokers of a cluster, and retire a broker group", "  sluice cluster list")
+	cmd.AddCommand(newClusterList(s), newClusterForget(s))
 	return cmd
 }
 

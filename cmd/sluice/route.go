@@ -49,6 +49,9 @@ func renderRoute(w io.Writer, route *protocol.TopicRouteData) error {
 			}
 		}
 	}
+	for _, q := range route.AbsentQueueDatas {
+		rows = append(rows, []any{"-", q.BrokerName, "away", q.ReadQueueNums, q.WriteQueueNums, permissionText(q.Perm)})
+	}
 	return table(w, rows)
 }
 

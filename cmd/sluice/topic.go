@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
 	"github.com/sluicemq/sluice/internal/errcode"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -188,7 +189,7 @@ func (w *where) each(ctx context.Context, c *client.Client, f func(addr string) 
 func (w *where) checkTopic(ctx context.Context, c *client.Client, topic string) error {
 	route, err := admin.Route(ctx, c, topic)
 	switch {
-	case errors.Is(err, client.ErrTopicNotFound):
+	case errors.Is(err, client.ErrTopicNotFound) && !errors.As(err, new(lookup.AwayError)):
 		return fmt.Errorf("topic %q does not exist", topic)
 	case err != nil:
 		return err

@@ -75,6 +75,8 @@ type Batch struct {
 	// KeyProperty names the property that is a message's key, also if the whole source must stay in order.
 	// Empty means RocketMQ's sharding key.
 	KeyProperty string
+	// Unordered says that the stream asks for no order, not even among the messages of one key.
+	Unordered bool
 	// Continues says that the previous batch of the source may still be in flight.
 	Continues bool
 }

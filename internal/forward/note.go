@@ -42,6 +42,9 @@ type Note struct {
 	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
 
+	// Keyed means that the source has had a message with an ordering key, so it waits for a Target that is away.
+	Keyed bool `json:"keyed,omitempty"`
+
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
 
 	// Another copy of the spool has delivered [SharedFrom, SharedTo), if the last of them has SharedFingerprint.

@@ -87,7 +87,7 @@ var noteSeed = maphash.MakeSeed()
 // destinationHash covers the fields of a note that say where and under which name messages go.
 func destinationHash(n Note) uint64 {
 	n.Site.Boot = 0
-	return maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target})
+	return maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target, Keyed: n.Keyed})
 }
 
 // announce makes durable that ms may have been sent, and where. It is called before they are.
@@ -160,7 +160,7 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 // queue stays the same.
 func (s *State) renew(first int64, cause Cause) {
 	s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
-	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target}
+	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed}
 	s.inherited, s.reportedTo, s.since, s.Ticket = 0, 0, Stamp{}, 0
 }
 

@@ -14,6 +14,8 @@ type Queues struct {
 	Write []protocol.MessageQueue // sorted by broker and id
 	// Provisional means that the name server does not know the topic at the moment.
 	Provisional bool
+	// Away, if set, reports whether a broker has queues that Write lacks only until it has a master again.
+	Away func(broker string) bool
 }
 
 // targetTable maps local queues to upstream queues. All tracks of a local queue share one entry,
@@ -29,9 +31,10 @@ type topicPair struct{ local, upstream string }
 type target struct {
 	broker string
 	queue  int32
+	keyed  bool // Note.Keyed of any track
 }
 
-func targetOf(q protocol.MessageQueue) target { return target{q.BrokerName, q.QueueID} }
+func targetOf(q protocol.MessageQueue) target { return target{broker: q.BrokerName, queue: q.QueueID} }
 
 // index returns the position of t among the writable queues of a route, or -1.
 func (t target) index(route *Queues) int {
@@ -58,15 +61,19 @@ func (t target) usable(route *Queues) bool {
 //
 // A local queue keeps its upstream queue for as long as that is writable, whatever else changes in
 // the route. It does not move back when an earlier one returns: that would move its keys again.
+// A local queue with ordering keys also keeps one whose broker is away; the caller then has to wait.
 func (l *Ledger) ChooseTarget(st *State, route *Queues) protocol.MessageQueue {
 	table, queue := &l.targets, st.Source.Queue
 	table.mu.Lock()
 	defer table.mu.Unlock()
 	targets := table.entries(st.Source, route.Topic)
-	saved := targetOf(st.Target)
+	saved, keyed := targetOf(st.Target), st.Keyed || targets[queue].keyed
+	keeps := func(t target) bool {
+		return t.usable(route) || keyed && t.broker != "" && route.Away != nil && route.Away(t.broker)
+	}
 	switch {
-	case targets[queue].usable(route):
-	case targets[queue] == target{} && st.Target.Topic == route.Topic && saved.usable(route):
+	case keeps(targets[queue]):
+	case targets[queue] == target{} && st.Target.Topic == route.Topic && keeps(saved):
 		targets[queue] = saved
 	case targets[queue] == target{} && saved == target{} && st.Sent > 0:
 		// The first release saved no target and always used this one.
@@ -74,6 +81,7 @@ func (l *Ledger) ChooseTarget(st *State, route *Queues) protocol.MessageQueue {
 	default:
 		targets[queue] = targetOf(route.Write[pickTarget(targets, queue, route)])
 	}
+	targets[queue].keyed = keyed
 	return protocol.MessageQueue{Topic: route.Topic, BrokerName: targets[queue].broker, QueueID: targets[queue].queue}
 }
 
@@ -122,6 +130,7 @@ func (t *targetTable) restore(n *Note) {
 	defer t.mu.Unlock()
 	entry := &t.entries(n.Source, n.Target.Topic)[n.Source.Queue]
 	if *entry == (target{}) || n.Source.Track == 0 && n.Source.For == "" {
-		*entry = targetOf(n.Target)
+		entry.broker, entry.queue = n.Target.BrokerName, n.Target.QueueID
 	}
+	entry.keyed = entry.keyed || n.Keyed
 }

@@ -60,7 +60,7 @@ func (r *route) master(name string) (*lookup.Broker, error) {
 }
 
 func errNoMaster(broker, topic string) error {
-	return failf(rmqv2.Code_HA_NOT_AVAILABLE, "the broker %.127s is away, or has no master that serves the topic %s", broker, topic)
+	return failf(rmqv2.Code_HA_NOT_AVAILABLE, "the topic %s is not fully available: %v", topic, lookup.AwayError(broker))
 }
 
 // route returns the route of a topic.

@@ -129,7 +129,8 @@ func (s *session) selectQueue(r *route, group string) (q protocol.MessageQueue, 
 				names = append(names, b.Name)
 			}
 		}
-		return q, errNoMaster(cmp.Or(strings.Join(names, " or "), "that leads the queue"), r.Topic)
+		return q, failf(rmqv2.Code_HA_NOT_AVAILABLE, "the broker %s is away, or has no master that serves the topic %s",
+			cmp.Or(strings.Join(names, " or "), "that leads the queue"), r.Topic)
 	}
 	_, err = r.master(q.BrokerName)
 	return q, err

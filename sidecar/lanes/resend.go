@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -50,7 +51,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		result = p.start(forward.Batch{
 			Source: p.entry.source(name, topic, letters[0].QueueID, replayTrack),
 			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy),
-			KeyProperty: policy.OrderingKey, Messages: b.out,
+			KeyProperty: policy.OrderingKey, Unordered: policy.Order == streams.OrderNone, Messages: b.out,
 		}).Wait()
 		p.complete(result)
 	})

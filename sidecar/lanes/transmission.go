@@ -300,7 +300,7 @@ func (f *forwarder) start(t *transmission, b *batch) forward.Pending {
 	batch := forward.Batch{
 		Source: p.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
 		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy),
-		KeyProperty: t.policy.OrderingKey, Messages: b.out,
+		KeyProperty: t.policy.OrderingKey, Unordered: t.policy.Order == streams.OrderNone, Messages: b.out,
 	}
 	if f.queue.Topic() != message.TopicTrace {
 		return p.start(batch)

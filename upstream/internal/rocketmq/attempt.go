@@ -1,12 +1,14 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -87,7 +89,7 @@ func (a *attempt) Explain(err error) error {
 		a.s.producer.RouteFailed(a.ctx, a.topic, err)
 	}
 	switch {
-	case curable(err):
+	case curable(err), a.route != nil && errors.As(err, new(lookup.AwayError)): // the refreshed route may have the broker
 		return &forward.StaleError{Err: err}
 	case code == protocol.SystemBusy && forward.RetryAfter(err) == 0:
 		return &forward.BusyError{After: forward.BusyPause, Err: err}
@@ -103,13 +105,31 @@ func (a *attempt) findTarget() (err error) {
 	if len(a.route.Write) == 0 {
 		return fmt.Errorf("topic %s has no writable queue", a.topic)
 	}
-	a.target = a.s.Ledger().ChooseTarget(a.state, &forward.Queues{Topic: a.route.Topic, Write: a.route.Write, Provisional: a.route.Provisional})
-	addr, _ := a.route.Master(a.target.BrokerName) // a writable queue has one
+	queues := forward.Queues{Topic: a.route.Topic, Write: a.route.Write, Provisional: a.route.Provisional}
+	if !a.t.Unordered {
+		queues.Away, a.state.Keyed = a.route.AwaitsMaster, a.state.Keyed || a.hasKey()
+	}
+	a.target = a.s.Ledger().ChooseTarget(a.state, &queues)
+	addr, ok := a.route.Master(a.target.BrokerName)
+	if !ok {
+		return fmt.Errorf("ordering keys wait for their queue of topic %s: %w", a.topic, lookup.AwayError(a.target.BrokerName))
+	}
 	if conn := a.s.conn(addr); conn != a.conn {
 		a.conn = conn
 		a.s.replies.register(a.ctx, addr, a.rest)
 	}
 	return nil
+}
+
+// hasKey reports whether one of the remaining messages has an ordering key.
+func (a *attempt) hasKey() bool {
+	name := cmp.Or(a.t.KeyProperty, a.t.OrderingKey, message.PropertyShardingKey)
+	for i := range a.rest {
+		if _, ok := message.Property(a.rest[i].Properties, name); ok {
+			return true
+		}
+	}
+	return false
 }
 
 // codeOf returns the response code in err, or Success if it has none.

@@ -1,0 +1,69 @@
+package broker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	routelookup "github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// creationTimeout is the longest time for which silent name servers delay a topic's first message.
+const creationTimeout = 500 * time.Millisecond
+
+// A creationGuard keeps sends from creating a topic that belongs to a broker which is away. Apache's clients and
+// earlier releases find no route for such a topic, and take it for a new one.
+type creationGuard struct {
+	routes *readQueues
+
+	mu sync.Mutex
+	// rejected has the topics that stay rejected when their broker is back, because senders go on using the
+	// template's route for a while. Other topics may spread over the brokers with their first messages.
+	rejected map[string]bool
+}
+
+// check returns why a send must not create a topic here. It allows that if no name server responds.
+func (g *creationGuard) check(topic string) error {
+	brokers := g.brokersOf(topic)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, b := range brokers {
+		switch {
+		case b.Name == g.routes.header.BrokerName: // the topic has just been created or deleted here
+		case b.Address == "":
+			if g.rejected == nil || len(g.rejected) >= maxQueuesOf {
+				g.rejected = map[string]bool{}
+			}
+			g.rejected[topic] = true
+			return protocol.Errorf(protocol.ServiceNotAvailable, "topic[%s] exists elsewhere: %v", topic, routelookup.AwayError(b.Name))
+		case g.rejected[topic]:
+			return protocol.Errorf(protocol.TopicNotExist, "topic[%s] is on broker %s; the sender's route is out of date", topic, b.Name)
+		}
+	}
+	delete(g.rejected, topic)
+	return nil
+}
+
+// brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
+// The first response counts, or one silent server would delay every new topic.
+func (g *creationGuard) brokersOf(topic string) []*routelookup.Broker {
+	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
+	defer cancel()
+	resp, err := g.routes.names.Ask(ctx, func(ctx context.Context, server string) (*protocol.Command, error) {
+		if !g.routes.registeredAt(server) {
+			return nil, remoting.ErrNotSent
+		}
+		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
+		return g.routes.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
+	})
+	if err != nil {
+		return nil
+	}
+	route, err := routelookup.Decode(topic, resp.Command)
+	if err != nil {
+		return nil
+	}
+	return route.Brokers
+}

@@ -1,0 +1,14 @@
+package lookup
+
+import "fmt"
+
+// An AwayError is the name of a broker group for which a request has to wait. It is empty for the unknown
+// leader of a logical queue.
+type AwayError string
+
+func (e AwayError) Error() string {
+	if e == "" {
+		return "the broker that leads the queue has no master"
+	}
+	return fmt.Sprintf("broker %.127s is away or has no master (if it is gone for good, run 'sluice cluster forget %.127s')", string(e), string(e))
+}
