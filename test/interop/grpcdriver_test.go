@@ -72,7 +72,7 @@ type driverCommand struct {
 	User     string      `json:"user"`
 	Password string      `json:"password"`
 	Timeout  int         `json:"timeout"` // of requests, in seconds
-	Topic    string      `json:"topic"`
+	Topic    string      `json:"topic"`   // a new client may have several, separated by commas
 	Group    string      `json:"group"`
 	Filter   string      `json:"filter"`
 	SQL      bool        `json:"sql"`

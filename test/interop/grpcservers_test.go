@@ -35,7 +35,14 @@ func startGRPCNode(t *testing.T, name, remoting, config string) string {
 	t.Helper()
 	dir, endpoint := t.TempDir(), harness.FreeAddr(t)
 	config = fmt.Sprintf("data: %s\ngrpc: {listen: %s}\n%s", filepath.Join(dir, "data"), endpoint, config)
-	p := start(t, name, dir, nil, program(t, sluice), "run", "-c", writeConfig(t, dir, "sluice.yaml", config))
+	runGRPCNode(t, name, remoting, endpoint, writeConfig(t, dir, "sluice.yaml", config))
+	return endpoint
+}
+
+// runGRPCNode runs Sluice with a configuration file, and waits until it serves at both addresses.
+func runGRPCNode(t *testing.T, name, remoting, endpoint, file string) *process {
+	t.Helper()
+	p := start(t, name, filepath.Dir(file), nil, program(t, sluice), "run", "-c", file)
 	err := eventually(bootTime, func(ctx context.Context) error {
 		conn, err := net.Dial("tcp", endpoint)
 		if err != nil {
@@ -51,7 +58,7 @@ func startGRPCNode(t *testing.T, name, remoting, config string) string {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, tail(p))
 	}
-	return endpoint
+	return p
 }
 
 func connectRemoting(t *testing.T, o sdk.Options) *sdk.Client {

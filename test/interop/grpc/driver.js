@@ -31,11 +31,12 @@ function create(c) {
     endpoints: c.endpoint, namespace: '', requestTimeout: c.timeout * 1000,
     sessionCredentials: c.user ? { accessKey: c.user, accessSecret: c.password } : undefined,
   };
+  const topics = c.topic.split(',');
   if (c.op === 'producer') {
-    return new rocketmq.Producer({ ...options, topic: c.topic, checker: { check: async m => TransactionResolution[await ask(c.client, m)] } });
+    return new rocketmq.Producer({ ...options, topic: topics, checker: { check: async m => TransactionResolution[await ask(c.client, m)] } });
   }
   options.consumerGroup = c.group;
-  options.subscriptions = new Map([[c.topic, new rocketmq.FilterExpression(c.filter, c.sql ? FilterType.SQL : FilterType.TAG)]]);
+  options.subscriptions = new Map(topics.map(topic => [topic, new rocketmq.FilterExpression(c.filter, c.sql ? FilterType.SQL : FilterType.TAG)]));
   if (c.op === 'simple') {
     return new rocketmq.SimpleConsumer({ ...options, awaitDuration: c.seconds * 1000 });
   }

@@ -62,9 +62,10 @@ class Callback(rocketmq.MessageListener, rocketmq.TransactionChecker):
 def start(c):
     credentials = rocketmq.Credentials(c["user"], c["password"])
     config = rocketmq.ClientConfiguration(c["endpoint"], credentials, request_timeout=c["timeout"])
-    subscription = {c["topic"]: rocketmq.FilterExpression(c["filter"], FilterType.SQL if c["sql"] else FilterType.TAG)}
+    topics = c["topic"].split(",")
+    subscription = dict.fromkeys(topics, rocketmq.FilterExpression(c["filter"], FilterType.SQL if c["sql"] else FilterType.TAG))
     if c["op"] == "producer":
-        client = rocketmq.Producer(config, (c["topic"],), Callback(c["client"]))
+        client = rocketmq.Producer(config, topics, Callback(c["client"]))
     elif c["op"] == "simple":
         client = rocketmq.SimpleConsumer(config, c["group"], subscription, c["seconds"])
     else:

@@ -9,6 +9,7 @@ import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -144,14 +145,17 @@ public final class GrpcDriver {
             builder.setCredentialProvider(new StaticSessionCredentialsProvider(c.user, c.password));
         }
         ClientConfiguration config = builder.build();
+        String[] topics = c.topic.split(",");
         if (c.op.equals("producer")) {
-            return PROVIDER.newProducerBuilder().setClientConfiguration(config).setTopics(c.topic).setTransactionChecker(m -> {
+            return PROVIDER.newProducerBuilder().setClientConfiguration(config).setTopics(topics).setTransactionChecker(m -> {
                 String result = ask(c.client, m);
                 return result.endsWith("UNSPECIFIED") ? TransactionResolution.UNKNOWN : TransactionResolution.valueOf(result);
             }).build();
         }
-        Map<String, FilterExpression> subscription = Collections.singletonMap(c.topic,
-            new FilterExpression(c.filter, c.sql ? FilterExpressionType.SQL92 : FilterExpressionType.TAG));
+        Map<String, FilterExpression> subscription = new HashMap<>();
+        for (String topic : topics) {
+            subscription.put(topic, new FilterExpression(c.filter, c.sql ? FilterExpressionType.SQL92 : FilterExpressionType.TAG));
+        }
         if (c.op.equals("simple")) {
             return PROVIDER.newSimpleConsumerBuilder().setClientConfiguration(config).setConsumerGroup(c.group)
                 .setSubscriptionExpressions(subscription).setAwaitDuration(Duration.ofSeconds(c.seconds)).build();
