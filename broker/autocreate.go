@@ -47,21 +47,16 @@ func (g *creationGuard) check(topic string) error {
 }
 
 // brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
-// The first response counts, or one silent server would delay every new topic.
 func (g *creationGuard) brokersOf(topic string) []*routelookup.Broker {
 	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
 	defer cancel()
-	resp, err := g.routes.names.Ask(ctx, func(ctx context.Context, server string) (*protocol.Command, error) {
+	route, _, err := g.routes.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
 		if !g.routes.registeredAt(server) {
 			return nil, remoting.ErrNotSent
 		}
 		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
 		return g.routes.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
 	})
-	if err != nil {
-		return nil
-	}
-	route, err := routelookup.Decode(topic, resp.Command)
 	if err != nil {
 		return nil
 	}

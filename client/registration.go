@@ -179,9 +179,9 @@ func sortedUnion(a, b []string) []string {
 // masters returns the addresses of all masters that a name server knows.
 func (c *Client) masters(ctx context.Context) ([]string, error) {
 	resp, err := c.names.Find(ctx, calling(c, func() *protocol.Command { return protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil) }),
-		func(resp *protocol.Command) bool {
+		func(resp *protocol.Command) (int, bool) {
 			addrs, _ := mastersIn(resp)
-			return len(addrs) > 0
+			return len(addrs), len(addrs) > 0
 		})
 	if err != nil {
 		return nil, err

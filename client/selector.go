@@ -62,7 +62,7 @@ func (p *Producer) place(route *Route, m *Message, wish brokerWish) (placement, 
 		return placement{route, queues[i], true}, nil
 	}
 	if key, ok := message.Property(m.Properties, message.PropertyShardingKey); ok {
-		return placement{route, queues[message.QueueOf(key, len(queues))], true}, nil
+		return placement{route, queues.OfKey(key), true}, nil
 	}
 	return placement{route, p.nextQueue(route, wish), false}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -140,6 +141,9 @@ func (h *handlers) route(q *protocol.GetRouteInfoRequest, strict bool) ([]byte, 
 
 func (h *handlers) clusterInfo(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	info := h.routes.Clusters()
+	if _, asked := req.Fields.Get(lookup.FieldAway); asked {
+		info.AbsentBrokers = h.routes.awayGroups()
+	}
 	if req.Version >= protocol.Version4_9_4 {
 		return answer(nil, info)
 	}

@@ -82,6 +82,7 @@ type NameServer struct {
 	routes *RouteTable
 	saver  *state.Saver // of routes; nil without a file
 	server *remoting.Server
+	opened time.Time
 }
 
 // New loads the settings and binds the port, so that Addr is known; it serves
@@ -92,7 +93,7 @@ func New(o Options) (*NameServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &NameServer{o: o, routes: NewRouteTable(RouteOptions{
+	n := &NameServer{opened: time.Now(), o: o, routes: NewRouteTable(RouteOptions{
 		BrokerTimeout: o.BrokerTimeout, MaxBrokers: o.MaxBrokers, MaxTopics: o.MaxTopics,
 	})}
 	if err := n.live.resume(&o); err != nil {
@@ -105,7 +106,7 @@ func New(o Options) (*NameServer, error) {
 	}
 	h := &handlers{
 		routes: n.routes, kv: kv, kvPath: o.KVPath, log: o.Logger, live: &n.live,
-		started: time.Now(), wait: o.WaitForBrokers, complaints: rate.NewLimiter(1, 20), seed: maphash.MakeSeed(),
+		started: n.opened, wait: o.WaitForBrokers, complaints: rate.NewLimiter(1, 20), seed: maphash.MakeSeed(),
 	}
 	so := o.Server
 	so.Listen, so.OnClose, so.Logger = o.Listen, n.connClosed, o.Logger

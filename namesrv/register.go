@@ -83,6 +83,9 @@ func (t *RouteTable) Register(r *Registration, now time.Time) (Registered, error
 		return res, protocol.Errorf(protocol.SystemError, "register broker failed: %d brokers are registered", len(t.live))
 	}
 
+	if old != "" && old != r.Addr {
+		t.noteRivalLocked(b, r, old, now)
+	}
 	first := t.takePlaceLocked(r, old)
 	if _, returns := t.absent[r.Name]; b == nil && !returns {
 		t.forgetFormerNameLocked(r)

@@ -67,6 +67,7 @@ type broker struct {
 	addrs         map[int64]string // by broker id, 0 is the master
 	topics        int              // that have queue data of it
 	sum           uint64           // of the master's last registration, while it and topics agree
+	rival         rivalry
 }
 
 // A liveBroker is the present registration of one process.

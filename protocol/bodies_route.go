@@ -76,6 +76,8 @@ type TopicQueueMappingInfo struct {
 type ClusterInfo struct {
 	BrokerAddrTable  map[string]BrokerData `json:"brokerAddrTable"`  // by broker name
 	ClusterAddrTable map[string][]string   `json:"clusterAddrTable"` // cluster to broker names
+	// AbsentBrokers (only Sluice, on request) are the broker groups that have queues, but no registered member.
+	AbsentBrokers []string `json:"absentBrokers,omitempty"`
 }
 
 // BrokerMemberGroup is the addresses of one broker name.

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -20,17 +22,36 @@ move to the remaining queues. Stop all members of the group first, and list all 
 		Example: "  sluice cluster forget broker-b",
 		Args:    cobra.ExactArgs(1),
 	}
+	asJSON := addJSONFlag(cmd)
 	cmd.RunE = addReachFlags(cmd, s).runE(func(ctx context.Context, c *client.Client, args []string) (err error) {
+		var results []forgottenBroker
 		for _, addr := range c.NameServers() {
 			if topics, failure := forgetBroker(ctx, c, addr, args[0]); failure != nil {
 				err = errors.Join(err, fmt.Errorf("name server %s: %w", addr, failure))
-			} else {
-				err = errors.Join(err, printLine(cmd.OutOrStdout(), "%s: removed %s from %d topics", addr, args[0], topics))
+			} else if topics > 0 {
+				results = append(results, forgottenBroker{addr, args[0], topics})
 			}
 		}
-		return err
+		if len(results) == 0 {
+			return cmp.Or(err, fmt.Errorf("no name server knows the broker %q", args[0]))
+		}
+		return errors.Join(err, printAs(cmd, *asJSON, results, renderForgotten))
 	})
 	return cmd
+}
+
+// A forgottenBroker is the result at one name server.
+type forgottenBroker struct {
+	NameServer string `json:"name_server"`
+	Broker     string `json:"broker"`
+	Topics     int32  `json:"topics"`
+}
+
+func renderForgotten(w io.Writer, results []forgottenBroker) (err error) {
+	for _, r := range results {
+		err = errors.Join(err, printLine(w, "%s: removed %s from %d topics", r.NameServer, r.Broker, r.Topics))
+	}
+	return err
 }
 
 // forgetBroker retires a broker group at one name server, and returns the number of its topics.

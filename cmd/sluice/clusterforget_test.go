@@ -20,6 +20,8 @@ func TestClusterForgetRetiresOnlyAStoppedBroker(t *testing.T) {
 	})
 	c.await("route orders", "broker-b away 2 2 rw")
 	c.expect("topic delete ledger --yes", exitFailure, "sluice cluster forget broker-b")
+	c.expect("topic create other", exitOK, "warning: broker broker-b is away")
+	c.expect("cluster forget typo", exitFailure, "no name server knows")
 	c.expect("cluster forget broker-b", exitOK, "removed broker-b from")
 	c.expect("send ledger x", exitOK)
 }

@@ -148,6 +148,9 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()
 	err = f(ctx, c)
+	if err == nil && concernsAllBrokers(cmd) {
+		warnAway(ctx, cmd.ErrOrStderr(), c)
+	}
 	stop()
 	return errors.Join(r.explain(err, c.NameServers()), <-ended)
 }

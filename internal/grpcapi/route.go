@@ -113,7 +113,7 @@ func (s *session) checkAtEngine(ctx context.Context, subscription *protocol.Subs
 
 // newNameServers returns the servers that have the routes. A sidecar is its own, because it may have to create the topic.
 func newNameServers(o *Options) *lookup.Servers {
-	names := &lookup.Servers{Addrs: o.NameServers, Timeout: lookupTimeout, LastTimeout: requestTimeout}
+	names := &lookup.Servers{Addrs: o.NameServers, Timeout: lookupTimeout, LastTimeout: requestTimeout, Grace: lookupTimeout / 5}
 	if o.Sidecar {
 		names.Addrs = []string{engineAddress}
 	}

@@ -2,6 +2,9 @@ package lookup
 
 import "fmt"
 
+// FieldAway is the ext field with which a request for the cluster's brokers also asks for those that are away.
+const FieldAway = "SLUICE_ABSENT"
+
 // An AwayError is the name of a broker group for which a request has to wait. It is empty for the unknown
 // leader of a logical queue.
 type AwayError string

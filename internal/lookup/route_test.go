@@ -15,6 +15,7 @@ const (
 	queuesB = `{"brokerName":"b","perm":6,"readQueueNums":2,"writeQueueNums":1}`
 	both    = `{"queueDatas":[` + queuesB + `,` + queuesA + `]}`
 	oneAway = `{"queueDatas":[` + queuesB + `],"absentQueueDatas":[` + queuesA + `]}`
+	onlyB   = `{"queueDatas":[` + queuesB + `]}`
 	allAway = `{"absentQueueDatas":[` + queuesA + `,` + queuesB + `]}`
 	static  = `{"queueDatas":[` + queuesA + `,` + queuesB + `],"topicQueueMappingByBroker":{
 		"a":{"epoch":1,"totalQueues":3,"currIdMap":{"0":0,"2":1}},"b":{"epoch":2,"totalQueues":3,"currIdMap":{"0":0}}}}`

@@ -26,6 +26,9 @@ type Servers struct {
 
 	Timeout     time.Duration // of a call that has an alternative: another server, or an earlier response
 	LastTimeout time.Duration // of a call that has none
+	// Grace, if set, is how long Find waits for a better response after a sufficient one. A name server that has
+	// lost its disk, or was down, does not know that it lacks a broker.
+	Grace time.Duration
 
 	// Hung, if set, reports whether a server should be asked last.
 	Hung func(addr string) bool
@@ -102,43 +105,62 @@ func (s *Servers) timeout(ctx context.Context, last bool) time.Duration {
 	return s.Timeout
 }
 
-// Find is Ask for something that a name server may lack, because brokers have not reached it. If found rejects
-// the response, Find asks all other servers at once. It returns the first response that found accepts, else the
-// first successful one, else the first.
-func (s *Servers) Find(ctx context.Context, call Call, found func(*protocol.Command) bool) (Response, error) {
+// A Rating orders responses. A sufficient one shows no sign that another server knows more.
+type Rating func(*protocol.Command) (rank int, sufficient bool)
+
+// Find is Ask for something that a name server may lack, because brokers have not reached it. Unless the response
+// is sufficient, Find asks all other servers at once. It returns the first response of the highest rank.
+func (s *Servers) Find(ctx context.Context, call Call, rate Rating) (Response, error) {
 	first, err := s.Ask(ctx, call)
-	if len(first.unasked) == 0 || found(first.Command) {
+	if len(first.unasked) == 0 {
 		return first, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.timeout(ctx, false))
+	highest, sufficient := rate(first.Command)
+	timeout := s.timeout(ctx, false)
+	if sufficient {
+		timeout = s.Grace
+	}
+	if timeout == 0 {
+		return first, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var accepted, successful atomic.Pointer[Response]
 	var calls sync.WaitGroup
+	var mu sync.Mutex
+	best := first
 	for _, server := range first.unasked {
 		if s.Skip != nil && s.Skip(s.Addrs[server], first.Command) {
 			continue
 		}
 		calls.Go(func() {
-			switch resp, _ := call(ctx, s.Addrs[server]); {
-			case resp == nil: // the first response stands
-			case found(resp):
-				accepted.CompareAndSwap(nil, &Response{Command: resp, Server: server})
-				cancel()
-			case resp.Err() == nil && first.Err() != nil:
-				successful.CompareAndSwap(nil, &Response{Command: resp, Server: server})
+			resp, _ := call(ctx, s.Addrs[server])
+			if resp == nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if rank, sufficient := rate(resp); rank > highest {
+				best, highest = Response{Command: resp, Server: server}, rank
+				if sufficient {
+					time.AfterFunc(s.Grace, cancel)
+				}
 			}
 		})
 	}
 	calls.Wait()
-	return *cmp.Or(accepted.Load(), successful.Load(), &first), nil
+	return best, nil
 }
 
-// Route returns a topic's route, which call requests. It returns one whose brokers are all away only if no server
-// has a better one. A rejection is returned both as the response and as its *protocol.Error.
+// Route returns a topic's route, which call requests: the one with the most brokers, and then with the fewest that
+// are away. A rejection is returned both as the response and as its *protocol.Error.
 func (s *Servers) Route(ctx context.Context, topic string, call Call) (*Route, Response, error) {
-	resp, err := s.Find(ctx, call, func(resp *protocol.Command) bool {
+	resp, err := s.Find(ctx, call, func(resp *protocol.Command) (int, bool) {
 		r, err := Decode(topic, resp)
-		return err == nil && len(r.Data.QueueDatas) > 0
+		if err != nil {
+			return -1, false
+		}
+		away := len(r.Data.AbsentQueueDatas)
+		return len(r.Brokers)<<16 - away, len(r.Brokers) > 0 && away == 0
 	})
 	if err != nil {
 		return nil, resp, err

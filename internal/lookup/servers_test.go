@@ -35,6 +35,8 @@ func TestRouteComesFromTheServerThatKnowsMost(t *testing.T) {
 		{"failed servers are left", []string{"down", "silent", both}, both, time.Second, 0},
 		{"a server lacks the topic", []string{"unknown", "silent", both}, both, 0, 0},
 		{"a server is cut off from the brokers", []string{allAway, both}, both, 0, 0},
+		{"a server is cut off from one broker", []string{oneAway, both}, both, 0, 0},
+		{"a server has never heard of one broker", []string{oneAway, onlyB}, oneAway, 0, 0},
 		{"only a later server remembers", []string{"unknown", "down", allAway}, allAway, 0, 0},
 		{"only the first server remembers", []string{allAway, "unknown"}, allAway, 0, 0},
 		{"no server has the topic", []string{"unknown", "silent"}, "unknown", time.Second, time.Second},
@@ -54,4 +56,14 @@ func TestRouteComesFromTheServerThatKnowsMost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestGraceFindsABrokerThatTheFirstServerLacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Servers{Addrs: []string{onlyB, "silent", oneAway}, Timeout: time.Second, Grace: time.Millisecond}
+		began := time.Now()
+		if r, _, err := s.Route(t.Context(), "t", respond); err != nil || len(r.Brokers) != 2 || time.Since(began) != s.Grace {
+			t.Errorf("%+v, %v after %v", r, err, time.Since(began))
+		}
+	})
 }

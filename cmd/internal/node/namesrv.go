@@ -6,6 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -34,6 +35,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 		return err
 	}
 	n.supervisor.addDependency(configs.RoleNamesrv, server.Run)
+	n.monitor.Health.Add(health.Process, server)
 	n.monitor.Sources.Namesrv = func() (s monitor.Namesrv) {
 		s.Brokers, s.Topics, s.Connections = server.Size()
 		return s

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// concernsAllBrokers reports whether a command reads or changes every broker that the name server lists.
+func concernsAllBrokers(cmd *cobra.Command) bool {
+	return cmd.HasParent() && slices.Contains([]string{"topic", "group", "user", "cluster"}, cmd.Parent().Name()) &&
+		!slices.ContainsFunc([]string{"broker", "server"}, cmd.Flags().Changed)
+}
+
+// warnAway names the brokers that such a command has left out.
+func warnAway(ctx context.Context, w io.Writer, c *client.Client) {
+	resp, err := c.CallNameServer(ctx, func() *protocol.Command {
+		req := protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil)
+		req.AddField(lookup.FieldAway, "true")
+		return req
+	})
+	var cluster protocol.ClusterInfo
+	if err != nil || protocol.Unmarshal(resp.Body, &cluster) != nil {
+		return
+	}
+	for _, name := range cluster.AbsentBrokers {
+		_, _ = fmt.Fprintf(w, "sluice: warning: %s; this command has neither counted its messages nor changed it\n", printable(lookup.AwayError(name).Error()))
+	}
+}
