@@ -2,11 +2,16 @@ package broker
 
 import (
 	"fmt"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/popext"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 // callWithField sends a request with a field of package popext.
@@ -109,4 +114,70 @@ func TestRepeatWithAnotherFilterHidesNothing(t *testing.T) {
 			t.Errorf("%d messages that the client does not have are in flight", n)
 		}
 	})
+}
+
+func TestLeaseOfARestoredBackupEnds(t *testing.T) {
+	withLeasedPop(t, func(t *testing.T, e *engine, ordered bool, _ popped) {
+		e.stop()
+		restored := start(t, e.dir, nil)
+		restored.renewFor(4 * time.Minute)
+		wantBodies(t, "before 5 min", restored.popLeased(ordered, "second").messages, nil)
+		restored.renewFor(70 * time.Second)
+		wantBodies(t, "after 5 min", restored.popLeased(ordered, "second").messages, numbered(0, 3))
+	})
+}
+
+func TestPopsOnAFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		disk, onDisk := faultyDisk(t, dir)
+		e := start(t, dir, onDisk)
+		e.createTopic("T", 1)
+		e.fill("T", 0, 3, "")
+		got := e.popLeased(true, "first")
+		time.Sleep(2 * time.Second)
+		var freed atomic.Bool
+		disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if op.Kind == faultfs.Remove && filepath.Base(op.Name) == "ballast" {
+				freed.Store(true)
+			}
+			if !freed.Load() && op.Kind == faultfs.Write && strings.Contains(op.Name, "config/") {
+				return &faultfs.Fault{Err: syscall.ENOSPC}
+			}
+			return nil
+		})
+		h := popHeader("T", 1, time.Minute, 0)
+		h.ConsumerGroup = []byte("new")
+		if refused := e.pop(h); !strings.Contains(refused.remark, "may be full") {
+			t.Errorf("a group that cannot be stored got code %d: %s", refused.code, refused.remark)
+		}
+		e.ack("T", got.handles[0])
+		time.Sleep(2 * time.Second)
+		e.stop()
+		wantBodies(t, "after a clean stop", start(t, dir, nil).popLeased(true, "first").messages, numbered(1, 3))
+	})
+}
+
+func TestDeletedMessagesOfAnOrderedPopAreMissedOnlyIfUnacknowledged(t *testing.T) {
+	for acknowledged, reports := range map[bool]int{true: 0, false: 1} {
+		simulate(t, func(t *testing.T) {
+			e := startWithTopic(t, keepAMinute)
+			e.sendTags(0, "a", "a")
+			h := orderedHeader("t", 32, 2*time.Minute, 0, "")
+			got := e.pop(h)
+			e.fillSegments()
+			time.Sleep(90 * time.Second)
+			e.wantMissed()
+			e.pop(h) // which keeps the connection open
+			if acknowledged {
+				e.ack("t", got.handles[0])
+				e.ack("t", got.handles[1])
+			}
+			time.Sleep(time.Minute)
+			e.pop(h)
+			if missed := e.missed(); len(missed) != reports {
+				t.Errorf("acknowledged %v: the reports are %q", acknowledged, missed)
+			}
+		})
+	}
 }

@@ -91,7 +91,7 @@ func (b *Broker) MergeCommits(data []byte) error {
 
 // runOffsets saves the offsets until ctx ends. A master then keeps those that its slaves have not confirmed.
 func (b *Broker) runOffsets(ctx context.Context) error {
-	err := b.offsets.Run(ctx)
+	err := b.spool.UseBallast(func() error { return b.offsets.Run(ctx) }) // a second call only repeats the final save
 	if err == nil || !b.produce.replicated {
 		return err
 	}

@@ -292,8 +292,9 @@ func (t *Table) registerConsumerLocked(data *protocol.ConsumerData, b *beat) {
 // warnDuplicate warns once of two connections that both keep one client id
 // alive: the group would hand their queues out once and read them twice. A
 // client that reconnects does not look like this: its old connection is silent.
+// Pops hand out each message once, and every gRPC endpoint that a client uses registers it.
 func (t *Table) warnDuplicate(g *consumerGroup, m *member) {
-	if m.warned || g.ids[m.clientID] < 2 {
+	if m.warned || g.ids[m.clientID] < 2 || g.view.ConsumeType == protocol.ConsumePop {
 		return
 	}
 	for _, other := range g.members {

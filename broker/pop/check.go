@@ -47,10 +47,10 @@ type check struct {
 	stale   bool          // the file has it otherwise, if at all
 	tries   uint8         // to give its messages back
 
-	attempt  string        // see want.attemptName
-	repeated bool          // a later pop with that attempt id has delivered it again
-	lease    *lease        // moves due while it lasts
-	added    time.Duration // on the table's clock
+	attempt  string // see want.attemptName
+	repeated bool   // a later pop with that attempt id has delivered it again
+	lease    *lease // moves due while it lasts
+	limit    int64  // see lease.limitIn
 	// firstPopped is the pop time in the first handle of a message whose invisible time has been changed, and
 	// which is then alone in its check point. Otherwise it is 0.
 	firstPopped int64

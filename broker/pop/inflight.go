@@ -119,7 +119,6 @@ func (t *inflight) addLocked(c *check) {
 	if c.firstPopped != 0 {
 		t.changed[position{c.lane, c.start}] = c
 	}
-	c.added = t.now()
 	c.lane.checks++
 	t.groups[c.lane.group]++
 	c.lane.messages += bits.OnesCount32(c.left)
@@ -206,6 +205,7 @@ func (t *inflight) ack(p place, start, popped, offset int64) (final bool) {
 	}
 	final = c.at != notInAgenda // else it is being copied to the retry topic
 	c.lease.renew()
+	c.limit = c.lease.limitIn(longestLease)
 	t.clearLocked(c, c.bit(offset))
 	return final
 }
@@ -253,11 +253,9 @@ func (t *inflight) due(messages int) (due []*check) {
 		if !ok || c.due > now {
 			return due
 		}
-		if c.lease != nil {
-			if end := min(now+c.lease.remaining(), c.added+longestLease); end > now {
-				t.moveLocked(c, end)
-				continue
-			}
+		if left := c.lease.remaining(c.limit); left > 0 {
+			t.moveLocked(c, now+left)
+			continue
 		}
 		if messages -= bits.OnesCount32(c.left); messages < 0 && len(due) > 0 {
 			return due

@@ -11,8 +11,11 @@ import (
 const (
 	// leaseTerm is how long a lease lasts after a renewal. SDKs send a heartbeat at least every 30 s.
 	leaseTerm = time.Minute
-	// longestLease bounds the invisibility of one delivery to a client that runs but never settles it.
+	// longestLease bounds the invisibility of a delivery after its pop or its last acknowledgement.
 	longestLease = 3 * time.Hour
+	// longestRestored takes its place from a start until the delivery's next acknowledgement. The store may be a
+	// restored backup, whose deliveries the client has settled long ago.
+	longestRestored = 5 * time.Minute
 	// afterCrash begins the name of a lease that only acknowledgements renew; see lease.savedName.
 	afterCrash = "?"
 	// maxClientID bounds the name of a lease.
@@ -37,8 +40,20 @@ func (l *lease) renew() {
 	}
 }
 
-func (l *lease) remaining() time.Duration {
-	return time.Duration(l.end.Load()-l.clock.now()) * time.Millisecond
+// limitIn returns the time, d from now, at which a delivery ends although its lease lasts.
+func (l *lease) limitIn(d time.Duration) int64 {
+	if l == nil {
+		return 0
+	}
+	return l.clock.now() + d.Milliseconds()
+}
+
+// remaining returns how long the lease still hides a delivery with a limit.
+func (l *lease) remaining(limit int64) time.Duration {
+	if l == nil {
+		return 0
+	}
+	return time.Duration(min(l.end.Load(), limit)-l.clock.now()) * time.Millisecond
 }
 
 // savedName returns the name under which the next start continues the lease. A crash loses the last
@@ -90,7 +105,7 @@ func (t *leaseTable) find(name string) *lease {
 func (t *leaseTable) expire() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.byName, func(_ string, l *lease) bool { return l.remaining() < -leaseTerm })
+	maps.DeleteFunc(t.byName, func(_ string, l *lease) bool { return l.end.Load() < t.clock.now()-leaseTerm.Milliseconds() })
 }
 
 // endLease ends a lease some ms after its last renewal, unless it is renewed by then.
@@ -117,7 +132,7 @@ func (t *inflight) reschedule(l *lease) {
 	defer t.mu.Unlock()
 	for _, c := range t.checks {
 		if c.lease == l && c.at != notInAgenda {
-			t.moveLocked(c, min(c.due, t.now()+l.remaining()))
+			t.moveLocked(c, min(c.due, t.now()+l.remaining(c.limit)))
 		}
 	}
 }

@@ -25,6 +25,7 @@ type order struct {
 	Done  []int64 `json:"sluiceDone,omitempty"`  // offsets after a gap that were acknowledged with popext.Strict
 
 	lease    *lease // takes the place of Invisible
+	limit    int64  // see lease.limitIn
 	repeated bool   // a later pop with AttemptID has delivered it again
 
 	// next is the group's committed offset as this order left it; popped is PopTime by the
@@ -70,13 +71,15 @@ func (o *order) blockedUntil(attempt []byte) (until int64) {
 // visible returns when the messages are visible whose time has not been changed.
 func (o *order) visible() int64 {
 	if o.lease != nil {
-		return min(o.lease.end.Load(), o.Last+longestLease.Milliseconds())
+		return min(o.lease.end.Load(), o.limit)
 	}
 	return o.popped + o.Invisible
 }
 
 // setLease completes an order that is not in the table yet.
-func (o *order) setLease(l *lease) { o.lease, o.Lease = l, l.savedName(false) }
+func (o *order) setLease(l *lease) {
+	o.lease, o.Lease, o.limit = l, l.savedName(false), l.limitIn(longestLease)
+}
 
 // unacknowledged returns the offsets of the messages that are left.
 func (o *order) unacknowledged() (offsets []int64) {
@@ -182,6 +185,7 @@ func (o *order) ack(offset int64, strict bool) (after *order, next int64, ok boo
 	}
 	n := *o
 	n.Acked |= 1 << i
+	n.limit = o.lease.limitIn(longestLease)
 	if first := bits.TrailingZeros64(^uint64(n.Acked)); first < len(n.Offsets) {
 		if strict && first < i && !n.isDone(offset) {
 			n.Done = append(slices.Clip(n.Done), offset)

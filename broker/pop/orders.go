@@ -71,6 +71,7 @@ func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, c
 			}
 			o.next, o.popped = committed(p), o.PopTime
 			o.lease = leases.grant(o.Lease)
+			o.limit = o.lease.limitIn(longestRestored)
 			o.reached(o.next)
 			t.set(p, o)
 		}

@@ -142,6 +142,10 @@ func (s *stream) popMessages(req *protocol.Command, w *remoting.Writer) {
 		// The messages in flight cannot be saved. Their changes would pile up in memory.
 		err = protocol.Errorf(protocol.ServiceNotAvailable, "cannot pop messages: %v", suspended)
 	}
+	if _, stored := s.Groups.GetBytes(s.pop.ConsumerGroup); err == nil && !stored {
+		// Its messages could be neither acknowledged nor delivered again.
+		err = protocol.Errorf(protocol.ServiceNotAvailable, "cannot store the new group %s; the disk of %s may be full", s.want.group, s.Broker)
+	}
 	if err == nil {
 		err = s.inflight.room(s.want.group)
 	}
@@ -192,6 +196,7 @@ func (s *stream) read(req *protocol.Command) error {
 		subject: sub, queue: max(h.QueueID, protocol.AnyQueue), messages: int(h.MaxMsgNums), invisible: h.InvisibleTime,
 		fromLast: h.InitMode == protocol.PopFromLast, ordered: h.Order, attempt: h.AttemptID, filter: filter, permit: s.permit(req, sub),
 	}
+	s.want.from = s.conn
 	s.want.age, s.want.hasAge = millisField(req, popext.Age)
 	if client, ok := req.Fields.Get(popext.Client); ok {
 		if len(client) > maxClientID {

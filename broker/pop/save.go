@@ -105,11 +105,11 @@ func (k *keeper) restoreLocked(id int64, row *checkRow, wall, committed int64) b
 	if k.checks[d] != nil {
 		return false
 	}
-	wait := min(row.Visible-wall, row.Wait)
+	wait, held := min(row.Visible-wall, row.Wait), k.leases.grant(row.Lease)
 	k.addLocked(&check{
 		delivery: d, due: k.inflight.now() + time.Duration(max(wait, 0))*time.Millisecond, end: row.End,
 		offsets: kept, left: 1<<len(kept) - 1, row: id, saved: loaded,
-		firstPopped: row.FirstPopped, attempt: row.Attempt, lease: k.leases.grant(row.Lease),
+		firstPopped: row.FirstPopped, attempt: row.Attempt, lease: held, limit: held.limitIn(longestRestored),
 	})
 	return true
 }

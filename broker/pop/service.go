@@ -135,7 +135,7 @@ func (s *Service) Run(ctx context.Context) error {
 	group.Go(func() error { return s.adopt(ctx) })
 	err := group.Wait()
 	s.renameLeases(true)
-	return errors.Join(err, s.Save(), s.keeper.settle(), s.orders.settle())
+	return errors.Join(err, s.Spool.UseBallast(func() error { return errors.Join(s.Save(), s.keeper.settle(), s.orders.settle()) }))
 }
 
 // Save makes durable what is in flight. It must be called before offsets are saved: they

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -50,6 +51,7 @@ type want struct {
 	hasAge    bool
 	filter    spool.Filter
 	permit    access.Permit
+	from      *remoting.Conn
 }
 
 // A taker takes messages for one request at a time, and keeps its memory for the next.
@@ -278,6 +280,9 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64, limit spool.Lim
 			k.records.Release()
 			break // a first message is read whatever its size
 		}
+		if t.want.ordered { // as after a pull, the group's offset does not show that it has these messages
+			t.Missed.Subscribe(k.topic, k.group).Pulled(t.want.from.Context(), k.queue, offset, r)
+		}
 		if k.note(); len(k.offsets) > 0 {
 			return r.Next
 		}
@@ -321,7 +326,7 @@ func (t *taker) hide(l *lane, k *taken, before *order, next int64) bool {
 	c := &check{
 		delivery: delivery{l, k.start, t.popTime}, end: k.end, left: 1<<len(k.offsets) - 1,
 		due:     t.inflight.now() + time.Duration(w.invisible)*time.Millisecond,
-		attempt: t.attempt, lease: held,
+		attempt: t.attempt, lease: held, limit: held.limitIn(longestLease),
 	}
 	if k.offsets[len(k.offsets)-1] != k.start+int64(len(k.offsets)-1) {
 		c.offsets = make([]int32, len(k.offsets))

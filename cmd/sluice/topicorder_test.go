@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/cmd/nodetest"
 )
 
 func TestChangingTheWriteQueuesOfAFIFOTopicWarnsOfItsBacklog(t *testing.T) {
@@ -44,4 +46,14 @@ func TestChangingTheWriteQueuesOfAFIFOTopicWarnsOfItsBacklog(t *testing.T) {
 	check("topic update orders --queues 16", "")
 	reset("billing", "earliest")
 	check("topic delete orders --yes", "")
+}
+
+func TestFIFOTopicOfASidecarWithoutGroupsChangesWithoutAWarning(t *testing.T) {
+	edge := nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0")
+	c := &groupCluster{t: t, namesrv: edge.Addr(nodetest.SidecarRocketMQ)}
+	c.expect("topic create ledger --type fifo --queues 2", exitOK)
+	c.expect("send ledger x", exitOK)
+	if r := c.sluice("topic update ledger --queues 3"); r.code != exitOK || r.err != "" {
+		t.Errorf("exit %d and %q", r.code, r.err)
+	}
 }

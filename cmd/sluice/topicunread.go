@@ -66,6 +66,10 @@ func warnReordering(ctx context.Context, w io.Writer, c *client.Client, topic st
 	}
 	backlog := "for these consumer groups: " + strings.Join(slices.Sorted(maps.Keys(unread)), ", ")
 	if unread[""] > 0 {
+		// A sidecar, which is its own name server, also stores the messages that it has forwarded.
+		if _, err := c.CallOK(ctx, addrs[0], protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil)); err == nil {
+			return
+		}
 		backlog = "that no consumer group has read"
 	}
 	_, _ = fmt.Fprintf(w, "sluice: warning: FIFO topic %s has a backlog %s. A change of its write queues moves message groups to other queues, "+

@@ -86,7 +86,7 @@ func TestPushConsumerKeepsItsMessagesThroughARestart(t *testing.T) {
 			b.node.Stop()
 			c.workFor(2 * time.Minute)
 			b.boot()
-			b.workFor(10 * time.Minute)
+			b.workFor(4 * time.Minute)
 			b.expect(attemptOf("second"))
 			expectStatus(t, c.Ack("g", held...), rmqv2.Code_OK)
 			time.Sleep(10 * time.Minute)
@@ -261,6 +261,18 @@ func TestClientThatHasGoneCreatesNoGroup(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		if _, exists := c.node.Broker().Groups().Get("g"); exists {
 			t.Error("the deleted group exists again")
+		}
+	})
+}
+
+func TestConsumerAtTwoEndpointsRaisesNoWarning(t *testing.T) {
+	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
+		for _, at := range []*cluster{c, b.cluster, c} {
+			<-at.Telemetry(t.Context(), consumerSettings("t", "g", nil))
+			time.Sleep(time.Second)
+		}
+		if warnings := c.node.Broker().Queries().Clients.Stats().Warnings; warnings.ClientIDs+warnings.Subscriptions != 0 {
+			t.Errorf("the warnings are %+v", warnings)
 		}
 	})
 }
