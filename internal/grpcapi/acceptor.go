@@ -176,7 +176,14 @@ func newClientConn(conn, socket net.Conn, release func()) *clientConn {
 	}
 }
 
-func (c *clientConn) Read(p []byte) (int, error) { return c.in.Read(p) }
+// Read changes to a large buffer once a client has filled package grpc's small one.
+func (c *clientConn) Read(p []byte) (int, error) {
+	n, err := c.in.Read(p)
+	if n == readBuffer && c.in.Size() < readBuffer { // such a read has bypassed c.in, which is empty
+		c.in = bufio.NewReaderSize(c.Conn, busyReadBuffer)
+	}
+	return n, err
+}
 
 func (c *clientConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)

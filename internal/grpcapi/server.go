@@ -32,6 +32,8 @@ const (
 	streamWindow = 64 << 10
 	// readBuffer is what each connection keeps for reading, in bytes. Larger frames bypass it.
 	readBuffer = 2 << 10
+	// busyReadBuffer saves system calls on a connection that has many requests in flight.
+	busyReadBuffer = 16 << 10
 	// workers is how many goroutines are kept for calls. A new one spends much of a short call growing its stack.
 	workers = 256
 )
