@@ -23,7 +23,7 @@ type PopMessageRequest struct {
 	ExpressionType []byte // optional, "TAG" when absent
 	Expression     []byte // optional
 	Order          bool
-	AttemptID      []byte // optional: a repeated ordered pop has the same again
+	AttemptID      []byte // optional: a repeated pop has the same again
 }
 
 func (h *PopMessageRequest) bind(b *binder) {
