@@ -197,9 +197,10 @@ func TestSimpleConsumersWaitAtEveryBroker(t *testing.T) {
 				// Each leaves a request behind at the other broker, which must not take the next one's notification.
 				consumer, request := &cluster{t: t, Client: c.newClient()}, receiveAt(broker, "t", "g")
 				request.LongPollingTimeout = durationpb.New(30 * time.Second)
-				began := time.Now()
-				time.AfterFunc(time.Second, func() { c.Send(grpctest.NewMessage("t", "body")) })
+				began, sent := time.Now(), make(chan *rmqv2.Status, 1)
+				time.AfterFunc(time.Second, func() { sent <- c.Send(grpctest.NewMessage("t", "body")).Status })
 				expectStatus(t, consumer.Ack("g", consumer.expect(request, "body")...), rmqv2.Code_OK)
+				expectStatus(t, <-sent, rmqv2.Code_OK)
 				if took := time.Since(began); took > 1100*time.Millisecond {
 					t.Errorf("a message that was sent after 1s came after %v", took)
 				}
