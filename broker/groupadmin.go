@@ -43,7 +43,9 @@ func (a *groupAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 // all answers 201: the table, or a page of it.
 func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
 	table := a.groups.Snapshot()
-	if _, asked := req.Fields.Get(fieldChangeTimes); !asked {
+	if value, asked := req.Fields.Get(fieldChangeTimes); asked {
+		omitRecent(&table, value)
+	} else {
 		table.Changed = nil
 	}
 	return protocol.NewJSONResponse(

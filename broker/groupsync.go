@@ -3,6 +3,9 @@ package broker
 import (
 	"cmp"
 	"context"
+	"maps"
+	"strconv"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/internal/errcode"
@@ -10,14 +13,26 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// fieldChangeTimes asks for the ChangeTimeTable in the response to 201.
+// fieldChangeTimes asks for the ChangeTimeTable in the response to 201. Its value is how many ms the sender has been
+// registered. The response lacks the groups that were changed since: a command that meant the sender too reaches it itself.
 const fieldChangeTimes = "changeTimes"
+
+// omitRecent applies the value of fieldChangeTimes to a table.
+func omitRecent(table *groups.Snapshot, value []byte) {
+	registered, _ := strconv.ParseInt(string(value), 10, 64) // a malformed one omits nothing
+	now := time.Now().UnixMilli()
+	maps.DeleteFunc(table.Groups, func(name string, _ protocol.SubscriptionGroupConfig) bool {
+		changed, known := table.Changed[name]
+		return known && now-registered < changed && changed <= now
+	})
+}
 
 // groupSync fetches the group settings that operators have made while this broker was not in the cluster.
 type groupSync struct {
 	routes *readQueues
 	groups *groups.Table
 	tried  chan struct{} // closed after the first pass
+	listed time.Time     // since when the name servers list this broker; zero if they do not
 }
 
 // run merges the table of each other master once, and again if that has been away. Each pass follows a
@@ -40,6 +55,11 @@ func (s *groupSync) pass(ctx context.Context, before map[string]bool) map[string
 	if err != nil {
 		return before
 	}
+	if route.Broker(s.routes.header.BrokerName).Address == "" {
+		s.listed = time.Time{}
+	} else if s.listed.IsZero() {
+		s.listed = time.Now()
+	}
 	merged := map[string]bool{}
 	for _, b := range route.Brokers {
 		if b.Name != s.routes.header.BrokerName && b.Address != "" {
@@ -52,7 +72,7 @@ func (s *groupSync) pass(ctx context.Context, before map[string]bool) map[string
 // merge reports false if it must be tried again.
 func (s *groupSync) merge(ctx context.Context, address string) bool {
 	req := protocol.NewRequest(protocol.GetAllSubscriptionGroupConfig, nil, nil)
-	req.AddField(fieldChangeTimes, "true")
+	req.AddField(fieldChangeTimes, strconv.FormatInt(time.Since(cmp.Or(s.listed, time.Now())).Milliseconds(), 10))
 	var table protocol.SubscriptionGroupWrapper
 	resp, err := s.routes.client.Call(ctx, address, req)
 	if err == nil {

@@ -2,6 +2,8 @@ package groups
 
 import (
 	"reflect"
+	"strings"
+	"sync"
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/protocol"
@@ -35,8 +37,31 @@ func (g *Group) precedence() int64 {
 	return g.changed
 }
 
+// deletions are the groups that operators have deleted since the start. Other brokers may still have them.
+type deletions struct {
+	mu    sync.Mutex
+	names map[string]bool
+}
+
+func (d *deletions) add(name string, limit int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.names == nil || len(d.names) >= limit {
+		d.names = map[string]bool{}
+	}
+	if checkStored(name) == nil {
+		d.names[strings.Clone(name)] = true
+	}
+}
+
+func (d *deletions) has(name string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.names[name]
+}
+
 // Merge takes the order and the retry settings of each group for which an operator has changed them later in
-// another broker's table. Such a group is created if it does not exist.
+// another broker's table. Such a group is created if it does not exist, unless it was deleted here.
 func (t *Table) Merge(other *protocol.SubscriptionGroupWrapper) error {
 	return t.rows.ChangeUnlessSuspended(statefile.ShortWait, func(now *view) (changes, error) {
 		next, count := changes{}, now.Len()
@@ -45,7 +70,7 @@ func (t *Table) Merge(other *protocol.SubscriptionGroupWrapper) error {
 			g.changed = other.ChangeTimeTable[name]
 			c.Attributes = nil // check takes them for changes
 			switch {
-			case g.precedence() == 0 || check(&c) != nil:
+			case g.precedence() == 0 || check(&c) != nil || t.deleted.has(name):
 			case own == nil:
 				count++
 				put(next, now, g)

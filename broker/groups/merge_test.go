@@ -35,3 +35,17 @@ func TestMergeOfATableWithoutTimes(t *testing.T) {
 		t.Error("a second merge has changed the table")
 	}
 }
+
+// A command deletes a group at one broker after the other.
+func TestMergeDoesNotUndoADeletion(t *testing.T) {
+	table, _ := fresh(t)
+	config := protocol.NewSubscriptionGroupConfig("g")
+	config.ConsumeMessageOrderly = true
+	fixture.Must(t, table.Update(config))
+	other := table.Snapshot()
+	_, err := table.Delete("g")
+	fixture.Must(t, err, table.Merge(&protocol.SubscriptionGroupWrapper{SubscriptionGroupTable: other.Groups, ChangeTimeTable: other.Changed}))
+	if g, exists := table.Get("g"); exists {
+		t.Errorf("the deleted group is %+v", g)
+	}
+}

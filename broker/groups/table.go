@@ -66,6 +66,7 @@ type Table struct {
 	// forbids says that a group may be kept from a topic: mostly none is, and nobody
 	// need look for it.
 	forbids atomic.Bool
+	deleted deletions
 }
 
 // An entry is what stands under a name.
@@ -365,6 +366,7 @@ func (t *Table) Delete(name string) (existed bool, err error) {
 		return false, protocol.Errorf(protocol.InvalidParameter, "the group[%s] is a system group", name)
 	}
 	err = t.rows.Change(func(now *view) (changes, error) {
+		t.deleted.add(name, t.o.MaxGroups)
 		if existed = group(now.Get(name)) != nil; !existed {
 			return nil, nil
 		}

@@ -55,3 +55,16 @@ func TestGroupIsOrderedAcrossAMoveToAnAddedBroker(t *testing.T) {
 		c.expect(receiveAt("broker-a", "t", "g"), "at broker-b")
 	})
 }
+
+func TestChangeAtOneRunningBrokerStaysThere(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		time.Sleep(5 * time.Second)
+		config := protocol.NewSubscriptionGroupConfig("g")
+		config.RetryMaxTimes = 3
+		must(t, c.startBrokerB().Broker().Groups().Update(config))
+		time.Sleep(2 * time.Minute)
+		if g, exists := c.node.Broker().Groups().Get("g"); exists {
+			t.Errorf("broker-a has copied %+v", g)
+		}
+	})
+}
