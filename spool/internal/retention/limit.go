@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -78,8 +79,9 @@ func (m *Manager) spaceForCopies() error {
 // askHooksEarly asks for the oldest segment as soon as the next one will need its space, so that the
 // hooks can finish before a producer has to wait.
 func (m *Manager) askHooksEarly() error {
-	if segs := m.segments.Segments(); len(segs) > 1 && !m.segments.Ready() && m.overLimit(1) {
-		return m.hooks.object(segs[0].End())
+	segs, retiring := m.segments.Segments(), m.retiring.Load()
+	if len(segs) > 1 && !m.segments.Ready() && m.overLimit(1) {
+		return m.hooks.object(cmp.Or(retiring, segs[0].End()))
 	}
 	return nil
 }
@@ -198,7 +200,9 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 	if err := m.segments.Reap(); err != nil {
 		return m.log.BackgroundWriteError(err)
 	}
+	defer m.retiring.Store(0)
 	for steps := m.compactionSteps(); m.overLimit(1 - m.reserveFiles(r)); steps-- {
+		m.retiring.Store(m.segments.Segments()[0].End())
 		err := m.retireOldest()
 		if err != nil && steps > 0 && m.keepsUnread() {
 			if err = nil; !m.compactLocked(true) {

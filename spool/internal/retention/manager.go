@@ -111,6 +111,9 @@ type Manager struct {
 	noNext          atomic.Bool // PrepareSegment found no space and waits for the next pass
 	shortage        atomic.Int64
 	retired, copied atomic.Int64
+	// retiring is the end of the segment that EnsureNext is turning into the next one, or 0. Its file still counts
+	// against the limit after it has left the log, but no further segment has to go.
+	retiring atomic.Int64
 }
 
 // Ranks of the gate.
