@@ -299,8 +299,7 @@ func (t *inflight) postpone(c *check, pause time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.left != 0 {
-		c.due = t.now() + pause
-		t.scheduleLocked(c)
+		t.moveLocked(c, t.now()+pause)
 	}
 }
 

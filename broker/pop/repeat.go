@@ -24,7 +24,7 @@ func (w *want) attemptName() string {
 }
 
 // repeat takes the unacknowledged messages of the pop with the same attempt id again, because its response may have
-// been lost. They keep their handles and their delivery counts, and their invisible time begins anew.
+// been lost. They keep their handles and their delivery counts, and their invisible time starts again.
 func (t *taker) repeat() {
 	var batches []batch
 	if t.want.ordered {

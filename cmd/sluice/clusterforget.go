@@ -17,7 +17,7 @@ func newClusterForget(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget BROKER",
 		Short: "Remove a stopped broker group from its topics",
-		Long: `Make the name servers forget the queues of a broker group that is gone for good. Ordering keys then
+		Long: `Make the name servers forget the queues of a broker group that will not return. Ordering keys then
 move to the remaining queues. Stop all members of the group first, and list all name servers.`,
 		Example: "  sluice cluster forget broker-b",
 		Args:    cobra.ExactArgs(1),

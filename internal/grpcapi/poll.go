@@ -70,7 +70,8 @@ func (r *receiver) poll() error {
 		if err != nil {
 			return err
 		}
-		if empty++; !found {
+		empty++
+		if !found {
 			empty = 0
 		}
 	}

@@ -49,9 +49,9 @@ type session struct {
 
 	routes cache[string, *route]
 	groups cache[groupKey, *protocol.SubscriptionGroupConfig]
-	names  *lookup.Servers
-	sends  atomic.Uint32 // selects the next queue
-	failed sync.Map      // broker name → time.Time until which sends avoid it
+	names  *lookup.Servers // only in a shared session
+	sends  atomic.Uint32   // selects the next queue
+	failed sync.Map        // broker name → time.Time until which sends avoid it
 
 	member     membership
 	subscribed subscriptions
@@ -65,6 +65,7 @@ func newSession(c *call, client identity, shared *session) *session {
 	}
 	if shared == nil {
 		shared = s
+		s.names = newNameServers(s.o)
 		s.routes.cacheTable, s.groups.cacheTable = new(cacheTable[string, *route]), new(cacheTable[groupKey, *protocol.SubscriptionGroupConfig])
 	}
 	s.shared, s.routes, s.groups = shared, shared.routes, shared.groups
@@ -73,7 +74,6 @@ func newSession(c *call, client identity, shared *session) *session {
 	s.conns = serverConns{newClient: s.newClient, byAddress: map[string]*serverConn{}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.terminated, s.terminate = context.WithCancel(s.ctx)
-	s.names = newNameServers(s.o)
 	s.sends.Store(uint32(s.from.Port()))
 	return s
 }

@@ -13,5 +13,5 @@ func (e AwayError) Error() string {
 	if e == "" {
 		return "the broker that leads the queue has no master"
 	}
-	return fmt.Sprintf("broker %.127s is away or has no master (if it is gone for good, run 'sluice cluster forget %.127s')", string(e), string(e))
+	return fmt.Sprintf("broker %.127s is away or has no master (if it will not return, run 'sluice cluster forget %.127s')", string(e), string(e))
 }
