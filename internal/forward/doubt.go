@@ -52,7 +52,7 @@ func (s *State) Doubt(from int64) Doubt {
 }
 
 // Includes reports whether the outcome of a message's earlier attempt is in doubt.
-func (d Doubt) Includes(s *Slot) bool { return s.Offset < d.To && !s.FirstCopy && !s.Remembered }
+func (d Doubt) Includes(s *Slot) bool { return s.Offset < d.To && s.inDoubt() }
 
 // Found records that the receiver holds the message at a sequence, so that it is not sent.
 func (s *Slot) Found(sequence uint64, tracked bool) {

@@ -47,7 +47,7 @@ type Publisher interface {
 
 // A Request carries the first messages that remain of a batch.
 type Request interface {
-	// Send sends at least one message and returns how many slots the request covers. After an error no further
+	// Send returns how many slots the request covers, which is at least one. After an error no further
 	// request follows. It may unlock the State while it waits.
 	Send() (n int, err error)
 	// Wait returns when each message has its response or will get none. The State is not locked. It is only
@@ -108,7 +108,7 @@ type Slot struct {
 	Tracked  bool // Sequence belongs to the stream that is watched for losses
 	SharedID bool // its id may also be that of another source's message
 
-	// For DedupID only.
+	// Not for DedupCursor. A driver whose receiver can store a message after one that has failed must obey Remembered.
 	Remembered bool // the outcome is that of an earlier attempt, so the message must not be sent
 	FirstCopy  bool // no earlier attempt has stored it; a driver may find that out
 	retried    bool // it or a later message was sent before
@@ -133,9 +133,12 @@ const (
 // Stored reports whether the receiver has the message.
 func (s *Slot) Stored() bool { return s.Status == Stored || s.Status == Duplicate }
 
+// inDoubt reports whether the message is to be sent although an earlier attempt may have stored it.
+func (s Slot) inDoubt() bool { return !s.FirstCopy && !s.Remembered }
+
 // MayBeSecondCopy reports whether this attempt may have stored a message that an earlier one stored.
 func (s Slot) MayBeSecondCopy() bool {
-	return !s.FirstCopy && !s.Remembered && (s.Status == Stored || s.Status == Unknown)
+	return s.inDoubt() && (s.Status == Stored || s.Status == Unknown)
 }
 
 // Mark gives all slots one status.

@@ -1,11 +1,11 @@
 package forward
 
 // maxRemembered bounds the outcomes that a ledger remembers for retries. Without them, a retry relies on the
-// receiver's de-duplication.
+// receiver's de-duplication, or is reported.
 const maxRemembered = 1 << 16
 
-// memory is what a source keeps between attempts at a DedupID receiver, which can store messages after one that
-// has failed. A retry then sends no message whose outcome is known. The source's State guards it.
+// memory is what a source keeps between attempts at a receiver without cursors, which can store messages after one
+// that has failed. A retry then sends no message whose outcome is known. The source's State guards it.
 type memory struct {
 	epoch      string
 	generation uint64
@@ -27,6 +27,7 @@ func (s *State) recall(slots []Slot, generation uint64, resentTo int64) {
 	for i := range slots {
 		slot := &slots[i]
 		slot.retried, slot.FirstCopy = slot.Offset < resentTo, slot.Offset >= resentTo
+		slot.Remembered = false
 		switch known, ok := s.memory.outcomes[slot.Offset]; {
 		case !ok || known.fingerprint != slot.fingerprint:
 		case known.Stored() || Rejection(known.Err) != nil:
@@ -38,8 +39,9 @@ func (s *State) recall(slots []Slot, generation uint64, resentTo int64) {
 	}
 }
 
-// remember keeps the outcomes of the messages after the accepted ones.
-func (s *State) remember(accepted, rest []Slot, generation uint64) {
+// remember keeps the outcomes of the messages after the accepted ones. A refusal matters only if a later message
+// may be stored.
+func (s *State) remember(accepted, rest []Slot, caps Caps) {
 	for i := 0; i < len(accepted) && len(s.memory.outcomes) > 0; i++ {
 		s.forgetOutcome(accepted[i].Offset)
 	}
@@ -47,7 +49,7 @@ func (s *State) remember(accepted, rest []Slot, generation uint64) {
 		switch {
 		case slot.Status == Unknown, i == 0 && !s.failed && Rejection(slot.Err) != nil: // the latter is now the caller's
 			s.forgetOutcome(slot.Offset)
-		case slot.Status != Unsent && s.memory.generation == generation:
+		case slot.Status != Unsent && s.memory.generation == caps.Generation && (caps.Pipelined || slot.Offset < s.Sent):
 			s.rememberOutcome(slot)
 		}
 	}
@@ -75,15 +77,15 @@ func (s *State) forgetOutcome(offset int64) {
 }
 
 func (s *State) forgetOutcomes() {
-	s.ledger.remembered.Add(-int64(len(s.memory.outcomes)))
-	s.memory.outcomes, s.memory.end = nil, 0
+	if s.memory != nil {
+		s.ledger.remembered.Add(-int64(len(s.memory.outcomes)))
+		s.memory.outcomes, s.memory.end = nil, 0
+	}
 }
 
 func (s *State) dropMemory() {
-	if s.memory != nil {
-		s.forgetOutcomes()
-		s.memory = nil
-	}
+	s.forgetOutcomes()
+	s.memory = nil
 }
 
 // trimMemory frees what the source no longer needs, now that it has no batch in flight.
@@ -106,9 +108,9 @@ func (s *State) trimMemory() {
 func (l *Ledger) Remembered() int64 { return l.remembered.Load() }
 
 // checkOrder reports accepted messages that the receiver holds before an earlier one, unless keyOrder allows that.
-func (s *State) checkOrder(accepted []Slot, resentTo int64, keyOrder bool) {
-	if from, found := s.memory.order.check(accepted); found && !keyOrder {
-		s.memory.order.reportedTo = max(s.Sent, resentTo)
+func (s *State) checkOrder(accepted []Slot, r *request, keyOrder bool) {
+	if from, found := s.memory.order.check(accepted, r.caps.Dedup); found && !keyOrder {
+		s.memory.order.reportedTo = max(s.Sent, r.resentTo)
 		s.ledger.Report(s.Source, from, s.memory.order.reportedTo, CauseReordered)
 	}
 }
@@ -123,7 +125,7 @@ type orderCheck struct {
 
 // check adds the next stored messages. If one of them is out of order and not yet reported, it returns
 // the offset at which the disorder may begin.
-func (o *orderCheck) check(slots []Slot) (from int64, found bool) {
+func (o *orderCheck) check(slots []Slot, dedup Dedup) (from int64, found bool) {
 	for i := range slots {
 		s := &slots[i]
 		highest := &o.highest[0]
@@ -133,10 +135,12 @@ func (o *orderCheck) check(slots []Slot) (from int64, found bool) {
 		if s.Status == Duplicate && s.FirstCopy { // a producer has sent it twice
 			continue
 		}
-		if s.retried && !o.late {
+		// Without sequences, a first copy counts as overtaken if a later message was sent before it.
+		overtaken := dedup == DedupNone && s.retried && s.FirstCopy
+		if s.retried && !o.late || overtaken {
 			o.late, o.lateFrom = true, s.Offset
 		}
-		if s.Sequence < *highest && s.Offset >= o.reportedTo && !found {
+		if (overtaken || s.Sequence < *highest) && s.Offset >= o.reportedTo && !found {
 			if from, found = slots[0].Offset, true; o.late {
 				from = o.lateFrom
 			}

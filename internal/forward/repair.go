@@ -82,12 +82,7 @@ func (l *Ledger) resolveFrom(source Source, from int64) {
 // Divert records that the messages of a source go to another upstream from an offset on. Those that
 // this upstream may have received already are reported.
 func (l *Ledger) Divert(source Source, from int64) {
-	l.WithState(source, func(s *State) {
-		if from < s.reportedFrom { // the caller has not taken an acknowledgement that the ledger has
-			s.reportedTo = 0
-		}
-		s.ReportDuplicates(from, CauseFailover)
-	})
+	l.WithState(source, func(s *State) { s.ReportDuplicates(from, CauseFailover) })
 }
 
 // Inherit durably copies the state of the chosen sources, with their ranges, from the ledger of

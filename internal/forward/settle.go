@@ -16,10 +16,10 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 			t.result.Unconfirmed = true
 		}
 	}
-	if r.caps.Dedup == DedupID && st.memory != nil { // nil if the source has been handed over meanwhile
-		st.checkOrder(stored, r.resentTo, response.KeyOrder)
-		st.remember(stored, rest, r.caps.Generation)
-		if len(stored) > 0 && stored[0].retried && st.Sent > st.Acked { // later messages may be stored before these
+	if r.caps.Dedup != DedupCursor && st.memory != nil { // nil if the source has been handed over meanwhile
+		st.checkOrder(stored, r, response.KeyOrder)
+		st.remember(stored, rest, r.caps)
+		if r.caps.Dedup == DedupID && len(stored) > 0 && stored[0].retried && st.Sent > st.Acked { // later messages may be stored before these
 			st.keepPublished()
 		}
 	}
@@ -60,7 +60,7 @@ func (t *Transfer) trackSent(r *request, response *Response) {
 	again, end := 0, st.Sent
 	for i := range r.slots {
 		s := &r.slots[i]
-		if s.Status != Unsent && s.Offset < st.Sent && !s.FirstCopy && !s.Remembered {
+		if s.Status != Unsent && s.Offset < st.Sent && s.inDoubt() {
 			again++
 		}
 		if s.Status == Unknown || s.Stored() {

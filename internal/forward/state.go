@@ -167,8 +167,8 @@ func (s *State) renew(first int64, cause Cause) {
 // ReportDuplicates reports, once, that the messages sent from an offset on go again to a receiver that
 // will not recognize them.
 func (s *State) ReportDuplicates(from int64, cause Cause) {
-	if from > s.reportedTo || s.reportedTo == 0 {
-		s.reportedFrom = from
+	if from < s.reportedFrom || from > s.reportedTo || s.reportedTo == 0 { // outside the last report
+		s.reportedFrom, s.reportedTo = from, 0
 	}
 	from = max(from, s.reportedTo)
 	if from < s.inherited && cause != CauseRerouted && cause != CauseFailover {
@@ -186,6 +186,7 @@ func (s *State) lose(from int64) {
 		return
 	}
 	s.SharedTo = 0
+	s.forgetOutcomes()
 	if s.Acked > from {
 		s.Acked, s.Fingerprint = from, 0
 	}

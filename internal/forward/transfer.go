@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -150,7 +151,7 @@ func (t *Transfer) skip(n int) {
 // send makes one request.
 func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	st := t.State
-	if r.caps.Dedup == DedupID {
+	if r.caps.Dedup != DedupCursor {
 		r.resentTo = st.ResentTo()
 		st.recall(r.slots, r.caps.Generation, r.resentTo)
 	}
@@ -158,8 +159,8 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	if r.Request, err = t.publisher.Prepare(ms, r.slots); err != nil {
 		return err
 	}
-	if r.caps.Dedup == DedupNone {
-		st.ReportDuplicates(ms[0].QueueOffset, CauseUnanswered)
+	if i := slices.IndexFunc(r.slots, Slot.inDoubt); i >= 0 && r.caps.Dedup == DedupNone {
+		st.ReportDuplicates(r.slots[i].Offset, CauseUnanswered)
 	}
 	if err := st.announce(ms); err != nil {
 		return err

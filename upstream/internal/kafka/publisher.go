@@ -92,6 +92,10 @@ func (p *publisher) resume(first int64) error {
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
 	r := &request{publisher: p, last: map[partition]*batch{}}
 	for i := range ms {
+		if slots[i].Remembered && !p.transactional {
+			r.slots = slots[:i+1]
+			continue
+		}
 		suspect := ms[i].QueueOffset >= p.source.suspectFrom && ms[i].QueueOffset < p.source.suspectTo
 		if i > 0 && (suspect || r.bytes >= maxRequestBytes) {
 			break

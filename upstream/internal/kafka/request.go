@@ -60,8 +60,10 @@ func (r *request) checkOtherPartitions() {
 	r.d.cluster.broken.Notify()
 }
 
-func (r *request) Wait()                    {}
-func (r *request) Settle() forward.Response { return forward.Response{} }
+func (r *request) Wait() {}
+
+// Settle implements forward.Request. A partition stores all its records of a request or none, so keys stay in order.
+func (r *request) Settle() forward.Response { return forward.Response{KeyOrder: true} }
 
 func (r *request) end() int64 { return r.slots[len(r.slots)-1].Offset + 1 }
 

@@ -29,7 +29,7 @@ var (
 type flow struct {
 	conn    *connection
 	batches int         // guarded by Driver.mu
-	failed  atomic.Bool // a message is not stored, so later ones would be sent twice
+	failed  atomic.Bool // a message is not stored, so later ones would overtake it
 }
 
 // primary returns the first connection, which may be closed, or nil.

@@ -57,6 +57,9 @@ func (r *request) Send() (n int, err error) {
 	r.t.State.Unlock()
 	defer r.t.State.Lock()
 	for c := r.flow.conn; n < len(r.ms); n++ {
+		if r.slots[n].Remembered {
+			continue
+		}
 		m, err := r.t.Export(&r.ms[n])
 		if err != nil {
 			return n, err
@@ -75,7 +78,7 @@ func (r *request) Send() (n int, err error) {
 			return n, err
 		}
 		r.d.CountWire(p.size())
-		// While the server refuses a message, each attempt would store the later ones again.
+		// While the server refuses a message, each attempt would let more of the later ones overtake it.
 		if suspected || r.t.Retrying {
 			return n + 1, errOneByOne
 		}

@@ -47,7 +47,7 @@ func (s *suspects) record(source forward.Source, c *connection, slots []forward.
 			}
 			known.to, known.repeated = max(known.to, slot.Offset+1), known.repeated || known.conn != c.serial
 			known.conn = c.serial
-		case slot.Stored() && slot.Offset+1 >= known.to:
+		case slot.Stored() && !slot.Remembered && slot.Offset+1 >= known.to:
 			exists = false
 		}
 	}
