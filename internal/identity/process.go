@@ -2,7 +2,9 @@ package identity
 
 import (
 	"crypto/rand"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,7 +37,7 @@ type Process struct {
 func NewProcess(edge string) *Process { return &Process{edge: edge} }
 
 // A Token identifies one announcement. It consists of capital letters and digits. Each is new, so that even
-// the clones of a running virtual machine differ.
+// the clones of a running virtual machine differ. While a process knows of no clone, its tokens also name its start.
 type Token string
 
 const (
@@ -47,18 +49,25 @@ const (
 )
 
 func (p *Process) newToken(kind string) Token {
-	t := Token(kind + rand.Text()[:TokenBytes-len(kind)])
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !p.clonedLocked() {
+		kind += startTag(p.lineage.IDs[0])
+	}
+	t := Token(kind + rand.Text())[:TokenBytes]
 	p.own = append(p.own[max(len(p.own)+1-ownTokens, 0):], t)
 	return t
 }
 
-// isForeign reports whether an announcement is another process's.
-func (p *Process) isForeign(t Token) bool {
+func startTag(id uint32) string { return fmt.Sprintf("%04X", id>>16) }
+
+// origin reports whether an announcement is another process's, and whether that is an earlier start of this store.
+func (p *Process) origin(t Token) (foreign, earlier bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(t) == TokenBytes && !slices.Contains(p.own, t)
+	named := func(id uint32) bool { return id != 0 && strings.HasPrefix(string(t[1:]), startTag(id)) }
+	foreign = len(t) == TokenBytes && !slices.Contains(p.own, t)
+	return foreign, foreign && slices.ContainsFunc(p.lineage.IDs[1:], named)
 }
 
 // hear records a clone, and reports whether one was known before.

@@ -58,13 +58,15 @@ func (w *Watch) Heard(t Token) { w.receive(t, strings.HasPrefix(string(t), greet
 func (w *Watch) Noted(t Token) { w.receive(t, false) }
 
 func (w *Watch) receive(t Token, greeted bool) {
-	if !w.process.isForeign(t) {
-		return
+	switch foreign, earlier := w.process.origin(t); {
+	case earlier: // the network may have delayed it; if that process still runs, it answers as a clone
+		w.Greet()
+	case foreign:
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.heard, w.greeted = true, greeted
+		w.changed.Notify()
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.heard, w.greeted = true, greeted
-	w.changed.Notify()
 }
 
 // recordClone reports the process that was heard, if any, and plans the next announcement.
