@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -66,6 +67,7 @@ type cursorTable struct {
 	undecided map[int64]cursorRecord // by producer id, which has one transaction at a time
 	newest    cursorRecord           // of the committed ones
 	readTo    int64
+	lastRead  uint64 // number of the last successful catchUp
 }
 
 // apply adds the next batch of the partition.
@@ -130,8 +132,9 @@ func (t *cursorTable) newestRecord() cursorRecord {
 // a few records: the newest cursor shows that the partition has lost nothing, and a marker how a transaction ended.
 type cursors struct {
 	cluster *cluster
+	reads   atomic.Uint64 // counts the calls of catchUp
 
-	reading  longlock.Attempt // guards the rest, and the table's readTo and compressed
+	reading  longlock.Attempt // guards the rest, and the table's readTo, lastRead and compressed
 	table    *cursorTable     // nil until it is read; another one after a loss
 	verified uint64           // pool.breaks before the last check
 }
@@ -202,6 +205,7 @@ func (c *cursors) read(ctx context.Context, edge string) error {
 
 // catchUp reads what follows the last read.
 func (c *cursors) catchUp(ctx context.Context, t *cursorTable) error {
+	read := c.reads.Add(1)
 	end, err := c.cluster.offset(ctx, t.partition, latest)
 	if err != nil {
 		return err
@@ -215,12 +219,14 @@ func (c *cursors) catchUp(ctx context.Context, t *cursorTable) error {
 	if t.readTo = end; t.compressed {
 		return forbid("the topic " + CursorTopic + " has compressed records; delete it, and create it with compression.type=uncompressed")
 	}
+	t.lastRead = read
 	return nil
 }
 
 // final returns a table with the final cursor of a producer that has just been initialized. A record of it that is
 // still undecided has no marker. unconfirmed, unless it is zero, is one whose commit may lack its marker.
 func (c *cursors) final(ctx context.Context, edge, name string, alone bool, unconfirmed cursorRecord) (t *cursorTable, err error) {
+	reads := c.reads.Load()
 	if t, err = c.current(ctx, edge); err != nil {
 		return nil, err
 	}
@@ -228,7 +234,7 @@ func (c *cursors) final(ctx context.Context, edge, name string, alone bool, unco
 		return t, nil
 	}
 	err = c.reading.Do(ctx, func() (err error) {
-		if !alone {
+		if !alone && t.lastRead <= reads { // one read serves all producers that were initialized before it
 			err = c.catchUp(ctx, t)
 		}
 		last, undecided := t.get(name)
