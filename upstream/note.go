@@ -16,6 +16,8 @@ type Note struct {
 
 	Acked       int64 `json:"acked"`       // offset after the last acknowledged message
 	Fingerprint int64 `json:"fingerprint"` // of that message
+	// AckedBelow, unless it is 0, exceeds Acked even where a saved note lacks the last acknowledgements.
+	AckedBelow int64 `json:"acked_below,omitempty"`
 
 	// The upstream has lost [LostFrom, LostTo), and the forwarder has not gone back yet.
 	LostFrom int64 `json:"lost_from,omitempty"`

@@ -19,10 +19,10 @@ type stateRecord struct {
 }
 
 // ownNumbers returns the fields that usually differ between sources. Leaving one out only costs memory.
-func (v *stateValues) ownNumbers() [19]*int64 {
+func (v *stateValues) ownNumbers() [20]*int64 {
 	return [...]*int64{
 		&v.First, &v.Sent, &v.Acked, &v.Fingerprint, &v.LostFrom, &v.LostTo, &v.ReplayedTo, &v.AckedAt, &v.Landed, &v.Site.First,
-		&v.PreviousSite.Landed, &v.PreviousSite.LeftAt, &v.PreviousSite.Site.First,
+		&v.PreviousSite.Landed, &v.PreviousSite.LeftAt, &v.PreviousSite.Site.First, &v.AckedBelow,
 		&v.savedSent, &v.inherited, &v.reportedFrom, &v.reportedTo, &v.Ticket, &v.Next,
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the calls by which a forwarder tells a Ledger that it no longer sends a source in
-// sequence. No batch of the source may be in flight during any of them.
+// sequence. No batch of the source may be in flight during any of them but Skip.
 
 // OnLoss sets the handler that is told when the upstream has lost acknowledged messages of a source,
 // and calls it for losses that are still unhandled. The handler must not block or call the ledger.
@@ -26,6 +26,17 @@ func (l *Ledger) OnLoss(handler func(Source)) {
 // the source. It may ask the ledgers about other sources only.
 func (l *Ledger) UseHistory(firstSettled func(source Source, from, to int64) (offset int64, found bool)) {
 	l.firstSettled.Store(&firstSettled)
+}
+
+// Skip records that the caller may pass messages of a source that the upstream has not acknowledged, so that the history
+// does not take them for lost. from is the first offset that the caller has not passed. The record is saved with the
+// positions, and lasts until the next acknowledgement. Later batches may be in flight.
+func (l *Ledger) Skip(source Source, from int64) {
+	l.WithState(source, func(s *State) {
+		if s.Site.Broker != "" {
+			s.AckedBelow = cmp.Or(s.AckedBelow, max(from, s.Acked)+1)
+		}
+	})
 }
 
 // Resend records that the caller has durably gone back to offset from to repair a loss. Lost messages
@@ -82,6 +93,7 @@ func (l *Ledger) resolveFrom(source Source, from int64) {
 // Divert records that the messages of a source go to another upstream from an offset on. Those that
 // this upstream may have received already are reported.
 func (l *Ledger) Divert(source Source, from int64) {
+	l.Skip(source, from)
 	l.WithState(source, func(s *State) { s.ReportDuplicates(from, CauseFailover) })
 }
 

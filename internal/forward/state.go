@@ -1,9 +1,11 @@
 package forward
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"math"
 	"sort"
 
 	"github.com/sluicemq/sluice/internal/longlock"
@@ -25,9 +27,14 @@ type State struct {
 }
 
 // positions are the fields of a note that say where the upstream has stored the acknowledged messages.
-type positions struct{ stream, offsets, former string }
+type positions struct {
+	stream, offsets, former string
+	ackedBelow              int64
+}
 
-func (n *Note) positions() positions { return positions{n.Stream, n.Offsets, n.Former.Offsets} }
+func (n *Note) positions() positions {
+	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow}
+}
 
 // Lock waits for the state.
 func (s *State) Lock() { s.mu.Lock() }
@@ -115,6 +122,7 @@ func (s *State) save(sent int64) {
 
 // acknowledgeTo records that the messages before end are upstream. fingerprint is that of the last.
 func (s *State) acknowledgeTo(end, fingerprint int64) {
+	s.AckedBelow = 0
 	if end > s.Acked {
 		s.Acked, s.Fingerprint, s.Sent = end, fingerprint, max(s.Sent, end)
 	}
@@ -142,6 +150,9 @@ func (s *State) verify(ms []message.Message) (bool, error) {
 // has reports whether the message at an offset, in ms or in the spool, is the one with a fingerprint.
 func (s *State) has(ms []message.Message, offset, fingerprint int64) (bool, error) {
 	found, err := s.fingerprintAt(ms, offset)
+	if errors.Is(err, ErrDeleted) { // so are ms, which precede it
+		return false, fmt.Errorf("%w: the spool has dropped the batch since it was read", ErrRestart)
+	}
 	if err != nil && !errors.Is(err, ErrGone) {
 		return false, fmt.Errorf("cannot verify upstream offset %d against the spool: %w", offset, err)
 	}
@@ -211,8 +222,9 @@ func (s *State) awaitResend(from, to int64, handler func(Source)) {
 // firstSettled returns the first offset from an offset on that was acknowledged before a crash, although
 // the saved note does not say so. found is false if there is none, or the process has stopped cleanly.
 func (s *State) firstSettled(from int64) (offset int64, found bool) {
-	if ask := s.ledger.firstSettled.Load(); ask != nil && from < s.inherited {
-		return (*ask)(s.Source, from, s.inherited)
+	to := min(s.inherited, cmp.Or(s.AckedBelow, math.MaxInt64)-1)
+	if ask := s.ledger.firstSettled.Load(); ask != nil && from < to {
+		return (*ask)(s.Source, from, to)
 	}
 	return 0, false
 }

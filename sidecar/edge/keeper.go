@@ -36,6 +36,9 @@ func (k keeper) Fingerprint(source forward.Source, offset int64) (fingerprint in
 			gone = forward.ErrBeyondEnd
 		}
 		err = k.edge.each(q, offset, offset+1, func(m *message.Message) { fingerprint, gone = cargo.Fingerprint(m), nil })
+		if gone != nil && offset < q.Min() {
+			gone = forward.ErrDeleted
+		}
 		if err == nil && offset >= q.Max() && k.edge.o.Spool.Dispatched() < k.edge.opened {
 			err = fmt.Errorf("queue %s/%d is still being made of the log", q.Topic(), q.ID())
 		}

@@ -30,8 +30,8 @@ type sharedFields struct {
 	sameTopic bool // the target topic is the source topic, and is left out of note
 }
 
-func offsetFields(n *forward.Note) [9]*int64 {
-	return [...]*int64{&n.First, &n.Sent, &n.Acked, &n.Fingerprint, &n.LostFrom, &n.LostTo, &n.Landed, &n.Site.First, &n.AckedAt}
+func offsetFields(n *forward.Note) [10]*int64 {
+	return [...]*int64{&n.First, &n.Sent, &n.Acked, &n.Fingerprint, &n.LostFrom, &n.LostTo, &n.Landed, &n.Site.First, &n.AckedAt, &n.AckedBelow}
 }
 
 func pack(name string, n forward.Note) packedNote {

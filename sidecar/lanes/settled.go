@@ -2,12 +2,25 @@ package lanes
 
 import (
 	"context"
+	"errors"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
+
+// recordSkips tells the ledger if the track may come to rest after a message that the upstream has not acknowledged.
+// The spool cannot show that once it has deleted the message. The call may block, so it is made without mu.
+func (f *forwarder) recordSkips(t *transmission, err error) {
+	skips := t.fates[len(t.fates)-1] != outgoing
+	if err != nil {
+		skips = t.outgoing < len(t.fates) || !errors.Is(err, forward.ErrUnavailable)
+	}
+	if e := t.permit.entry; e.scheduler.deliveries != nil && (skips || f.snapshot().live != nil) {
+		e.scheduler.deliveries.Skip(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
+	}
+}
 
 // firstSettled is the function for forward.Ledger.UseHistory of the named upstream. It takes no lock of
 // the Set or of a forwarder, because a sender calls it.

@@ -68,6 +68,7 @@ func (f *forwarder) use(ctx context.Context, p *permit) {
 	f.unlock()
 
 	result, void := t.wait(pending)
+	f.recordSkips(t, result.Err)
 	f.lock()
 	defer f.unlock()
 	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
