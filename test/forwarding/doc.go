@@ -13,6 +13,6 @@
 // The test uses only the configuration, the inputs and the control routes. A seed fixes the steps, but
 // not the scheduling of goroutines, so a failure may need -count to recur.
 //
-//	go test ./test/forwarding -seeds 200
-//	go test ./test/forwarding -run 'Model/sluice/17$' -seeds 17 -without rename,outage -log -v
+//	go test ./test/forwarding -run Model -first-seed 5000 -seeds 200
+//	go test ./test/forwarding -run Model/sluice -first-seed 17 -seeds 1 -without rename,outage -log -v
 package forwarding

@@ -21,7 +21,8 @@ import (
 )
 
 var (
-	seeds     = flag.Int("seeds", 2, "run the seeds from 1 to this number for each kind of upstream")
+	seeds     = flag.Int("seeds", 2, "number of seeds to run for each kind of upstream")
+	firstSeed = flag.Int("first-seed", 1, "the first of those seeds; with 1, the regression seeds run too")
 	stepCount = flag.Int("steps", 30, "steps per seed")
 	without   = flag.String("without", "", "leave out these steps, given by name or number and separated by commas; the others stay the same")
 	showLog   = flag.Bool("log", false, "show the logs of the sidecar and the brokers")
@@ -48,9 +49,28 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// regressionSeeds have each shown a defect. A change to the list of steps gives them other steps.
+var regressionSeeds = map[string][]int{
+	"sluice":     {1027, 1031},
+	"kafka":      {86, 94, 102, 137, 1035},
+	"mqtt311":    {1008},
+	"http-input": {11, 1007},
+}
+
+func seedsOf(k kind) (list []int) {
+	for i := range *seeds {
+		list = append(list, *firstSeed+i)
+	}
+	if *firstSeed == 1 {
+		list = append(list, regressionSeeds[k.name]...)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
 func TestModel(t *testing.T) {
 	for _, k := range kinds {
-		for seed := 1; seed <= *seeds; seed++ {
+		for _, seed := range seedsOf(k) {
 			t.Run(fmt.Sprint(k.name, "/", seed), func(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) { runModel(t, k, uint64(seed)) })
 			})
@@ -147,7 +167,8 @@ func (m *model) sleep(d time.Duration) {
 	m.status()
 }
 
-// drain waits for the end of all faults, and then demands progress until the backlog is empty.
+// drain waits for the end of all faults, and then demands progress until the backlog is empty. Like Report.Drained, it
+// counts the dead letters that are being replayed.
 func (m *model) drain() {
 	m.sleep(time.Until(m.faultsEnd))
 	began, progressed, backlog := time.Now(), time.Now(), int64(-1)
@@ -156,8 +177,12 @@ func (m *model) drain() {
 		if report.Drained() {
 			return
 		}
-		if report.Backlog != backlog {
-			backlog, progressed = report.Backlog, time.Now()
+		waiting := report.Backlog
+		for _, u := range report.DeadLetters.Upstreams {
+			waiting += int64(u.Replaying)
+		}
+		if waiting != backlog {
+			backlog, progressed = waiting, time.Now()
 		}
 		if time.Since(progressed) > resumeWithin || time.Since(began) > drainWithin {
 			for _, l := range report.Lanes {
