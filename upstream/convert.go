@@ -19,8 +19,7 @@ func (n Note) core() forward.Note {
 	return forward.Note{
 		Source: forward.Source(n.Source), Epoch: n.Epoch, Renewed: n.Renewed, Alias: n.Alias, First: n.First, Sent: n.Sent, Acked: n.Acked, Fingerprint: n.Fingerprint,
 		LostFrom: n.LostFrom, LostTo: n.LostTo, LostElsewhere: n.LostElsewhere, Stream: n.Stream, Offsets: n.Offsets,
-		AckedAt: n.AckedAt, Addr: n.Addr, ReplayedTo: n.ReplayedTo, Target: n.Target, Keyed: n.Keyed, Landed: n.Landed,
-		SharedFrom: n.SharedFrom, SharedTo: n.SharedTo, SharedFingerprint: n.SharedFingerprint, AckedBelow: n.AckedBelow,
+		AckedAt: n.AckedAt, Addr: n.Addr, ReplayedTo: n.ReplayedTo, Target: n.Target, Landed: n.Landed,
 		Former: forward.QueuePosition(n.Former), Site: forward.Site(n.Site),
 		PreviousSite: forward.PreviousSite{Site: forward.Site(n.PreviousSite.Site), Landed: n.PreviousSite.Landed, LeftAt: n.PreviousSite.LeftAt},
 	}
@@ -30,8 +29,7 @@ func publicNote(n forward.Note) Note {
 	return Note{
 		Source: Source(n.Source), Epoch: n.Epoch, Renewed: n.Renewed, Alias: n.Alias, First: n.First, Sent: n.Sent, Acked: n.Acked, Fingerprint: n.Fingerprint,
 		LostFrom: n.LostFrom, LostTo: n.LostTo, LostElsewhere: n.LostElsewhere, Stream: n.Stream, Offsets: n.Offsets,
-		AckedAt: n.AckedAt, Addr: n.Addr, ReplayedTo: n.ReplayedTo, Target: n.Target, Keyed: n.Keyed, Landed: n.Landed,
-		SharedFrom: n.SharedFrom, SharedTo: n.SharedTo, SharedFingerprint: n.SharedFingerprint, AckedBelow: n.AckedBelow,
+		AckedAt: n.AckedAt, Addr: n.Addr, ReplayedTo: n.ReplayedTo, Target: n.Target, Landed: n.Landed,
 		Former: QueuePosition(n.Former), Site: Site(n.Site),
 		PreviousSite: PreviousSite{Site: Site(n.PreviousSite.Site), Landed: n.PreviousSite.Landed, LeftAt: n.PreviousSite.LeftAt},
 	}

@@ -34,22 +34,28 @@ func fill(v reflect.Value, next *int64) {
 	}
 }
 
-// A user's Keeper saves the released Note, which must carry all that the core needs after a restart.
+// A user's Keeper saves the released Note, and must get each of its fields back.
 func TestConversionsKeepEveryField(t *testing.T) {
 	var all struct {
-		Note  forward.Note
+		Note  Note
 		Stats forward.Stats
 	}
 	fill(reflect.ValueOf(&all).Elem(), new(int64))
-	if got := publicNote(all.Note).core(); got != all.Note {
+	if got := publicNote(all.Note.core()); got != all.Note {
 		t.Errorf("got %+v, want %+v", got, all.Note)
 	}
 	if got := publicStats(all.Stats).core(); !reflect.DeepEqual(got, all.Stats) {
 		t.Errorf("got %+v, want %+v", got, all.Stats)
 	}
-	public, _ := json.Marshal(publicNote(all.Note))
-	if core, _ := json.Marshal(all.Note); string(core) != string(public) {
+	public, _ := json.Marshal(all.Note)
+	if core, _ := json.Marshal(all.Note.core()); string(core) != string(public) {
 		t.Errorf("the note is %s, and in the core %s", public, core)
+	}
+}
+
+func TestNoteIsFrozen(t *testing.T) {
+	if n := reflect.TypeFor[Note]().NumField(); n != 21 {
+		t.Errorf("Note has %d fields; a new one belongs in forward.Note alone", n)
 	}
 }
 

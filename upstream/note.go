@@ -6,6 +6,9 @@ import (
 )
 
 // A Note is the durable delivery state of one source at one upstream. Positions are queue offsets.
+//
+// Its fields are fixed. A sidecar saves more about a source, such as whether it has had ordering keys. A Ledger
+// with a Keeper learns that again after a restart, and loses no message for lack of it.
 type Note struct {
 	Source  Source `json:"source"`
 	Epoch   string `json:"epoch"`
@@ -16,8 +19,6 @@ type Note struct {
 
 	Acked       int64 `json:"acked"`       // offset after the last acknowledged message
 	Fingerprint int64 `json:"fingerprint"` // of that message
-	// AckedBelow, unless it is 0, exceeds Acked even where a saved note lacks the last acknowledgements.
-	AckedBelow int64 `json:"acked_below,omitempty"`
 
 	// The upstream has lost [LostFrom, LostTo), and the forwarder has not gone back yet.
 	LostFrom int64 `json:"lost_from,omitempty"`
@@ -42,15 +43,7 @@ type Note struct {
 	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
 	Landed int64                 `json:"landed"`          // lower bound of the cursor there
 
-	// Keyed means that the source has had a message with an ordering key, so it waits for a Target that is away.
-	Keyed bool `json:"keyed,omitempty"`
-
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
-
-	// Another copy of the spool has delivered [SharedFrom, SharedTo), if the last of them has SharedFingerprint.
-	SharedFrom        int64 `json:"shared_from,omitempty"`
-	SharedTo          int64 `json:"shared_to,omitempty"`
-	SharedFingerprint int64 `json:"shared_fingerprint,omitempty"`
 }
 
 // A PreviousSite is the cursor on the Sluice broker that a source left at its last route change.

@@ -13,8 +13,8 @@
 //	DedupID      looked up, or sent again and checked (doubt.go) the sequences of its stream (position.go)
 //	DedupCursor  skipped if the receiver's cursor has passed it  that cursor (cursor.go)
 //
-// A Ledger holds the durable State of each source, and outlives senders. An idle source keeps only a packed
-// State (idlestate.go).
+// A Ledger holds the durable State of each source, and outlives senders. The ledgers of a spool share a Table, which
+// keeps the states packed and saves them (table.go).
 //
 // Lock order: a source's State, which may be held across network calls, then the reported ranges. A route's
 // own upstream may lock the state of its failover sources, never the reverse.

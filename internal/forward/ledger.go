@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
+	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
+	"time"
+	"weak"
 
 	"golang.org/x/sync/singleflight"
 
@@ -15,19 +18,23 @@ import (
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
-// LedgerOptions configure a Ledger and hold the state that its Keeper has saved.
+// LedgerOptions configure a Ledger.
 type LedgerOptions struct {
-	Edge        string   // see cargo.CheckEdge
-	FormerEdges []string // ids that the edge has had before
-	Epoch       string   // of the spool
-	Upstream    string   // its name; two upstreams that lead to one broker have separate cursors there
-	Opened      int64    // the end of the spool's log when the sidecar started
-	Notes       []Note
-	Ranges      []Range
-	Keeper      Keeper
+	Edge        string            // see cargo.CheckEdge
+	FormerEdges []string          // ids that the edge has had before
+	Epoch       string            // of the spool
+	Upstream    string            // its name; two upstreams that lead to one broker have separate cursors there
+	Opened      int64             // the end of the spool's log when the sidecar started
 	Fence       Fence             // nil unless the spool is replicated
 	Process     *identity.Process // nil outside a sidecar
 	Logger      *slog.Logger
+	// Fingerprint returns cargo.Fingerprint of the message at an offset. Any error but ErrGone is transient.
+	Fingerprint func(source Source, offset int64) (int64, error)
+
+	// For a ledger without a shared Table: its Keeper, if it is saved at all, and the state that this has saved.
+	Keeper Keeper
+	Notes  []Note
+	Ranges []Range
 }
 
 // A Fence keeps the deposed master of a replicated spool from sending. Its methods are called concurrently
@@ -36,57 +43,46 @@ type Fence interface {
 	// AfterClaim is called between opening a broker's cursor and using its fencing token. Without it, a
 	// deposed master could take the cursor from its successor.
 	AfterClaim() error
-	// BeforeSend is called before each request, once the Keeper has returned from saving its note.
+	// BeforeSend is called before each request, once the save of its note has succeeded or failed.
 	BeforeSend() error
 }
 
 // A Ledger holds the delivery state of all sources of one upstream, and the ranges that did not arrive
 // exactly once. It outlives senders, which change with the configuration. It is safe for concurrent use.
 //
-// Lock order: a State's mu, ranges.saving, ranges.mu. Ledger.mu is a leaf.
+// Lock order: a State's mu, ranges.mu, Table.mu.
 type Ledger struct {
 	o       LedgerOptions
+	table   *Table
+	section *section // guarded by table.mu
 	ranges  rangeLog
 	targets targetTable
 	tails   Tails
-	keeper  orderedKeeper // is o.Keeper
 	fencing singleflight.Group
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
 	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
 	remembered   atomic.Int64  // outcomes in the memory of all sources
-
-	mu     sync.Mutex
-	states map[string][]*stateRecord // by topic; only appended to
 }
 
-// NewLedger returns a ledger that continues from the saved state in o.
-func NewLedger(o LedgerOptions) *Ledger {
-	l := &Ledger{states: map[string][]*stateRecord{}}
+// NewLedger returns the ledger of o.Upstream. It must be called only once for a name.
+func (t *Table) NewLedger(o LedgerOptions) *Ledger {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	l := &Ledger{o: o, table: t, section: t.section(o.Upstream)}
 	l.tails.wake = wake.NewSignal()
-	l.ranges.list = slices.Clone(o.Ranges)
-	for _, n := range o.Notes {
-		l.targets.restore(&n)
-		r := l.addLocked(stateValues{Note: n, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent})
-		l.tails.Join(l.stateLocked(n.Source.Topic, r))
+	l.ranges.list = slices.Clone(l.section.ranges)
+	for s := range l.AllStates() {
+		l.targets.restore(&s.Note)
+		l.tails.Join(s)
 	}
-	o.Notes, o.Ranges, o.Logger = nil, nil, cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l.keeper.Keeper, o.Keeper = o.Keeper, &l.keeper
-	l.o = o
 	return l
 }
 
 // memoryLedger returns the ledger of a sender that was given none. It lasts as long as the sender.
 func memoryLedger(log *slog.Logger) *Ledger {
-	return NewLedger(LedgerOptions{Edge: "unnamed", Epoch: NewEpoch(), Keeper: noKeeper{}, Logger: log})
+	return NewLedger(LedgerOptions{Edge: "unnamed", Epoch: NewEpoch(), Logger: log})
 }
-
-type noKeeper struct{}
-
-func (noKeeper) Fingerprint(Source, int64) (int64, error) { return 0, ErrGone }
-func (noKeeper) KeepNotes([]Note)                         {}
-func (noKeeper) KeepRanges([]Range)                       {}
 
 // Notes returns the current note of each source, in no order. It waits for senders that use them.
 func (l *Ledger) Notes() []Note {
@@ -114,9 +110,9 @@ func (s *State) Snapshot() Note {
 
 // Lookup returns nil for an unknown source.
 func (l *Ledger) Lookup(source Source) *State {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r := l.recordLocked(source); r != nil {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	if r := l.section.find(source); r != nil {
 		return l.stateLocked(source.Topic, r)
 	}
 	return nil
@@ -124,17 +120,89 @@ func (l *Ledger) Lookup(source Source) *State {
 
 // State returns the state of a source, unlocked. A new one begins at offset first.
 func (l *Ledger) State(source Source, first int64) *State {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	r := l.recordLocked(source)
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	r := l.section.find(source)
 	if r == nil {
 		n := Note{Source: source, Epoch: l.o.Epoch, First: first}
 		if source.Track != 0 { // a restored spool may put other messages on this track than the original did
 			n.Epoch = NewEpoch()
 		}
-		r = l.addLocked(stateValues{Note: n})
+		r = l.section.set(stateValues{Note: n})
 	}
 	return l.stateLocked(source.Topic, r)
+}
+
+// stateLocked returns the one State of a record.
+func (l *Ledger) stateLocked(topic string, r *record) *State {
+	s := r.live.Value()
+	if s == nil {
+		s = &State{ledger: l, stateValues: r.current.unpack(topic)}
+		s.record, s.packed, s.kept = r, s.stateValues, s.positions()
+		r.live = weak.Make(s)
+	}
+	return s
+}
+
+// AllStates yields the state of each source, unlocked and in no order.
+func (l *Ledger) AllStates() iter.Seq[*State] {
+	return func(yield func(*State) bool) {
+		l.table.mu.Lock()
+		topics := maps.Clone(l.section.records)
+		l.table.mu.Unlock()
+		for topic, records := range topics {
+			for _, r := range records {
+				l.table.mu.Lock()
+				s := l.stateLocked(topic, r)
+				l.table.mu.Unlock()
+				if !yield(s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// StageExact leaves for the next save each note that differs from the saved one, without overstating Sent.
+// No batch may be in flight.
+func (l *Ledger) StageExact() {
+	for s := range l.AllStates() {
+		s.Lock()
+		if staged := s.record.staged; staged != (packed{}) && staged.unpack(s.Source.Topic).Note != s.Note {
+			s.stage(0)
+		}
+		s.Unlock()
+	}
+}
+
+// SavePositions calls the method of the ledger's Table.
+func (l *Ledger) SavePositions() { l.table.SavePositions() }
+
+const (
+	// SavePositionInterval bounds the age of the saved positions if no cursor is saved.
+	SavePositionInterval = 10 * time.Second
+	// cutRetry is the wait for a locked source that has a cut.
+	cutRetry = 250 * time.Millisecond
+)
+
+// keepPositions applies the cuts of idle sources and saves the positions, until ctx ends.
+func (l *Ledger) keepPositions(ctx context.Context) {
+	timer := time.NewTimer(wake.Until(SavePositionInterval))
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-l.tails.wake:
+		}
+		if l.tails.applyIdleCuts() {
+			timer.Reset(cutRetry)
+		} else {
+			timer.Reset(wake.Until(SavePositionInterval))
+		}
+		l.SavePositions()
+	}
 }
 
 // SourceName returns the name by which a broker knows the source of a note.

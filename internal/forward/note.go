@@ -8,6 +8,9 @@ import (
 )
 
 // A Note is the durable delivery state of one source at one upstream. Positions are queue offsets.
+//
+// A new field is saved without further code. If it differs between most sources, name it in packed.go to save memory.
+// Its zero value must be safe: an older release drops the field, and so does the frozen upstream.Note.
 type Note struct {
 	Source  Source `json:"source"`
 	Epoch   string `json:"epoch"`
@@ -84,17 +87,6 @@ type Site struct {
 
 // ErrGone means that a message is not in the spool and will not be on another attempt.
 var ErrGone = errors.New("no such message in the spool")
-
-// A Keeper gives a Ledger access to the spool and the disk. It is called concurrently.
-type Keeper interface {
-	// Fingerprint returns cargo.Fingerprint of the message at an offset. Any error but ErrGone is
-	// transient.
-	Fingerprint(source Source, offset int64) (int64, error)
-	// KeepNotes and KeepRanges return when their argument is durable or cannot be saved. Forwarding
-	// continues in that case, because it is what empties a full disk.
-	KeepNotes([]Note)
-	KeepRanges([]Range)
-}
 
 // NewEpoch returns a random epoch.
 func NewEpoch() string { return rand.Text()[:16] }

@@ -39,8 +39,6 @@ const maxRanges = 256
 
 // rangeLog holds the reported ranges of one upstream.
 type rangeLog struct {
-	saving sync.Mutex // keeps saves in order; before mu
-
 	mu         sync.Mutex
 	list       []Range // oldest first
 	unsaved    bool
@@ -106,15 +104,13 @@ func (g *rangeLog) add(r Range) (extended bool) {
 // saveRanges returns when all ranges added so far are durable. Concurrent callers share a save.
 func (l *Ledger) saveRanges() {
 	g := &l.ranges
-	g.saving.Lock()
-	defer g.saving.Unlock()
 	g.mu.Lock()
-	list, unsaved := slices.Clone(g.list), g.unsaved
+	if g.unsaved {
+		l.table.stageRanges(l.section, slices.Clone(g.list))
+	}
 	g.unsaved = false
 	g.mu.Unlock()
-	if unsaved {
-		l.o.Keeper.KeepRanges(list)
-	}
+	l.table.flush()
 }
 
 // Dismiss marks all unresolved ranges as resolved, and returns the number of messages in them.

@@ -100,7 +100,6 @@ func (l *Ledger) Divert(source Source, from int64) {
 // Inherit durably copies the state of the chosen sources, with their ranges, from the ledger of
 // the upstream that this one replaces. A broker then continues their cursors under the old name.
 func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
-	var notes []Note
 	for from := range old.AllStates() {
 		from.Lock()
 		from.ApplyCuts(0)
@@ -114,14 +113,14 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		s := l.State(n.Source, n.First)
 		s.Lock()
 		s.dropMemory()
-		s.Note, s.savedSent, s.savedHash, s.session = n, n.Sent, destinationHash(n), session{inFlight: s.inFlight}
+		s.Note, s.session = n, session{inFlight: s.inFlight}
 		s.inherited, s.reportedTo, s.since = inherited, reportedTo, since
 		l.tails.Join(s)
+		s.stage(0)
 		s.Unlock()
-		notes = append(notes, n)
 	}
 	l.handovers.Add(1)
-	l.keeper.KeepNotes(notes)
+	l.table.flush()
 	if handler := l.onLoss.Load(); handler != nil {
 		l.OnLoss(*handler)
 	}
@@ -137,19 +136,18 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 // Retire durably resets the chosen sources after another ledger has inherited them. If the name is
 // used again, it gets cursors of its own.
 func (l *Ledger) Retire(chosen func(Source) bool) {
-	var notes []Note
 	epoch := NewEpoch()
 	for s := range l.AllStates() {
 		s.Lock()
 		if chosen(s.Source) {
 			s.dropMemory()
 			s.Note = Note{Source: s.Source, Epoch: epoch, Renewed: true, First: s.Sent}
-			s.savedSent, s.inherited, s.reportedTo, s.session = 0, 0, 0, session{inFlight: s.inFlight}
-			notes = append(notes, s.Note)
+			s.inherited, s.reportedTo, s.session = 0, 0, session{inFlight: s.inFlight}
+			s.stage(0)
 		}
 		s.Unlock()
 	}
-	l.keeper.KeepNotes(notes)
+	l.table.flush()
 	l.resolve(func(r Range) bool { return chosen(r.Source) })
 }
 

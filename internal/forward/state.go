@@ -20,9 +20,9 @@ import (
 type State struct {
 	mu     longlock.Mutex
 	ledger *Ledger
-	record *stateRecord
+	record *record
 	packed stateValues // the record's content
-	kept   positions   // of the note that was last saved or deferred
+	kept   positions   // of the note that was last staged
 	stateValues
 }
 
@@ -44,16 +44,15 @@ func (s *State) TryLock() bool { return s.mu.TryLock() }
 
 // Unlock packs the state if it has changed, and leaves new positions for Ledger.SavePositions.
 func (s *State) Unlock() {
-	if now := s.positions(); now != s.kept {
-		n := s.Note
-		s.kept, n.Sent = now, max(n.Sent, s.savedSent)
-		s.ledger.keeper.deferNote(n)
+	table := s.ledger.table
+	if s.positions() != s.kept {
+		table.stageNote(s, false)
 	}
 	if s.stateValues != s.packed {
 		s.packed = s.stateValues
-		s.ledger.mu.Lock()
-		s.record.packLocked(s.stateValues)
-		s.ledger.mu.Unlock()
+		table.mu.Lock()
+		s.record.current = pack(s.stateValues)
+		table.mu.Unlock()
 	}
 	s.mu.Unlock()
 }
@@ -67,12 +66,12 @@ func (s *State) SentBound() int64 { return max(s.savedSent, s.Sent) }
 // SaveBeforeSend has the note saved before the next request.
 func (s *State) SaveBeforeSend() { s.savedHash = 0 }
 
-// stateValues are the contents of a State. A change that is made without the lock can be lost; see stateRecord.
+// stateValues are the contents of a State. A change that is made without the lock can be lost; see record.
 type stateValues struct {
 	Note
 
-	savedSent int64  // Sent in the saved note
-	savedHash uint64 // of the other fields that must be saved before a send; see announce
+	savedSent int64 // Sent in the saved note
+	savedHash int64 // of the other fields that must be saved before a send; see announce
 
 	inherited    int64 // Sent when the process started
 	reportedFrom int64 // possible duplicates from here to reportedTo have already been reported
@@ -92,9 +91,9 @@ const (
 var noteSeed = maphash.MakeSeed()
 
 // destinationHash covers the fields of a note that say where and under which name messages go.
-func destinationHash(n Note) uint64 {
+func destinationHash(n Note) int64 {
 	n.Site.Boot = 0
-	return maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target, Keyed: n.Keyed})
+	return int64(maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target, Keyed: n.Keyed}))
 }
 
 // announce makes durable that ms may have been sent, and where. It is called before they are.
@@ -114,10 +113,14 @@ func (s *State) announce(ms []message.Message) error {
 
 // save makes the note durable, with Sent raised to at least sent.
 func (s *State) save(sent int64) {
-	n := s.Note
-	n.Sent = max(n.Sent, sent)
-	s.savedSent, s.savedHash, s.kept = n.Sent, destinationHash(n), n.positions()
-	s.ledger.o.Keeper.KeepNotes([]Note{n})
+	s.stage(sent)
+	s.ledger.table.flush()
+}
+
+// stage is save without the wait. The caller flushes the table before the source sends again.
+func (s *State) stage(sent int64) {
+	s.savedSent, s.savedHash = max(s.Sent, sent), destinationHash(s.Note)
+	s.ledger.table.stageNote(s, true)
 }
 
 // acknowledgeTo records that the messages before end are upstream. fingerprint is that of the last.
@@ -164,7 +167,7 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 	if i := countBelow(ms, offset); i < len(ms) && ms[i].QueueOffset == offset {
 		return cargo.Fingerprint(&ms[i]), nil
 	}
-	return s.ledger.o.Keeper.Fingerprint(s.Source, offset)
+	return s.ledger.o.Fingerprint(s.Source, offset)
 }
 
 // renew begins a new epoch at first, in which the upstream recognizes no message. The upstream

@@ -37,10 +37,14 @@ type Options struct {
 // An Edge is safe for concurrent use. It has no goroutine.
 type Edge struct {
 	o       Options
-	epoch   string
+	header  header
 	opened  int64 // where the log ended then
-	store   *store
+	table   *forward.Table
 	process *identity.Process
+
+	// The table's Saver guards these.
+	file    *statefile.File[state]
+	unsaved header // of the next change; it has the copies until a save succeeds
 
 	mu      sync.Mutex
 	ledgers map[string]*forward.Ledger
@@ -55,45 +59,33 @@ func Open(o Options) (*Edge, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	file := statefile.New(o.FS, filepath.Join(o.Dir, "edge.json"), o.Logger, func(s *state) error { return cargo.CheckEdge(s.ID) })
+	file := statefile.New(o.FS, filepath.Join(o.Dir, "edge.json"), o.Logger, (*state).check)
 	was, _, err := file.LoadOrSetAside(time.Now())
 	if err != nil {
 		return nil, fmt.Errorf("open the edge's ledger: %w", err)
 	}
 	if was == nil {
-		was = &state{ID: newID(), Epoch: forward.NewEpoch()}
+		was = &state{header: header{ID: newID(), Epoch: forward.NewEpoch()}}
 	}
 	o.ID = cmp.Or(o.ID, was.ID)
 	if err := cargo.CheckEdge(o.ID); err != nil {
 		return nil, err
 	}
 	e := &Edge{
-		o: o, epoch: was.Epoch, ledgers: map[string]*forward.Ledger{}, senders: map[string]forward.Sender{},
-		store: newStore(file, was, o.Logger), process: identity.NewProcess(o.ID),
+		o: o, ledgers: map[string]*forward.Ledger{}, senders: map[string]forward.Sender{},
+		file: file, process: identity.NewProcess(o.ID),
 	}
 	_, e.opened, _ = o.Spool.Extent()
-	for name, n := range was.Rows.allNotes() {
-		if sent := e.boundedSent(&n); sent != n.Sent {
-			n.Sent = sent
-			was.Rows.setNote(name, n)
-		}
+	was.Copies = was.Copies.started(placeOf(o.Dir), e.opened, o.ID)
+	e.header, e.unsaved = was.header, was.header
+	e.table = forward.NewTable(e.save, o.Logger)
+	e.table.Load(was.Rows, e.boundedSent)
+	was.Rows = nil // the file keeps a reference to what it has loaded
+	if err := e.table.Saver.Save(); err == nil { // or the next start would look like a roll-back
+		e.process.SetLineage(e.header.Copies.Lineage)
 	}
-	c := was.Copies.started(placeOf(o.Dir), e.opened, o.ID)
-	if err := e.store.keepCopies(c); err == nil { // or the next start would look like a roll-back
-		e.process.SetLineage(c.Lineage)
-	}
-	o.Spool.BeforeCursorSave(e.savePositions)
+	o.Spool.BeforeCursorSave(e.table.SavePositions)
 	return e, nil
-}
-
-// savePositions saves where the upstreams have stored the messages that cursors have passed.
-func (e *Edge) savePositions() {
-	e.mu.Lock()
-	ledgers := maps.Clone(e.ledgers)
-	e.mu.Unlock()
-	for _, ledger := range ledgers {
-		ledger.SavePositions()
-	}
 }
 
 // boundedSent cuts what a note says may have been sent to what there was to send.
@@ -113,7 +105,7 @@ func (e *Edge) queue(s forward.Source) *spool.Queue {
 
 // DefaultID returns the id under which the spool in dir has run, unless that is except. Otherwise it makes a new one.
 func DefaultID(fsys segment.FS, dir, except string) string {
-	was, _ := statefile.ReadCopy(fsys, filepath.Join(dir, "edge.json"), func(s *state) error { return cargo.CheckEdge(s.ID) })
+	was, _ := statefile.ReadCopy(fsys, filepath.Join(dir, "edge.json"), (*state).check)
 	if was == nil {
 		return newID()
 	}
@@ -140,7 +132,7 @@ func newID() string {
 func (e *Edge) ID() string { return e.o.ID }
 
 // Epoch is that of the spool, with which its queues begin: another one when it is made anew.
-func (e *Edge) Epoch() string { return e.epoch }
+func (e *Edge) Epoch() string { return e.header.Epoch }
 
 // Clones returns the part that reports another live sidecar with this id.
 func (e *Edge) Clones() health.Part { return e.process }
@@ -150,7 +142,7 @@ func (e *Edge) CopyAt(logOffset int64) uint64 {
 	if !e.o.CopyIDs {
 		return 0
 	}
-	return e.store.state.Copies.at(logOffset) // only Open changes it
+	return e.header.Copies.at(logOffset)
 }
 
 // Attach gives a sender the ledger of its upstream, before it is used. For the sender that is
@@ -176,11 +168,11 @@ func (e *Edge) Ledger(name string) *upstream.Ledger {
 
 func (e *Edge) ledgerLocked(name string) *forward.Ledger {
 	if e.ledgers[name] == nil {
-		o := forward.LedgerOptions{Edge: e.o.ID, Epoch: e.epoch, Opened: e.opened, Upstream: name, Keeper: keeper{e, name}, Fence: e.fence, Process: e.process, Logger: e.o.Logger.With("upstream", name)}
-		edges := e.store.state.Copies.Edges // only Open changes them
-		o.FormerEdges = edges[:len(edges)-1]
-		o.Notes, o.Ranges = e.store.load(name)
-		e.ledgers[name] = forward.NewLedger(o)
+		edges := e.header.Copies.Edges
+		e.ledgers[name] = e.table.NewLedger(forward.LedgerOptions{
+			Edge: e.o.ID, FormerEdges: edges[:len(edges)-1], Epoch: e.header.Epoch, Opened: e.opened, Upstream: name,
+			Fingerprint: e.fingerprint, Fence: e.fence, Process: e.process, Logger: e.o.Logger.With("upstream", name),
+		})
 	}
 	return e.ledgers[name]
 }
@@ -188,16 +180,20 @@ func (e *Edge) ledgerLocked(name string) *forward.Ledger {
 // Close writes down exactly what was sent, when no Send is under way any more. Without it, or
 // when that fails, the next start has more in doubt.
 func (e *Edge) Close() {
-	e.o.Spool.BeforeCursorSave(nil)
 	e.mu.Lock()
 	ledgers := maps.Clone(e.ledgers)
 	e.mu.Unlock()
-	e.store.settle(func(name string, saved forward.Note) forward.Note {
-		if ledger := ledgers[name]; ledger != nil {
-			if n, ok := ledger.Note(saved.Source); ok {
-				return n
-			}
-		}
-		return saved
-	})
+	for _, ledger := range ledgers {
+		ledger.StageExact()
+	}
+	e.table.SavePositions()
+	e.o.Spool.BeforeCursorSave(nil)
+	if e.table.Saver.Err() != nil {
+		return
+	}
+	e.table.Saver.Lock()
+	defer e.table.Saver.Unlock()
+	if err := e.file.Settle(e.whole); err != nil {
+		e.o.Logger.Warn("the edge's ledger stays in its journal", "err", err)
+	}
 }

@@ -1,19 +1,23 @@
 package edge
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
 
 // Replicate makes senders pass barrier, which returns nil once the slaves have confirmed that this
 // sidecar is still their master. Call it before Attach and Ledger.
 func (e *Edge) Replicate(barrier func() error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.fence = fence{e.store, barrier}
+	e.fence = fence{e.table, barrier}
 	e.process.MarkReplicated()
 }
 
 // fence implements forward.Fence.
 type fence struct {
-	store   *store
+	table   *forward.Table
 	barrier func() error
 }
 
@@ -27,7 +31,7 @@ func (f fence) AfterClaim() error {
 // BeforeSend tells the two causes of a failed save apart. With a full disk the barrier passes, and
 // forwarding continues because it frees space. On a deposed master the barrier fails too.
 func (f fence) BeforeSend() error {
-	if f.store.saver.Err() == nil {
+	if f.table.Saver.Err() == nil {
 		return nil
 	}
 	return f.AfterClaim()

@@ -10,36 +10,18 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// A keeper is the forward.Keeper of one upstream.
-type keeper struct {
-	edge *Edge
-	name string
-}
-
-// KeepNotes saves several notes with one flush.
-func (k keeper) KeepNotes(notes []forward.Note) {
-	k.edge.store.keep(func(t *table) {
-		for _, n := range notes {
-			t.setNote(k.name, n)
-		}
-	})
-}
-
-func (k keeper) KeepRanges(all []forward.Range) {
-	k.edge.store.keep(func(t *table) { t.setRanges(k.name, all) })
-}
-
-func (k keeper) Fingerprint(source forward.Source, offset int64) (fingerprint int64, err error) {
+// fingerprint is forward.LedgerOptions.Fingerprint.
+func (e *Edge) fingerprint(source forward.Source, offset int64) (fingerprint int64, err error) {
 	gone := forward.ErrGone
-	if q := k.edge.queue(source); q != nil && source.Spooled() {
+	if q := e.queue(source); q != nil && source.Spooled() {
 		if offset >= q.Max() {
 			gone = forward.ErrBeyondEnd
 		}
-		err = k.edge.each(q, offset, offset+1, func(m *message.Message) { fingerprint, gone = cargo.Fingerprint(m), nil })
+		err = e.each(q, offset, offset+1, func(m *message.Message) { fingerprint, gone = cargo.Fingerprint(m), nil })
 		if gone != nil && offset < q.Min() {
 			gone = forward.ErrDeleted
 		}
-		if err == nil && offset >= q.Max() && k.edge.o.Spool.Dispatched() < k.edge.opened {
+		if err == nil && offset >= q.Max() && e.o.Spool.Dispatched() < e.opened {
 			err = fmt.Errorf("queue %s/%d is still being made of the log", q.Topic(), q.ID())
 		}
 	}

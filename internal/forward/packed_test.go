@@ -15,13 +15,13 @@ func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
 			for i, field := range s.ownNumbers() {
 				*field = int64(i-3) << (3 * i)
 			}
-			s.Target.Topic, s.Target.QueueID, s.savedHash = upstreamTopic, 7, 1<<63+5
+			s.Target.Topic, s.Target.QueueID, s.savedHash = upstreamTopic, 7, -5
 			s.Site.Cursor, s.Stream, s.since, s.halted, s.memory = "cursor", "position", Stamp{1, 2, 3}, true, new(memory)
 			s.Offsets, s.Sent = "offsets", s.Acked+1
 			want = s.stateValues
 		})
 		runtime.GC()
-		if l.recordLocked(source).live.Value() != nil {
+		if l.section.find(source).live.Value() != nil {
 			t.Error("an unused state stays in memory")
 		}
 		if got := l.Lookup(source).stateValues; got != want {
