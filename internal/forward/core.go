@@ -6,10 +6,13 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // A Core makes a Sender of a Driver, which embeds it and adds Reset and Features. It is safe for concurrent use.
@@ -20,6 +23,11 @@ type Core struct {
 	clones   *identity.Watch
 	suspects suspects
 
+	questions Questions
+	audit     auditSignals
+	loading   longlock.Attempt // guards loaded
+	loaded    uint64           // 1 + Ledger.Handovers before the last loadPartitions
+
 	stored, resent, duplicates, rejected, wire atomic.Uint64
 }
 
@@ -28,6 +36,11 @@ var cores atomic.Uint64
 // New returns the Core of a driver, with a ledger in memory.
 func New(d Driver, log *slog.Logger) *Core {
 	c := &Core{driver: d, id: cores.Add(1)}
+	c.audit.wake = wake.NewSignal()
+	c.audit.acknowledged.Store(new(time.Time))
+	if auditor, ok := d.(Auditor); ok {
+		c.questions = auditor.Questions()
+	}
 	c.UseLedger(memoryLedger(log))
 	return c
 }
@@ -52,12 +65,13 @@ func (c *Core) watchClones(ctx context.Context) {
 // Ledger returns the delivery state of the upstream.
 func (c *Core) Ledger() *Ledger { return c.ledger }
 
-// Run runs the driver and saves the positions of acknowledged messages until ctx ends.
+// Run runs the driver, saves the positions of acknowledged messages and looks for their loss, until ctx ends.
 func (c *Core) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.driver.Serve(ctx) })
 	group.Go(func() error { c.ledger.keepPositions(ctx); return nil })
 	group.Go(func() error { c.watchClones(ctx); return nil })
+	group.Go(func() error { c.runAudits(ctx); return nil })
 	return group.Wait()
 }
 

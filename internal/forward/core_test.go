@@ -35,7 +35,7 @@ type publisher struct {
 
 func (p *publisher) Connect([]message.Message) (Caps, error) {
 	if st := p.t.State; p.caps.Dedup == DedupCursor && st.Ticket == 0 {
-		st.Adopt(&p.cursor)
+		st.adopt(&p.cursor)
 		st.Ticket, st.Next = 1, p.cursor.Next
 	}
 	return p.caps, nil

@@ -1,7 +1,12 @@
 package forward
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"time"
+	"unique"
 
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -19,18 +24,21 @@ func (s *Site) Continues(cluster int64, broker string, c *Cursor) bool {
 	return s.Broker == broker && (s.Owns(c) || s.Store != c.Store && sameCluster)
 }
 
-// Adopt takes the broker's word on what is stored. verify then checks that it speaks of the same messages.
-func (s *State) Adopt(c *Cursor) {
+// adopt takes the broker's word on what is stored. verify then checks that it speaks of the same messages.
+func (s *State) adopt(c *Cursor) {
 	if c.Next >= s.Acked {
 		s.Acked, s.Fingerprint = c.Next, c.Fingerprint
 	}
-	s.Sent, s.inherited, s.reportedTo = s.Acked, 0, 0
+	s.Landed, s.Sent, s.inherited, s.reportedTo = c.Next, s.Acked, 0, 0
 }
 
-// Resume applies a cursor that has just been opened, at a receiver that has one for each source. first is the next
-// offset to send. Of site, only the receiver's name and cluster must be set.
-func (s *State) Resume(site Site, c *Cursor, first int64) {
-	site.Store, site.Cursor, site.Boot, site.First = c.Store, c.Cursor, c.Boot, first
+// Resume applies a cursor that has just been opened. Of site, only the receiver's name, address and cluster are used.
+func (t *Transfer) Resume(site Site, c *Cursor) {
+	s, first := t.State, t.slots[t.next].Offset
+	site.Store, site.Cursor, site.Boot = unique.Make(c.Store).Value(), c.Cursor, c.Boot
+	if c.Next == 0 {
+		site.First = first
+	}
 	switch {
 	case s.Site == Site{}: // any earlier attempts had no cursor
 		s.ReportDuplicates(max(first, s.Acked), CauseUnanswered)
@@ -40,9 +48,41 @@ func (s *State) Resume(site Site, c *Cursor, first int64) {
 	default:
 		s.ReportDuplicates(max(first, s.Acked), CauseRerouted)
 	}
-	s.Site, s.Landed, s.Ticket, s.Next = site, c.Next, c.Ticket, c.Next
-	s.Adopt(c)
-	s.CheckClone(first)
+	s.Site, s.Ticket, s.Next, s.waitingSince = site, c.Ticket, c.Next, nil
+	t.core.checkBehind(s, c)
+	s.adopt(c)
+	s.checkClone(first)
+}
+
+// Leave precedes the move to the receiver at a site, whose cursor is c or nil. If that does not continue the source's
+// own cursor, Leave reads the own one to settle the messages with an unknown outcome, and keeps it as PreviousSite.
+// It fails while that read has failed for less than patience.
+func (t *Transfer) Leave(ctx context.Context, to Site, c *Cursor, read ReadCursor, patience time.Duration) error {
+	s := t.State
+	if s.Site == (Site{}) || c != nil && s.Site.Continues(to.Cluster, to.Broker, c) {
+		return nil
+	}
+	if from := max(t.slots[t.next].Offset, s.Acked); from < s.Sent {
+		own, err := read()
+		s.waitingSince = cmp.Or(s.waitingSince, new(time.Now()))
+		switch {
+		case err == nil && s.Site.Owns(&own):
+			s.CheckLoss(&own)
+			s.adopt(&own)
+		case err != nil && !errors.Is(err, ErrNoCursor) && (ctx.Err() != nil || time.Since(*s.waitingSince) < patience):
+			return fmt.Errorf("broker %s may have the next messages; waiting for it for up to %s: %w", s.Site.Broker, patience, err)
+		default:
+			s.ReportDuplicates(from, CauseRerouted)
+		}
+	}
+	if c != nil && s.PreviousSite.Site.Continues(to.Cluster, to.Broker, c) {
+		s.checkPrevious(c)
+	}
+	moved := s.Site.Broker != to.Broker || c != nil && s.Site.Cursor != c.Cursor
+	if moved && s.Site.Cluster == to.Cluster && s.Landed > s.Site.First {
+		s.PreviousSite = PreviousSite{Site: s.Site, Landed: s.Landed, LeftAt: time.Now().Unix()}
+	}
+	return nil
 }
 
 // LoseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
@@ -81,30 +121,30 @@ func (s *State) CheckLoss(c *Cursor) bool {
 // maxFenced is the number of stale requests in a row after which a source leaves its cursor to a clone.
 const maxFenced = 3
 
-// CheckClone begins a new epoch if a copy of this spool has moved the cursor, or keeps taking it. Otherwise the
+// checkClone begins a new epoch if a copy of this spool has moved the cursor, or keeps taking it. Otherwise the
 // two sidecars would fence each other for ever.
-func (s *State) CheckClone(first int64) {
+func (s *State) checkClone(first int64) {
 	if s.Acked > first || s.LostTo > 0 {
 		return
 	}
-	cloned := s.Fenced >= maxFenced
+	cloned := s.fenced >= maxFenced
 	if !cloned && s.Acked > 0 {
 		found, err := s.fingerprintAt(nil, s.Acked-1)
 		cloned = err == nil && found != s.Fingerprint
 	}
 	if cloned {
-		s.Fenced = 0
+		s.fenced = 0
 		s.renew(first, CauseNewEpoch)
 	}
 }
 
-// CheckPrevious records a loss if c, the cursor at PreviousSite, is behind what its broker had acknowledged.
+// checkPrevious records a loss if c, the cursor at PreviousSite, is behind what its broker had acknowledged.
 // It leaves Acked alone: Ledger.Resend begins a new epoch, when no batch is in flight.
-func (s *State) CheckPrevious(c *Cursor) (lost bool) {
+func (s *State) checkPrevious(c *Cursor) {
 	p := &s.PreviousSite
 	from, to := max(c.Next, p.Site.First, s.First), p.Landed
 	if from >= to {
-		return false
+		return
 	}
 	p.Site.Store, p.Landed = c.Store, from
 	if handler := s.ledger.onLoss.Load(); handler != nil {
@@ -112,31 +152,5 @@ func (s *State) CheckPrevious(c *Cursor) (lost bool) {
 		s.awaitResend(from, to, *handler)
 	} else {
 		s.ledger.Report(s.Source, from, to, CauseUpstreamLost)
-	}
-	return true
-}
-
-// Idle reports whether a Sluice broker has messages of the source, and no send is about to check that.
-func (s *State) Idle() bool {
-	return s.Site.Broker != "" && (s.Landed > 0 || s.inherited > 0) && s.inFlight == 0 && s.LostTo == 0
-}
-
-// Unchecked reports whether messages were sent before the process started, and no cursor has settled them yet.
-func (s *State) Unchecked() bool { return s.inherited > s.Acked }
-
-// checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
-// letter has been sent and removed, its offset would look like a message that those cursors have lost.
-func (c *Core) checkInherited(ctx context.Context, letters Source) {
-	checker, ok := c.driver.(CursorChecker)
-	for source := (Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); ok && source.Spooled(); source.Track++ {
-		var due *State
-		c.ledger.WithState(source, func(st *State) {
-			if st.Idle() && st.Unchecked() {
-				due = st
-			}
-		})
-		if due != nil {
-			checker.CheckCursor(ctx, due)
-		}
 	}
 }

@@ -23,17 +23,10 @@ type Announcer interface {
 	Announce(ctx context.Context, token identity.Token)
 }
 
-// A CursorChecker is a Driver whose receivers may keep cursors.
-type CursorChecker interface {
-	// CheckCursor compares the cursor of an idle, unlocked source with what the receiver has acknowledged. After a
-	// failure the source stays State.Unchecked.
-	CheckCursor(ctx context.Context, st *State)
-}
-
 // A Publisher turns one batch into requests. For each request the Core calls Connect, Prepare and Request.Send,
 // with the source's State locked. ms are the messages that remain; no reference to them may outlast Close.
 type Publisher interface {
-	// Connect finds the receiver. With DedupCursor it leaves the State with a ticket and the receiver's cursor.
+	// Connect finds the receiver. With DedupCursor it calls Transfer.Resume if the State has no ticket.
 	Connect(ms []message.Message) (Caps, error)
 	// Prepare returns a request for the first of ms, whose outcomes go into slots. Whatever it changes in the
 	// State's note is durable before Send if it calls State.SaveBeforeSend.
@@ -48,7 +41,7 @@ type Publisher interface {
 // A Request carries the first messages that remain of a batch.
 type Request interface {
 	// Send returns how many slots the request covers, which is at least one. After an error no further
-	// request follows. It may unlock the State while it waits.
+	// request follows.
 	Send() (n int, err error)
 	// Wait returns when each message has its response or will get none. The State is not locked. It is only
 	// called for a Pipelined receiver.
@@ -63,6 +56,8 @@ type Caps struct {
 	// Pipelined means that the next request may be sent before this one has its response. Otherwise Send waits for
 	// the response, and messages that it leaves without an error go into the next request.
 	Pipelined bool
+	// Unlocked means that Send does not use the State, so that earlier batches can settle while it waits.
+	Unlocked bool
 	// Generation changes whenever earlier responses may no longer hold. Only DedupID uses it.
 	Generation uint64
 	// Now is a moment before a DedupID receiver can store the next request.

@@ -32,8 +32,8 @@ var ErrBeyondEnd = fmt.Errorf("%w yet", ErrGone)
 // ErrDeleted is ErrGone for an offset before the start of its queue.
 var ErrDeleted = fmt.Errorf("%w any more", ErrGone)
 
-// CheckBehind has it announced if another copy of the spool has moved a cursor. It precedes State.Adopt.
-func (c *Core) CheckBehind(st *State, cursor *Cursor) {
+// checkBehind has it announced if another copy of the spool has moved a cursor. It precedes State.adopt.
+func (c *Core) checkBehind(st *State, cursor *Cursor) {
 	if cursor.Next <= st.Acked {
 		return
 	}

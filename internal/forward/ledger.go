@@ -70,7 +70,7 @@ type Ledger struct {
 func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &Ledger{o: o, table: t, section: t.section(o.Upstream)}
-	l.tails.wake = wake.NewSignal()
+	l.tails.init()
 	l.ranges.list = slices.Clone(l.section.ranges)
 	for s := range l.AllStates() {
 		l.targets.restore(&s.Note)
@@ -196,7 +196,7 @@ func (l *Ledger) keepPositions(ctx context.Context) {
 		case <-timer.C:
 		case <-l.tails.wake:
 		}
-		if l.tails.applyIdleCuts() {
+		if l.applyIdleCuts() {
 			timer.Reset(cutRetry)
 		} else {
 			timer.Reset(wake.Until(SavePositionInterval))

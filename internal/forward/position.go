@@ -141,16 +141,16 @@ func (p *Position) Advance(slots []Slot) {
 	}
 }
 
-// Extend records that all messages before an offset are stored at or before a sequence.
-func (p *Position) Extend(end int64, sequence uint64) {
+// extend records that all messages before an offset are stored at or before a sequence.
+func (p *Position) extend(end int64, sequence uint64) {
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Span) bool { return m.End >= end || m.Sequence >= sequence })
 	if p.Marks = append(p.Marks, Span{End: end, Sequence: sequence}); len(p.Marks) > maxMarks {
 		p.thin()
 	}
 }
 
-// Thinned returns a copy with at most n marks. n must be positive.
-func (p *Position) Thinned(n int) *Position {
+// thinned returns a copy with at most n marks. n must be positive.
+func (p *Position) thinned(n int) *Position {
 	c := *p
 	c.Marks = slices.Clone(p.Marks)
 	for len(c.Marks) > n {
@@ -263,16 +263,41 @@ func (p *Position) LeadsTo(destination, stream uint32) bool {
 	return p.Destination == destination || stream != 0 && p.Stream == stream
 }
 
-// A StreamCheck is what a driver has found out about one incarnation of a stream.
-type StreamCheck struct {
-	Stream uint32 // as in Position
-	Intact uint64 // it has lost none of this edge's messages up to this sequence
-	Lost   bool
+// A SourcePosition is one encoded Position of a source in a stream, current or former.
+type SourcePosition struct {
+	Source Source
+	Text   string
 }
 
-// Reconcile points the source's positions in a checked stream at the current one, and records what that has
-// lost. The source has none if a new epoch has begun.
-func (s *State) Reconcile(check StreamCheck, destination, stream uint32) {
+// StreamPositions returns a snapshot of all positions in streams. The caller has locked no State.
+func (l *Ledger) StreamPositions() (all []SourcePosition) {
+	for s := range l.AllStates() {
+		if n := s.Snapshot(); n.Stream != "" {
+			for text := range strings.SplitSeq(n.Stream, ",") {
+				all = append(all, SourcePosition{n.Source, text})
+			}
+		}
+	}
+	return all
+}
+
+// A StreamCheck is what a driver has found out about one incarnation of a stream.
+type StreamCheck struct {
+	Stream  uint32           // as in Position
+	Sources []SourcePosition // that refer to it
+	Intact  uint64           // it has lost none of their messages up to this sequence
+	Lost    bool
+}
+
+// Reconcile points the positions in a checked stream at the current one, and records what that has lost.
+func (l *Ledger) Reconcile(check StreamCheck, destination, stream uint32) {
+	for _, p := range check.Sources {
+		l.WithState(p.Source, func(s *State) { s.reconcile(check, destination, stream) })
+	}
+}
+
+// reconcile finds no position if a new epoch has begun since the snapshot.
+func (s *State) reconcile(check StreamCheck, destination, stream uint32) {
 	current := DecodePosition(s.Stream)
 	lostFrom := int64(math.MaxInt64)
 	for _, p := range current.all() {

@@ -64,10 +64,10 @@ func FuzzDecodePosition(f *testing.F) {
 
 func TestPositionSkipsFilteredAndRepeatedMessages(t *testing.T) {
 	var p Position
-	p.AddRequest(offsets(0, 4), 4)
-	p.AddRequest(slices.Concat(offsets(4, 6), offsets(8, 10)), 8)
-	p.AddRequest(offsets(8, 10), 10)
-	p.AddRequest(offsets(9, 12), 13)
+	p.addRequest(offsets(0, 4), 4)
+	p.addRequest(slices.Concat(offsets(4, 6), offsets(8, 10)), 8)
+	p.addRequest(offsets(8, 10), 10)
+	p.addRequest(offsets(9, 12), 13)
 	for _, c := range []struct {
 		intact uint64
 		from   int64

@@ -102,7 +102,7 @@ func (l *Ledger) Divert(source Source, from int64) {
 func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 	for from := range old.AllStates() {
 		from.Lock()
-		from.ApplyCuts(0)
+		from.applyCuts(0)
 		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
 		from.Unlock()
 		if !chosen(n.Source) {

@@ -1,6 +1,9 @@
 package forward
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // settle records the outcomes of a request in the locked state. It returns the number of messages that are
 // accepted, and the error of the next one.
@@ -11,6 +14,9 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 	stored, rest := r.slots[:prefix], r.slots[prefix:]
 	if len(stored) > 0 {
 		t.accept(stored)
+		if r.caps.Dedup == DedupCursor {
+			st.Landed = stored[len(stored)-1].Offset + 1
+		}
 		if response.Unconfirmed { // sending them again would only add duplicates
 			st.ledger.Report(st.Source, stored[0].Offset, stored[len(stored)-1].Offset+1, CauseNotDurable)
 			t.result.Unconfirmed = true
@@ -42,7 +48,8 @@ func (t *Transfer) Accepted(slots []Slot) (n int) {
 func (t *Transfer) accept(slots []Slot) {
 	last, duplicates := &slots[len(slots)-1], 0
 	t.State.acknowledgeTo(last.Offset+1, last.fingerprint)
-	t.State.Fenced = 0
+	t.State.fenced = 0
+	t.core.audit.acknowledged.Store(new(time.Now()))
 	t.core.suspects.stored(t.Source, t.waits)
 	for i := range slots {
 		if slots[i].Status == Duplicate {

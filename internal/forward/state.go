@@ -18,6 +18,9 @@ import (
 //
 //	First ── acknowledged ── Acked ── unknown outcome ── Sent ── in flight or unsent ── savedSent
 type State struct {
+	// starting is held by Core.Start, and while a pass reads the cursor of the idle source. It comes before mu.
+	starting longlock.Mutex
+
 	mu     longlock.Mutex
 	ledger *Ledger
 	record *record
@@ -131,8 +134,8 @@ func (s *State) acknowledgeTo(end, fingerprint int64) {
 	}
 }
 
-// PendingLoss returns ErrRestart while the caller has yet to handle a loss.
-func (s *State) PendingLoss() error {
+// pendingLoss returns ErrRestart while the caller has yet to handle a loss.
+func (s *State) pendingLoss() error {
 	if s.LostTo > 0 {
 		return fmt.Errorf("%w: the upstream has lost messages from offset %d", ErrRestart, s.LostFrom)
 	}

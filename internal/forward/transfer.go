@@ -22,14 +22,14 @@ type session struct {
 	retrying bool    // the last request has failed for a transient reason
 	memory   *memory // nil unless a failure has left something to remember
 
-	tailRecovered bool // see RecoverTail
+	tailRecovered bool // see recoverTail
 
 	// For DedupCursor.
-	Fenced       uint8      // requests in a row that another holder of the cursor has made stale
+	fenced       uint8      // requests in a row that another holder of the cursor has made stale
 	verified     bool       // a batch has been verified
 	Ticket       int64      // fencing token of the receiver's cursor; 0 if the cursor must be opened
 	Next         int64      // where that cursor will be when all requests in flight have been stored
-	WaitingSince *time.Time // for a receiver that has left the route; nil if not waiting
+	waitingSince *time.Time // for a receiver that has left the route; nil if not waiting
 }
 
 // A Transfer is one batch on its way to a receiver. It implements Pending.
@@ -70,7 +70,12 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	}
 	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
 	t := &Transfer{Batch: b, State: st, core: c, waits: c.suspects.waits.Load(), slots: newSlots(b.Messages)}
-	t.publisher = c.driver.Open(ctx, t)
+	t.publisher, t.stopped = c.driver.Open(ctx, t), c.loadPartitions(ctx)
+	if err := st.starting.LockContext(ctx); err != nil {
+		t.stopped = err
+	} else {
+		defer st.starting.Unlock()
+	}
 	st.Lock()
 	defer st.Unlock()
 	if st.core != c.id {
@@ -102,14 +107,19 @@ func newSlots(ms []message.Message) []Slot {
 // step sends some of the remaining messages, or finds that the receiver has them.
 func (t *Transfer) step() error {
 	st, ms := t.State, t.Messages[t.next:]
-	if err := st.PendingLoss(); err != nil {
+	if err := st.pendingLoss(); err != nil {
 		return err
 	}
 	caps, err := t.publisher.Connect(ms)
 	if err != nil {
 		return err
 	}
-	if err := st.PendingLoss(); err != nil {
+	if caps.Dedup == DedupNone {
+		st.Site, st.Landed, st.Ticket = Site{}, 0, 0
+	}
+	st.recoverTail(t.core.questions.Queued)
+	st.applyPartitionLoss()
+	if err := st.pendingLoss(); err != nil {
 		return err
 	}
 	switch n, err := st.countShared(ms); {
@@ -165,7 +175,13 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	if err := st.announce(ms); err != nil {
 		return err
 	}
+	if r.caps.Unlocked {
+		st.Unlock()
+	}
 	n, err := r.Send()
+	if r.caps.Unlocked {
+		st.Lock()
+	}
 	if r.slots = r.slots[:n]; r.caps.Pipelined {
 		t.requests, t.next = append(t.requests, r), t.next+n
 		return err
@@ -230,6 +246,9 @@ func (t *Transfer) classify(err error) error {
 	retry := stale && !t.Retried
 	t.State.Lock()
 	t.State.retried = retry
+	if errors.Is(err, ErrFenced) {
+		t.State.fenced++
+	}
 	t.State.Unlock()
 	switch rejected := Rejection(err); {
 	case rejected != nil:

@@ -22,6 +22,14 @@ func (s Signal) Notify() {
 	}
 }
 
+// Clear discards a pending notification.
+func (s Signal) Clear() {
+	select {
+	case <-s:
+	default:
+	}
+}
+
 // Wait blocks until the next notification. It returns false if ctx ends first.
 func (s Signal) Wait(ctx context.Context) bool {
 	select {

@@ -1,6 +1,7 @@
 package forwarding
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,15 +67,33 @@ func newContract(t *testing.T, k kind, rng *rand.Rand) *contract {
 func (c *contract) askCaps() forward.Caps {
 	must(c.t, c.sender.Features().Verify(c.t.Context(), upstreamTopics[0]))
 	b := forward.Batch{Source: forward.Source{Topic: "unused"}, Topic: upstreamTopics[0], Messages: forwardtest.Spooled(0, 1)}
-	transfer := &forward.Transfer{Batch: b, State: new(forwardtest.NoteStore).Open("edge").State(b.Source, 0)}
-	publisher := c.sender.(forward.Driver).Open(c.t.Context(), transfer)
-	transfer.State.Lock()
-	defer transfer.State.Unlock()
-	defer publisher.Close()
-	caps, err := publisher.Connect(b.Messages)
-	must(c.t, err)
-	return caps
+	spy := &capsSpy{Driver: c.sender.(forward.Driver)}
+	if _, err := forward.New(spy, nil).Send(c.t.Context(), b); !errors.Is(err, errConnected) {
+		c.t.Fatal(err)
+	}
+	return spy.caps
 }
+
+var errConnected = errors.New("connected")
+
+// A capsSpy ends a batch after its driver has connected.
+type capsSpy struct {
+	forward.Driver
+	forward.Publisher
+	caps forward.Caps
+}
+
+func (s *capsSpy) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
+	s.Publisher = s.Driver.Open(ctx, t)
+	return s
+}
+
+func (s *capsSpy) Connect(ms []message.Message) (_ forward.Caps, err error) {
+	s.caps, err = s.Publisher.Connect(ms)
+	return s.caps, cmp.Or(err, errConnected)
+}
+
+func (s *capsSpy) Explain(err error) error { return err }
 
 // start runs a new sender with the saved notes.
 func (c *contract) start() {

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
-	"unique"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -26,8 +26,9 @@ var errNoCursors = errors.New("the server keeps no cursors")
 
 // inputState is what the last request for a cursor has shown.
 type inputState struct {
+	boot atomic.Int64 // of the input's process
+
 	mu         sync.Mutex
-	boot       int64 // of the input's process
 	plainUntil time.Time
 }
 
@@ -51,9 +52,8 @@ func (d *Driver) openCursor(ctx context.Context, source string) (forward.Cursor,
 	switch {
 	case r.ok() && r.fromInput():
 		c, err := httpforward.ParseCursor(r.header.Get(httpforward.HeaderCursor))
-		if err == nil && c.Boot != d.input.boot {
-			d.input.boot = c.Boot
-			d.audit.Notify()
+		if err == nil && d.input.boot.Swap(c.Boot) != c.Boot {
+			d.AuditNow()
 		}
 		return c, err
 	case r.ok() && !isHTML(r.header), r.status == http.StatusMethodNotAllowed, r.status == http.StatusNotImplemented:
@@ -69,22 +69,14 @@ func (d *Driver) openCursor(ctx context.Context, source string) (forward.Cursor,
 // cluster returns the value of forward.Site.Cluster. Another store at the same destination has lost the messages.
 func (d *Driver) cluster() int64 { return int64(xxhash.Sum64String(d.destination)) }
 
-// resume opens the cursor of a locked source whose next message is at first, and settles its unknown outcomes.
-func (d *Driver) resume(ctx context.Context, st *forward.State, first int64) error {
-	c, err := forward.Cursor{}, errNoCursors
-	if d.mayKeepCursors() {
-		c, err = d.openCursor(ctx, d.Ledger().SourceName(&st.Note))
+// claimCursor opens the cursor of a source, unless this sidecar is a deposed master.
+func (d *Driver) claimCursor(ctx context.Context, n *forward.Note) (forward.Cursor, error) {
+	if !d.mayKeepCursors() {
+		return forward.Cursor{}, errNoCursors
 	}
-	if errors.Is(err, errNoCursors) {
-		st.Site, st.Landed = forward.Site{}, 0
-	}
+	c, err := d.openCursor(ctx, d.Ledger().SourceName(n))
 	if err == nil {
 		err = d.Ledger().AfterClaim()
 	}
-	if err != nil {
-		return err
-	}
-	site := forward.Site{Broker: siteName, Store: unique.Make(c.Store).Value(), Cursor: c.Cursor, Cluster: d.cluster(), Boot: c.Boot}
-	st.Resume(site, &c, first)
-	return nil
+	return c, err
 }

@@ -16,13 +16,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/httpforward"
 	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -57,8 +55,6 @@ type Driver struct {
 	size     *sizeLimit
 	input    inputState
 	verified verification
-	audit    wake.Signal // the input has a new process
-	moved    wake.Signal // a cursor has moved
 }
 
 // New returns a Driver. It opens no connection.
@@ -72,7 +68,7 @@ func New(o Options) (*Driver, error) {
 	if o.TLS != nil && !u.Server.TLS {
 		return nil, errors.New("url: must begin with https:// if TLS is configured")
 	}
-	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes), audit: wake.NewSignal(), moved: wake.NewSignal()}
+	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes)}
 	resource := sha256.Sum256([]byte(o.URL[len(u.Example.Scheme+"://"+u.Example.Host):])) // the path of a webhook is often its secret
 	d.destination = fmt.Sprintf("%s://%s %x", u.Example.Scheme, u.Server.Address, resource[:8])
 	conns := newPool(link.Wrap(o.Network, []string{u.Server.Host()}), u.Server.Address, link.ClientTLS(o.TLS, u.Server), o.Timeout)
@@ -86,10 +82,7 @@ func New(o Options) (*Driver, error) {
 // Serve implements forward.Driver.
 func (d *Driver) Serve(ctx context.Context) error {
 	defer d.client.pool.close()
-	var watching sync.WaitGroup
-	watching.Go(func() { d.watchAfterSends(ctx) })
-	d.runAudits(ctx)
-	watching.Wait()
+	<-ctx.Done()
 	return nil
 }
 

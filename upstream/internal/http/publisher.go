@@ -34,13 +34,15 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 }
 
 // Connect opens the source's cursor if the server keeps one.
-func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 	if st := p.t.State; st.Ticket == 0 {
-		if err := p.d.resume(p.ctx, st, ms[0].QueueOffset); errors.Is(err, errNoCursors) {
+		c, err := p.d.claimCursor(p.ctx, &st.Note)
+		if errors.Is(err, errNoCursors) {
 			return forward.Caps{Dedup: forward.DedupNone}, nil
 		} else if err != nil {
 			return forward.Caps{}, err
 		}
+		p.t.Resume(forward.Site{Broker: siteName, Cluster: p.d.cluster()}, &c)
 	}
 	return forward.Caps{Dedup: forward.DedupCursor}, nil
 }
@@ -148,10 +150,7 @@ func (p *publisher) Close() {}
 // Explain implements forward.Publisher.
 func (p *publisher) Explain(err error) error {
 	if r, ok := errors.AsType[*response](err); ok && r.status == http.StatusConflict && r.fromInput() {
-		p.t.State.Lock()
-		defer p.t.State.Unlock()
-		p.t.State.Fenced++
-		return &forward.StaleError{Err: err}
+		return &forward.StaleError{Err: fmt.Errorf("%w: %w", forward.ErrFenced, err)}
 	}
 	return withPause(err)
 }

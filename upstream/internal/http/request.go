@@ -74,10 +74,4 @@ func (r *request) judge(resp *response) error {
 func (r *request) Wait() {}
 
 // Settle implements forward.Request.
-func (r *request) Settle() forward.Response {
-	if n := r.t.Accepted(r.slots); n > 0 && r.ticketed {
-		r.t.State.Landed = r.slots[n-1].Offset + 1
-		r.d.moved.Notify()
-	}
-	return forward.Response{}
-}
+func (r *request) Settle() forward.Response { return forward.Response{} }

@@ -42,9 +42,8 @@ type natsConn struct {
 	reads      *semaphore.Weighted // of readUnits
 
 	inspection
-	reader    reader
-	guests    guests
-	published atomic.Bool // a flight has begun since maintain last inspected the stream
+	reader reader
+	guests guests
 
 	mu       sync.Mutex
 	acks     ackReader
@@ -130,7 +129,6 @@ func (c *natsConn) begin(ctx context.Context, f *flight) (*encoder, error) {
 	f.first, f.floor, f.open, f.done = c.next, c.highest, true, make(chan struct{})
 	c.next += uint64(len(f.slots))
 	c.flights = append(c.flights, f)
-	c.published.Store(true)
 	c.watchLocked()
 	return e, nil
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/wake"
 )
 
@@ -23,34 +24,33 @@ const (
 	idleInspectionInterval = 30 * time.Minute
 )
 
-// maintain finds losses that no acknowledgement shows, until the connection ends.
-func (s *Driver) maintain(ctx context.Context, c *natsConn) {
-	backoff := wake.Backoff{Min: firstInspection, Max: idleInspectionInterval}
-	inspected, retry := time.Now(), backoff.Next()
-	for {
-		c.reader.renew(s.generation.Load())
-		interval := idleInspectionInterval
-		if c.published.Load() {
-			interval = inspectionInterval
-		}
-		if c.described.Load() {
-			backoff.Reset()
-			retry = backoff.Next()
-		} else {
-			interval = min(interval, retry)
-		}
-		untilInspection := interval - time.Since(inspected)
-		switch {
-		case c.alive.Err() != nil:
-			return
-		case untilInspection <= 0:
-			c.published.Store(false)
+// Questions implements forward.Auditor. An inspection finds the losses that no acknowledgement shows.
+func (s *Driver) Questions() forward.Questions {
+	return forward.Questions{NextInspection: s.nextInspection, Inspect: func(ctx context.Context) {
+		if c := s.conn.Load(); c != nil {
+			c.reader.renew(s.generation.Load())
 			_ = s.inspect(ctx, c) // fails only with the connection
-			inspected, retry = time.Now(), backoff.Next()
-		default:
-			wake.Sleep(c.alive, min(untilInspection, inspectionInterval))
 		}
+	}}
+}
+
+func (s *Driver) nextInspection(last, acknowledged time.Time) time.Time {
+	c := s.conn.Load()
+	if c == nil {
+		return time.Time{}
 	}
+	age := max(last.Sub(c.opened), 0) // of the connection, which begins with an inspection
+	last, interval := c.opened.Add(age), idleInspectionInterval
+	if !acknowledged.Before(last) {
+		interval = inspectionInterval
+	}
+	if !c.described.Load() {
+		if info := s.info.Load(); info != nil {
+			age = min(age, last.Sub(info.received))
+		}
+		interval = min(interval, max(age, firstInspection))
+	}
+	return last.Add(interval)
 }
 
 // watchSilence pings the server whenever it has been silent, until the connection ends.

@@ -18,24 +18,6 @@ import (
 // it syncs, so a power cut can take back the newest messages. A stream can also be restored from a
 // backup, or deleted and created again.
 
-// A sourcePosition is a snapshot of one encoded Position of a source, current or former.
-type sourcePosition struct {
-	state *forward.State
-	queue int
-	text  string
-}
-
-func (s *Driver) positions() (all []sourcePosition) {
-	for state := range s.Ledger().AllStates() {
-		if n := state.Snapshot(); n.Stream != "" {
-			for text := range strings.SplitSeq(n.Stream, ",") {
-				all = append(all, sourcePosition{state, n.Source.Queue, text})
-			}
-		}
-	}
-	return all
-}
-
 // identity returns a hash that is never 0. It covers the edge, whose name marks its messages.
 func (s *Driver) identity(text string) uint32 { return identityOf(s.Ledger().Edge(), text) }
 
@@ -64,33 +46,30 @@ func (s *Driver) viewOf(edge string, info *streamInfo) view {
 // A cohort is the sources whose positions refer to the same incarnation of the stream, under one edge id.
 type cohort struct {
 	view
-	stream  uint32
-	sources []sourcePosition
-	top     uint64 // their highest sequence
-	intact  uint64 // the stream has lost none of their messages up to this sequence
-	lost    bool
+	forward.StreamCheck
+	top uint64 // their highest sequence
 }
 
 // cohorts groups the positions in the configured stream by its incarnations.
-func (v view) cohorts(positions []sourcePosition) map[uint32]*cohort {
+func (v view) cohorts(positions []forward.SourcePosition) map[uint32]*cohort {
 	cohorts := map[uint32]*cohort{}
 	for _, source := range positions {
-		p := forward.DecodePosition(source.text)
+		p := forward.DecodePosition(source.Text)
 		if !p.LeadsTo(v.destination, v.current) {
 			continue
 		}
 		if cohorts[p.Stream] == nil {
-			cohorts[p.Stream] = &cohort{view: v, stream: p.Stream}
+			cohorts[p.Stream] = &cohort{view: v, StreamCheck: forward.StreamCheck{Stream: p.Stream}}
 		}
 		g := cohorts[p.Stream]
-		g.sources, g.top = append(g.sources, source), max(g.top, p.Top())
+		g.Sources, g.top = append(g.Sources, source), max(g.top, p.Top())
 	}
 	return cohorts
 }
 
 // checkForLoss compares positions with the stream, whose description may be nil, and tells each
 // source what it has to send again.
-func (s *Driver) checkForLoss(ctx context.Context, c *natsConn, positions []sourcePosition, info *streamInfo) error {
+func (s *Driver) checkForLoss(ctx context.Context, c *natsConn, positions []forward.SourcePosition, info *streamInfo) error {
 	var cohorts []*cohort
 	for _, edge := range s.Ledger().Edges() {
 		cohorts = slices.AppendSeq(cohorts, maps.Values(s.viewOf(edge, info).cohorts(positions)))
@@ -101,13 +80,13 @@ func (s *Driver) checkForLoss(ctx context.Context, c *natsConn, positions []sour
 	c.mu.Unlock()
 	lost, top := false, uint64(0)
 	for _, g := range cohorts {
-		replaced := g.stream != 0 && g.current != 0 && g.stream != g.current
-		g.intact = g.top
+		replaced := g.Stream != 0 && g.current != 0 && g.Stream != g.current
+		g.Intact = g.top
 		if replaced || regressed > 0 || info != nil && (!c.verified || info.State.LastSequence < g.top) {
-			g.intact = s.lastIntact(ctx, c, g, info, replaced, regressed)
+			g.Intact = s.lastIntact(ctx, c, g, info, replaced, regressed)
 		}
-		g.lost = g.intact < g.top || replaced && g.intact == 0
-		lost, top = lost || g.lost, max(top, g.intact)
+		g.Lost = g.Intact < g.top || replaced && g.Intact == 0
+		lost, top = lost || g.Lost, max(top, g.Intact)
 	}
 	if err := cmp.Or(ctx.Err(), context.Cause(c.alive)); err != nil {
 		return err
@@ -119,12 +98,8 @@ func (s *Driver) checkForLoss(ctx context.Context, c *natsConn, positions []sour
 		s.generation.Add(1)
 	}
 	for _, g := range cohorts {
-		if g.lost || g.current != 0 && g.stream != g.current || first {
-			for _, source := range g.sources {
-				source.state.Lock()
-				source.state.Reconcile(forward.StreamCheck{Stream: g.stream, Intact: g.intact, Lost: g.lost}, g.destination, g.current)
-				source.state.Unlock()
-			}
+		if g.Lost || g.current != 0 && g.Stream != g.current || first {
+			s.Ledger().Reconcile(g.StreamCheck, g.destination, g.current)
 		}
 	}
 	c.mu.Lock()
@@ -188,12 +163,12 @@ func (w witness) matches(m *storedMessage, edge string) bool {
 
 // newestWitness returns the witness with the highest sequence up to limit, or the zero witness.
 func (g *cohort) newestWitness(limit uint64) (w witness) {
-	for _, source := range g.sources {
-		for _, m := range forward.DecodePosition(source.text).Marks {
+	for _, source := range g.Sources {
+		for _, m := range forward.DecodePosition(source.Text).Marks {
 			sequence := min(m.Sequence, limit)
 			if back := m.Sequence - sequence; sequence > w.sequence && back < max(m.Run, 1) {
 				if w = (witness{sequence: sequence}); m.Run > 0 {
-					w.origin = string(appendOrigin(nil, source.queue, m.End-1-int64(back)))
+					w.origin = string(appendOrigin(nil, source.Source.Queue, m.End-1-int64(back)))
 				}
 			}
 		}

@@ -227,10 +227,8 @@ func (s *Driver) serve(ctx context.Context, c *natsConn, server natsServer) erro
 	s.greet(c)
 	s.markTried()
 
-	var watching sync.WaitGroup
-	watching.Go(c.watchSilence)
-	s.maintain(ctx, c)
-	watching.Wait()
+	s.AuditNow()
+	c.watchSilence()
 	s.rememberServers(server, c.nc)
 	return context.Cause(c.alive)
 }

@@ -62,7 +62,7 @@ func (p *publication) Connect([]message.Message) (caps forward.Caps, err error) 
 		return caps, forward.ErrAfterFailure
 	}
 	p.generation = p.s.generation.Load()
-	return forward.Caps{Dedup: forward.DedupID, Pipelined: true, Generation: p.generation, Now: p.c.now()}, nil
+	return forward.Caps{Dedup: forward.DedupID, Pipelined: true, Unlocked: true, Generation: p.generation, Now: p.c.now()}, nil
 }
 
 // Prepare notes where, and with which ids, the messages go.
@@ -94,10 +94,8 @@ func (p *publication) Prepare(ms []message.Message, slots []forward.Slot) (forwa
 }
 
 // Send publishes the batch. With atomic batches or strict order, and after a failure, it also waits for
-// acknowledgements. It unlocks the state, which an inspection takes.
+// acknowledgements. The state is unlocked, because an inspection takes it.
 func (p *publication) Send() (int, error) {
-	p.state.Unlock()
-	defer p.state.Lock()
 	if p.stopped = p.publishBatch(&p.t.Batch); p.stopped != nil {
 		p.chain.failed.Store(true)
 	}

@@ -119,7 +119,7 @@ func (s *Driver) inspect(ctx context.Context, c *natsConn) error {
 	handovers := s.Ledger().Handovers()
 	c.verified = c.verified && handovers == c.handovers.Load()
 	// The description must be newer than the positions that it is compared with.
-	positions := s.positions()
+	positions := s.Ledger().StreamPositions()
 	info, err := s.describe(ctx, c)
 	c.probeReads(ctx, s.o.Stream, info, err)
 	if err := cmp.Or(ctx.Err(), context.Cause(c.alive)); err != nil {

@@ -3,164 +3,110 @@ package kafka
 import (
 	"context"
 	"errors"
-	"sync/atomic"
+	"hash/crc32"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/wake"
 )
 
-// This file finds losses while no source sends.
+// This file answers the core's questions about losses.
 
 const (
-	// auditInterval also keeps one connection open. A broker closes those that are idle for ten minutes.
-	auditInterval = 4 * time.Minute
-	firstPause    = time.Second
-	shortPause    = 20 * time.Second
-	longestPause  = time.Hour
-	auditRequests = 16
+	// inspectionInterval also keeps one connection open. A broker closes those that are idle for ten minutes.
+	inspectionInterval = 4 * time.Minute
+	// flushTime is how long after an acknowledgement a partition is checked whenever a broker may have lost records.
+	// Brokers leave flushing to the kernel. An older loss shows in the cursors, or at the partition's next record.
+	flushTime = 15 * time.Minute
 )
 
-// audit makes a pass after each interval and each broken connection, and soon after one that has met a busy source.
-// While passes fail, the pause grows to shortPause, and then to a quarter of the time since the last good one.
-func (d *Driver) audit(ctx context.Context) {
-	var stored uint64 // at the last retry of transactions
-	backoff := wake.Backoff{Min: firstPause, Max: shortPause}
-	for pause, goodAt, dueAt := backoff.Next(), time.Now(), time.Now().Add(auditInterval); wake.Sleep(ctx, pause); {
-		if !time.Now().Before(dueAt) {
-			dueAt = time.Now().Add(auditInterval)
-			d.cluster.breaks.Add(1)
-			if now := d.Stats().Stored; now != stored && d.fallback.Load() != nil {
-				stored = now
-				d.retryTransactions(ctx)
-			}
-		}
-		busy, failed := d.pass(ctx)
-		if failed {
-			pause = max(backoff.Next(), min(time.Since(goodAt)/4, longestPause))
-			continue
-		}
-		wait := time.Until(dueAt)
-		if busy {
-			wait = min(wait, shortPause)
-		}
-		wake.SleepOr(ctx, wait, d.cluster.broken)
-		backoff.Reset()
-		pause, goodAt = backoff.Next(), time.Now()
+// Questions implements forward.Auditor.
+func (d *Driver) Questions() forward.Questions {
+	return forward.Questions{
+		Inspect: d.inspect, FindCursor: d.findCursor, ReadEnd: d.readEnd, Parallel: 16,
+		NextInspection: func(last, _ time.Time) time.Time { return last.Add(inspectionInterval) },
+		Doubts: func(log forward.LogID, t *forward.Tail) bool {
+			return d.unchecked(log, t) && t.CheckedAt.Sub(t.AckedAt) < flushTime
+		},
+		Cluster: func(ctx context.Context) (forward.ClusterID, error) {
+			_, err := d.cluster.refresh(ctx, "", false)
+			return d.clusterID(), err
+		},
 	}
 }
 
-// pass checks the ends of partitions and the cursors of idle sources.
-func (d *Driver) pass(ctx context.Context) (busy, failed bool) {
-	if d.loadPositions(ctx) != nil {
-		return false, true
+// inspect puts in doubt all that brokers have said, because one may have restarted without a connection to this edge.
+func (d *Driver) inspect(ctx context.Context) {
+	d.cluster.breaks.Add(1)
+	if stored := d.Stats().Stored; stored != d.storedAtRetry && d.fallback.Load() != nil {
+		d.storedAtRetry = stored
+		d.retryTransactions(ctx)
 	}
-	complete := d.checkTails(ctx, d.tails.watched(false)) == nil
-	var checks errgroup.Group
-	var skipped, unreachable atomic.Bool
-	checks.SetLimit(auditRequests)
-	for st := range d.Ledger().AllStates() {
-		if ctx.Err() != nil || unreachable.Load() {
-			break
-		}
-		checks.Go(func() error {
-			if err := d.checkSource(ctx, st); errors.Is(err, errBusy) {
-				skipped.Store(true)
-			} else if err != nil {
-				unreachable.Store(true)
-			}
-			return nil
-		})
-	}
-	_ = checks.Wait()
-	return skipped.Load(), !complete || unreachable.Load()
 }
 
-// CheckCursor implements forward.CursorChecker.
-func (d *Driver) CheckCursor(ctx context.Context, st *forward.State) { _ = d.checkSource(ctx, st) }
-
-var errBusy = errors.New("the source is being sent")
-
-// checkSource looks for a loss of a source. It holds no State across a network call, where a batch that is canceled
-// would have to wait for it.
-func (d *Driver) checkSource(ctx context.Context, st *forward.State) error {
-	if !st.TryLock() {
-		return errBusy
+func (d *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (read forward.ReadCursor, _ error) {
+	if q.Site.Broker != siteName || d.fallback.Load() != nil {
+		return nil, nil
 	}
-	before, hasCursor, unchecked := st.Note, st.Idle() && st.Site.Broker == siteName, st.Unchecked()
-	st.Unlock()
-	resume := func(*forward.State, int64) {}
-	if hasCursor && d.fallback.Load() == nil {
-		table, err := d.table(ctx)
-		if name := d.nameOf(&before); err == nil && before.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: table.store, Cursor: name}) {
-			// A cursor that is behind may only lack its marker yet.
-			s := d.source(before.Source)
-			if cursor, _ := table.get(name); unchecked || cursor.next < before.Landed || s.unconfirmed(d.cluster.pool) {
-				if err := s.busy.LockContext(ctx); err != nil {
-					return err
-				}
-				defer s.busy.Unlock()
-				resume, err = d.open(ctx, s, &before)
+	table, err := d.table(ctx)
+	if d.forbidden(ctx, err) != nil { // the next batch falls back
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	name, s := d.nameOf(q.Note), d.source(q.Note.Source)
+	cursor, _ := table.get(name)
+	inDoubt := q.Unchecked || cursor.next < q.Landed || s.unconfirmed(d.cluster.pool) // it may only lack its marker yet
+	if inDoubt && q.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: table.store, Cursor: name}) {
+		read = func() (forward.Cursor, error) {
+			c, err := d.open(ctx, s, q.Note)
+			if d.forbidden(ctx, err) != nil {
+				err = forward.ErrNoCursor
 			}
-		}
-		if err != nil && d.forbidden(ctx, err) != nil {
-			return nil
-		} else if err != nil {
-			return err
+			return c, err
 		}
 	}
-	if !st.TryLock() {
-		return errBusy
-	}
-	defer st.Unlock()
-	if st.InFlight() > 0 || st.Note != before {
-		return errBusy
-	}
-	resume(st, max(st.Acked, st.First))
-	d.tails.applyLoss(st, d.hashes())
-	return nil
+	return read, nil
 }
 
 // table returns the cursors. After their partition has lost records, it first checks all others.
 func (d *Driver) table(ctx context.Context) (*cursorTable, error) {
 	table, err := d.cursors.current(ctx, d.Ledger().Edge())
 	if err == nil && d.lastTable.Load() != table {
-		_ = d.checkTails(ctx, d.tails.watched(true)) // each is checked again before its next record
+		d.checkAllPartitions(ctx)
 		d.lastTable.Store(table)
-		d.cluster.broken.Notify()
 	}
 	return table, err
 }
 
-// checkTails compares the ends of the partitions that are due with their acknowledged offsets.
-func (d *Driver) checkTails(ctx context.Context, partitions []partition) error {
-	var checks errgroup.Group
-	checks.SetLimit(auditRequests)
-	breaks := d.cluster.breaks.Load()
-	due := d.tails.due(breaks, partitions)
-	if len(due) > 0 {
-		if _, err := d.cluster.anyBroker(ctx); err != nil {
-			return err
-		}
+// checkAllPartitions follows a loss, so that the resend begins with the first lost message. A partition that fails
+// is checked again before its next record.
+func (d *Driver) checkAllPartitions(ctx context.Context) {
+	_ = d.CheckLogs(ctx, d.Ledger().Tails().Select(d.unchecked))
+	d.AuditNow()
+}
+
+func (d *Driver) clusterID() forward.ClusterID {
+	return forward.ClusterID{URL: uint32(d.site.Cluster), ID: crc32.ChecksumIEEE([]byte(d.cluster.clusterID()))}
+}
+
+func (d *Driver) logOf(p partition) forward.LogID { return d.clusterID().Partition(p.topic, p.index) }
+
+// unchecked reports whether a broker may have lost records since it has stated the end of a partition.
+func (d *Driver) unchecked(log forward.LogID, t *forward.Tail) bool {
+	return log.Destination == uint32(d.site.Cluster) && t.End > 0 && t.Epoch != d.cluster.breaks.Load()
+}
+
+func (d *Driver) readEnd(ctx context.Context, log forward.LogID, known *forward.Tail) (stated forward.LogEnd, err error) {
+	stated.Epoch = d.cluster.breaks.Load()
+	stated.End, err = d.cluster.offset(ctx, partition{log.Queue.Topic, log.Queue.QueueID}, latest)
+	switch _, missing := errors.AsType[*missingError](err); {
+	case errors.Is(err, errNoPartition): // the topic has been created again, with fewer
+		stated.End, err = 0, nil
+	case missing, hasCode(err, kerr.TopicAuthorizationFailed):
+		// A deleted or denied topic is its operator's decision. If it returns, its next record shows the loss.
+		stated.End, err = known.End, nil
 	}
-	for p, expected := range due {
-		checks.Go(func() error {
-			end, err := d.cluster.offset(ctx, p, latest)
-			if errors.Is(err, errNoPartition) { // the topic has been created again, with fewer
-				end, err = 0, nil
-			}
-			// A deleted or denied topic is its operator's decision. If it returns, its next record shows the loss.
-			if _, missing := errors.AsType[*missingError](err); err == nil {
-				d.tails.cut(p, expected, end)
-			} else if !missing && !hasCode(err, kerr.TopicAuthorizationFailed) {
-				return err
-			}
-			d.tails.checked(p, breaks)
-			return nil
-		})
-	}
-	return checks.Wait()
+	return stated, err
 }

@@ -227,13 +227,13 @@ func TestFallbackNamesItsCauseAndEnds(t *testing.T) {
 			r.fail(c.key, c.name, c.code)
 			d := r.start(new(forwardtest.NoteStore), "")
 			deliver(t, d, ms[:5])
-			time.Sleep(3 * auditInterval)
+			time.Sleep(3 * inspectionInterval)
 			if problems := d.problems("core"); len(problems) != 1 || !strings.Contains(problems[0].Cause, c.want) {
 				t.Errorf("%v: the problems are %v, want %q", c.code, problems, c.want)
 			}
 			r.SetHook(nil)
 			deliver(t, d, ms[5:10])
-			time.Sleep(3 * auditInterval)
+			time.Sleep(3 * inspectionInterval)
 			deliver(t, d, ms[10:])
 			if problems := d.problems("core"); len(problems) > 0 || len(r.Records(CursorTopic)) != 1 {
 				t.Errorf("%v: transactions are not used again: %v", c.code, problems)

@@ -9,7 +9,7 @@
 // Every broker from 2.1 speaks that.
 //
 // Where the cluster or the user's rights forbid this, records go without a transaction, and the core reports possible
-// duplicates (fallback.go). In both modes, a partition that ends before an acknowledged offset shows a loss (tails.go).
+// duplicates (fallback.go). In both modes, a partition that ends before an acknowledged offset shows a loss (audit.go).
 //
-// Lock order: Driver.loading, a source's State, the source's busy, cursors.reading, a broker's dialing, a conn's writing. All other locks are leaves.
+// Lock order: a source's State, cursors.reading, a broker's dialing, a conn's writing. All other locks are leaves.
 package kafka

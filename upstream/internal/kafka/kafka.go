@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -16,9 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/template"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -53,10 +52,8 @@ type Driver struct {
 	site    forward.Site
 	cluster *cluster
 	cursors cursors
-	tails   tails
 
-	loading longlock.Attempt // guards loaded
-	loaded  uint64           // 1 + Ledger.Handovers before the last loadPositions
+	storedAtRetry uint64 // Stats.Stored at the last retry of transactions; only inspect uses it
 
 	lastTable         atomic.Pointer[cursorTable]
 	fallback          atomic.Pointer[forbiddenError] // nil while transactions are used
@@ -86,7 +83,7 @@ func New(o Options) (*Driver, error) {
 	}
 	d.cluster = &cluster{topics: map[string]*topicState{}, pool: &pool{
 		link: link.Wrap(o.Network, link.Hosts(servers)), tls: encryption, timeout: o.Timeout,
-		mechanisms: mechanisms, broken: wake.NewSignal(), brokers: map[string]*broker{}, conns: map[*conn]bool{},
+		mechanisms: mechanisms, broken: func() { d.AuditNow() }, brokers: map[string]*broker{}, conns: map[*conn]bool{},
 	}}
 	for _, s := range servers {
 		d.cluster.seeds = append(d.cluster.seeds, strings.ToLower(s.Address))
@@ -94,23 +91,17 @@ func New(o Options) (*Driver, error) {
 	slices.Sort(d.cluster.seeds)
 	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(strings.Join(d.cluster.seeds, ",")))}
 	d.cursors.cluster = d.cluster
-	d.tails.partitions, d.tails.lost = map[partition]*tail{}, map[forward.Source]int64{}
-	d.tails.positions = map[forward.Source]map[partition]*forward.Position{}
+	d.cluster.breaks.Store(rand.Uint64()) // see forward.Contact
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
 	d.Core = forward.New(d, o.Logger)
 	return d, nil
 }
 
-// Serve watches for losses until ctx ends, and then closes all connections.
+// Serve closes all connections when ctx ends.
 func (d *Driver) Serve(ctx context.Context) error {
 	d.cluster.setStopped(false)
-	stopped := make(chan struct{})
-	context.AfterFunc(ctx, func() { // at once, because the audit may wait for a sender's dial or write
-		d.cluster.setStopped(true)
-		close(stopped)
-	})
-	d.audit(ctx)
-	<-stopped
+	<-ctx.Done()
+	d.cluster.setStopped(true)
 	return nil
 }
 

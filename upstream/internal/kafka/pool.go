@@ -17,7 +17,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/wake"
 )
 
 // maxBrokers bounds the addresses that a pool remembers.
@@ -35,7 +34,7 @@ type pool struct {
 	mechanism atomic.Int32  // index of the one that a broker has accepted last
 	breaks    atomic.Uint64 // counts events after which a broker may have lost records
 	ends      atomic.Uint64 // counts the connections that have ended
-	broken    wake.Signal
+	broken    func()
 	readers   sync.WaitGroup
 
 	mu      sync.Mutex
@@ -164,7 +163,7 @@ func (p *pool) adopt(c *conn) error {
 		if p.brokers[c.address] != nil && p.brokers[c.address].conn.Load() == c {
 			p.breaks.Add(1)
 			p.ends.Add(1)
-			p.broken.Notify()
+			p.broken()
 		}
 	})
 	return nil

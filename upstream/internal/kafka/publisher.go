@@ -34,8 +34,6 @@ type publisher struct {
 	ctx           context.Context
 	transfer      *forward.Transfer
 	source        *source
-	loadErr       error // of loadPositions
-	busy          bool  // it holds source.busy
 	transactional bool
 
 	topicName, headers, record []byte // reused for each message
@@ -43,47 +41,33 @@ type publisher struct {
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source), loadErr: d.loadPositions(ctx)}
+	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source)}
 }
 
-func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
-	d, st := p.d, p.transfer.State
-	if p.loadErr != nil {
-		return forward.Caps{}, p.loadErr
-	}
-	if !p.busy {
-		if err := p.source.busy.LockContext(p.ctx); err != nil {
-			return forward.Caps{}, err
-		}
-		p.busy = true
-	}
-	if p.transactional = d.fallback.Load() == nil; p.transactional {
-		err := p.resume(ms[0].QueueOffset)
-		if cause := d.forbidden(p.ctx, err); cause != nil {
-			d.fallBack(cause)
-			p.transactional = false
-		} else if err != nil {
-			return forward.Caps{}, err
-		}
-	}
-	d.tails.applyLoss(st, d.hashes())
+func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
+	p.transactional = p.d.fallback.Load() == nil
 	if p.transactional {
-		return forward.Caps{Dedup: forward.DedupCursor}, nil
+		err := p.resume()
+		cause := p.d.forbidden(p.ctx, err)
+		if cause == nil {
+			return forward.Caps{Dedup: forward.DedupCursor}, err
+		}
+		p.d.fallBack(cause)
+		p.transactional = false
 	}
-	st.Site, st.Landed, st.Ticket = forward.Site{}, 0, 0
 	return forward.Caps{Dedup: forward.DedupNone}, nil
 }
 
 // resume opens the source's cursor unless the State has a valid one.
-func (p *publisher) resume(first int64) error {
+func (p *publisher) resume() error {
 	st := p.transfer.State
 	table, err := p.d.table(p.ctx)
 	if err != nil || st.Ticket != 0 && p.source.table == table && !p.source.unconfirmed(p.d.cluster.pool) {
 		return err
 	}
-	resume, err := p.d.open(p.ctx, p.source, &st.Note)
+	cursor, err := p.d.open(p.ctx, p.source, &st.Note)
 	if err == nil {
-		resume(st, first)
+		p.transfer.Resume(p.d.site, &cursor)
 	}
 	return err
 }
@@ -194,11 +178,7 @@ func appendTopicPart(dst []byte, value string) []byte {
 	return dst
 }
 
-func (p *publisher) Close() {
-	if p.busy {
-		p.source.busy.Unlock()
-	}
-}
+func (p *publisher) Close() {}
 
 func (p *publisher) Explain(err error) error {
 	_, broken := errors.AsType[*connError](err)

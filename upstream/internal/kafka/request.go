@@ -3,7 +3,6 @@ package kafka
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -44,20 +43,23 @@ func (r *request) Send() (int, error) {
 // checkEnds looks for a loss in the request's partitions, if a broker may have had one. Their offsets would show it too,
 // but records whose response is lost would fill the place of the missing ones.
 func (r *request) checkEnds() error {
-	err := r.d.checkTails(r.ctx, slices.Collect(maps.Keys(r.last)))
-	if err == nil && r.d.tails.hasLoss(r.transfer.Source) {
+	var due []forward.LogID
+	for p := range r.last {
+		if log := r.d.logOf(p); r.d.unchecked(log, new(r.d.Ledger().Tails().Get(log))) {
+			due = append(due, log)
+		}
+	}
+	err := r.d.CheckLogs(r.ctx, due)
+	if err == nil && r.transfer.State.LostInPartitions() {
 		r.checkOtherPartitions()
 		return errLost
 	}
 	return err
 }
 
-// checkOtherPartitions follows a loss, so that the resend begins with the first lost message. A partition that fails
-// is checked again before its next record.
 func (r *request) checkOtherPartitions() {
 	r.d.cluster.breaks.Add(1)
-	_ = r.d.checkTails(r.ctx, r.d.tails.watched(true))
-	r.d.cluster.broken.Notify()
+	r.d.checkAllPartitions(r.ctx)
 }
 
 func (r *request) Wait() {}
@@ -68,7 +70,7 @@ func (r *request) Settle() forward.Response { return forward.Response{KeyOrder: 
 func (r *request) end() int64 { return r.slots[len(r.slots)-1].Offset + 1 }
 
 func (r *request) transact() error {
-	d, s, st := r.d, r.source, r.transfer.State
+	d, s := r.d, r.source
 	cursor := cursorRecord{name: s.name, next: r.end(), fingerprint: r.fingerprint, topics: r.topics(), producerID: s.id}
 	began, ends := time.Now(), d.cluster.ends.Load()
 	err := r.stage(&cursor)
@@ -83,7 +85,7 @@ func (r *request) transact() error {
 		_ = s.end(r.ctx, d.cluster, false) // lets consumers go on; else the next initialization aborts it
 	}
 	if hasCode(err, fenced...) {
-		st.Fenced++
+		err = fmt.Errorf("%w: %w", forward.ErrFenced, err)
 		s.distrust()
 		if millis := d.transactionMillis.Load(); time.Since(began).Milliseconds() >= int64(millis) {
 			d.transactionMillis.CompareAndSwap(millis, min(2*millis, int32(longestTransactionTimeout.Milliseconds())))
@@ -93,7 +95,7 @@ func (r *request) transact() error {
 		return err
 	}
 	s.table.decide(s.id, cursor.offset, true)
-	st.Landed, s.last.outcome = cursor.next, committed
+	s.last.outcome = committed
 	forward.Mark(r.slots, forward.Stored)
 	return nil
 }
@@ -167,10 +169,14 @@ func (r *request) sendPlain() error {
 
 // produce sends batches, and reports whether their offsets show that a partition has lost records.
 func (r *request) produce(transactionalID *string, batches []*batch, stampOf func(*batch) stamp) (lost bool) {
-	expected := r.d.tails.ends(batches)
+	ledger, before := r.d.Ledger(), make([]forward.Tail, len(batches))
+	for i, b := range batches {
+		before[i] = ledger.Tails().Get(r.d.logOf(b.partition))
+	}
 	r.d.CountWire(r.d.cluster.produce(r.ctx, transactionalID, batches, stampOf))
 	for i, b := range batches {
-		if b.err == nil && r.d.tails.cut(b.partition, expected[i], b.end-int64(b.count)) {
+		stated := forward.LogEnd{End: b.end - int64(b.count), Contact: before[i].Contact}
+		if b.err == nil && stated.End >= 0 && ledger.Observe(r.d.logOf(b.partition), &before[i], stated) {
 			lost = true
 		}
 	}
@@ -180,11 +186,13 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 	return lost
 }
 
-// watch has stored batches checked for losses. A dead letter's replay cannot be sent again.
+// watch has stored batches checked for losses.
 func (r *request) watch(batches []*batch) {
-	if r.transfer.Source.Spooled() {
-		r.d.tails.acknowledged(r.transfer.State, r.d.hashes(), r.slots[0].Offset, r.end(), batches)
+	stored := make([]forward.Records, len(batches))
+	for i, b := range batches {
+		stored[i] = forward.Records{Log: r.d.logOf(b.partition), From: b.end - int64(b.count), To: b.end}
 	}
+	r.transfer.State.StoredInPartitions(r.d.clusterID(), r.slots[0].Offset, r.end(), stored)
 }
 
 // earliestClock is before any date that a host with a set clock can have.

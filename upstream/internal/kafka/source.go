@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // A source is what the driver keeps between the batches of one.
 type source struct {
 	commitEnds atomic.Uint64 // 1 + pool.ends before the last commit; 0 if last is empty
 
-	busy longlock.Mutex // guards the rest
+	// The core lets one batch, or one read of the cursor, use the rest at a time.
 	producer
 	table    *cursorTable // from which the State has its cursor; nil if the cursor must be opened
 	last     lastCommit
@@ -39,19 +38,18 @@ func (d *Driver) nameOf(n *forward.Note) string {
 	return namePrefix(d.Ledger().Edge()) + d.Ledger().SourceName(n)
 }
 
-// open fences the earlier requests of a source, and reads its cursor. resume gives that to the locked State, whose
-// next offset is first. The caller holds s.busy for both.
-func (d *Driver) open(ctx context.Context, s *source, n *forward.Note) (resume func(st *forward.State, first int64), err error) {
+// open fences the earlier requests of a source, and reads its cursor.
+func (d *Driver) open(ctx context.Context, s *source, n *forward.Note) (forward.Cursor, error) {
 	name := d.nameOf(n)
 	if s.table = nil; s.name != name {
 		s.producer, s.last = producer{name: name}, lastCommit{}
 	}
 	if err := s.askOutcome(ctx, d.cluster); err != nil {
-		return nil, err
+		return forward.Cursor{}, err
 	}
 	alone, err := s.initialize(ctx, d.cluster, d.transactionMillis.Load())
 	if err != nil {
-		return nil, err
+		return forward.Cursor{}, err
 	}
 	var unconfirmed cursorRecord
 	if s.unconfirmed(d.cluster.pool) {
@@ -67,13 +65,10 @@ func (d *Driver) open(ctx context.Context, s *source, n *forward.Note) (resume f
 		if !alone || s.open { // the next initialization could miss another producer
 			s.distrust()
 		}
-		return nil, err
+		return forward.Cursor{}, err
 	}
 	r, _ := table.get(name)
-	s.last = lastCommit{}
+	s.table, s.last = table, lastCommit{}
 	s.commitEnds.Store(0)
-	return func(st *forward.State, first int64) {
-		s.table = table
-		st.Resume(d.site, &forward.Cursor{Store: table.store, Cursor: name, Boot: table.boot, Ticket: 1, Next: r.next, Fingerprint: r.fingerprint}, first)
-	}, nil
+	return forward.Cursor{Store: table.store, Cursor: name, Boot: table.boot, Ticket: 1, Next: r.next, Fingerprint: r.fingerprint}, nil
 }

@@ -35,7 +35,7 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 
 func (r *request) Connect([]message.Message) (_ forward.Caps, err error) {
 	r.flow, err = r.d.join(r.ctx, r.t.Source)
-	return forward.Caps{Dedup: forward.DedupNone, Pipelined: true}, err
+	return forward.Caps{Dedup: forward.DedupNone, Pipelined: true, Unlocked: true}, err
 }
 
 func (r *request) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
@@ -54,8 +54,6 @@ func (r *request) Explain(err error) error { return err }
 // Send returns when all messages are in the connection's buffer.
 func (r *request) Send() (n int, err error) {
 	r.sent = true
-	r.t.State.Unlock()
-	defer r.t.State.Lock()
 	for c := r.flow.conn; n < len(r.ms); n++ {
 		if r.slots[n].Remembered {
 			continue

@@ -45,11 +45,7 @@ func (a *attempt) Connect(ms []message.Message) (forward.Caps, error) {
 		if a.t.Pipelining() {
 			return forward.Caps{}, forward.ErrRestart
 		}
-		previous := st.Target
 		idempotent, err := a.open()
-		if st.Target != previous {
-			st.LeaveQueue(previous)
-		}
 		if err != nil || !idempotent {
 			return forward.Caps{Dedup: forward.DedupNone}, err
 		}
@@ -82,9 +78,7 @@ func (a *attempt) Explain(err error) error {
 	}
 	code := codeOf(err)
 	if code == protocol.LandingStale {
-		a.state.Lock()
-		a.state.Fenced++
-		a.state.Unlock()
+		err = fmt.Errorf("%w: %w", forward.ErrFenced, err)
 	} else if !a.t.Retried && a.ctx.Err() == nil && a.route != nil {
 		a.s.producer.RouteFailed(a.ctx, a.topic, err)
 	}

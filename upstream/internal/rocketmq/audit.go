@@ -3,219 +3,143 @@ package rocketmq
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
-	"sync"
+	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
+// A broker can only lose acknowledged messages across a restart, which ends its session. A Sluice broker is then
+// asked for one cursor, and for all if its process is new. For other brokers see plainloss.go.
+
 const (
-	// auditInterval is the usual time between passes. A pass sends nothing while all sessions last.
-	auditInterval = 30 * time.Second
-	firstAudit    = time.Second
-	// maxAuditPause bounds the time between passes that keep failing, as for a broker that is gone.
-	maxAuditPause = time.Hour
 	// contactInterval keeps an older broker that gets no reports from listing the edge as quiet.
 	contactInterval = 200 * time.Second
-	// auditRequests is the number of cursors that are checked at once.
-	auditRequests = 32
+	// unroutedFor is how long after its last use a broker is checked without a route. It is Apache's default retention.
+	unroutedFor = 72 * time.Hour
+	// earliestSetClock is the year 2000 in Unix seconds. A clock before it has not been set.
+	earliestSetClock = 946684800
 )
 
-// auditor finds the losses of idle sources. A broker can only lose acknowledged messages across a restart, which
-// ends its session. The auditor then asks a Sluice broker for one cursor, and for all if its process is new. For
-// other brokers see plainloss.go.
-type auditor struct {
-	s     *Driver
-	wake  wake.Signal // a pass is due now
-	ended wake.Signal // a session has ended
+var errNotRouted = errors.New("the broker is not in the route")
 
-	mu      sync.Mutex
-	brokers map[string]brokerProcess // by broker name
+// Questions implements forward.Auditor.
+func (s *Driver) Questions() forward.Questions {
+	return forward.Questions{
+		FindCursor: s.findCursor, Doubts: s.doubts, ReadEnd: s.readEnd, Queued: isQueued, Parallel: 32,
+		// The pass that follows an inspection makes the contact.
+		Inspect:        func(context.Context) {},
+		NextInspection: func(last, _ time.Time) time.Time { return last.Add(contactInterval / 4) },
+	}
 }
 
+// A brokerProcess is the server that has last responded under a broker's name.
 type brokerProcess struct {
-	conn   *brokerConn
-	boot   int64
-	epoch  uint64 // of conn, when it stated boot
-	seenAt time.Time
+	conn    *brokerConn
+	session *session // of conn at that time, or nil
+	boot    int64
+	seenAt  time.Time
 }
 
 // current reports whether the process is known to run still, and need not hear from the edge.
 func (p *brokerProcess) current() bool {
-	if p.conn == nil || !p.conn.inEpoch(p.epoch) {
-		return false
-	}
-	s := p.conn.kept.Load()
-	return s.long || s.reportedAt.Load() != nil || p.boot == 0 || time.Since(p.seenAt) < contactInterval
+	s := p.session
+	return s != nil && !s.conn.Closed() && (s.long || s.reportedAt.Load() != nil || p.boot == 0 || time.Since(p.seenAt) < contactInterval)
 }
 
-// notify starts a pass.
-func (a *auditor) notify() { a.wake.Notify() }
-
-// hasten ends a back-off, so that the next pass is within auditInterval.
-func (a *auditor) hasten() { a.ended.Notify() }
-
-// observe records which process of a broker has returned a cursor, and returns the value for Site.Boot.
-// Brokers of the first release send no boot id. For those, a lost cursor counts as a new process.
-func (a *auditor) observe(broker string, conn *brokerConn, boot int64, lost bool) int64 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	known := a.brokers[broker]
-	if boot == 0 {
-		if boot = known.boot; lost {
-			boot = rand.Int64()
-		}
-	}
-	a.brokers[broker] = brokerProcess{conn: conn, boot: boot, epoch: conn.epoch(), seenAt: time.Now()}
-	if boot != known.boot {
-		a.notify()
-	}
-	return boot
+func (s *Driver) process(broker string) brokerProcess {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.processes[broker]
 }
 
-func (a *auditor) process(broker string) brokerProcess {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.brokers[broker]
-}
-
-// run makes passes until ctx ends. They follow an event closely, because they skip the sources that are busy.
-// While each pass has to ask again, the pause grows to a quarter of the time since the last clean one.
-func (a *auditor) run(ctx context.Context) error {
-	timer := time.NewTimer(firstAudit)
-	defer timer.Stop()
-	backoff := wake.Backoff{Min: 2 * firstAudit, Max: auditInterval}
-	for pause, cleanAt := firstAudit, time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-a.ended:
-			if cleanAt = time.Now(); pause > auditInterval {
-				pause = auditInterval
-				timer.Reset(pause)
-			}
-			continue
-		case <-a.wake:
-			backoff.Reset()
-			cleanAt = time.Now()
-		case <-timer.C:
-		}
-		if !a.s.Ledger().Repairs() || a.pass(ctx) {
-			cleanAt = time.Now()
-		}
-		pause = max(backoff.Next(), min(time.Since(cleanAt)/4, maxAuditPause))
-		timer.Reset(pause)
+func (c *brokerConn) setProcess(broker string, boot int64) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	if boot != c.s.processes[broker].boot {
+		c.s.AuditNow()
 	}
+	c.s.processes[broker] = brokerProcess{conn: c, session: c.session(), boot: boot, seenAt: time.Now()}
 }
 
-// pass checks cursors and tails, and reports whether it has left nothing for the next pass.
-func (a *auditor) pass(ctx context.Context) (clean bool) {
-	asked := a.checkCursors(ctx)
-	return a.s.checkIdleTails(ctx) && !asked
-}
-
-// checkCursors checks the cursors that the current process of their broker has not confirmed, and reports
-// whether there were any.
-func (a *auditor) checkCursors(ctx context.Context) (asked bool) {
-	var checks errgroup.Group
-	checks.SetLimit(auditRequests)
-	probed := map[string]bool{}
-	visit := func(st *forward.State, site forward.Site, unconfirmed bool, check func(context.Context, *forward.State, *brokerConn)) {
-		switch p := a.process(site.Broker); {
-		case p.current():
-			if site.Boot != p.boot || unconfirmed {
-				asked = true
-				checks.Go(func() error { check(ctx, st, p.conn); return nil })
-			}
-		case !probed[site.Broker]:
-			asked, probed[site.Broker] = true, true
-			check(ctx, st, nil)
+// observe records which process has returned a cursor, for a source that has reached landed at a site. Brokers of the
+// first release send no boot id. They get one here, which changes when a confirmed cursor has gone back.
+func (c *brokerConn) observe(broker string, cursor *forward.Cursor, site *forward.Site, landed int64) {
+	if cursor.Boot == 0 {
+		cursor.Boot = c.s.process(broker).boot
+		if site.Boot == cursor.Boot && cursor.Next < landed && site.Continues(c.s.cluster, broker, cursor) {
+			cursor.Boot = rand.Int64()
 		}
 	}
-	for st := range a.s.Ledger().AllStates() {
-		if ctx.Err() != nil || !st.TryLock() {
-			continue
-		}
-		site, previous, idle, inherited := st.Site, st.PreviousSite.Site, st.Idle(), st.Unchecked()
-		st.Unlock()
-		if idle {
-			visit(st, site, inherited && site.Boot == 0, a.check)
-		}
-		if previous.Broker != "" && previous.Cluster == a.s.cluster {
-			visit(st, previous, false, a.checkPrevious)
-		}
-	}
-	_ = checks.Wait()
-	return asked
+	c.setProcess(broker, cursor.Boot)
 }
 
-// CheckCursor implements forward.CursorChecker.
-func (s *Driver) CheckCursor(ctx context.Context, st *forward.State) { s.audit.check(ctx, st, nil) }
-
-// locate returns the address of a broker in the route of a topic.
-func (a *auditor) locate(ctx context.Context, broker, topic string) (addr string, routed bool, err error) {
-	route, err := a.s.freshRoute(ctx, topic)
-	if err != nil {
-		return "", false, err
+func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forward.ReadCursor, err error) {
+	broker, topic := q.Site.Broker, cmp.Or(q.Note.Target.Topic, q.Note.Source.Topic)
+	known, foreign := s.process(broker), q.Site.Cluster != s.cluster
+	conn, routed := known.conn, true
+	switch {
+	case foreign && q.LeftAt != 0:
+		return nil, nil
+	case !known.current():
+		var fallback string
+		if !foreign {
+			fallback = fallbackAddr(q.Site.Addr, time.Unix(q.LeftAt, 0))
+		}
+		conn, routed, err = s.reach(ctx, broker, topic, fallback)
+	case q.Site.Boot == known.boot && (known.boot != 0 || !q.Unchecked):
+		return nil, nil
 	}
-	addr, routed = route.Master(broker)
-	return addr, routed, nil
+	return func() (forward.Cursor, error) {
+		c, err := conn.openCursor(ctx, q.Note, topic, q.Site.Cursor)
+		switch {
+		case codeOf(err) == protocol.NoPermission: // asking again would not help
+			return forward.Cursor{Boot: known.boot}, forward.ErrNoCursor
+		case errors.Is(err, forward.ErrNoCursor), err == nil && !routed && !q.Site.Owns(&c): // another server has the address
+			return c, errNotRouted
+		case err != nil:
+			return c, err
+		}
+		conn.observe(broker, &c, &q.Site, q.Landed)
+		if !q.Site.Continues(s.cluster, broker, &c) {
+			return c, forward.ErrNoCursor
+		}
+		return c, nil
+	}, err
 }
 
-// freshRoute asks a name server for the route of a topic, and falls back to the route that a send would take.
-func (s *Driver) freshRoute(ctx context.Context, topic string) (*client.Route, error) {
+// fallbackAddr returns where to check a broker that has left the route, or "" to leave it unchecked.
+func fallbackAddr(addr string, lastUse time.Time) string {
+	if time.Since(lastUse) > unroutedFor && lastUse.Unix() >= earliestSetClock {
+		return ""
+	}
+	return addr
+}
+
+// reach starts a session with a broker of a topic. If the route lacks that broker, it uses fallback, unless that is
+// empty or now belongs to another broker.
+func (s *Driver) reach(ctx context.Context, broker, topic, fallback string) (conn *brokerConn, routed bool, err error) {
 	route, err := s.client.RefreshRoute(ctx, topic)
 	if err != nil {
-		return s.producer.Route(ctx, topic) // an empty broker has lost the topic too
+		route, err = s.producer.Route(ctx, topic) // an empty broker has lost the topic too
 	}
-	return route, nil
-}
-
-// check compares one cursor with what its broker has acknowledged. A nil conn is looked up in the route.
-func (a *auditor) check(ctx context.Context, st *forward.State, conn *brokerConn) {
-	n := st.Snapshot()
-	broker, topic := n.Site.Broker, cmp.Or(n.Target.Topic, n.Source.Topic)
-	offRoute := false
-	if conn == nil {
-		addr, routed, err := a.locate(ctx, broker, topic)
-		if err != nil {
-			return
-		}
-		if offRoute = !routed; offRoute {
-			if n.Site.Cluster != a.s.cluster {
-				return
-			}
-			addr = n.Site.Addr
-		}
-		if conn = a.s.conn(addr); conn.keep(ctx) != nil {
-			return
-		}
+	if errors.Is(err, client.ErrTopicNotFound) {
+		route = new(client.Route)
+	} else if err != nil {
+		return nil, false, err
 	}
-	st.Lock()
-	defer st.Unlock()
-	if !st.Idle() || st.Site.Broker != broker {
-		return
+	addr, routed := route.Master(broker)
+	reused := slices.ContainsFunc(route.Write, func(other protocol.MessageQueue) bool {
+		addr, _ := route.Master(other.BrokerName)
+		return addr == fallback
+	})
+	if !routed && (fallback == "" || reused) {
+		return nil, false, errNotRouted
 	}
-	st.Ticket = 0
-	c, err := conn.openCursor(ctx, &st.Note, topic, st.Site.Cursor)
-	switch {
-	case err == nil && offRoute && !st.Site.Owns(&c): // another broker has the address now
-	case err == nil:
-		continues := st.Site.Continues(a.s.cluster, broker, &c)
-		lost := continues && st.CheckLoss(&c)
-		if continues && !lost && c.Ticket != 0 { // a former cursor may be a clone's by now
-			st.Landed = c.Next
-			a.s.CheckBehind(st, &c)
-			st.Adopt(&c)
-		}
-		st.Site.Boot = a.observe(broker, conn, c.Boot, lost && n.Site.Boot == a.process(broker).boot)
-	case codeOf(err) == protocol.NoPermission:
-		st.Site.Boot = a.process(broker).boot // asking again would not help
-	}
+	conn = s.conn(cmp.Or(addr, fallback))
+	return conn, routed, conn.keep(ctx)
 }

@@ -62,12 +62,12 @@ func (c *brokerConn) epoch() uint64 {
 // inEpoch reports whether what the broker has stated in an epoch still holds.
 func (c *brokerConn) inEpoch(epoch uint64) bool { return epoch != 0 && epoch == c.epoch() }
 
-// doubt has the auditor check all that the broker has stated so far.
+// doubt has the core check all that the broker has stated so far.
 func (c *brokerConn) doubt() {
 	if s := c.session(); s != nil {
 		s.epoch.Store(epochs.Add(1))
 	}
-	c.s.audit.notify()
+	c.s.AuditNow()
 }
 
 // keep starts a session unless the broker has one. It fails if the broker rejects the credentials.
@@ -92,7 +92,7 @@ func (c *brokerConn) keep(ctx context.Context) error {
 		} else if long {
 			c.s.greetAgain(c.addr)
 		}
-		c.s.audit.notify()
+		c.s.AuditNow()
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (c *brokerConn) heartbeat(ctx context.Context) (long bool, err error) {
 // keepAlive probes the broker whenever it has been silent, and closes the connection after a failure. ctx ends
 // with the connection.
 func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
-	defer c.s.audit.hasten()
+	defer c.s.SuspectLoss()
 	defer s.conn.Close()
 	interval := shortKeepAlive
 	if s.long {

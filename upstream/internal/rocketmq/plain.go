@@ -36,8 +36,7 @@ type plainSend struct {
 	req      *plainRequest
 	response forward.Response
 
-	key      forward.TailKey
-	position forward.Position // the decoded Note.Offsets
+	log forward.LogID
 
 	// suspects is the number of next messages that were rejected together. They are sent in halves
 	// until the invalid one is found. If there is none, the rejectedBytes of their batch were too many.
@@ -48,9 +47,8 @@ type plainSend struct {
 
 // preparePlain takes the queue's token, looks for a loss, and packs the next request.
 func (a *attempt) preparePlain(slots []forward.Slot) (_ forward.Request, err error) {
-	a.state.RecoverTail(isQueued)
-	if key := a.conn.tailKey(a.target); a.plain == nil || a.plain.key != key {
-		a.plain = &plainSend{attempt: a, key: key}
+	if log := a.conn.logOf(a.target); a.plain == nil || a.plain.log != log {
+		a.plain = &plainSend{attempt: a, log: log}
 	}
 	p, shared := a.plain, &a.s.plain
 	if p.queue, err = shared.queues.acquire(a.ctx, a.target, a.conn); err != nil {
@@ -71,7 +69,7 @@ func (p *plainSend) release() {
 	if p.queue == nil {
 		return
 	}
-	p.s.plain.queues.release(p.key.Queue, p.queue)
+	p.s.plain.queues.release(p.log.Queue, p.queue)
 	if max(cap(p.req.entries), cap(p.req.compressed)) <= 2*p.s.o.MaxBatchBytes {
 		p.s.plain.requests.Put(p.req)
 	}
@@ -81,7 +79,7 @@ func (p *plainSend) release() {
 // Send makes one request and waits for its response. It leaves no error if a different request may be stored.
 func (p *plainSend) Send() (int, error) {
 	defer p.release()
-	n, tail := p.req.count, p.s.Ledger().Tails().Get(p.key)
+	n, tail := p.req.count, p.s.Ledger().Tails().Ask(p.log)
 	resp, err := p.call(p.command())
 	if err == nil {
 		err = p.checkStored(resp)
@@ -96,7 +94,7 @@ func (p *plainSend) Send() (int, error) {
 		failure := classifySend(err)
 		switch {
 		case failure.mayBeStored():
-			p.recordUnanswered(n)
+			p.s.Ledger().Tails().Unanswered(p.log, n)
 		case resp != nil:
 			status = forward.Refused
 		default:

@@ -114,18 +114,18 @@ func TestPlainLossIsFoundAndBounded(t *testing.T) {
 		},
 		"before a later send": func(f *lossFixture) {
 			f.restore(13)
-			time.Sleep(forward.DispatchLag - time.Second)
+			time.Sleep(dispatchLag - time.Second)
 			f.expectRestart(0, spooled(20, 50))
 			f.expectLost(0, 13, 20)
 		},
 		"while idle": func(f *lossFixture) {
 			f.restore(13)
-			time.Sleep(forward.DispatchLag + auditInterval)
+			time.Sleep(dispatchLag + forward.AuditInterval)
 			f.expectLost(0, 13, 20)
 		},
 		"while idle, on the same connection": func(f *lossFixture) {
 			f.broker.Truncate("orders", 0, 13)
-			time.Sleep(forward.DispatchLag + auditInterval)
+			time.Sleep(dispatchLag + forward.AuditInterval)
 			f.expectLost(0, 13, 20)
 		},
 		"after an idle hour, on the same connection": func(f *lossFixture) {
@@ -232,7 +232,7 @@ func TestPlainLossIsRepairedOnce(t *testing.T) {
 		}
 		f.ledger.Resend(source, 13)
 		f.send(0, spooled(13, 30))
-		time.Sleep(10 * auditInterval)
+		time.Sleep(10 * forward.AuditInterval)
 		f.expectLost(0, 0, 0)
 		if got, want := bodies(f.broker.Messages("orders", 0)), bodies(slices.Concat(spooled(0, 13), spooled(20, 25), spooled(13, 30))); !slices.Equal(got, want) {
 			t.Errorf("stored %q", got)
@@ -272,7 +272,7 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			f.send(0, spooled(20, 21))
 		},
 		"maximum offset lags": func(f *lossFixture) {
-			until := time.Now().Add(forward.DispatchLag - 2*time.Second)
+			until := time.Now().Add(dispatchLag - 2*time.Second)
 			f.cluster.Control(protocol.GetMaxOffset, func(clienttest.Request) clienttest.Verdict {
 				if time.Now().After(until) {
 					return clienttest.Verdict{}
@@ -307,7 +307,7 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			f := newLossFixture(t)
 			f.send(0, spooled(0, 20))
 			test(f)
-			time.Sleep(forward.DispatchLag + 2*auditInterval)
+			time.Sleep(dispatchLag + 2*forward.AuditInterval)
 			f.send(0, spooled(30, 35))
 			f.expectLost(0, 0, 0)
 			if r := f.sender.Stats().Ranges; slices.ContainsFunc(r, func(r forward.Range) bool { return r.Cause != forward.CauseRestart }) {
@@ -356,7 +356,7 @@ func TestPlainLossInTheFormerTarget(t *testing.T) {
 			old.Stop()
 			time.Sleep(time.Minute)
 			old.Restart()
-			time.Sleep(3 * auditInterval)
+			time.Sleep(3 * forward.AuditInterval)
 			f.expectLost(0, c.from, c.to)
 		})
 	}
@@ -406,7 +406,7 @@ func TestPlainLossInABrokerOffTheRoute(t *testing.T) {
 			}
 			before, _ := f.ledger.Note(forward.Source{Topic: "orders"})
 			f.restore(c.keep)
-			time.Sleep(2 * auditInterval)
+			time.Sleep(2 * forward.AuditInterval)
 			if c.lost {
 				f.expectLost(0, c.keep, before.Sent)
 			} else {
@@ -438,7 +438,7 @@ func TestIdleQueuesCostOneRequestPerKeepAlive(t *testing.T) {
 		for queue := range queues {
 			f.send(queue, spooled(0, 2))
 		}
-		time.Sleep(forward.DispatchLag + auditInterval)
+		time.Sleep(dispatchLag + forward.AuditInterval)
 		before := f.cluster.Requests(protocol.GetMaxOffset)
 		time.Sleep(passes * shortKeepAlive)
 		if n := f.cluster.Requests(protocol.GetMaxOffset) - before; n != passes {
@@ -446,7 +446,7 @@ func TestIdleQueuesCostOneRequestPerKeepAlive(t *testing.T) {
 		}
 		f.broker.Truncate("orders", 3, 1)
 		f.restore(2)
-		time.Sleep(auditInterval)
+		time.Sleep(forward.AuditInterval)
 		f.expectLost(3, 1, 2)
 	})
 }
@@ -455,12 +455,12 @@ func TestIdleQueuesCostOneRequestPerKeepAlive(t *testing.T) {
 func TestTailsOfSidecarsDifferByAddress(t *testing.T) {
 	s, q := new(Driver), protocol.MessageQueue{Topic: "orders", BrokerName: "broker-a"}
 	a, b := &brokerConn{s: s, addr: "a:1"}, &brokerConn{s: s, addr: "b:1"}
-	if a.tailKey(q) == b.tailKey(q) {
+	if a.logOf(q) == b.logOf(q) {
 		t.Error("two sidecars share a tail")
 	}
 	a.apache.Store(true)
 	b.apache.Store(true)
-	if a.tailKey(q) != b.tailKey(q) {
+	if a.logOf(q) != b.logOf(q) {
 		t.Error("a promoted Apache replica does not continue its master's tail")
 	}
 }

@@ -77,9 +77,6 @@ func (r *request) Settle() forward.Response {
 	if !errors.Is(r.err, remoting.ErrNotSent) && codeOf(r.err) != protocol.LandingStale {
 		forward.Mark(r.slots[r.stored:], forward.Unknown) // until the cursor is opened again
 	}
-	if n := r.t.Accepted(r.slots); n > 0 {
-		r.state.Landed = r.slots[n-1].Offset + 1
-	}
 	return forward.Response{Err: r.err}
 }
 

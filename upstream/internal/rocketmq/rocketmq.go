@@ -2,7 +2,7 @@
 //
 // A batch for a Sluice broker passes attempt.go (route), cursor.go (the broker's cursor and a fencing token) and
 // request.go (chained requests). Any other broker gets plain sends. An idle driver sends only keep-alives
-// (keepalive.go), and audit.go looks for losses after one has failed.
+// (keepalive.go), and the core looks for losses after one has failed (audit.go).
 //
 // Properties that the local engine sets as Apache's broker does, such as
 // MSG_REGION, are removed, because the upstream sets its own.
@@ -27,7 +27,6 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -73,8 +72,7 @@ type Driver struct {
 	// would time out behind a full window on a slow link and close the connection.
 	remote  *remoting.Client
 	network *link.MeteredNetwork // of remote
-	audit   auditor
-	frames  sync.Pool // of *frame
+	frames  sync.Pool            // of *frame
 	plain   plainState
 	replies replyRelay
 	reports reportState
@@ -83,8 +81,9 @@ type Driver struct {
 	announcer announcer
 	downlinks downlinkBrokers
 
-	mu    sync.Mutex
-	conns map[string]*brokerConn // by address
+	mu        sync.Mutex
+	conns     map[string]*brokerConn   // by address
+	processes map[string]brokerProcess // by broker name
 
 }
 
@@ -121,14 +120,14 @@ func New(o Options) (*Driver, error) {
 	}
 	*s = Driver{
 		o: o, logger: o.Logger, link: l, client: c, producer: p,
-		network: link.NewMeteredNetwork(o.Network, o.Timeout),
-		conns:   make(map[string]*brokerConn),
-		frames:  sync.Pool{New: func() any { return new(frame) }},
+		network:   link.NewMeteredNetwork(o.Network, o.Timeout),
+		conns:     make(map[string]*brokerConn),
+		processes: make(map[string]brokerProcess),
+		frames:    sync.Pool{New: func() any { return new(frame) }},
 	}
 	s.cluster = int64(xxhash.Sum64String(s.Destination()))
 	s.Core = forward.New(s, o.Logger)
 	s.users.started = make(chan struct{})
-	s.audit = auditor{s: s, wake: wake.NewSignal(), ended: wake.NewSignal(), brokers: map[string]brokerProcess{}}
 	s.remote = remoting.NewClient(remoting.ClientOptions{
 		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
 		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
@@ -153,7 +152,6 @@ func (s *Driver) Serve(ctx context.Context) error {
 	defer s.users.leave()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.remote.Run(ctx) })
-	group.Go(func() error { return s.audit.run(ctx) })
 	group.Go(func() error { return s.replies.run(ctx) })
 	return group.Wait()
 }
