@@ -122,8 +122,10 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	if asked <= 0 {
 		asked = defaultTopicQueues
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
+	defer cancel()
 	if a.topics.Template().On {
-		if err := a.creation.check(name); err != nil {
+		if err := a.creation.check(ctx, name); err != nil {
 			return nil, err
 		}
 	}
@@ -131,6 +133,7 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	if errors.Is(err, topics.ErrNotCreated) {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "topic[%s] not exist, apply first please!", name)
 	}
+	a.creation.awaitRoute(ctx)
 	return topic, err
 }
 

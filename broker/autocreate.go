@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	routelookup "github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -17,6 +19,7 @@ const creationTimeout = 500 * time.Millisecond
 // earlier releases find no route for such a topic, and take it for a new one.
 type creationGuard struct {
 	routes *readQueues
+	waits  *rate.Limiter // of awaitRoute
 
 	mu sync.Mutex
 	// rejected has the topics that stay rejected when their broker is back, because senders go on using the
@@ -24,9 +27,22 @@ type creationGuard struct {
 	rejected map[string]bool
 }
 
+func newCreationGuard(routes *readQueues) *creationGuard {
+	const waitsPerSecond, burst = 1, 10
+	return &creationGuard{routes: routes, waits: rate.NewLimiter(waitsPerSecond, burst)}
+}
+
+// awaitRoute waits until a name server has a new topic, because its producer may ask for the queues next.
+// It does not wait while topics come in bulk, which would cost each of them a newsInterval.
+func (g *creationGuard) awaitRoute(ctx context.Context) {
+	if g.waits.Allow() {
+		g.routes.awaitServers(ctx, false) // the others are told at the same time, and one may be silent
+	}
+}
+
 // check returns why a send must not create a topic here. It allows that if no name server responds.
-func (g *creationGuard) check(topic string) error {
-	brokers := g.brokersOf(topic)
+func (g *creationGuard) check(ctx context.Context, topic string) error {
+	brokers := g.brokersOf(ctx, topic)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, b := range brokers {
@@ -47,9 +63,7 @@ func (g *creationGuard) check(topic string) error {
 }
 
 // brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
-func (g *creationGuard) brokersOf(topic string) []*routelookup.Broker {
-	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
-	defer cancel()
+func (g *creationGuard) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
 	route, _, err := g.routes.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
 		if !g.routes.registeredAt(server) {
 			return nil, remoting.ErrNotSent

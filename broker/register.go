@@ -225,14 +225,18 @@ func (r *registrar) registeredAt(server string) bool {
 }
 
 // await waits up to a second until the name servers have the current topics. It skips those that fail.
-func (r *registrar) await(ctx context.Context) {
+func (r *registrar) await(ctx context.Context) { r.awaitServers(ctx, true) }
+
+// awaitServers is await for all name servers, or for the first one.
+func (r *registrar) awaitServers(ctx context.Context, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	version := r.topics.Version()
 	behind := func(server string) bool { return r.outcomes[server] == nil && r.attempted[server].Compare(version) < 0 }
+	suffices := func(server string) bool { return !all && r.outcomes[server] == nil && !behind(server) }
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		pending, recorded := slices.ContainsFunc(r.servers, behind), r.recorded
+		pending, recorded := slices.ContainsFunc(r.servers, behind) && !slices.ContainsFunc(r.servers, suffices), r.recorded
 		r.mu.Unlock()
 		if !pending {
 			return
