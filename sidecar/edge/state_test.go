@@ -175,6 +175,22 @@ func TestStateKeepsEveryFieldInTheReleasedFormat(t *testing.T) {
 	}
 }
 
+func TestJournalInTheReleasedFormatReplacesRows(t *testing.T) {
+	e, _ := journaledEdge(t)
+	file := plainFile(e.o.Dir)
+	whole, err := file.Load()
+	must(t, err)
+	for _, sent := range []int64{7, 5} {
+		rows := map[string]*row{keyOf(3): {Upstream: "a", Note: &forward.Note{Source: sourceOf(3), Sent: sent}}}
+		must(t, file.Save(&plainState{ID: whole.ID, Epoch: whole.Epoch, Rows: rows}, func() *plainState { return nil }))
+	}
+	e, _ = openEdge(t, e.o.Dir)
+	notes := ledgerOf(e, "a").Notes()
+	if n, _ := ledgerOf(e, "a").Note(sourceOf(3)); n.Sent != 5 || len(notes) != manyTopics {
+		t.Errorf("got %+v among %d notes", n, len(notes))
+	}
+}
+
 func FuzzTableJSON(f *testing.F) {
 	f.Add(`{"a/t/1/0":{"upstream":"a","note":{"source":{"topic":"t","queue":1},"sent":5}},"a":{"upstream":"a"},"b":null}`)
 	f.Fuzz(func(t *testing.T, text string) {
