@@ -38,7 +38,7 @@ func Rejection(err error) *RejectedError {
 	return rejected
 }
 
-// A BusyError is a transient rejection that says when to try again.
+// A BusyError is a transient rejection that says when to try again. It slows the sender, and is no failure of the link.
 type BusyError struct {
 	After time.Duration
 	Err   error

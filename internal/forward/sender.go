@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/health"
@@ -61,6 +62,8 @@ type Features struct {
 
 	// Rate returns the bytes per second that the upstream last said it allows, or 0 for no limit.
 	Rate func() int64
+	// Throttled returns the end of the last delay by which the upstream enforces a quota without refusing anything.
+	Throttled func() time.Time
 	// Reports takes the edge reports.
 	Reports fleet.Sender
 	// RelayReplies passes replies to forwarded requests on to the local clients that find returns.

@@ -243,7 +243,7 @@ func (t *Transfer) classify(err error) error {
 		err = t.core.suspects.judge(t.Source, suspect)
 	}
 	_, stale := errors.AsType[*StaleError](err)
-	retry := stale && !t.Retried
+	retry := stale && !t.Retried && RetryAfter(err) == 0
 	t.State.Lock()
 	t.State.retried = retry
 	if errors.Is(err, ErrFenced) {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,6 +28,8 @@ type Options struct {
 	MaxBytes int      // of a record batch; 0: no limit
 	// LimitPlain applies MaxBytes to each record's value too, so that compression does not decide what is stored.
 	LimitPlain bool
+	// Throttle is the time for which a broker reads nothing from a connection after it has responded to a produce request.
+	Throttle time.Duration
 }
 
 // A Hook returns the error code for a request, or 0. name is a topic or a transactional id.
@@ -178,6 +181,9 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 		binary.BigEndian.PutUint32(out, uint32(len(out)-4))
 		if _, err := conn.Write(out); err != nil {
 			return
+		}
+		if request.Key() == kmsg.Produce.Int16() {
+			time.Sleep(c.o.Throttle)
 		}
 	}
 }

@@ -199,6 +199,7 @@ func (c *Cluster) addPartitions(broker int, r *kmsg.AddPartitionsToTxnRequest, r
 }
 
 func (c *Cluster) produce(broker int, r *kmsg.ProduceRequest, response *kmsg.ProduceResponse) {
+	response.ThrottleMillis = int32(c.o.Throttle.Milliseconds())
 	for _, t := range r.Topics {
 		results := kmsg.ProduceResponseTopic{Topic: t.Topic}
 		for _, sent := range t.Partitions {

@@ -37,6 +37,7 @@ type Meter struct {
 	received    int64     // bytes that the peer had received at movedAt
 	answeredAt  int64     // bytes that had been written at the last response; see sampleLocked
 	small       int       // size of the largest other request since none was outstanding
+	mutedUntil  time.Time // see Mute
 	stalledAt   time.Time // when a connection was last closed
 	stalls      int       // since the last response to a large request
 }
@@ -53,7 +54,7 @@ func (m *Meter) Wrap(c net.Conn) net.Conn {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.conn, m.movedAt, m.received, m.answeredAt = w, time.Now(), 0, 0
+	m.conn, m.movedAt, m.received, m.answeredAt, m.mutedUntil = w, time.Now(), 0, 0, time.Time{}
 	m.connections++
 	return w
 }
@@ -99,6 +100,13 @@ func (m *Meter) Answered() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.restartLocked()
+}
+
+// Mute records that the server will read nothing for d. That time does not count towards the timeout.
+func (m *Meter) Mute(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mutedUntil = time.Now().Add(d)
 }
 
 // Largest returns the size of the largest outstanding request, or an upper bound below 64 KiB.
@@ -177,7 +185,7 @@ func (m *Meter) check() {
 		if m.sampleLocked() && len(m.large) > 0 {
 			left += m.timeout * time.Duration(int64(m.largestLocked())<<m.stalls/bytesPerTimeout)
 		}
-		if left -= time.Since(m.movedAt); left <= 0 {
+		if left -= min(time.Since(m.movedAt), time.Since(m.mutedUntil)); left <= 0 {
 			m.stalledAt, m.stalls, left = time.Now(), min(m.stalls+1, maxDoublings), m.timeout
 			_ = m.conn.Close()
 		}

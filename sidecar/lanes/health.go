@@ -24,6 +24,8 @@ const (
 	witnesses = 16
 	// maxRetryAfter bounds the pause that an upstream can ask for.
 	maxRetryAfter = time.Hour
+
+	whyPaced = "the upstream limits the rate"
 )
 
 // failureState is what a scheduler knows about the failures of its upstream.

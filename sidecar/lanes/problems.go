@@ -15,6 +15,8 @@ var (
 		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
 		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
+	upstreamQuota = health.Kind{Code: "upstream-quota", Severity: health.Notice,
+		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
 	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
 		Fix: "Free disk space: forwarding must store something, such as a dead letter."}
 	routeBlocked = health.Kind{Code: "route-blocked", Severity: health.Degraded,
@@ -39,6 +41,8 @@ func (s Status) Problems() []health.Problem {
 		if _, bad := stateKinds[u.State]; bad && u.State != Blocked { // keys are blocked in a lane
 			reported[u.Name] = u.State
 			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError))
+		} else if u.LastError == whyPaced {
+			found.Addf(upstreamQuota, u.Name, "upstream %s limits the rate, so messages are sent more slowly", u.Name)
 		}
 		if u.DailyBudget > 0 && u.UsedToday >= u.DailyBudget {
 			found.Addf(health.BudgetUsed, u.Name, "upstream %s has used up its daily budget", u.Name)

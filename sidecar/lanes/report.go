@@ -86,6 +86,8 @@ func (s *scheduler) conditionLocked() condition {
 		return s.outage.condition(s.settings.Load().StallAfter)
 	case now.Before(s.throttleUntil):
 		return s.throttle
+	case sender.Throttled != nil && sender.Throttled().After(now):
+		return condition{Throttled, later(s.lastAccepted, s.onlineSince), whyPaced}
 	case contact.err != nil:
 		return condition{Offline, contact.failedSince, contact.err.Error()}
 	case !sender.charges.stoppedAt.IsZero():

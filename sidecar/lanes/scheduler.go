@@ -226,7 +226,7 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 		return nil, wake.Forever
 	}
 	if wait := s.quietUntil.Sub(now); wait > 0 {
-		return nil, s.throttleLocked(now, wait, "the upstream has asked for a pause")
+		return nil, s.throttleLocked(now, wait, whyPaced)
 	}
 	forLive, forBacklog, again := s.allowanceLocked()
 	if forLive <= 0 {

@@ -52,6 +52,8 @@ func (r *request) judge(resp *response) error {
 		forward.Mark(r.slots, forward.Stored)
 		d.verified.record(nil)
 		return nil
+	case resp.status == http.StatusServiceUnavailable && resp.header["Retry-After"] != nil && !d.url.Input && !resp.fromInput():
+		return resp // a quota; a sidecar's input also responds so if it may have stored the messages
 	case v == unknown:
 		forward.Mark(r.slots, forward.Unknown)
 		return resp

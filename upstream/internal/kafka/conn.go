@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -17,7 +18,6 @@ import (
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -45,10 +45,11 @@ var (
 
 // A conn is a connection to one broker, which responds to requests in their order.
 type conn struct {
-	address string
-	socket  net.Conn
-	meter   *link.Meter
-	opened  time.Time // just after any stall of the previous connection
+	address   string
+	socket    net.Conn
+	meter     *link.Meter
+	opened    time.Time                  // just after any stall of the previous connection
+	throttled *atomic.Pointer[time.Time] // the pool's
 	// Set by the handshake.
 	versions map[int16]int16 // by request key
 	expires  time.Time       // of the login; zero if it does not
@@ -59,9 +60,8 @@ type conn struct {
 	calls      []*call // without a response, oldest first
 	lastID     int32
 	answeredID int32
-	notBefore  time.Time // the broker's quota
-	retired    bool      // it closes after its last response
-	err        error     // why it is closed
+	retired    bool  // it closes after its last response
+	err        error // why it is closed
 }
 
 // A call is one request. Its other fields are valid once done is closed.
@@ -105,11 +105,10 @@ func (c *conn) start(ctx context.Context, request kmsg.Request) *call {
 	}
 	defer c.writing.Unlock()
 	c.mu.Lock()
-	pause := time.Until(c.notBefore)
 	c.lastID++
 	next := &call{done: make(chan struct{}), id: c.lastID, sent: true, response: request.ResponseKind()}
 	c.mu.Unlock()
-	if pause > 0 && !wake.Sleep(ctx, pause) || ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return failedCall(ctx.Err())
 	}
 	frame := formatter.AppendRequest(nil, request, next.id)
@@ -196,7 +195,10 @@ func (c *conn) complete(frame []byte) error {
 	}
 	if throttled, ok := oldest.response.(kmsg.ThrottleResponse); ok {
 		if millis, after := throttled.Throttle(); after && millis > 0 {
-			c.notBefore = time.Now().Add(min(time.Duration(millis)*time.Millisecond, maxThrottle))
+			// The broker responds at once, and then leaves further requests in the socket for that time (KIP-219).
+			pause := min(time.Duration(millis)*time.Millisecond, maxThrottle)
+			c.meter.Mute(pause)
+			c.throttled.Store(new(time.Now().Add(pause)))
 		}
 	}
 	c.calls[0], c.calls = nil, c.calls[1:]

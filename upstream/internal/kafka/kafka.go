@@ -118,7 +118,8 @@ func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: fmt.Sprintf("kafka %s topic=%s", strings.Join(d.cluster.seeds, ","), d.o.Topic),
 		Pipelined:   true, UseLedger: d.UseLedger, Link: d.cluster.link, Problems: d.problems,
-		Probe:  d.cluster.verify,
-		Verify: func(ctx context.Context, _ string) error { return d.cluster.verify(ctx) },
+		Throttled: func() time.Time { return *cmp.Or(d.cluster.throttled.Load(), new(time.Time)) },
+		Probe:     d.cluster.verify,
+		Verify:    func(ctx context.Context, _ string) error { return d.cluster.verify(ctx) },
 	}
 }

@@ -31,9 +31,10 @@ type pool struct {
 	timeout    time.Duration
 	mechanisms []sasl.Mechanism
 
-	mechanism atomic.Int32  // index of the one that a broker has accepted last
-	breaks    atomic.Uint64 // counts events after which a broker may have lost records
-	ends      atomic.Uint64 // counts the connections that have ended
+	mechanism atomic.Int32              // index of the one that a broker has accepted last
+	breaks    atomic.Uint64             // counts events after which a broker may have lost records
+	ends      atomic.Uint64             // counts the connections that have ended
+	throttled atomic.Pointer[time.Time] // end of the last throttle time
 	broken    func()
 	readers   sync.WaitGroup
 
@@ -135,7 +136,7 @@ func (p *pool) open(ctx context.Context, address string, meter *link.Meter, mech
 	if cancel(); err != nil {
 		return nil, fmt.Errorf("broker %s: %w", address, err)
 	}
-	c := &conn{address: address, socket: socket, meter: meter, opened: time.Now().Add(1)}
+	c := &conn{address: address, socket: socket, meter: meter, throttled: &p.throttled, opened: time.Now().Add(1)}
 	if err = p.adopt(c); err == nil {
 		err = c.handshake(ctx, mechanism)
 	}

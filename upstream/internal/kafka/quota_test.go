@@ -1,14 +1,18 @@
 package kafka
 
 import (
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/kafkatest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -33,5 +37,26 @@ func TestOnlyTheRefusedPartitionIsSentAgain(t *testing.T) {
 			t.Errorf("got %d records in %d batches", got, partitions.Load())
 		}
 		requireNoRanges(t, d)
+	})
+}
+
+func TestAThrottleTimeIsNoTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const throttle = 25 * time.Second
+		network, began := memnet.New(), time.Now()
+		r := &rig{kafkatest.Start(t, network, kafkatest.Options{ID: "cluster", Topics: []string{"orders"}, Throttle: throttle}), t, network}
+		d := r.start(new(forwardtest.NoteStore), "")
+		var queues sync.WaitGroup
+		for queue := range 4 {
+			queues.Go(func() {
+				if _, err := d.Send(t.Context(), forwardtest.Orders(queue, forwardtest.Spooled(0, 5))); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		queues.Wait()
+		if got, until := len(r.Records("orders")), d.Features().Throttled(); got != 20 || until.Sub(began) < throttle {
+			t.Errorf("got %d records, and a throttle for %s", got, until.Sub(began))
+		}
 	})
 }

@@ -312,7 +312,8 @@ func (c *connection) handle(kind byte, body []byte) error {
 	case kind == packets.PINGRESP:
 		c.endPingLocked()
 	case kind == packets.DISCONNECT:
-		return &disconnectError{decodeReason(kind, body)}
+		r := decodeReason(kind, body)
+		return r.withPause(&disconnectError{r})
 	case len(body) >= 2 && (c.qos == 1 && kind == packets.PUBACK || c.qos == 2 && (kind == packets.PUBREC || kind == packets.PUBCOMP)):
 		c.acknowledgeLocked(kind, binary.BigEndian.Uint16(body), decodeReason(kind, body[2:]))
 	default:

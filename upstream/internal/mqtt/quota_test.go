@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -34,4 +35,14 @@ func TestMessagesAfterARefusedOneAreSentOnce(t *testing.T) {
 			t.Errorf("got %v, the messages %v and %+v", err, s.payloads(), s.Stats())
 		}
 	})
+}
+
+func TestAQuotaAsksForAPauseAndBlamesNoMessage(t *testing.T) {
+	for _, v := range []mqtttest.Verdict{{Code: 0x97}, {Code: 0x97, Close: true}, {Code: 0x96, Close: true}} {
+		run(t, fmt.Sprint(v), judges("00003", v), Options{}, func(t *testing.T, s site) {
+			if rejected, err := s.deliver(0, forwardtest.Spooled(0, 8), 100); rejected != nil || forward.RetryAfter(err) != forward.BusyPause {
+				t.Errorf("got %v and the rejections %v", err, rejected)
+			}
+		})
+	}
 }

@@ -26,6 +26,8 @@ const (
 	codeBadAuthMethod      reasonCode = 0x8C
 	codeBadTopic           reasonCode = 0x90
 	codeTooLarge           reasonCode = 0x95
+	codeRateTooHigh        reasonCode = 0x96
+	codeQuotaExceeded      reasonCode = 0x97
 	codeBadPayload         reasonCode = 0x99
 	codeQoSNotSupported    reasonCode = 0x9B
 )
@@ -38,7 +40,7 @@ var reasonNames = map[reasonCode]string{
 	codeBadAuthMethod: "bad authentication method", 0x8D: "keep alive timeout",
 	0x8E: "session taken over; another client, such as a clone of this edge, has the same client id", codeBadTopic: "topic name invalid",
 	0x91: "packet identifier in use", 0x92: "packet identifier not found", 0x93: "receive maximum exceeded", codeTooLarge: "packet too large",
-	0x96: "message rate too high", 0x97: "quota exceeded", 0x98: "administrative action", codeBadPayload: "payload format invalid",
+	codeRateTooHigh: "message rate too high", codeQuotaExceeded: "quota exceeded", 0x98: "administrative action", codeBadPayload: "payload format invalid",
 	0x9A: "retain not supported", codeQoSNotSupported: "QoS not supported", 0x9C: "use another server", 0x9D: "server moved",
 	0x9F: "connection rate exceeded", 0xA0: "maximum connect time",
 }
@@ -81,7 +83,15 @@ func (r reason) refusal(topic string, ownTopic bool) error {
 	if r.code == codeNotAuthorized && ownTopic {
 		return &forward.SuspectError{Err: errors.New(text), Address: topic, Settings: "topic and the server's access rules"}
 	}
-	return refusedError(text)
+	return r.withPause(refusedError(text))
+}
+
+// withPause returns err as a *forward.BusyError if the reason is a quota.
+func (r reason) withPause(err error) error {
+	if r.code == codeRateTooHigh || r.code == codeQuotaExceeded {
+		return &forward.BusyError{After: forward.BusyPause, Err: err}
+	}
+	return err
 }
 
 // A refusedError is a transient refusal of a message.

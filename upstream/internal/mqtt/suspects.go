@@ -60,7 +60,7 @@ func (s *suspects) record(source forward.Source, c *connection, slots []forward.
 
 func endedByServer(err error) bool {
 	_, disconnected := errors.AsType[*disconnectError](err)
-	return disconnected || closedByPeer(err)
+	return disconnected && forward.RetryAfter(err) == 0 || closedByPeer(err)
 }
 
 // suspect reports whether a message was in flight at two closes or has a denied topic, and whether its size is untried
