@@ -24,8 +24,6 @@ const (
 	witnesses = 16
 	// maxRetryAfter bounds the pause that an upstream can ask for.
 	maxRetryAfter = time.Hour
-
-	whyPaced = "the upstream limits the rate"
 )
 
 // failureState is what a scheduler knows about the failures of its upstream.
@@ -34,6 +32,7 @@ type failureState struct {
 	resting       map[*entry]struct{} // entries in a back-off of their own
 	quietUntil    time.Time           // as the upstream has asked
 	pauses        *retryState         // requests for a pause since the last acknowledgement
+	pace          pace
 	onlineSince   time.Time
 	lastAccepted  time.Time
 	acceptedTopic string // of the first acknowledged batch
@@ -190,9 +189,7 @@ func (s *scheduler) succeededLocked(e *entry) {
 // remedies to apply to the sender.
 func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 	e, u, now := p.entry, s.settings.Load(), time.Now()
-	if hint := forward.RetryAfter(err); hint > 0 {
-		// The jitter keeps sidecars that got the same hint from returning together.
-		s.quietUntil = later(s.quietUntil, now.Add(min(hint, maxRetryAfter)+u.Backoff.Delay(0)))
+	if forward.RetryAfter(err) > 0 {
 		s.pauses, e.pauses = s.pauses.with(now, err), e.pauses.with(now, err)
 		if !s.pauses.spans(u.StallAfter) { // an upstream that only asks for pauses, as with a full disk, is down
 			return nil

@@ -29,6 +29,7 @@ type permit struct {
 	probe     *outage // whose end it is to find
 	shared    bool    // it is charged to the fresh share
 	bytes     int64   // of records
+	messages  int     // that were given to the sender
 	charged   int64   // to rate and budget, as an estimate
 	buffered  bool
 	inFlight  bool
@@ -69,6 +70,7 @@ func (p *permit) resizeLocked(bytes int64) {
 	p.queue.inFlight.bytes += bytes - p.bytes
 	p.queue.buffered.bytes += bytes - p.bytes
 	p.flow.served += float64(bytes-p.bytes) / float64(p.flow.weight)
+	p.entry.scheduler.pace.take(time.Now(), bytes-p.bytes)
 	p.bytes = bytes
 }
 
@@ -140,6 +142,7 @@ func (p *permit) start(b forward.Batch) (pending forward.Pending) {
 	}
 	p.locked(func(s *scheduler) {
 		p.since, p.load, p.extension = time.Now(), s.live.inFlight.bytes+s.backlog.inFlight.bytes, 0
+		p.messages = len(b.Messages)
 		if p.sender.Pipelined { // its own timeouts allow for slow links
 			p.extension = 30*stallAfter + time.Duration(p.load)*time.Millisecond
 		}
@@ -185,6 +188,7 @@ func (p *permit) complete(r forward.Result) {
 			}
 			s.succeededLocked(p.entry)
 		}
+		s.paceLocked(p, r)
 		switch {
 		case forward.Rejection(r.Err) != nil:
 			p.entry.retry, p.entry.pauses = nil, nil

@@ -145,7 +145,7 @@ func (s *scheduler) followReroutes(sender *sender) {
 		}
 		next = sender.Rerouted()
 		s.mu.Lock()
-		s.reroutes, s.quietUntil = s.reroutes+1, time.Time{}
+		s.reroutes, s.quietUntil, s.pace = s.reroutes+1, time.Time{}, pace{}
 		s.retryNowLocked()
 		s.mu.Unlock()
 	}
@@ -168,7 +168,7 @@ func (s *scheduler) apply(u Upstream) {
 			s.chargeLinkLocked(old)
 			old.retire()
 		}
-		s.quietUntil = time.Time{}
+		s.quietUntil, s.pace = time.Time{}, pace{}
 		s.retryNowLocked()
 	}
 	s.setProfileLocked(profile)
@@ -239,6 +239,10 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 		return s.nextProbeLocked(now)
 	}
 	size := min(s.window.BatchBytes(), int64(s.settings.Load().Limit.Bytes))
+	size, early := s.pace.allow(now, size)
+	if early > 0 {
+		return nil, s.throttleLocked(now, early, whyPaced)
+	}
 	if s.limits.Rate > 0 {
 		size = min(size, max(s.limits.Rate/8, 1))
 	}
@@ -263,6 +267,7 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 			wait = min(wait, s.share.wait(now))
 		}
 		return nil, s.throttleLocked(now, wait, "the rate limit is reached")
+	case live != nil && backlog != nil && live.priority < backlog.priority && s.pace.active(now): // the quota may not serve both
 	case live != nil && (backlog == nil || s.limits.Rate == 0 || live.priority > backlog.priority):
 		return s.issueLocked(live.first(), true, min(size, forLive)), 0
 	}

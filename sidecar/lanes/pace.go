@@ -1,0 +1,85 @@
+package lanes
+
+import (
+	"math"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
+
+const (
+	// A pace doubles in paceDoubling, slowly at first and then ever faster. It ends after paceLife.
+	paceDoubling, paceLife = 15 * time.Second, 40 * time.Second
+	// pacedBatches is the number of batches per second for an upstream that counts single messages.
+	pacedBatches = 32
+	// firstPace is the lowest rate until one has been measured.
+	firstPace = 64 << 10
+
+	whyPaced = "the upstream limits the rate"
+)
+
+// A pace keeps to a quota that the upstream does not state. The quota is used up at each request for a pause, so
+// what the upstream accepts between two of them is its rate. After the pause, sending continues at that rate, which
+// then grows to find out whether the quota still holds. Sizes are bytes of spool records. The zero value is no limit.
+type pace struct {
+	bucket
+	slowedAt, resumeAt time.Time
+	base, batch        float64 // the rate and the size of a batch at resumeAt
+	accepted           int64   // since slowedAt
+}
+
+func (p *pace) active(now time.Time) bool { return now.Sub(p.resumeAt) < paceLife }
+
+// allow returns how much of size the next batch may have, and when to ask again if it cannot go yet.
+func (p *pace) allow(now time.Time, size int64) (int64, time.Duration) {
+	if !p.active(now) {
+		return size, 0
+	}
+	growth := math.Exp2(math.Pow(max(now.Sub(p.resumeAt), 0).Seconds()/paceDoubling.Seconds(), 3))
+	wait := min(p.wait(now), time.Second)
+	p.rate, p.tokens = p.base*growth, min(p.tokens, 0) // a pause earns no burst
+	return min(size, int64(p.batch*growth)+1), wait
+}
+
+// slowLocked sets the pace after the upstream has asked for a pause. accepted is the part of p.bytes that it took.
+func (s *scheduler) slowLocked(p *permit, accepted int64, pause time.Duration) {
+	old, now := &s.pace, time.Now()
+	// The jitter keeps sidecars that got the same hint from returning together.
+	s.quietUntil = later(s.quietUntil, now.Add(min(pause, maxRetryAfter)+min(s.settings.Load().Backoff.Delay(0), pause/4)))
+	// A single request for a pause says nothing about the rate.
+	rate, batch := float64(max(s.window.Bytes, firstPace)), float64(s.settings.Load().Limit.Bytes)
+	switch {
+	case !p.since.After(old.slowedAt): // it was in flight already
+		return
+	case s.pauses != nil: // even after a pause, so the batch may be more than the upstream ever takes at once
+		old.batch = min(old.batch, max(min(old.batch, float64(p.limit.Bytes))/2, 1<<10))
+		return
+	case p.entry.pauses.spans(paceDoubling): // others get through, so the quota is only that of its topic
+		return
+	case old.active(p.since): // if the rate has grown much, its average is too low
+		rate = max(float64(old.accepted)/now.Sub(old.slowedAt).Seconds(), min(old.rate-old.base, rate)/2, 1)
+		batch = float64(p.limit.Bytes)
+	}
+	switch accepted {
+	case 0: // the quota may count requests, so batches keep their size, and one goes in the time of each pause
+		rate = max(rate, batch/s.quietUntil.Sub(now).Seconds())
+	case p.bytes: // the upstream only delays, so small batches would just add overhead
+		batch = 2 * rate
+	default:
+		batch = rate / pacedBatches
+	}
+	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch}
+}
+
+// paceLocked gives the result of a batch to the pace, which counts only what the upstream has accepted.
+func (s *scheduler) paceLocked(p *permit, r forward.Result) {
+	accepted, pause := p.bytes*int64(r.Accepted)/int64(max(p.messages, 1)), forward.RetryAfter(r.Err)
+	s.pace.accepted += accepted
+	s.pace.take(time.Now(), accepted-p.bytes)
+	if p.sender.Throttled != nil && p.sender.Throttled().After(p.since) {
+		pause = forward.BusyPause
+	}
+	if pause > 0 && p.ctx.Err() == nil && p.reroutes == s.reroutes {
+		s.slowLocked(p, accepted, pause)
+	}
+}
