@@ -142,9 +142,9 @@ func (s *State) recoverTail(queued func(*message.Message) bool) {
 	s.applyCuts(0)
 	p := DecodePosition(s.Offsets)
 	from := max(s.Acked, p.Start)
-	if p.Destination == 0 || s.Site.Broker != "" || s.LostTo > 0 || from >= s.inherited {
+	if p.Destination == 0 || s.Site.Broker != "" || s.LostTo > 0 || from >= s.ackedBound() {
 		return
 	}
-	end := p.Top() + uint64((*count)(s.Source, from, s.inherited, queued))
+	end := p.Top() + uint64((*count)(s.Source, from, s.ackedBound(), queued))
 	s.ledger.tails.restore(LogID{s.Target, p.Destination, p.Stream}, end, time.UnixMilli(s.AckedAt), s.Addr)
 }

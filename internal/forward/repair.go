@@ -33,7 +33,7 @@ func (l *Ledger) UseHistory(firstSettled func(source Source, from, to int64) (of
 // positions, and lasts until the next acknowledgement. Later batches may be in flight.
 func (l *Ledger) Skip(source Source, from int64) {
 	l.WithState(source, func(s *State) {
-		if s.Site.Broker != "" {
+		if s.Site.Broker != "" || s.Offsets != "" { // the history is not asked about other receivers
 			s.AckedBelow = cmp.Or(s.AckedBelow, max(from, s.Acked)+1)
 		}
 	})

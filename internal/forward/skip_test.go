@@ -1,6 +1,10 @@
 package forward
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sluicemq/sluice/protocol/message"
+)
 
 // savedNote keeps the note of one source.
 type savedNote struct {
@@ -55,5 +59,24 @@ func TestOnlyAcknowledgedMessagesAreLostAfterBothEndsCrash(t *testing.T) {
 				t.Errorf("%s: reports a loss: %t", name, lost)
 			}
 		})
+	}
+}
+
+func TestMessagesThatFailedOverAreNotExpectedInAPlainQueue(t *testing.T) {
+	position := Position{Destination: 1}
+	keeper := &savedNote{note: Note{Sent: 1024, Offsets: position.Encode()}}
+	l := NewLedger(LedgerOptions{Keeper: keeper, Notes: []Note{keeper.note}})
+	l.Divert(Source{}, 10)
+	l.SavePositions()
+
+	l = NewLedger(LedgerOptions{Keeper: keeper, Notes: []Note{keeper.note}})
+	var expected int64
+	l.UseCount(func(_ Source, from, to int64, _ func(*message.Message) bool) int64 {
+		expected = to - from
+		return expected
+	})
+	l.WithState(Source{}, func(s *State) { s.recoverTail(func(*message.Message) bool { return true }) })
+	if expected != 10 {
+		t.Errorf("the queue must have %d messages, want 10", expected)
 	}
 }

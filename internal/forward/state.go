@@ -225,12 +225,14 @@ func (s *State) awaitResend(from, to int64, handler func(Source)) {
 	handler(s.Source)
 }
 
+// ackedBound returns an offset from which the note lacks no acknowledgement of an earlier process.
+func (s *State) ackedBound() int64 { return min(s.inherited, cmp.Or(s.AckedBelow, math.MaxInt64)-1) }
+
 // firstSettled returns the first offset from an offset on that was acknowledged before a crash, although
 // the saved note does not say so. found is false if there is none, or the process has stopped cleanly.
 func (s *State) firstSettled(from int64) (offset int64, found bool) {
-	to := min(s.inherited, cmp.Or(s.AckedBelow, math.MaxInt64)-1)
-	if ask := s.ledger.firstSettled.Load(); ask != nil && from < to {
-		return (*ask)(s.Source, from, to)
+	if ask := s.ledger.firstSettled.Load(); ask != nil && from < s.ackedBound() {
+		return (*ask)(s.Source, from, s.ackedBound())
 	}
 	return 0, false
 }

@@ -8,6 +8,7 @@
 //   - Every acknowledged message is upstream, filtered, a dead letter or in a gap record.
 //   - It arrives once and in key order, or the status reports a range that contains it.
 //   - Possible loss fails the status check until it is repaired or dismissed.
+//   - No loss is reported unless a step can have caused one.
 //   - A reachable upstream gets progress.
 //
 // The test uses only the configuration, the inputs and the control routes. A seed fixes the steps, but

@@ -107,6 +107,11 @@ func (h *history) check() verdict {
 		}
 		earlier[k] = append(earlier[k], s)
 	}
+	for r := range h.ranges {
+		if r.Cause == upstream.CauseUpstreamLost && h.mayLose == nil {
+			v.addf("false report of a loss", "%s [%d, %d)", r.Source.Key(), r.From, r.To)
+		}
+	}
 	for _, l := range h.letters {
 		for _, s := range h.sent {
 			if s.acknowledged && !s.oversized() && s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) {
@@ -189,6 +194,9 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		{"loss that counts as repaired", []int{0, 2}, func(h *history) { report(h); h.unresolved = nil }, "lost"},
 		{"loss beside the range", []int{0, 1}, report, "lost"},
 		{"loss that the spool could repair", []int{0, 2}, func(h *history) { report(h); h.mayLose = nil }, "lost"},
+		{"false alarm", []int{0, 1, 2}, func(h *history) {
+			h.ranges, h.mayLose = map[upstream.Range]bool{{Cause: upstream.CauseUpstreamLost}: true}, nil
+		}, "false report of a loss"},
 		{"overflow", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Overflowed}} }, ""},
 		{"discard that nobody ordered", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Discarded}} }, "lost"},
 		{"dead letter", []int{1, 2}, func(h *history) { h.letters = []deadletters.Letter{{Topic: metrics}} }, "valid message became a dead letter"},
