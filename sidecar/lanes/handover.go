@@ -55,7 +55,11 @@ func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) 
 	for q := range s.spool.Queues() {
 		lanes := rules.of(q.Topic())
 		for name, r := range s.history.load() {
-			if lanes.to(name) != nil || cursorOf(q, name) != nil || r.replacement(q, lanes, upstreams) == "" {
+			// A crash just after a handover leaves delivery state under the old name.
+			continues := func(c *spool.Cursor) bool {
+				return c.Name() == name || slices.Contains(s.history.load()[c.Name()].Formerly, name)
+			}
+			if lanes.to(name) != nil || slices.ContainsFunc(q.Cursors(), continues) || r.replacement(q, lanes, upstreams) == "" {
 				continue
 			}
 			if n, _ := s.deliveries(name).Note(forward.Source{Topic: q.Topic(), Queue: int(q.ID())}); n.Sent > 0 {
