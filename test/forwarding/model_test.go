@@ -51,10 +51,12 @@ func TestMain(m *testing.M) {
 
 // regressionSeeds have each shown a defect. A change to the list of steps gives them other steps.
 var regressionSeeds = map[string][]int{
-	"sluice":     {1027, 1031},
-	"kafka":      {86, 94, 102, 137, 1035},
-	"mqtt311":    {1008},
-	"http-input": {11, 1007},
+	"sluice":           {1027, 1031},
+	"kafka":            {86, 94, 102, 137, 1035},
+	"apache":           {4023},
+	"jetstream-atomic": {4005, 4011},
+	"mqtt311":          {1008},
+	"http-input":       {11, 1007},
 }
 
 func seedsOf(k kind) (list []int) {

@@ -101,7 +101,7 @@ func (l *lookup) provesRestAbsent(info *streamInfo) bool {
 	soon.Window /= 2
 	l.remembered = soon.Covers(l.doubt.Since)
 	l.c.reader.renew(l.generation)
-	if l.scan() != nil || l.missing == 0 || !l.exact || !l.subjectIsKept() {
+	if l.scan(soon) != nil || l.missing == 0 || !l.exact || !l.subjectIsKept() {
 		return false
 	}
 	_, after := l.describeAgain() // consumers and limits may have removed messages during the scan
@@ -117,10 +117,14 @@ func (l *lookup) subjectIsKept() bool {
 	return err == nil && r.ownEdge
 }
 
-// scan reads the subject until all messages are found or the stream ends.
-func (l *lookup) scan() error {
+// scan reads the subject until all messages are found or the stream ends. A read can take a round trip, during
+// which the queue waits, so scan gives up after maxOptionalTime if recall covers the messages.
+func (l *lookup) scan(recall forward.Recall) error {
 	var ahead readAhead
-	for next := l.sequence + 1; next <= l.end && l.missing > 0; {
+	for next, began := l.sequence+1, time.Now(); next <= l.end && l.missing > 0; {
+		if time.Since(began) > maxOptionalTime && (l.remembered || recall.Covers(l.found.since)) {
+			return errReadLimit
+		}
 		first, err := l.read(readKey{from: next})
 		if errorCode(err) == codeNoMessage {
 			return nil

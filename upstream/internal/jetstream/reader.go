@@ -22,6 +22,8 @@ const (
 	maxWastedBytes = 512 << 10
 	// maxOptionalBytes bounds all messages while the stream remembers their ids.
 	maxOptionalBytes = 64 << 10
+	// maxOptionalTime bounds one lookup in that case.
+	maxOptionalTime = 5 * time.Second
 	// readerLife is the pause between lookups after which the reads are dropped and the limits are reset.
 	readerLife = time.Minute
 )
