@@ -96,7 +96,7 @@ type corePending struct{ pending Pending }
 func (p corePending) Wait() forward.Result {
 	r := p.pending.Wait()
 	r.Err = coreError(r.Err)
-	return forward.Result(r)
+	return forward.Result{Accepted: r.Accepted, Unconfirmed: r.Unconfirmed, Err: r.Err}
 }
 
 type publicPending struct{ pending forward.Pending }
@@ -104,5 +104,5 @@ type publicPending struct{ pending forward.Pending }
 func (p publicPending) Wait() Result {
 	r := p.pending.Wait()
 	r.Err = publicError(r.Err)
-	return Result(r)
+	return Result{Accepted: r.Accepted, Unconfirmed: r.Unconfirmed, Err: r.Err}
 }

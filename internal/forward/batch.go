@@ -79,6 +79,10 @@ type Batch struct {
 	Unordered bool
 	// Continues says that the previous batch of the source may still be in flight.
 	Continues bool
+	// Transform is equal for routes that change a message in the same way.
+	Transform string
+	// MayProbe says that the caller obeys Result.Probe and Result.SetAside. Probe says that it does so with this batch.
+	MayProbe, Probe bool
 }
 
 // UpstreamTopic returns the name of the batch's topic upstream.
@@ -98,6 +102,13 @@ type Result struct {
 	// replicated them all.
 	Unconfirmed bool
 	Err         error
+
+	// Probe asks that the next batch be long and have Batch.Probe. At most one of its messages is sent.
+	Probe bool
+	// SetAside counts leading messages that lie between two refused ones. The caller sends them later, on another track.
+	SetAside int
+	// Remembered means that messages in flight behind a rejected one need not be sent again.
+	Remembered bool
 }
 
 // Wait returns r, so that a result that is already known can serve as a Pending.

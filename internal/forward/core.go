@@ -21,7 +21,9 @@ type Core struct {
 	id       uint64
 	ledger   *Ledger
 	clones   *identity.Watch
-	suspects suspects
+	settings string                 // see UseSettings
+	closed   atomic.Bool            // the peer has closed a connection at a message since the last acknowledgement
+	closer   atomic.Pointer[trials] // the last ones that have shown a refusal
 
 	questions Questions
 	audit     auditSignals

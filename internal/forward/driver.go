@@ -33,8 +33,8 @@ type Publisher interface {
 	Prepare(ms []message.Message, slots []Slot) (Request, error)
 	// Close follows the last Send, or the first error.
 	Close()
-	// Explain classifies the error that ends the batch, as a *RejectedError, *SuspectError, *BusyError or
-	// *StaleError, or by wrapping ErrRestart. Any other error is transient. The State is not locked.
+	// Explain classifies the error that ends the batch, as a *RejectedError, *SuspectError, *ClosedError,
+	// *BusyError or *StaleError, or by wrapping ErrRestart. Any other error is transient. The State is not locked.
 	Explain(err error) error
 }
 
@@ -58,6 +58,8 @@ type Caps struct {
 	Pipelined bool
 	// Unlocked means that Send does not use the State, so that earlier batches can settle while it waits.
 	Unlocked bool
+	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.
+	Probes bool
 	// Generation changes whenever earlier responses may no longer hold. Only DedupID uses it.
 	Generation uint64
 	// Now is a moment before a DedupID receiver can store the next request.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 	"weak"
@@ -59,6 +60,7 @@ type Ledger struct {
 	targets targetTable
 	tails   Tails
 	fencing singleflight.Group
+	proofs  sync.Map // for each proof, the time.Time at which the last stored batch began
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
@@ -75,6 +77,9 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	for s := range l.AllStates() {
 		l.targets.restore(&s.Note)
 		l.tails.Join(s)
+		if s.Proven != 0 {
+			l.proofs.Store(proof{s.Source.Topic, s.Proven}, time.Time{})
+		}
 	}
 	return l
 }

@@ -1,5 +1,7 @@
 package forward
 
+import "cmp"
+
 // maxRemembered bounds the outcomes that a ledger remembers for retries. Without them, a retry relies on the
 // receiver's de-duplication, or is reported.
 const maxRemembered = 1 << 16
@@ -80,6 +82,14 @@ func (s *State) forgetOutcomes() {
 	if s.memory != nil {
 		s.ledger.remembered.Add(-int64(len(s.memory.outcomes)))
 		s.memory.outcomes, s.memory.end = nil, 0
+	}
+}
+
+// forgetRejections has the messages that are remembered as rejected sent again.
+func (s *State) forgetRejections() {
+	for offset, slot := range cmp.Or(s.memory, new(memory)).outcomes {
+		slot.Err = nil
+		s.memory.outcomes[offset] = slot
 	}
 }
 

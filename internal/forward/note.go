@@ -50,6 +50,9 @@ type Note struct {
 	// Keyed means that the source has had a message with an ordering key, so it waits for a Target that is away.
 	Keyed bool `json:"keyed,omitempty"`
 
+	// Proven is a checksum of the settings with which a message was last stored, or 0.
+	Proven int64 `json:"proven,omitempty"`
+
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
 
 	// Another copy of the spool has delivered [SharedFrom, SharedTo), if the last of them has SharedFingerprint.

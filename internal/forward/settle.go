@@ -22,6 +22,14 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 			t.result.Unconfirmed = true
 		}
 	}
+	for i := range rest {
+		if s := &rest[i]; !s.Stored() {
+			s.Err = t.blame(s.Err)
+		} else if !s.Remembered && r.caps.Probes {
+			st.searching().storedTo = max(st.searching().storedTo, s.Offset+1)
+			t.prove(t.began)
+		}
+	}
 	if r.caps.Dedup != DedupCursor && st.memory != nil { // nil if the source has been handed over meanwhile
 		st.checkOrder(stored, r, response.KeyOrder)
 		st.remember(stored, rest, r.caps)
@@ -29,8 +37,8 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 			st.keepPublished()
 		}
 	}
-	if len(rest) > 0 {
-		err = cmp.Or(rest[0].Err, response.Err)
+	if len(rest) > t.ahead {
+		err = cmp.Or(rest[t.ahead].Err, response.Err)
 	}
 	return len(stored), err
 }
@@ -50,7 +58,9 @@ func (t *Transfer) accept(slots []Slot) {
 	t.State.acknowledgeTo(last.Offset+1, last.fingerprint)
 	t.State.fenced = 0
 	t.core.audit.acknowledged.Store(new(time.Now()))
-	t.core.suspects.stored(t.Source, t.waits)
+	t.core.closed.Store(false)
+	t.State.endRun()
+	t.prove(t.began)
 	for i := range slots {
 		if slots[i].Status == Duplicate {
 			duplicates++

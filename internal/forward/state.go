@@ -33,10 +33,11 @@ type State struct {
 type positions struct {
 	stream, offsets, former string
 	ackedBelow              int64
+	proven                  int64
 }
 
 func (n *Note) positions() positions {
-	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow}
+	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow, n.Proven}
 }
 
 // Lock waits for the state.
@@ -177,7 +178,7 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 // queue stays the same.
 func (s *State) renew(first int64, cause Cause) {
 	s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
-	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed}
+	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed, Proven: s.Proven}
 	s.inherited, s.reportedTo, s.since, s.Ticket = 0, 0, Stamp{}, 0
 }
 

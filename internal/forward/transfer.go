@@ -21,6 +21,7 @@ type session struct {
 	retried  bool    // the last failure was a StaleError, returned as ErrRestart
 	retrying bool    // the last request has failed for a transient reason
 	memory   *memory // nil unless a failure has left something to remember
+	search   *search // nil unless a message has been refused
 
 	tailRecovered bool // see recoverTail
 
@@ -40,16 +41,26 @@ type Transfer struct {
 	Retrying bool
 	// Retried means that the batch is the immediate retry after a StaleError. It is valid in Publisher.Explain.
 	Retried bool
+	// Trial asks that the request, which has one message, be the only one on its connection, and that the connection
+	// first stay idle for Idle; see ClosedError.
+	Trial bool
+	Idle  time.Duration
 
 	core      *Core
 	publisher Publisher
-	waits     uint64 // suspects.waits at the start
+	began     time.Time
 	slots     []Slot
 	next      int // the first message that is neither accepted nor in a request
 	requests  []request
 	result    Result
 	exported  *message.Message // see Export
 	stopped   error            // why the messages after the requests were not sent
+
+	caps        Caps  // of the last request
+	requestedTo int64 // offset after its messages
+	ahead       int   // index of the probe, or 0
+	witnessed   bool  // see witness
+	afterClose  bool  // Core.closed at the start
 }
 
 // A request is a Request that has been sent.
@@ -69,7 +80,7 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		c.checkInherited(ctx, b.Source)
 	}
 	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
-	t := &Transfer{Batch: b, State: st, core: c, waits: c.suspects.waits.Load(), slots: newSlots(b.Messages)}
+	t := &Transfer{Batch: b, State: st, core: c, began: time.Now(), afterClose: c.closed.Load(), slots: newSlots(b.Messages)}
 	t.publisher, t.stopped = c.driver.Open(ctx, t), c.loadPartitions(ctx)
 	if err := st.starting.LockContext(ctx); err != nil {
 		t.stopped = err
@@ -80,8 +91,9 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	defer st.Unlock()
 	if st.core != c.id {
 		st.dropMemory()
-		st.core, st.Ticket, st.retrying = c.id, 0, false
+		st.core, st.Ticket, st.retrying, st.search = c.id, 0, false, nil
 	}
+	t.witness()
 	if !b.Continues {
 		st.halted, st.failed = false, false
 	}
@@ -165,12 +177,17 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 		r.resentTo = st.ResentTo()
 		st.recall(r.slots, r.caps.Generation, r.resentTo)
 	}
-	t.Retrying, st.retrying = st.retrying, false
-	if r.Request, err = t.publisher.Prepare(ms, r.slots); err != nil {
+	end, then := t.choose(ms, &r)
+	if end == 0 {
+		return then
+	}
+	ms, slots := ms[t.ahead:end], r.slots[t.ahead:end]
+	t.Retrying, st.retrying = st.retrying && !t.Probe, false
+	if r.Request, err = t.publisher.Prepare(ms, slots); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(r.slots, Slot.inDoubt); i >= 0 && r.caps.Dedup == DedupNone {
-		st.ReportDuplicates(r.slots[i].Offset, CauseUnanswered)
+	if i := slices.IndexFunc(slots, Slot.inDoubt); i >= 0 && r.caps.Dedup == DedupNone {
+		st.ReportDuplicates(slots[i].Offset, CauseUnanswered)
 	}
 	if err := st.announce(ms); err != nil {
 		return err
@@ -182,14 +199,45 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	if r.caps.Unlocked {
 		st.Lock()
 	}
-	if r.slots = r.slots[:n]; r.caps.Pipelined {
+	r.slots, t.requestedTo, err = r.slots[:t.ahead+n], slots[max(n-1, 0)].Offset+1, cmp.Or(err, then)
+	if r.caps.Pipelined {
 		t.requests, t.next = append(t.requests, r), t.next+n
 		return err
 	}
 	accepted, cause := t.settle(&r)
 	t.next += accepted
 	Mark(r.slots[accepted:], Unsent)
-	return cmp.Or(cause, err)
+	err = cmp.Or(cause, err)
+	if n > 1 && isRefusal(err) { // it may concern any of them
+		st.searching().to = t.requestedTo
+		return nil
+	}
+	return err
+}
+
+// choose limits the next request to ms[t.ahead:end]. A non-nil then ends the batch after it.
+func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error) {
+	s := t.State.search
+	t.caps = r.caps
+	if t.Probe {
+		if r.caps.Probes {
+			t.ahead = s.chooseProbe(r.slots)
+		}
+		if t.ahead == 0 {
+			return 0, errProbed
+		}
+		Mark(r.slots[:t.ahead], Refused) // so that they are remembered as not stored
+		return t.ahead + 1, errProbed
+	}
+	end = s.limit(ms)
+	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
+	if t.Trial {
+		t.Idle = s.trials.begin(ms[0].QueueOffset)
+	}
+	if end < len(ms) && r.caps.Pipelined {
+		return end, fmt.Errorf("%w: a part of it was sent to find a refused message", ErrRestart)
+	}
+	return end, nil
 }
 
 // Pipelining reports whether requests of the source may be in flight, which opening its cursor would fence.
@@ -239,12 +287,10 @@ func (s *State) fail() { s.halted, s.failed, s.Ticket = true, true, 0 }
 
 // classify returns a driver's error as a rejection, or wrapped in ErrRestart or ErrUnavailable.
 func (t *Transfer) classify(err error) error {
-	if suspect, ok := errors.AsType[*SuspectError](err); ok {
-		err = t.core.suspects.judge(t.Source, suspect)
-	}
+	t.State.Lock()
+	err = t.judge(err)
 	_, stale := errors.AsType[*StaleError](err)
 	retry := stale && !t.Retried && RetryAfter(err) == 0
-	t.State.Lock()
 	t.State.retried = retry
 	if errors.Is(err, ErrFenced) {
 		t.State.fenced++

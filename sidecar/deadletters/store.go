@@ -48,7 +48,7 @@ type Options struct {
 	Publish func(ctx context.Context, topic string, notice message.Message) error
 	// Lost accounts, durably, for messages that will never reach their upstream.
 	Lost func(context.Context, Loss) error
-	// Expendable tells whether the stream of a topic gives up old messages for new ones.
+	// Expendable is not called and may be nil: a full store drops no letter.
 	Expendable func(topic string) bool
 	// Cursors tells where lanes begin after a crash.
 	Cursors func() []spool.CursorInfo

@@ -59,6 +59,7 @@ type activity struct {
 
 	last     [2]*transmission // by track: the newest batch in flight
 	halted   [2]bool          // by track: the next batch must wait until none is in flight
+	probes   [2]bool          // by track: the sender has asked for a probe
 	starting bool             // a batch is being read or given to the sender
 	dormant  bool             // the last plan found no backlog, and no failure to remember
 	paused   bool             // by an operator's action
@@ -245,7 +246,7 @@ func (f *forwarder) nextSpan(track int, end int64) span {
 	case !last.full && s.to-s.from < fewMessages: // like Nagle's algorithm: a trickle waits for the acknowledgement
 		s.to = s.from
 	}
-	if f.maxInFlight > 0 {
+	if f.maxInFlight > 0 && !f.probes[track] {
 		s.to = min(s.to, f.spanFrom(track, 0, end).from+f.maxInFlight)
 	}
 	return s

@@ -178,6 +178,10 @@ func (s *scheduler) succeededLocked(e *entry) {
 	s.pauses, e.pauses = nil, nil
 	s.acceptedTopic = cmp.Or(s.acceptedTopic, e.topic)
 	s.sender.Load().contact.recordLocked(nil)
+	s.endOutageLocked()
+}
+
+func (s *scheduler) endOutageLocked() {
 	if o := s.outage; o != nil {
 		s.log.Info("upstream takes messages again", "after", time.Since(o.since).Round(time.Millisecond))
 		s.outage, s.onlineSince = nil, time.Now()

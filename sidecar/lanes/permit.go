@@ -192,6 +192,9 @@ func (p *permit) complete(r forward.Result) {
 		switch {
 		case forward.Rejection(r.Err) != nil:
 			p.entry.retry, p.entry.pauses = nil, nil
+			if r.Probe { // a single rejection may have been found without the upstream
+				s.endOutageLocked()
+			}
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && p.ctx.Err() == nil && p.reroutes == s.reroutes:
 			remedies = s.failedLocked(p, r.Err)
 		}

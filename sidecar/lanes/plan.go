@@ -1,6 +1,9 @@
 package lanes
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // A plan is the settings in force. It is replaced, never changed.
 type plan struct {
@@ -14,6 +17,11 @@ type route struct {
 	topic      string       // its name upstream
 	err        error        // why it has no such name
 	schedulers []*scheduler // the rule's upstream, then its failover upstreams
+}
+
+// transformText returns the value for forward.Batch.Transform.
+func (r *route) transformText() string {
+	return r.Body + strings.Join(r.Set, "\n") + strings.Join(r.Remove, "\n")
 }
 
 // routes returns the routes of a topic. No upstream is in two of them, or it would get messages twice.

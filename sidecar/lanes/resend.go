@@ -52,6 +52,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 			Source: p.entry.source(name, topic, letters[0].QueueID, replayTrack),
 			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy),
 			KeyProperty: policy.OrderingKey, Unordered: policy.Order == streams.OrderNone, Messages: b.out,
+			Transform: r.transformText(),
 		}).Wait()
 		p.complete(result)
 	})

@@ -36,7 +36,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 		} else if len(t.fates) > 0 {
 			f.fault = nil
 		}
-		t.cutShort = err != nil || r.Err != nil
+		t.cutShort, f.probes[t.track] = err != nil || r.Err != nil, r.Probe && err == nil
 	} else if void {
 		f.lane.count(t.permit.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
 	}
@@ -70,8 +70,15 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 		}
 	case rejected != nil:
 		t.cutAfter(r.Accepted)
-		f.maxInFlight, f.settledRun = max(f.settledRun+int64(len(t.fates)), 1), 0
+		if !r.Remembered {
+			f.maxInFlight = max(f.settledRun+int64(len(t.fates)), 1)
+		}
+		f.settledRun, f.restarts = 0, 0
 		err = f.parkNext(ctx, t, rejected)
+	case r.SetAside > 0:
+		err = f.setAside(ctx, t, r.SetAside)
+	case r.Probe:
+		t.cutAfter(r.Accepted)
 	case errors.Is(r.Err, forward.ErrRestart):
 		t.cutAfter(r.Accepted)
 		if f.restarts = min(f.restarts+1, freeRestarts+1); f.restarts > freeRestarts {
@@ -123,6 +130,28 @@ func (f *forwarder) acknowledgedBy(e *entry) {
 			f.via.Store(e)
 		}
 	}
+}
+
+const (
+	// maxAsideTime bounds how long one batch sets messages aside, each with a flush.
+	maxAsideTime = 2 * time.Second
+	// asideDelay leaves the disk to the forwarder before those messages are tried.
+	asideDelay = 30 * time.Second
+)
+
+// setAside hands at most n outgoing messages to the dead-letter store, which sends them by itself.
+func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) (err error) {
+	began, fates := time.Now(), t.fates
+	untried := &forward.RejectedError{Reason: "the messages around it are refused", NotBefore: began.Add(asideDelay)}
+	t.fates = nil
+	for i := 0; n > 0 && i == len(t.fates) && time.Since(began) < maxAsideTime; i++ { // a failure adds no fate
+		if fates[i] == outgoing {
+			n, err = n-1, f.parkNext(ctx, t, untried)
+		} else {
+			t.fates = append(t.fates, fates[i])
+		}
+	}
+	return err
 }
 
 // parkNext reads the first message without a fate again, and parks it.

@@ -26,6 +26,7 @@ type transmission struct {
 	superseded []int32 // record sizes of those with that fate
 	outgoing   int     // number of those that are sent
 	full       bool    // the permit's limit has left messages for the next batch
+	probe      bool    // see forward.Batch
 
 	previous *transmission // of the track, if it was in flight when this one began; nil once it is settled
 	settled  chan struct{}
@@ -97,6 +98,9 @@ func (t *transmission) wait(pending forward.Pending) (r forward.Result, void boo
 	return r, void
 }
 
+// A probe looks at most this far past a refused message.
+const probeReach, probeReachBytes = 1024, 512 << 10
+
 // readLocked returns the next batch, or nil if there is none. It releases mu while it waits for
 // conflicting batches.
 func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *batch) {
@@ -120,6 +124,10 @@ func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *
 	}
 	if p.sender.BatchLimit != nil && f.route.Selector == nil { // after a filter, a batch of that size would be too small
 		p.limit.Messages = min(p.limit.Messages, cmp.Or(p.sender.BatchLimit(), p.limit.Messages))
+	}
+	t.probe, f.probes[track] = f.probes[track], false
+	if t.probe {
+		p.limit.Messages, p.limit.Bytes = probeReach, probeReachBytes
 	}
 	b := takeBatch(t.span)
 	err := f.fill(ctx, t, b)
@@ -302,6 +310,8 @@ func (f *forwarder) start(t *transmission, b *batch) forward.Pending {
 		Source: p.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
 		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy),
 		KeyProperty: t.policy.OrderingKey, Unordered: t.policy.Order == streams.OrderNone, Messages: b.out,
+		Transform: t.route.transformText(), Probe: t.probe,
+		MayProbe: f.lane.set.o.Defer != nil && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins,
 	}
 	if f.queue.Topic() != message.TopicTrace {
 		return p.start(batch)

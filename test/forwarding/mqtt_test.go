@@ -59,14 +59,16 @@ func (c *mqttCluster) crashDuring(_ *rand.Rand, work func(), downtime time.Durat
 
 func (c *mqttCluster) backUp(*rand.Rand) func() { panic("MQTT cannot show a loss") }
 
-// degrade refuses some messages for a quota, and stores the later ones. Under 3.1.1 it can only close the connection.
+// degrade refuses some messages for a quota, and stores the later ones. Under 3.1.1 it can only close the connection,
+// and does so once for a message: closing at each attempt is how a server denies one.
 func (c *mqttCluster) degrade(rng *rand.Rand) func() {
 	own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 	oneIn, refusal := pick(rng, 1, 3, 30), mqtttest.Verdict{Code: packets.PubackQuotaExceeded, Close: c.version == "3.1.1" || rng.IntN(3) == 0}
+	closedAt := map[string]bool{}
 	c.server.Configure(func(config *mqtttest.Config) {
-		config.Judge = func(mqtttest.Message) (v mqtttest.Verdict) {
-			if own.IntN(oneIn) == 0 {
-				v = refusal
+		config.Judge = func(m mqtttest.Message) (v mqtttest.Verdict) {
+			if own.IntN(oneIn) == 0 && !closedAt[string(m.Payload)] {
+				v, closedAt[string(m.Payload)] = refusal, c.version == "3.1.1"
 			}
 			return v
 		}

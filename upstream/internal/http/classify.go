@@ -20,9 +20,9 @@ const (
 	suspect  // not stored, because of a message or of the configuration
 )
 
-// verdictOf follows RFC 9110, section 15. A status that is about the URL or the media type is suspect only if
-// the message has chosen that.
-func verdictOf(r *response, ownURL, ownType bool) verdict {
+// verdictOf follows RFC 9110, section 15. A status that is about the media type is suspect only if the message has
+// chosen that.
+func verdictOf(r *response, ownType bool) verdict {
 	switch s := r.status; {
 	case r.ok():
 		return stored
@@ -33,7 +33,7 @@ func verdictOf(r *response, ownURL, ownType bool) verdict {
 	case s == http.StatusRequestEntityTooLarge:
 		return tooLarge
 	case s == http.StatusBadRequest, s == http.StatusUnprocessableEntity, s == http.StatusRequestURITooLong, s == http.StatusRequestHeaderFieldsTooLarge,
-		ownURL && r.aboutURL(), ownType && s == http.StatusUnsupportedMediaType:
+		!r.fromInput() && (r.aboutURL() || s == http.StatusConflict), ownType && s == http.StatusUnsupportedMediaType:
 		return suspect
 	}
 	return refused

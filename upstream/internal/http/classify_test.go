@@ -36,18 +36,25 @@ func TestStatusesAreClassified(t *testing.T) {
 		url      string
 		want     string
 	}{
-		{[]int{400, 413, 414, 422, 431}, "", dead},
+		{[]int{400, 409, 413, 414, 422, 431}, "", dead},
 		{[]int{404, 410}, "/{id}", dead},
 		{[]int{401, 403}, "/{id}", waits},
-		{[]int{301, 304, 307, 401, 403, 404, 405, 407, 408, 409, 410, 415, 425, 429}, "/{topic}", waits},
+		{[]int{301, 304, 307, 401, 403, 404, 405, 407, 408, 410, 415, 425, 429}, "/{topic}", waits},
 		{[]int{302, 303, 500, 502, 503, 504, 507}, "", inDoubt},
 	} {
 		for _, status := range c.statuses {
 			synctest.Test(t, func(t *testing.T) {
-				d := newServer(t, respondWith(status)).driver(Options{URL: c.url})
+				var proven atomic.Bool
+				d := newServer(t, func(w http.ResponseWriter, _ received) {
+					if proven.Swap(true) {
+						w.WriteHeader(status)
+					}
+				}).driver(Options{URL: c.url})
+				_, err := d.Send(t.Context(), forwardtest.Orders(1, described()))
+				must(t, err)
 				n, err := d.Send(t.Context(), forwardtest.Orders(0, described()))
 				got := waits
-				if note := d.Ledger().Notes()[0]; note.Sent > 0 {
+				if note, _ := d.Ledger().Note(forward.Source{Topic: "orders"}); note.Sent > 0 {
 					got = inDoubt
 				} else if !errors.Is(err, forward.ErrUnavailable) {
 					got = dead
@@ -70,7 +77,7 @@ func TestBadMessagesAreFoundInABatch(t *testing.T) {
 				lines.Add(int64(strings.Count(r.body, "\n")))
 			}
 		}), forwardtest.Spooled(0, 200)
-		bad := []int64{0, 1, 2, 3, 4, 77, 78, 199}
+		bad := []int64{1, 2, 3, 4, 5, 77, 78, 199}
 		for _, i := range bad {
 			ms[i].Body = []byte("bad")
 		}
@@ -86,14 +93,14 @@ func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{})
 		rejected, rest, err := drain(t, d, forwardtest.Spooled(0, 100))
-		if len(rejected) != 5 || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "check url, format") {
+		if len(rejected) != 0 || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "check url, format") {
 			t.Fatalf("%d dead letters, then %v", len(rejected), err)
 		}
 		for range 24 * 60 {
 			time.Sleep(time.Minute)
 			_, rest, _ = drain(t, d, rest)
 		}
-		if dead := 100 - len(rest); dead != 33 {
+		if dead := 100 - len(rest); dead != 0 {
 			t.Errorf("%d dead letters after a day", dead)
 		}
 	})
@@ -109,13 +116,13 @@ func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
 		}).driver(Options{URL: "/{offset}"}), forwardtest.Spooled(0, 10)
 		ms[0].Body = []byte("bad")
 		for range 24 {
-			if rejected, _, err := drain(t, d, ms); len(rejected) > 0 || !strings.Contains(err.Error(), "check the credentials") {
+			if rejected, _, err := drain(t, d, ms); len(rejected) > 0 || !strings.Contains(err.Error(), "credentials") {
 				t.Fatalf("rejected %v, then %v", rejected, err)
 			}
 			time.Sleep(time.Hour)
 		}
 		validKey.Store(true)
-		if _, err := d.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: "events"}, Topic: "events", Messages: ms[1:2]}); err != nil {
+		if _, err := d.Send(t.Context(), forwardtest.Orders(1, ms[1:2])); err != nil {
 			t.Fatal(err)
 		}
 		if rejected, _, err := drain(t, d, ms); err != nil || !slices.Equal(rejected, []int64{0}) {

@@ -97,6 +97,7 @@ type call struct {
 	url    *url.URL
 	header http.Header
 	body   []byte
+	before func(*conn) // if not nil, runs before the request is written
 }
 
 // A response is also the error of a call that has failed with it.
@@ -122,6 +123,9 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if err != nil {
 			return nil, sent, err
 		}
+		if call.before != nil {
+			call.before(conn)
+		}
 		resp, body, err := conn.exchange(ctx, c.newRequest(call))
 		if err == nil && resp.StatusCode == http.StatusUnauthorized {
 			conn.close() // the next attempt must dial, which the Link slows down
@@ -137,6 +141,18 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		}
 		call.url = next
 	}
+}
+
+// serverResponds tells a server from a proxy that has lost it. The request names no resource (RFC 9110, section 9.3.7).
+func (c *client) serverResponds(ctx context.Context, host string) bool {
+	conn, err := c.pool.get(ctx)
+	if err != nil {
+		return false
+	}
+	defer c.pool.put(conn)
+	defer conn.close() // servers allow a new connection a longer idle time
+	_, _, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")})
+	return err == nil
 }
 
 func (c *client) newRequest(call call) *http.Request {

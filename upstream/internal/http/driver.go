@@ -76,6 +76,7 @@ func New(o Options) (*Driver, error) {
 		return nil, err
 	}
 	d.Core = forward.New(d, o.Logger)
+	d.UseSettings(d.destination, fmt.Sprint(d.client.headers, o.Lines, o.Gzip))
 	return d, nil
 }
 

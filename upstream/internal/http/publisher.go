@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -22,15 +23,14 @@ const maxLines = 10_000
 
 // A publisher is the forward.Publisher of one batch.
 type publisher struct {
-	ctx   context.Context
-	d     *Driver
-	t     *forward.Transfer
-	lines int // per request; halved to find a message that the server rejects
+	ctx context.Context
+	d   *Driver
+	t   *forward.Transfer
 }
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &publisher{ctx: ctx, d: d, t: t, lines: maxLines}
+	return &publisher{ctx: ctx, d: d, t: t}
 }
 
 // Connect opens the source's cursor if the server keeps one.
@@ -38,7 +38,7 @@ func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 	if st := p.t.State; st.Ticket == 0 {
 		c, err := p.d.claimCursor(p.ctx, &st.Note)
 		if errors.Is(err, errNoCursors) {
-			return forward.Caps{Dedup: forward.DedupNone}, nil
+			return forward.Caps{Dedup: forward.DedupNone, Probes: true}, nil
 		} else if err != nil {
 			return forward.Caps{}, err
 		}
@@ -51,10 +51,16 @@ func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forward.Request, err error) {
 	d, st := p.d, p.t.State
 	r := &request{publisher: p, ticketed: st.Ticket != 0}
+	if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return s.Remembered }); i > 0 {
+		ms = ms[:i]
+	} else if i == 0 {
+		r.slots = slots[:1]
+		return r, nil
+	}
 	r.call = call{method: http.MethodPost, header: http.Header{httpforward.HeaderEdge: {d.Ledger().Edge()}}}
 	n := 1
 	if d.o.Lines || r.ticketed {
-		n, err = r.fillLines(ms[:min(len(ms), p.lines)])
+		n, err = r.fillLines(ms[:min(len(ms), maxLines)])
 	} else {
 		err = r.fillSingle(&ms[0])
 	}

@@ -3,6 +3,7 @@ package http
 import (
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 )
@@ -15,14 +16,21 @@ type request struct {
 	*publisher
 	call       call
 	slots      []forward.Slot
-	plainBytes int  // of the body before compression
-	ticketed   bool // it moves a cursor
-	ownType    bool // the body has chosen a media type that a server for JSON rejects
+	plainBytes int       // of the body before compression
+	ticketed   bool      // it moves a cursor
+	ownType    bool      // the body has chosen a media type that a server for JSON rejects
+	triedAt    time.Time // when a trial has written it
 }
 
-// Send waits for the response. If the server rejects several messages, it leaves them for smaller requests.
+// Send waits for the response.
 func (r *request) Send() (n int, err error) {
 	d := r.d
+	if r.slots[0].Remembered {
+		return 1, nil
+	}
+	if r.t.Trial {
+		r.call.before = r.stayIdle
+	}
 	resp, sent, err := d.client.do(r.ctx, r.call)
 	d.CountWire(sent * len(r.call.body))
 	if err == nil && r.ticketed && resp.ok() && !resp.fromInput() {
@@ -35,16 +43,30 @@ func (r *request) Send() (n int, err error) {
 		forward.Mark(r.slots, forward.Unknown)
 	}
 	d.verified.record(err)
-	if sent > 0 && len(r.call.body) > largeBody {
-		err = fmt.Errorf("%w, after %d bytes from offset %d of %s; if this recurs, check the server's size limit", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
+	if sent == 0 || !forward.ClosedByPeer(err) {
+		return len(r.slots), err
 	}
-	return len(r.slots), err
+	if len(r.call.body) > largeBody {
+		d.size.record(tooLarge, len(r.slots), r.plainBytes)
+		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
+	}
+	return len(r.slots), &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
+}
+
+// stayIdle begins a trial, unless the connection ends first.
+func (r *request) stayIdle(c *conn) {
+	select {
+	case <-c.readable:
+	case <-r.ctx.Done():
+	case <-time.After(r.t.Idle):
+		r.triedAt = time.Now()
+	}
 }
 
 // judge completes the slots, and returns the error that ends the batch, or nil.
 func (r *request) judge(resp *response) error {
 	d := r.d
-	v := verdictOf(resp, d.url.PerMessage && !resp.fromInput(), r.ownType)
+	v := verdictOf(resp, r.ownType)
 	d.size.record(v, len(r.slots), r.plainBytes)
 	forward.Mark(r.slots, forward.Refused)
 	switch {
@@ -59,17 +81,14 @@ func (r *request) judge(resp *response) error {
 		return resp
 	case v == refused:
 		return resp
-	case len(r.slots) > 1:
-		r.lines = len(r.slots) / 2
-		return nil
 	case v == tooLarge:
 		return &forward.RejectedError{Reason: resp.text}
 	}
-	refusal := &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
 	if resp.aboutURL() {
-		refusal.Address, refusal.Login = r.call.url.RequestURI(), resp.status == http.StatusForbidden
+		shared := resp.status == http.StatusForbidden || !d.url.PerMessage
+		return &forward.SuspectError{Err: resp, Shared: shared, Settings: "the credentials and url"}
 	}
-	return refusal
+	return &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
 }
 
 // Wait implements forward.Request. Send has the response.

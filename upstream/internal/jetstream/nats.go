@@ -149,6 +149,7 @@ func New(o Options) (*Driver, error) {
 	o.TLS = link.Resuming(o.TLS)
 	s := &Driver{o: o, logger: o.Logger, link: link.Wrap(o.Network, hostsOf(o.URL)), meter: link.NewMeter(o.AckTimeout)}
 	s.Core = forward.New(s, o.Logger)
+	s.UseSettings(s.Destination())
 	s.down.Store(&errNotRunning)
 	s.tried = make(chan struct{})
 	s.markTried = sync.OnceFunc(func() { close(s.tried) })

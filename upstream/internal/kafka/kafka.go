@@ -94,6 +94,7 @@ func New(o Options) (*Driver, error) {
 	d.cluster.breaks.Store(rand.Uint64()) // see forward.Contact
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
 	d.Core = forward.New(d, o.Logger)
+	d.UseSettings(d.Features().Destination, o.User)
 	return d, nil
 }
 

@@ -85,8 +85,7 @@ func (b *batch) read(response *kmsg.ProduceResponse) error {
 				continue
 			}
 			if b.end = p.BaseOffset + int64(b.count); len(p.ErrorRecords) > 0 {
-				named := p.ErrorRecords[0]
-				b.bad, p.ErrorMessage = named.RelativeOffset, cmp.Or(named.ErrorMessage, p.ErrorMessage)
+				p.ErrorMessage = cmp.Or(p.ErrorRecords[0].ErrorMessage, p.ErrorMessage)
 			}
 			return errorOf(p.ErrorCode, p.ErrorMessage)
 		}

@@ -80,8 +80,7 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward
 			r.slots = slots[:i+1]
 			continue
 		}
-		suspect := ms[i].QueueOffset >= p.source.suspectFrom && ms[i].QueueOffset < p.source.suspectTo
-		if i > 0 && (suspect || r.bytes >= maxRequestBytes) {
+		if r.bytes >= maxRequestBytes {
 			break
 		}
 		added, more, err := r.add(&ms[i], i)
@@ -91,7 +90,7 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward
 		if added {
 			r.slots, r.fingerprint = slots[:i+1], cargo.Fingerprint(&ms[i])
 		}
-		if !more || suspect {
+		if !more {
 			break
 		}
 	}
@@ -122,7 +121,7 @@ func (r *request) add(spooled *message.Message, i int) (added, more bool, err er
 		return false, false, nil
 	}
 	if b == nil || full {
-		b = &batch{partition: at, bad: -1}
+		b = &batch{partition: at}
 		r.last[at], r.batches = b, append(r.batches, b)
 	}
 	b.add(key, m.Body, r.headers, &r.record)
@@ -143,8 +142,8 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 		state, err := r.d.cluster.topic(r.ctx, r.topic, true)
 		if _, missing := errors.AsType[*missingError](err); missing && r.d.topic.VariesInQueue() {
 			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
-		} else if r.d.deniedToMessage(err) {
-			return partition{}, deniedError(r.topic, err)
+		} else if hasCode(err, kerr.TopicAuthorizationFailed) {
+			return partition{}, r.d.denied(err)
 		} else if err != nil {
 			return partition{}, err
 		}
@@ -157,13 +156,9 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 	return partition{r.topic, partitionOfKey(key, len(r.state.leaders))}, nil
 }
 
-// deniedToMessage reports whether the user may not write to a topic that one message has chosen.
-func (d *Driver) deniedToMessage(err error) bool {
-	return hasCode(err, kerr.TopicAuthorizationFailed) && d.topic.VariesInQueue()
-}
-
-func deniedError(topic string, err error) error {
-	return &forward.SuspectError{Err: err, Address: topic, Settings: "topic and the user's rights"}
+// denied returns the error of a message to a topic that the user may not write to.
+func (d *Driver) denied(err error) error {
+	return &forward.SuspectError{Err: err, Shared: !d.topic.VariesInQueue(), Settings: "topic and the user's rights"}
 }
 
 // appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.

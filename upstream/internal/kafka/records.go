@@ -40,7 +40,6 @@ type batch struct {
 	sent bool
 	end  int64 // offset after its last record
 	err  error
-	bad  int32 // the first record that the error names, or -1
 }
 
 // add appends a record, whose headers are the given properties.

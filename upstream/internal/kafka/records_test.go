@@ -110,17 +110,19 @@ func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 				}
 			}
 			d := r.start(new(forwardtest.NoteStore), "{tag}")
-			if rejected := deliver(t, d, ms[:45]); !slices.Equal(rejected, []int64{0, 20, 21, 40, 41, 42, 43, 44}) {
+			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms)); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "the user's rights") {
+				t.Errorf("%v: with settings that have delivered nothing, got %v", key, err)
+			}
+			if _, err := d.Send(t.Context(), forwardtest.Orders(1, ms[1:2])); err != nil {
+				t.Fatal(err)
+			}
+			if rejected := deliver(t, d, ms[:47]); !slices.Equal(rejected, []int64{0, 20, 21, 40, 41, 42, 43, 44, 45, 46}) {
 				t.Errorf("%v: rejected %v", key, rejected)
 			}
-			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms[45:])); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "the user's rights") {
-				t.Errorf("%v: the sixth in a row gets %v", key, err)
-			}
 			r.SetHook(nil)
-			deliver(t, d, ms[45:])
-			r.requireBodies("orders", ms[1:20], ms[22:40])
-			if got := len(r.Records("secret")); got != 15 {
-				t.Errorf("%v: %d of the 15 that have waited have arrived", key, got)
+			deliver(t, d, ms[47:])
+			if allowed, secret := len(r.Records("orders")), len(r.Records("secret")); allowed != 38 || secret != 13 {
+				t.Errorf("%v: the topics have %d and %d records, want 38 and 13", key, allowed, secret)
 			}
 			requireNoRanges(t, d)
 		})

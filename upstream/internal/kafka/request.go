@@ -113,7 +113,7 @@ func (r *request) topics() string {
 // stage writes the records and the cursor in a new transaction, and sets the cursor's offset.
 func (r *request) stage(cursor *cursorRecord) error {
 	d, s := r.d, r.source
-	position := &batch{partition: s.table.partition, bad: -1}
+	position := &batch{partition: s.table.partition}
 	position.add([]byte(cursor.name), cursor.value(), nil, &r.record)
 	batches := append(r.batches[:len(r.batches):len(r.batches)], position)
 	err := s.begin(r.ctx, d.cluster, batches)
@@ -214,31 +214,25 @@ func (r *request) stamp() stamp {
 }
 
 // diagnose returns the error of a failed batch. If another form of the request can help, it prepares that and
-// returns ErrRestart. A message is rejected only when it has been sent alone.
+// returns ErrRestart.
 func (r *request) diagnose(b *batch) error {
 	s, current := r.source, r.stamp()
-	switch invalid := hasCode(b.err, kerr.InvalidRecord); {
+	s.table = nil // the next transaction needs new sequence numbers
+	switch {
 	case hasCode(b.err, kerr.InvalidTimestamp) && current.timestamp != noTimestamp:
 		s.untimedUntil = time.Now().Add(time.Hour)
 		r.d.o.Logger.Warn("Kafka rejects the time of this host, so records get no timestamp for an hour", "error", b.err)
 	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
-	case b.topic != CursorTopic && r.d.deniedToMessage(b.err):
-		if len(r.slots) == 1 {
-			return deniedError(b.topic, b.err)
-		}
-		s.suspectFrom = r.slots[b.slots[0]].Offset
-		s.suspectTo = s.suspectFrom + 1
-	case b.topic == CursorTopic, !invalid && !hasCode(b.err, tooLarge...):
+	case b.topic == CursorTopic:
 		return b.err
-	case len(r.slots) == 1:
-		return &forward.RejectedError{Reason: b.err.Error()}
-	case !invalid && b.count > 1:
+	case hasCode(b.err, kerr.TopicAuthorizationFailed):
+		return r.d.denied(b.err)
+	case hasCode(b.err, tooLarge...) && b.count > 1:
 		s.batchBytes = min(s.batchBytes, len(b.records)/2)
-	case b.bad >= 0 && b.bad < b.count:
-		s.suspectFrom = r.slots[b.slots[b.bad]].Offset
-		s.suspectTo = s.suspectFrom + 1
+	case hasCode(b.err, tooLarge...), hasCode(b.err, kerr.InvalidRecord):
+		return &forward.RejectedError{Reason: b.err.Error()}
 	default:
-		s.suspectFrom, s.suspectTo = r.slots[b.slots[0]].Offset, r.slots[b.slots[b.count-1]].Offset+1
+		return b.err
 	}
 	return fmt.Errorf("%w: %w", forward.ErrRestart, b.err)
 }

@@ -18,10 +18,8 @@ type source struct {
 	last     lastCommit
 	reported cursorRecord // of the last transaction whose outcome was lost
 
-	batchBytes int // of records for one partition; halved when a broker finds a batch too large
-	// The messages in [suspectFrom, suspectTo) go one at a time, because a broker has rejected one of them.
-	suspectFrom, suspectTo int64
-	untimedUntil           time.Time // a broker has rejected this host's time
+	batchBytes   int       // of records for one partition; halved when a broker finds a batch too large
+	untimedUntil time.Time // a broker has rejected this host's time
 }
 
 func (d *Driver) source(key forward.Source) *source {

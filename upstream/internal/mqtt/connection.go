@@ -38,7 +38,6 @@ type connection struct {
 	limits
 	server   *server
 	index    int           // in Driver.conns
-	serial   uint64        // differs among the connections that carry messages
 	lifetime time.Duration // 0: no limit
 	timeout  time.Duration
 	opened   time.Time
@@ -69,7 +68,7 @@ type flight struct {
 	slot     int
 	size     int
 	topic    string
-	ownTopic bool // see judgesTopicOf
+	ownTopic bool // see publication
 	id       uint16
 	released bool // QoS 2 has sent its PUBREL
 }
@@ -118,7 +117,7 @@ func (c *connection) closeLocked(cause error) {
 		return
 	case c.meter.StalledSince(c.opened):
 		cause = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.server.Address, c.timeout)
-	case closedByPeer(cause):
+	case forward.ClosedByPeer(cause):
 		cause = fmt.Errorf("the connection to %s was closed: %w", c.server.Address, cause)
 	}
 	c.err, c.out = cause, nil
@@ -170,16 +169,12 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 		return false
 	}
 	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
-	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, ownTopic: c.judgesTopicOf(p), id: id})
+	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, ownTopic: p.ownTopic, id: id})
 	r.sentLocked(slot)
 	c.meter.Begin(p.size())
 	c.buffered.Notify()
 	return true
 }
-
-// judgesTopicOf reports whether a denial of a message says that its own topic is denied. A further connection may
-// merely lack the rights of the first.
-func (c *connection) judgesTopicOf(p *publication) bool { return p.ownTopic && c.index == 0 }
 
 // resolveLocked ends a flight.
 func (c *connection) resolveLocked(i int, status forward.Status, err error) {
@@ -259,7 +254,7 @@ func (c *connection) write() {
 		if c.room.Notify(); len(writing) == 0 {
 			continue
 		}
-		if _, err := c.stream.Write(writing); closedByPeer(err) {
+		if _, err := c.stream.Write(writing); forward.ClosedByPeer(err) {
 			return // the reader may still find acknowledgements and a DISCONNECT
 		} else if err != nil {
 			c.close(err)
@@ -337,7 +332,7 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 	case r.code >= codeFailure && f.released:
 		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
 	case r.code >= codeFailure:
-		c.resolveLocked(i, forward.Refused, r.refusal(f.topic, f.ownTopic))
+		c.resolveLocked(i, forward.Refused, r.refusal(c, f.topic, f.ownTopic))
 	case kind == packets.PUBREC:
 		f.released = true
 		c.sendLocked(packets.PUBREL<<4|2, 2, byte(id>>8), byte(id))

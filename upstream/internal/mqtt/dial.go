@@ -11,11 +11,11 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/gorilla/websocket"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/internal/wsstream"
 )
@@ -134,7 +134,7 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	if _, err = c.stream.Write(encodeConnect(v, d.clientID(c.index), d.o.User, d.o.Password)); err == nil {
 		body, err = readConnack(c.in)
 	}
-	if closedByPeer(err) {
+	if forward.ClosedByPeer(err) {
 		return errNoConnack
 	} else if err != nil {
 		return err
@@ -180,9 +180,4 @@ func upgrade(conn net.Conn, s *server) (io.ReadWriter, error) {
 		return nil, fmt.Errorf("the WebSocket handshake fails: %s", serverText(err.Error()))
 	}
 	return &wsstream.Stream{WS: ws}, nil
-}
-
-// closedByPeer reports whether err is the end of a connection that this side has not closed.
-func closedByPeer(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

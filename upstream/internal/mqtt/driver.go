@@ -2,8 +2,7 @@
 // messages on their own.
 //
 // Each connection has a clean session, so a server never recognizes a message that is sent again. A source uses one
-// connection at a time (pool.go), within the server's limits (connection.go). Many servers reject a message by closing
-// the connection; suspects.go finds that message, and oversize.go proves that its size is the cause.
+// connection at a time (pool.go), within the server's limits (connection.go).
 //
 // Lock order: a source's State, Driver.dialing, a connection's turn, Driver.mu, the connection's mu.
 package mqtt
@@ -65,16 +64,13 @@ type Driver struct {
 	running sync.WaitGroup
 
 	droppedRetain atomic.Bool
-	sizes         sizeProofs // guarded by dialing
 
 	mu        sync.Mutex
 	stopped   bool
 	conns     [maxConnections]*connection // nil or closed if unused; the others are only opened beside the first
 	preferred int                         // index of the server to try first
-	adopted   uint64                      // number of connections so far
 	growAt    time.Time                   // no further connection is opened before
 	flows     map[forward.Source]*flow
-	suspects  suspects
 }
 
 // New checks o; it opens no connection.
@@ -88,7 +84,7 @@ func New(o Options) (*Driver, error) {
 	d := &Driver{
 		o: o, version: versions[o.Version], topic: topic, topicVaries: topic.VariesInQueue(), link: link.Wrap(o.Network, link.Hosts(servers)),
 		crowded: wake.NewSignal(),
-		flows:   map[forward.Source]*flow{}, suspects: suspects{bySource: map[forward.Source]suspicion{}, denied: map[string]bool{}},
+		flows:   map[forward.Source]*flow{},
 	}
 	for _, s := range servers {
 		d.servers = append(d.servers, newServer(s, o.TLS))
@@ -97,6 +93,7 @@ func New(o Options) (*Driver, error) {
 		d.meters[i] = link.NewMeter(o.Timeout)
 	}
 	d.Core = forward.New(d, o.Logger)
+	d.UseSettings(d.destination(), o.User, o.ClientID, fmt.Sprint(d.version, o.QoS))
 	return d, nil
 }
 

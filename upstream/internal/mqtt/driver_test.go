@@ -232,9 +232,9 @@ func TestOnlyFaultsOfTheMessageArePermanent(t *testing.T) {
 	const stored, rejected = "stored", "rejected"
 	for v, want := range map[mqtttest.Verdict]string{
 		{Code: 0x10}: stored, {Code: 0x90}: rejected, {Code: 0x95}: rejected, {Code: 0x99}: rejected,
-		{Code: 0x80}: "unspecified", {Code: 0x83}: "implementation specific", {Code: 0x87}: "not authorized", {Code: 0x97}: "quota",
+		{Code: 0x80}: "unspecified", {Code: 0x83}: "implementation specific", {Code: 0x87}: rejected, {Code: 0x97}: "quota",
 		{Close: true, Code: 0x95}: rejected, {Close: true, Code: 0x82}: rejected,
-		{Close: true, Code: 0x87}: "not authorized", {Close: true, Code: 0x8E}: "clone", {Close: true}: "check the server's access rules",
+		{Close: true, Code: 0x87}: "not authorized", {Close: true, Code: 0x8E}: "clone", {Close: true}: rejected,
 		{Ignore: true}: "no acknowledgement",
 	} {
 		for qos := 1; qos <= 2; qos++ {
@@ -258,7 +258,7 @@ func TestOnlyFaultsOfTheMessageArePermanent(t *testing.T) {
 	}
 }
 
-func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
+func TestDeniedTopicOfAMessageBlocksNoQueue(t *testing.T) {
 	for _, closes := range []bool{false, true} {
 		config := mqtttest.Config{Judge: func(m mqtttest.Message) (v mqtttest.Verdict) {
 			if m.Topic != "open" {
@@ -276,27 +276,21 @@ func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 						ms[i].SetProperty(mqttprops.Topic, "private")
 					}
 				}
-				rejected, err := s.deliver(0, ms, 10)
-				if wantError(t, err, "the server's access rules"); !slices.Equal(rejected, []int64{3, 60, 70, 100, 101, 102, 103, 104}) {
-					t.Errorf("rejected %v", rejected)
+				rejected, err := s.deliver(0, ms, 30)
+				if err != nil || len(rejected) != 23 || !slices.Equal(rejected[:4], []int64{3, 60, 70, 100}) {
+					t.Errorf("rejected %v, then %v", rejected, err)
 				}
 				got := s.payloads()
 				slices.Sort(got)
 				if after := slices.Index(got, "00050"); len(forwardtest.Firsts(got)) != 97 || len(got[after:]) != 48 {
 					t.Errorf("want 97 messages, and no duplicate once the topic is known; got %v", got)
 				}
-				if _, err := s.deliver(1, with(mqttprops.Topic, "open"), 1); err != nil {
-					t.Fatal(err)
-				}
-				if rejected, err = s.deliver(0, ms[105:], 0); len(rejected) != 15 {
-					t.Errorf("after another queue's message has arrived, %v are rejected, then %v", rejected, err)
-				}
 			})
 		}
 	}
 }
 
-func TestACloseRejectsAMessageOnlyIfItsHeaderCausesIt(t *testing.T) {
+func TestACloseRejectsAMessageOnlyIfItIsTheCause(t *testing.T) {
 	ms := forwardtest.Spooled(0, 9)
 	ms[4].Body = append(ms[4].Body, make([]byte, 2000)...)
 	o, small := Options{Version: "3.1.1"}, mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(1000))}}
@@ -305,16 +299,11 @@ func TestACloseRejectsAMessageOnlyIfItsHeaderCausesIt(t *testing.T) {
 			t.Errorf("got %v, the rejections %v and %d messages", err, got, len(s.payloads()))
 		}
 	})
-	for name, config := range map[string]mqtttest.Config{
-		"denied":             judges("00004", mqtttest.Verdict{Close: true}),
-		"closes at any size": {Limits: packets.Properties{MaximumPacketSize: new(uint32(smallLength))}},
-	} {
-		run(t, name, config, o, func(t *testing.T, s site) {
-			if got, err := s.deliver(0, ms, 20); got != nil || !errors.Is(err, forward.ErrUnavailable) {
-				t.Errorf("got %v and the rejections %v", err, got)
-			}
-		})
-	}
+	run(t, "closes at every message", judges("", mqtttest.Verdict{Close: true}), o, func(t *testing.T, s site) {
+		if got, err := s.deliver(0, ms, 20); got != nil || !errors.Is(err, forward.ErrUnavailable) {
+			t.Errorf("got %v and the rejections %v", err, got)
+		}
+	})
 	// The large message never gets through, and the server restarts at a fixed interval.
 	for interval := 300 * time.Millisecond; interval < 4*time.Second; interval += 170 * time.Millisecond {
 		run(t, fmt.Sprint("flapping/", interval), judges("00004", mqtttest.Verdict{Ignore: true}), o, func(t *testing.T, s site) {

@@ -79,8 +79,7 @@ func (d *Driver) adopt(c *connection) error {
 		c.close(errStopped)
 		return errStopped
 	}
-	d.adopted++
-	c.serial, d.conns[c.index], d.preferred = d.adopted, c, slices.Index(d.servers, c.server)
+	d.conns[c.index], d.preferred = c, slices.Index(d.servers, c.server)
 	d.running.Go(c.run)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -25,7 +26,6 @@ type request struct {
 	slots      []forward.Slot // nil once they are settled
 	unanswered int
 	answered   chan struct{} // closed when unanswered reaches 0; nil unless Wait waits
-	largest    int           // size of a stored packet
 }
 
 // Open implements forward.Driver.
@@ -35,7 +35,7 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 
 func (r *request) Connect([]message.Message) (_ forward.Caps, err error) {
 	r.flow, err = r.d.join(r.ctx, r.t.Source)
-	return forward.Caps{Dedup: forward.DedupNone, Pipelined: true, Unlocked: true}, err
+	return forward.Caps{Dedup: forward.DedupNone, Pipelined: true, Unlocked: true, Probes: true}, err
 }
 
 func (r *request) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
@@ -55,8 +55,10 @@ func (r *request) Explain(err error) error { return err }
 func (r *request) Send() (n int, err error) {
 	r.sent = true
 	for c := r.flow.conn; n < len(r.ms); n++ {
-		if r.slots[n].Remembered {
+		if s := &r.slots[n]; s.Remembered && s.Stored() {
 			continue
+		} else if s.Remembered {
+			return n + 1, forward.ErrAfterFailure
 		}
 		m, err := r.t.Export(&r.ms[n])
 		if err != nil {
@@ -66,8 +68,7 @@ func (r *request) Send() (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		suspected, untried := r.d.suspect(r.t.Source, m.QueueOffset, &p, c.version)
-		if suspected || untried {
+		if r.t.Trial {
 			err = r.publishAlone(&p, n)
 		} else {
 			err = r.publish(&p, n)
@@ -77,7 +78,7 @@ func (r *request) Send() (n int, err error) {
 		}
 		r.d.CountWire(p.size())
 		// While the server refuses a message, each attempt would let more of the later ones overtake it.
-		if suspected || r.t.Retrying {
+		if r.t.Retrying {
 			return n + 1, errOneByOne
 		}
 	}
@@ -92,6 +93,37 @@ func (r *request) publish(p *publication, slot int) error {
 	}
 	defer c.turn.Unlock()
 	return r.publishInTurn(p, slot)
+}
+
+// publishAlone is publish for a trial. It waits for the outcome.
+func (r *request) publishAlone(p *publication, slot int) error {
+	c := r.flow.conn
+	if err := c.reserve(r.ctx); err != nil {
+		return &forward.StaleError{Err: err}
+	}
+	defer c.turn.Unlock()
+	select {
+	case <-c.closed:
+		return &forward.ClosedError{Err: c.failure()}
+	case <-r.ctx.Done():
+		return context.Cause(r.ctx)
+	case <-time.After(r.t.Idle):
+	}
+	began := time.Now()
+	if err := r.publishInTurn(p, slot); err != nil {
+		return err
+	}
+	_ = c.await(r.ctx, c.emptyLocked) // the slot has the outcome
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := &r.slots[slot]
+	if end, ok := errors.AsType[*disconnectError](s.Err); ok && end.code != codeFailure {
+		s.Err = end.refusal(c, p.topic, p.ownTopic)
+	} else if closed, ok := errors.AsType[*forward.ClosedError](s.Err); ok {
+		closed.Err = fmt.Errorf("%w, after %d bytes to %q", closed.Err, p.size(), serverText(p.topic))
+		closed.Tried, closed.After = c.index == 0, time.Since(began)
+	}
+	return nil
 }
 
 func (r *request) publishInTurn(p *publication, slot int) error {
@@ -120,9 +152,11 @@ func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
 	if r.slots == nil {
 		return
 	}
-	if r.slots[f.slot].Status, r.slots[f.slot].Err = status, err; status == forward.Stored {
-		r.largest = max(r.largest, f.size)
-	} else {
+	if _, disconnected := errors.AsType[*disconnectError](err); disconnected && forward.RetryAfter(err) == 0 || forward.ClosedByPeer(err) {
+		err = &forward.ClosedError{Err: err}
+	}
+	r.slots[f.slot].Status, r.slots[f.slot].Err = status, err
+	if status != forward.Stored {
 		r.flow.failed.Store(true)
 	}
 	if r.unanswered--; r.unanswered == 0 && r.answered != nil {
@@ -157,7 +191,6 @@ func (r *request) Settle() forward.Response {
 			slots[i].Err = context.Cause(r.ctx)
 		}
 	}
-	r.d.locked(func() { r.d.suspects.record(r.t.Source, c, slots, r.largest) })
 	r.d.leave(r.t.Source, r.flow)
 	return forward.Response{}
 }

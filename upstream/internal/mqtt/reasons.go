@@ -68,20 +68,16 @@ func (r reason) String() string {
 	return s
 }
 
-// permanent reports whether the reason is a fault of the message itself. Servers use the unspecific codes 0x80 and
-// 0x83 for their own failures too, so those are transient.
-func (r reason) permanent() bool {
-	return r.code == codeBadTopic || r.code == codeTooLarge || r.code == codeBadPayload
-}
-
-// refusal returns the error of a message that the server has refused.
-func (r reason) refusal(topic string, ownTopic bool) error {
+// refusal returns the error of a message that the server has refused. Servers use the unspecific codes 0x80 and 0x83
+// for their own failures too, so those are transient. A further connection may merely lack the rights of the first.
+func (r reason) refusal(c *connection, topic string, ownTopic bool) error {
 	text := fmt.Sprintf("the server refuses a message to %q: %s", serverText(topic), r)
-	if r.permanent() {
+	if r.code == codeBadTopic || r.code == codeTooLarge || r.code == codeBadPayload {
 		return &forward.RejectedError{Reason: text}
 	}
-	if r.code == codeNotAuthorized && ownTopic {
-		return &forward.SuspectError{Err: errors.New(text), Address: topic, Settings: "topic and the server's access rules"}
+	// mosquitto calls a topic with over 200 levels a protocol error.
+	if denied := r.code == codeNotAuthorized; denied && c.index == 0 || r.code == codeMalformed || r.code == codeProtocolError {
+		return &forward.SuspectError{Err: errors.New(text), Shared: denied && !ownTopic, Settings: "topic and the server's access rules"}
 	}
 	return r.withPause(refusedError(text))
 }

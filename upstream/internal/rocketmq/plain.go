@@ -38,11 +38,7 @@ type plainSend struct {
 
 	log forward.LogID
 
-	// suspects is the number of next messages that were rejected together. They are sent in halves
-	// until the invalid one is found. If there is none, the rejectedBytes of their batch were too many.
-	suspects      int
-	rejectedBytes int
-	retyped       bool // the topic type has been corrected once
+	retyped bool // the topic type has been corrected once
 }
 
 // preparePlain takes the queue's token, looks for a loss, and packs the next request.
@@ -88,7 +84,7 @@ func (p *plainSend) Send() (int, error) {
 	if err == nil {
 		if err = p.recordOffset(resp, p.rest[:n], &tail); err == nil {
 			status = forward.Stored
-			p.stored()
+			p.queue.batchBytes, p.retyped = max(p.queue.batchBytes, 2*len(p.req.entries)), false
 		}
 	} else {
 		failure := classifySend(err)
@@ -120,13 +116,10 @@ func (p *plainSend) pack() error {
 	o := plainOptions{
 		edge: p.s.Ledger().Edge(), compression: p.t.Compression, topicType: p.queue.topicType,
 		maxBytes:    min(p.queue.batchBytes, limits.maxBatch.or(math.MaxInt), maxBody, p.s.o.MaxBatchBytes),
-		maxMessages: len(p.rest),
+		maxMessages: len(p.slots),
 	}
 	if !p.conn.apache.Load() && p.s.Ledger().OfSidecar() {
 		o.hop = identity.NewHop(o.edge, p.s.Destination())
-	}
-	if p.suspects > 0 {
-		o.maxMessages = p.suspects / 2
 	}
 	if rejected := p.req.pack(p.rest, o); rejected != nil {
 		return rejected
@@ -200,18 +193,8 @@ func (p *plainSend) checkStored(resp *protocol.Command) error {
 	return resp.Err()
 }
 
-// stored adjusts the size of the next request after one was stored.
-func (p *plainSend) stored() {
-	p.queue.batchBytes, p.retyped = max(p.queue.batchBytes, 2*len(p.req.entries)), false
-	if p.suspects > 0 {
-		if p.suspects -= p.req.count; p.suspects == 0 {
-			p.limitBatches(p.rejectedBytes / 2)
-		}
-	}
-}
-
-// handleFailure returns nil if a different request should be tried at once, a RejectedError if the
-// first message is at fault, and otherwise a transient error.
+// handleFailure returns nil if a different request should be tried at once, a RejectedError if one
+// of its messages is at fault, and otherwise a transient error.
 func (p *plainSend) handleFailure(f sendFailure, err error) error {
 	size, several, delayed := len(p.req.body), p.req.count > 1, !p.req.due.IsZero()
 	switch f.kind {
@@ -224,7 +207,10 @@ func (p *plainSend) handleFailure(f sendFailure, err error) error {
 			p.queue.batchBytes = max(size/2, leastBatchBytes)
 		}
 	case failureIllegal:
-		return p.handleIllegal(f, err)
+		if f.maxBody > 0 {
+			p.updateLimits(func(l *brokerLimits) { l.maxBody = learn(f.maxBody, maxBodyLifetime) })
+		}
+		return &forward.RejectedError{Reason: err.Error()}
 	case failureBatchSize:
 		if !several {
 			return &forward.RejectedError{Reason: err.Error()}
@@ -245,24 +231,6 @@ func (p *plainSend) handleFailure(f sendFailure, err error) error {
 	case failureNotStored:
 	}
 	return p.transient(err)
-}
-
-func (p *plainSend) handleIllegal(f sendFailure, err error) error {
-	if f.maxBody > 0 {
-		p.updateLimits(func(l *brokerLimits) { l.maxBody = learn(f.maxBody, maxBodyLifetime) })
-	}
-	if p.req.count > 1 {
-		if p.suspects == 0 {
-			p.rejectedBytes = len(p.req.body)
-		}
-		p.suspects = p.req.count
-		return nil
-	}
-	if p.suspects > 0 {
-		// Invalid messages often come in runs. Start again with one, so that each crosses the link once.
-		p.queue.batchBytes = 0
-	}
-	return &forward.RejectedError{Reason: err.Error()}
 }
 
 func (p *plainSend) handleTopicType(expected topicType, err error) error {

@@ -1,0 +1,94 @@
+package forward
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+	"time"
+)
+
+// A server that refuses a message by closing the connection looks like a broken link. So after a second close,
+// the message is sent alone, in trials. The first measures how soon the close follows. In each further one the
+// connection must first stay idle for a growing multiple of that time, and then be closed as soon as before. A link that
+// cuts a message by its duration fails that test, and so does one that ends each connection at one age.
+const (
+	closingTrials = 4
+	// maxExtraTrials bounds the trials that are added, one for each failed series, against a link that fails at random.
+	maxExtraTrials = 2
+	// A slower close than maxReaction is taken for the link's, because its trials would hold up other queues.
+	minReaction, maxReaction = 100 * time.Millisecond, 10 * time.Second
+)
+
+// A ClosedError says that the peer has closed the connection before it responded to a message.
+type ClosedError struct {
+	Err error
+	// Tried means that the server is up, and that the message was sent as Transfer.Trial asks.
+	Tried bool
+	After time.Duration // from then to the close
+}
+
+func (e *ClosedError) Error() string { return e.Err.Error() }
+func (e *ClosedError) Unwrap() error { return e.Err }
+
+// ClosedByPeer reports whether err is the end of a connection that this host has not asked for.
+func ClosedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// trials are the results so far for one message.
+type trials struct {
+	offset         int64
+	closes, extra  int
+	reaction, idle time.Duration // idle is that of the next trial
+	completed      time.Time
+}
+
+// begin returns the idle time of a message's next trial. The caller may have dropped that of the last one.
+func (r *trials) begin(offset int64) time.Duration {
+	if r.offset != offset {
+		*r = trials{offset: offset}
+	}
+	return r.idle
+}
+
+// judgeClose returns a *SuspectError if the message causes the close, and wraps ErrRestart if a trial should follow
+// at once. At a server that has just been found to refuse in this way, two trials without a wait are enough.
+func (t *Transfer) judgeClose(e *ClosedError) error {
+	s, known := t.State.searching(), t.core.closer.Load()
+	r, after := &s.trials, max(e.After, minReaction)
+	closes := known != nil && time.Since(known.completed) < evidenceAge
+	again := fmt.Errorf("%w: %w", ErrRestart, e.Err)
+	if !t.Trial {
+		repeated := t.afterClose || t.slots[t.result.Accepted].Offset < s.closedTo
+		s.closedTo = t.requestedTo
+		t.core.closed.Store(true)
+		if !repeated && !closes {
+			return e.Err
+		}
+		s.to, s.alone = s.closedTo, true
+		return again
+	}
+	r.reaction = cmp.Or(r.reaction, after)
+	r.closes++
+	r.idle = 3 * time.Duration(r.closes) * r.reaction
+	switch {
+	case !e.Tried || after > min(2*r.reaction, maxReaction) || after < r.reaction/2:
+		*r = trials{offset: r.offset, extra: min(r.extra+min(r.closes-1, 1), maxExtraTrials)}
+		return e.Err
+	case closes && after <= 2*known.reaction:
+		if r.closes == 1 {
+			r.idle = 0
+			return again
+		}
+	case r.closes == 1 && r.extra > 0:
+		return e.Err
+	case r.closes < closingTrials+r.extra:
+		return again
+	default:
+		t.core.closer.Store(&trials{reaction: r.reaction, completed: time.Now()})
+	}
+	*r = trials{}
+	return &SuspectError{Err: fmt.Errorf("the server closes the connection at this message: %w", e.Err), Settings: "the server's access rules and size limit"}
+}
