@@ -189,14 +189,13 @@ func (c *connection) resolveLocked(i int, status forward.Status, err error) {
 	c.room.Notify()
 }
 
-// ping returns the time until the server's response.
-func (c *connection) ping(ctx context.Context) (time.Duration, error) {
-	began := time.Now()
+// ping waits for the server's response.
+func (c *connection) ping(ctx context.Context) error {
 	select {
 	case <-c.startPing():
-		return time.Since(began), c.failure()
+		return c.failure()
 	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
 }
 

@@ -171,8 +171,8 @@ func (d *Driver) grow(ctx context.Context) {
 	if d.adopt(c) != nil || index > 1 {
 		return
 	}
-	if _, err := primary.ping(ctx); err != nil {
-		_, alsoFailed := c.ping(ctx)
+	if err := primary.ping(ctx); err != nil {
+		alsoFailed := c.ping(ctx)
 		c.close(errReset)
 		d.pauseGrowth(alsoFailed == nil, err)
 		return
