@@ -29,6 +29,9 @@ func (a adapter) Reset(r forward.Remedy)        { a.sender.Reset(Remedy(r)) }
 func (a adapter) Stats() forward.Stats          { return a.sender.Stats().core() }
 
 func (a adapter) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	if b.Sending != nil {
+		b.Sending()
+	}
 	if pipeliner, ok := a.sender.(Pipeliner); ok {
 		return corePending{pipeliner.Start(ctx, publicBatch(b))}
 	}

@@ -83,6 +83,8 @@ type Batch struct {
 	Transform string
 	// MayProbe says that the caller obeys Result.Probe and Result.SetAside. Probe says that it does so with this batch.
 	MayProbe, Probe bool
+	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
+	Sending func()
 }
 
 // UpstreamTopic returns the name of the batch's topic upstream.

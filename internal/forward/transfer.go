@@ -45,6 +45,8 @@ type Transfer struct {
 	// first stay idle for Idle; see ClosedError.
 	Trial bool
 	Idle  time.Duration
+	// WireBytes is the size of its requests so far. Only drivers that compress whole requests count it.
+	WireBytes int
 
 	core      *Core
 	publisher Publisher
@@ -194,6 +196,9 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	}
 	if r.caps.Unlocked {
 		st.Unlock()
+	}
+	if t.Sending != nil {
+		t.Sending()
 	}
 	n, err := r.Send()
 	if r.caps.Unlocked {

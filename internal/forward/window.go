@@ -1,64 +1,78 @@
 package forward
 
 import (
-	"math"
+	"cmp"
 	"time"
 )
 
-// Sizes of a window, in bytes of spool records.
+// Sizes in bytes of spool records, after compression.
 const (
-	minWindow     = 16 << 10
-	initialWindow = 64 << 10
+	// ProbeBytes is the size of a batch that tests a link. Even a narrow one carries it in less than a round trip.
+	ProbeBytes    = 2 << 10
+	minWindow     = 2 * ProbeBytes
+	initialWindow = 6 * ProbeBytes
 	maxWindow     = 32 << 20
 )
 
-// ProbeBytes is the size of a batch that tests a link.
-const ProbeBytes = minWindow / 2
-
-const unmeasured = time.Duration(math.MaxInt64)
-
-// maxGrowth is the factor by which a window grows at most in one round trip.
-const maxGrowth = 6
-
-// queueDelay is how much longer than two round trips a batch may take.
-const queueDelay = 120 * time.Millisecond
+const (
+	// batchesPerWindow keeps the link busy while one batch waits for its acknowledgement.
+	batchesPerWindow = 3
+	// A batch may wait in queues for a round trip and jitter. Beyond longQueue, half a round trip must do, because
+	// the first message of a topic waits several times: for its route, its cursor and itself.
+	jitter, longQueue = 120 * time.Millisecond, 700 * time.Millisecond
+	// While nothing queues, a window grows by a factor of up to maxGrowth in each round trip. If the link turns out
+	// to have been full, that queues data for about maxOvershoot.
+	maxGrowth, maxOvershoot = 16, 2500 * time.Millisecond
+	// windowLife is how long a size holds that no batch confirms.
+	windowLife = 10 * time.Second
+)
 
 // A Window is the number of bytes that may be in flight to an upstream. It is large enough to fill the
-// link and small enough that live data does not wait long behind it.
+// link and small enough that live data does not wait long behind it. The zero value is that of an unknown link.
 //
 // By Little's law, a batch that was acknowledged after some time with n bytes in flight shows that the
 // link carries at least n bytes in that time. The window is what the link carries in the target time.
 type Window struct {
-	Bytes     int64
-	roundTrip time.Duration // of the quickest batch; unmeasured before the first
+	bytes     int64
+	expires   time.Time     // of bytes: a link that is hardly used may have become narrow
+	roundTrip time.Duration // of the quickest batch
+	queued    bool          // the last batch took clearly longer
 }
 
-// NewWindow returns the window of an unknown link.
-func NewWindow() Window { return Window{initialWindow, unmeasured} }
-
-// BatchBytes returns the size of the next batch. The first ones are small, to measure the round trip.
-func (w *Window) BatchBytes() int64 {
-	if w.roundTrip == unmeasured {
-		return ProbeBytes
+// Bytes returns the size of the window.
+func (w *Window) Bytes() int64 {
+	if time.Now().After(w.expires) {
+		return initialWindow
 	}
-	return w.Bytes / 2
+	return w.bytes
 }
 
-// Update takes a batch into account that was acknowledged after took. inFlight is the number of bytes
-// that were in flight when it was sent, its own included.
-func (w *Window) Update(inFlight int64, took time.Duration) {
-	took = max(took, time.Millisecond)
-	w.roundTrip = min(w.roundTrip, took)
-	target := 2*w.roundTrip + queueDelay
-	fitting := int64(float64(inFlight) * target.Seconds() / took.Seconds())
+// BatchBytes returns the size of the next batch.
+func (w *Window) BatchBytes() int64 { return w.Bytes() / batchesPerWindow }
+
+// Update takes a batch of the given bytes into account that was acknowledged after took. inFlight is the number of
+// bytes that were in flight when it was sent, its own included.
+func (w *Window) Update(bytes, inFlight int64, took time.Duration) {
+	size, took := w.Bytes(), max(took, time.Millisecond)
+	w.roundTrip = min(cmp.Or(w.roundTrip, took), took)
+	target := w.roundTrip + min(w.roundTrip+jitter, max(longQueue, w.roundTrip/2))
+	// A batch stands for its part of the window, or a sender with one batch at a time would never get larger ones.
+	load := max(inFlight, min(batchesPerWindow*bytes, size))
+	fitting := float64(load) * min(target.Seconds()/took.Seconds(), maxGrowth)
+	queued := took > w.roundTrip+max(w.roundTrip/8, jitter/2)
+	if !queued && !w.queued { // one quick batch may have passed the queue on a connection of its own
+		fitting = max(fitting, float64(inFlight)*min(max(maxOvershoot.Seconds()/took.Seconds(), 2), maxGrowth))
+	}
 	switch {
-	case took <= w.roundTrip+w.roundTrip/8: // nothing queues yet, so the bound says little
-		w.Bytes = min(max(w.Bytes, maxGrowth*inFlight), maxWindow)
 	case took <= target:
-		w.Bytes = min(max(w.Bytes, min(fitting, maxGrowth*inFlight)), maxWindow)
-	case w.Bytes == minWindow && inFlight <= 2*minWindow: // the path has become longer
-		w.roundTrip = took / 2
-	case inFlight > w.Bytes/4: // a few bytes say nothing about the bandwidth
-		w.Bytes = max(min(w.Bytes, fitting), minWindow)
+		size = max(size, int64(fitting))
+	case size == minWindow && inFlight <= max(2*minWindow, bytes): // the path has become longer
+		w.roundTrip = took
+	default:
+		size = min(size, int64(fitting))
+	}
+	w.bytes, w.queued = min(max(size, minWindow), maxWindow), queued
+	if took > target || int64(fitting) >= size/2 {
+		w.expires = time.Now().Add(windowLife + 2*took)
 	}
 }

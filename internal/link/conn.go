@@ -152,6 +152,9 @@ func (c *conn) Close() error {
 	if open {
 		l.settled += c.bytesLocked() + closePackets*c.header
 		delete(l.conns, c)
+		if c.payload.Load() >= largeRequest && (c.heard.Load() || c.ended.Load()) {
+			l.cutAt = time.Now()
+		}
 	}
 	l.mu.Unlock()
 	if open {

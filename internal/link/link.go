@@ -18,6 +18,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sockets"
@@ -53,7 +54,8 @@ type Link struct {
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
-	settled int64 // bytes of closed connections and failed attempts
+	cutAt   time.Time // see CutSince
+	settled int64     // bytes of closed connections and failed attempts
 	stopped error
 	hosts   configuredHosts
 	logins  logins
@@ -169,6 +171,13 @@ func (l *Link) Bytes() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.bytesLocked()
+}
+
+// CutSince reports whether a connection that worked and carried more than a login has ended since t.
+func (l *Link) CutSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.cutAt.After(t)
 }
 
 func (l *Link) bytesLocked() int64 {

@@ -11,7 +11,7 @@ import (
 
 const (
 	// Only requests above largeRequest are tracked one by one.
-	largeRequest = 64 << 10
+	largeRequest = 16 << 10
 	// A proxy may acknowledge a request long before it has passed it on. Such a request gets one more
 	// timeout for each bytesPerTimeout of its size, and twice as much after each stall.
 	bytesPerTimeout = 512 << 10
@@ -109,7 +109,7 @@ func (m *Meter) Mute(d time.Duration) {
 	m.mutedUntil = time.Now().Add(d)
 }
 
-// Largest returns the size of the largest outstanding request, or an upper bound below 64 KiB.
+// Largest returns the size of the largest outstanding request, or an upper bound below 16 KiB.
 func (m *Meter) Largest() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -34,7 +34,10 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 		messages += max(end-c.Offset(), 0)
 	}
 	messages = max(messages, d.undelivered().Total)
-	k.retryNow()
+	k.mu.Lock()
+	k.cut = nil
+	k.retryEverythingLocked()
+	k.mu.Unlock()
 	for {
 		began := time.Now()
 		if done, err := d.poll(ctx); err != nil {

@@ -27,6 +27,8 @@ type entry struct {
 	waitingSince  time.Time   // zero while it is in no queue
 	retry         *retryState // its own consecutive failures; nil if there are none
 	pauses        *retryState // requests for a pause since its own last acknowledgement
+	compression   float64     // factor by which its last batch has shrunk; 0 if unknown
+	largeBytes    int64       // of the message that it has last held back; see cutMessage
 	fallback      bool        // a failover upstream serves the client meanwhile
 }
 
@@ -97,13 +99,16 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	defer s.mu.Unlock()
 	defer s.changed.Notify()
 	e.fallback = fallback
+	rest = s.cut.pause(e.largeBytes)
 	if e.retry != nil && s.outage == nil {
-		if rest = s.retryAtLocked(e.retry, e).Sub(now); rest > 0 {
-			e.placeLocked(demand{})
-			s.resting[e] = struct{}{}
-			return rest, false
-		}
+		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))
 	}
+	if rest > 0 {
+		e.placeLocked(demand{})
+		s.resting[e] = struct{}{}
+		return rest, false
+	}
+	e.largeBytes = 0
 	delete(s.resting, e)
 	e.placeLocked(d)
 	return wake.Forever, !now.Before(s.quietUntil) && (s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e)))

@@ -23,13 +23,9 @@ type fairQueue struct {
 	flows []*flow
 	clock map[int]float64 // by priority: the served value of the flow that is furthest behind
 
-	inFlight batchLoad // by permits that are not completed
-	buffered batchLoad // by permits whose messages are still in memory
-}
-
-type batchLoad struct {
-	batches int
-	bytes   int64
+	inFlight      int // batches that are not completed
+	buffered      int // batches whose messages are still in memory
+	bufferedBytes int64
 }
 
 // These limits apply to each of a scheduler's two queues. They bound goroutines and memory.
@@ -42,8 +38,10 @@ const (
 // A flow is one stream in a fairQueue.
 type flow struct {
 	class
-	served  float64   // bytes divided by weight
-	waiting list.List // of *entry
+	served    float64   // bytes divided by weight
+	preparing int64     // the part of inFlight whose first request is not sent yet
+	inFlight  int64     // bytes
+	waiting   list.List // of *entry
 	// claims counts entries that have more to send. Without it a stream would lose its precedence
 	// whenever all its forwarders are busy sending.
 	claims int
@@ -87,7 +85,7 @@ func (q *fairQueue) flow(c class) *flow {
 
 // next returns the flow that may send now, or nil. It may lead a busy flow by slack bytes.
 func (q *fairQueue) next(slack int64) *flow {
-	if q.inFlight.batches >= maxBatchesInFlight || q.buffered.batches >= maxBufferedBatches || q.buffered.bytes >= maxBufferedBytes {
+	if q.inFlight >= maxBatchesInFlight || q.buffered >= maxBufferedBatches || q.bufferedBytes >= maxBufferedBytes {
 		return nil
 	}
 	var first, ready *flow
@@ -104,6 +102,16 @@ func (q *fairQueue) next(slack int64) *flow {
 	}
 	q.clock[first.priority] = first.served
 	return ready
+}
+
+// bytesInFlight adds up the flows that have at least the given priority.
+func (q *fairQueue) bytesInFlight(priority int) (bytes, preparing int64) {
+	for _, f := range q.flows {
+		if f.priority >= priority {
+			bytes, preparing = bytes+f.inFlight, preparing+f.preparing
+		}
+	}
+	return bytes, preparing
 }
 
 func (q *fairQueue) empty() bool {

@@ -208,7 +208,7 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 	}
 	if s.outage == nil {
 		s.log.Warn("upstream does not take messages; trying again until it does", "err", err)
-		s.outage, s.window = &outage{stepsFrom: p.since, topics: map[string]bool{}}, forward.NewWindow()
+		s.outage, s.window = &outage{stepsFrom: p.since, topics: map[string]bool{}}, forward.Window{}
 		s.wakeAllLocked()
 	}
 	o := s.outage

@@ -22,6 +22,10 @@ func TestLargeMessagesOfManyQueuesAreNotAllCopiedAtOnce(t *testing.T) {
 		}
 		s.core.bandwidth = bodyBytes // a second for each message
 		s.start()
+		core := s.plan.Load().schedulers["core"]
+		core.mu.Lock()
+		core.window.Update(size, topics*size, time.Second) // the window has space for all
+		core.mu.Unlock()
 		var b spool.Batch
 		for i := range topics {
 			_, err := b.Add(s.spool.Queue(strconv.Itoa(i), 0), &message.Message{Body: make([]byte, size)})

@@ -47,7 +47,7 @@ func (s *scheduler) slowLocked(p *permit, accepted int64, pause time.Duration) {
 	// The jitter keeps sidecars that got the same hint from returning together.
 	s.quietUntil = later(s.quietUntil, now.Add(min(pause, maxRetryAfter)+min(s.settings.Load().Backoff.Delay(0), pause/4)))
 	// A single request for a pause says nothing about the rate.
-	rate, batch := float64(max(s.window.Bytes, firstPace)), float64(s.settings.Load().Limit.Bytes)
+	rate, batch := max(float64(s.window.Bytes())*p.compression, firstPace), float64(s.settings.Load().Limit.Bytes)
 	switch {
 	case !p.since.After(old.slowedAt): // it was in flight already
 		return

@@ -1,14 +1,19 @@
 package lanes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/spool"
 )
+
+// maxCompression bounds the excess in the window when the messages of a queue stop shrinking.
+const maxCompression = 16
 
 // A permit is the right to send one batch. It is charged in full when it is issued, then by the bytes
 // that were read, and in the end by the bytes that the sender put on the wire.
@@ -20,22 +25,25 @@ type permit struct {
 	limit    spool.Limit
 	live     bool // it is for live data
 	profile  string
+	from     int64 // offset of the first message
 	budget   int64 // daily, of that profile
 	reroutes int64 // of the scheduler when it was issued; a failure from before a fail-over says nothing about the new master
 
 	// Guarded by the scheduler's lock.
-	queue     *fairQueue
-	flow      *flow
-	probe     *outage // whose end it is to find
-	shared    bool    // it is charged to the fresh share
-	bytes     int64   // of records
-	messages  int     // that were given to the sender
-	charged   int64   // to rate and budget, as an estimate
-	buffered  bool
-	inFlight  bool
-	load      int64         // bytes in flight when it was sent, its own included
-	since     time.Time     // start of the current step
-	extension time.Duration // time that the step may take beyond the usual limit
+	queue       *fairQueue
+	flow        *flow
+	probe       *outage // whose end it is to find
+	shared      bool    // it is charged to the fresh share
+	bytes       int64   // of records
+	messages    int     // that were given to the sender
+	compression float64 // expected
+	charged     int64   // to rate and budget, as an estimate
+	buffered    bool
+	inFlight    bool
+	load        int64         // bytes in flight when it was sent, its own included
+	sentAt      time.Time     // of the first request
+	since       time.Time     // start of the current step
+	extension   time.Duration // time that the step may take beyond the usual limit
 }
 
 func (s *scheduler) issueLocked(e *entry, live bool, size int64) *permit {
@@ -46,9 +54,12 @@ func (s *scheduler) issueLocked(e *entry, live bool, size int64) *permit {
 	if live {
 		p.queue, p.flow = &s.live, e.live.flow
 	}
+	// The first batch of a queue is small in case it does not shrink, but is expected to shrink as the others do.
+	p.compression = cmp.Or(e.compression, s.compression, 1)
+	size = min(size, int64(float64(s.window.BatchBytes())*cmp.Or(e.compression, min(p.compression, 2))))
 	p.limit.Bytes = min(p.limit.Bytes, int(size))
-	p.queue.inFlight.batches++
-	p.queue.buffered.batches++
+	p.queue.inFlight++
+	p.queue.buffered++
 	p.resizeLocked(size)
 	p.chargeLocked(size)
 	e.moveLocked(nil, nil)
@@ -67,11 +78,30 @@ func (p *permit) locked(f func(s *scheduler)) {
 }
 
 func (p *permit) resizeLocked(bytes int64) {
-	p.queue.inFlight.bytes += bytes - p.bytes
-	p.queue.buffered.bytes += bytes - p.bytes
+	before := p.wireBytes()
+	p.queue.bufferedBytes += bytes - p.bytes
 	p.flow.served += float64(bytes-p.bytes) / float64(p.flow.weight)
 	p.entry.scheduler.pace.take(time.Now(), bytes-p.bytes)
 	p.bytes = bytes
+	p.flow.inFlight += p.wireBytes() - before
+	p.flow.preparing += p.wireBytes() - before
+}
+
+// wireBytes returns the part of the window that the batch takes.
+func (p *permit) wireBytes() int64 { return int64(float64(p.bytes) / p.compression) }
+
+// sending records the first request of the batch. The time before it says nothing about the link's queues.
+func (p *permit) sending() {
+	p.locked(func(s *scheduler) {
+		if p.sentAt.IsZero() {
+			p.sentAt = time.Now()
+			p.flow.preparing -= p.wireBytes()
+			for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
+				bytes, preparing := q.bytesInFlight(math.MinInt)
+				p.load += bytes - preparing
+			}
+		}
+	})
 }
 
 // chargeLocked replaces the permit's charge to rate and budget.
@@ -99,15 +129,21 @@ func (p *permit) chargeWireLocked(wire uint64) {
 	p.charged = 0
 }
 
-// enlarge reports whether the permit may take bytes of memory. A batch has at least one message, which
+// enlarge reports whether the permit may take bytes of memory and of the window. A batch has at least one message, which
 // can be far larger than the size that the permit was issued for.
 func (p *permit) enlarge(bytes int) (ok bool) {
 	if bytes <= p.limit.Bytes {
 		return true
 	}
-	p.locked(func(*scheduler) {
-		// A probe would be issued again at once, and there is only one at a time.
-		if ok = p.probe != nil || p.queue.buffered.bytes-p.bytes < maxBufferedBytes; ok {
+	p.locked(func(s *scheduler) {
+		p.resizeLocked(0)
+		switch {
+		case s.cut.pause(int64(bytes)) > 0:
+			p.entry.largeBytes = int64(bytes)
+		// A probe would be issued again at once, and there is only one at a time. The other conditions must
+		// be no stricter than those for a permit, for the same reason.
+		case p.probe != nil, p.queue.bufferedBytes < maxBufferedBytes && s.admitsLocked(p.queue, p.flow, p.entry, 0):
+			ok = true
 			p.resizeLocked(int64(bytes))
 		}
 	})
@@ -141,19 +177,24 @@ func (p *permit) start(b forward.Batch) (pending forward.Pending) {
 		p.entry.scheduler.quota.cover(p.profile, p.budget)
 	}
 	p.locked(func(s *scheduler) {
-		p.since, p.load, p.extension = time.Now(), s.live.inFlight.bytes+s.backlog.inFlight.bytes, 0
+		p.since, p.extension = time.Now(), 0
 		p.messages = len(b.Messages)
 		if p.sender.Pipelined { // its own timeouts allow for slow links
-			p.extension = 30*stallAfter + time.Duration(p.load)*time.Millisecond
+			p.extension = 30*stallAfter + time.Duration(s.window.Bytes()+p.bytes)*time.Millisecond
 		}
 	})
+	b.Sending = p.sending
 	if p.sender.Pipelined {
 		pending = p.sender.Start(p.ctx, b)
 	} else {
 		pending = p.sendWithin(stallAfter, b)
 	}
 	wire := p.sender.Stats().WireBytes
-	p.locked(func(*scheduler) {
+	p.locked(func(s *scheduler) {
+		if t, ok := pending.(*forward.Transfer); ok && !p.sentAt.IsZero() {
+			s.compression = min(max(float64(p.bytes)/float64(cmp.Or(int64(t.WireBytes), p.bytes+1)), 1), maxCompression)
+			p.entry.compression = s.compression
+		}
 		p.chargeWireLocked(wire)
 		p.unbufferLocked()
 	})
@@ -183,10 +224,12 @@ func (p *permit) complete(r forward.Result) {
 		p.chargeWireLocked(wire)
 		s.setRateLocked()
 		if r.Accepted > 0 {
-			if r.Err == nil {
-				s.window.Update(p.load, time.Since(p.since))
+			if r.Err == nil && !p.sentAt.IsZero() {
+				actual := min(p.compression/max(p.entry.compression, 1), 1) // or too high an estimate would pass for a wide link
+				s.window.Update(int64(actual*float64(p.wireBytes())), int64(actual*float64(p.load)), time.Since(p.sentAt))
 			}
 			s.succeededLocked(p.entry)
+			s.cut.passed(p)
 		}
 		s.paceLocked(p, r)
 		switch {
@@ -197,6 +240,7 @@ func (p *permit) complete(r forward.Result) {
 			}
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && p.ctx.Err() == nil && p.reroutes == s.reroutes:
 			remedies = s.failedLocked(p, r.Err)
+			s.cut.failed(p)
 		}
 		p.since, p.extension = time.Now(), 0
 		p.leaveWindowLocked()
@@ -222,16 +266,19 @@ func (p *permit) release() {
 func (p *permit) unbufferLocked() {
 	if p.buffered {
 		p.buffered = false
-		p.queue.buffered.batches--
-		p.queue.buffered.bytes -= p.bytes
+		p.queue.buffered--
+		p.queue.bufferedBytes -= p.bytes
 	}
 }
 
 func (p *permit) leaveWindowLocked() {
 	if p.unbufferLocked(); p.inFlight {
 		p.inFlight = false
-		p.queue.inFlight.batches--
-		p.queue.inFlight.bytes -= p.bytes
+		p.queue.inFlight--
+		p.flow.inFlight -= p.wireBytes()
+		if p.sentAt.IsZero() {
+			p.flow.preparing -= p.wireBytes()
+		}
 		if p.probe != nil {
 			p.probe.probing = false
 		}

@@ -82,7 +82,7 @@ func (s *Set) Problems() []health.Problem {
 			found = append(found, sender.Problems(name)...)
 		}
 		ranges := sender.Stats().Ranges
-		found = slices.Concat(found, possibleLoss(name, ranges, s.unreplayable(ranges)), schedulers[name].contactProblems())
+		found = slices.Concat(found, possibleLoss(name, ranges, s.unreplayable(ranges)), schedulers[name].problems())
 	}
 	return found
 }
@@ -98,9 +98,10 @@ func (s *Set) DismissProblems(subject string) (dismissed int, err error) {
 	return dismissed, nil
 }
 
-func (s *scheduler) contactProblems() (found health.List) {
+func (s *scheduler) problems() (found health.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	found = s.cut.problems(s.name)
 	switch c := &s.sender.Load().contact; {
 	case s.outage != nil, c.err != nil: // the upstream is offline
 	case c.pending:

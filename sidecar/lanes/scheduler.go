@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ type scheduler struct {
 	limits        Profile
 	rate, share   bucket // share is the part of rate that is reserved for live data
 	window        forward.Window
+	cut           cutMessages
+	compression   float64 // of the last batch; see entry
 	live, backlog fairQueue
 	permits       map[*permit]struct{}
 	failureState
@@ -63,7 +66,7 @@ func newSender(given upstream.Sender) *sender {
 func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *slog.Logger) *scheduler {
 	return &scheduler{
 		name: name, log: log, quota: quota, deliveries: deliveries, changed: wake.NewSignal(),
-		window: forward.NewWindow(), failureState: newFailureState(), permits: map[*permit]struct{}{},
+		failureState: newFailureState(), permits: map[*permit]struct{}{},
 		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
 	}
 }
@@ -168,7 +171,7 @@ func (s *scheduler) apply(u Upstream) {
 			s.chargeLinkLocked(old)
 			old.retire()
 		}
-		s.quietUntil, s.pace = time.Time{}, pace{}
+		s.quietUntil, s.pace, s.cut = time.Time{}, pace{}, nil
 		s.retryNowLocked()
 	}
 	s.setProfileLocked(profile)
@@ -183,7 +186,7 @@ func (s *scheduler) chooseProfile(profile string) error {
 	durable := s.quota.choose(choice{profile, u.Profile})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.window = forward.NewWindow()
+	s.window, s.cut = forward.Window{}, nil
 	s.retryEverythingLocked()
 	s.setProfileLocked(profile)
 	if !durable {
@@ -238,21 +241,20 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 	if s.outage != nil {
 		return s.nextProbeLocked(now)
 	}
-	size := min(s.window.BatchBytes(), int64(s.settings.Load().Limit.Bytes))
-	size, early := s.pace.allow(now, size)
+	size, early := s.pace.allow(now, int64(s.settings.Load().Limit.Bytes))
 	if early > 0 {
 		return nil, s.throttleLocked(now, early, whyPaced)
 	}
 	if s.limits.Rate > 0 {
 		size = min(size, max(s.limits.Rate/8, 1))
 	}
-	// Each queue may fill the window by itself, so neither waits for the other's acknowledgements.
-	var live, backlog *flow
-	if s.live.inFlight.bytes < s.window.Bytes {
-		live = s.live.next(0)
+	part := min(size, s.window.BatchBytes())
+	live, backlog := s.live.next(0), s.backlog.next(4*part)
+	if live != nil && !s.admitsLocked(&s.live, live, live.first(), part/2) {
+		live = nil
 	}
-	if s.backlog.inFlight.bytes < s.window.Bytes && forBacklog > 0 {
-		backlog = s.backlog.next(4 * size)
+	if backlog != nil && (forBacklog <= 0 || !s.admitsLocked(&s.backlog, backlog, backlog.first(), part/2)) {
+		backlog = nil
 	}
 	switch wait := s.rate.wait(now); {
 	case live != nil && s.share.rate > 0 && s.share.wait(now) == 0: // within its share, whatever others owe
@@ -272,6 +274,25 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 		return s.issueLocked(live.first(), true, min(size, forLive)), 0
 	}
 	return s.issueLocked(backlog.first(), false, min(size, forBacklog)), 0
+}
+
+// admitsLocked reports whether the window has space for more bytes of e in a flow of q. A flow waits neither for the
+// acknowledgements of lower priorities, nor for what the other queue has in flight beyond its share. It keeps
+// to half the window while live data of a higher priority opens its way, which takes several round trips.
+func (s *scheduler) admitsLocked(q *fairQueue, f *flow, e *entry, more int64) bool {
+	window, other, share := s.window.Bytes(), &s.live, s.settings.Load().FreshShare
+	if q == other {
+		other, share = &s.backlog, 1-share
+	}
+	own, preparing := q.bytesInFlight(f.priority)
+	if e.compression == 0 { // first batches spend at least half their time on look-ups
+		own -= preparing / 2
+	}
+	others, _ := other.bytesInFlight(math.MinInt)
+	if _, urgent := s.live.bytesInFlight(f.priority + 1); urgent > 0 {
+		window /= 2
+	}
+	return own == 0 || own+more+min(others, int64(share*float64(window))) <= window
 }
 
 // throttleLocked records why entries must wait, and returns wait. The state is shown a second longer, so

@@ -129,6 +129,7 @@ func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *
 	if t.probe {
 		p.limit.Messages, p.limit.Bytes = probeReach, probeReachBytes
 	}
+	p.from = t.from
 	b := takeBatch(t.span)
 	err := f.fill(ctx, t, b)
 	if err != nil && t.previous == nil && len(t.fates) == 0 {

@@ -33,6 +33,9 @@ func (r *request) Send() (n int, err error) {
 	}
 	resp, sent, err := d.client.do(r.ctx, r.call)
 	d.CountWire(sent * len(r.call.body))
+	if len(r.call.body) < r.plainBytes {
+		r.t.WireBytes += len(r.call.body)
+	}
 	if err == nil && r.ticketed && resp.ok() && !resp.fromInput() {
 		err = fmt.Errorf("%w, but is not the sidecar that has opened the cursor", resp)
 	}

@@ -173,7 +173,9 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 	for i, b := range batches {
 		before[i] = ledger.Tails().Get(r.d.logOf(b.partition))
 	}
-	r.d.CountWire(r.d.cluster.produce(r.ctx, transactionalID, batches, stampOf))
+	wire := r.d.cluster.produce(r.ctx, transactionalID, batches, stampOf)
+	r.d.CountWire(wire)
+	r.transfer.WireBytes += wire
 	for i, b := range batches {
 		stated := forward.LogEnd{End: b.end - int64(b.count), Contact: before[i].Contact}
 		if b.err == nil && stated.End >= 0 && ledger.Observe(r.d.logOf(b.partition), &before[i], stated) {

@@ -1,0 +1,89 @@
+package lanes
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/health"
+)
+
+const (
+	// A smaller message, or a shorter attempt, costs the other topics little.
+	minCutBytes, minCutTime = 16 << 10, time.Second
+	maxCutPause             = time.Hour
+)
+
+var messageCutOff = health.Kind{Code: "message-cut-off", Severity: health.Degraded,
+	Fix: "The message stays in the spool. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts."}
+
+// A cutMessage is a large message during whose upload the link has broken. An attempt takes the link from all other
+// topics until the next cut. So from the second cut on, messages of at least its size pause for twice the time that
+// such attempts have taken in all. Their share of the link falls steadily, and a short trouble causes a short wait.
+type cutMessage struct {
+	forwarder     *forwarder
+	offset, bytes int64
+	wasted        time.Duration
+	cutAt         time.Time
+	retryAt       time.Time // zero after a single cut
+}
+
+// settled reports whether the message is no longer to be forwarded, for example because it has expired.
+func (m *cutMessage) settled() bool {
+	at := m.forwarder.snapshot()
+	return at.cursor == nil || at.cursor.Offset() > m.offset || m.forwarder.lane.route.Load() == nil
+}
+
+func (p *permit) carries(m *cutMessage) bool {
+	return p.entry.client == m.forwarder && p.from == m.offset
+}
+
+// cutMessages are those of one upstream. They are guarded by the scheduler's lock.
+type cutMessages []*cutMessage
+
+// passed forgets the message of an acknowledged batch, and those that are no larger than it.
+func (all *cutMessages) passed(p *permit) {
+	*all = slices.DeleteFunc(*all, func(m *cutMessage) bool { return p.carries(m) || m.bytes <= p.wireBytes() || m.settled() })
+}
+
+// failed records a batch that has failed, if it is a large message that was cut off.
+func (all *cutMessages) failed(p *permit) {
+	f, _ := p.entry.client.(*forwarder)
+	large := f != nil && p.bytes > max(int64(p.limit.Bytes), minCutBytes) // so it has one message
+	took := time.Since(p.sentAt)
+	if !large || p.sentAt.IsZero() || took < minCutTime || p.sender.Link == nil || !p.sender.Link.CutSince(p.sentAt) {
+		return
+	}
+	wasted, repeated := took, false
+	for _, m := range *all { // the large messages of many queues take turns
+		wasted, repeated = wasted+m.wasted, repeated || m.cutAt.Before(p.sentAt) && m.bytes <= 2*p.bytes
+	}
+	if !slices.ContainsFunc(*all, p.carries) {
+		*all = append(*all, &cutMessage{forwarder: f, offset: p.from, bytes: p.bytes})
+	}
+	m := (*all)[slices.IndexFunc(*all, p.carries)]
+	m.cutAt, m.wasted = time.Now(), m.wasted+took
+	if repeated {
+		m.retryAt = m.cutAt.Add(min(2*wasted, maxCutPause))
+	}
+}
+
+// pause returns how long a message of the given size must wait.
+func (all cutMessages) pause(bytes int64) (wait time.Duration) {
+	for _, m := range all {
+		if bytes >= m.bytes && !m.settled() {
+			wait = max(wait, time.Until(m.retryAt))
+		}
+	}
+	return wait
+}
+
+func (all cutMessages) problems(upstream string) (found health.List) {
+	for _, m := range all {
+		if q := m.forwarder.queue; !m.retryAt.IsZero() && !m.settled() {
+			found.Addf(messageCutOff, upstream+"/"+q.Topic(),
+				"the link to %s keeps breaking before a message of %d bytes has passed (topic %s, queue %d, offset %d); its queue waits",
+				upstream, m.bytes, q.Topic(), q.ID(), m.offset)
+		}
+	}
+	return found
+}
