@@ -33,34 +33,34 @@ func (m *cutMessage) settled() bool {
 	return at.cursor == nil || at.cursor.Offset() > m.offset || m.forwarder.lane.route.Load() == nil
 }
 
-func (p *permit) carries(m *cutMessage) bool {
-	return p.entry.client == m.forwarder && p.from == m.offset
+func (t *transmission) carries(m *cutMessage) bool {
+	return t.entry.client == m.forwarder && t.from == m.offset
 }
 
 // cutMessages are those of one upstream. They are guarded by the scheduler's lock.
 type cutMessages []*cutMessage
 
 // passed forgets the message of an acknowledged batch, and those that are no larger than it.
-func (all *cutMessages) passed(p *permit) {
-	*all = slices.DeleteFunc(*all, func(m *cutMessage) bool { return p.carries(m) || m.bytes <= p.wireBytes() || m.settled() })
+func (all *cutMessages) passed(t *transmission) {
+	*all = slices.DeleteFunc(*all, func(m *cutMessage) bool { return t.carries(m) || m.bytes <= t.wireBytes() || m.settled() })
 }
 
 // failed records a batch that has failed, if it is a large message that was cut off.
-func (all *cutMessages) failed(p *permit) {
-	f, _ := p.entry.client.(*forwarder)
-	large := f != nil && p.bytes > max(int64(p.limit.Bytes), minCutBytes) // so it has one message
-	took := time.Since(p.sentAt)
-	if !large || p.sentAt.IsZero() || took < minCutTime || p.sender.Link == nil || !p.sender.Link.CutSince(p.sentAt) {
+func (all *cutMessages) failed(t *transmission) {
+	f, _ := t.entry.client.(*forwarder)
+	large := f != nil && t.bytes > max(int64(t.limit.Bytes), minCutBytes) // so it has one message
+	took := time.Since(t.sentAt)
+	if !large || t.sentAt.IsZero() || took < minCutTime || t.sender.Link == nil || !t.sender.Link.CutSince(t.sentAt) {
 		return
 	}
 	wasted, repeated := took, false
 	for _, m := range *all { // the large messages of many queues take turns
-		wasted, repeated = wasted+m.wasted, repeated || m.cutAt.Before(p.sentAt) && m.bytes <= 2*p.bytes
+		wasted, repeated = wasted+m.wasted, repeated || m.cutAt.Before(t.sentAt) && m.bytes <= 2*t.bytes
 	}
-	if !slices.ContainsFunc(*all, p.carries) {
-		*all = append(*all, &cutMessage{forwarder: f, offset: p.from, bytes: p.bytes})
+	if !slices.ContainsFunc(*all, t.carries) {
+		*all = append(*all, &cutMessage{forwarder: f, offset: t.from, bytes: t.bytes})
 	}
-	m := (*all)[slices.IndexFunc(*all, p.carries)]
+	m := (*all)[slices.IndexFunc(*all, t.carries)]
 	m.cutAt, m.wasted = time.Now(), m.wasted+took
 	if repeated {
 		m.retryAt = m.cutAt.Add(min(2*wasted, maxCutPause))

@@ -12,7 +12,7 @@ type client interface {
 	// wake asks the client to enqueue itself again. It does not block.
 	wake()
 	// use sends one batch, or none. It runs on a goroutine of its own.
-	use(ctx context.Context, p *permit)
+	use(ctx context.Context, t *transmission)
 }
 
 // An entry is one client's state in one scheduler. All but the first three fields are guarded by the

@@ -133,7 +133,7 @@ func (s *scheduler) probeAtLocked(e *entry) time.Time {
 }
 
 // nextProbeLocked gives the probe to the entry that has failed least among those that are due.
-func (s *scheduler) nextProbeLocked(now time.Time) (*permit, time.Duration) {
+func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration) {
 	o := s.outage
 	if o.probing {
 		return nil, wake.Forever
@@ -158,12 +158,12 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*permit, time.Duration) {
 	if wait = s.rate.wait(now); wait > 0 {
 		return nil, wait
 	}
-	p := s.issueLocked(best, best.live.flow != nil, forward.ProbeBytes)
-	p.probe, o.probing = o, true
+	t := s.issueLocked(best, best.live.flow != nil, forward.ProbeBytes)
+	t.probe, o.probing = o, true
 	if best.fallback {
-		p.limit.Messages = 1 // without a response it may end up at both upstreams
+		t.limit.Messages = 1 // without a response it may end up at both upstreams
 	}
-	return p, 0
+	return t, 0
 }
 
 func (e *entry) failures() int {
@@ -191,8 +191,8 @@ func (s *scheduler) endOutageLocked() {
 
 // failedLocked decides whether a failure concerns one entry or the whole upstream, and returns the
 // remedies to apply to the sender.
-func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
-	e, u, now := p.entry, s.settings.Load(), time.Now()
+func (s *scheduler) failedLocked(t *transmission, err error) []forward.Remedy {
+	e, u, now := t.entry, s.settings.Load(), time.Now()
 	if forward.RetryAfter(err) > 0 {
 		s.pauses, e.pauses = s.pauses.with(now, err), e.pauses.with(now, err)
 		if !s.pauses.spans(u.StallAfter) { // an upstream that only asks for pauses, as with a full disk, is down
@@ -200,7 +200,7 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 		}
 	}
 	othersSucceed := s.outage == nil && e.retry != nil && s.successes > e.retry.successes
-	e.retry = e.retry.with(p.since, err)
+	e.retry = e.retry.with(t.since, err)
 	e.retry.reroutes = s.reroutes
 	if e.retry.successes = s.successes; othersSucceed {
 		e.retry.backOff(u.Backoff)
@@ -208,7 +208,7 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 	}
 	if s.outage == nil {
 		s.log.Warn("upstream does not take messages; trying again until it does", "err", err)
-		s.outage, s.window = &outage{stepsFrom: p.since, topics: map[string]bool{}}, forward.Window{}
+		s.outage, s.window = &outage{stepsFrom: t.since, topics: map[string]bool{}}, forward.Window{}
 		s.wakeAllLocked()
 	}
 	o := s.outage
@@ -220,13 +220,13 @@ func (s *scheduler) failedLocked(p *permit, err error) []forward.Remedy {
 		o.topics[e.topic] = true
 	}
 	o.untriedAt = now.Add(u.Backoff.Delay(0))
-	if o.failures > 0 && (p.probe != o || p.since.Before(o.retryAt)) { // it was in flight already, or an untried entry
+	if o.failures > 0 && (t.probe != o || t.since.Before(o.retryAt)) { // it was in flight already, or an untried entry
 		return nil
 	}
-	o.add(p.since, err)
+	o.add(t.since, err)
 	o.reroutes = s.reroutes
 	// The time that the attempt took counts towards the wait, or timeouts would delay the recovery.
-	o.retryAt = later(p.since.Add(u.Backoff.Delay(o.failures-1)), o.untriedAt)
+	o.retryAt = later(t.since.Add(u.Backoff.Delay(o.failures-1)), o.untriedAt)
 	return s.escalateLocked(o, u)
 }
 

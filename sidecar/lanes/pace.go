@@ -42,28 +42,28 @@ func (p *pace) allow(now time.Time, size int64) (int64, time.Duration) {
 }
 
 // slowLocked sets the pace after the upstream has asked for a pause. accepted is the part of p.bytes that it took.
-func (s *scheduler) slowLocked(p *permit, accepted int64, pause time.Duration) {
+func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Duration) {
 	old, now := &s.pace, time.Now()
 	// The jitter keeps sidecars that got the same hint from returning together.
 	s.quietUntil = later(s.quietUntil, now.Add(min(pause, maxRetryAfter)+min(s.settings.Load().Backoff.Delay(0), pause/4)))
 	// A single request for a pause says nothing about the rate.
-	rate, batch := max(float64(s.window.Bytes())*p.compression, firstPace), float64(s.settings.Load().Limit.Bytes)
+	rate, batch := max(float64(s.window.Bytes())*t.compression, firstPace), float64(s.settings.Load().Limit.Bytes)
 	switch {
-	case !p.since.After(old.slowedAt): // it was in flight already
+	case !t.since.After(old.slowedAt): // it was in flight already
 		return
 	case s.pauses != nil: // even after a pause, so the batch may be more than the upstream ever takes at once
-		old.batch = min(old.batch, max(min(old.batch, float64(p.limit.Bytes))/2, 1<<10))
+		old.batch = min(old.batch, max(min(old.batch, float64(t.limit.Bytes))/2, 1<<10))
 		return
-	case p.entry.pauses.spans(paceDoubling): // others get through, so the quota is only that of its topic
+	case t.entry.pauses.spans(paceDoubling): // others get through, so the quota is only that of its topic
 		return
-	case old.active(p.since): // if the rate has grown much, its average is too low
+	case old.active(t.since): // if the rate has grown much, its average is too low
 		rate = max(float64(old.accepted)/now.Sub(old.slowedAt).Seconds(), min(old.rate-old.base, rate)/2, 1)
-		batch = float64(p.limit.Bytes)
+		batch = float64(t.limit.Bytes)
 	}
 	switch accepted {
 	case 0: // the quota may count requests, so batches keep their size, and one goes in the time of each pause
 		rate = max(rate, batch/s.quietUntil.Sub(now).Seconds())
-	case p.bytes: // the upstream only delays, so small batches would just add overhead
+	case t.bytes: // the upstream only delays, so small batches would just add overhead
 		batch = 2 * rate
 	default:
 		batch = rate / pacedBatches
@@ -72,14 +72,14 @@ func (s *scheduler) slowLocked(p *permit, accepted int64, pause time.Duration) {
 }
 
 // paceLocked gives the result of a batch to the pace, which counts only what the upstream has accepted.
-func (s *scheduler) paceLocked(p *permit, r forward.Result) {
-	accepted, pause := p.bytes*int64(r.Accepted)/int64(max(p.messages, 1)), forward.RetryAfter(r.Err)
+func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
+	accepted, pause := t.bytes*int64(r.Accepted)/int64(max(t.messages, 1)), forward.RetryAfter(r.Err)
 	s.pace.accepted += accepted
-	s.pace.take(time.Now(), accepted-p.bytes)
-	if p.sender.Throttled != nil && p.sender.Throttled().After(p.since) {
+	s.pace.take(time.Now(), accepted-t.bytes)
+	if t.sender.Throttled != nil && t.sender.Throttled().After(t.since) {
 		pause = forward.BusyPause
 	}
-	if pause > 0 && p.ctx.Err() == nil && p.reroutes == s.reroutes {
-		s.slowLocked(p, accepted, pause)
+	if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
+		s.slowLocked(t, accepted, pause)
 	}
 }

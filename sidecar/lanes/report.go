@@ -119,9 +119,9 @@ func (s *Set) overdue(limit func(stallAfter time.Duration) time.Duration) map[*f
 		allowed := limit(sched.settings.Load().StallAfter)
 		longest = max(longest, allowed)
 		sched.mu.Lock()
-		for p := range sched.permits {
-			if f, ok := p.entry.client.(*forwarder); ok && time.Since(p.since) > allowed+p.extension {
-				found[f] = p.since
+		for t := range sched.permits {
+			if f, ok := t.entry.client.(*forwarder); ok && time.Since(t.since) > allowed+t.extension {
+				found[f] = t.since
 			}
 		}
 		sched.mu.Unlock()

@@ -36,10 +36,10 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	} else if r.err != nil {
 		return forward.Result{Err: r.err}
 	}
-	sent := withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(p *permit) {
-		defer context.AfterFunc(ctx, p.cancel)()
-		var b batch
-		for i := 0; i < min(len(letters), p.limit.Messages) && b.bytes < p.limit.Bytes; i++ {
+	sent := withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
+		defer context.AfterFunc(ctx, t.cancel)()
+		var b buffer
+		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
 			if err := b.add(&letters[i], r.Transform, s); err != nil && i == 0 {
 				result.Err = &forward.RejectedError{Reason: err.Error()}
 				return
@@ -47,14 +47,14 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 				break
 			}
 		}
-		p.weigh(b.bytes, b.bytes)
-		result = p.start(forward.Batch{
-			Source: p.entry.source(name, topic, letters[0].QueueID, replayTrack),
+		t.weigh(b.bytes, b.bytes)
+		result = t.start(forward.Batch{
+			Source: t.entry.source(name, topic, letters[0].QueueID, replayTrack),
 			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy),
 			KeyProperty: policy.OrderingKey, Unordered: policy.Order == streams.OrderNone, Messages: b.out,
 			Transform: r.transformText(),
 		}).Wait()
-		p.complete(result)
+		t.complete(result)
 	})
 	if !sent {
 		result.Err = fmt.Errorf("%w: %s is %s", forward.ErrUnavailable, name, r.schedulers[0].status().State)
@@ -65,15 +65,15 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 // A waiter is a client that blocks for a single permit.
 type waiter struct {
 	woken   wake.Signal
-	permits chan *permit
+	permits chan *transmission
 	done    chan struct{} // closed when the waiter has no more use for a permit
 }
 
 func (w *waiter) wake() { w.woken.Notify() }
 
-func (w *waiter) use(_ context.Context, p *permit) {
+func (w *waiter) use(_ context.Context, t *transmission) {
 	select {
-	case w.permits <- p:
+	case w.permits <- t:
 		w.wake()
 		<-w.done
 	default:
@@ -81,18 +81,18 @@ func (w *waiter) use(_ context.Context, p *permit) {
 }
 
 // withPermit calls send with a permit for the route. It returns false if none comes within StallAfter.
-func withPermit(ctx context.Context, r *route, d demand, send func(*permit)) bool {
+func withPermit(ctx context.Context, r *route, d demand, send func(*transmission)) bool {
 	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
 	defer cancel()
-	w := &waiter{wake.NewSignal(), make(chan *permit, 1), make(chan struct{})}
+	w := &waiter{wake.NewSignal(), make(chan *transmission, 1), make(chan struct{})}
 	defer close(w.done)
 	all := newEntries(r, w)
 	for ctx.Err() == nil {
 		wake.SleepOr(ctx, all.enqueue(d), w.woken)
 		select {
-		case p := <-w.permits:
+		case t := <-w.permits:
 			all.withdraw()
-			send(p)
+			send(t)
 			return true
 		default:
 		}

@@ -36,7 +36,7 @@ type scheduler struct {
 	cut           cutMessages
 	compression   float64 // of the last batch; see entry
 	live, backlog fairQueue
-	permits       map[*permit]struct{}
+	permits       map[*transmission]struct{}
 	failureState
 	throttle      condition // why entries were last held back
 	throttleUntil time.Time
@@ -66,7 +66,7 @@ func newSender(given upstream.Sender) *sender {
 func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *slog.Logger) *scheduler {
 	return &scheduler{
 		name: name, log: log, quota: quota, deliveries: deliveries, changed: wake.NewSignal(),
-		failureState: newFailureState(), permits: map[*permit]struct{}{},
+		failureState: newFailureState(), permits: map[*transmission]struct{}{},
 		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
 	}
 }
@@ -81,18 +81,18 @@ func (s *scheduler) run(ctx context.Context) {
 			s.mu.Unlock()
 			return
 		}
-		p, wait := s.nextLocked(time.Now())
-		if p != nil {
-			p.ctx, p.cancel = context.WithCancel(p.sender.life)
+		t, wait := s.nextLocked(time.Now())
+		if t != nil {
+			t.ctx, t.cancel = context.WithCancel(t.sender.life)
 		}
 		s.mu.Unlock()
-		if p == nil {
+		if t == nil {
 			wake.SleepOr(ctx, wait, s.changed)
 			continue
 		}
 		batches.Go(func() {
-			defer p.release()
-			p.entry.client.use(ctx, p)
+			defer t.release()
+			t.entry.client.use(ctx, t)
 		})
 	}
 }
@@ -224,7 +224,7 @@ func (s *scheduler) setRateLocked() {
 }
 
 // nextLocked issues a permit, or returns when time alone may allow one.
-func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
+func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 	if s.suspended || s.live.empty() && s.backlog.empty() {
 		return nil, wake.Forever
 	}
@@ -258,10 +258,10 @@ func (s *scheduler) nextLocked(now time.Time) (*permit, time.Duration) {
 	}
 	switch wait := s.rate.wait(now); {
 	case live != nil && s.share.rate > 0 && s.share.wait(now) == 0: // within its share, whatever others owe
-		p := s.issueLocked(live.first(), true, min(size, forLive, int64(s.share.rate/4)+1))
-		p.shared = true
-		s.share.take(now, p.charged)
-		return p, 0
+		t := s.issueLocked(live.first(), true, min(size, forLive, int64(s.share.rate/4)+1))
+		t.shared = true
+		s.share.take(now, t.charged)
+		return t, 0
 	case live == nil && backlog == nil:
 		return nil, wake.Forever
 	case wait > 0:
@@ -309,9 +309,9 @@ func (s *scheduler) throttleLocked(now time.Time, wait time.Duration, why string
 func (s *scheduler) cancelBatches(chosen func(client) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for p := range s.permits {
-		if chosen(p.entry.client) {
-			p.cancel()
+	for t := range s.permits {
+		if chosen(t.entry.client) {
+			t.cancel()
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 		}
 		t.cutShort, f.probes[t.track] = err != nil || r.Err != nil, r.Probe && err == nil
 	} else if void {
-		f.lane.count(t.permit.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
+		f.lane.count(t.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
 	}
 	if o := f.overtaking; o != nil && t.track == mainTrack {
 		o.mainKnown = !t.cutShort
@@ -54,7 +54,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward.Result) (err error) {
 	counts := Counts{Sent: int64(t.outgoing)}
 	if r.Accepted > 0 {
-		f.acknowledgedBy(t.permit.entry)
+		f.acknowledgedBy(t.entry)
 	}
 	switch rejected := forward.Rejection(r.Err); {
 	case errors.Is(r.Err, errNoTraceTopic):
@@ -158,7 +158,7 @@ func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) (err e
 func (f *forwarder) parkNext(ctx context.Context, t *transmission, rejected *forward.RejectedError) error {
 	at := t.from + int64(len(t.fates))
 	next := span{from: at, to: at + 1}
-	b := takeBatch(next)
+	b := takeBuffer(next)
 	defer b.free()
 	if _, err := b.fill(f.lane.set.read, f.queue, next, spool.Limit{Messages: 1, Bytes: 1}); err != nil || len(b.read) == 0 {
 		return err // a message that is gone is accounted for by the next batch
@@ -218,7 +218,7 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 		f.ahead = max(f.ahead-of[otherTrack], 0)
 	}
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
-	f.lane.count(t.permit.entry.scheduler, c, own)
+	f.lane.count(t.entry.scheduler, c, own)
 	if f.owed != nil && gap.Count == 0 { // of the other track
 		f.advance(t.track, t.from+int64(len(t.fates)))
 		return nil

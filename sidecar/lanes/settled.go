@@ -17,7 +17,7 @@ func (f *forwarder) recordSkips(t *transmission, err error) {
 	if err != nil {
 		skips = t.outgoing < len(t.fates) || !errors.Is(err, forward.ErrUnavailable)
 	}
-	if e := t.permit.entry; e.scheduler.deliveries != nil && (skips || f.snapshot().live != nil) {
+	if e := t.entry; e.scheduler.deliveries != nil && (skips || f.snapshot().live != nil) {
 		e.scheduler.deliveries.Skip(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
 	}
 }
@@ -59,7 +59,7 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 		return 0, false
 	}
 	tracks := s.savedTracks(name, c)
-	b := takeBatch(span{from: from, to: to})
+	b := takeBuffer(span{from: from, to: to})
 	defer b.free()
 	for from < to {
 		if _, err := b.fill(s.read, q, span{from: from, to: to}, spool.Limit{Messages: liveBatch, Bytes: 1 << 20}); err != nil || len(b.read) == 0 {

@@ -5,20 +5,49 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
 )
 
-// A transmission is one batch of a forwarder, from reading to settling. It does not keep the messages,
-// so a large window costs little memory.
+// maxCompression bounds the excess in the window when the messages of a queue stop shrinking.
+const maxCompression = 16
+
+// A transmission is one batch, from the scheduler's permit to send it until it is settled. It does not keep the
+// messages, so a large window costs little memory. It is charged in full when it is issued, then by the bytes
+// that were read, and in the end by the bytes that the sender put on the wire.
 type transmission struct {
+	ctx      context.Context // ends with the sender, or when the batch is aborted
+	cancel   context.CancelFunc
+	entry    *entry
+	sender   *sender
+	limit    spool.Limit
+	live     bool // it is for live data
+	profile  string
+	budget   int64 // daily, of that profile
+	reroutes int64 // of the scheduler when it was issued; a failure from before a fail-over says nothing about the new master
+
+	// Guarded by the scheduler's lock.
+	queue       *fairQueue
+	flow        *flow
+	probe       *outage // whose end it is to find
+	shared      bool    // it is charged to the fresh share
+	bytes       int64   // of records
+	messages    int     // that were given to the sender
+	compression float64 // expected
+	charged     int64   // to rate and budget, as an estimate
+	buffered    bool
+	inFlight    bool
+	load        int64         // bytes in flight when it was sent, its own included
+	sentAt      time.Time     // of the first request
+	since       time.Time     // start of the current step
+	extension   time.Duration // time that the step may take beyond the usual limit
+
+	// Only for a forwarder.
 	span
-	permit *permit
 	route  *route
 	policy *streams.Policy
 
@@ -26,326 +55,248 @@ type transmission struct {
 	superseded []int32 // record sizes of those with that fate
 	outgoing   int     // number of those that are sent
 	full       bool    // the permit's limit has left messages for the next batch
-	probe      bool    // see forward.Batch
+	looksAhead bool    // see forward.Batch
 
 	previous *transmission // of the track, if it was in flight when this one began; nil once it is settled
 	settled  chan struct{}
 	cutShort bool // not all messages were settled; valid once settled is closed
 }
 
-// use reads a batch, sends it, and settles it after the earlier batches of its track.
-func (f *forwarder) use(ctx context.Context, p *permit) {
-	f.lock()
-	if f.starting { // for a permit of another upstream
-		f.unlock()
-		return
-	}
-	f.starting = true
-	t, b := f.readLocked(ctx, p)
-	if t == nil {
-		f.starting = false
-		f.planLocked(ctx)
-		f.unlock()
-		return
-	}
-	divert := f.divertLocked(p.entry)
-	f.unlock()
-
-	// A trace batch can end without reaching the sender, which then could not hold back the next one.
-	pipelined := p.sender.Pipelined && f.queue.Topic() != message.TopicTrace
-	divert()
-	began := time.Now()
-	pending := f.start(t, b)
-	rest := f.lane.set.pacer.restAfter(time.Since(began))
-	if t.track == liveTrack || t.policy.Ack == protocol.LevelUpstream { // in the latter case producers wait for it
-		rest = 0
-	}
-	f.lock()
-	f.notBefore = later(f.notBefore, time.Now().Add(rest))
-	if pipelined {
-		f.starting = false
-		f.planLocked(ctx)
-	}
-	f.unlock()
-
-	result, void := t.wait(pending)
-	f.recordSkips(t, result.Err)
-	f.lock()
-	defer f.unlock()
-	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
-		f.pauseLive(time.Since(began))
-	}
-	if !pipelined {
-		f.starting = false
-	}
-	f.planLocked(ctx)
-}
-
-// wait returns the result of the batch once the earlier ones are settled. void means that one of those was
-// cut short, so this batch will be sent again whatever its result.
-func (t *transmission) wait(pending forward.Pending) (r forward.Result, void bool) {
-	if t.previous != nil {
-		if t.outgoing == 0 {
-			t.permit.awaitOthers()
-		}
-		<-t.previous.settled
-		void = t.previous.cutShort
-	}
-	if r = pending.Wait(); void {
-		r = forward.Result{}
-	}
-	t.permit.complete(r)
-	return r, void
-}
-
-// A probe looks at most this far past a refused message.
-const probeReach, probeReachBytes = 1024, 512 << 10
-
-// readLocked returns the next batch, or nil if there is none. It releases mu while it waits for
-// conflicting batches.
-func (f *forwarder) readLocked(ctx context.Context, p *permit) (*transmission, *batch) {
-	track := mainTrack
-	if p.live && f.liveNext {
-		track, p.limit.Messages = liveTrack, min(p.limit.Messages, liveBatch)
-	}
-	for other := f.conflict(p, track); other != nil; other = f.conflict(p, track) {
-		f.unlock()
-		p.awaitOthers()
-		<-other.settled
-		f.lock()
-	}
-	if !f.maySend(p, track) || ctx.Err() != nil {
-		p.weigh(0, 0)
-		return nil, nil
-	}
+func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	t := &transmission{
-		span: f.nextSpan(track, f.allowedEnd(dispatch.End(f.queue))), permit: p, route: f.route,
-		policy: f.lane.set.o.Policy(f.queue.Topic()), previous: f.last[track], settled: make(chan struct{}),
+		entry: e, sender: s.sender.Load(), limit: s.settings.Load().Limit, live: live, profile: s.profile, budget: s.limits.DailyBudget,
+		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(), reroutes: s.reroutes,
 	}
-	if p.sender.BatchLimit != nil && f.route.Selector == nil { // after a filter, a batch of that size would be too small
-		p.limit.Messages = min(p.limit.Messages, cmp.Or(p.sender.BatchLimit(), p.limit.Messages))
+	if live {
+		t.queue, t.flow = &s.live, e.live.flow
 	}
-	t.probe, f.probes[track] = f.probes[track], false
-	if t.probe {
-		p.limit.Messages, p.limit.Bytes = probeReach, probeReachBytes
-	}
-	p.from = t.from
-	b := takeBatch(t.span)
-	err := f.fill(ctx, t, b)
-	if err != nil && t.previous == nil && len(t.fates) == 0 {
-		f.faultLocked(err)
-	}
-	// A message that needs attention is handled when it is the first unsettled one.
-	f.halted[track] = t.previous != nil && (err != nil || len(t.fates) == 0)
-	if len(t.fates) == 0 {
-		p.weigh(0, 0)
-		b.free()
-		return nil, nil
-	}
-	t.full, t.outgoing = t.from+int64(len(t.fates)) < t.to, len(b.out)
-	t.to, f.last[track] = t.from+int64(len(t.fates)), t
-	if o := f.overtaking; o != nil {
-		o.reach[track] = max(o.reach[track], t.to)
-	}
-	p.weigh(len(b.copied), b.bytes)
-	return t, b
+	// The first batch of a queue is small in case it does not shrink, but is expected to shrink as the others do.
+	t.compression = cmp.Or(e.compression, s.compression, 1)
+	size = min(size, int64(float64(s.window.BatchBytes())*cmp.Or(e.compression, min(t.compression, 2))))
+	t.limit.Bytes = min(t.limit.Bytes, int(size))
+	t.queue.inFlight++
+	t.queue.buffered++
+	t.resizeLocked(size)
+	t.chargeLocked(size)
+	e.moveLocked(nil, nil)
+	s.permits[t] = struct{}{}
+	s.throttleUntil = earlier(s.throttleUntil, t.since.Add(time.Second))
+	return t
 }
 
-// conflict returns a batch that must be settled before the permit is used, or nil.
-func (f *forwarder) conflict(p *permit, track int) *transmission {
-	for _, t := range f.last {
-		if t == nil {
-			continue
-		}
-		overtakesOldValues := track == liveTrack && t.track == mainTrack && f.overtaking != nil && f.overtaking.newest != nil
-		if t.permit.entry != p.entry || t.permit.sender != p.sender || overtakesOldValues {
-			return t
-		}
-	}
-	return nil
+// locked runs f under the scheduler's lock and then wakes the scheduler.
+func (t *transmission) locked(f func(s *scheduler)) {
+	s := t.entry.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f(s)
+	s.changed.Notify()
 }
 
-// maySend reports whether the plan for which the permit was issued still holds.
-func (f *forwarder) maySend(p *permit, track int) bool {
-	if f.paused || f.route == nil || f.route != f.lane.route.Load() || f.route.err != nil || !f.current() || f.owed != nil || f.fault != nil && time.Now().Before(f.notBefore) {
-		return false
-	}
-	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, dispatch.End(f.queue)).empty() {
-		return false
-	}
-	for i := range f.entries {
-		if &f.entries[i] == p.entry {
-			f.entries[:i].withdraw()
-			f.entries[i+1:].withdraw()
-			return true
-		}
-	}
-	return false
+func (t *transmission) resizeLocked(bytes int64) {
+	before := t.wireBytes()
+	t.queue.bufferedBytes += bytes - t.bytes
+	t.flow.served += float64(bytes-t.bytes) / float64(t.flow.weight)
+	t.entry.scheduler.pace.take(time.Now(), bytes-t.bytes)
+	t.bytes = bytes
+	t.flow.inFlight += t.wireBytes() - before
+	t.flow.preparing += t.wireBytes() - before
 }
 
-// fill reads messages into b and decides their fates. If there is an error, it concerns the first message
-// without a fate.
-func (f *forwarder) fill(ctx context.Context, t *transmission, b *batch) error {
-	if t.empty() {
-		return nil
-	}
-	found := b.findRecords(f.lane.set.read, f.queue, t.span, t.permit.limit)
-	if !t.permit.enlarge(b.records.Bytes()) {
-		b.records.Release()
-		return nil // the queue gets another permit when memory is free
-	}
-	goneTo, err := b.copyRecords(f.queue, t.span, found)
-	switch {
-	case !f.current():
-		return nil
-	case err != nil:
-		return err
-	case len(b.read) > 0:
-		return f.judge(ctx, t, b)
-	case t.previous != nil:
-		return nil
-	}
-	from := max(t.from, f.lane.set.o.Streams.Floor(f.queue))
-	f.owed = &unrecorded{track: t.track, to: goneTo}
-	// Both tracks pass the holes in a partial split. Only the main track reports them.
-	if from < goneTo && (t.track == mainTrack || t.in.whole()) {
-		f.log().Error("messages are gone from the spool before they were forwarded", "from", from, "to", goneTo)
-		f.owed.gap = streams.Gap{From: from, To: goneTo, Count: goneTo - from, Cause: streams.Damaged}
-	}
-	return f.recordLossLocked(ctx)
-}
+// wireBytes returns the part of the window that the batch takes.
+func (t *transmission) wireBytes() int64 { return int64(float64(t.bytes) / t.compression) }
 
-// maxHoldingTime bounds how long one batch hands messages to the dead letters, each with a flush.
-const maxHoldingTime = 250 * time.Millisecond
-
-// judge decides the fates of as many messages as the permit allows.
-func (f *forwarder) judge(ctx context.Context, t *transmission, b *batch) error {
-	began, letters := time.Now(), f.lane.set.o.Letters.Concerns(f.lane.upstream, f.queue.Topic())
-	var newest newest
-	if f.overtaking != nil && t.track == liveTrack && !f.overtaking.newest.full() {
-		newest = f.overtaking.newest
-	}
-	t.fates = make([]fate, 0, len(b.read))
-	for i := range b.read {
-		m := &b.read[i]
-		if i > 0 && (b.bytes > t.permit.limit.Bytes || letters && time.Since(began) > maxHoldingTime) {
-			break
-		}
-		fate, err := f.fateOf(ctx, t, m, letters)
-		if err != nil {
-			return err
-		}
-		switch fate {
-		case superseded:
-			t.superseded = append(t.superseded, m.StoreSize)
-		case outgoing:
-			if err := b.add(m, t.route.Transform, f.lane.set); err != nil {
-				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
-					return nil
-				}
-				return f.park(ctx, t, m, &forward.RejectedError{Reason: err.Error()})
-			}
-			if newest != nil {
-				newest.note(t.in.keyOf(m.Properties), m.QueueOffset)
+// sending records the first request of the batch. The time before it says nothing about the link's queues.
+func (t *transmission) sending() {
+	t.locked(func(s *scheduler) {
+		if t.sentAt.IsZero() {
+			t.sentAt = time.Now()
+			t.flow.preparing -= t.wireBytes()
+			for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
+				bytes, preparing := q.bytesInFlight(math.MinInt)
+				t.load += bytes - preparing
 			}
 		}
-		t.fates = append(t.fates, fate)
-	}
-	return nil
+	})
 }
 
-func (f *forwarder) fateOf(ctx context.Context, t *transmission, m *message.Message, askLetters bool) (fate, error) {
-	switch o := f.overtaking; {
-	case t.in.track(m.Properties) != t.track:
-		return otherTrack, nil
-	case !t.route.wants(m.Properties):
-		if localOnly(m.Properties) {
-			return local, nil
-		}
-		return filtered, nil
-	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
-		return superseded, nil
-	case askLetters:
-		taken, err := f.lane.set.o.Letters.Hold(ctx, f.lane.upstream, m, blockingKey(t.policy, m))
-		if err != nil {
-			return held, fmt.Errorf("%w at offset %d: %w", errPoison, m.QueueOffset, err)
-		}
-		if taken {
-			return held, nil
+// chargeLocked replaces the permit's charge to rate and budget.
+func (t *transmission) chargeLocked(bytes int64) {
+	s, now := t.entry.scheduler, time.Now()
+	if t.profile == s.profile {
+		s.rate.take(now, bytes-t.charged)
+		if t.shared {
+			s.share.take(now, bytes-t.charged)
 		}
 	}
-	return outgoing, nil
+	s.quota.add(t.profile, bytes-t.charged)
+	t.charged = bytes
 }
 
-// divertLocked returns a function that reports the messages which another upstream of the route may have
-// too. The function may block, so it is called without mu.
-func (f *forwarder) divertLocked(via *entry) func() {
-	if len(f.entries) == 1 || f.sentVia == via {
-		return func() {}
+// chargeWireLocked replaces the estimate by the sender's wire bytes that no permit has been charged yet.
+// Those may belong to other batches, so the fresh share keeps the estimate.
+func (t *transmission) chargeWireLocked(wire uint64) {
+	u := &t.sender.charges
+	cost := max(wire, u.wire) - u.wire
+	u.wire += cost
+	u.ahead += int64(cost)
+	t.shared = false
+	t.chargeLocked(int64(cost))
+	t.charged = 0
+}
+
+// enlarge reports whether the permit may take bytes of memory and of the window. A batch has at least one message, which
+// can be far larger than the size that the permit was issued for.
+func (t *transmission) enlarge(bytes int) (ok bool) {
+	if bytes <= t.limit.Bytes {
+		return true
 	}
-	f.sentVia = via
-	all, name, q := f.entries, f.lane.upstream, f.queue
-	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, dispatch.End(q)).from}
-	return func() {
-		for i := range all {
-			if e := &all[i]; e != via && e.scheduler.deliveries != nil {
-				for track, offset := range from {
-					e.scheduler.deliveries.Divert(e.source(name, q.Topic(), q.ID(), track), offset)
-				}
-			}
+	t.locked(func(s *scheduler) {
+		t.resizeLocked(0)
+		switch {
+		case s.cut.pause(int64(bytes)) > 0:
+			t.entry.largeBytes = int64(bytes)
+		// A probe would be issued again at once, and there is only one at a time. The other conditions must
+		// be no stricter than those for a permit, for the same reason.
+		case t.probe != nil, t.queue.bufferedBytes < maxBufferedBytes && s.admitsLocked(t.queue, t.flow, t.entry, 0):
+			ok = true
+			t.resizeLocked(int64(bytes))
 		}
-	}
+	})
+	return ok
 }
 
-// errNoTraceTopic is the result of traces that the upstream has no topic for, or whose topic its rules deny. They count as filtered.
-var errNoTraceTopic = fmt.Errorf("%w: the upstream has no trace topic", forward.ErrRestart)
-
-// start gives the batch to the sender and frees its memory.
-func (f *forwarder) start(t *transmission, b *batch) forward.Pending {
-	defer b.free()
-	p := t.permit
-	if t.outgoing == 0 {
-		return forward.Result{}
-	}
-	batch := forward.Batch{
-		Source: p.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
-		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy),
-		KeyProperty: t.policy.OrderingKey, Unordered: t.policy.Order == streams.OrderNone, Messages: b.out,
-		Transform: t.route.transformText(), Probe: t.probe,
-		MayProbe: f.lane.set.o.Defer != nil && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins,
-	}
-	if f.queue.Topic() != message.TopicTrace {
-		return p.start(batch)
-	}
-	if n, err := p.sender.QueuesOf(p.ctx, t.route.topic); n == 0 {
-		return traces{forward.Result{Err: cmp.Or(err, errNoTraceTopic)}}
-	}
-	return traces{p.start(batch)}
+// weigh records how many bytes were read, and how many of them will be sent.
+func (t *transmission) weigh(read, outgoing int) {
+	t.locked(func(*scheduler) {
+		t.resizeLocked(int64(read))
+		t.chargeLocked(int64(outgoing))
+	})
 }
 
-// traces is a batch of message traces in flight.
-type traces struct{ forward.Pending }
+// source returns the name by which the entry's upstream knows a track of the lane to the named upstream.
+func (e *entry) source(name, topic string, queue int32, track int) forward.Source {
+	s := forward.Source{Topic: topic, Queue: int(queue), Track: track}
+	if e.scheduler.name != name {
+		s.For = name
+	}
+	return s
+}
 
-// Wait implements forward.Pending.
-func (t traces) Wait() forward.Result {
-	r := t.Pending.Wait()
-	if r.Accepted == 0 && forward.Forbidden(r.Err) {
-		r.Err = errNoTraceTopic
+// awaitOthers tells the watchdog that the permit waits for other batches, which are watched themselves.
+func (t *transmission) awaitOthers() { t.locked(func(*scheduler) { t.extension = day }) }
+
+// start sends a batch. The caller may reuse its messages afterwards, and must call complete.
+func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
+	stallAfter := t.entry.scheduler.settings.Load().StallAfter
+	if t.budget > 0 {
+		t.entry.scheduler.quota.cover(t.profile, t.budget)
+	}
+	t.locked(func(s *scheduler) {
+		t.since, t.extension = time.Now(), 0
+		t.messages = len(b.Messages)
+		if t.sender.Pipelined { // its own timeouts allow for slow links
+			t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
+		}
+	})
+	b.Sending = t.sending
+	if t.sender.Pipelined {
+		pending = t.sender.Start(t.ctx, b)
+	} else {
+		pending = t.sendWithin(stallAfter, b)
+	}
+	wire := t.sender.Stats().WireBytes
+	t.locked(func(s *scheduler) {
+		if sent, ok := pending.(*forward.Transfer); ok && !t.sentAt.IsZero() {
+			s.compression = min(max(float64(t.bytes)/float64(cmp.Or(int64(sent.WireBytes), t.bytes+1)), 1), maxCompression)
+			t.entry.compression = s.compression
+		}
+		t.chargeWireLocked(wire)
+		t.unbufferLocked()
+	})
+	return pending
+}
+
+// sendWithin limits the time of a sender that is not pipelined, and so promises no timeouts.
+func (t *transmission) sendWithin(limit time.Duration, b forward.Batch) (r forward.Result) {
+	ctx, cancel := context.WithTimeout(t.ctx, limit)
+	defer cancel()
+	r = t.sender.Start(ctx, b).Wait()
+	if r.Err != nil && forward.Rejection(r.Err) == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		r.Err = fmt.Errorf("%w: %w for %s", forward.ErrUnavailable, forward.ErrUnanswered, limit)
+		if r.Accepted > 0 {
+			r.Err = forward.ErrRestart
+		}
 	}
 	return r
 }
 
-func compressionOf(p *streams.Policy) forward.Compression {
-	return cmp.Or(forward.Compression(p.Compression), forward.Auto)
-}
-
-// orderingKeyOf returns the value for forward.Batch.OrderingKey.
-func orderingKeyOf(p *streams.Policy) string {
-	if p.Order == streams.OrderQueue {
-		return ""
+// complete gives the result of the batch to the scheduler. A zero Result has no effect on the
+// upstream's health.
+func (t *transmission) complete(r forward.Result) {
+	var remedies []forward.Remedy
+	wire := t.sender.Stats().WireBytes
+	t.locked(func(s *scheduler) {
+		t.chargeWireLocked(wire)
+		s.setRateLocked()
+		if r.Accepted > 0 {
+			if r.Err == nil && !t.sentAt.IsZero() {
+				actual := min(t.compression/max(t.entry.compression, 1), 1) // or too high an estimate would pass for a wide link
+				s.window.Update(int64(actual*float64(t.wireBytes())), int64(actual*float64(t.load)), time.Since(t.sentAt))
+			}
+			s.succeededLocked(t.entry)
+			s.cut.passed(t)
+		}
+		s.paceLocked(t, r)
+		switch {
+		case forward.Rejection(r.Err) != nil:
+			t.entry.retry, t.entry.pauses = nil, nil
+			if r.Probe { // a single rejection may have been found without the upstream
+				s.endOutageLocked()
+			}
+		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && t.ctx.Err() == nil && t.reroutes == s.reroutes:
+			remedies = s.failedLocked(t, r.Err)
+			s.cut.failed(t)
+		}
+		t.since, t.extension = time.Now(), 0
+		t.leaveWindowLocked()
+	})
+	for _, remedy := range remedies {
+		t.sender.Reset(remedy)
 	}
-	return p.OrderingKey
 }
 
-// errPoison marks the errors of a forwarder that cannot get past a rejected message.
-var errPoison = errors.New("cannot put a message aside")
+// release returns whatever the permit still holds.
+func (t *transmission) release() {
+	t.cancel()
+	t.locked(func(s *scheduler) {
+		if t.buffered {
+			t.chargeLocked(0)
+		}
+		t.leaveWindowLocked()
+		delete(s.permits, t)
+		s.enforceBudgetLocked(s.sender.Load())
+	})
+}
+
+func (t *transmission) unbufferLocked() {
+	if t.buffered {
+		t.buffered = false
+		t.queue.buffered--
+		t.queue.bufferedBytes -= t.bytes
+	}
+}
+
+func (t *transmission) leaveWindowLocked() {
+	if t.unbufferLocked(); t.inFlight {
+		t.inFlight = false
+		t.queue.inFlight--
+		t.flow.inFlight -= t.wireBytes()
+		if t.sentAt.IsZero() {
+			t.flow.preparing -= t.wireBytes()
+		}
+		if t.probe != nil {
+			t.probe.probing = false
+		}
+	}
+}

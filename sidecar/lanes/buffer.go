@@ -27,9 +27,9 @@ const (
 	parked
 )
 
-// A batch is the memory of one transmission until the sender has it. Records are copied because the mapped log must not be held
+// A buffer is the memory of one transmission until the sender has it. Records are copied because the mapped log must not be held
 // while a slow upstream takes them, and because a disk that cannot be read shows while copying.
-type batch struct {
+type buffer struct {
 	records spool.Records
 	copied  []byte
 	read    []message.Message // without a hole
@@ -41,24 +41,24 @@ type batch struct {
 }
 
 // Small batches are many, and must not each inherit a large buffer.
-var smallBatches, largeBatches sync.Pool
+var smallBuffers, largeBuffers sync.Pool
 
 // maxPooledBytes keeps the buffer of a rare large message out of the pools.
 const maxPooledBytes = 5 << 20
 
-func takeBatch(s span) *batch {
-	pool := &largeBatches
+func takeBuffer(s span) *buffer {
+	pool := &largeBuffers
 	if s.to-s.from <= fewMessages {
-		pool = &smallBatches
+		pool = &smallBuffers
 	}
-	if b, ok := pool.Get().(*batch); ok {
+	if b, ok := pool.Get().(*buffer); ok {
 		b.out, b.copied = b.out[:0], b.copied[:0]
 		return b
 	}
-	return &batch{pool: pool}
+	return &buffer{pool: pool}
 }
 
-func (b *batch) free() {
+func (b *buffer) free() {
 	if cap(b.copied) <= maxPooledBytes {
 		b.pool.Put(b)
 	}
@@ -69,20 +69,20 @@ type reader func(*spool.Queue, int64, spool.Limit, spool.Filter, *spool.Records)
 
 // fill reads the first messages of a span. Where the spool says for certain that it does not have
 // the very first, it reads none and returns the offset up to which they are gone.
-func (b *batch) fill(read reader, q *spool.Queue, s span, limit spool.Limit) (goneTo int64, err error) {
+func (b *buffer) fill(read reader, q *spool.Queue, s span, limit spool.Limit) (goneTo int64, err error) {
 	return b.copyRecords(q, s, b.findRecords(read, q, s, limit))
 }
 
 // findRecords is the first step of fill, and takes no memory for the records. The caller must call
 // copyRecords, or release b.records.
-func (b *batch) findRecords(read reader, q *spool.Queue, s span, limit spool.Limit) spool.ReadResult {
+func (b *buffer) findRecords(read reader, q *spool.Queue, s span, limit spool.Limit) spool.ReadResult {
 	b.read, b.out, b.room, b.bytes = b.read[:0], b.out[:0], b.room[:0], 0
 	limit.Messages = int(min(int64(limit.Messages), s.to-s.from))
 	return read(q, s.from, limit, nil, &b.records)
 }
 
 // copyRecords is the second step of fill.
-func (b *batch) copyRecords(q *spool.Queue, s span, result spool.ReadResult) (goneTo int64, err error) {
+func (b *buffer) copyRecords(q *spool.Queue, s span, result spool.ReadResult) (goneTo int64, err error) {
 	if size := b.records.Bytes(); size > cap(b.copied) {
 		membudget.Allocate(size, func() { b.copied = slices.Grow(b.copied[:0], size) })
 	}
@@ -118,7 +118,7 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 }
 
 // add takes a message into what is sent. An error is the message's for good.
-func (b *batch) add(m *message.Message, t *lanerule.Transform, s *Set) (err error) {
+func (b *buffer) add(m *message.Message, t *lanerule.Transform, s *Set) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
 	if t != nil {
