@@ -21,8 +21,8 @@ const (
 	// the first message of a topic waits several times: for its route, its cursor and itself.
 	jitter, longQueue = 120 * time.Millisecond, 700 * time.Millisecond
 	// While nothing queues, a window grows by a factor of up to maxGrowth in each round trip. If the link turns out
-	// to have been full, that queues data for about maxOvershoot.
-	maxGrowth, maxOvershoot = 16, 2500 * time.Millisecond
+	// to have been full, that queues data for about maxOvershoot, less two round trips for a topic's look-ups.
+	maxGrowth, maxOvershoot = 16, 2800 * time.Millisecond
 	// windowLife is how long a size holds that no batch confirms.
 	windowLife = 10 * time.Second
 )
@@ -61,7 +61,7 @@ func (w *Window) Update(bytes, inFlight int64, took time.Duration) {
 	fitting := float64(load) * min(target.Seconds()/took.Seconds(), maxGrowth)
 	queued := took > w.roundTrip+max(w.roundTrip/8, jitter/2)
 	if !queued && !w.queued { // one quick batch may have passed the queue on a connection of its own
-		fitting = max(fitting, float64(inFlight)*min(max(maxOvershoot.Seconds()/took.Seconds(), 2), maxGrowth))
+		fitting = max(fitting, float64(inFlight)*min(max((maxOvershoot-2*took).Seconds()/took.Seconds(), 2), maxGrowth))
 	}
 	switch {
 	case took <= target:
