@@ -33,6 +33,7 @@ func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 				Topic: l.Topic, Queue: l.Queue, From: l.From, To: l.To, Bytes: l.Bytes, Upstream: l.Upstream, Cause: streams.DeadLetter,
 			})
 		},
+		Expendable: func(topic string) bool { return s.streams.Of(topic).Policy().WhenFull == streams.DropOldest },
 	})
 	return err
 }

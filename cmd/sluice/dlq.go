@@ -296,7 +296,7 @@ func newDLQDrop(s streams) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := user.confirm(fmt.Sprintf("Permanently drop the selected dead letters (now %s)?", messageCount(int64(len(matching))))); err != nil {
+			if err := user.confirm(fmt.Sprintf("Permanently drop the selected dead letters (now %s)?", messageCount(messagesIn(matching)))); err != nil {
 				return err
 			}
 		}
@@ -304,7 +304,14 @@ func newDLQDrop(s streams) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return errors.Join(printOutcome(cmd, *asJSON, letters, "%d dropped", len(letters)), f.checkDropped(letters))
+		return errors.Join(printOutcome(cmd, *asJSON, letters, "%d dropped", messagesIn(letters)), f.checkDropped(letters))
 	}
 	return cmd
+}
+
+func messagesIn(letters []deadletters.Letter) (n int64) {
+	for i := range letters {
+		n += 1 + int64(letters[i].More)
+	}
+	return n
 }

@@ -24,6 +24,7 @@ type Core struct {
 	settings string                 // see UseSettings
 	closed   atomic.Bool            // the peer has closed a connection at a message since the last acknowledgement
 	closer   atomic.Pointer[trials] // the last ones that have shown a refusal
+	replays  atomic.Uint64          // counts acknowledgements of dead letters
 
 	questions Questions
 	audit     auditSignals

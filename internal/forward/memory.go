@@ -60,7 +60,8 @@ func (s *State) remember(accepted, rest []Slot, caps Caps) {
 func (s *State) rememberOutcome(slot Slot) {
 	m := s.memory
 	if _, known := m.outcomes[slot.Offset]; !known {
-		if s.ledger.remembered.Load() >= maxRemembered {
+		probed := s.search != nil && s.search.storedTo > slot.Offset && slot.Stored() // it would be probed again and again
+		if s.ledger.remembered.Load() >= maxRemembered && !probed {
 			return
 		}
 		s.ledger.remembered.Add(1)
@@ -72,7 +73,7 @@ func (s *State) rememberOutcome(slot Slot) {
 }
 
 func (s *State) forgetOutcome(offset int64) {
-	if _, known := s.memory.outcomes[offset]; known {
+	if _, known := cmp.Or(s.memory, new(memory)).outcomes[offset]; known {
 		delete(s.memory.outcomes, offset)
 		s.ledger.remembered.Add(-1)
 	}

@@ -15,8 +15,10 @@ import (
 //     the messages up to it aside. If it is stored, further probes halve the distance.
 const (
 	runPatience = 15 * time.Second
-	shortRun    = 16 // messages
-	probeGrowth = 8
+	// maxRunLetters ends the patience early: on a fast link, the runs of all sources would fill the dead-letter store.
+	maxRunLetters = 500
+	shortRun      = 16 // messages
+	probeGrowth   = 8
 )
 
 var errProbed = fmt.Errorf("%w: a later message was sent to test the upstream", ErrRestart)
@@ -57,6 +59,9 @@ func (t *Transfer) judgeProbe(err error) error {
 		t.result.Probe = t.ahead > 0
 		if refused {
 			t.result.SetAside = t.ahead + 1
+			for _, slot := range t.slots[:t.ahead+1] {
+				t.State.forgetOutcome(slot.Offset)
+			}
 		}
 	case refused:
 		t.result.Probe = true

@@ -51,13 +51,37 @@ type search struct {
 type run struct {
 	since      time.Time
 	rejected   int
-	rejectedTo int64 // offset after the last rejected message
-	alone      bool  // the next request has one message
+	allBefore  uint64 // Stats.Rejected at the first of them
+	rejectedTo int64  // offset after the last rejected message
+	alone      bool   // the next request has one message
 	trials     trials
+	stuck      stuck
 
 	waiting  error // why the first message is neither sent nor rejected
 	probedTo int64 // offset after the last probe
 	probedAt time.Time
+}
+
+// A stuck message has been rejected twice, because the caller has no space for it.
+type stuck struct {
+	rejection error
+	offset    int64
+	at        time.Time
+	replays   uint64 // Core.replays at that time
+}
+
+// stuckRate bounds the bytes per second that the uploads of a stuck message take in the long run.
+const stuckRate = 100
+
+// repeatRejection returns the last rejection of m if it is too early to upload that again. A delivered dead letter
+// shows that the receiver has changed.
+func (t *Transfer) repeatRejection(m *message.Message) error {
+	s := t.State.search
+	if s == nil || s.stuck.offset != m.QueueOffset || s.stuck.replays != t.core.replays.Load() ||
+		time.Since(s.stuck.at) >= min(s.stuck.at.Sub(s.since)/4, evidenceAge+time.Duration(len(m.Body)/stuckRate)*time.Second) {
+		return nil
+	}
+	return s.stuck.rejection
 }
 
 func (s *State) searching() *search {
@@ -157,13 +181,18 @@ func (t *Transfer) judge(err error) error {
 	suspect, waits := errors.AsType[*SuspectError](err)
 	if !waits {
 		at := t.slots[t.result.Accepted].Offset
-		if at < s.rejectedTo { // the caller has no space for it, and the receiver may change until it has
+		if at < s.rejectedTo && !errors.Is(err, s.stuck.rejection) { // the receiver may change until the caller has space
+			s.stuck = stuck{err, at, time.Now(), t.core.replays.Load()}
 			t.State.forgetRejections()
 			s.alone = s.alone || t.caps.Probes
 		}
+		if s.rejected == 0 {
+			s.allBefore = t.core.rejected.Load()
+		}
 		s.rejected, s.rejectedTo = s.rejected+1, at+1
 		s.to, s.closedTo, s.trials, s.waiting, t.State.retrying = 0, 0, trials{}, nil, false
-		t.result.Probe = mayProbe && s.rejected >= shortRun && time.Since(s.since) >= runPatience
+		long := time.Since(s.since) >= runPatience || t.core.rejected.Load()-s.allBefore >= maxRunLetters
+		t.result.Probe = mayProbe && s.rejected >= shortRun && long
 		t.result.Remembered = mayProbe && !s.alone
 		return err
 	}

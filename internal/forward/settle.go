@@ -59,6 +59,9 @@ func (t *Transfer) accept(slots []Slot) {
 	t.State.fenced = 0
 	t.core.audit.acknowledged.Store(new(time.Now()))
 	t.core.closed.Store(false)
+	if !t.Source.Spooled() {
+		t.core.replays.Add(1)
+	}
 	t.State.endRun()
 	t.prove(t.began)
 	for i := range slots {

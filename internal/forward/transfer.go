@@ -234,6 +234,9 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 		Mark(r.slots[:t.ahead], Refused) // so that they are remembered as not stored
 		return t.ahead + 1, errProbed
 	}
+	if err := t.repeatRejection(&ms[0]); err != nil {
+		return 0, err
+	}
 	end = s.limit(ms)
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {

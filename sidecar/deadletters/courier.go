@@ -25,6 +25,8 @@ func (s *Store) deliver(ctx context.Context, name string) {
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.changes()
 		due, failed := s.releaseDue(name)
+		unpack, err := s.unpack(ctx, name)
+		failed = cmp.Or(err, failed)
 		for _, e := range s.fronts(name) {
 			failed = cmp.Or(s.fly(ctx, e), failed)
 		}
@@ -42,6 +44,7 @@ func (s *Store) deliver(ctx context.Context, name string) {
 		case <-changed: // by a flight that got on, too
 		case <-again:
 		case <-due:
+		case <-unpack:
 		}
 	}
 }

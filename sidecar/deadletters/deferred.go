@@ -11,18 +11,17 @@ import (
 // clockCheck is the longest sleep while a letter is deferred, since the wall clock may be set.
 const clockCheck = time.Second
 
-// Defer keeps a delayed message for an upstream that cannot delay it, or one from a long run of refusals,
-// and sends it once the wall clock has reached until.
-// The message is durable on return. It blocks no key and gets no notice.
+// Defer keeps a delayed message for an upstream that cannot delay it, and sends it once the wall
+// clock has reached until. The message is durable on return. It blocks no key and gets no notice.
 // Deferring it again changes nothing. m is not kept. Like Park it fails with ErrFull at the limits.
-func (s *Store) Defer(_ context.Context, upstream string, m *message.Message, until time.Time) error {
+func (s *Store) Defer(ctx context.Context, upstream string, m *message.Message, until time.Time) error {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	if s.index.judge(upstream, m, nil) == taken {
 		return nil
 	}
 	defer s.wake()
-	return s.takeLocked(upstream, m, nil, deferred, func(h *header) { h.Due = until.UTC() })
+	return s.takeLocked(ctx, upstream, m, nil, deferred, func(h *header) { h.Due = until.UTC() })
 }
 
 // releaseDue hands the due letters of an upstream to its courier. It returns a channel that fires

@@ -15,6 +15,7 @@ const (
 	parked      stage = "refused" // refused
 	waiting     stage = "waiting" // is sent when nothing before it in its line is refused
 	deferred    stage = "delayed" // becomes waiting at its due time
+	bundled     stage = "bundle"  // see bundle.go
 	done        stage = "done"    // delivered or dropped; remembered while a crash could bring it again
 	damaged     stage = "damaged" // unreadable; left for a person to look at
 )
@@ -29,6 +30,12 @@ func (e *entry) refused() bool { return e.stage == unannounced || e.stage == par
 
 // A route is a topic on its way to an upstream.
 type route struct{ upstream, topic string }
+
+// A queue is one of the local queues of a route.
+type queue struct {
+	route
+	id int32
+}
 
 // An origin tells the messages of a route apart. Offsets alone do not: they begin
 // anew when a topic is deleted.
@@ -68,7 +75,9 @@ func (x *index) add(e *entry) {
 		sh = shelf{map[origin]*entry{}, map[lineID][]*entry{}}
 		x.shelves[e.route()] = sh
 	}
-	sh.known[e.origin()] = e
+	if e.stage != bundled {
+		sh.known[e.origin()] = e
+	}
 	if e.stage == done {
 		x.done = append(x.done, e)
 		return
@@ -123,7 +132,7 @@ func (x *index) each(yield func(*entry, State) bool) {
 			state, blocked[at] = Refused, e.Line != ""
 		} else if e.stage == deferred {
 			state = Delayed
-		} else if blocked[at] {
+		} else if blocked[at] || e.stage == bundled {
 			state = Held
 		}
 		if !yield(e, state) {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// ErrFull says that there is no room for a letter.
-// The message must stay in the spool, and its lane wait.
+// ErrFull says that there is no room for a letter, and none may be given up for
+// it. The message must stay in the spool, and its lane wait.
 var ErrFull = errors.New("no room for more dead letters: replay or drop some with 'sluice dlq', or raise the limits of sidecar.dead_letters")
 
 var errDraining = errors.New("earlier messages with the same ordering key are still being replayed")
@@ -22,14 +23,14 @@ const drainPatience = 5 * time.Second
 // Park keeps a message that an upstream refuses for good; it is durable on return.
 // Parking it again changes nothing. With a key that is not nil, Hold from now on
 // takes the later messages of the same queue and key. Neither m nor key is kept.
-func (s *Store) Park(_ context.Context, upstream string, m *message.Message, key []byte, reason string) error {
+func (s *Store) Park(ctx context.Context, upstream string, m *message.Message, key []byte, reason string) error {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	if s.index.judge(upstream, m, key) == taken {
 		return nil
 	}
 	defer s.wake()
-	return s.takeLocked(upstream, m, key, s.stageOfRefused(m), func(h *header) { h.refuse(reason) })
+	return s.takeLocked(ctx, upstream, m, key, s.stageOfRefused(m), func(h *header) { h.refuse(reason) })
 }
 
 // Concerns tells whether Hold has to be asked about the messages of a topic. It never waits for the disk.
@@ -53,7 +54,7 @@ func (s *Store) Hold(ctx context.Context, upstream string, m *message.Message, k
 		v, changed := s.index.judge(upstream, m, key), s.changed
 		s.mu.RUnlock()
 		if v == blocked {
-			v, err = s.holdBlocked(upstream, m, key)
+			v, err = s.holdBlocked(ctx, upstream, m, key)
 		}
 		if v != draining {
 			return v != free && err == nil, err
@@ -71,13 +72,13 @@ func (s *Store) Hold(ctx context.Context, upstream string, m *message.Message, k
 	}
 }
 
-func (s *Store) holdBlocked(upstream string, m *message.Message, key []byte) (verdict, error) {
+func (s *Store) holdBlocked(ctx context.Context, upstream string, m *message.Message, key []byte) (verdict, error) {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	if v := s.index.judge(upstream, m, key); v != blocked {
 		return v, nil
 	}
-	return blocked, s.takeLocked(upstream, m, key, waiting, func(*header) {})
+	return blocked, s.takeLocked(ctx, upstream, m, key, waiting, func(*header) {})
 }
 
 // Blocked is the number of ordering keys of a topic that wait for an operator.
@@ -96,27 +97,70 @@ func (sh shelf) blockedKeys() (keys int) {
 	return keys
 }
 
-func (s *Store) takeLocked(upstream string, m *message.Message, key []byte, at stage, describe func(*header)) error {
+func (s *Store) takeLocked(ctx context.Context, upstream string, m *message.Message, key []byte, at stage, describe func(*header)) error {
 	record, err := message.AppendRecord(nil, m, false)
 	if err != nil {
 		return err
 	}
-	if limits, count := s.current(), len(s.index.letters); count > 0 && (count >= limits.MaxMessages || s.index.bytes+int64(len(record)) > limits.MaxBytes) {
-		s.update(func() { s.full = true })
-		return ErrFull
+	if err := s.makeRoomLocked(ctx, int64(len(record))); err != nil {
+		return err
 	}
 	e := &entry{headerOf(upstream, m, key, record), at}
 	describe(&e.header)
+	return s.addLocked(e, record)
+}
+
+func (s *Store) addLocked(e *entry, record []byte) error {
 	e.ID = s.ledger.NextID
 	s.ledger.NextID++
-	if err := s.folder.write(e.header, at, record); err != nil {
-		_ = s.o.FS.Remove(s.folder.path(e.ID, at)) // or the lane's next attempt makes a second one
+	if err := s.folder.write(e.header, e.stage, record); err != nil {
+		_ = s.o.FS.Remove(s.folder.path(e.ID, e.stage)) // or the lane's next attempt makes a second one
 		return fmt.Errorf("keep a dead letter: %w", err)
 	}
-	s.expect(e.ID, at)
+	s.expect(e.ID, e.stage)
 	s.update(func() {
 		s.index.add(e)
 		s.full = false
 	})
 	return nil
+}
+
+// makeRoomLocked gives up the oldest letters whose streams allow it, if that is enough
+// for one more. Letters that block a key stay: to let a key go on is an operator's decision.
+// So do those that no delivered message has followed, because the upstream may be refusing everything.
+func (s *Store) makeRoomLocked(ctx context.Context, size int64) error {
+	limits, count, bytes := s.current(), len(s.index.letters), s.index.bytes
+	fits := func() bool { return count == 0 || count < limits.MaxMessages && bytes+size <= limits.MaxBytes }
+	var victims []*entry
+	runs := sync.OnceValue(s.runStartsLocked)
+	for e, state := range s.index.each {
+		if fits() {
+			break
+		}
+		if state != Held && (state != Refused || e.Line != "") || !s.o.Expendable(e.Topic) {
+			continue
+		}
+		if start, known := runs()[queue{e.route(), e.Queue}]; e.Line != "" || !known || e.Offset < start {
+			victims, count, bytes = append(victims, e), count-1, bytes-e.Bytes
+		}
+	}
+	if !fits() {
+		s.update(func() { s.full = true })
+		return ErrFull
+	}
+	return s.giveUpLocked(ctx, victims)
+}
+
+// runStartsLocked returns, for each queue, the offset from which all that its lane has passed may be in letters.
+func (s *Store) runStartsLocked() map[queue]int64 {
+	starts := map[queue]int64{}
+	for _, c := range s.o.Cursors() {
+		starts[queue{route{c.Name, c.Topic}, c.QueueID}] = c.Offset
+	}
+	for _, e := range s.index.letters {
+		if start, known := starts[queue{e.route(), e.Queue}]; known {
+			starts[queue{e.route(), e.Queue}] = start - (e.end() - e.Offset)
+		}
+	}
+	return starts
 }

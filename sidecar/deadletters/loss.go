@@ -19,10 +19,10 @@ type Loss struct {
 func (s *Store) giveUpLocked(ctx context.Context, letters []*entry) error {
 	for len(letters) > 0 {
 		last := letters[len(letters)-1]
-		loss := Loss{last.Upstream, last.Topic, last.Queue, last.Offset + 1, last.Offset + 1, 0}
+		loss := Loss{last.Upstream, last.Topic, last.Queue, last.end(), last.end(), 0}
 		var run []*entry
 		for _, e := range slices.Backward(letters) {
-			if e.route() != last.route() || e.Queue != last.Queue || e.Offset != loss.From-1 {
+			if e.route() != last.route() || e.Queue != last.Queue || e.end() != loss.From {
 				break
 			}
 			run, loss.From, loss.Bytes = append(run, e), e.Offset, loss.Bytes+e.Bytes
@@ -33,7 +33,7 @@ func (s *Store) giveUpLocked(ctx context.Context, letters []*entry) error {
 		if err := s.moveLocked(done, run...); err != nil {
 			return fmt.Errorf("remove dead letter %d: %w", last.ID, err)
 		}
-		s.tally(last.Upstream, func(u *UpstreamStatus) { u.Dropped += int64(len(run)) })
+		s.tally(last.Upstream, func(u *UpstreamStatus) { u.Dropped += loss.To - loss.From })
 		letters = letters[:len(letters)-len(run)]
 	}
 	return nil

@@ -28,7 +28,7 @@ func ReadLetters(dir string, f func(Letter, *message.Message) error) (damagedLet
 		switch at := stage(suffix); at {
 		case damaged:
 			damagedLetters++
-		case unannounced, parked, waiting, deferred:
+		case unannounced, parked, waiting, deferred, bundled:
 			if h, _, err := from.header(id, at); err != nil {
 				damagedLetters++
 			} else {
@@ -37,14 +37,16 @@ func ReadLetters(dir string, f func(Letter, *message.Message) error) (damagedLet
 		}
 	}
 	for e, state := range x.each {
-		m, _, err := from.read(e)
+		_, records, err := from.read(e)
 		if err != nil {
 			damagedLetters++
 			continue
 		}
-		e.State = state
-		if err := f(e.Letter, &m); err != nil {
-			return damagedLetters, err
+		for _, m := range messagesOf(records) {
+			e.State, e.Offset = state, m.QueueOffset
+			if err := f(e.Letter, &m); err != nil {
+				return damagedLetters, err
+			}
 		}
 	}
 	return damagedLetters, nil

@@ -70,7 +70,7 @@ func newRig(t *testing.T, fsys segment.FS, root string, settings Settings) *rig 
 		Lost:       func(_ context.Context, l Loss) error { r.losses = append(r.losses, l); return nil },
 		Expendable: func(topic string) bool { return topic == "telemetry" },
 		Cursors: func() []spool.CursorInfo {
-			return []spool.CursorInfo{{Name: "core", Topic: "orders", Durable: r.cursor}}
+			return []spool.CursorInfo{{Name: "core", Topic: "orders", Offset: r.cursor, Durable: r.cursor}}
 		},
 	})
 	return r

@@ -83,13 +83,14 @@ func (s *Store) passedLocked() (gone, kept []*entry) {
 	if len(s.index.done) == 0 {
 		return nil, nil
 	}
-	type queue struct {
-		route
-		id int32
-	}
 	starts := map[queue]int64{}
 	for _, c := range s.o.Cursors() {
 		starts[queue{route{c.Name, c.Topic}, c.QueueID}] = c.Durable
+	}
+	for _, e := range s.index.letters {
+		if q := (queue{e.route(), e.Queue}); e.stage == bundled { // like a lane, it can bring its messages again
+			starts[q] = min(starts[q], e.Offset)
+		}
 	}
 	excess := len(s.index.done) - s.current().MaxMessages
 	for i, e := range s.index.done {

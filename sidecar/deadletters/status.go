@@ -42,19 +42,21 @@ func (s *Store) Status() Status {
 	for r, sh := range s.index.shelves {
 		all.of(r.upstream).BlockedKeys += sh.blockedKeys()
 	}
+	messages := 0
 	for e, state := range s.index.each {
+		messages += 1 + e.More
 		switch u := all.of(e.Upstream); state {
 		case Refused:
 			u.Refused++
 		case Held:
-			u.Held++
+			u.Held += 1 + e.More
 		case Replaying:
 			u.Replaying++
 		case Delayed:
 			u.Delayed++
 		}
 	}
-	st := Status{Messages: len(s.index.letters), MaxMessages: s.settings.MaxMessages, Bytes: s.index.bytes,
+	st := Status{Messages: messages, MaxMessages: s.settings.MaxMessages, Bytes: s.index.bytes,
 		MaxBytes: s.settings.MaxBytes, Full: s.full, Damaged: s.damaged, Upstreams: []UpstreamStatus{}}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		u := all[name]

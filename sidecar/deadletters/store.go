@@ -21,6 +21,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -48,7 +49,7 @@ type Options struct {
 	Publish func(ctx context.Context, topic string, notice message.Message) error
 	// Lost accounts, durably, for messages that will never reach their upstream.
 	Lost func(context.Context, Loss) error
-	// Expendable is not called and may be nil: a full store drops no letter.
+	// Expendable tells whether the stream of a topic gives up old messages for new ones.
 	Expendable func(topic string) bool
 	// Cursors tells where lanes begin after a crash.
 	Cursors func() []spool.CursorInfo
@@ -60,8 +61,9 @@ type Store struct {
 	folder folder
 
 	// disk is held by whoever uses files; functions named …Locked need it.
-	disk   sync.Mutex
-	ledger *ledger
+	disk      sync.Mutex
+	ledger    *ledger
+	bundledAt time.Time // of the last SetAside
 
 	// mu is inside disk and never held over a system call, so that a hung disk stops
 	// no report. The index changes under both locks and is read under either.
@@ -115,7 +117,7 @@ func (s *Store) load() (err error) {
 		switch at := stage(suffix); at {
 		case damaged:
 			s.damaged++
-		case unannounced, parked, waiting, deferred, done:
+		case unannounced, parked, waiting, deferred, bundled, done:
 			if err := s.loadLetter(id, at); err != nil {
 				return err
 			}
@@ -168,6 +170,7 @@ func (s *Store) Check(to Settings) error {
 func (s *Store) Apply(to Settings) {
 	to.MaxBytes, to.MaxMessages = cmp.Or(to.MaxBytes, 64<<20), cmp.Or(to.MaxMessages, 10_000)
 	s.update(func() { s.settings, s.full = to, false })
+	s.wake() // there may be places for a bundle's messages
 }
 
 func (s *Store) current() Settings {

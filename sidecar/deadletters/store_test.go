@@ -147,18 +147,22 @@ func TestLetterRefusedInAFlightIsNotTakenForADoubleLater(t *testing.T) {
 	})
 }
 
-func TestFullStoreDropsNothing(t *testing.T) {
+func TestFullStoreGivesUpOnlyWhatItsStreamWould(t *testing.T) {
 	for _, limits := range []Settings{{MaxMessages: 2}, {MaxBytes: 250}} {
 		inRig(t, limits, func(t *testing.T, r *rig) {
 			r.park("a0")
 			m, _ := order("t1")
 			m.Topic = "telemetry"
 			r.must(nil, r.Park(t.Context(), "core", m, nil, "no"))
+			r.wantHold(true, "a2")
+			if len(r.losses) != 1 || r.losses[0].Topic != "telemetry" {
+				t.Errorf("losses: %+v", r.losses)
+			}
 			m, key := order("a3")
 			if held, err := r.Hold(t.Context(), "core", m, key); held || !errors.Is(err, ErrFull) || !r.Status().Full {
 				t.Errorf("beyond the limit: %t, %v", held, err)
 			}
-			r.want("0:refused 1:refused", "")
+			r.want("0:refused 2:held", "")
 			r.Apply(Settings{})
 			r.wantHold(true, "a3")
 		})

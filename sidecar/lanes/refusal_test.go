@@ -105,7 +105,6 @@ func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusa
 				s.tune(func(u *Upstream) { u.Sender = sender })
 				s.settings.Rules[0].Body = "~{property.k}~{offset}"
 				s.start()
-				s.o.Defer = s.letters.Defer
 				test(t, s, r, style)
 			})
 		})
@@ -124,9 +123,14 @@ func TestLongRunOfRefusalsHoldsUpLaterMessagesForLessThanAMinute(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.put("t", "good", 1)
 		r.require(s, 5*time.Second, 1, 0)
-		s.accept("t", "bad", 900)
+		expired := 12_000                       // more than there are places for letters
+		if style.code == http.StatusForbidden { // beyond a probe's reach, it looks like a changed password
+			expired = 3000
+		}
+		s.letters.Apply(deadletters.Settings{MaxMessages: 1000})
+		s.accept("t", "bad", expired)
 		s.put("t", "good", 40)
-		r.require(s, time.Minute, 41, 900)
+		r.require(s, time.Minute, 41, expired)
 		if _, copies, _ := r.counts(); style.code != 0 && copies != 41 {
 			t.Errorf("41 messages are stored as %d", copies)
 		}
@@ -164,18 +168,21 @@ func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
 
 func TestHourOfRefusalsDropsNothing(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
-		s.letters.Apply(deadletters.Settings{MaxMessages: 30})
+		s.letters.Apply(deadletters.Settings{MaxMessages: 10})
 		s.put("t", "good", 1)
 		r.require(s, 5*time.Second, 1, 0)
 		r.refuseEverything(true)
 		s.put("t", "good", 60)
-		letters := 30
+		letters := 10
 		if style.code == http.StatusForbidden { // as for a changed password
 			letters = 0
 		}
 		r.require(s, time.Hour, 1, letters)
 		if full := s.letters.Status().Full; full != (letters > 0) {
 			t.Errorf("the store is full: %t", full)
+		}
+		if _, _, requests := r.counts(); style.code == http.StatusBadRequest && requests > 120 {
+			t.Errorf("%d requests in an hour", requests)
 		}
 		r.refuseEverything(false)
 		_, err := s.letters.Replay(deadletters.Selection{})

@@ -80,7 +80,7 @@ func (t *transmission) wait(pending forward.Pending) (r forward.Result, void boo
 }
 
 // A probe looks at most this far past a refused message.
-const probeReach, probeReachBytes = 1024, 512 << 10
+const probeReach, probeReachBytes = 4096, 1 << 20
 
 // readLocked returns the messages of t, or nil if there are none. It releases mu while it waits for
 // conflicting batches.
@@ -280,6 +280,7 @@ var errNoTraceTopic = fmt.Errorf("%w: the upstream has no trace topic", forward.
 
 // start gives the batch to the sender and frees its memory.
 func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
+	_, bundles := f.lane.set.o.Letters.(bundler)
 	defer b.free()
 	if t.outgoing == 0 {
 		return forward.Result{}
@@ -289,7 +290,7 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy),
 		KeyProperty: t.policy.OrderingKey, Unordered: t.policy.Order == streams.OrderNone, Messages: b.out,
 		Transform: t.route.transformText(), Probe: t.looksAhead,
-		MayProbe: f.lane.set.o.Defer != nil && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins,
+		MayProbe: bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins,
 	}
 	if f.queue.Topic() != message.TopicTrace {
 		return t.start(batch)

@@ -53,6 +53,9 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 // acceptLocked cuts the batch's fates to those that are settled, and accounts for them.
 func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward.Result) (err error) {
 	counts := Counts{Sent: int64(t.outgoing)}
+	if t.looksAhead {
+		counts.Sent = min(counts.Sent, 1)
+	}
 	if r.Accepted > 0 {
 		f.acknowledgedBy(t.entry)
 	}
@@ -132,26 +135,34 @@ func (f *forwarder) acknowledgedBy(e *entry) {
 	}
 }
 
-const (
-	// maxAsideTime bounds how long one batch sets messages aside, each with a flush.
-	maxAsideTime = 2 * time.Second
-	// asideDelay leaves the disk to the forwarder before those messages are tried.
-	asideDelay = 30 * time.Second
-)
+// A bundler is a Letters that takes many messages at once, and sends them by itself.
+type bundler interface {
+	SetAside(ctx context.Context, upstream string, ms []message.Message) error
+}
 
-// setAside hands at most n outgoing messages to the dead-letter store, which sends them by itself.
-func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) (err error) {
-	began, fates := time.Now(), t.fates
-	untried := &forward.RejectedError{Reason: "the messages around it are refused", NotBefore: began.Add(asideDelay)}
+// setAside reads the first n outgoing messages again, and hands them to the bundler.
+func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) error {
+	if n < t.outgoing {
+		t.cutAfter(n)
+	}
+	fates, part := t.fates, span{from: t.from, to: t.from + int64(len(t.fates))}
 	t.fates = nil
-	for i := 0; n > 0 && i == len(t.fates) && time.Since(began) < maxAsideTime; i++ { // a failure adds no fate
+	b := takeBuffer(part)
+	defer b.free()
+	_, err := b.fill(f.lane.set.read, f.queue, part, t.limit)
+	for i := range b.read {
 		if fates[i] == outgoing {
-			n, err = n-1, f.parkNext(ctx, t, untried)
-		} else {
-			t.fates = append(t.fates, fates[i])
+			fates[i], b.out = held, append(b.out, b.read[i])
 		}
 	}
-	return err
+	if len(b.out) == 0 {
+		return err // messages that are gone are accounted for by the next batch
+	}
+	if err := f.lane.set.o.Letters.(bundler).SetAside(ctx, f.lane.upstream, b.out); err != nil {
+		return fmt.Errorf("%w at offset %d, within a run of refusals: %w", errPoison, t.from, err)
+	}
+	t.fates = fates[:len(b.read)]
+	return nil
 }
 
 // parkNext reads the first message without a fate again, and parks it.
