@@ -123,7 +123,7 @@ func (c *Core) pass(ctx context.Context, withSources bool) *round {
 		c.checkLogs(ctx, r, c.ledger.tails.Select(c.questions.Doubts), maxIntactChecks)
 	}
 	if c.questions.FindCursor != nil && (withSources || r.unconfirmed) {
-		for st := range c.ledger.AllStates() {
+		for st := range c.ledger.allStates() {
 			if ctx.Err() == nil {
 				c.checkSource(ctx, r, st)
 			}

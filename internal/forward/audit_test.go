@@ -51,9 +51,9 @@ func startAudited(t *testing.T, duringRead func(*audited, Source)) *audited {
 	a.Core, a.duringRead = New(a, nil), func(source Source) { duringRead(a, source) }
 	for queue := range auditedSources {
 		st := a.ledger.State(Source{Queue: queue}, 0)
-		st.Lock()
+		st.lock()
 		st.Site.Broker, st.Acked, st.Sent, st.Landed = "broker", 10, 10, 10
-		st.Unlock()
+		st.unlock()
 	}
 	a.ledger.OnLoss(func(Source) {})
 	var running sync.WaitGroup

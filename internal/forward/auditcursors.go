@@ -21,13 +21,13 @@ type ReadCursor func() (Cursor, error)
 // checkSource looks for a loss at the current and the previous cursor of a source. It holds no State across a network
 // call, where a batch that is canceled would have to wait for it.
 func (c *Core) checkSource(ctx context.Context, r *round, st *State) {
-	if !st.TryLock() {
+	if !st.tryLock() {
 		r.skipped = true
 		return
 	}
 	st.recoverTail(c.questions.Queued)
 	n, sending, hasCursor, unchecked := st.Note, st.inFlight > 0, st.hasCursor(), st.unchecked()
-	st.Unlock()
+	st.unlock()
 
 	confirmed := func(q *CursorQuery, check func(*State, *Note, ReadCursor) error) bool {
 		server := q.Site.Broker + " " + q.Site.Addr
@@ -47,9 +47,9 @@ func (c *Core) checkSource(ctx context.Context, r *round, st *State) {
 	case sending:
 		r.skipped = true
 	case !hasCursor, confirmed(&CursorQuery{&n, PreviousSite{Site: n.Site, Landed: n.Landed}, unchecked}, c.checkCursor):
-		if st.TryLock() { // else its next request or the next pass does this
+		if st.tryLock() { // else its next request or the next pass does this
 			st.applyPartitionLoss()
-			st.Unlock()
+			st.unlock()
 		} else {
 			r.skipped = true
 		}
@@ -65,20 +65,20 @@ func (c *Core) checkCursor(st *State, n *Note, read ReadCursor) error {
 		return nil
 	}
 	defer st.starting.Unlock()
-	st.Lock()
-	defer st.Unlock()
+	st.lock()
+	defer st.unlock()
 	if st.inFlight > 0 || st.Note != *n {
 		return nil
 	}
 	st.Ticket = 0
-	st.Unlock()
+	st.unlock()
 	cursor, err := read()
-	st.Lock()
+	st.lock()
 	if err != nil && !errors.Is(err, ErrNoCursor) || st.Note != *n {
 		return err
 	}
 	// A cursor without a ticket is that of a former edge id, and may be a clone's by now.
-	if err == nil && !st.CheckLoss(&cursor) && cursor.Ticket != 0 {
+	if err == nil && !st.checkLoss(&cursor) && cursor.Ticket != 0 {
 		c.checkBehind(st, &cursor)
 		st.adopt(&cursor)
 	}
@@ -90,8 +90,8 @@ func (c *Core) checkCursor(st *State, n *Note, read ReadCursor) error {
 // checkPreviousCursor reads the cursor that a source has left. The source may be sending to its current receiver.
 func checkPreviousCursor(st *State, n *Note, read ReadCursor) error {
 	cursor, err := read()
-	st.Lock()
-	defer st.Unlock()
+	st.lock()
+	defer st.unlock()
 	if err != nil && !errors.Is(err, ErrNoCursor) || st.PreviousSite != n.PreviousSite {
 		return err
 	}
@@ -113,13 +113,13 @@ func (s *State) unchecked() bool { return s.inherited > s.Acked }
 // letter has been sent and removed, its offset would look like a message that those cursors have lost.
 func (c *Core) checkInherited(ctx context.Context, letters Source) {
 	for source := (Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
-		st := c.ledger.Lookup(source)
+		st := c.ledger.lookup(source)
 		if st == nil || c.questions.FindCursor == nil || st.starting.LockContext(ctx) != nil { // a pass may be reading it
 			continue
 		}
-		st.Lock()
+		st.lock()
 		due := st.unchecked()
-		st.Unlock()
+		st.unlock()
 		st.starting.Unlock()
 		if due {
 			r := c.newRound()

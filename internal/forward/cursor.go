@@ -43,7 +43,7 @@ func (t *Transfer) Resume(site Site, c *Cursor) {
 	case s.Site == Site{}: // any earlier attempts had no cursor
 		s.ReportDuplicates(max(first, s.Acked), CauseUnanswered)
 	case s.Site.Continues(site.Cluster, site.Broker, c):
-		s.CheckLoss(c)
+		s.checkLoss(c)
 		site.First = min(s.Site.First, first)
 	default:
 		s.ReportDuplicates(max(first, s.Acked), CauseRerouted)
@@ -67,7 +67,7 @@ func (t *Transfer) Leave(ctx context.Context, to Site, c *Cursor, read ReadCurso
 		s.waitingSince = cmp.Or(s.waitingSince, new(time.Now()))
 		switch {
 		case err == nil && s.Site.Owns(&own):
-			s.CheckLoss(&own)
+			s.checkLoss(&own)
 			s.adopt(&own)
 		case err != nil && !errors.Is(err, ErrNoCursor) && (ctx.Err() != nil || time.Since(*s.waitingSince) < patience):
 			return fmt.Errorf("broker %s may have the next messages; waiting for it for up to %s: %w", s.Site.Broker, patience, err)
@@ -85,9 +85,9 @@ func (t *Transfer) Leave(ctx context.Context, to Site, c *Cursor, read ReadCurso
 	return nil
 }
 
-// LoseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
+// loseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
 // has one, may still cover them. They may belong to an earlier epoch.
-func (s *State) LoseBehindCursor(from int64) {
+func (s *State) loseBehindCursor(from int64) {
 	if from >= max(s.Acked, s.First) {
 		return
 	}
@@ -96,8 +96,8 @@ func (s *State) LoseBehindCursor(from int64) {
 	s.lose(from)
 }
 
-// CheckLoss records a loss if the cursor is behind what its broker has acknowledged, and reports that.
-func (s *State) CheckLoss(c *Cursor) bool {
+// checkLoss records a loss if the cursor is behind what its broker has acknowledged, and reports that.
+func (s *State) checkLoss(c *Cursor) bool {
 	from := max(c.Next, s.Site.First)
 	if s.Site.Store == c.Store && c.Next >= s.Landed {
 		if c.Boot != 0 && c.Boot == s.Site.Boot {

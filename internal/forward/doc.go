@@ -13,9 +13,14 @@
 //	DedupID      looked up, or sent again and checked (doubt.go) the sequences of its stream (position.go)
 //	DedupCursor  skipped if the receiver's cursor has passed it  that cursor (cursor.go)
 //
+// A Batch is what the caller gives, a Transfer is one attempt with it, and a Request is the part of that which one
+// response settles. One loop looks for the losses of idle sources, and drivers answer its Questions (audit.go). One
+// rule decides what becomes of a refused message (refusal.go).
+//
 // A Ledger holds the durable State of each source, and outlives senders. The ledgers of a spool share a Table, which
 // keeps the states packed and saves them (table.go).
 //
-// Lock order: a source's State, which may be held across network calls, then the reported ranges. A route's
+// Only this package locks a State. Lock order: Core.loading, State.starting, a source's State,
+// which may be held across network calls, then the reported ranges. A route's
 // own upstream may lock the state of its failover sources, never the reverse.
 package forward

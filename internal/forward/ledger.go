@@ -74,9 +74,9 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	l := &Ledger{o: o, table: t, section: t.section(o.Upstream)}
 	l.tails.init()
 	l.ranges.list = slices.Clone(l.section.ranges)
-	for s := range l.AllStates() {
+	for s := range l.allStates() {
 		l.targets.restore(&s.Note)
-		l.tails.Join(s)
+		l.tails.join(s)
 		if s.Proven != 0 {
 			l.proofs.Store(proof{s.Source.Topic, s.Proven}, time.Time{})
 		}
@@ -92,29 +92,29 @@ func memoryLedger(log *slog.Logger) *Ledger {
 // Notes returns the current note of each source, in no order. It waits for senders that use them.
 func (l *Ledger) Notes() []Note {
 	var notes []Note
-	for s := range l.AllStates() {
-		notes = append(notes, s.Snapshot())
+	for s := range l.allStates() {
+		notes = append(notes, s.snapshot())
 	}
 	return notes
 }
 
 // Note returns the note of one source. ok is false if the source has never been sent.
 func (l *Ledger) Note(source Source) (n Note, ok bool) {
-	if s := l.Lookup(source); s != nil {
-		return s.Snapshot(), true
+	if s := l.lookup(source); s != nil {
+		return s.snapshot(), true
 	}
 	return Note{}, false
 }
 
-// Snapshot returns the note of an unlocked state.
-func (s *State) Snapshot() Note {
-	s.Lock()
-	defer s.Unlock()
+// snapshot returns the note of an unlocked state.
+func (s *State) snapshot() Note {
+	s.lock()
+	defer s.unlock()
 	return s.Note
 }
 
-// Lookup returns nil for an unknown source.
-func (l *Ledger) Lookup(source Source) *State {
+// lookup returns nil for an unknown source.
+func (l *Ledger) lookup(source Source) *State {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()
 	if r := l.section.find(source); r != nil {
@@ -149,8 +149,8 @@ func (l *Ledger) stateLocked(topic string, r *record) *State {
 	return s
 }
 
-// AllStates yields the state of each source, unlocked and in no order.
-func (l *Ledger) AllStates() iter.Seq[*State] {
+// allStates yields the state of each source, unlocked and in no order.
+func (l *Ledger) allStates() iter.Seq[*State] {
 	return func(yield func(*State) bool) {
 		l.table.mu.Lock()
 		topics := maps.Clone(l.section.records)
@@ -171,12 +171,12 @@ func (l *Ledger) AllStates() iter.Seq[*State] {
 // StageExact leaves for the next save each note that differs from the saved one, without overstating Sent.
 // No batch may be in flight.
 func (l *Ledger) StageExact() {
-	for s := range l.AllStates() {
-		s.Lock()
+	for s := range l.allStates() {
+		s.lock()
 		if staged := s.record.staged; staged != (packed{}) && staged.unpack(s.Source.Topic).Note != s.Note {
 			s.stage(0)
 		}
-		s.Unlock()
+		s.unlock()
 	}
 }
 

@@ -24,10 +24,10 @@ func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
 		if l.section.find(source).live.Value() != nil {
 			t.Error("an unused state stays in memory")
 		}
-		if got := l.Lookup(source).stateValues; got != want {
+		if got := l.lookup(source).stateValues; got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
-		if l.Lookup(held.Source) != held {
+		if l.lookup(held.Source) != held {
 			t.Error("a state in use was replaced")
 		}
 	}

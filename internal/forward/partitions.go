@@ -129,7 +129,7 @@ func (s *State) applyPartitionLoss() {
 	p := s.partitions()
 	from := p.lostFrom
 	p.lostFrom, s.Offsets = noLoss, p.encode(&s.ledger.tails)
-	s.LoseBehindCursor(from)
+	s.loseBehindCursor(from)
 }
 
 // loadPartitions watches the positions in the ledger's notes. It must precede the first record of any source, which
@@ -144,8 +144,8 @@ func (c *Core) loadPartitions(ctx context.Context) error {
 			return nil
 		}
 		identify := sync.OnceValues(func() (ClusterID, error) { return c.questions.Cluster(ctx) })
-		for st := range c.ledger.AllStates() {
-			saved := decodePartitions(st.Snapshot().Offsets)
+		for st := range c.ledger.allStates() {
+			saved := decodePartitions(st.snapshot().Offsets)
 			if len(saved.in) == 0 {
 				continue
 			}
@@ -164,8 +164,8 @@ func (c *Core) loadPartitions(ctx context.Context) error {
 
 // restorePartitions gives an unlocked source its saved positions, except where it has newer ones.
 func (s *State) restorePartitions(cluster ClusterID, saved map[LogID]*Position) {
-	s.Lock()
-	defer s.Unlock()
+	s.lock()
+	defer s.unlock()
 	p, tails := s.partitionsIn(cluster), &s.ledger.tails
 	for log, position := range saved {
 		log.Destination = cluster.URL

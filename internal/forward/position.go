@@ -271,8 +271,8 @@ type SourcePosition struct {
 
 // StreamPositions returns a snapshot of all positions in streams. The caller has locked no State.
 func (l *Ledger) StreamPositions() (all []SourcePosition) {
-	for s := range l.AllStates() {
-		if n := s.Snapshot(); n.Stream != "" {
+	for s := range l.allStates() {
+		if n := s.snapshot(); n.Stream != "" {
 			for text := range strings.SplitSeq(n.Stream, ",") {
 				all = append(all, SourcePosition{n.Source, text})
 			}

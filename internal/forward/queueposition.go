@@ -38,8 +38,8 @@ func (p *Position) addRequest(ms []message.Message, sequence uint64) {
 	}
 }
 
-// Join adds a source and its positions to the tails of its target and the former one. The caller owns the state.
-func (t *Tails) Join(s *State) {
+// join adds a source and its positions to the tails of its target and the former one. The caller owns the state.
+func (t *Tails) join(s *State) {
 	for _, in := range [...]QueuePosition{s.Former, s.positionInTarget()} {
 		if p := DecodePosition(in.Offsets); p.Destination != 0 {
 			log := LogID{in.Target, p.Destination, p.Stream}
@@ -77,7 +77,7 @@ func (s *State) EnterQueue(log LogID, first int64) error {
 		s.leaveQueue()
 		s.Offsets = (&Position{Destination: log.Destination, Stream: log.Server, Start: first}).Encode()
 		s.SaveBeforeSend()
-		s.ledger.tails.Join(s)
+		s.ledger.tails.join(s)
 	}
 	return s.pendingLoss()
 }

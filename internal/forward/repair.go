@@ -14,8 +14,8 @@ import (
 // is only reported.
 func (l *Ledger) OnLoss(handler func(Source)) {
 	l.onLoss.Store(&handler)
-	for s := range l.AllStates() {
-		if n := s.Snapshot(); n.LostTo > 0 {
+	for s := range l.allStates() {
+		if n := s.snapshot(); n.LostTo > 0 {
 			handler(n.Source)
 		}
 	}
@@ -100,24 +100,24 @@ func (l *Ledger) Divert(source Source, from int64) {
 // Inherit durably copies the state of the chosen sources, with their ranges, from the ledger of
 // the upstream that this one replaces. A broker then continues their cursors under the old name.
 func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
-	for from := range old.AllStates() {
-		from.Lock()
+	for from := range old.allStates() {
+		from.lock()
 		from.applyCuts(0)
 		n, inherited, reportedTo, since := from.Note, from.inherited, from.reportedTo, from.since
-		from.Unlock()
+		from.unlock()
 		if !chosen(n.Source) {
 			continue
 		}
 		n.Alias = cmp.Or(n.Alias, old.o.Upstream)
 		l.targets.restore(&n)
 		s := l.State(n.Source, n.First)
-		s.Lock()
+		s.lock()
 		s.dropMemory()
 		s.Note, s.session = n, session{inFlight: s.inFlight}
 		s.inherited, s.reportedTo, s.since = inherited, reportedTo, since
-		l.tails.Join(s)
+		l.tails.join(s)
 		s.stage(0)
-		s.Unlock()
+		s.unlock()
 	}
 	l.handovers.Add(1)
 	l.table.flush()
@@ -137,15 +137,15 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 // used again, it gets cursors of its own.
 func (l *Ledger) Retire(chosen func(Source) bool) {
 	epoch := NewEpoch()
-	for s := range l.AllStates() {
-		s.Lock()
+	for s := range l.allStates() {
+		s.lock()
 		if chosen(s.Source) {
 			s.dropMemory()
 			s.Note = Note{Source: s.Source, Epoch: epoch, Renewed: true, First: s.Sent}
 			s.inherited, s.reportedTo, s.session = 0, 0, session{inFlight: s.inFlight}
 			s.stage(0)
 		}
-		s.Unlock()
+		s.unlock()
 	}
 	l.table.flush()
 	l.resolve(func(r Range) bool { return chosen(r.Source) })
@@ -153,9 +153,9 @@ func (l *Ledger) Retire(chosen func(Source) bool) {
 
 // WithState calls f with the locked state of a source, if it has one.
 func (l *Ledger) WithState(source Source, f func(*State)) {
-	if s := l.Lookup(source); s != nil {
-		s.Lock()
-		defer s.Unlock()
+	if s := l.lookup(source); s != nil {
+		s.lock()
+		defer s.unlock()
 		f(s)
 	}
 }

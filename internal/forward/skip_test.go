@@ -55,7 +55,7 @@ func TestOnlyAcknowledgedMessagesAreLostAfterBothEndsCrash(t *testing.T) {
 		// The cursor has passed 20 messages, and the spool has deleted them.
 		l.UseHistory(func(_ Source, from, to int64) (int64, bool) { return from, from < min(to, 20) })
 		l.WithState(Source{}, func(s *State) {
-			if lost := s.CheckLoss(&Cursor{Next: c.stored, Boot: 2}); lost != c.lost {
+			if lost := s.checkLoss(&Cursor{Next: c.stored, Boot: 2}); lost != c.lost {
 				t.Errorf("%s: reports a loss: %t", name, lost)
 			}
 		})

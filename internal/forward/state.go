@@ -40,14 +40,14 @@ func (n *Note) positions() positions {
 	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow, n.Proven}
 }
 
-// Lock waits for the state.
-func (s *State) Lock() { s.mu.Lock() }
+// lock waits for the state.
+func (s *State) lock() { s.mu.Lock() }
 
-// TryLock locks the state if it is free.
-func (s *State) TryLock() bool { return s.mu.TryLock() }
+// tryLock locks the state if it is free.
+func (s *State) tryLock() bool { return s.mu.TryLock() }
 
-// Unlock packs the state if it has changed, and leaves new positions for Ledger.SavePositions.
-func (s *State) Unlock() {
+// unlock packs the state if it has changed, and leaves new positions for Ledger.SavePositions.
+func (s *State) unlock() {
 	table := s.ledger.table
 	if s.positions() != s.kept {
 		table.stageNote(s, false)

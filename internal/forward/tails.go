@@ -229,9 +229,9 @@ func (l *Ledger) applyIdleCuts() (remain bool) {
 	sources := slices.Collect(maps.Keys(l.tails.cuts))
 	l.tails.mu.Unlock()
 	for _, source := range sources {
-		if s := l.Lookup(source); s.TryLock() {
+		if s := l.lookup(source); s.tryLock() {
 			s.applyCuts(0)
-			s.Unlock()
+			s.unlock()
 		} else {
 			remain = true
 		}

@@ -30,10 +30,10 @@ func wantTargets(t *testing.T, s *Ledger, track int, route *Queues, want string)
 	var got []string
 	for queue := range len(strings.Fields(want)) {
 		st := s.State(Source{Topic: "t", Queue: queue, Track: track}, 0)
-		st.Lock()
+		st.lock()
 		st.Target, st.Sent = s.ChooseTarget(st, route), 1
 		got = append(got, fmt.Sprint(st.Target.BrokerName, st.Target.QueueID))
-		st.Unlock()
+		st.unlock()
 		runtime.GC() // the ledger must not depend on a state that nothing refers to
 	}
 	if text := strings.Join(got, " "); text != want {

@@ -89,8 +89,8 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	} else {
 		defer st.starting.Unlock()
 	}
-	st.Lock()
-	defer st.Unlock()
+	st.lock()
+	defer st.unlock()
 	if st.core != c.id {
 		st.dropMemory()
 		st.core, st.Ticket, st.retrying, st.search = c.id, 0, false, nil
@@ -195,14 +195,14 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 		return err
 	}
 	if r.caps.Unlocked {
-		st.Unlock()
+		st.unlock()
 	}
 	if t.Sending != nil {
 		t.Sending()
 	}
 	n, err := r.Send()
 	if r.caps.Unlocked {
-		st.Lock()
+		st.lock()
 	}
 	r.slots, t.requestedTo, err = r.slots[:t.ahead+n], slots[max(n-1, 0)].Offset+1, cmp.Or(err, then)
 	if r.caps.Pipelined {
@@ -256,14 +256,14 @@ func (t *Transfer) Pipelining() bool {
 // Wait returns the result of the batch; see Pending.
 func (t *Transfer) Wait() Result {
 	st := t.State
-	st.Lock()
+	st.lock()
 	superseded := st.failed
 	var err error
 	for i := range t.requests {
 		r := &t.requests[i]
-		st.Unlock()
+		st.unlock()
 		r.Wait()
-		st.Lock()
+		st.lock()
 		if accepted, cause := t.settle(r); accepted < len(r.slots) && !st.failed {
 			err = cmp.Or(cause, t.stopped, ErrAfterFailure)
 			st.retrying = Rejection(err) == nil && !errors.Is(err, ErrRestart)
@@ -280,7 +280,7 @@ func (t *Transfer) Wait() Result {
 	if st.inFlight--; st.inFlight == 0 {
 		st.trimMemory()
 	}
-	st.Unlock()
+	st.unlock()
 	if superseded {
 		return Result{Err: ErrAfterFailure}
 	}
@@ -295,7 +295,7 @@ func (s *State) fail() { s.halted, s.failed, s.Ticket = true, true, 0 }
 
 // classify returns a driver's error as a rejection, or wrapped in ErrRestart or ErrUnavailable.
 func (t *Transfer) classify(err error) error {
-	t.State.Lock()
+	t.State.lock()
 	err = t.judge(err)
 	_, stale := errors.AsType[*StaleError](err)
 	retry := stale && !t.Retried && RetryAfter(err) == 0
@@ -303,7 +303,7 @@ func (t *Transfer) classify(err error) error {
 	if errors.Is(err, ErrFenced) {
 		t.State.fenced++
 	}
-	t.State.Unlock()
+	t.State.unlock()
 	switch rejected := Rejection(err); {
 	case rejected != nil:
 		if rejected.NotBefore.IsZero() {

@@ -36,26 +36,26 @@ func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, for
 
 // open gets the target's cursor, and settles unknown outcomes there or at the previous broker. It reports
 // whether the broker has cursors, or only takes plain sends.
-func (a *attempt) open() (idempotent bool, err error) {
-	st, site := a.state, forward.Site{Broker: a.target.BrokerName, Addr: a.conn.addr, Cluster: a.s.cluster}
+func (p *publisher) open() (idempotent bool, err error) {
+	st, site := p.state, forward.Site{Broker: p.target.BrokerName, Addr: p.conn.addr, Cluster: p.s.cluster}
 	var cursor *forward.Cursor
-	switch c, err := a.conn.openCursor(a.ctx, &st.Note, a.topic, ""); {
+	switch c, err := p.conn.openCursor(p.ctx, &st.Note, p.topic, ""); {
 	case err == nil:
 		cursor = &c
-		a.conn.observe(site.Broker, cursor, &st.Site, st.Landed)
+		p.conn.observe(site.Broker, cursor, &st.Site, st.Landed)
 	case !errors.Is(err, forward.ErrNoCursor):
 		return false, err
 	}
 	readPrevious := func() (forward.Cursor, error) {
-		addr, _ := a.route.Master(st.Site.Broker)
-		return a.s.conn(cmp.Or(addr, st.Site.Addr)).openCursor(a.ctx, &st.Note, a.topic, "")
+		addr, _ := p.route.Master(st.Site.Broker)
+		return p.s.conn(cmp.Or(addr, st.Site.Addr)).openCursor(p.ctx, &st.Note, p.topic, "")
 	}
-	if err := a.t.Leave(a.ctx, site, cursor, readPrevious, a.s.o.RerouteAfter); err != nil {
+	if err := p.t.Leave(p.ctx, site, cursor, readPrevious, p.s.o.RerouteAfter); err != nil {
 		return false, err
 	}
-	st.SetTarget(a.target)
+	st.SetTarget(p.target)
 	if cursor != nil {
-		a.t.Resume(site, cursor)
+		p.t.Resume(site, cursor)
 	}
 	return cursor != nil, nil
 }

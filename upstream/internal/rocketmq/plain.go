@@ -27,10 +27,10 @@ type plainState struct {
 // CanDelay reports whether the cluster holds delayed messages until they are due, as far as is known.
 func (s *Driver) CanDelay() bool { return !s.plain.limits.delaysLimited() }
 
-// plainSend delivers the next messages of an attempt by ordinary send requests, one at a time.
+// plainSend delivers the next messages of a batch by ordinary send requests, one at a time.
 // Apache handles the requests of a connection concurrently, so several in flight could be reordered.
 type plainSend struct {
-	*attempt
+	*publisher
 	slots    []forward.Slot
 	queue    *plainQueue // nil unless its token is held
 	req      *plainRequest
@@ -42,22 +42,22 @@ type plainSend struct {
 }
 
 // preparePlain takes the queue's token, looks for a loss, and packs the next request.
-func (a *attempt) preparePlain(slots []forward.Slot) (_ forward.Request, err error) {
-	if log := a.conn.logOf(a.target); a.plain == nil || a.plain.log != log {
-		a.plain = &plainSend{attempt: a, log: log}
+func (p *publisher) preparePlain(slots []forward.Slot) (_ forward.Request, err error) {
+	if log := p.conn.logOf(p.target); p.plain == nil || p.plain.log != log {
+		p.plain = &plainSend{publisher: p, log: log}
 	}
-	p, shared := a.plain, &a.s.plain
-	if p.queue, err = shared.queues.acquire(a.ctx, a.target, a.conn); err != nil {
+	send, shared := p.plain, &p.s.plain
+	if send.queue, err = shared.queues.acquire(p.ctx, p.target, p.conn); err != nil {
 		return nil, err
 	}
-	if p.req, _ = shared.requests.Get().(*plainRequest); p.req == nil {
-		p.req = new(plainRequest)
+	if send.req, _ = shared.requests.Get().(*plainRequest); send.req == nil {
+		send.req = new(plainRequest)
 	}
-	p.slots, p.response = slots, forward.Response{}
-	if err := p.checkQueue(); err != nil {
+	send.slots, send.response = slots, forward.Response{}
+	if err := send.checkQueue(); err != nil {
 		return nil, err
 	}
-	return p, p.pack()
+	return send, send.pack()
 }
 
 // release returns the queue's token and the request's buffers.

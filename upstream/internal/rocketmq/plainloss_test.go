@@ -420,13 +420,12 @@ func TestSavePositionsDoesNotWaitForAPlainSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newLossFixture(t)
 		f.send(0, spooled(0, 10))
-		state := f.ledger.Lookup(forward.Source{Topic: "orders"})
-		state.Lock() // as a send that waits for its response does
-		defer state.Unlock()
-		f.ledger.SavePositions()
-		if saved, _ := f.store.Open("edge").Note(state.Source); saved.Acked != 10 || saved.Offsets != state.Offsets || saved.Sent != state.SentBound() {
-			t.Errorf("saved note %+v", saved)
-		}
+		f.ledger.WithState(forward.Source{Topic: "orders"}, func(state *forward.State) { // as a send that waits for its response
+			f.ledger.SavePositions()
+			if saved, _ := f.store.Open("edge").Note(state.Source); saved.Acked != 10 || saved.Offsets != state.Offsets || saved.Sent != state.SentBound() {
+				t.Errorf("saved note %+v", saved)
+			}
+		})
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 // request is one idempotent produce request in flight. Each names the end of the previous one as the
 // expected cursor, so the broker stores none after one that failed.
 type request struct {
-	*attempt
+	*publisher
 	conn   *brokerConn
 	target protocol.MessageQueue
 	slots  []forward.Slot

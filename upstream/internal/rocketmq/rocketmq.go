@@ -1,6 +1,6 @@
 // Package rocketmq is the driver for RocketMQ clusters.
 //
-// A batch for a Sluice broker passes attempt.go (route), cursor.go (the broker's cursor and a fencing token) and
+// A batch for a Sluice broker passes publisher.go (route), cursor.go (the broker's cursor and a fencing token) and
 // request.go (chained requests). Any other broker gets plain sends. An idle driver sends only keep-alives
 // (keepalive.go), and the core looks for losses after one has failed (audit.go).
 //

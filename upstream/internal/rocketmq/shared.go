@@ -17,26 +17,26 @@ const searchTimeout = 2 * time.Minute
 var errForkFound = errors.New("the broker has other messages than the spool")
 
 // SharedTo implements forward.Comparer. It compares whole runs, and then each message of the first run that differs.
-func (a *attempt) SharedTo(from, to int64) (int64, error) {
-	ctx, cancel := context.WithTimeout(a.ctx, searchTimeout)
+func (p *publisher) SharedTo(from, to int64) (int64, error) {
+	ctx, cancel := context.WithTimeout(p.ctx, searchTimeout)
 	defer cancel()
-	h := protocol.TallyLandedRequest{OpenLandingRequest: a.s.cursorName(&a.state.Note, a.topic), QueueID: a.target.QueueID, From: from, To: to}
+	h := protocol.TallyLandedRequest{OpenLandingRequest: p.s.cursorName(&p.state.Note, p.topic), QueueID: p.target.QueueID, From: from, To: to}
 	compare := func(run protocol.LandedRun) error {
-		if same, err := a.state.Matches(run); !same {
+		if same, err := p.state.Matches(run); !same {
 			h.From, h.To = run.From, run.From+run.Count
 			return cmp.Or(err, errForkFound)
 		}
 		from = max(from, run.From+run.Count)
 		return nil
 	}
-	_, err := a.conn.tally(ctx, &h, compare)
+	_, err := p.conn.tally(ctx, &h, compare)
 	if errors.Is(err, errForkFound) {
 		h.Singly = true
-		_, err = a.conn.tally(ctx, &h, compare)
+		_, err = p.conn.tally(ctx, &h, compare)
 	}
 	rejected := curable(err) && codeOf(err) != protocol.GoAway || errors.Is(err, forward.ErrNoCursor)
 	if errors.Is(err, errForkFound) || rejected || ctx.Err() != nil {
-		err = a.ctx.Err()
+		err = p.ctx.Err()
 	}
 	return from, err
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// attempt is the forward.Publisher of one batch.
-type attempt struct {
+// A publisher is the forward.Publisher of one batch.
+type publisher struct {
 	ctx   context.Context
 	s     *Driver
 	t     *forward.Transfer
@@ -30,22 +30,22 @@ type attempt struct {
 
 // Open implements forward.Driver.
 func (s *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &attempt{ctx: ctx, s: s, t: t, state: t.State, topic: t.UpstreamTopic()}
+	return &publisher{ctx: ctx, s: s, t: t, state: t.State, topic: t.UpstreamTopic()}
 }
 
 // Connect finds the broker, and opens its cursor if it has one.
-func (a *attempt) Connect(ms []message.Message) (forward.Caps, error) {
-	a.rest = ms
-	if err := a.findTarget(); err != nil {
+func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+	p.rest = ms
+	if err := p.findTarget(); err != nil {
 		return forward.Caps{}, err
 	}
-	st := a.state
-	oversized := a.conn.exceedsLimit(&ms[0]) // the limit may have been raised
-	if st.Ticket == 0 || st.Site.Addr != a.conn.addr || st.Target != a.target || oversized {
-		if a.t.Pipelining() {
+	st := p.state
+	oversized := p.conn.exceedsLimit(&ms[0]) // the limit may have been raised
+	if st.Ticket == 0 || st.Site.Addr != p.conn.addr || st.Target != p.target || oversized {
+		if p.t.Pipelining() {
 			return forward.Caps{}, forward.ErrRestart
 		}
-		idempotent, err := a.open()
+		idempotent, err := p.open()
 		if err != nil || !idempotent {
 			return forward.Caps{Dedup: forward.DedupNone}, err
 		}
@@ -54,36 +54,36 @@ func (a *attempt) Connect(ms []message.Message) (forward.Caps, error) {
 }
 
 // Prepare returns an idempotent produce request if the source has a ticket, and otherwise a plain send.
-func (a *attempt) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
 	switch {
-	case a.state.Ticket == 0:
-		return a.preparePlain(slots)
-	case a.conn.exceedsLimit(&ms[0]):
-		return nil, &forward.RejectedError{Reason: fmt.Sprintf("the message body of %d bytes is over the limit of %d", len(ms[0].Body), a.conn.maxBody.Load())}
+	case p.state.Ticket == 0:
+		return p.preparePlain(slots)
+	case p.conn.exceedsLimit(&ms[0]):
+		return nil, &forward.RejectedError{Reason: fmt.Sprintf("the message body of %d bytes is over the limit of %d", len(ms[0].Body), p.conn.maxBody.Load())}
 	}
-	return &request{attempt: a, conn: a.conn, target: a.target, slots: slots}, nil
+	return &request{publisher: p, conn: p.conn, target: p.target, slots: slots}, nil
 }
 
 // Close implements forward.Publisher.
-func (a *attempt) Close() {
-	if a.rest = nil; a.plain != nil {
-		a.plain.release()
+func (p *publisher) Close() {
+	if p.rest = nil; p.plain != nil {
+		p.plain.release()
 	}
 }
 
 // Explain classifies a failure, and has the route refreshed.
-func (a *attempt) Explain(err error) error {
+func (p *publisher) Explain(err error) error {
 	if forward.Rejection(err) != nil || errors.Is(err, forward.ErrRestart) {
 		return err
 	}
 	code := codeOf(err)
 	if code == protocol.LandingStale {
 		err = fmt.Errorf("%w: %w", forward.ErrFenced, err)
-	} else if !a.t.Retried && a.ctx.Err() == nil && a.route != nil {
-		a.s.producer.RouteFailed(a.ctx, a.topic, err)
+	} else if !p.t.Retried && p.ctx.Err() == nil && p.route != nil {
+		p.s.producer.RouteFailed(p.ctx, p.topic, err)
 	}
 	switch {
-	case curable(err), a.route != nil && errors.As(err, new(lookup.AwayError)): // the refreshed route may have the broker
+	case curable(err), p.route != nil && errors.As(err, new(lookup.AwayError)): // the refreshed route may have the broker
 		return &forward.StaleError{Err: err}
 	case code == protocol.SystemBusy && forward.RetryAfter(err) == 0:
 		return &forward.BusyError{After: forward.BusyPause, Err: err}
@@ -92,34 +92,34 @@ func (a *attempt) Explain(err error) error {
 }
 
 // findTarget chooses the upstream queue and its broker, and registers requesters there.
-func (a *attempt) findTarget() (err error) {
-	if a.route, err = a.s.producer.Route(a.ctx, a.topic); err != nil {
+func (p *publisher) findTarget() (err error) {
+	if p.route, err = p.s.producer.Route(p.ctx, p.topic); err != nil {
 		return err
 	}
-	if len(a.route.Write) == 0 {
-		return fmt.Errorf("topic %s has no writable queue", a.topic)
+	if len(p.route.Write) == 0 {
+		return fmt.Errorf("topic %s has no writable queue", p.topic)
 	}
-	queues := forward.Queues{Topic: a.route.Topic, Write: a.route.Write, Provisional: a.route.Provisional}
-	if !a.t.Unordered {
-		queues.Away, a.state.Keyed = a.route.AwaitsMaster, a.state.Keyed || a.hasKey()
+	queues := forward.Queues{Topic: p.route.Topic, Write: p.route.Write, Provisional: p.route.Provisional}
+	if !p.t.Unordered {
+		queues.Away, p.state.Keyed = p.route.AwaitsMaster, p.state.Keyed || p.hasKey()
 	}
-	a.target = a.s.Ledger().ChooseTarget(a.state, &queues)
-	addr, ok := a.route.Master(a.target.BrokerName)
+	p.target = p.s.Ledger().ChooseTarget(p.state, &queues)
+	addr, ok := p.route.Master(p.target.BrokerName)
 	if !ok {
-		return fmt.Errorf("ordering keys wait for their queue of topic %s: %w", a.topic, lookup.AwayError(a.target.BrokerName))
+		return fmt.Errorf("ordering keys wait for their queue of topic %s: %w", p.topic, lookup.AwayError(p.target.BrokerName))
 	}
-	if conn := a.s.conn(addr); conn != a.conn {
-		a.conn = conn
-		a.s.replies.register(a.ctx, addr, a.rest)
+	if conn := p.s.conn(addr); conn != p.conn {
+		p.conn = conn
+		p.s.replies.register(p.ctx, addr, p.rest)
 	}
 	return nil
 }
 
 // hasKey reports whether one of the remaining messages has an ordering key.
-func (a *attempt) hasKey() bool {
-	name := cmp.Or(a.t.KeyProperty, a.t.OrderingKey, message.PropertyShardingKey)
-	for i := range a.rest {
-		if _, ok := message.Property(a.rest[i].Properties, name); ok {
+func (p *publisher) hasKey() bool {
+	name := cmp.Or(p.t.KeyProperty, p.t.OrderingKey, message.PropertyShardingKey)
+	for i := range p.rest {
+		if _, ok := message.Property(p.rest[i].Properties, name); ok {
 			return true
 		}
 	}
