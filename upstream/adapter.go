@@ -16,7 +16,7 @@ func Adapt(s Sender) forward.Sender {
 	case *NATS:
 		return s.driver
 	case wrapper:
-		return s.driver
+		return s.sender
 	}
 	return adapter{s}
 }
@@ -73,5 +73,4 @@ func (a adapter) Features() forward.Features {
 	return f
 }
 
-func (s *RocketMQ) link() *link.Link { return s.driver.Features().Link }
-func (s *NATS) link() *link.Link     { return s.driver.Features().Link }
+func (w wrapper) link() *link.Link { return w.sender.Features().Link }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream/internal/jetstream"
@@ -126,7 +125,13 @@ var ErrNoStream = jetstream.ErrNoStream
 
 // NATS sends to NATS JetStream. Each message has an id by which the stream drops duplicates within
 // its duplicate window. docs/guarantees.md describes the ids, the order modes and the loss detection.
-type NATS struct{ driver *jetstream.Driver }
+//
+// Without a connection, Send fails at once. With atomic batches or strict order, and after a failure, Start waits
+// for acknowledgements.
+type NATS struct {
+	wrapper
+	driver *jetstream.Driver
+}
 
 var _ Pipeliner = (*NATS)(nil)
 
@@ -143,35 +148,11 @@ func NewNATS(o NATSOptions) (*NATS, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &NATS{driver}, nil
+	return &NATS{wrapper{driver}, driver}, nil
 }
 
 // CheckNATSCredentials returns why a file cannot be used as CredentialsFile. NewNATS does not read it.
 func CheckNATSCredentials(path string) error { return jetstream.CheckCredentials(path) }
-
-// Run keeps a connection until ctx ends. While there is none, Send fails at once.
-func (s *NATS) Run(ctx context.Context) error { return s.driver.Run(ctx) }
-
-// Send publishes a batch and waits for its result; see Sender.
-func (s *NATS) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	accepted, err = s.driver.Send(ctx, b.core())
-	return accepted, publicError(err)
-}
-
-// Start publishes a batch; see Pipeliner. With atomic batches or strict order, and after a failure,
-// it also waits for acknowledgements.
-func (s *NATS) Start(ctx context.Context, b Batch) Pending {
-	return publicPending{s.driver.Start(ctx, b.core())}
-}
-
-// Reset drops the connection, and with Resolve the servers that are not in the URL.
-func (s *NATS) Reset(r Remedy) { s.driver.Reset(forward.Remedy(r)) }
-
-// Stats counts what was sent.
-func (s *NATS) Stats() Stats { return publicStats(s.driver.Stats()) }
-
-// UseLedger gives the sender its identity and memory. It is called before any other method.
-func (s *NATS) UseLedger(l *Ledger) { s.driver.UseLedger(l.core()) }
 
 // Destination returns a text that is equal for two senders with the same servers, domain, stream
 // and subject template. It contains no credentials and does not depend on the order of the servers.
@@ -183,9 +164,6 @@ func (s *NATS) Probe(ctx context.Context) error { return s.driver.Probe(ctx) }
 // Verify returns nil if the sender is connected and its stream is not known to be missing. It sends nothing, but
 // waits for the outcome of the first connection.
 func (s *NATS) Verify(ctx context.Context, topic string) error { return s.driver.Verify(ctx, topic) }
-
-// Queues is 0: streams have no queues.
-func (s *NATS) Queues(context.Context, string) (int, error) { return 0, nil }
 
 // Domain returns the configured JetStream domain, or "" for that of the connected server.
 func (s *NATS) Domain() string { return s.driver.Domain() }

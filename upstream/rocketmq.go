@@ -44,8 +44,11 @@ type RocketMQOptions struct {
 // message, if a broker allows that.
 //
 // Each local queue leads to one upstream queue. A Sluice broker stores each message once, with
-// many requests in flight. Any other broker gets plain sends.
-type RocketMQ struct{ driver *rocketmq.Driver }
+// many requests in flight. Any other broker gets plain sends, for which Start waits.
+type RocketMQ struct {
+	wrapper
+	driver *rocketmq.Driver
+}
 
 var _ Pipeliner = (*RocketMQ)(nil)
 
@@ -63,31 +66,8 @@ func NewRocketMQ(o RocketMQOptions) (*RocketMQ, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &RocketMQ{driver}, nil
+	return &RocketMQ{wrapper{driver}, driver}, nil
 }
-
-// Run keeps the connections until ctx ends.
-func (s *RocketMQ) Run(ctx context.Context) error { return s.driver.Run(ctx) }
-
-// Send stores the batch, see Sender.
-func (s *RocketMQ) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	accepted, err = s.driver.Send(ctx, b.core())
-	return accepted, publicError(err)
-}
-
-// Start sends a batch; see Pipeliner. Only batches to a Sluice broker stay in flight after it returns.
-func (s *RocketMQ) Start(ctx context.Context, b Batch) Pending {
-	return publicPending{s.driver.Start(ctx, b.core())}
-}
-
-// Reset drops all connections, and with Resolve the routes.
-func (s *RocketMQ) Reset(r Remedy) { s.driver.Reset(forward.Remedy(r)) }
-
-// Stats counts what was sent. Duplicates are those that a Sluice broker had already.
-func (s *RocketMQ) Stats() Stats { return publicStats(s.driver.Stats()) }
-
-// UseLedger gives the sender its identity and memory. It is called before any other method.
-func (s *RocketMQ) UseLedger(l *Ledger) { s.driver.UseLedger(l.core()) }
 
 // Destination identifies the cluster. Upstreams with the same value lead to the same place.
 func (s *RocketMQ) Destination() string { return s.driver.Destination() }
@@ -99,12 +79,6 @@ func (s *RocketMQ) Probe(ctx context.Context) error { return s.driver.Probe(ctx)
 // After a success it sends nothing while that master stays connected. Do not call it concurrently with itself or SendReport.
 func (s *RocketMQ) Verify(ctx context.Context, topic string) error {
 	return s.driver.Verify(ctx, topic)
-}
-
-// Queues is the number of queues that can be written upstream, 0 when no name
-// server knows the topic.
-func (s *RocketMQ) Queues(ctx context.Context, topic string) (int, error) {
-	return s.driver.Queues(ctx, topic)
 }
 
 // CanDelay reports whether the cluster holds delayed messages until they are due, as far as is known.

@@ -12,8 +12,8 @@ type driver interface {
 	Send(ctx context.Context, b forward.Batch) (accepted int, err error)
 }
 
-// A wrapper makes a Pipeliner of a driver that needs no exported methods of its own.
-type wrapper struct{ driver driver }
+// A wrapper makes a Pipeliner of a driver. RocketMQ and NATS embed it.
+type wrapper struct{ sender driver }
 
 // wrap takes the results of a driver's constructor.
 func wrap(d driver, err error) (Pipeliner, error) {
@@ -23,23 +23,31 @@ func wrap(d driver, err error) (Pipeliner, error) {
 	return wrapper{d}, nil
 }
 
-func (w wrapper) Run(ctx context.Context) error { return w.driver.Run(ctx) }
-func (w wrapper) Reset(r Remedy)                { w.driver.Reset(forward.Remedy(r)) }
-func (w wrapper) Stats() Stats                  { return publicStats(w.driver.Stats()) }
+// Run keeps the connections until ctx ends.
+func (w wrapper) Run(ctx context.Context) error { return w.sender.Run(ctx) }
+
+// Reset drops all connections, and with Resolve what was learned of where the servers are.
+func (w wrapper) Reset(r Remedy) { w.sender.Reset(forward.Remedy(r)) }
+
+// Stats counts what was sent.
+func (w wrapper) Stats() Stats { return publicStats(w.sender.Stats()) }
 
 // UseLedger gives the sender its identity and memory. It is called before any other method.
-func (w wrapper) UseLedger(l *Ledger) { w.driver.Features().UseLedger(l.core()) }
+func (w wrapper) UseLedger(l *Ledger) { w.sender.Features().UseLedger(l.core()) }
 
+// Send delivers a batch and waits for its result; see Sender.
 func (w wrapper) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	accepted, err = w.driver.Send(ctx, b.core())
+	accepted, err = w.sender.Send(ctx, b.core())
 	return accepted, publicError(err)
 }
 
+// Start sends a batch; see Pipeliner.
 func (w wrapper) Start(ctx context.Context, b Batch) Pending {
-	return publicPending{w.driver.Start(ctx, b.core())}
+	return publicPending{w.sender.Start(ctx, b.core())}
 }
 
+// Queues is the number of queues that can be written upstream; 0 if it has no queues or does not know the topic.
 func (w wrapper) Queues(ctx context.Context, topic string) (int, error) {
-	features := w.driver.Features()
+	features := w.sender.Features()
 	return features.QueuesOf(ctx, topic)
 }

@@ -21,6 +21,6 @@
 // keeps the states packed and saves them (table.go).
 //
 // Only this package locks a State. Lock order: Core.loading, State.starting, a source's State,
-// which may be held across network calls, then the reported ranges. A route's
+// which may be held across network calls, then the Table. A route's
 // own upstream may lock the state of its failover sources, never the reverse.
 package forward

@@ -30,7 +30,7 @@ func NewLedger(o LedgerOptions) *Ledger {
 		return nil
 	}, o.Logger)
 	s := t.section(o.Upstream)
-	s.ranges = o.Ranges
+	s.ranges = append(s.ranges, o.Ranges...)
 	for _, n := range o.Notes {
 		s.load(n)
 	}

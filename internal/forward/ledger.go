@@ -7,7 +7,6 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,12 +50,11 @@ type Fence interface {
 // A Ledger holds the delivery state of all sources of one upstream, and the ranges that did not arrive
 // exactly once. It outlives senders, which change with the configuration. It is safe for concurrent use.
 //
-// Lock order: a State's mu, ranges.mu, Table.mu.
+// Lock order: a State's mu, Table.mu.
 type Ledger struct {
 	o       LedgerOptions
 	table   *Table
 	section *section // guarded by table.mu
-	ranges  rangeLog
 	targets targetTable
 	tails   Tails
 	fencing singleflight.Group
@@ -73,7 +71,6 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &Ledger{o: o, table: t, section: t.section(o.Upstream)}
 	l.tails.init()
-	l.ranges.list = slices.Clone(l.section.ranges)
 	for s := range l.allStates() {
 		l.targets.restore(&s.Note)
 		l.tails.join(s)

@@ -90,9 +90,7 @@ func (p *Position) skipTo(offset int64) {
 		return
 	}
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Span) bool { return m.End > offset })
-	if p.Marks = append(p.Marks, Span{End: offset, Sequence: top}); len(p.Marks) > maxMarks {
-		p.thin()
-	}
+	p.addMark(Span{End: offset, Sequence: top})
 }
 
 // all returns the position itself and its former ones.
@@ -136,42 +134,43 @@ func (p *Position) Advance(slots []Slot) {
 	if len(p.Marks) > 0 && m.Sequence-m.Run <= last.Sequence-last.Run && (last.Run > 0 || m.Run == 0) { // m includes last
 		p.Marks = p.Marks[:len(p.Marks)-1]
 	}
-	if p.Marks = append(p.Marks, m); len(p.Marks) > maxMarks {
-		p.thin()
-	}
+	p.addMark(m)
 }
 
 // extend records that all messages before an offset are stored at or before a sequence.
 func (p *Position) extend(end int64, sequence uint64) {
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Span) bool { return m.End >= end || m.Sequence >= sequence })
-	if p.Marks = append(p.Marks, Span{End: end, Sequence: sequence}); len(p.Marks) > maxMarks {
-		p.thin()
-	}
+	p.addMark(Span{End: end, Sequence: sequence})
+}
+
+func (p *Position) addMark(m Span) {
+	p.Marks = append(p.Marks, m)
+	p.thin(maxMarks)
 }
 
 // thinned returns a copy with at most n marks. n must be positive.
 func (p *Position) thinned(n int) *Position {
 	c := *p
 	c.Marks = slices.Clone(p.Marks)
-	for len(c.Marks) > n {
-		c.thin()
-	}
+	c.thin(n)
 	return &c
 }
 
-// thin removes the mark that leaves the smallest gap in proportion to its age. The messages that are
+// thin leaves n marks. It removes those that leave the smallest gap in proportion to their age. The messages that are
 // sent again after a loss then exceed the lost ones by a bounded factor.
-func (p *Position) thin() {
-	best, least := 0, math.Inf(1)
-	newest, previous := p.Marks[len(p.Marks)-1].End, p.Start
-	for i, m := range p.Marks[:len(p.Marks)-1] {
-		next := p.Marks[i+1].End
-		if cost := float64(next-previous) / float64(newest-next+1); cost < least {
-			best, least = i, cost
+func (p *Position) thin(n int) {
+	for len(p.Marks) > n {
+		best, least := 0, math.Inf(1)
+		newest, previous := p.Marks[len(p.Marks)-1].End, p.Start
+		for i, m := range p.Marks[:len(p.Marks)-1] {
+			next := p.Marks[i+1].End
+			if cost := float64(next-previous) / float64(newest-next+1); cost < least {
+				best, least = i, cost
+			}
+			previous = m.End
 		}
-		previous = m.End
+		p.Marks = slices.Delete(p.Marks, best, best+1)
 	}
-	p.Marks = slices.Delete(p.Marks, best, best+1)
 }
 
 // Truncate forgets the sequences above intact. It returns the offset from which messages may be lost.

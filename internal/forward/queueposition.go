@@ -33,9 +33,7 @@ func (p *Position) addRequest(ms []message.Message, sequence uint64) {
 		m.Run += last.Run
 		p.Marks = p.Marks[:len(p.Marks)-1]
 	}
-	if p.Marks = append(p.Marks, m); len(p.Marks) > maxMarks {
-		p.thin()
-	}
+	p.addMark(m)
 }
 
 // join adds a source and its positions to the tails of its target and the former one. The caller owns the state.

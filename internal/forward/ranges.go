@@ -2,7 +2,6 @@ package forward
 
 import (
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -37,14 +36,6 @@ const (
 // maxRanges is the number of ranges that a ledger keeps. The log has them all.
 const maxRanges = 256
 
-// rangeLog holds the reported ranges of one upstream.
-type rangeLog struct {
-	mu         sync.Mutex
-	list       []Range // oldest first
-	unsaved    bool
-	duplicates uint64 // upper bound since the process started
-}
-
 // Report records a range durably. It ignores an empty one.
 func (l *Ledger) Report(source Source, from, to int64, cause Cause) {
 	l.reportRange(Range{Source: source, From: from, To: to, Cause: cause, Unresolved: cause == CauseUpstreamLost || cause == CauseNotDurable})
@@ -55,11 +46,11 @@ func (l *Ledger) reportRange(r Range) {
 		return
 	}
 	r.At = time.Now()
-	if !l.ranges.add(r) {
+	if !l.addRange(r) {
 		l.o.Logger.Warn(r.consequence(), "topic", r.Source.Topic, "queue", r.Source.Queue, "track", r.Source.Track,
 			"from", r.From, "to", r.To, "cause", r.Cause)
 	}
-	l.saveRanges()
+	l.table.flush()
 }
 
 func (r *Range) consequence() string {
@@ -76,41 +67,30 @@ func (r *Range) consequence() string {
 	return "messages may be upstream twice"
 }
 
-// add appends r, or reports that it has extended an unresolved range instead. A full log drops its
+// addRange leaves r for the next save, or reports that it has extended an unresolved range instead. A full log drops its
 // oldest resolved range.
-func (g *rangeLog) add(r Range) (extended bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.unsaved = true
+func (l *Ledger) addRange(r Range) (extended bool) {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	s := l.section
+	l.table.markDueLocked(rowID{section: s})
 	switch r.Cause {
 	case CauseNotDurable: // a broker without its slave says so for each request
-		for i := range g.list {
-			if old := &g.list[i]; old.Unresolved && old.Source == r.Source && old.Cause == r.Cause && old.From <= r.From && r.From <= old.To {
+		for i := range s.ranges {
+			if old := &s.ranges[i]; old.Unresolved && old.Source == r.Source && old.Cause == r.Cause && old.From <= r.From && r.From <= old.To {
 				old.To = max(old.To, r.To)
 				return true
 			}
 		}
 	case CauseUpstreamLost, CauseReordered:
 	default:
-		g.duplicates += uint64(r.To - r.From)
+		s.duplicates += uint64(r.To - r.From)
 	}
-	if g.list = append(g.list, r); len(g.list) > maxRanges {
-		oldest := max(slices.IndexFunc(g.list, func(r Range) bool { return !r.Unresolved }), 0)
-		g.list = slices.Delete(g.list, oldest, oldest+1)
+	if s.ranges = append(s.ranges, r); len(s.ranges) > maxRanges {
+		oldest := max(slices.IndexFunc(s.ranges, func(r Range) bool { return !r.Unresolved }), 0)
+		s.ranges = slices.Delete(s.ranges, oldest, oldest+1)
 	}
 	return false
-}
-
-// saveRanges returns when all ranges added so far are durable. Concurrent callers share a save.
-func (l *Ledger) saveRanges() {
-	g := &l.ranges
-	g.mu.Lock()
-	if g.unsaved {
-		l.table.stageRanges(l.section, slices.Clone(g.list))
-	}
-	g.unsaved = false
-	g.mu.Unlock()
-	l.table.flush()
 }
 
 // Dismiss marks all unresolved ranges as resolved, and returns the number of messages in them.
@@ -119,24 +99,24 @@ func (l *Ledger) Dismiss() (messages int64) {
 }
 
 func (l *Ledger) resolve(chosen func(Range) bool) (messages int64) {
-	g := &l.ranges
-	g.mu.Lock()
-	for i := range g.list {
-		if r := &g.list[i]; r.Unresolved && chosen(*r) {
-			r.Unresolved, g.unsaved = false, true
+	s := l.section
+	l.table.mu.Lock()
+	for i := range s.ranges {
+		if r := &s.ranges[i]; r.Unresolved && chosen(*r) {
+			r.Unresolved = false
+			l.table.markDueLocked(rowID{section: s})
 			messages += r.To - r.From
 		}
 	}
-	g.mu.Unlock()
-	l.saveRanges()
+	l.table.mu.Unlock()
+	l.table.flush()
 	return messages
 }
 
 // withRanges adds the ledger's ranges to the statistics of a sender.
 func (l *Ledger) withRanges(s Stats) Stats {
-	g := &l.ranges
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	s.Uncertain, s.Ranges = g.duplicates, slices.Clone(g.list)
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	s.Uncertain, s.Ranges = l.section.duplicates, slices.Clone(l.section.ranges)
 	return s
 }

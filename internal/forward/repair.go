@@ -127,10 +127,10 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 	known := l.withRanges(Stats{}).Ranges
 	for _, r := range old.withRanges(Stats{}).Ranges {
 		if chosen(r.Source) && !slices.Contains(known, r) {
-			l.ranges.add(r)
+			l.addRange(r)
 		}
 	}
-	l.saveRanges()
+	l.table.flush()
 }
 
 // Retire durably resets the chosen sources after another ledger has inherited them. If the name is

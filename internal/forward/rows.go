@@ -38,7 +38,7 @@ func (r *row) key() string {
 func (rows Rows) add(id rowID) {
 	switch {
 	case id.record == nil && id.section.ranges != nil:
-		rows[""] = append(rows[""], packedRow{upstream: id.section.upstream, ranges: id.section.ranges})
+		rows[""] = append(rows[""], packedRow{upstream: id.section.upstream, ranges: slices.Clone(id.section.ranges)})
 	case id.record != nil && id.record.staged != packed{}:
 		rows[id.topic] = append(rows[id.topic], packedRow{upstream: id.section.upstream, note: id.record.staged})
 	}

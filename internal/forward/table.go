@@ -34,9 +34,10 @@ type Table struct {
 
 // A section is the part of a Table for one upstream, which need not be configured.
 type section struct {
-	upstream string
-	records  map[string][]*record // by topic; only appended to
-	ranges   []Range              // as staged; only replaced
+	upstream   string
+	records    map[string][]*record // by topic; only appended to
+	ranges     []Range              // oldest first
+	duplicates uint64               // upper bound since the process started
 }
 
 // A record is what a Table keeps of one source. Its State exists only while something refers to it.
@@ -64,7 +65,7 @@ func NewTable(save func(changed Rows) error, log *slog.Logger) *Table {
 	return t
 }
 
-// Load adds saved rows, before any other call. sent returns the Sent with which a note continues.
+// Load adds saved rows, which it keeps, before any other call. sent returns the Sent with which a note continues.
 func (t *Table) Load(rows Rows, sent func(*Note) int64) {
 	for r := range rows.all() {
 		if r.Note == nil {
@@ -124,14 +125,6 @@ func (t *Table) stageNote(s *State, due bool) {
 	} else {
 		t.deferred[id] = true
 	}
-}
-
-// stageRanges leaves the ranges of a section for the next save.
-func (t *Table) stageRanges(s *section, ranges []Range) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s.ranges = ranges
-	t.markDueLocked(rowID{section: s})
 }
 
 func (t *Table) markDueLocked(id rowID) {

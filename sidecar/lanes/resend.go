@@ -8,7 +8,6 @@ import (
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -48,12 +47,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 			}
 		}
 		t.weigh(b.bytes, b.bytes)
-		result = t.start(forward.Batch{
-			Source: t.entry.source(name, topic, letters[0].QueueID, replayTrack),
-			Topic:  r.topic, Compression: compressionOf(policy), OrderingKey: orderingKeyOf(policy),
-			KeyProperty: policy.OrderingKey, Unordered: policy.Order == streams.OrderNone, Messages: b.out,
-			Transform: r.transformText(),
-		}).Wait()
+		result = t.start(r.batch(t.entry.source(name, topic, letters[0].QueueID, replayTrack), policy, b.out)).Wait()
 		t.complete(result)
 	})
 	if !sent {

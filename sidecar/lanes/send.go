@@ -285,13 +285,9 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	if t.outgoing == 0 {
 		return forward.Result{}
 	}
-	batch := forward.Batch{
-		Source: t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), Continues: t.previous != nil,
-		Topic: t.route.topic, Compression: compressionOf(t.policy), OrderingKey: orderingKeyOf(t.policy),
-		KeyProperty: t.policy.OrderingKey, Unordered: t.policy.Order == streams.OrderNone, Messages: b.out,
-		Transform: t.route.transformText(), Probe: t.looksAhead,
-		MayProbe: bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins,
-	}
+	batch := t.route.batch(t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
+	batch.Continues, batch.Probe = t.previous != nil, t.looksAhead
+	batch.MayProbe = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if f.queue.Topic() != message.TopicTrace {
 		return t.start(batch)
 	}
@@ -313,16 +309,17 @@ func (t traces) Wait() forward.Result {
 	return r
 }
 
-func compressionOf(p *streams.Policy) forward.Compression {
-	return cmp.Or(forward.Compression(p.Compression), forward.Auto)
-}
-
-// orderingKeyOf returns the value for forward.Batch.OrderingKey.
-func orderingKeyOf(p *streams.Policy) string {
-	if p.Order == streams.OrderQueue {
-		return ""
+// batch returns messages with the settings of the route and of their stream.
+func (r *route) batch(source forward.Source, p *streams.Policy, ms []message.Message) forward.Batch {
+	b := forward.Batch{
+		Source: source, Topic: r.topic, Messages: ms, Transform: r.transformText(),
+		Compression: cmp.Or(forward.Compression(p.Compression), forward.Auto),
+		KeyProperty: p.OrderingKey, Unordered: p.Order == streams.OrderNone,
 	}
-	return p.OrderingKey
+	if p.Order != streams.OrderQueue {
+		b.OrderingKey = p.OrderingKey
+	}
+	return b
 }
 
 // errPoison marks the errors of a forwarder that cannot get past a rejected message.

@@ -71,7 +71,7 @@ func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error
 		inspection: inspection{lock: make(chan struct{}, 1), denied: map[string]error{}},
 	}
 	c.alive, c.end = context.WithCancelCause(context.Background())
-	c.guests.arrived = wake.NewSignal()
+	c.guests = guests{arrived: wake.NewSignal(), all: map[chan struct{}]func(error){}}
 	c.writer <- newEncoder()
 	c.batchLimit.Store(int64(min(defaultBatchLimit, s.o.MaxPending)))
 	nc.SetClosedHandler(func(*nats.Conn) { c.close(cmp.Or(nc.LastError(), nats.ErrConnectionClosed)) })

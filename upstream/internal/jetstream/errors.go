@@ -80,11 +80,9 @@ func classify(e *natsjs.APIError) errorClass {
 		10227: // stream source
 		// The sender sets none of the headers that cause these, so something on the way adds them.
 		return classSettings
-	case 10002, 10023, // the account's or the server's storage is full
-		10009, 10063, // the leader is changing
-		10176, codeBatchTooLarge, codeBatchDuplicate: // the batch is sent again in smaller parts
-		return classTransient
 	}
+	// Among the rest are full storage (10002, 10023), a change of leader (10009, 10063), and batches that are
+	// sent again in smaller parts (10176, codeBatchTooLarge, codeBatchDuplicate).
 	return classTransient
 }
 

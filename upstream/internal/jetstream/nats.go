@@ -105,9 +105,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Create != nil && o.Stream == "" {
 		return o, errors.New("a stream to create needs a name")
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o, nil
 }
 
@@ -121,7 +119,7 @@ type Driver struct {
 	meter  *link.Meter
 
 	conn       atomic.Pointer[natsConn]     // nil while there is none
-	socket     atomic.Pointer[net.Conn]     // the last one that Serve dialled
+	socket     atomic.Pointer[queuedConn]   // the last one that Serve dialled
 	down       atomic.Pointer[error]        // why there is no connection
 	discovered atomic.Pointer[[]natsServer] // announced by the cluster
 	lost       atomic.Pointer[lostConn]     // the last connection that has ended
@@ -150,6 +148,7 @@ func New(o Options) (*Driver, error) {
 	s := &Driver{o: o, logger: o.Logger, link: link.Wrap(o.Network, hostsOf(o.URL)), meter: link.NewMeter(o.AckTimeout)}
 	s.Core = forward.New(s, o.Logger)
 	s.UseSettings(s.Destination())
+	s.sources.active = map[forward.Source]*natsSource{}
 	s.down.Store(&errNotRunning)
 	s.tried = make(chan struct{})
 	s.markTried = sync.OnceFunc(func() { close(s.tried) })
@@ -195,9 +194,8 @@ func (s *Driver) connect(ctx context.Context) (*natsConn, natsServer, error) {
 	var socket *queuedConn
 	wrap := func(raw net.Conn) net.Conn {
 		socket = newQueuedConn(raw, s.meter)
-		var conn net.Conn = socket
-		s.socket.Store(&conn)
-		return conn
+		s.socket.Store(socket)
+		return socket
 	}
 	// The library's own pings and write timeout would close a slow connection whose bytes move.
 	nc, server, err := s.dial(ctx, wrap, nats.PingInterval(0), nats.FlusherTimeout(0), nats.SkipSubjectValidation())
@@ -252,7 +250,7 @@ func (s *Driver) Reset(r forward.Remedy) {
 		s.discovered.Store(nil)
 	}
 	if socket := s.socket.Load(); socket != nil {
-		_ = (*socket).Close()
+		_ = socket.Close()
 	}
 }
 

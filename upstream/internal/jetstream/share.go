@@ -67,9 +67,6 @@ type guests struct {
 func (g *guests) add(onError func(error)) (release func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.all == nil {
-		g.all = map[chan struct{}]func(error){}
-	}
 	released := make(chan struct{})
 	g.all[released] = onError
 	g.arrived.Notify()

@@ -38,9 +38,6 @@ type natsSources struct {
 func (t *natsSources) activate(id forward.Source) *natsSource {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.active == nil {
-		t.active = map[forward.Source]*natsSource{}
-	}
 	if t.active[id] == nil {
 		t.active[id] = new(natsSource)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -44,9 +45,19 @@ func (s *Driver) conn(addr string) *brokerConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conns[addr] == nil {
-		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: s.network.Meter(addr), downlinksChanged: wake.NewSignal()}
+		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: link.NewMeter(s.o.Timeout), downlinksChanged: wake.NewSignal()}
 	}
 	return s.conns[addr]
+}
+
+// meteredNetwork gives each connection to the meter of its broker.
+type meteredNetwork struct {
+	*link.Link
+	s *Driver
+}
+
+func (n meteredNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return n.Connect(ctx, addr, nil, n.s.conn(addr).meter)
 }
 
 // reply is the outcome of a call.

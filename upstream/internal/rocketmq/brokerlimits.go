@@ -50,28 +50,24 @@ type brokerLimits struct {
 // It is safe for concurrent use.
 type limitTable struct {
 	mu      sync.Mutex
-	brokers map[string]*brokerLimits
+	brokers map[string]brokerLimits
 }
 
 func (t *limitTable) get(broker string) brokerLimits {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if l := t.brokers[broker]; l != nil {
-		return *l
-	}
-	return brokerLimits{}
+	return t.brokers[broker]
 }
 
 func (t *limitTable) update(broker string, change func(*brokerLimits)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.brokers == nil {
-		t.brokers = map[string]*brokerLimits{}
+		t.brokers = map[string]brokerLimits{}
 	}
-	if t.brokers[broker] == nil {
-		t.brokers[broker] = new(brokerLimits)
-	}
-	change(t.brokers[broker])
+	l := t.brokers[broker]
+	change(&l)
+	t.brokers[broker] = l
 }
 
 // observeVersion records the protocol version in a response.

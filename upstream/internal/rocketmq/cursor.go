@@ -27,8 +27,6 @@ func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, for
 	}
 	if err == nil {
 		c.maxBody.Store(cursor.MaxBody)
-	}
-	if err == nil {
 		err = c.s.Ledger().AfterClaim()
 	}
 	return cursor, err

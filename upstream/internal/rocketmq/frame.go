@@ -35,17 +35,9 @@ func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c fo
 
 // forward writes the properties that go upstream with m to f.props.
 func (f *frame) forward(m *message.Message) {
-	keyed := false
-	f.props = f.props[:0]
 	f.delayed = duetime.ForBroker(f.delayed[:0], m)
-	message.EachProperty(m.Properties, func(name, value []byte) bool {
-		if !setByUpstream(name) {
-			keyed = keyed || string(name) == message.PropertyUniqueKey
-			f.props = appendPair(f.props, name, value)
-		}
-		return true
-	})
-	if !keyed {
+	f.props = message.AppendPropertiesIf(f.props[:0], m.Properties, func(name []byte) bool { return !setByUpstream(name) })
+	if _, keyed := message.Property(f.props, message.PropertyUniqueKey); !keyed {
 		f.props = message.AppendProperty(f.props, message.PropertyUniqueKey, forward.FallbackKey(m))
 	}
 }

@@ -137,10 +137,7 @@ func (p *plainSend) pack() error {
 func (p *plainSend) checkTimer() error {
 	if limits := p.limits(); !limits.version.valid() && limits.maxDelay.or(math.MaxInt64) > 0 {
 		// Any response states the version, even one that denies the request.
-		h := protocol.GetMaxOffsetRequest{Topic: p.topic, QueueID: p.target.QueueID}
-		probe := protocol.NewRequest(protocol.GetMaxOffset, &h, nil)
-		probe.AddField("bname", p.target.BrokerName)
-		if _, err := p.call(probe); err != nil {
+		if _, err := p.call(endRequest(p.target)); err != nil {
 			return fmt.Errorf("cannot ask broker %s for its version: %w", p.target.BrokerName, err)
 		}
 	}

@@ -34,8 +34,8 @@ func (c *brokerConn) period() uint64 {
 }
 
 // askOffset makes an offset request for a queue. known is false if the broker does not grant it.
-func (c *brokerConn) askOffset(ctx context.Context, q protocol.MessageQueue, code protocol.RequestCode, h protocol.Header) (offset int64, known bool, err error) {
-	resp, err := c.await(ctx, c.start(ctx, offsetRequest(q, code, h)))
+func (c *brokerConn) askOffset(ctx context.Context, req *protocol.Command) (offset int64, known bool, err error) {
+	resp, err := c.await(ctx, c.start(ctx, req))
 	if err != nil {
 		return 0, false, err
 	}
@@ -43,7 +43,12 @@ func (c *brokerConn) askOffset(ctx context.Context, q protocol.MessageQueue, cod
 	return offset, known, nil
 }
 
-func offsetRequest(q protocol.MessageQueue, code protocol.RequestCode, h protocol.Header) *protocol.Command {
+func endRequest(q protocol.MessageQueue) *protocol.Command {
+	return queueRequest(q, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+}
+
+// queueRequest returns a request that a proxy passes to the broker of q.
+func queueRequest(q protocol.MessageQueue, code protocol.RequestCode, h protocol.Header) *protocol.Command {
 	req := protocol.NewRequest(code, h, nil)
 	req.Coding = protocol.Binary
 	req.AddField("bname", q.BrokerName)
@@ -81,7 +86,7 @@ func (s *Driver) readEnd(ctx context.Context, log forward.LogID, tail *forward.T
 func (c *brokerConn) readEnd(ctx context.Context, q protocol.MessageQueue, tail *forward.Tail) (forward.LogEnd, error) {
 	epoch, moved := c.epoch(), false
 	dispatched := settled(tail) // a send may have come since the pass chose the queue
-	end, known, err := c.askOffset(ctx, q, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+	end, known, err := c.askOffset(ctx, endRequest(q))
 	if known && end == 0 {
 		moved, err = c.topicMoved(ctx, q)
 	}
@@ -99,8 +104,7 @@ func (c *brokerConn) topicMoved(ctx context.Context, q protocol.MessageQueue) (b
 	if _, routed, _ := c.s.reach(ctx, q.BrokerName, q.Topic, ""); routed {
 		return false, nil
 	}
-	req := protocol.NewRequest(protocol.GetTopicStatsInfo, &protocol.TopicRequest{Topic: q.Topic}, nil)
-	req.AddField("bname", q.BrokerName)
+	req := queueRequest(q, protocol.GetTopicStatsInfo, &protocol.TopicRequest{Topic: q.Topic})
 	resp, err := c.await(ctx, c.start(ctx, req))
 	return err == nil && resp.ResponseCode() == protocol.TopicNotExist, err
 }
@@ -111,7 +115,7 @@ func (c *brokerConn) logEnd(ctx context.Context, q protocol.MessageQueue, tail *
 	stated, lost := forward.LogEnd{End: end}, end < tail.End
 	if lost && end > 0 && tail.AckedAt.Unix() >= earliestSetClock {
 		h := protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Timestamp: tail.AckedAt.UnixMilli() + 1}
-		if first, known, _ := c.askOffset(ctx, q, protocol.SearchOffsetByTimestamp, &h); known {
+		if first, known, _ := c.askOffset(ctx, queueRequest(q, protocol.SearchOffsetByTimestamp, &h)); known {
 			stated.Refilled = end - first
 		}
 	}
@@ -169,7 +173,7 @@ func (p *tailProbe) ask(ctx context.Context) (asked bool, err error) {
 	}
 	p.inTurn = !p.inTurn
 	q, tail := log.Queue, tails.Ask(log)
-	resp, err := c.s.client.Call(ctx, c.addr, offsetRequest(q, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID}))
+	resp, err := c.s.client.Call(ctx, c.addr, endRequest(q))
 	if err != nil {
 		return true, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -13,7 +14,7 @@ const firstBatchBytes = 64 << 10
 
 // plainQueue is the state of plain sends to one upstream queue.
 type plainQueue struct {
-	token chan struct{} // its holder may send, and owns the next three fields
+	token longlock.Mutex // its holder may send, and owns the next three fields
 
 	batchBytes int         // limit of the next batch
 	topicType  topicType   // that the proxy expects; empty if none has been named
@@ -37,16 +38,14 @@ func (t *plainQueues) acquire(ctx context.Context, name protocol.MessageQueue, c
 		if t.queues == nil {
 			t.queues = map[protocol.MessageQueue]*plainQueue{}
 		}
-		q = &plainQueue{token: make(chan struct{}, 1), batchBytes: firstBatchBytes}
+		q = &plainQueue{batchBytes: firstBatchBytes}
 		t.queues[name] = q
 	}
 	q.users++
 	t.mu.Unlock()
-	select {
-	case q.token <- struct{}{}:
-	case <-ctx.Done():
+	if err := q.token.LockContext(ctx); err != nil {
 		t.leave(name, q)
-		return nil, ctx.Err()
+		return nil, err
 	}
 	if q.conn != conn {
 		q.conn, q.topicType = conn, ""
@@ -55,7 +54,7 @@ func (t *plainQueues) acquire(ctx context.Context, name protocol.MessageQueue, c
 }
 
 func (t *plainQueues) release(name protocol.MessageQueue, q *plainQueue) {
-	<-q.token
+	q.token.Unlock()
 	t.leave(name, q)
 }
 

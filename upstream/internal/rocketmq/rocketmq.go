@@ -71,8 +71,7 @@ type Driver struct {
 	// remote has the connections that carry messages. They are not the client's, whose keep-alives
 	// would time out behind a full window on a slow link and close the connection.
 	remote  *remoting.Client
-	network *link.MeteredNetwork // of remote
-	frames  sync.Pool            // of *frame
+	frames  sync.Pool // of *frame
 	plain   plainState
 	replies replyRelay
 	reports reportState
@@ -98,9 +97,7 @@ func New(o Options) (*Driver, error) {
 	}
 	o.Timeout = cmp.Or(o.Timeout, 10*time.Second)
 	o.RerouteAfter = cmp.Or(o.RerouteAfter, time.Minute)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := link.Wrap(o.Network, hostsOf(o.NameServers))
 	o.Network, o.TLS = l, link.Resuming(o.TLS)
 	observe := loginObserver{l}.observe
@@ -120,7 +117,6 @@ func New(o Options) (*Driver, error) {
 	}
 	*s = Driver{
 		o: o, logger: o.Logger, link: l, client: c, producer: p,
-		network:   link.NewMeteredNetwork(o.Network, o.Timeout),
 		conns:     make(map[string]*brokerConn),
 		processes: make(map[string]brokerProcess),
 		frames:    sync.Pool{New: func() any { return new(frame) }},
@@ -129,7 +125,7 @@ func New(o Options) (*Driver, error) {
 	s.Core = forward.New(s, o.Logger)
 	s.users.started = make(chan struct{})
 	s.remote = remoting.NewClient(remoting.ClientOptions{
-		Network: s.network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
+		Network: meteredNetwork{l, s}, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
 		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
 	})
 	s.replies = replyRelay{group: o.Group, logger: o.Logger, admitted: map[string]time.Time{}, options: remoting.ClientOptions{
