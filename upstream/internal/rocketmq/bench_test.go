@@ -18,7 +18,7 @@ func BenchmarkPack(b *testing.B) {
 	packed := 0
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := r.pack(ms, plainOptions{edge: "edge", maxBytes: 1 << 20, maxMessages: len(ms)}); err != nil {
+		if err := r.pack(ms, plainOptions{edge: "edge", maxBytes: 1 << 20}); err != nil {
 			b.Fatal(err)
 		}
 		packed += r.count

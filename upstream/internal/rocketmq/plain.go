@@ -115,8 +115,7 @@ func (p *plainSend) pack() error {
 	maxBody := limits.maxBody.or(math.MaxInt)
 	o := plainOptions{
 		edge: p.s.Ledger().Edge(), compression: p.t.Compression, topicType: p.queue.topicType,
-		maxBytes:    min(p.queue.batchBytes, limits.maxBatch.or(math.MaxInt), maxBody, p.s.o.MaxBatchBytes),
-		maxMessages: len(p.slots),
+		maxBytes: min(p.queue.batchBytes, limits.maxBatch.or(math.MaxInt), maxBody, p.s.o.MaxBatchBytes),
 	}
 	if !p.conn.apache.Load() && p.s.Ledger().OfSidecar() {
 		o.hop = identity.NewHop(o.edge, p.s.Destination())

@@ -33,7 +33,6 @@ type plainOptions struct {
 	compression forward.Compression
 	topicType   topicType // that a proxy expects; empty if none has been named
 	maxBytes    int       // of a batch body; the first message is always packed
-	maxMessages int
 }
 
 // A plainRequest is the content of one ordinary send request. Its buffers are reused.
@@ -75,7 +74,7 @@ func (r *plainRequest) pack(ms []message.Message, o plainOptions) *forward.Rejec
 	if r.entries, err = message.AppendBatchEntry(r.entries[:0], &m); err != nil {
 		return &forward.RejectedError{Reason: "the message cannot be encoded: " + err.Error()}
 	}
-	for !first.single && r.count < min(len(ms), o.maxMessages) {
+	for !first.single && r.count < len(ms) {
 		next := ms[r.count]
 		if (next.SysFlag^ms[0].SysFlag)&cargo.Flags != 0 || !r.appendEntry(next, first.wait, compress, &o) {
 			break

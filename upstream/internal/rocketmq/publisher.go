@@ -20,7 +20,7 @@ type publisher struct {
 	t     *forward.Transfer
 	state *forward.State
 	topic string            // upstream
-	rest  []message.Message // not accepted or sent yet; nil after Close
+	rest  []message.Message // that the next request may have; nil after Close
 
 	route  *client.Route
 	target protocol.MessageQueue
@@ -55,6 +55,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 
 // Prepare returns an idempotent produce request if the source has a ticket, and otherwise a plain send.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	p.rest = ms
 	switch {
 	case p.state.Ticket == 0:
 		return p.preparePlain(slots)
