@@ -79,6 +79,13 @@ func (s *State) partitionsIn(cluster ClusterID) *partitionPositions {
 	return p
 }
 
+// dropPartitions follows a handover. If the source came back, its old positions would hide the inherited ones.
+func (s *State) dropPartitions() {
+	s.ledger.tails.mu.Lock()
+	defer s.ledger.tails.mu.Unlock()
+	delete(s.ledger.tails.partitions, s.Source)
+}
+
 // StoredInPartitions records where the messages in [from, to) are stored.
 func (s *State) StoredInPartitions(cluster ClusterID, from, to int64, stored []Records) {
 	if !s.Source.Spooled() { // a dead letter's replay cannot be sent again

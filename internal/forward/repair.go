@@ -141,6 +141,7 @@ func (l *Ledger) Retire(chosen func(Source) bool) {
 		s.lock()
 		if chosen(s.Source) {
 			s.dropMemory()
+			s.dropPartitions()
 			s.Note = Note{Source: s.Source, Epoch: epoch, Renewed: true, First: s.Sent}
 			s.inherited, s.reportedTo, s.session = 0, 0, session{inFlight: s.inFlight}
 			s.stage(0)
