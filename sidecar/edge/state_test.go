@@ -218,7 +218,7 @@ func TestConcurrentNotesShareAFlush(t *testing.T) {
 		}
 		syncs.Add(1)
 		for i := range callers {
-			for ledgerOf(e, "a").Lookup(sourceOf(i)).Snapshot().Sent != 3 {
+			for n := (forward.Note{}); n.Sent != 3; n, _ = ledgerOf(e, "a").Note(sourceOf(i)) {
 				runtime.Gosched()
 			}
 		}
