@@ -64,6 +64,7 @@ func (s *Sidecar) excuses(c spool.CursorInfo, course lanes.Course) (func(*messag
 			parked[l.Offset] = true
 		}
 	}
+	bundles := slices.DeleteFunc(letters, func(l deadletters.Letter) bool { return l.More == 0 || l.Queue != c.QueueID })
 	gaps := slices.DeleteFunc(s.streams.Gaps().Gaps, func(g streams.Gap) bool {
 		ours := cmp.Or(g.Upstream, c.Name) == c.Name || slices.Contains(course.Formerly, g.Upstream)
 		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || !ours
@@ -74,6 +75,12 @@ func (s *Sidecar) excuses(c spool.CursorInfo, course lanes.Course) (func(*messag
 		}
 		if !course.Wants(m.Properties) {
 			return edge.Filtered
+		}
+		for i := range bundles {
+			if b := &bundles[i]; b.Offset < m.QueueOffset && m.QueueOffset <= b.Last && b.More > 0 {
+				b.More--
+				return edge.Parked
+			}
 		}
 		for i := range gaps {
 			// A gap may have fewer messages than its range, and excuses no more than those.

@@ -214,19 +214,20 @@ message is rejected again, or is not delivered within --wait.`,
 			return err
 		}
 		letters, err := f.do(cmd.Context(), "replay")
+		replayed := int(messagesIn(letters))
 		switch {
 		case err != nil:
 			return err
 		case len(letters) == 0 && !f.all:
 			return errors.New("no dead letter matches; a blocked message is sent when the dead letter with its key is replayed or dropped")
 		case *wait <= 0:
-			return printOutcome(cmd, *asJSON, replayOutcome{Replayed: len(letters), Remaining: letters}, "%d to be replayed", len(letters))
+			return printOutcome(cmd, *asJSON, replayOutcome{Replayed: replayed, Remaining: letters}, "%d to be replayed", replayed)
 		}
 		left, err := awaitReplay(cmd.Context(), f.controlFlags, letters, time.Now().Add(*wait))
 		if err != nil {
 			return err
 		}
-		return reportReplay(cmd, *asJSON, replayOutcome{len(letters), len(letters) - len(left), left})
+		return reportReplay(cmd, *asJSON, replayOutcome{replayed, max(replayed-int(messagesIn(left)), 0), left})
 	}
 	return cmd
 }
@@ -243,13 +244,19 @@ func awaitReplay(ctx context.Context, ctl *controlFlags, replayed []deadletters.
 	for _, l := range replayed {
 		ours[l.ID] = true
 	}
+	bundles := slices.DeleteFunc(slices.Clone(replayed), func(l deadletters.Letter) bool { return l.More == 0 })
+	unpacked := func(l deadletters.Letter) bool {
+		return slices.ContainsFunc(bundles, func(b deadletters.Letter) bool {
+			return l.Upstream == b.Upstream && l.Topic == b.Topic && l.Queue == b.Queue && b.Offset <= l.Offset && l.Offset <= b.Last
+		})
+	}
 	backoff := wake.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
 	for {
 		var left []deadletters.Letter
 		if err := ctl.call(ctx, http.MethodPost, "/v1/dlq/list", deadletters.Selection{}, &left); err != nil {
 			return nil, err
 		}
-		left = slices.DeleteFunc(left, func(l deadletters.Letter) bool { return !ours[l.ID] })
+		left = slices.DeleteFunc(left, func(l deadletters.Letter) bool { return !ours[l.ID] && !unpacked(l) })
 		if !time.Now().Before(until) || !slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State == deadletters.Replaying }) {
 			return left, nil
 		}

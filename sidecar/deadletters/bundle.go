@@ -1,6 +1,7 @@
 package deadletters
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,15 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// A bundle is one letter with many messages of a queue that have not been tried. Its header describes the first, and
-// its file has all their records. It takes two flushes and one entry, whatever their number. The courier unpacks it
-// a flight at a time, and only into half of the places for letters, so that lanes can still park.
+// A bundle is one letter with many messages of a queue. Its header describes the first, and its file has all their
+// records. It takes two flushes and one place, whatever their number.
+//
+//	SetAside ─▶ bundled ─ unpack ─▶ waiting letters ─▶ refused letters ─ fold ─▶ folded ─ Replay ─▶ bundled
+//
+// The courier unpacks a flight at a time, and only into half of the places, so that lanes can still park.
+
+// The size of a folded bundle.
+const minFolded, maxFolded, maxFoldedBytes = 64, 1024, 1 << 20
 
 // unpackDelay leaves the link to the lane while that looks for the end of its run.
 const unpackDelay = 30 * time.Second
@@ -39,9 +46,8 @@ func bundleOf(upstream string, ms []message.Message) (h header, records []byte, 
 		records, err = message.AppendRecord(records, &ms[i], false)
 	}
 	h = headerOf(upstream, &ms[0], nil, records)
-	h.More, h.Last = len(ms)-1, ms[len(ms)-1].QueueOffset
-	if h.More > 0 {
-		h.Reason = fmt.Sprintf("%d messages within a run of refusals, not tried yet", len(ms))
+	if len(ms) > 1 {
+		h.More, h.Last, h.Reason = len(ms)-1, ms[len(ms)-1].QueueOffset, fmt.Sprintf("a bundle of %d messages", len(ms))
 	}
 	return h, records, err
 }
@@ -65,16 +71,20 @@ func (s *Store) unpack(ctx context.Context, upstream string) (<-chan time.Time, 
 		return time.After(wait), nil
 	}
 	bundles := slices.DeleteFunc(slices.Clone(s.index.letters), func(e *entry) bool { return e.stage != bundled })
-	room := (s.current().MaxMessages+1)/2 - len(s.index.letters) + len(bundles)
+	room := func() int { return (s.current().MaxMessages+1)/2 - len(s.index.letters) + len(bundles) }
 	for _, e := range bundles {
-		if _, sending := busy[e.source()]; e.Upstream != upstream || sending || room <= 0 {
+		if _, sending := busy[e.source()]; e.Upstream != upstream || sending {
 			continue
 		}
-		n := min(room, flightLetters)
-		if err := s.unpackLocked(ctx, e, n); err != nil {
+		for room() <= 0 {
+			if ok, err := s.foldLocked(); !ok {
+				return time.After(unpackDelay), err // a cursor may not be durable yet
+			}
+		}
+		if err := s.unpackLocked(ctx, e, min(room(), flightLetters)); err != nil {
 			return nil, err
 		}
-		busy[e.source()], room = *e, room-n
+		busy[e.source()] = *e
 	}
 	return nil, nil
 }
@@ -104,7 +114,8 @@ func (s *Store) unpackLocked(ctx context.Context, e *entry, n int) error {
 			return err
 		}
 	}
-	return s.moveLocked(done, e)
+	defer s.wake() // for the next bundle
+	return s.removeLocked([]*entry{e})
 }
 
 func (s *Store) repackLocked(e *entry, rest []message.Message) error {
@@ -121,4 +132,48 @@ func (s *Store) repackLocked(e *entry, rest []message.Message) error {
 	}
 	s.update(func() { e.header, s.index.bytes = h, s.index.bytes+h.Bytes-e.Bytes })
 	return err
+}
+
+// foldLocked frees places by making a bundle of refused letters, and reports whether it did. A power cut can leave both
+// the bundle and some of the letters. A replay of them all still sends each message once; see unpackLocked.
+func (s *Store) foldLocked() (ok bool, err error) {
+	var letters []*entry
+	var ms []message.Message
+	for _, e := range s.foldableLocked() {
+		if m, _, err := s.folder.read(e); err == nil { // a replay reports a damaged one
+			letters, ms = append(letters, e), append(ms, m)
+		}
+	}
+	if len(letters) < minFolded {
+		return false, nil
+	}
+	slices.SortFunc(ms, func(a, b message.Message) int { return cmp.Compare(a.QueueOffset, b.QueueOffset) })
+	h, records, err := bundleOf(letters[0].Upstream, ms)
+	written := func(e *entry) bool {
+		return e.stage == folded && e.queue() == h.queue() && e.origin() == h.origin() && e.Sum == h.Sum
+	}
+	if err == nil && !slices.ContainsFunc(s.index.letters, written) { // by an attempt that could not remove the letters
+		err = s.addLocked(&entry{h, folded}, records)
+	}
+	if err == nil {
+		err = s.removeLocked(letters)
+	}
+	return err == nil, err
+}
+
+// foldableLocked returns the oldest refused letters of the queue that has most. None blocks a key, and their lane
+// cannot bring them again.
+func (s *Store) foldableLocked() (most []*entry) {
+	letters, bytes, starts := map[queue][]*entry{}, map[queue]int64{}, s.laneStarts()
+	for _, e := range s.index.letters {
+		q := e.queue()
+		if e.stage != parked || e.Line != "" || e.Offset >= starts[q] || len(letters[q]) == maxFolded || bytes[q]+e.Bytes > maxFoldedBytes {
+			continue
+		}
+		letters[q], bytes[q] = append(letters[q], e), bytes[q]+e.Bytes
+		if len(letters[q]) > len(most) {
+			most = letters[q]
+		}
+	}
+	return most
 }

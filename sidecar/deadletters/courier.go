@@ -55,7 +55,7 @@ func (s *Store) fronts(name string) map[string]entry {
 	defer s.mu.RUnlock()
 	fronts := map[string]entry{}
 	for e, state := range s.index.each {
-		if state == Replaying && e.Upstream == name {
+		if state == Replaying && e.stage == waiting && e.Upstream == name {
 			fronts[e.source()] = *e
 		}
 	}
@@ -128,7 +128,7 @@ func (s *Store) board(ctx context.Context, front *entry) (letters []*entry, batc
 func (s *Store) planLocked(front *entry) (*flight, []*entry) {
 	var ready []*entry
 	for e, state := range s.index.each {
-		if state == Replaying && e.route() == front.route() && e.Queue == front.Queue {
+		if state == Replaying && e.stage == waiting && e.queue() == front.queue() {
 			ready = append(ready, e)
 		}
 	}

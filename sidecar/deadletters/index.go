@@ -15,7 +15,8 @@ const (
 	parked      stage = "refused" // refused
 	waiting     stage = "waiting" // is sent when nothing before it in its line is refused
 	deferred    stage = "delayed" // becomes waiting at its due time
-	bundled     stage = "bundle"  // see bundle.go
+	bundled     stage = "bundle"  // a bundle whose messages are to be sent
+	folded      stage = "folded"  // a bundle of refused messages
 	done        stage = "done"    // delivered or dropped; remembered while a crash could bring it again
 	damaged     stage = "damaged" // unreadable; left for a person to look at
 )
@@ -26,7 +27,9 @@ type entry struct {
 	stage stage
 }
 
-func (e *entry) refused() bool { return e.stage == unannounced || e.stage == parked }
+func (e *entry) refused() bool {
+	return e.stage == unannounced || e.stage == parked || e.stage == folded
+}
 
 // A route is a topic on its way to an upstream.
 type route struct{ upstream, topic string }
@@ -52,6 +55,7 @@ type lineID struct {
 }
 
 func (h *header) route() route   { return route{h.Upstream, h.Topic} }
+func (h *header) queue() queue   { return queue{h.route(), h.Queue} }
 func (h *header) origin() origin { return origin{h.Queue, h.Offset, h.Born, h.BodyCRC} }
 func (h *header) line() lineID   { return lineID{h.Queue, h.Line} }
 
@@ -75,7 +79,7 @@ func (x *index) add(e *entry) {
 		sh = shelf{map[origin]*entry{}, map[lineID][]*entry{}}
 		x.shelves[e.route()] = sh
 	}
-	if e.stage != bundled {
+	if e.stage != bundled && e.stage != folded {
 		sh.known[e.origin()] = e
 	}
 	if e.stage == done {
@@ -132,7 +136,7 @@ func (x *index) each(yield func(*entry, State) bool) {
 			state, blocked[at] = Refused, e.Line != ""
 		} else if e.stage == deferred {
 			state = Delayed
-		} else if blocked[at] || e.stage == bundled {
+		} else if blocked[at] {
 			state = Held
 		}
 		if !yield(e, state) {

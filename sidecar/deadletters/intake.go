@@ -129,6 +129,11 @@ func (s *Store) addLocked(e *entry, record []byte) error {
 // for one more. Letters that block a key stay: to let a key go on is an operator's decision.
 // So do those that no delivered message has followed, because the upstream may be refusing everything.
 func (s *Store) makeRoomLocked(ctx context.Context, size int64) error {
+	if len(s.index.letters) >= s.current().MaxMessages {
+		if _, err := s.foldLocked(); err != nil {
+			return err
+		}
+	}
 	limits, count, bytes := s.current(), len(s.index.letters), s.index.bytes
 	fits := func() bool { return count == 0 || count < limits.MaxMessages && bytes+size <= limits.MaxBytes }
 	var victims []*entry
@@ -140,7 +145,7 @@ func (s *Store) makeRoomLocked(ctx context.Context, size int64) error {
 		if state != Held && (state != Refused || e.Line != "") || !s.o.Expendable(e.Topic) {
 			continue
 		}
-		if start, known := runs()[queue{e.route(), e.Queue}]; e.Line != "" || !known || e.Offset < start {
+		if start, known := runs()[e.queue()]; e.Line != "" || !known || e.Offset < start {
 			victims, count, bytes = append(victims, e), count-1, bytes-e.Bytes
 		}
 	}
@@ -158,8 +163,8 @@ func (s *Store) runStartsLocked() map[queue]int64 {
 		starts[queue{route{c.Name, c.Topic}, c.QueueID}] = c.Offset
 	}
 	for _, e := range s.index.letters {
-		if start, known := starts[queue{e.route(), e.Queue}]; known {
-			starts[queue{e.route(), e.Queue}] = start - (e.end() - e.Offset)
+		if start, known := starts[e.queue()]; known {
+			starts[e.queue()] = start - int64(1+e.More)
 		}
 	}
 	return starts

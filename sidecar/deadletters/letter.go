@@ -17,7 +17,7 @@ type State string
 // The states of a letter.
 const (
 	Refused   State = "refused"   // for an operator, who replays or drops it
-	Held      State = "held"      // for a refused letter with the same ordering key, or as a bundle for its turn
+	Held      State = "held"      // for a refused letter with the same ordering key
 	Replaying State = "replaying" // for its upstream
 	Delayed   State = "delayed"   // for its due time, because its upstream cannot delay messages
 )
@@ -38,6 +38,7 @@ type Letter struct {
 	ParkedAt  time.Time `json:"parked_at"`      // by the wall clock; nothing depends on it
 	Due       time.Time `json:"due,omitzero"`   // of a letter that is or was delayed
 	More      int       `json:"more,omitempty"` // further messages in a bundle
+	Last      int64     `json:"last,omitempty"` // offset of the last of them
 }
 
 // Contents is a letter with its message, as the producer sent it.
@@ -63,12 +64,8 @@ type header struct {
 	Born    int64  `json:"born"`
 	Stored  int64  `json:"stored"`
 	BodyCRC uint32 `json:"body_crc"`
-	Sum     uint32 `json:"sum"`            // of the record
-	Last    int64  `json:"last,omitempty"` // offset of a bundle's last message
+	Sum     uint32 `json:"sum"` // of the record
 }
-
-// end returns the offset after the letter's messages.
-func (h *header) end() int64 { return max(h.Offset, h.Last) + 1 }
 
 func headerOf(upstream string, m *message.Message, key, record []byte) header {
 	id, _ := m.Property(message.PropertyUniqueKey)

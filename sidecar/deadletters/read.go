@@ -28,7 +28,7 @@ func ReadLetters(dir string, f func(Letter, *message.Message) error) (damagedLet
 		switch at := stage(suffix); at {
 		case damaged:
 			damagedLetters++
-		case unannounced, parked, waiting, deferred, bundled:
+		case unannounced, parked, waiting, deferred, bundled, folded:
 			if h, _, err := from.header(id, at); err != nil {
 				damagedLetters++
 			} else {

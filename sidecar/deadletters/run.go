@@ -1,9 +1,11 @@
 package deadletters
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync"
 	"time"
 )
@@ -64,41 +66,65 @@ func (s *Store) keepHouse(ctx context.Context) {
 func (s *Store) sweep() (clean bool) {
 	s.disk.Lock()
 	defer s.disk.Unlock()
-	gone, kept := s.passedLocked()
-	// The ledger first: until it is saved, only these files say that their IDs are taken.
-	if len(gone) > 0 && s.ledger.save() == nil && s.forget(gone) == nil {
-		for _, e := range gone {
-			if err := s.o.FS.Remove(s.folder.path(e.ID, done)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				kept = append(kept, e)
-			}
-		}
-		s.update(func() { s.index.rebuild(kept) })
+	if gone := s.passedLocked(); len(gone) > 0 {
+		_ = s.removeLocked(gone) // the next sweep tries again
 	}
 	return s.folder.keepReserve() && len(s.index.done) == 0
 }
 
-// passedLocked divides finished letters by whether their lanes are durably past them.
-// No more are kept than there may be letters.
-func (s *Store) passedLocked() (gone, kept []*entry) {
-	if len(s.index.done) == 0 {
-		return nil, nil
+// removeLocked deletes letters, so that their messages are no longer known.
+func (s *Store) removeLocked(letters []*entry) error {
+	// The ledger first: until it is saved, only these files say that their IDs are taken.
+	err := s.ledger.save()
+	if err == nil {
+		err = s.forget(letters)
 	}
+	if err != nil {
+		return err
+	}
+	removed := map[*entry]bool{}
+	for _, e := range letters {
+		failure := s.o.FS.Remove(s.folder.path(e.ID, e.stage))
+		if failure == nil || errors.Is(failure, fs.ErrNotExist) {
+			removed[e] = true
+		} else {
+			err = failure
+		}
+	}
+	s.update(func() {
+		isRemoved := func(e *entry) bool { return removed[e] }
+		s.index.letters = slices.DeleteFunc(s.index.letters, isRemoved)
+		s.index.rebuild(slices.DeleteFunc(s.index.done, isRemoved))
+	})
+	return cmp.Or(err, s.folder.sync())
+}
+
+// laneStarts returns the offsets at which lanes begin after a crash.
+func (s *Store) laneStarts() map[queue]int64 {
 	starts := map[queue]int64{}
 	for _, c := range s.o.Cursors() {
 		starts[queue{route{c.Name, c.Topic}, c.QueueID}] = c.Durable
 	}
+	return starts
+}
+
+// passedLocked returns the finished letters whose lanes are durably past them.
+// No more are kept than there may be letters.
+func (s *Store) passedLocked() (gone []*entry) {
+	if len(s.index.done) == 0 {
+		return nil
+	}
+	starts := s.laneStarts()
 	for _, e := range s.index.letters {
-		if q := (queue{e.route(), e.Queue}); e.stage == bundled { // like a lane, it can bring its messages again
-			starts[q] = min(starts[q], e.Offset)
+		if e.stage == bundled { // like a lane, it can bring its messages again
+			starts[e.queue()] = min(starts[e.queue()], e.Offset)
 		}
 	}
 	excess := len(s.index.done) - s.current().MaxMessages
 	for i, e := range s.index.done {
-		if start, ok := starts[queue{e.route(), e.Queue}]; ok && start <= e.Offset && i >= excess {
-			kept = append(kept, e)
-		} else {
+		if start, ok := starts[e.queue()]; !ok || start > e.Offset || i < excess {
 			gone = append(gone, e)
 		}
 	}
-	return gone, kept
+	return gone
 }

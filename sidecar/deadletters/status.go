@@ -47,11 +47,11 @@ func (s *Store) Status() Status {
 		messages += 1 + e.More
 		switch u := all.of(e.Upstream); state {
 		case Refused:
-			u.Refused++
+			u.Refused += 1 + e.More
 		case Held:
-			u.Held += 1 + e.More
+			u.Held++
 		case Replaying:
-			u.Replaying++
+			u.Replaying += 1 + e.More
 		case Delayed:
 			u.Delayed++
 		}
@@ -96,7 +96,7 @@ var (
 func (s Status) Problems() []health.Problem {
 	var found health.List
 	if s.Full {
-		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a lane waits and its messages stay in the spool")
+		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a lane waits")
 	}
 	for _, u := range s.Upstreams {
 		if u.Refused > 0 && u.Held == 0 {

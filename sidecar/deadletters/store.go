@@ -117,7 +117,7 @@ func (s *Store) load() (err error) {
 		switch at := stage(suffix); at {
 		case damaged:
 			s.damaged++
-		case unannounced, parked, waiting, deferred, bundled, done:
+		case unannounced, parked, waiting, deferred, bundled, folded, done:
 			if err := s.loadLetter(id, at); err != nil {
 				return err
 			}
@@ -206,6 +206,10 @@ func (s *Store) moveLocked(to stage, letters ...*entry) error {
 	}
 	defer s.wake()
 	for _, e := range letters {
+		to := to
+		if to == waiting && e.stage == folded {
+			to = bundled
+		}
 		// A file that somebody deleted must not keep its key blocked for ever.
 		if err := s.o.FS.Rename(s.folder.path(e.ID, e.stage), s.folder.path(e.ID, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

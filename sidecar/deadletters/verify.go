@@ -17,7 +17,7 @@ func VerifyLetter(fsys segment.FS, path string, generation int64) (intact bool, 
 		return true, err
 	}
 	f := folder{fs: fsys, dir: filepath.Dir(path)}
-	for _, at := range []stage{parked, waiting, deferred, bundled, unannounced, done, damaged} {
+	for _, at := range []stage{parked, waiting, deferred, bundled, folded, unannounced, done, damaged} {
 		h, _, err := f.header(id, at)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):

@@ -80,7 +80,7 @@ func Open(o Options) (*Edge, error) {
 	e.header, e.unsaved = was.header, was.header
 	e.table = forward.NewTable(e.save, o.Logger)
 	e.table.Load(was.Rows, e.boundedSent)
-	was.Rows = nil // the file keeps a reference to what it has loaded
+	was.Rows = nil                               // the file keeps a reference to what it has loaded
 	if err := e.table.Saver.Save(); err == nil { // or the next start would look like a roll-back
 		e.process.SetLineage(e.header.Copies.Lineage)
 	}
