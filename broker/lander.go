@@ -25,8 +25,9 @@ import (
 // admission: it answers requests 7301 to 7303 (docs/reference/protocol.md, "Idempotent produce").
 type lander struct {
 	*producePath
-	edges   *fleet.Table
-	barrier func() error // Replication.Barrier, or nil
+	brokerName string
+	edges      *fleet.Table
+	barrier    func() error // Replication.Barrier, or nil
 }
 
 func (l *lander) routes() remoting.Table {
@@ -66,7 +67,8 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 		return nil, err
 	}
 	var claim protocol.OpenLandingResponse
-	if former, given := req.Fields.Get(protocol.FieldFormerCursor); given && string(former) != id.String() {
+	former, given := req.Fields.Get(protocol.FieldFormerCursor)
+	if given && string(former) != id.String() {
 		if !id.MayRead(former) { // not logged: an edge that has joined again under a new id asks for it
 			return nil, protocol.Errorf(protocol.NoPermission, "the cursor is that of another enrolled edge")
 		}
@@ -82,7 +84,11 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 		return nil, storeError(err)
 	}
 	claim.MaxBody = int32(min(l.maxMessage, math.MaxInt32))
-	return protocol.NewResponse(protocol.Success, "", &claim, nil), nil
+	resp := protocol.NewResponse(protocol.Success, "", &claim, nil)
+	if given && claim.Next == 0 { // a wiped broker is in no route, and must not pass for another one at its address
+		resp.AddField("bname", l.brokerName)
+	}
+	return resp, nil
 }
 
 func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.TallyLandedRequest) (*protocol.Command, error) {

@@ -110,7 +110,7 @@ func newCore(t testing.TB, network sockets.Network, name string) *core {
 func (c *core) start(o spool.Options) {
 	sp, err := spool.Open(o)
 	must(c.t, err)
-	b, err := broker.New(broker.Options{Listen: "127.0.0.1:0", Network: c.network, Dir: o.Dir, AutoCreateTopics: true, MaxMessageBytes: 100 << 10}, sp)
+	b, err := broker.New(broker.Options{Name: c.name, Listen: "127.0.0.1:0", Network: c.network, Dir: o.Dir, AutoCreateTopics: true, MaxMessageBytes: 100 << 10}, sp)
 	must(c.t, err)
 	c.broker.Store(b)
 	c.spool, c.stop = sp, running(c.t, sp.Run, b.Run)

@@ -130,3 +130,33 @@ func TestAFailoverReportsWhatPrecedesAReportedRange(t *testing.T) {
 		s.reports("unanswered 1-3", "failover 0-3")
 	})
 }
+
+func TestAWipedBrokerOffTheRouteIsALossButAnotherOneAtItsAddressIsNot(t *testing.T) {
+	for name, lostTo := range map[string]int64{"a": 3, "c": 0} {
+		for _, moved := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				network := memnet.New()
+				a, b := newCore(t, network, "a"), newCore(t, network, "b")
+				s := newSite(t, a, t.TempDir())
+				s.put("a b c d")
+				s.send(0, 3)
+				s.route.Store(b)
+				time.Sleep(time.Minute) // the route is refreshed
+				if moved {
+					s.send(3, 4)
+				}
+				a.stop()
+				a.name = name
+				a.start(spool.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20})
+				s.edge.Close()
+				s.restart() // a core's proxy keeps its connections
+				ledger := s.edge.Ledger("core")
+				ledger.OnLoss(func(upstream.Source) {})
+				time.Sleep(time.Minute)
+				if n, _ := ledger.Note(orders); n.LostFrom != 0 || n.LostTo != lostTo {
+					t.Errorf("broker %s, moved %t: lost [%d, %d)", name, moved, n.LostFrom, n.LostTo)
+				}
+			})
+		}
+	}
+}

@@ -160,7 +160,7 @@ var (
 	errNotConnected = errors.New("no connection yet")
 )
 
-// Serve keeps a connection until ctx ends. While there is none, Send fails at once.
+// Serve keeps a connection until ctx ends. After the first attempt, while there is none, Send fails at once.
 //
 // The client library does not reconnect by itself: it would carry a source's later messages over to
 // the new connection and leave a hole where the old one broke.

@@ -46,6 +46,9 @@ type publication struct {
 
 // Open implements forward.Driver.
 func (s *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
+	if s.conn.Load() == nil { // a backlog at the start must not make the upstream look offline
+		s.awaitFirstAttempt(ctx)
+	}
 	return &publication{s: s, ctx: ctx, t: t, state: t.State}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// startGrace is how long Share waits for a driver that is started at the same time as its caller.
+	// startGrace is how long a caller waits for a driver that is started at the same time.
 	startGrace = time.Second
 	// reconnectGrace is how long after the loss of a connection Share waits for the next one.
 	reconnectGrace = 5 * time.Second
@@ -25,13 +25,8 @@ const (
 // block. The caller must neither close the connection nor set its handlers. All results are nil if the driver
 // does not run.
 func (s *Driver) Share(ctx context.Context, onError func(error)) (nc *nats.Conn, release func(), err error) {
-	wake.SleepOr(ctx, startGrace, s.tried)
-	if s.down.Load() == &errNotRunning {
+	if !s.awaitFirstAttempt(ctx) {
 		return nil, nil, nil
-	}
-	select {
-	case <-s.tried:
-	case <-ctx.Done():
 	}
 	s.awaitReconnect(ctx)
 	c, err := s.connected()
@@ -44,6 +39,16 @@ func (s *Driver) Share(ctx context.Context, onError func(error)) (nc *nats.Conn,
 		return nil, nil, err
 	}
 	return c.nc, release, nil
+}
+
+// awaitFirstAttempt waits for the outcome of the first connection, and reports whether the driver runs.
+func (s *Driver) awaitFirstAttempt(ctx context.Context) (runs bool) {
+	wake.SleepOr(ctx, startGrace, s.tried)
+	if s.down.Load() == &errNotRunning {
+		return false
+	}
+	wake.SleepOr(ctx, wake.Forever, s.tried)
+	return true
 }
 
 // awaitReconnect gives the driver time to replace a connection that it has just lost, so that a guest does not

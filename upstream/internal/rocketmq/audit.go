@@ -99,7 +99,7 @@ func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forw
 		switch {
 		case codeOf(err) == protocol.NoPermission: // asking again would not help
 			return forward.Cursor{Boot: known.boot}, forward.ErrNoCursor
-		case errors.Is(err, forward.ErrNoCursor), err == nil && !routed && !q.Site.Owns(&c): // another server has the address
+		case errors.Is(err, forward.ErrNoCursor), err == nil && !routed && !conn.isBrokerOf(&q.Site, &c): // another server has the address
 			return c, errNotRouted
 		case err != nil:
 			return c, err

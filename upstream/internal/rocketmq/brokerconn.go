@@ -24,12 +24,13 @@ type brokerConn struct {
 
 	downlinksChanged wake.Signal // wakes keepAlive
 
-	kept          atomic.Pointer[session]   // the last one; see keepalive.go
-	unsupportedAt atomic.Pointer[time.Time] // when the broker rejected the request code; nil if it has not
-	silent        atomic.Bool               // the last request for a cursor got no response
-	maxBody       atomic.Int32              // largest message body that it accepts, in bytes; 0 if unknown
-	apache        atomic.Bool               // the response that rejected the request code came from Java
-	losses        atomic.Uint64             // found in queues that take plain sends
+	kept          atomic.Pointer[session]    // the last one; see keepalive.go
+	unsupportedAt atomic.Pointer[time.Time]  // when the broker rejected the request code; nil if it has not
+	identity      atomic.Pointer[storeOwner] // as last stated with a cursor
+	silent        atomic.Bool                // the last request for a cursor got no response
+	maxBody       atomic.Int32               // largest message body that it accepts, in bytes; 0 if unknown
+	apache        atomic.Bool                // the response that rejected the request code came from Java
+	losses        atomic.Uint64              // found in queues that take plain sends
 }
 
 const (

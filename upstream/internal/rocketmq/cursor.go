@@ -27,9 +27,21 @@ func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, for
 	}
 	if err == nil {
 		c.maxBody.Store(cursor.MaxBody)
+		if name, stated := resp.Fields.Get("bname"); stated {
+			c.identity.Store(&storeOwner{cursor.Store, string(name)})
+		}
 		err = c.s.Ledger().AfterClaim()
 	}
 	return cursor, err
+}
+
+// A storeOwner is a store and the name of its broker.
+type storeOwner struct{ store, broker string }
+
+// isBrokerOf reports whether a cursor comes from the broker of a site, even if that has lost its store.
+func (c *brokerConn) isBrokerOf(site *forward.Site, cursor *forward.Cursor) bool {
+	stated := c.identity.Load()
+	return site.Owns(cursor) || stated != nil && *stated == storeOwner{cursor.Store, site.Broker}
 }
 
 // open gets the target's cursor, and settles unknown outcomes there or at the previous broker. It reports
