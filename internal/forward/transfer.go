@@ -248,6 +248,9 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	return end, nil
 }
 
+// Partial reports whether Start has left messages unsent.
+func (t *Transfer) Partial() bool { return t.stopped != nil }
+
 // Pipelining reports whether requests of the source may be in flight, which opening its cursor would fence.
 func (t *Transfer) Pipelining() bool {
 	return len(t.requests) > 0 || t.State.inFlight > 1 && t.State.Ticket != 0

@@ -29,6 +29,7 @@ type entry struct {
 	pauses        *retryState // requests for a pause since its own last acknowledgement
 	compression   float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes    int64       // of the message that it has last held back; see cutMessage
+	serial        bool        // the sender has waited for the result of its last batch, so its batches do not overlap
 	fallback      bool        // a failover upstream serves the client meanwhile
 }
 

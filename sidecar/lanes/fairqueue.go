@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"container/list"
+	"math"
 	"slices"
 
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -114,9 +115,17 @@ func (q *fairQueue) bytesInFlight(priority int) (bytes, preparing int64) {
 	return bytes, preparing
 }
 
-func (q *fairQueue) empty() bool {
-	return !slices.ContainsFunc(q.flows, func(f *flow) bool { return f.waiting.Len() > 0 })
+// waiting counts the entries that have at least the given priority.
+func (q *fairQueue) waiting(priority int) (n int) {
+	for _, f := range q.flows {
+		if f.priority >= priority {
+			n += f.waiting.Len()
+		}
+	}
+	return n
 }
+
+func (q *fairQueue) empty() bool { return q.waiting(math.MinInt) == 0 }
 
 // entries yields the waiting entries.
 func (q *fairQueue) entries(yield func(*entry) bool) {

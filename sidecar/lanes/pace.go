@@ -52,13 +52,13 @@ func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Durat
 	case !t.since.After(old.slowedAt): // it was in flight already
 		return
 	case s.pauses != nil: // even after a pause, so the batch may be more than the upstream ever takes at once
-		old.batch = min(old.batch, max(min(old.batch, float64(t.limit.Bytes))/2, 1<<10))
+		old.batch = min(old.batch, max(min(old.batch, float64(t.granted))/2, 1<<10))
 		return
 	case t.entry.pauses.spans(paceDoubling): // others get through, so the quota is only that of its topic
 		return
 	case old.active(t.since): // if the rate has grown much, its average is too low
 		rate = max(float64(old.accepted)/now.Sub(old.slowedAt).Seconds(), min(old.rate-old.base, rate)/2, 1)
-		batch = float64(t.limit.Bytes)
+		batch = float64(t.granted)
 	}
 	switch accepted {
 	case 0: // the quota may count requests, so batches keep their size, and one goes in the time of each pause

@@ -33,7 +33,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 	f.unlock()
 
 	// A trace batch can end without reaching the sender, which then could not hold back the next one.
-	pipelined := t.sender.Pipelined && f.queue.Topic() != message.TopicTrace
+	pipelined := t.sender.Pipelined && !t.serial && f.queue.Topic() != message.TopicTrace
 	divert()
 	began := time.Now()
 	pending := f.start(t, b)

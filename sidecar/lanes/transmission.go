@@ -25,7 +25,9 @@ type transmission struct {
 	entry    *entry
 	sender   *sender
 	limit    spool.Limit
+	granted  int  // limit.Bytes, before a batch that looks ahead raises it
 	live     bool // it is for live data
+	serial   bool // see entry
 	profile  string
 	budget   int64 // daily, of that profile
 	reroutes int64 // of the scheduler when it was issued; a failure from before a fail-over says nothing about the new master
@@ -36,13 +38,15 @@ type transmission struct {
 	probe       *outage // whose end it is to find
 	shared      bool    // it is charged to the fresh share
 	bytes       int64   // of records
+	unsent      int64   // bytes that only take memory, because the batch looks ahead
 	messages    int     // that were given to the sender
-	compression float64 // expected
+	compression float64 // expected until it is sent
 	charged     int64   // to rate and budget, as an estimate
 	buffered    bool
 	inFlight    bool
 	load        int64         // bytes in flight when it was sent, its own included
 	sentAt      time.Time     // of the first request
+	sendTime    time.Duration // from then until the sender was free for the next batch
 	since       time.Time     // start of the current step
 	extension   time.Duration // time that the step may take beyond the usual limit
 
@@ -65,15 +69,20 @@ type transmission struct {
 func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	t := &transmission{
 		entry: e, sender: s.sender.Load(), limit: s.settings.Load().Limit, live: live, profile: s.profile, budget: s.limits.DailyBudget,
-		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(), reroutes: s.reroutes,
+		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(), reroutes: s.reroutes, serial: e.serial,
 	}
 	if live {
 		t.queue, t.flow = &s.live, e.live.flow
 	}
+	part := s.window.BatchBytes()
+	if t.serial {
+		part = max(part, s.window.SerialBytes()/int64(t.queue.inFlight+t.queue.waiting(t.flow.priority)))
+	}
 	// The first batch of a queue is small in case it does not shrink, but is expected to shrink as the others do.
 	t.compression = cmp.Or(e.compression, s.compression, 1)
-	size = min(size, int64(float64(s.window.BatchBytes())*cmp.Or(e.compression, min(t.compression, 2))))
+	size = min(size, int64(float64(part)*cmp.Or(e.compression, min(t.compression, 2))))
 	t.limit.Bytes = min(t.limit.Bytes, int(size))
+	t.granted = t.limit.Bytes
 	t.queue.inFlight++
 	t.queue.buffered++
 	t.resizeLocked(size)
@@ -169,7 +178,12 @@ func (t *transmission) enlarge(bytes int) (ok bool) {
 // weigh records how many bytes were read, and how many of them will be sent.
 func (t *transmission) weigh(read, outgoing int) {
 	t.locked(func(*scheduler) {
-		t.resizeLocked(int64(read))
+		if t.looksAhead && t.outgoing > 0 { // it sends one message
+			outgoing /= t.outgoing
+			t.unsent = int64(read - outgoing)
+			t.queue.bufferedBytes += t.unsent
+		}
+		t.resizeLocked(int64(read) - t.unsent)
 		t.chargeLocked(int64(outgoing))
 	})
 }
@@ -207,10 +221,14 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 	}
 	wire := t.sender.Stats().WireBytes
 	t.locked(func(s *scheduler) {
-		if sent, ok := pending.(*forward.Transfer); ok && !t.sentAt.IsZero() {
+		if sent, ok := pending.(*forward.Transfer); ok && !t.sentAt.IsZero() && !sent.Partial() {
 			s.compression = min(max(float64(t.bytes)/float64(cmp.Or(int64(sent.WireBytes), t.bytes+1)), 1), maxCompression)
-			t.entry.compression = s.compression
+			t.load = int64(float64(t.load) * min(t.compression/s.compression, 1)) // or too high an estimate would pass for a wide link
+			t.flow.inFlight -= t.wireBytes()
+			t.compression, t.entry.compression = s.compression, s.compression
+			t.flow.inFlight += t.wireBytes()
 		}
+		t.sendTime = time.Since(t.sentAt)
 		t.chargeWireLocked(wire)
 		t.unbufferLocked()
 	})
@@ -239,10 +257,11 @@ func (t *transmission) complete(r forward.Result) {
 	t.locked(func(s *scheduler) {
 		t.chargeWireLocked(wire)
 		s.setRateLocked()
+		// Not after a failure, or a topic that gets no responses would keep the whole window.
+		t.entry.serial = r.Err == nil && !t.sentAt.IsZero() && t.sendTime > time.Since(t.sentAt)*15/16
 		if r.Accepted > 0 {
 			if r.Err == nil && !t.sentAt.IsZero() {
-				actual := min(t.compression/max(t.entry.compression, 1), 1) // or too high an estimate would pass for a wide link
-				s.window.Update(int64(actual*float64(t.wireBytes())), int64(actual*float64(t.load)), time.Since(t.sentAt))
+				s.window.Update(t.wireBytes(), t.load, time.Since(t.sentAt))
 			}
 			s.succeededLocked(t.entry)
 			s.cut.passed(t)
@@ -283,7 +302,7 @@ func (t *transmission) unbufferLocked() {
 	if t.buffered {
 		t.buffered = false
 		t.queue.buffered--
-		t.queue.bufferedBytes -= t.bytes
+		t.queue.bufferedBytes -= t.bytes + t.unsent
 	}
 }
 

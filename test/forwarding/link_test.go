@@ -40,6 +40,7 @@ type link struct {
 	*memnet.Network
 	ctx       context.Context
 	latency   time.Duration // one way
+	bandwidth int           // bytes per second and direction, for all connections together; 0: unlimited
 	readFrame frameReader
 	relays    sync.WaitGroup
 
@@ -47,6 +48,8 @@ type link struct {
 	connections            map[*connection]bool
 	blockedUntil           [2]time.Time // by direction
 	refuseUntil, echoUntil time.Time
+	busyUntil              [2]time.Time // by direction
+	carried                int          // bytes in both directions
 }
 
 func newLink(t *testing.T, network *memnet.Network, k kind, latency time.Duration) *link {
@@ -139,7 +142,7 @@ func (l *link) relay(ctx context.Context, c *connection, d direction, from io.Re
 				frame = slices.Concat(recent[0], frame)
 			}
 			select {
-			case inFlight <- packet{frame, time.Now().Add(l.latency)}:
+			case inFlight <- packet{frame, l.enqueue(d, len(frame))}:
 			case <-ctx.Done():
 				return
 			}
@@ -152,6 +155,18 @@ func (l *link) relay(ctx context.Context, c *connection, d direction, from io.Re
 		_, _ = to.Write(p.data) // the opposite direction notices a closed peer, after its last frame
 	}
 	c.reset()
+}
+
+// enqueue returns when bytes that are sent now arrive.
+func (l *link) enqueue(d direction, bytes int) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	wait := max(time.Until(l.busyUntil[d]), 0)
+	if l.bandwidth > 0 {
+		wait += time.Duration(bytes) * time.Second / time.Duration(l.bandwidth)
+	}
+	l.busyUntil[d], l.carried = time.Now().Add(wait), l.carried+bytes
+	return l.busyUntil[d].Add(l.latency)
 }
 
 // awaitDelivery waits until due and until no fault blocks the direction. It returns false if ctx ends first.
