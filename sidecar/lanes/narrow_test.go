@@ -90,7 +90,7 @@ func (c *cutting) Send(ctx context.Context, b upstream.Batch) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_, _ = conn.Read(make([]byte, minCutBytes))
 	wake.Sleep(ctx, 10*time.Second)
 	c.cuts.Add(1)
