@@ -9,7 +9,7 @@ import (
 type DeadLetters struct {
 	// Total size of dead letters, including messages blocked behind them.
 	MaxBytes Size `koanf:"max_bytes" default:"64MiB"`
-	// Limit on the number of dead letters.
+	// Limit on the number of dead letters. A bundle of them counts as one.
 	MaxMessages int64 `koanf:"max_messages" default:"10000" range:"1,100000"`
 	// Topic that receives a notice of each dead letter. A lane must forward it.
 	ForwardTopic string `koanf:"forward_topic"`
