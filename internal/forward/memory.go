@@ -152,7 +152,8 @@ func (o *orderCheck) check(slots []Slot, dedup Dedup) (from int64, found bool) {
 			o.late, o.lateFrom = true, s.Offset
 		}
 		if (overtaken || s.Sequence < *highest) && s.Offset >= o.reportedTo && !found {
-			if from, found = slots[0].Offset, true; o.late {
+			from, found = slots[0].Offset, true
+			if o.late {
 				from = o.lateFrom
 			}
 			from = max(from, o.reportedTo)

@@ -86,7 +86,8 @@ func (l *Ledger) addRange(r Range) (extended bool) {
 	default:
 		s.duplicates += uint64(r.To - r.From)
 	}
-	if s.ranges = append(s.ranges, r); len(s.ranges) > maxRanges {
+	s.ranges = append(s.ranges, r)
+	if len(s.ranges) > maxRanges {
 		oldest := max(slices.IndexFunc(s.ranges, func(r Range) bool { return !r.Unresolved }), 0)
 		s.ranges = slices.Delete(s.ranges, oldest, oldest+1)
 	}

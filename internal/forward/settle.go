@@ -91,7 +91,8 @@ func (t *Transfer) trackSent(r *request, response *Response) {
 	if r.caps.Dedup == DedupID {
 		t.checkDoubt(r, response)
 	}
-	if st.Sent = max(st.Sent, end); r.caps.Dedup == DedupID && st.LostTo > 0 { // Resend will lower Sent
+	st.Sent = max(st.Sent, end)
+	if r.caps.Dedup == DedupID && st.LostTo > 0 { // Resend will lower Sent
 		st.keepPublished()
 	}
 }

@@ -99,7 +99,8 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	if !b.Continues {
 		st.halted, st.failed = false, false
 	}
-	if st.inFlight++; st.halted {
+	st.inFlight++
+	if st.halted {
 		t.stopped = ErrAfterFailure
 	}
 	for t.next < len(t.slots) && t.stopped == nil {
@@ -277,10 +278,12 @@ func (t *Transfer) Wait() Result {
 		err = t.stopped
 		st.fail()
 	}
-	if t.Retried = st.retried; err == nil && !superseded {
+	t.Retried = st.retried
+	if err == nil && !superseded {
 		st.retried = false
 	}
-	if st.inFlight--; st.inFlight == 0 {
+	st.inFlight--
+	if st.inFlight == 0 {
 		st.trimMemory()
 	}
 	st.unlock()

@@ -53,7 +53,8 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 	f.recordSkips(t, result.Err)
 	f.lock()
 	defer f.unlock()
-	if f.settleLocked(ctx, t, result, void); t.track == liveTrack {
+	f.settleLocked(ctx, t, result, void)
+	if t.track == liveTrack {
 		f.pauseLive(time.Since(began))
 	}
 	if !pipelined {
@@ -72,7 +73,8 @@ func (t *transmission) wait(pending forward.Pending) (r forward.Result, void boo
 		<-t.previous.settled
 		void = t.previous.cutShort
 	}
-	if r = pending.Wait(); void {
+	r = pending.Wait()
+	if void {
 		r = forward.Result{}
 	}
 	t.complete(r)

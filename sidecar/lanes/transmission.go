@@ -307,7 +307,8 @@ func (t *transmission) unbufferLocked() {
 }
 
 func (t *transmission) leaveWindowLocked() {
-	if t.unbufferLocked(); t.inFlight {
+	t.unbufferLocked()
+	if t.inFlight {
 		t.inFlight = false
 		t.queue.inFlight--
 		t.flow.inFlight -= t.wireBytes()
