@@ -130,7 +130,10 @@ func TestLongRunOfRefusalsHoldsUpLaterMessagesForLessThanAMinute(t *testing.T) {
 		s.letters.Apply(deadletters.Settings{MaxMessages: 1000})
 		s.accept("t", "bad", expired)
 		s.put("t", "good", 40)
-		r.require(s, time.Minute, 41, expired)
+		for began := time.Now(); s.lane("t").Backlog > 0 && time.Since(began) < time.Minute; {
+			pass(time.Second)
+		}
+		r.require(s, 0, 41, expired)
 		if _, copies, _ := r.counts(); style.code != 0 && copies != 41 {
 			t.Errorf("41 messages are stored as %d", copies)
 		}
