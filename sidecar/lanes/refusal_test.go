@@ -193,3 +193,21 @@ func TestHourOfRefusalsDropsNothing(t *testing.T) {
 		r.require(s, 2*time.Minute, 61, 0)
 	})
 }
+
+func TestFilteredRouteAdvancesWithEachSingleRequest(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		r := new(refuser)
+		sender, err := r.serve(s, refusalStyles[0])
+		s.must(err)
+		s.tune(func(u *Upstream) { u.Sender = sender })
+		s.settings.Rules[0].Body, s.settings.Rules[0].Filter = "~good~{offset}", "k = 'good'"
+		s.start()
+		s.put("t", "good", 200)
+		for range 30 {
+			pass(time.Second)
+			if stored, _, _ := r.counts(); stored == 0 || s.lane("t").Counts.Forwarded != int64(stored) {
+				t.Fatalf("%d are stored, and the route is %+v", stored, s.lane("t"))
+			}
+		}
+	})
+}

@@ -84,6 +84,9 @@ func (t *transmission) wait(pending forward.Pending) (r forward.Result, void boo
 // A probe looks at most this far past a refused message.
 const probeReach, probeReachBytes = 4096, 1 << 20
 
+// filterReach is how many messages a route with a filter reads for each one that a round trip carries.
+const filterReach = 16
+
 // readLocked returns the messages of t, or nil if there are none. It releases mu while it waits for
 // conflicting batches.
 func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
@@ -103,12 +106,17 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 	}
 	t.span, t.route = f.nextSpan(track, f.allowedEnd(dispatch.End(f.queue))), f.route
 	t.policy, t.previous, t.settled = f.lane.set.o.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
-	if t.sender.BatchLimit != nil && f.route.Selector == nil { // after a filter, a batch of that size would be too small
-		t.limit.Messages = min(t.limit.Messages, cmp.Or(t.sender.BatchLimit(), t.limit.Messages))
+	if t.sender.BatchLimit != nil {
+		t.maxOutgoing = t.sender.BatchLimit()
+		read := t.maxOutgoing
+		if f.route.Selector != nil {
+			read *= filterReach
+		}
+		t.limit.Messages = min(t.limit.Messages, cmp.Or(read, t.limit.Messages))
 	}
 	t.looksAhead, f.probes[track] = f.probes[track], false
 	if t.looksAhead {
-		t.limit.Messages, t.limit.Bytes = probeReach, probeReachBytes
+		t.limit.Messages, t.limit.Bytes, t.maxOutgoing = probeReach, probeReachBytes, 0
 	}
 	b := takeBuffer(t.span)
 	err := f.fill(ctx, t, b)
@@ -127,7 +135,8 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 	if o := f.overtaking; o != nil {
 		o.reach[track] = max(o.reach[track], t.to)
 	}
-	t.weigh(len(b.copied), b.bytes)
+	unused := len(b.copied) / len(b.read) * (len(b.read) - len(t.fates))
+	t.weigh(len(b.copied)-unused, b.bytes)
 	return b
 }
 
@@ -208,7 +217,8 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 	t.fates = make([]fate, 0, len(b.read))
 	for i := range b.read {
 		m := &b.read[i]
-		if i > 0 && (b.bytes > t.limit.Bytes || letters && time.Since(began) > maxHoldingTime) {
+		full := b.bytes > t.limit.Bytes || t.maxOutgoing > 0 && len(b.out) == t.maxOutgoing
+		if i > 0 && (full || letters && time.Since(began) > maxHoldingTime) {
 			break
 		}
 		fate, err := f.fateOf(ctx, t, m, letters)

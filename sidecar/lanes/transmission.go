@@ -55,11 +55,12 @@ type transmission struct {
 	route  *route
 	policy *streams.Policy
 
-	fates      []fate  // of the messages from span.from on
-	superseded []int32 // record sizes of those with that fate
-	outgoing   int     // number of those that are sent
-	full       bool    // the permit's limit has left messages for the next batch
-	looksAhead bool    // see forward.Batch
+	fates       []fate  // of the messages from span.from on
+	superseded  []int32 // record sizes of those with that fate
+	outgoing    int     // number of those that are sent
+	maxOutgoing int     // see forward.Features.BatchLimit
+	full        bool    // the permit's limit has left messages for the next batch
+	looksAhead  bool    // see forward.Batch
 
 	previous *transmission // of the track, if it was in flight when this one began; nil once it is settled
 	settled  chan struct{}

@@ -313,12 +313,18 @@ func TestForwardingToMosquittoRespectsItsSettings(t *testing.T) {
 	f.post("intruder", 1, "waits")
 	f.post("keyed", 1, "denied")
 	f.await(func(r *status.Report) error {
+		if r.DeadLetters.Messages != 0 || !strings.Contains(fmt.Sprint(r.Problems), `"keyed/0": not authorized`) {
+			return fmt.Errorf("a denied message does not wait for settings that have never worked: %q", r.Problems)
+		}
+		return nil
+	})
+	f.post("keyed", 1, "allowed")
+	f.await(func(r *status.Report) error {
 		if r.DeadLetters.Messages != 1 {
 			return fmt.Errorf("the message with a denied topic of its own is no dead letter: %q", r.Problems)
 		}
 		return nil
 	})
-	f.post("keyed", 1, "allowed")
 	want := map[string]string{"keyed/1": "allowed"}
 	for _, topic := range []string{"login", "mutual", "web", "limited", "v5", "v3"} {
 		bodies := []string{"a", "b", "c", "d"}

@@ -56,6 +56,7 @@ var regressionSeeds = map[string][]int{
 	"apache":           {4023},
 	"jetstream-atomic": {4005, 4011},
 	"mqtt311":          {1008},
+	"webhook":          {20085},
 	"http-input":       {11, 1007},
 }
 
