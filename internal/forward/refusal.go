@@ -25,7 +25,7 @@ import (
 type SuspectError struct {
 	Err      error
 	Settings string // what to check if all messages fail
-	// Shared means that the cause may be the credentials, or an address that the whole queue has.
+	// Shared means that the cause may be the credentials, which the server can revoke at any time.
 	Shared bool
 }
 

@@ -57,6 +57,7 @@ var regressionSeeds = map[string][]int{
 	"jetstream-atomic": {4005, 4011},
 	"mqtt311":          {1008},
 	"webhook":          {20085},
+	"webhook-lines":    {20102},
 	"http-input":       {11, 1007},
 }
 

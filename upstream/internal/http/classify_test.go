@@ -131,6 +131,25 @@ func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
 	})
 }
 
+func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int64
+		d, ms := newServer(t, func(w http.ResponseWriter, _ received) {
+			if requests.Add(1)%2 == 1 {
+				w.WriteHeader(http.StatusNotFound)
+			}
+		}).driver(Options{}), forwardtest.Spooled(0, 3)
+		for i := range ms {
+			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms[:1])); !errors.Is(err, forward.ErrUnavailable) {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			_, err := d.Send(t.Context(), forwardtest.Orders(1, ms[i:i+1]))
+			must(t, err)
+		}
+	})
+}
+
 func TestPortThatNeedsTLSMakesNoDeadLetters(t *testing.T) {
 	for _, body := range []string{"Client sent an HTTP request to an HTTPS server.", "<html><title>400 The plain HTTP request was sent to HTTPS port</title>"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -86,10 +86,10 @@ func (r *request) judge(resp *response) error {
 		return resp
 	case v == tooLarge:
 		return &forward.RejectedError{Reason: resp.text}
-	}
-	if resp.aboutURL() {
-		shared := resp.status == http.StatusForbidden || !d.url.PerMessage
-		return &forward.SuspectError{Err: resp, Shared: shared, Settings: "the credentials and url"}
+	case resp.status == http.StatusForbidden:
+		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials and url"}
+	case resp.aboutURL() && !d.url.PerMessage: // no message can be at fault
+		return resp
 	}
 	return &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
 }

@@ -108,8 +108,6 @@ func (p *publication) Explain(err error) error {
 			err = fmt.Errorf("%w; %w", err, *failure)
 		}
 		err = fmt.Errorf("%w %q: %w", ErrNoStream, p.subject, err)
-	case errors.Is(err, nats.ErrPermissionViolation):
-		err = &forward.SuspectError{Err: err, Shared: true, Settings: "subject and the user's permissions"}
 	case answered && classify(api) == classBusy:
 		err = &forward.BusyError{After: forward.BusyPause, Err: err}
 	case answered && classify(api) == classSettings:

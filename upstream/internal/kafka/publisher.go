@@ -158,7 +158,10 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 
 // denied returns the error of a message to a topic that the user may not write to.
 func (d *Driver) denied(err error) error {
-	return &forward.SuspectError{Err: err, Shared: !d.topic.VariesInQueue(), Settings: "topic and the user's rights"}
+	if !d.topic.VariesInQueue() { // no message can be at fault
+		return err
+	}
+	return &forward.SuspectError{Err: err, Settings: "topic and the user's rights"}
 }
 
 // appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.
