@@ -137,7 +137,8 @@ func (t *Transfer) prove(began time.Time) {
 // witness notes, before a batch is sent, whether other messages have been stored since its first one was refused.
 func (t *Transfer) witness() {
 	st := t.State
-	if st.Proven == 0 && st.Acked > st.First { // an earlier release has saved the note
+	// Notes of earlier releases have no proof. Nor have those handed over from RocketMQ, which say nothing of these settings.
+	if st.Proven == 0 && st.Acked > st.First && st.Target.BrokerName == "" {
 		t.prove(time.Time{})
 	}
 	if s := st.search; s != nil && !s.since.IsZero() {

@@ -150,6 +150,19 @@ func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
 	})
 }
 
+func TestDeliveryToRocketMQProvesNoSettings(t *testing.T) {
+	for broker, letters := range map[string]int{"": 1, "broker-a": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			d, source := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{}), forward.Source{Topic: "orders"}
+			d.Ledger().State(source, 0)
+			d.Ledger().WithState(source, func(s *forward.State) { s.Acked, s.Target.BrokerName = 5, broker })
+			if rejected, _, err := drain(t, d, forwardtest.Spooled(5, 6)); len(rejected) != letters {
+				t.Errorf("after broker %q: rejected %v, then %v", broker, rejected, err)
+			}
+		})
+	}
+}
+
 func TestPortThatNeedsTLSMakesNoDeadLetters(t *testing.T) {
 	for _, body := range []string{"Client sent an HTTP request to an HTTPS server.", "<html><title>400 The plain HTTP request was sent to HTTPS port</title>"} {
 		synctest.Test(t, func(t *testing.T) {
