@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -35,7 +36,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	} else if r.err != nil {
 		return forward.Result{Err: r.err}
 	}
-	sent := withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
+	sent := s.withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
 		defer context.AfterFunc(ctx, t.cancel)()
 		var b buffer
 		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
@@ -74,15 +75,16 @@ func (w *waiter) use(_ context.Context, t *transmission) {
 	}
 }
 
-// withPermit calls send with a permit for the route. It returns false if none comes within StallAfter.
-func withPermit(ctx context.Context, r *route, d demand, send func(*transmission)) bool {
+// withPermit calls send with a permit for the route. It returns false if none comes within StallAfter, or a reload
+// has removed the route's scheduler.
+func (s *Set) withPermit(ctx context.Context, r *route, d demand, send func(*transmission)) bool {
 	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
 	defer cancel()
 	w := &waiter{wake.NewSignal(), make(chan *transmission, 1), make(chan struct{})}
 	defer close(w.done)
 	all := newEntries(r, w)
-	for ctx.Err() == nil {
-		wake.SleepOr(ctx, all.enqueue(d), w.woken)
+	for ctx.Err() == nil && s.plan.Load().schedulers[r.Upstream] == r.schedulers[0] {
+		wake.SleepOr(ctx, min(all.enqueue(d), time.Second), w.woken)
 		select {
 		case t := <-w.permits:
 			all.withdraw()

@@ -54,7 +54,7 @@ var regressionSeeds = map[string][]int{
 	"sluice":           {1027, 1031},
 	"kafka":            {86, 94, 102, 137, 1035},
 	"apache":           {4023},
-	"jetstream-atomic": {4005, 4011},
+	"jetstream-atomic": {4005, 4011, 20180},
 	"mqtt311":          {1008},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
