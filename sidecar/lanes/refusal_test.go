@@ -205,7 +205,7 @@ func TestFilteredRouteAdvancesWithEachSingleRequest(t *testing.T) {
 		s.put("t", "good", 200)
 		for range 30 {
 			pass(time.Second)
-			if stored, _, _ := r.counts(); stored == 0 || s.lane("t").Counts.Forwarded != int64(stored) {
+			if stored, _, _ := r.counts(); stored == 0 || s.lane("t").Forwarded != int64(stored) {
 				t.Fatalf("%d are stored, and the route is %+v", stored, s.lane("t"))
 			}
 		}
