@@ -121,6 +121,8 @@ func (l load) send(m *model, count int) {
 func (l load) measure(t *testing.T) (c cost) {
 	m := l.start(t)
 	if l.warm {
+		// A cursor that is opened before the broker's session is audited once, which costs its next batch a round trip.
+		time.Sleep(10 * time.Second)
 		l.send(m, l.messages/l.topics)
 		m.drain()
 		time.Sleep(20 * time.Second)
