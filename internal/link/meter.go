@@ -185,7 +185,8 @@ func (m *Meter) check() {
 		if m.sampleLocked() && len(m.large) > 0 {
 			left += m.timeout * time.Duration(int64(m.largestLocked())<<m.stalls/bytesPerTimeout)
 		}
-		if left -= min(time.Since(m.movedAt), time.Since(m.mutedUntil)); left <= 0 {
+		left -= min(time.Since(m.movedAt), time.Since(m.mutedUntil))
+		if left <= 0 {
 			m.stalledAt, m.stalls, left = time.Now(), min(m.stalls+1, maxDoublings), m.timeout
 			_ = m.conn.Close()
 		}

@@ -64,13 +64,16 @@ func messagesOf(records []byte) (ms []message.Message) {
 // unpack unpacks the next messages for each queue of an upstream that has nothing else to send. If it is too early
 // for that, it returns a channel that fires when it is time.
 func (s *Store) unpack(ctx context.Context, upstream string) (<-chan time.Time, error) {
-	busy := s.fronts(upstream)
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	if wait := time.Until(s.bundledAt.Add(unpackDelay)); wait > 0 {
 		return time.After(wait), nil
 	}
 	bundles := slices.DeleteFunc(slices.Clone(s.index.letters), func(e *entry) bool { return e.stage != bundled })
+	if len(bundles) == 0 {
+		return nil, nil
+	}
+	busy := s.fronts(upstream)
 	room := func() int { return (s.current().MaxMessages+1)/2 - len(s.index.letters) + len(bundles) }
 	for _, e := range bundles {
 		if _, sending := busy[e.source()]; e.Upstream != upstream || sending {

@@ -22,7 +22,7 @@ func (s *Store) giveUpLocked(ctx context.Context, letters []*entry) error {
 		loss := Loss{last.Upstream, last.Topic, last.Queue, last.Offset + 1, last.Offset + 1, 0}
 		var run []*entry
 		for _, e := range slices.Backward(letters) {
-			if e.route() != last.route() || e.Queue != last.Queue || e.Offset != loss.From-1 || e != last && e.More+last.More > 0 {
+			if e.queue() != last.queue() || e.Offset != loss.From-1 || e != last && e.More+last.More > 0 {
 				break
 			}
 			run, loss.From, loss.Bytes = append(run, e), e.Offset, loss.Bytes+e.Bytes
