@@ -435,9 +435,12 @@ type Upstream struct {
 	Rate Size `koanf:"rate" default:"0" reload:"live"`
 	// Bytes per day of all traffic, in both directions and with headers. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live"`
+	// How long new messages wait so that they leave together, which saves link bytes and CPU. Streams with a priority
+	// above 0, `ack: upstream`, requests, replies and backlogs do not wait.
+	Linger Duration `koanf:"linger" default:"0s" range:"0s,1m" reload:"live"`
 	// Alternative limits for other kinds of network link.
 	Profiles []LinkProfile `koanf:"profiles" reload:"live"`
-	// Active profile. `default` uses the upstream's own `rate` and `daily_budget`.
+	// Active profile. `default` uses the upstream's own `rate`, `daily_budget` and `linger`.
 	Profile string `koanf:"profile" default:"default" reload:"live"`
 	// Percentage of the bandwidth for new messages while a backlog drains, up to 90. With 0 nothing overtakes the backlog.
 	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live"`

@@ -8,7 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/lanerule"
 )
 
-// A LinkProfile is another rate and budget of an upstream, for another kind of link. 0 sets no limit.
+// A LinkProfile is another rate, budget and linger of an upstream, for another kind of link. 0 sets no limit.
 type LinkProfile struct {
 	// Profile name. Required.
 	Name string `koanf:"name"`
@@ -16,6 +16,8 @@ type LinkProfile struct {
 	Rate Size `koanf:"rate"`
 	// Bytes per day. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget"`
+	// How long new messages wait so that they leave together. The upstream's own `linger` is not inherited.
+	Linger Duration `koanf:"linger" range:"0s,1m"`
 }
 
 // link checks what lanes make of an upstream.

@@ -48,7 +48,7 @@ func TestReleasedKeysMustStayExplicit(t *testing.T) {
 }
 
 func TestOnlyConnectionKeysReconnect(t *testing.T) {
-	live := strings.Fields("rate daily_budget profiles profiles[lte].rate profile fresh_share stall_after failover_after batch.messages backoff.min backoff.max")
+	live := strings.Fields("rate daily_budget linger profiles[lte].linger profiles profiles[lte].rate profile fresh_share stall_after failover_after batch.messages backoff.min backoff.max")
 	for _, key := range append(strings.Fields("kind url namesrv token tls.ca timeout batch.bytes"), live...) {
 		changes := Changes{{Key: "sidecar.upstreams.core." + key}}
 		if changes.Reconnects("core") == slices.Contains(live, key) || changes.Reconnects("cor") {

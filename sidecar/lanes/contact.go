@@ -89,5 +89,5 @@ func (s *scheduler) verifyPause(failing time.Duration) time.Duration {
 	if s.limits.DailyBudget > 0 {
 		failing *= 8
 	}
-	return min(max(failing, firstRetry), fleet.Link(s.limits).Interval(2*fleet.UsualBytes))
+	return min(max(failing, firstRetry), s.limits.link().Interval(2*fleet.UsualBytes))
 }

@@ -26,7 +26,7 @@ const (
 func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time.Duration {
 	to := sender.Reports
 	sched.mu.Lock()
-	link := fleet.Link(sched.limits)
+	link := sched.limits.link()
 	left, _, _ := sched.allowanceLocked()
 	last := sender.contact.lastReportDue
 	sched.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
@@ -53,7 +54,10 @@ type Upstream struct {
 type Profile struct {
 	Rate        int64 // per second
 	DailyBudget int64
+	Linger      time.Duration // for which new messages wait, so that they leave together
 }
+
+func (p Profile) link() fleet.Link { return fleet.Link{Rate: p.Rate, DailyBudget: p.DailyBudget} }
 
 // DefaultProfile names the profile that every upstream has.
 const DefaultProfile = lanerule.DefaultProfile

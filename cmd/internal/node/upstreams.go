@@ -26,11 +26,11 @@ func (n *Node) newUpstreams(c *configs.Config) (map[string]sidecar.Upstream, err
 	return upstreams, nil
 }
 
-// LinkProfiles returns the rate limits and daily budgets of an upstream by profile name.
+// LinkProfiles returns the rate limits, daily budgets and lingers of an upstream by profile name.
 func LinkProfiles(u configs.Upstream) map[string]lanes.Profile {
-	profiles := map[string]lanes.Profile{lanes.DefaultProfile: {Rate: int64(u.Rate), DailyBudget: int64(u.DailyBudget)}}
+	profiles := map[string]lanes.Profile{lanes.DefaultProfile: {Rate: int64(u.Rate), DailyBudget: int64(u.DailyBudget), Linger: time.Duration(u.Linger)}}
 	for _, p := range u.Profiles {
-		profiles[p.Name] = lanes.Profile{Rate: int64(p.Rate), DailyBudget: int64(p.DailyBudget)}
+		profiles[p.Name] = lanes.Profile{Rate: int64(p.Rate), DailyBudget: int64(p.DailyBudget), Linger: time.Duration(p.Linger)}
 	}
 	return profiles
 }
