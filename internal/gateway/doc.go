@@ -14,6 +14,9 @@ package gateway
 // The names in a tunnel's handshake.
 const (
 	subprotocol = "sluice.v1"
+	// compressedSubprotocol carries the same stream in the blocks of package wsstream. The gateway compresses once
+	// the edge has logged in, and the edge once the gateway does.
+	compressedSubprotocol = "sluice.v2"
 	// targetParameter is the query parameter with anyNameServer or a broker's advertised address.
 	targetParameter = "target"
 	anyNameServer   = "namesrv"

@@ -109,16 +109,16 @@ func dialFirst(ctx context.Context, n, start int, stagger time.Duration, dial fu
 // upgrade performs the handshakes of TLS and WebSocket. Closing the socket interrupts it.
 func (g endpoint) upgrade(socket net.Conn, query url.Values) (*websocket.Conn, error) {
 	dialer := websocket.Dialer{
-		TLSClientConfig: g.tls, Subprotocols: []string{subprotocol},
-		ReadBufferSize: readBuffer, WriteBufferSize: edgeWriteBuffer, WriteBufferPool: &edgeWriteBuffers,
+		TLSClientConfig: g.tls, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		ReadBufferSize: socketBuffer, WriteBufferSize: edgeWriteBuffer + blockPrefixes, WriteBufferPool: &edgeWriteBuffers,
 	}
-	ws, response, err := wsstream.Upgrade(socket, dialer, g.withQuery(query)) //nolint:bodyclose // it is in memory
+	ws, response, err := wsstream.Upgrade(&pausingSocket{Conn: socket}, dialer, g.withQuery(query)) //nolint:bodyclose // it is in memory
 	switch {
 	case errors.Is(err, websocket.ErrBadHandshake):
 		return nil, explain(response)
 	case err != nil:
 		return nil, explainHandshake(err)
-	case ws.Subprotocol() != subprotocol:
+	case !slices.Contains(dialer.Subprotocols, ws.Subprotocol()):
 		return nil, errors.New("the server speaks WebSocket, but is not a Sluice gateway")
 	}
 	return ws, nil

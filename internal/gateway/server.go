@@ -173,8 +173,8 @@ func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	upgrader := websocket.Upgrader{
-		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{subprotocol},
-		ReadBufferSize: readBuffer, WriteBufferSize: copyBuffer, WriteBufferPool: &serverWriteBuffers,
+		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		ReadBufferSize: socketBuffer, WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
 		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
 			s.reject(w, r, &rejection{badRequest, err})
 		},

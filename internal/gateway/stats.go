@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/wsstream"
 )
 
 // A reason is a class of rejected handshakes.
@@ -30,8 +31,9 @@ var reasons = [...]struct {
 }
 
 type counters struct {
-	opened, denied, received, sent atomic.Int64
-	rejected                       [len(reasons)]atomic.Int64
+	opened, denied atomic.Int64
+	bytes          wsstream.Counts
+	rejected       [len(reasons)]atomic.Int64
 }
 
 // Stats are a Server's statistics. All but Tunnels count from its start.
@@ -48,7 +50,7 @@ type Stats struct {
 func (s *Server) Stats() Stats {
 	stats := Stats{
 		Opened: s.opened.Load(), Rejected: map[string]int64{}, DeniedRequests: s.denied.Load(),
-		ReceivedBytes: s.received.Load(), SentBytes: s.sent.Load(),
+		ReceivedBytes: s.bytes.Received.Load(), SentBytes: s.bytes.Sent.Load(),
 	}
 	for i, r := range reasons {
 		stats.Rejected[r.label] = s.rejected[i].Load()
@@ -68,6 +70,6 @@ func (s *Stats) Collect(out metrics.Series) {
 			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded` or `refused` (a token or an edge's certificate).")
 	}
 	out.Count("gateway_requests_denied_total", s.DeniedRequests, "Requests of servers or operators, which the gateway does not pass on.")
-	out.Count("gateway_received_bytes_total", s.ReceivedBytes, "Bytes from edges, without TLS and WebSocket framing.")
-	out.Count("gateway_sent_bytes_total", s.SentBytes, "Bytes to edges, without TLS and WebSocket framing.")
+	out.Count("gateway_received_bytes_total", s.ReceivedBytes, "Bytes from edges, after compression, without TLS and WebSocket framing.")
+	out.Count("gateway_sent_bytes_total", s.SentBytes, "Bytes to edges, after compression, without TLS and WebSocket framing.")
 }

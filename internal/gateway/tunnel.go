@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -47,6 +46,7 @@ type tunnel struct {
 	server  net.Conn
 	login   *prelogin.Entry
 
+	fromEdge io.Reader
 	toServer io.Writer
 	toEdge   io.Writer
 	sending  longlock.Mutex // held while a frame is written to the edge
@@ -54,8 +54,14 @@ type tunnel struct {
 
 func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn, login *prelogin.Entry) *tunnel {
 	t := &tunnel{gateway: gateway, edge: wsstream.Stream{WS: ws}, socket: socketOf(ws), server: server, login: login}
-	t.toServer = timedWriter{server, server.SetWriteDeadline, &gateway.received}
-	t.toEdge = timedWriter{&t.edge, ws.SetWriteDeadline, &gateway.sent}
+	t.edge.Counts = &gateway.bytes
+	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
+	t.toServer = timedWriter{server, server.SetWriteDeadline}
+	if ws.Subprotocol() == compressedSubprotocol {
+		loggedIn := func() bool { return !login.Pending() }
+		t.fromEdge = newInflater(t.fromEdge, loggedIn)
+		t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
+	}
 	return t
 }
 
@@ -77,7 +83,7 @@ func (t *tunnel) run(ctx context.Context) error {
 		<-ctx.Done()
 	})
 	err := t.receiveAll(ctx)
-	if errors.Is(err, errMalformed) {
+	if errors.Is(err, errMalformed) || errors.Is(err, wsstream.ErrBlock) {
 		return err
 	}
 	// Closing a socket with unread bytes resets the connection, which could discard its last frames.
@@ -125,7 +131,7 @@ func (t *tunnel) sendBurst(in *bufio.Reader) error {
 
 // receiveAll passes the edge's frames to the server until either connection ends.
 func (t *tunnel) receiveAll(ctx context.Context) error {
-	in := bufio.NewReaderSize(&t.edge, smallHeader)
+	in := bufio.NewReaderSize(t.fromEdge, smallHeader)
 	for {
 		if _, err := in.Peek(frameStart); err != nil {
 			return err
@@ -233,20 +239,17 @@ func (t *tunnel) deny(req *protocol.Command) error {
 	return err
 }
 
-// A timedWriter applies writeTimeout to each write, and counts the bytes.
+// A timedWriter applies writeTimeout to each write.
 type timedWriter struct {
 	to          io.Writer
 	setDeadline func(time.Time) error
-	bytes       *atomic.Int64
 }
 
 func (w timedWriter) Write(p []byte) (int, error) {
 	if err := w.setDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
-	n, err := w.to.Write(p)
-	w.bytes.Add(int64(n))
-	return n, err
+	return w.to.Write(p)
 }
 
 // writers are the buffers of tunnels that are passing on frames. An idle tunnel has none.

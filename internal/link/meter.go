@@ -40,6 +40,10 @@ type Meter struct {
 	mutedUntil  time.Time // see Mute
 	stalledAt   time.Time // when a connection was last closed
 	stalls      int       // since the last response to a large request
+
+	// Bytes given to CountCompressed that writes have not used up.
+	counted, uncounted int64
+	count              func(bytes int)
 }
 
 // NewMeter returns a Meter without a connection.
@@ -92,6 +96,9 @@ func (m *Meter) End(size int) {
 	}
 	if m.outstanding--; m.outstanding == 0 && m.timer.Stop() {
 		m.armed = false
+	}
+	if m.outstanding == 0 { // compression has saved the rest, but the last write may not have returned yet
+		m.counted, m.uncounted = 0, min(m.uncounted, largeRequest)
 	}
 }
 

@@ -15,6 +15,13 @@ type meteredConn struct {
 	socket  bool // the kernel can tell what the peer has received
 	written atomic.Int64
 	closed  atomic.Bool
+
+	compresses bool // guarded by Meter.mu
+}
+
+// A compressingConn is a tunnel that may pass on fewer bytes than it is given.
+type compressingConn interface {
+	Compression() (written int64, active bool)
 }
 
 func (c *meteredConn) Write(p []byte) (n int, err error) {
@@ -22,19 +29,49 @@ func (c *meteredConn) Write(p []byte) (n int, err error) {
 		var more int
 		more, err = c.Conn.Write(p[n:min(n+writeChunk, len(p))])
 		n += more
-		c.written.Add(int64(more))
-		if !c.socket {
-			c.sample()
-		}
+		c.wrote(int64(more))
 	}
 	return n, err
 }
 
-func (c *meteredConn) sample() {
-	c.meter.mu.Lock()
-	defer c.meter.mu.Unlock()
-	if c.meter.conn == c {
-		c.meter.sampleLocked()
+func (c *meteredConn) wrote(n int64) {
+	m := c.meter
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if tunnel, ok := c.Conn.(compressingConn); ok {
+		total, active := tunnel.Compression()
+		n, c.compresses = total-c.written.Load(), active
+	}
+	c.written.Add(n)
+	if m.conn == c && !c.socket {
+		m.sampleLocked()
+	}
+	if due := min(n-m.counted, m.uncounted); due > 0 {
+		m.uncounted -= due
+		m.count(int(due))
+	}
+	m.counted = max(m.counted-n, 0)
+}
+
+// Compresses reports whether the connection is a tunnel that compresses small requests.
+func (m *Meter) Compresses() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.conn != nil && m.conn.compresses
+}
+
+// CountCompressed has count called with the bytes that a request takes on a connection that compresses, at most size.
+// Call it between Begin and the write. A large request is counted at once and in full, so that queued ones cannot
+// exceed a rate or budget.
+func (m *Meter) CountCompressed(size int, count func(bytes int)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if size > largeRequest {
+		m.counted += int64(size)
+		count(size)
+	} else {
+		m.uncounted += int64(size)
+		m.count = count
 	}
 }
 

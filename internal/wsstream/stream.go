@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/gorilla/websocket"
 )
@@ -15,8 +16,12 @@ import (
 // at a time, and each error is permanent.
 type Stream struct {
 	WS      *websocket.Conn
+	Counts  *Counts   // may be nil
 	message io.Reader // nil between messages
 }
+
+// Counts are the bytes of one or more Streams.
+type Counts struct{ Received, Sent atomic.Int64 }
 
 func (s *Stream) Read(p []byte) (n int, err error) {
 	for n == 0 && err == nil && len(p) > 0 {
@@ -29,6 +34,9 @@ func (s *Stream) Read(p []byte) (n int, err error) {
 			s.message, err = nil, nil
 		}
 	}
+	if s.Counts != nil {
+		s.Counts.Received.Add(int64(n))
+	}
 	if _, closed := errors.AsType[*websocket.CloseError](err); closed { // with or without a close frame
 		err = io.EOF
 	}
@@ -38,6 +46,9 @@ func (s *Stream) Read(p []byte) (n int, err error) {
 func (s *Stream) Write(p []byte) (int, error) {
 	if err := s.WS.WriteMessage(websocket.BinaryMessage, p); err != nil {
 		return 0, err
+	}
+	if s.Counts != nil {
+		s.Counts.Sent.Add(int64(len(p)))
 	}
 	return len(p), nil
 }
@@ -63,6 +74,9 @@ type handshakeConn struct {
 	read int
 	done bool
 }
+
+// NetConn returns the connection given to Upgrade.
+func (c *handshakeConn) NetConn() net.Conn { return c.Conn }
 
 func (c *handshakeConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)

@@ -31,6 +31,8 @@ type natsConn struct {
 	inbox  string // reply subjects without the number
 	opened time.Time
 
+	webSocket bool // so it may compress
+
 	alive context.Context // ends with the connection; its cause says why
 	end   context.CancelCauseFunc
 
@@ -67,6 +69,7 @@ func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error
 	c := &natsConn{
 		s: s, nc: nc, socket: socket, inbox: s.o.InboxPrefix + "." + rand.Text()[:12] + ".", opened: time.Now(),
 		writer: make(chan *encoder, 1), room: wake.NewSignal(), requests: map[uint64]*apiRequest{}, reads: semaphore.NewWeighted(readUnits),
+		webSocket:  strings.HasPrefix(nc.ConnectedUrl(), "ws"),
 		acks:       newAckReader(s.o.Stream, cmp.Or(s.o.Domain, nc.ConnectedDomain()), s.o.Domain != ""),
 		inspection: inspection{lock: make(chan struct{}, 1), denied: map[string]error{}},
 	}
@@ -170,11 +173,17 @@ func (c *natsConn) publish(ctx context.Context, f *flight, i int, e *encoder, re
 	if f.batchID == "" || i == len(f.slots)-1 {
 		reply = c.reply(f.first + uint64(i))
 	}
-	if err := c.nc.PublishMsg(e.finish(reply)); err != nil {
+	m := e.finish(reply)
+	size := len("HPUB   000 000\r\n\r\n") + len(f.subject) + len(reply) + e.size()
+	if c.webSocket {
+		c.s.meter.CountCompressed(size, c.s.CountWire)
+	} else {
+		c.s.CountWire(size)
+	}
+	if err := c.nc.PublishMsg(m); err != nil {
 		c.close(err) // a later message must not pass this one
 		return err
 	}
-	c.s.CountWire(len("HPUB   000 000\r\n\r\n") + len(f.subject) + len(reply) + e.size())
 	return nil
 }
 

@@ -123,7 +123,8 @@ func (s *Driver) connectOptions(server natsServer) []nats.Option {
 	opts := []nats.Option{
 		nats.Name(s.o.Name),
 		nats.NoReconnect(),
-		nats.SkipHostLookup(), // the dialer resolves names, within its timeout
+		nats.Compression(true), // only over WebSocket; each write on its own, so the login shares no context
+		nats.SkipHostLookup(),  // the dialer resolves names, within its timeout
 		nats.Timeout(s.o.AckTimeout),
 		nats.CustomInboxPrefix(s.o.InboxPrefix),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { s.logger.Warn("nats error", "err", err) }),

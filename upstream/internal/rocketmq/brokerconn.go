@@ -75,6 +75,10 @@ func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan repl
 		size += fieldBytes + len(f.Key) + len(f.Value)
 	}
 	c.meter.Begin(size)
+	compressed := c.reliesOnTunnel()
+	if compressed {
+		c.meter.CountCompressed(size, c.s.CountWire)
+	}
 	ctx, cancel := context.WithTimeout(ctx, ignoredTimeouts*c.s.o.Timeout+time.Duration(c.meter.Largest())*time.Millisecond)
 	defer cancel()
 	var unsent atomic.Bool
@@ -89,11 +93,15 @@ func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan repl
 		unsent.Store(errors.Is(err, remoting.ErrNotSent))
 		replied <- reply{resp, err}
 	})
-	if !unsent.Load() {
+	if !compressed && !unsent.Load() {
 		c.s.CountWire(size)
 	}
 	return replied
 }
+
+// reliesOnTunnel reports whether a tunnel's compression decides what small requests cost. It does not if the broker
+// limits the rate, because the broker sees them decompressed.
+func (c *brokerConn) reliesOnTunnel() bool { return c.s.rate.Load() == 0 && c.meter.Compresses() }
 
 // await returns the reply of a call.
 func (c *brokerConn) await(ctx context.Context, replied <-chan reply) (*protocol.Command, error) {

@@ -30,6 +30,8 @@ type request struct {
 const (
 	// maxRequestBytes keeps a request in the processor's cache.
 	maxRequestBytes = 256 << 10
+	// Up to smallBatch bytes shrink more in a tunnel's context than on their own.
+	smallBatch = 4 << 10
 	// maxRetryAfter bounds the pause that a broker can ask for.
 	maxRetryAfter = 5 * time.Minute
 )
@@ -44,13 +46,17 @@ func (c *brokerConn) exceedsLimit(m *message.Message) bool {
 // Send sends the first of the remaining messages.
 func (r *request) Send() (n int, err error) {
 	limit := min(r.s.o.MaxBatchBytes, maxRequestBytes)
-	for size := 0; n < len(r.rest) && (n == 0 || !r.conn.exceedsLimit(&r.rest[n])); n++ {
-		if size += cargo.EntryBytes + len(r.rest[n].Body) + len(r.rest[n].Properties); n > 0 && size > limit {
+	size := 0 // with the first message that does not fit
+	for ; n < len(r.rest) && (n == 0 || !r.conn.exceedsLimit(&r.rest[n])); n++ {
+		size += cargo.EntryBytes + len(r.rest[n].Body) + len(r.rest[n].Properties)
+		if n > 0 && size > limit {
 			break
 		}
 	}
 	st, compression := r.state, r.t.Compression
-	if compression == forward.Auto {
+	if size <= smallBatch && r.conn.reliesOnTunnel() {
+		compression = forward.Uncompressed
+	} else if compression == forward.Auto {
 		compression = forward.Zstd
 	}
 	f := r.s.takeFrame()
