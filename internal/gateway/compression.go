@@ -15,6 +15,13 @@ import (
 // gatewayHistory is the bytes that a gateway keeps of what it has sent. Most responses are short and alike.
 const gatewayHistory = 1 << 10
 
+// compress puts the tunnel's stream into blocks. Until the login they are all plain, which takes no memory.
+func (t *tunnel) compress() {
+	loggedIn := func() bool { return !t.login.Pending() }
+	t.fromEdge = newInflater(t.fromEdge, loggedIn)
+	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
+}
+
 func newInflater(from io.Reader, admit func() bool) io.Reader {
 	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit}
 }

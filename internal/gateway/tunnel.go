@@ -58,9 +58,7 @@ func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn, login *prel
 	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
 	t.toServer = timedWriter{server, server.SetWriteDeadline}
 	if ws.Subprotocol() == compressedSubprotocol {
-		loggedIn := func() bool { return !login.Pending() }
-		t.fromEdge = newInflater(t.fromEdge, loggedIn)
-		t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
+		t.compress()
 	}
 	return t
 }

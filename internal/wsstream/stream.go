@@ -1,4 +1,4 @@
-// Package wsstream carries a byte stream over a WebSocket.
+// Package wsstream carries a byte stream over a WebSocket, and compresses it.
 package wsstream
 
 import (
