@@ -136,6 +136,9 @@ func (s *Server) BackUp() (restore func()) {
 // URL returns the URL that clients connect to.
 func (s *Server) URL() string { return "nats://" + s.address }
 
+// WebSocketURL returns the URL of the WebSocket port that the options have opened.
+func (s *Server) WebSocketURL() string { return s.current.WebsocketURL() }
+
 // Network returns the network on which clients reach the server; nil is the operating system's.
 func (s *Server) Network() sockets.Network { return s.network }
 

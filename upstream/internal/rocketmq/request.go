@@ -31,7 +31,8 @@ const (
 	// maxRequestBytes keeps a request in the processor's cache.
 	maxRequestBytes = 256 << 10
 	// Up to smallBatch bytes shrink more in a tunnel's context than on their own.
-	smallBatch = 4 << 10
+	// It is below the batches of the smallest window, from which the scheduler learns how a backlog shrinks.
+	smallBatch = 1 << 10
 	// maxRetryAfter bounds the pause that a broker can ask for.
 	maxRetryAfter = 5 * time.Minute
 )
