@@ -70,6 +70,7 @@ func (c *Core) checkCursor(st *State, n *Note, read ReadCursor) error {
 	if st.inFlight > 0 || st.Note != *n {
 		return nil
 	}
+	ticketed := st.Ticket != 0 && st.core == c.id
 	st.Ticket = 0
 	st.unlock()
 	cursor, err := read()
@@ -79,6 +80,9 @@ func (c *Core) checkCursor(st *State, n *Note, read ReadCursor) error {
 	}
 	// A cursor without a ticket is that of a former edge id, and may be a clone's by now.
 	if err == nil && !st.checkLoss(&cursor) && cursor.Ticket != 0 {
+		if ticketed && st.Site.Owns(&cursor) && cursor.Next == st.Next && cursor.Fingerprint == st.Fingerprint {
+			st.Ticket = cursor.Ticket // the cursor has not moved, so Resume would find nothing
+		}
 		c.checkBehind(st, &cursor)
 		st.adopt(&cursor)
 	}

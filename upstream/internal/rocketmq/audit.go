@@ -33,8 +33,20 @@ func (s *Driver) Questions() forward.Questions {
 		FindCursor: s.findCursor, Doubts: s.doubts, ReadEnd: s.readEnd, Queued: isQueued, Parallel: 32,
 		// The pass that follows an inspection makes the contact.
 		Inspect:        func(context.Context) {},
-		NextInspection: func(last, _ time.Time) time.Time { return last.Add(contactInterval / 4) },
+		NextInspection: s.nextContact,
 	}
+}
+
+// nextContact returns the zero time while keep-alives name the edge to all brokers with cursors.
+func (s *Driver) nextContact(last, _ time.Time) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.processes {
+		if p.session == nil || !p.session.long {
+			return last.Add(contactInterval / 4)
+		}
+	}
+	return time.Time{}
 }
 
 // A brokerProcess is the server that has last responded under a broker's name.
