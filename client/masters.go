@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -51,8 +52,13 @@ func (t *routeTable) update(r *Route) (u routeUpdate) {
 	defer t.mu.Unlock()
 	corrected, changes := t.learnLocked(r)
 	u.route, u.changed = t.putLocked(corrected)
-	t.markAskedLocked(r.Topic)
 	u.stale, u.masters = corrected != r, changes
+	entry := t.routes[r.Topic]
+	entry.askedAt, entry.version = time.Now(), 0
+	if !u.stale && entry.postponedAt.IsZero() {
+		entry.version, t.checked = r.version, cmp.Or(t.checked, r.version)
+	}
+	t.routes[r.Topic] = entry
 	return u
 }
 

@@ -184,7 +184,7 @@ func (w *masterWatch) query(ctx context.Context, server uint32, topic string, se
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := w.remote.Call(ctx, addr, routeRequest(topic, seen))
+	resp, err := w.remote.Call(ctx, addr, c.routeRequest(topic, seen, 0))
 	if err != nil {
 		w.remote.CloseConn(addr)
 		return nil, fmt.Errorf("cannot watch name server %s: %w", addr, err)

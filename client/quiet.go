@@ -11,6 +11,7 @@ const overdueWait = 2 * time.Second
 
 // UseRoute tells a client with Options.Quiet that a topic is in use, as PublishRoute does. If its known route is
 // older than RouteInterval, the client refreshes it in the background. It watches for fail-overs for at least that long.
+// At a Sluice name server, that one request also renews all other routes that have not changed.
 func (c *Client) UseRoute(topic string) { c.useRoute(c.ns.wrap(topic)) }
 
 // useRoute returns the refresh in progress if the route is too old to be used meanwhile, and else nil.
@@ -22,8 +23,10 @@ func (c *Client) useRoute(topic string) *routeRefresh {
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()
 	if entry, known := c.routes.routes[topic]; known && time.Since(entry.askedAt) >= c.o.RouteInterval {
-		c.routes.markAskedLocked(topic) // a failure must not cause a request at each use
-		c.startRefreshLocked(topic, nil).overdue = time.Since(entry.askedAt) >= c.o.RouteInterval+overdueWait
+		r := c.startRefreshLocked(topic, nil)
+		r.overdue, r.confirmable = time.Since(entry.askedAt) >= c.o.RouteInterval+overdueWait, entry.version != 0
+		entry.askedAt = time.Now() // a failure must not cause a request at each use
+		c.routes.routes[topic] = entry
 	}
 	if r := c.routes.refreshing[topic]; r != nil && r.overdue {
 		return r
@@ -43,12 +46,6 @@ func (c *Client) currentRoute(ctx context.Context, topic string) (*Route, error)
 		}
 	}
 	return c.route(ctx, topic)
-}
-
-func (t *routeTable) markAskedLocked(topic string) {
-	entry := t.routes[topic]
-	entry.askedAt = time.Now()
-	t.routes[topic] = entry
 }
 
 // routeUse has the time of the last call of UseRoute. The zero value is ready, and safe for concurrent use.

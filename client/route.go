@@ -45,6 +45,7 @@ type Route struct {
 
 	brokers map[string]map[int64]string // broker name → broker id → address
 	terms   map[string]int64            // by broker name, as the name server has told them
+	version uint64                      // see routeEntry
 
 	static   bool          // the queues are logical; see static.go
 	writable lookup.Queues // with or without a master; see lookup.Route.Writable
@@ -150,6 +151,9 @@ type routeTable struct {
 
 	groups     map[string]*brokerGroup  // by broker name
 	refreshing map[string]*routeRefresh // by topic
+
+	check   *routeRefresh // in progress, or nil; see routecheck.go
+	checked uint64        // the name server's version at the last check, or else at the first look-up
 }
 
 type routeEntry struct {
@@ -158,6 +162,7 @@ type routeEntry struct {
 
 	postponedAt time.Time // see postponesLocked
 	askedAt     time.Time // when a name server was last asked; see UseRoute
+	version     uint64    // of lookup.Changes, at which the name server had this route; 0 if no check can confirm it
 }
 
 const maxRecentLayouts = 32
@@ -294,7 +299,15 @@ func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error)
 }
 
 func (c *Client) refreshRoute(ctx context.Context, topic string) (*Route, error) {
-	found, info, server, err := c.queryRoute(ctx, topic)
+	return c.refreshSince(ctx, topic, 0)
+}
+
+// refreshSince is refreshRoute. Unless since is 0, it also confirms the routes that have not changed since that version.
+func (c *Client) refreshSince(ctx context.Context, topic string, since uint64) (*Route, error) {
+	found, info, resp, err := c.queryRoute(ctx, topic, since)
+	if since != 0 && resp.Command != nil {
+		c.routes.confirm(lookup.ChangesOf(resp.Command))
+	}
 	c.watch.observe(topic, info)
 	if err == nil || errors.Is(err, ErrTopicNotFound) {
 		c.watch.informed.Store(true)
@@ -304,9 +317,12 @@ func (c *Client) refreshRoute(ctx context.Context, topic string) (*Route, error)
 	}
 	r := newRoute(found)
 	r.terms = info.Terms
+	if len(found.Data.AbsentQueueDatas) == 0 { // else another name server may know more at any time
+		r.version = lookup.ChangesOf(resp.Command).Version
+	}
 	update := c.routes.update(r)
 	if update.stale {
-		c.names.Leave(server)
+		c.names.Leave(resp.Server)
 	}
 	c.followMasters(update.masters)
 	if r = update.route; update.changed {
@@ -324,15 +340,15 @@ func (c *Client) ForgetRoutes() {
 
 // QueryRoute asks a name server for what it knows of a topic, keeping nothing.
 func (c *Client) QueryRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	found, _, _, err := c.queryRoute(ctx, topic)
+	found, _, _, err := c.queryRoute(ctx, topic, 0)
 	if err != nil {
 		return nil, err
 	}
 	return found.Data, nil
 }
 
-func (c *Client) queryRoute(ctx context.Context, topic string) (found *lookup.Route, info protocol.RouteTerms, server uint32, err error) {
-	found, resp, err := c.names.Route(ctx, topic, calling(c, func() *protocol.Command { return routeRequest(topic, 0) }))
+func (c *Client) queryRoute(ctx context.Context, topic string, since uint64) (found *lookup.Route, info protocol.RouteTerms, resp lookup.Response, err error) {
+	found, resp, err = c.names.Route(ctx, topic, calling(c, func() *protocol.Command { return c.routeRequest(topic, 0, since) }))
 	if resp.Command != nil {
 		info, err = protocol.RouteTermsOf(resp.Command), cmp.Or(responseError(resp.Command), err)
 	}
@@ -346,16 +362,22 @@ func (c *Client) queryRoute(ctx context.Context, topic string) (found *lookup.Ro
 		err = fmt.Errorf("%w; %w", err, errNoMaster)
 	}
 	if err != nil {
-		return nil, info, 0, fmt.Errorf("route of %s: %w", topic, err)
+		return nil, info, resp, fmt.Errorf("route of %s: %w", topic, err)
 	}
-	return found, info, resp.Server, nil
+	return found, info, resp, nil
 }
 
-// routeRequest asks for a route. seen is the value of protocol.FieldMastersSeen.
-func routeRequest(topic string, seen uint64) *protocol.Command {
+// routeRequest asks for a route. seen is the value of protocol.FieldMastersSeen, and since that of lookup.FieldChanges.
+func (c *Client) routeRequest(topic string, seen, since uint64) *protocol.Command {
 	// Newer name servers then answer strict JSON instead of fastjson's dialect.
 	request := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}, nil)
 	request.AddField(protocol.FieldMastersSeen, strconv.FormatUint(seen, 10))
+	if c.o.Quiet && seen == 0 {
+		request.AddField(lookup.FieldChanges, strconv.FormatUint(since, 10))
+	}
+	if seen != 0 || since != 0 { // the server is Sluice's, and the request recurs
+		request.Coding = protocol.Binary
+	}
 	return request
 }
 

@@ -18,7 +18,9 @@ type routeRefresh struct {
 	done  chan struct{}
 	gone  bool // a broker no longer has the topic; guarded by routeTable.mu
 
-	overdue bool // senders wait for it; see currentRoute. Guarded by routeTable.mu
+	// Guarded by routeTable.mu.
+	overdue                bool // senders wait for it; see currentRoute
+	confirmable, confirmed bool // a check may replace its request, or has; see routecheck.go
 }
 
 // refreshAfter refreshes a topic's route in the background after a failed send. It returns nil if a
@@ -49,16 +51,22 @@ func (c *Client) startRefreshLocked(topic string, failure error) *routeRefresh {
 	return r
 }
 
-// runRefresh ends within a call timeout for each name server, or when the client disconnects.
+// runRefresh ends within two call timeouts for each name server, or when the client disconnects.
 func (c *Client) runRefresh(topic string, r *routeRefresh) {
 	defer close(r.done)
-	_, err := c.refreshRoute(context.Background(), topic)
+	var err error
+	if since, needed := c.routes.awaitCheck(r); needed {
+		_, err = c.refreshSince(context.Background(), topic, since)
+	}
 	if errors.Is(err, ErrTopicNotFound) && c.routes.get(topic) == nil {
 		c.refreshTemplates()
 	}
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()
 	delete(c.routes.refreshing, topic)
+	if c.routes.check == r {
+		c.routes.check = nil
+	}
 	if r.gone && errors.Is(err, ErrTopicNotFound) && !errors.Is(err, errNoMaster) {
 		delete(c.routes.routes, topic) // the next send creates the topic again
 	}

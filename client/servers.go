@@ -150,7 +150,7 @@ func (c *Client) awaitRecovery(addr string, s *server) {
 
 // ping makes a request that has no effect. Any response shows the server's health and version, even a denial.
 func (c *Client) ping(ctx context.Context, addr string) (*protocol.Command, error) {
-	request := routeRequest(DefaultTopic, 0) // Apache's name server 4 ignores the requests of brokers
+	request := c.routeRequest(DefaultTopic, 0, 0) // Apache's name server 4 ignores the requests of brokers
 	if !slices.Contains(c.names.Addrs, c.names.locate(addr)) {
 		body, err := protocol.Marshal(&protocol.HeartbeatData{
 			ClientID: c.id, ProducerDataSet: []protocol.ProducerData{}, ConsumerDataSet: []protocol.ConsumerData{},

@@ -13,6 +13,12 @@ type answers map[string][]byte
 
 const maxAnswers = 1 << 12
 
+// brokerChangedLocked outdates the routes that name a broker.
+func (t *RouteTable) brokerChangedLocked(name string) {
+	clear(t.answers)
+	t.changes.Add(name)
+}
+
 // key appends what sets the route of a topic apart.
 func (tp *topic) key(dst []byte, strict bool) []byte {
 	for _, q := range tp.queues {

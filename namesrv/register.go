@@ -2,6 +2,7 @@ package namesrv
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -143,7 +144,7 @@ func (t *RouteTable) takePlaceLocked(r *Registration, old string) (first bool) {
 	if b == nil {
 		b = &broker{name: r.Name, cluster: r.Cluster, addrs: make(map[int64]string, 1)}
 		t.brokers[r.Name] = b
-		clear(t.answers)
+		t.brokerChangedLocked(r.Name)
 	}
 	names := t.clusters[r.Cluster]
 	if names == nil {
@@ -153,12 +154,12 @@ func (t *RouteTable) takePlaceLocked(r *Registration, old string) (first bool) {
 	names[r.Name] = struct{}{}
 	if acting := r.ActingMaster.Or(false); b.actingMaster != acting || b.zone != r.Zone {
 		b.actingMaster, b.zone = acting, r.Zone
-		clear(t.answers)
+		t.brokerChangedLocked(r.Name)
 	}
 	for id, addr := range b.addrs {
 		if addr == r.Addr && id != r.ID {
 			delete(b.addrs, id)
-			clear(t.answers)
+			t.brokerChangedLocked(r.Name)
 		}
 	}
 	if old != r.Addr {
@@ -166,7 +167,7 @@ func (t *RouteTable) takePlaceLocked(r *Registration, old string) (first bool) {
 			delete(t.live, member{b.cluster, old})
 		}
 		b.addrs[r.ID] = r.Addr
-		clear(t.answers)
+		t.brokerChangedLocked(r.Name)
 	}
 	return old == ""
 }
@@ -207,19 +208,22 @@ func (t *RouteTable) applyTopicsLocked(r *Registration, all, readOnly bool) (rej
 // without queue data would never be shown.
 func (t *RouteTable) applyMappingsLocked(r *Registration) {
 	for _, c := range r.Topics {
-		if tp := t.topics[c.TopicName]; tp != nil { // it may have been deleted, and created again as an ordinary topic
+		_, static := r.Mappings[c.TopicName]
+		if tp := t.topics[c.TopicName]; tp != nil && !static && len(tp.mapping) > 0 { // it may have been deleted, and created again as an ordinary topic
 			delete(tp.mapping, r.Name)
+			t.changes.Add(c.TopicName)
 		}
 	}
 	for name, m := range r.Mappings {
 		tp := t.topics[name]
-		if tp == nil {
+		if tp == nil || reflect.DeepEqual(tp.mapping[r.Name], m) {
 			continue
 		}
 		if tp.mapping == nil {
 			tp.mapping = make(map[string]protocol.TopicQueueMappingInfo, 1)
 		}
 		tp.mapping[r.Name] = m
+		t.changes.Add(name)
 	}
 }
 
@@ -251,7 +255,7 @@ func (t *RouteTable) setLiveLocked(me member, r *Registration, now time.Time) {
 		filters = r.Filters
 	}
 	if !slices.Equal(filters, l.filters) {
-		clear(t.answers)
+		t.brokerChangedLocked(r.Name)
 	}
 	timeout := r.Timeout
 	if timeout <= 0 {

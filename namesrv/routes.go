@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -28,6 +29,9 @@ type RouteTable struct {
 	live     map[member]*liveBroker
 	queues   int // queue data of all topics
 	answers  answers
+	// changes names each topic whose route has changed, or a broker in that route. It leaves out new topics, and
+	// changes of absent queues.
+	changes lookup.Changes
 
 	absent  groupRecords // the queues that are not in topics because their group is away
 	changed func()       // called, with mu held, when records would return other queues
@@ -111,6 +115,7 @@ func NewRouteTable(o RouteOptions) *RouteTable {
 		clusters: make(map[string]map[string]struct{}),
 		live:     make(map[member]*liveBroker),
 		answers:  make(answers),
+		changes:  lookup.Changes{Version: rand.Uint64()>>1 + 1},
 		absent:   make(groupRecords),
 		changed:  func() {},
 
@@ -147,6 +152,7 @@ func (t *RouteTable) setQueueLocked(name string, q protocol.QueueData) bool {
 		var there bool
 		if at, there = tp.of(q.BrokerName); there {
 			if tp.queues[at] != q {
+				t.changes.Add(name)
 				t.changed()
 			}
 			tp.queues[at] = q
@@ -159,6 +165,8 @@ func (t *RouteTable) setQueueLocked(name string, q protocol.QueueData) bool {
 	if tp == nil {
 		tp = new(topic)
 		t.topics[strings.Clone(name)] = tp // name may be a part of a longer text
+	} else {
+		t.changes.Add(name)
 	}
 	b := t.brokers[q.BrokerName] // all callers have made sure that it is there
 	q.BrokerName = b.name
@@ -181,6 +189,7 @@ func (t *RouteTable) dropQueueLocked(name string, tp *topic, brokerName string) 
 	delete(tp.mapping, brokerName)
 	if b := t.brokers[brokerName]; b != nil {
 		b.topics, b.sum = b.topics-1, 0
+		t.changes.Add(name)
 		t.changed()
 	}
 	t.queues--
@@ -241,6 +250,7 @@ func (t *RouteTable) SetWritePerm(brokerName string, writable bool) int {
 	if !writable {
 		n = t.forgetLocked(brokerName)
 	}
+	t.changes.Add(brokerName)
 	t.changed()
 	for _, tp := range t.topics {
 		at, ok := tp.of(brokerName)

@@ -3,6 +3,7 @@ package namesrv
 import (
 	"time"
 
+	"github.com/sluicemq/sluice/internal/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -44,6 +45,7 @@ func (t *RouteTable) recordTermLocked(r *Registration, previous string, now time
 	case newest != nil || len(t.terms) < t.o.MaxBrokers:
 		t.terms[r.Name] = &masterTerm{addr: r.Addr, term: r.Version.StateVersion, liveAt: now}
 		if newest == nil || previous != r.Addr || newest.term != r.Version.StateVersion {
+			t.changes.Add(r.Name)
 			t.mastersVersion++
 			close(t.mastersChanged)
 			t.mastersChanged = make(chan struct{})
@@ -68,8 +70,8 @@ func (t *RouteTable) masters() (version uint64, changed <-chan struct{}) {
 	return t.mastersVersion, t.mastersChanged
 }
 
-// routeTerms returns the terms that belong to a topic's route; see protocol.FieldTerms.
-func (t *RouteTable) routeTerms(name string, now time.Time) protocol.RouteTerms {
+// routeTerms returns the terms that belong to a topic's route; see protocol.FieldTerms. It also returns the changes so far.
+func (t *RouteTable) routeTerms(name string, now time.Time) (protocol.RouteTerms, lookup.Changes) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	info := protocol.RouteTerms{Version: t.mastersVersion, Terms: map[string]int64{}}
@@ -79,12 +81,12 @@ func (t *RouteTable) routeTerms(name string, now time.Time) protocol.RouteTerms 
 				info.Terms[q.BrokerName] = newest.term
 			}
 		}
-		return info
+		return info, t.changes
 	}
 	for brokerName, newest := range t.terms {
 		if now.Sub(newest.leftAt) < failoverWindow {
 			info.Terms[brokerName] = newest.term
 		}
 	}
-	return info
+	return info, t.changes
 }

@@ -98,7 +98,7 @@ func (t *RouteTable) removeLostLocked(lost []Lost) {
 			continue
 		}
 		delete(b.addrs, l.ID)
-		clear(t.answers)
+		t.brokerChangedLocked(l.Name)
 		switch {
 		case len(b.addrs) == 0:
 			delete(t.brokers, l.Name)

@@ -41,13 +41,16 @@ func (h *handlers) routeWithTerms(req *protocol.Command) *protocol.Command {
 		return errorResponse(err)
 	}
 	for {
-		info := h.routes.routeTerms(q.Topic, time.Now())
+		info, changes := h.routes.routeTerms(q.Topic, time.Now()) // first, so that the route is not older
 		response, err := h.routeResponse(&q, req.Version)
 		if err != nil {
 			response = errorResponse(err)
 		}
 		if version, _ := h.routes.masters(); version == info.Version {
 			info.AddTo(response)
+			if !h.live.orderMessages.Load() { // changes do not cover the order configuration
+				changes.AddTo(response, req)
+			}
 			return response
 		}
 	}

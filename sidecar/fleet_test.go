@@ -25,6 +25,7 @@ import (
 type tap struct {
 	sockets.Network
 	dials, bytes, reports atomic.Int64
+	requests              requestCounts
 }
 
 func (n *tap) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -62,6 +63,7 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 		if req.Decode(c.partial[4:end]) == nil && req.RequestCode() == protocol.ReportEdge {
 			c.tap.reports.Add(1)
 		}
+		c.tap.requests.add(req.RequestCode())
 		c.partial = c.partial[end:]
 	}
 	c.mu.Unlock()
