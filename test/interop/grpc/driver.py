@@ -1,5 +1,6 @@
 """Runs the commands of ../grpcdriver_test.go with Apache's Python client, each in its own thread."""
 
+import asyncio
 import itertools
 import json
 import logging.handlers
@@ -11,11 +12,16 @@ import traceback
 
 import rocketmq
 from rocketmq.grpc_protocol import FilterType
+from rocketmq.v5.client.connection import RpcClient
 from rocketmq.v5.util import Misc
 
 # Otherwise the client finds its address by connecting a UDP socket to a public one.
 assert hasattr(Misc, "_Misc__LOCAL_IP")
 Misc._Misc__LOCAL_IP = "127.0.0.1"
+
+# The client opens its telemetry stream in a callback of the route request. If the response arrives before the callback
+# is added, it runs in the caller's thread, and fails unless that has the client's event loop, as the client's own threads do.
+client_loop = RpcClient().get_channel_io_loop()
 
 clients, transactions, received, callbacks = {}, {}, {}, {}
 callback_ids = itertools.count(1)
@@ -126,6 +132,7 @@ def execute(c):
 
 
 def respond(c):
+    asyncio.set_event_loop(client_loop)
     first = len(logged.buffer)
     try:
         emit(id=c["id"], **execute(c))
