@@ -266,6 +266,8 @@ type Sidecar struct {
 	// The spool. These limits do not delete messages that still await forwarding: when those fill the spool, sends are
 	// rejected, unless a stream's policy drops them.
 	Store Store `koanf:"store" default:"{segment: 64MiB, max_bytes: 10GiB}"`
+	// Compress the backlog when the store gets full. Earlier releases cannot open the store until that part is forwarded.
+	CompressBacklog bool `koanf:"compress_backlog" default:"true"`
 	// Largest message body.
 	MaxMessage Size `koanf:"max_message" default:"4MiB"`
 	// Store a message once if any producer sends it again with the same ID, topic and body. See

@@ -19,7 +19,7 @@ type Stream struct {
 	Ack string `koanf:"ack" oneof:"memory,written,flushed,upstream"`
 	// How long `ack: upstream` waits.
 	AckTimeout Duration `koanf:"ack_timeout"`
-	// Size limit of retained messages. 0 means the store's `max_bytes`, or else the disk's size.
+	// Size limit of retained messages, before compression. 0 means as many as the store holds.
 	MaxBytes Size `koanf:"max_bytes"`
 	// Limit on retained messages. 0 means no limit.
 	MaxMessages int64 `koanf:"max_messages"`
@@ -87,7 +87,7 @@ func (k *checker) streams(s *Sidecar) {
 	settings := s.StreamSettings()
 	for i := range s.Streams {
 		key := fmt.Sprintf("sidecar.streams[%d]", i)
-		k.stream(key, &s.Streams[i], s.Store)
+		k.stream(key, &s.Streams[i], s)
 		if err := (streams.Settings{Policies: settings.Policies[:i+1]}).Check(); err != nil {
 			k.failf(key, "%s", err)
 			return
@@ -101,7 +101,7 @@ func (k *checker) streams(s *Sidecar) {
 	}
 }
 
-func (k *checker) stream(key string, s *Stream, store Store) {
+func (k *checker) stream(key string, s *Stream, sidecar *Sidecar) {
 	if _, err := protocol.ParseLevel(s.Ack); err != nil {
 		k.failf(key+".ack", "%s", err)
 	}
@@ -110,7 +110,7 @@ func (k *checker) stream(key string, s *Stream, store Store) {
 			k.failf(key+".topics", "%s", err)
 		}
 	}
-	if store.MaxBytes != 0 && s.MaxBytes > store.MaxBytes {
+	if store := sidecar.Store; store.MaxBytes != 0 && s.MaxBytes > store.MaxBytes && !sidecar.CompressBacklog {
 		k.clash(key+".max_bytes", "sidecar.store.max_bytes", "%s has no effect in a store of %s", s.MaxBytes, store.MaxBytes)
 	}
 	if s.Weight > 1000 {

@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"math"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -40,10 +41,11 @@ type rehearsal struct {
 	scenario simulate.Scenario
 	up       *meteredScript
 	refused  map[string]int64
+	noise    *rand.ChaCha8
 }
 
 func newRehearsal(t *testing.T, s simulate.Scenario) *rehearsal {
-	r := &rehearsal{scenario: s, up: &meteredScript{script: newScript(down)}, refused: map[string]int64{}}
+	r := &rehearsal{scenario: s, up: &meteredScript{script: newScript(down)}, refused: map[string]int64{}, noise: rand.NewChaCha8([32]byte{})}
 	dir := t.TempDir()
 	disk, err := faultfs.New(dir) // it does not wait for a device
 	if err != nil {
@@ -54,6 +56,7 @@ func newRehearsal(t *testing.T, s simulate.Scenario) *rehearsal {
 		o.RocketMQ, o.HTTP, o.DefaultQueues = RocketMQDoor{}, HTTPDoor{}, 1
 		o.Spool.FS, o.Spool.MaxBytes, o.Spool.SegmentBytes, o.Spool.PackQueues = disk, s.Store.Bytes, s.Store.SegmentBytes, true
 		for _, f := range s.Flows {
+			o.Spool.CompressBacklog = f.StoreRatio > 0
 			o.Streams.Policies = append(o.Streams.Policies, f.Policy)
 		}
 		u := o.Upstreams["core"]
@@ -70,6 +73,7 @@ func (r *rehearsal) second() []streams.StreamStatus {
 	for _, f := range r.scenario.Flows {
 		for range int(f.Rate) {
 			m := message.Message{Body: make([]byte, int(f.RecordBytes)-simulate.RecordOverhead)}
+			_, _ = r.noise.Read(m.Body[:int(float64(len(m.Body))/max(f.StoreRatio, 1))])
 			if _, err := r.sidecar.engine.Put(r.t.Context(), f.Policy.Name, netip.AddrPort{}, []message.Message{m}); err != nil {
 				r.refused[f.Policy.Name]++
 			}
@@ -130,13 +134,19 @@ func TestSimulationPredictsARealSidecar(t *testing.T) {
 		p.Name, p.Topics = name, []string{name}
 		return simulate.Flow{Policy: p, Rate: rate, RecordBytes: 4000, Links: []string{"core"}}
 	}
+	halved := func(f simulate.Flow) []simulate.Flow {
+		f.StoreRatio = 2
+		return []simulate.Flow{f}
+	}
 	for name, flows := range map[string][]simulate.Flow{
 		"streams fill": {
 			flow("events", 1, streams.Policy{}), flow("orders", 1, streams.Policy{MaxMessages: 50}),
 			flow("telemetry", 6, streams.Policy{MaxBytes: 500e3, WhenFull: streams.DropOldest}), flow("positions", 1, streams.Policy{TTL: 40 * time.Second}),
 		},
-		"the store sheds":   {flow("events", 1, streams.Policy{}), flow("telemetry", 7, streams.Policy{WhenFull: streams.DropOldest})},
-		"the store refuses": {flow("events", 2, streams.Policy{}), flow("orders", 4, streams.Policy{})},
+		"the store sheds":                  {flow("events", 1, streams.Policy{}), flow("telemetry", 7, streams.Policy{WhenFull: streams.DropOldest})},
+		"the store compresses and refuses": halved(flow("orders", 10, streams.Policy{})),
+		"the store compresses and sheds":   halved(flow("telemetry", 10, streams.Policy{WhenFull: streams.DropOldest})),
+		"the store refuses":                {flow("events", 2, streams.Policy{}), flow("orders", 4, streams.Policy{})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := simulate.Scenario{

@@ -36,6 +36,7 @@
 //	remove a file            no cursor needs it
 //	copy the oldest segment  it is expired or its space is needed, and cursors have passed 3/4 of the first segments or 1/8 of all
 //	rewrite a file           space is short and 3/4 of it is passed; or 1/4, once half of the headroom is used
+//	compress either          space is short, cursors hold half of the store, and it saves a fifth (Options.CompressBacklog)
 //	merge two neighbours     they total at most a quarter segment, and the later is at least half the size of the earlier
 //
 // If half of the headroom is used and no step applies, streams are told how much to drop.

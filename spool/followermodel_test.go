@@ -49,11 +49,12 @@ func TestPromotedFollowerEqualsLeader(t *testing.T) { followerModel(t, 0, 1) }
 
 func followerModel(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
-		for kind := range uint64(4) {
-			packed, keepUnread := kind&1 != 0, kind&2 != 0
-			t.Run(fmt.Sprintf("seed=%d/packed=%v/keepUnread=%v", seed, packed, keepUnread), func(t *testing.T) {
+		for kind := range uint64(5) {
+			compress := kind == 4
+			packed, keepUnread := kind&1 != 0 || compress, kind&2 != 0 || compress
+			t.Run(fmt.Sprintf("seed=%d/packed=%v/keepUnread=%v/compress=%v", seed, packed, keepUnread, compress), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					g := newGroup(t, newRand(4*seed+kind), packed, keepUnread)
+					g := newGroup(t, newRand(4*seed+kind), packed, keepUnread, compress)
 					for step := range 250 {
 						if g.step(); t.Failed() {
 							t.Fatalf("at step %d", step)
@@ -66,8 +67,9 @@ func followerModel(t *testing.T, firstSeed, endSeed uint64) {
 	}
 }
 
-func newGroup(t *testing.T, rng *rand.Rand, packed, keepUnread bool) *group {
+func newGroup(t *testing.T, rng *rand.Rand, packed, keepUnread, compress bool) *group {
 	o := testOptions(t, "")
+	o.CompressBacklog = compress
 	o.PackQueues, o.KeepUnread, o.QueueFileEntries, o.Index = packed, keepUnread, 8, index.Geometry{}
 	o.Flush, o.PlainRecords, o.MaxAge = FlushMode(rng.IntN(2)), rng.IntN(2) == 0, time.Hour
 	o.SegmentBytes = 16 << 10 << (2 * rng.IntN(2))

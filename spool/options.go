@@ -88,6 +88,9 @@ type Options struct {
 	// stays, and appends are refused when the store is full of it. The room of
 	// all else comes back, also where it is newer.
 	KeepUnread bool
+	// CompressBacklog compresses what cursors hold once it makes space short. It needs KeepUnread.
+	// Versions without this option reject the store until the cursors have passed those messages.
+	CompressBacklog bool
 	// CursorInterval is the time that a cursor's move stays undurable (200 ms); five
 	// times as long while cursors move by few messages, and longer where a save takes
 	// more than a tenth of it.
@@ -186,6 +189,6 @@ func (o *Options) retentionOptions() retention.Options {
 	return retention.Options{
 		Policy:   retention.Policy{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
 		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, AsyncFlush: o.Flush == FlushAsync, TopicMaxAge: o.TopicMaxAge,
-		PeerLimits: o.PeerLimits,
+		PeerLimits: o.PeerLimits, Compress: o.CompressBacklog && o.KeepUnread,
 	}
 }

@@ -1,13 +1,17 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 )
 
@@ -17,7 +21,7 @@ type Fetch func(from, to int64) (start int64, data []byte, err error)
 
 const (
 	// repairPatience is how long readers wait for peers that do not respond. They also wait for a running transfer.
-	repairPatience = 5 * time.Second
+	repairPatience = commitlog.RepairPatience
 	// The pauses between two attempts while readers wait, and afterwards.
 	urgentRepairPause = 250 * time.Millisecond
 	repairPause       = 3 * time.Second
@@ -87,8 +91,8 @@ func (s *Spool) openRepairs() []storedir.Repair {
 
 // runRepairs fetches the listed ranges until ctx ends.
 func (s *Spool) runRepairs(ctx context.Context) {
-	s.log.Repairs.SetRunning(true)
-	defer s.log.Repairs.SetRunning(false)
+	s.log.Repairs.SetRunning(new(askPeers(ctx, s.o.Peers)))
+	defer s.log.Repairs.SetRunning(nil)
 	for logged := ""; ctx.Err() == nil; {
 		var retry <-chan time.Time
 		if err := s.repair(ctx); err != nil && ctx.Err() == nil {
@@ -102,6 +106,28 @@ func (s *Spool) runRepairs(ctx context.Context) {
 		case <-s.dir.RepairDue:
 		case <-retry:
 		case <-ctx.Done():
+		}
+	}
+}
+
+// askPeers returns a commitlog.AskPeers that fails with context.Canceled once ctx has ended.
+func askPeers(ctx context.Context, peers func(context.Context) iter.Seq[Fetch]) commitlog.AskPeers {
+	return func(from, to int64) (first int64, data []byte, failure error) {
+		for began := time.Now(); ; {
+			first, data, failure = to, nil, nil
+			for fetch := range peers(ctx) {
+				start, fetched, err := fetch(from, to)
+				if len(fetched) > 0 && from <= start && start < first {
+					first, data = start, slices.Clone(fetched)
+				}
+				if first == from {
+					return first, data, nil
+				}
+				failure = errors.Join(failure, err)
+			}
+			if failure == nil || time.Since(began) >= repairPatience || !wake.Sleep(ctx, urgentRepairPause) {
+				return first, data, cmp.Or(ctx.Err(), failure)
+			}
 		}
 	}
 }

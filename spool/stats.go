@@ -22,6 +22,10 @@ type Stats struct {
 	DiskFree  int64 // bytes this process may still allocate, -1 unknown
 	DiskTotal int64 // DiskFree and what is in use
 
+	CompressedBytes  int64   // of the records that are compressed, before compression
+	BacklogCapacity  int64   // estimate of the bytes of records that cursors can hold in all
+	CompressionRatio float64 // estimate of how many bytes of further records fit into a byte; 1 without compression
+
 	Queues  int
 	Cursors int
 
@@ -83,6 +87,8 @@ func (s *Spool) Stats() Stats {
 		Refusing:         s.Writable(),
 	}
 	st.DispatchBehind = max(0, s.log.Committed()-st.DispatchedOffset)
+	outlook := s.retention.Outlook()
+	st.CompressedBytes, st.BacklogCapacity, st.CompressionRatio = s.log.CompressedBytes(0), outlook.Bytes, outlook.Ratio
 	st.Losses, st.LostBytes = s.dir.LossTotals()
 	if free, total, err := s.dir.Space(); err == nil && total > 0 {
 		st.DiskFree, st.DiskTotal = free, total

@@ -32,6 +32,14 @@ func TestPowerCutBeforeAnyCall(t *testing.T) {
 
 func TestPowerCutBeforeEveryCallOfReclaiming(t *testing.T) { powerCutWhileReclaiming(t, 1) }
 
+func TestPowerCutBeforeEveryCallOfCompressing(t *testing.T) { powerCutWhileCompressing(t, 1) }
+
+func TestAnyCallOfCompressingFails(t *testing.T) { anyCallOfCompressingFails(t, 1) }
+
+func TestModelOfCompressedMessages(t *testing.T) {
+	modelOfCompressedMessages(t, uint64(20/strideUnless("SPOOL_SWEEP", 10)), 1000)
+}
+
 func TestPowerCutWhilePunchingHoles(t *testing.T) { powerCutWhilePunchingHoles(t, 1) }
 
 func TestPowerCutAfterAKill(t *testing.T) { powerCutAfterAKill(t, 1) }

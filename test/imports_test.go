@@ -98,7 +98,7 @@ var neighbours = map[string][]string{
 	"spool/internal/commitlog":    slices.Concat(spoolBase, []string{"spool/held", "spool/index", "spool/record"}),
 	"spool/internal/seed":         {"spool/held", "spool/internal/checkpoint", "spool/internal/commitlog"},
 	"spool/internal/consumequeue": slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/seed", "spool/pack", "spool/positions", "spool/record", "spool/tombstones"}),
-	"spool/internal/keyindex":     slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/index"}),
+	"spool/internal/keyindex":     slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/held", "spool/index"}),
 	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/seed", "spool/held"}),
 	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),
 	// The sidecar composes its parts; all doors lead to ingest.

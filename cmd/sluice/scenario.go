@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 	policies "github.com/sluicemq/sluice/sidecar/streams"
@@ -24,6 +25,7 @@ type scenario struct {
 	config   *configs.Sidecar
 	link     int64             // bytes a second
 	ratio    float64           // of compression
+	measured float64           // ratio of the running sidecar's store; 0 if unknown
 	profiles map[string]string // in use, by upstream
 }
 
@@ -64,6 +66,7 @@ func (s *scenario) addRate(text string) error {
 
 // addMeasured adds the traffic between two reports, and what the later one says of backlog, disk and links.
 func (s *scenario) addMeasured(before, now *status.Report) error {
+	s.measured = now.Spool.CompressionRatio
 	earlier := map[string]policies.StreamStatus{}
 	for _, st := range before.Streams {
 		earlier[st.Name] = st
@@ -118,8 +121,19 @@ func (s *scenario) add(stream string, f simulate.Flow) error {
 	if cmp.Or(f.Policy.Compression, "none") != "none" {
 		f.WireBytes = f.RecordBytes / s.ratio
 	}
+	if s.config.CompressBacklog {
+		record := deletion.Compressed{Records: 1, Before: int64(f.RecordBytes), After: int64(s.compressedBody(f)) + compressedOverhead}
+		f.StoreRatio = cmp.Or(s.measured, 1/record.Share())
+	}
 	s.Flows = append(s.Flows, f)
 	return nil
+}
+
+// compressedOverhead is what compression leaves of simulate.RecordOverhead.
+const compressedOverhead = 30
+
+func (s *scenario) compressedBody(f simulate.Flow) float64 {
+	return max(f.RecordBytes-simulate.RecordOverhead, 0) / s.ratio
 }
 
 // overlap tells whether some topic fits two patterns. Where both have a star, their ends decide.

@@ -27,6 +27,9 @@ type Limits struct {
 	// shrinks, only when other files do. Disk is the size of the disk, or 0 if both are unknown.
 	Capacity int64 `json:"capacity"`
 	Disk     int64 `json:"disk"`
+	// Compresses says that it can compress a backlog. Backlog estimates how many bytes of records that may have.
+	Compresses bool  `json:"compresses,omitempty"`
+	Backlog    int64 `json:"-"`
 }
 
 // A TopicAge limits the age of messages in the topics that match one of its patterns.

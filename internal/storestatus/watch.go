@@ -52,6 +52,10 @@ type Spool struct {
 	LostBytes      int64         `json:"lost_bytes"`
 	IndexBehind    int64         `json:"index_behind_bytes"`
 	Busy           time.Duration `json:"busy_ns"`
+
+	CompressedBytes  int64   `json:"compressed_bytes,omitempty"`
+	BacklogCapacity  int64   `json:"backlog_capacity_bytes,omitempty"`
+	CompressionRatio float64 `json:"compression_ratio,omitempty"`
 }
 
 // Report reads the store. A hung disk delays it by 5 s.
@@ -80,6 +84,7 @@ func (w *Watch) Report() *Report {
 		Writable: st.Refusing == nil && serving, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 		UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,
 		Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
+		CompressedBytes: st.CompressedBytes, BacklogCapacity: st.BacklogCapacity, CompressionRatio: st.CompressionRatio,
 	}
 	return r
 }

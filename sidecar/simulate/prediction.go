@@ -91,7 +91,11 @@ func (p *Prediction) String() string {
 	}
 	_ = table.Flush() // a Builder takes everything
 	f := p.Flash
-	fmt.Fprintf(&b, "\nstore     holds %s of %s\n", status.Size(p.HeldBytes), status.Size(p.StoreBytes))
+	of := " of"
+	if p.HeldBytes > p.StoreBytes {
+		of = ", compressed to fit"
+	}
+	fmt.Fprintf(&b, "\nstore     holds %s%s %s\n", status.Size(p.HeldBytes), of, status.Size(p.StoreBytes))
 	fmt.Fprintf(&b, "draining  %s, while new messages keep coming\n", drainText(p.Drain))
 	fmt.Fprintf(&b, "flash     %s, %s a day: messages %s, flushes %s, copies %s, other %s\n",
 		status.Size(f.Total()), status.Size(round(float64(f.Total())*day.Seconds()/p.Offline.Seconds())),

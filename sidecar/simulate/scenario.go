@@ -45,6 +45,7 @@ type Flow struct {
 	Rate        float64  // messages a second
 	RecordBytes float64  // of one as it is stored
 	WireBytes   float64  // of one as it is sent; 0: RecordBytes
+	StoreRatio  float64  // by which the store compresses them when it gets full; 0: it does not
 	Links       []string // that get every message; none for a stream that stays local
 
 	Backlog    int64         // messages that it holds when the outage begins

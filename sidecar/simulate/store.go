@@ -20,6 +20,9 @@ type store struct {
 
 func newStore(o Store, all []*stream) *store {
 	o.SegmentBytes = max(min(o.SegmentBytes, o.Bytes/4), 1)
+	if slices.ContainsFunc(all, func(s *stream) bool { return s.StoreRatio > 1 }) { // segments shrink as the store fills
+		o.SegmentBytes = max(min(o.SegmentBytes, o.Bytes/32), 1)
+	}
 	s := &store{Store: o, streams: all, capacity: float64(o.Bytes - o.Bytes%o.SegmentBytes), headroom: float64(max(o.Bytes/8, o.SegmentBytes))}
 	s.times = curve{{0, -Horizon.Seconds()}, {s.logEnd(), 0}}
 	sorted := slices.DeleteFunc(slices.Clone(all), func(s *stream) bool { return !s.drops() })
@@ -35,6 +38,8 @@ func newStore(o Store, all []*stream) *store {
 
 func (s *store) held() float64 { return sum(s.streams, (*stream).heldBytes) }
 
+func (s *store) space() float64 { return sum(s.streams, (*stream).space) }
+
 func (s *store) logEnd() float64 {
 	return sum(s.streams, func(s *stream) float64 { return s.end * s.RecordBytes })
 }
@@ -47,7 +52,7 @@ func (s *store) freshBytes() float64 {
 // is left, and for all of it.
 func (s *store) shed(now float64) {
 	for _, class := range s.shedding {
-		over, held := s.held()-(s.capacity-s.headroom*3/4), sum(class, (*stream).heldBytes)
+		over, held := s.space()-(s.capacity-s.headroom*3/4), sum(class, (*stream).space)
 		if over <= 0 || held <= 0 {
 			continue
 		}
@@ -63,7 +68,7 @@ func (s *store) refuse(now float64) {
 	var kept, fresh float64
 	for _, st := range s.streams {
 		if !st.drops() {
-			kept, fresh = kept+st.heldBytes(), fresh+min(st.fresh, st.held())*st.RecordBytes
+			kept, fresh = kept+st.space(), fresh+min(st.fresh, st.held())*st.storedBytes()
 		}
 	}
 	over := kept + min(s.logEnd()-kept, float64(s.SegmentBytes)) - s.capacity
@@ -117,14 +122,14 @@ func (s *store) write(now, step float64) {
 
 // carry copies held messages out of the way that the log has come round to.
 func (s *store) carry() {
-	if s.logEnd()-s.held() < s.headroom {
+	if s.logEnd()-s.space() < s.headroom {
 		return // nothing is to be gained
 	}
-	outside := sum(s.streams, func(s *stream) float64 { return max(s.carried-s.head(), 0) * s.RecordBytes })
+	outside := sum(s.streams, func(s *stream) float64 { return max(s.carried-s.head(), 0) * s.storedBytes() })
 	oldest := s.times.at(s.logEnd() - (s.capacity - s.headroom - outside))
 	for _, st := range s.streams {
 		from := max(st.carried, st.head())
 		st.carried = max(from, st.arrivals.at(oldest))
-		s.wear.copies += (st.carried - from) * st.RecordBytes
+		s.wear.copies += (st.carried - from) * st.storedBytes()
 	}
 }

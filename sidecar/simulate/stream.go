@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -27,6 +28,9 @@ type stream struct {
 }
 
 func newStream(f Flow, storeBytes int64) *stream {
+	if f.StoreRatio > 0 {
+		storeBytes = math.MaxInt64
+	}
 	f.Policy, f.WireBytes = f.Policy.WithDefaults(storeBytes), cmp.Or(f.WireBytes, f.RecordBytes)
 	end := float64(f.Backlog)
 	return &stream{Flow: f, end: end, cursors: make([]float64, len(f.Links)), arrivals: curve{{-f.BacklogAge.Seconds(), 0}, {0, end}}}
@@ -44,6 +48,12 @@ func (s *stream) head() float64 {
 func (s *stream) held() float64      { return s.end - s.head() }
 func (s *stream) heldBytes() float64 { return s.held() * s.RecordBytes }
 func (s *stream) drops() bool        { return s.Policy.WhenFull == streams.DropOldest }
+
+// storedBytes returns the space of one message in a full store.
+func (s *stream) storedBytes() float64 { return s.RecordBytes / max(s.StoreRatio, 1) }
+
+// space returns what its backlog takes in a full store.
+func (s *stream) space() float64 { return s.held() * s.storedBytes() }
 
 func (s *stream) arrive(now, step float64) {
 	s.fresh = s.Rate * step

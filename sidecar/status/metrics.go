@@ -117,7 +117,7 @@ func (s series) stream(st streams.StreamStatus) {
 	s.Count("stream_messages", st.Messages, "Messages retained in the stream.")
 	s.Count("stream_bytes", st.Bytes, "Bytes retained in the stream.")
 	s.Count("stream_limit_messages", st.MaxMessages, "The stream's max_messages; 0 means none.")
-	s.Count("stream_limit_bytes", st.MaxBytes, "The stream's max_bytes.")
+	s.Count("stream_limit_bytes", st.MaxBytes, "The stream's max_bytes, or else an estimate of what the store can hold.")
 	s.Put("stream_oldest_age_seconds", st.Oldest.Seconds(), "Age of the stream's oldest message.")
 	s.Flag("stream_full", st.Full, "1 while the stream rejects or blocks new messages.")
 	s.Count("stream_accepted_messages_total", st.Accepted, "Messages that the stream accepted.")

@@ -43,6 +43,7 @@ type Sources struct {
 	}
 	Totals      func() broker.Totals
 	Streams     func() streams.Status
+	Policy      func(topic string) *streams.Policy
 	DeadLetters func() deadletters.Status
 	Delayed     func() Delayed
 	Upcoming    func() Upcoming
@@ -194,6 +195,9 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
 	r.addDelayed(delayed)
+	if m.from.Policy != nil {
+		r.FullIn = r.untilFull(m.from.Policy)
+	}
 	if r.forwards() {
 		r.Undelivered = new(r.countUndelivered(upcoming, st.MaxOffset > min(dispatched, st.DispatchedOffset)))
 	}

@@ -48,6 +48,8 @@ type Report struct {
 	Backlog int64 `json:"backlog"`
 	Outlook
 	Unsorted int64 `json:"unsorted"` // bytes of the log that are not yet counted in any backlog
+	// FullIn estimates when the store or a stream reaches a limit. It is nil while no backlog grows.
+	FullIn *time.Duration `json:"full_in_ns,omitempty"`
 
 	Undelivered *undelivered.Summary `json:"undelivered,omitempty"` // nil on a standby; see Remaining
 

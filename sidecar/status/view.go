@@ -40,6 +40,9 @@ func (v *View) Render(r *Report) string {
 	}
 	v.delayed(r.Delayed)
 	fmt.Fprintf(&v.out, "Spool    %s, %s free on its disk\n", share(r.Spool.Bytes, r.Spool.MaxBytes), Size(r.Spool.DiskFree))
+	if r.Spool.CompressedBytes > 0 {
+		fmt.Fprintf(&v.out, "         with %s of messages in compressed form\n", Size(r.Spool.CompressedBytes))
+	}
 	if r.Gaps.Records > 0 {
 		fmt.Fprintf(&v.out, "Gaps     %d recorded; see 'sluice gaps'\n", r.Gaps.Records)
 	}
@@ -65,6 +68,9 @@ func (v *View) backlog(r *Report) {
 		outlook = "drained in about " + Span(max(*r.Drain, time.Second))
 	} else if r.Rate >= 1 {
 		outlook = "not catching up"
+	}
+	if r.FullIn != nil && r.Spool.Writable {
+		outlook += ", full in about " + Span(max(*r.FullIn, time.Second))
 	}
 	fmt.Fprintf(&v.out, "Backlog  %d (%s), oldest %s, %s\n", r.Backlog, Size(r.BacklogBytes), Span(r.OldestAge), outlook)
 	if v.peak = max(v.peak, r.Backlog); v.peak > r.Backlog {

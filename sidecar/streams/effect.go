@@ -34,7 +34,7 @@ type load struct {
 func (t *Table) Effects(s Settings) []Effect {
 	policies := complete(s.Policies)
 	for i := range policies {
-		policies[i] = policies[i].WithDefaults(t.storeBytes)
+		policies[i] = policies[i].WithDefaults(t.maxBytes)
 	}
 	loads, sums := make([]load, len(policies)), map[Effect]amount{}
 	t.mu.Lock()

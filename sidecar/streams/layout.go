@@ -51,7 +51,7 @@ func (t *Table) install(policies, draining []Policy) {
 		if at := slices.IndexFunc(old.streams, func(s *Stream) bool { return s.Policy().Name == p.Name }); at >= 0 {
 			s = old.streams[at]
 		}
-		p = p.WithDefaults(t.storeBytes)
+		p = p.WithDefaults(t.maxBytes)
 		s.policy.Store(&p)
 		if l.streams = append(l.streams, s); i >= len(l.policies) {
 			for _, topic := range p.Topics {

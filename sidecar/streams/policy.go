@@ -64,7 +64,7 @@ type Policy struct {
 	Ack        protocol.Level `json:"ack,omitempty"`
 	AckTimeout time.Duration  `json:"ack_timeout,omitempty"` // of level upstream; 2 s
 
-	MaxBytes    int64         `json:"max_bytes,omitempty"`    // of held records; the size of the store
+	MaxBytes    int64         `json:"max_bytes,omitempty"`    // of held records, before compression; what the store holds
 	MaxMessages int64         `json:"max_messages,omitempty"` // held; no limit
 	MaxAge      time.Duration `json:"max_age,omitempty"`      // full while it holds an older message; no limit
 	TTL         time.Duration `json:"ttl,omitempty"`          // older messages are given up, whatever WhenFull says; never

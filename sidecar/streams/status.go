@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -69,7 +70,7 @@ func (t *Table) Status() Status {
 		}
 		status.Streams = append(status.Streams, StreamStatus{
 			Name: p.Name, Ack: cmp.Or(p.Ack, new(broker.Send).UsualLevel(t.spool)), WhenFull: p.WhenFull,
-			MaxBytes: p.MaxBytes, MaxMessages: p.MaxMessages, Draining: i >= len(l.policies),
+			MaxBytes: t.shownLimit(p), MaxMessages: p.MaxMessages, Draining: i >= len(l.policies),
 			Messages: s.held.messages, Bytes: s.held.bytes, Estimated: estimated[s], Oldest: s.oldest,
 			Full:     s.refusing || !s.takesLocked(amount{1, 1}),
 			Accepted: s.accepted.messages, AcceptedBytes: s.accepted.bytes, Rejected: s.rejected, Unconfirmed: s.unconfirmed,
@@ -77,6 +78,14 @@ func (t *Table) Status() Status {
 		})
 	}
 	return status
+}
+
+// shownLimit returns a stream's max_bytes, or what the store can hold if that is its only limit.
+func (t *Table) shownLimit(p *Policy) int64 {
+	if p.MaxBytes == deletion.Unlimited {
+		return t.spool.Limits().Backlog
+	}
+	return p.MaxBytes
 }
 
 var (

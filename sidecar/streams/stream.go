@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -50,6 +51,9 @@ func (s *Stream) overdueLocked() bool {
 func (s *Stream) refusalLocked(more amount) error {
 	p := s.Policy()
 	limit := fmt.Sprintf("max_bytes is %d", p.MaxBytes)
+	if p.MaxBytes == deletion.Unlimited {
+		limit = "no max_bytes"
+	}
 	if p.MaxMessages > 0 {
 		limit += fmt.Sprintf(", max_messages %d", p.MaxMessages)
 	}

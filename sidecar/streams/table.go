@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
@@ -54,6 +55,7 @@ type Table struct {
 	log        *slog.Logger
 	engine     Engine
 	storeBytes int64
+	maxBytes   int64 // of a stream that sets none
 	layout     atomic.Pointer[layout]
 	timeline   *timeline
 	wake       wake.Signal // of the keeper
@@ -90,6 +92,10 @@ func New(o Options) (*Table, error) {
 		storeBytes: cmp.Or(stats.MaxBytes, max(stats.DiskTotal, 1<<30)),
 		accounts:   map[*spool.Queue]*account{}, wake: wake.NewSignal(), stopped: make(chan struct{}),
 		shedding: make(chan struct{}, 1),
+	}
+	t.maxBytes = t.storeBytes
+	if o.Spool.Limits().Compresses { // it holds more than its size, and says when it is full
+		t.maxBytes = deletion.Unlimited
 	}
 	var err error
 	file := func(name string) *state.File {

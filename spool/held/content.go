@@ -84,11 +84,20 @@ func (c *Content) Record(offset int64) (v message.View, ok bool, err error) {
 func (c *Content) hopTo(offset int64) (v message.View, ok bool) {
 	var err error
 	defer segment.CatchFault(&err)
-	for at := c.seek(offset); ; at += v.Size() {
-		if v, err = message.ViewOf(c.records[at:]); err != nil || v.PhysicalOffset() >= offset {
-			return v, err == nil && v.PhysicalOffset() == offset
+	if c.Compressed > 0 {
+		return c.findInBlocks(c.seek(offset), offset)
+	}
+	return findRecord(c.records[c.seek(offset):], offset)
+}
+
+// findRecord searches consecutive records for the one at a log offset.
+func findRecord(records []byte, offset int64) (v message.View, ok bool) {
+	for ; v.Reset(records) == nil && v.PhysicalOffset() <= offset; records = records[v.Size():] {
+		if v.PhysicalOffset() == offset {
+			return v, true
 		}
 	}
+	return message.View{}, false
 }
 
 // Damage is a range of log offsets of which the file had records that are not whole any more.
@@ -103,21 +112,24 @@ func (c *Content) Each(from int64, record func(*message.View) bool, damage func(
 	d, damaged := Damage{From: c.From}, false
 	var v message.View
 	for at := c.seek(from); at < len(c.records); {
-		ok, fault := c.intact(at, d.From, &v)
-		if !ok {
-			if damaged, at = true, at+1; fault != nil {
-				d.Fault = fault
-				at += -(len(c.index) + at) & (pageSize - 1)
+		records, next, fault := c.unit(at, d.From)
+		if fault != nil {
+			d.Fault, next = fault, c.nextPage(at)
+		}
+		damaged, at = damaged || records == nil, next
+		for len(records) > 0 {
+			if !c.follows(records, d.From, &v) {
+				damaged = true
+				break
 			}
-			continue
+			d.To = v.PhysicalOffset()
+			if damaged && d.To > from && !damage(d) || d.To >= from && !record(&v) {
+				return
+			}
+			d, damaged, records = Damage{From: d.To + int64(v.Size())}, false, records[v.Size():]
 		}
-		d.To = v.PhysicalOffset()
-		if damaged && d.To > from && !damage(d) || d.To >= from && !record(&v) {
-			return
-		}
-		d, damaged, at = Damage{From: d.To + int64(v.Size())}, false, at+v.Size()
 	}
-	if d.To = c.To; damaged || int64(len(c.records)) < c.Bytes {
+	if d.To = c.To; damaged || int64(len(c.index)+len(c.records)) < c.Size() {
 		damage(d)
 	}
 }
@@ -125,14 +137,30 @@ func (c *Content) Each(from int64, record func(*message.View) bool, damage func(
 // pageSize is what a device reads, or does not, at least.
 const pageSize = 4096
 
-// intact tells whether a whole record is at a position that can follow a log offset.
-func (c *Content) intact(position int, after int64, v *message.View) (ok bool, fault error) {
+// nextPage returns the position at which the file's next page begins, or its end.
+func (c *Content) nextPage(position int) int {
+	return min(position+pageSize-(len(c.index)+position)%pageSize, len(c.records))
+}
+
+// unit returns the intact record at a position, or the records of the intact block, or else nil.
+// next is the position to try after it. A record must come after a log offset.
+func (c *Content) unit(position int, after int64) (records []byte, next int, fault error) {
 	defer segment.CatchFault(&fault)
-	rest := c.records[position:]
-	if _, magic, _ := message.Head(rest); magic != message.MagicV1 && magic != message.MagicV2 {
-		return false, nil
+	if c.Compressed > 0 {
+		records, next = c.blockRecords(position)
+		return records, next, nil
 	}
-	var err error
-	*v, err = message.ViewOf(rest)
-	return err == nil && after <= v.PhysicalOffset() && v.PhysicalOffset() < c.To && v.Intact(), nil
+	var v message.View
+	if c.follows(c.records[position:], after, &v) && v.Intact() {
+		return v.Bytes(), position + v.Size(), nil
+	}
+	return nil, position + 1, nil
+}
+
+// follows sets v to the record at the start of data, and tells whether there is one that can follow a log offset.
+func (c *Content) follows(data []byte, after int64, v *message.View) bool {
+	if _, magic, _ := message.Head(data); magic != message.MagicV1 && magic != message.MagicV2 {
+		return false
+	}
+	return v.Reset(data) == nil && after <= v.PhysicalOffset() && v.PhysicalOffset() < c.To
 }

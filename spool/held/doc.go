@@ -10,6 +10,10 @@
 // Entry i names the record that byte 4096 × i of the records belongs to. It is only a short
 // cut: a damaged one is passed, and every record states its own offset.
 //
+// A compressed file has blocks of records in their place, and an entry for every 32 KiB of records:
+//
+//	<from>-<to>-<bytes>.<number of records>-<bytes of blocks>.z
+//
 // A file has its name only when it is whole and on disk, and is never changed. One that takes
 // the place of others covers their ranges, so the names alone tell which files count.
 package held

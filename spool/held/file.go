@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // Dir is the directory of the files within a store.
@@ -16,20 +18,51 @@ const Dir = "held"
 type File struct {
 	From, To int64 // log offsets
 	Bytes    int64 // of its records
+
+	// Both are 0 unless the file is compressed.
+	Records    int64 // their number
+	Compressed int64 // bytes of its blocks
 }
 
 // Name is the file's name in Dir.
-func (f File) Name() string { return fmt.Sprintf("%020d-%020d-%d", f.From, f.To, f.Bytes) }
+func (f File) Name() string {
+	name := fmt.Sprintf("%020d-%020d-%d", f.From, f.To, f.Bytes)
+	if f.Compressed > 0 {
+		name += fmt.Sprintf(".%d-%d.z", f.Records, f.Compressed)
+	}
+	return name
+}
 
 // Size is the length that the file was written with, in bytes.
-func (f File) Size() int64 { return f.indexLen() + f.Bytes }
+func (f File) Size() int64 { return f.indexLen() + cmp.Or(f.Compressed, f.Bytes) }
 
-func (f File) indexLen() int64 { return (f.Bytes + stride - 1) / stride * entryLen }
+func (f File) indexLen() int64 { return (f.Bytes + f.stride() - 1) / f.stride() * entryLen }
+
+// stride returns the bytes of records for each entry.
+func (f File) stride() int64 {
+	if f.Compressed > 0 {
+		return blockBytes
+	}
+	return stride
+}
 
 func parseName(name string) (f File, ok bool) {
-	_, err := fmt.Sscanf(name, "%d-%d-%d", &f.From, &f.To, &f.Bytes)
-	possible := 0 <= f.From && f.From < f.To && 0 < f.Bytes && f.Bytes <= math.MaxInt32/2+1
-	return f, err == nil && possible && name == f.Name()
+	// A name without compression ends early. The comparison finds all other errors.
+	_, _ = fmt.Sscanf(name, "%d-%d-%d.%d-%d.z", &f.From, &f.To, &f.Bytes, &f.Records, &f.Compressed)
+	possible := 0 <= f.From && f.From < f.To && 0 < f.Bytes && f.Bytes <= math.MaxInt32/2+1 &&
+		0 <= f.Records && f.Records <= f.Bytes && f.Compressed <= math.MaxInt32/4*3
+	return f, possible && name == f.Name()
+}
+
+// Features returns what a store with these files needs; see segment.WriteFormat.
+func Features(files ...File) []string {
+	switch {
+	case len(files) == 0:
+		return nil
+	case slices.ContainsFunc(files, func(f File) bool { return f.Compressed > 0 }):
+		return []string{segment.FeatureHeld, segment.FeatureCompressed}
+	}
+	return []string{segment.FeatureHeld}
 }
 
 // List sorts a directory's entries into the files that count, ascending, and those whose
@@ -42,7 +75,7 @@ func List(entries []fs.DirEntry) (files, replaced []File) {
 		}
 	}
 	slices.SortFunc(all, func(a, b File) int { // of two, the newer one is wider, or else smaller
-		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(b.To, a.To), cmp.Compare(a.Bytes, b.Bytes))
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(b.To, a.To), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Size(), b.Size()))
 	})
 	for _, f := range all {
 		if n := len(files); n > 0 && f.To <= files[n-1].To {

@@ -96,9 +96,9 @@ func TestMappingsAreBoundedAndOutliveTheirFile(t *testing.T) {
 func TestOpenRemovesWhatWasReplaced(t *testing.T) {
 	store := t.TempDir()
 	dir := filepath.Join(store, Dir)
-	want := []File{{0, 20, 9}, {30, 40, 2}}
+	want := []File{{From: 0, To: 20, Bytes: 9}, {From: 30, To: 40, Bytes: 2}}
 	names := []string{partName, "notes"}
-	for _, f := range append([]File{{0, 10, 4}, {10, 20, 5}, {30, 40, 10}}, want...) {
+	for _, f := range append([]File{{From: 0, To: 10, Bytes: 4}, {From: 10, To: 20, Bytes: 5}, {From: 30, To: 40, Bytes: 10}}, want...) {
 		names = append(names, f.Name())
 	}
 	_ = os.Mkdir(dir, 0o755)

@@ -63,13 +63,13 @@ func (s *Set) Bytes() (n int64) {
 
 // Put writes f, durably, and removes the files within its range. It must differ from them
 // in range or be smaller. Without bytes it is not written. After an error the set has
-// either f or those files.
+// either f or those files. If f.Compressed is not 0, the file is compressed and gets its real size.
 func (s *Set) Put(f File, records Source) error {
 	if err := s.removeStrays(); err != nil {
 		return err
 	}
 	if f.Bytes > 0 {
-		if err := s.create(f, records); err != nil {
+		if err := s.create(&f, records); err != nil {
 			s.strays = append(s.strays, f)
 			return fmt.Errorf("write %s: %w", filepath.Join(s.dir, f.Name()), errors.Join(err, s.remove(partName)))
 		}
@@ -78,7 +78,7 @@ func (s *Set) Put(f File, records Source) error {
 	return s.removeStrays()
 }
 
-func (s *Set) create(f File, records Source) error {
+func (s *Set) create(f *File, records Source) error {
 	if len(s.Files()) == 0 {
 		if err := errors.Join(s.fs.MkdirAll(s.dir), s.fs.SyncDir(filepath.Dir(s.dir))); err != nil {
 			return err
@@ -89,7 +89,8 @@ func (s *Set) create(f File, records Source) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(write(out, f, records), out.Close()); err != nil {
+	*f, err = write(out, *f, records)
+	if err := errors.Join(err, out.Close()); err != nil {
 		return err
 	}
 	if err := s.fs.Rename(part, filepath.Join(s.dir, f.Name())); err != nil {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -17,49 +19,95 @@ const (
 // A Source calls add with records in the order of the log, until that returns false.
 type Source func(add func(*message.View) bool) error
 
-// A writer fills one file.
+// A writer fills one file, or only measures it.
 type writer struct {
-	file            File
-	out             segment.File
+	file            File         // as announced
+	out             segment.File // nil to measure
 	index, buffered []byte
-	written, synced int64 // bytes of records
+	count, bytes    int64 // of the records so far
+	written, synced int64 // bytes after the index
 	err             error
+
+	encoder     *zstd.Encoder // nil without compression
+	block       []byte        // the records of the next block
+	first, last int64         // log offsets of those
 }
 
-// write fills out with the records of f, durably.
-func write(out segment.File, f File, records Source) error {
+// Measure returns the file that Put would make of some records in the log range [from, to).
+func Measure(from, to int64, compress bool, records Source) (File, error) {
+	w := &writer{file: File{From: from, To: to}}
+	return w.run(compress, records)
+}
+
+// write fills out with the records of f, durably, and returns f with its real compressed size.
+func write(out segment.File, f File, records Source) (File, error) {
 	w := &writer{file: f, out: out, index: make([]byte, 0, f.indexLen())}
-	err := records(w.add)
-	w.flush()
-	if err = errors.Join(err, w.err); err != nil {
-		return err
+	written, err := w.run(f.Compressed > 0, records)
+	if err != nil {
+		return f, err
 	}
-	if w.written != f.Bytes {
-		return fmt.Errorf("%d bytes of records, where %d were counted", w.written, f.Bytes)
+	if written.Bytes != f.Bytes {
+		return f, fmt.Errorf("%d bytes of records, where %d were counted", written.Bytes, f.Bytes)
 	}
 	if _, err := out.WriteAt(w.index, 0); err != nil {
-		return err
+		return f, err
 	}
-	return out.Sync()
+	return written, out.Sync()
+}
+
+func (w *writer) run(compress bool, records Source) (File, error) {
+	if compress {
+		w.encoder = newEncoder()
+	}
+	err := records(w.add)
+	w.endBlock()
+	w.flush()
+	f := File{From: w.file.From, To: w.file.To, Bytes: w.bytes}
+	if compress {
+		f.Records, f.Compressed = w.count, w.written
+	}
+	return f, errors.Join(err, w.err)
 }
 
 func (w *writer) add(v *message.View) bool {
-	position := w.written + int64(len(w.buffered))
-	for int64(len(w.index)/entryLen)*stride < position+int64(v.Size()) {
-		w.index = appendEntry(w.index, v.PhysicalOffset(), position)
+	if len(w.block)+v.Size() > blockBytes {
+		w.endBlock()
 	}
-	if w.buffered = append(w.buffered, v.Bytes()...); len(w.buffered) >= writeBytes {
+	if len(w.block) == 0 {
+		w.first = v.PhysicalOffset()
+	}
+	w.count, w.bytes, w.last = w.count+1, w.bytes+int64(v.Size()), v.PhysicalOffset()
+	for w.out != nil && int64(len(w.index)/entryLen)*w.file.stride() < w.bytes {
+		w.index = appendEntry(w.index, w.first, w.position())
+	}
+	if w.encoder != nil {
+		w.block = append(w.block, v.Bytes()...)
+	} else if w.out != nil {
+		w.buffered = append(w.buffered, v.Bytes()...)
+	}
+	if len(w.buffered) >= writeBytes {
 		w.flush()
 	}
 	return w.err == nil
 }
 
+// position returns where the next record or block begins.
+func (w *writer) position() int64 { return w.written + int64(len(w.buffered)) }
+
+func (w *writer) endBlock() {
+	if len(w.block) > 0 {
+		w.buffered = appendBlock(w.buffered, w.encoder, w.block, w.last, w.position())
+		w.block = w.block[:0]
+	}
+}
+
 func (w *writer) flush() {
-	if w.err != nil {
+	data, at := w.buffered, w.file.indexLen()+w.written
+	w.written, w.buffered = w.position(), w.buffered[:0]
+	if w.out == nil || w.err != nil {
 		return
 	}
-	_, w.err = w.out.WriteAt(w.buffered, w.file.indexLen()+w.written)
-	w.written, w.buffered = w.written+int64(len(w.buffered)), w.buffered[:0]
+	_, w.err = w.out.WriteAt(data, at)
 	if w.err == nil && w.written-w.synced >= syncBytes {
 		w.synced, w.err = w.written, w.out.Sync()
 	}

@@ -25,8 +25,11 @@ const formatVersion = 1
 // FeatureHeld is needed while there are records outside of the log, see package held.
 const FeatureHeld = "held"
 
+// FeatureCompressed is needed while some of those records are compressed, in version 1 of the blocks.
+const FeatureCompressed = "compressed-backlog-1"
+
 // knownFeatures are those that this program can deal with.
-var knownFeatures = []string{FeatureHeld}
+var knownFeatures = []string{FeatureHeld, FeatureCompressed}
 
 // ErrFormat tells that a store was written by a later version of the program.
 var ErrFormat = errors.New("this version cannot read the store")

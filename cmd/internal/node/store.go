@@ -31,7 +31,7 @@ func brokerStoreOptions(c *configs.Config) (o spool.Options, err error) {
 func sidecarStoreOptions(c *configs.Config) (o spool.Options, err error) {
 	s := &c.Sidecar
 	o = storeOptions(StoreDir(c, configs.RoleSidecar), s.Flush, s.FlushInterval, s.FlushWindow, s.Store, s.MaxMessage)
-	o.KeepUnread, o.PackQueues = true, true
+	o.KeepUnread, o.PackQueues, o.CompressBacklog = true, true, s.CompressBacklog
 	if s.Store.Index {
 		o.Index = SidecarIndex
 	}

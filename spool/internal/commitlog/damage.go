@@ -16,8 +16,9 @@ import (
 // Repairs restores the damaged ranges of a log from its peers. In a store with peers, whatever finds damage lists it as
 // a storedir.Repair. Readers, the dispatcher and ReadRaw then stop there until the range is restored, abandoned or overdue.
 type Repairs struct {
-	log     *Log
-	running atomic.Bool // see SetRunning
+	log    *Log
+	ask    atomic.Pointer[AskPeers] // see SetRunning
+	remote remoteRecords
 }
 
 // ErrRepairing means that a damaged record is being fetched from a peer.
@@ -33,8 +34,8 @@ const (
 // CauseRot is the cause of damage that is found while the log is open.
 const CauseRot = "damaged after it was written"
 
-// SetRunning says whether a goroutine is fetching the listed ranges. Otherwise no reader waits for them.
-func (p *Repairs) SetRunning(running bool) { p.running.Store(running) }
+// SetRunning says that a goroutine is fetching the listed ranges, and how readers reach the peers. While ask is nil, no reader waits.
+func (p *Repairs) SetRunning(ask *AskPeers) { p.ask.Store(ask) }
 
 // Limit returns the first offset, from `from` on, at which readers must wait for a repair, or math.MaxInt64.
 func (p *Repairs) Limit(from int64) int64 {
@@ -68,7 +69,7 @@ func (p *Repairs) Await(offset int64) error {
 			p.log.dir.RecordDamage(storedir.Repair{From: offset, To: found.Next, Cause: CauseRot})
 		}
 	}
-	if p.running.Load() {
+	if p.ask.Load() != nil {
 		p.waitAt(offset, maxReadWait)
 	}
 	if p.Limit(offset) == offset {
@@ -89,11 +90,14 @@ func (p *Repairs) waitAt(offset int64, limit time.Duration) {
 func (p *Repairs) ReadIntact(from, to, limit int64, maxBytes int) (start int64, data []byte, err error) {
 	limit = min(limit, p.log.End())
 	seg, reread := p.log.segments.Find(from), int64(-1)
-	for start = from; seg != nil && start < min(to, limit, seg.End()); {
+	if seg == nil {
+		return p.readRetained(from, min(to, limit), maxBytes)
+	}
+	for start = from; start < min(to, limit, seg.End()); {
 		found, err := p.log.Reader.Inspect(start, limit, min(to-start, int64(maxBytes)))
 		switch {
 		case errors.Is(err, segment.ErrRetired) && start < p.log.Base():
-			return start, nil, nil
+			return p.readRetained(start, min(to, limit), maxBytes)
 		case err != nil:
 			return start, nil, err
 		case found.IntactTo > start:

@@ -38,6 +38,16 @@ func (l *Log) RecordBytes(from, to int64) (n int64) {
 	return n
 }
 
+// CompressedBytes returns the bytes of records in the compressed files that end after a log offset.
+func (l *Log) CompressedBytes(after int64) (n int64) {
+	for _, f := range l.retained.Files() {
+		if f.Compressed > 0 && f.To > after {
+			n += f.Bytes
+		}
+	}
+	return n
+}
+
 // recordsEnd follows the records of an acquired segment from the boundary from. It returns the offset
 // after the blank record's header if there is one before to, and otherwise to. The hole that may follow
 // has up to 1 GiB, which a write would allocate, and on tmpfs even a read.

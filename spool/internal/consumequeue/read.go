@@ -96,6 +96,9 @@ type reader struct {
 	status    ReadStatus
 	filtered  int   // bytes of records that did not match
 	announced int64 // the deletion of the messages before this offset is known to the watcher
+	// unfound is the last message whose record a search did not find. Its Size is 0 if there is none.
+	unfound   Entry
+	unfoundAt int64
 }
 
 // read examines the entries from r.at up to end.
@@ -193,10 +196,15 @@ func (r *reader) addRecord(e Entry, into *commitlog.Records) error {
 // recoverRecord repairs the entry or the record that intactRecord has rejected with err, or else records the loss.
 func (r *reader) recoverRecord(e Entry, err error, into *commitlog.Records, v *message.View) error {
 	s, q := r.store, r.queue
-	if errors.Is(err, commitlog.ErrNoRecord) {
+	// A damaged block or file takes many records, and each search for one would decompress the others.
+	sameDamage := r.unfound.Size > 0 && r.unfoundAt == r.at-1 && r.unfound.LogOffset < e.LogOffset && e.LogOffset < s.log.Base()
+	if errors.Is(err, commitlog.ErrNoRecord) && !sameDamage {
 		if repaired, ok := s.repairEntry(q, r.at); ok {
 			err = s.intactRecord(q, r.at, repaired, into, v)
 		}
+	}
+	if errors.Is(err, commitlog.ErrNoRecord) {
+		r.unfound, r.unfoundAt = e, r.at
 	}
 	if errors.Is(err, segment.ErrFault) && s.log.Reader.FaultIsPermanent(e.LogOffset) {
 		err = commitlog.ErrNoRecord
@@ -269,11 +277,17 @@ func (r *reader) preload(entries []byte, into *commitlog.Records) (next int64) {
 // commitlog.ErrNoRecord for a wrong or damaged record, and segment.ErrFault for an unreadable one.
 func (s *Store) intactRecord(q *Queue, at int64, e Entry, pins *commitlog.Records, v *message.View) (err error) {
 	defer segment.CatchFault(&err)
-	err = s.log.Reader.Record(e.LogOffset, pins, v)
-	if err == nil && (!IsRecordOf(v, q, at) || v.Size() != int(e.Size) || !v.Intact()) {
-		err = commitlog.ErrNoRecord
+	if err := s.log.Reader.Record(e.LogOffset, pins, v); err != nil {
+		return err
 	}
-	return err
+	return verifyRecord(v, q, at, e)
+}
+
+func verifyRecord(v *message.View, q *Queue, at int64, e Entry) error {
+	if !IsRecordOf(v, q, at) || v.Size() != int(e.Size) || !v.Intact() {
+		return commitlog.ErrNoRecord
+	}
+	return nil
 }
 
 // IsRecordOf reports whether v is the message at an offset of q.

@@ -10,6 +10,12 @@ import (
 
 // repairedRecord is intactRecord once the peers have been asked for a damaged record.
 func (s *Store) repairedRecord(q *Queue, at int64, e Entry, pins *commitlog.Records, v *message.View) error {
+	if 0 <= e.LogOffset && e.LogOffset < s.log.Base() && at >= q.StoredMin() && len(s.log.Retained().Files()) > 0 {
+		if err := s.log.Repairs.Remote(e.LogOffset, v); err != nil {
+			return err
+		}
+		return verifyRecord(v, q, at, e)
+	}
 	if err := s.log.Repairs.Await(e.LogOffset); err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func (x *Index) Find(ctx context.Context, q Query, into *commitlog.Records) (ind
 	}
 	defer segment.PanicOnFault()()
 	found := make(map[int64]bool)
-	query := index.Query{Hash: index.Hash(text), Begin: q.Begin, End: q.End, TimeFalls: x.log.ClockStepAt() > x.log.Base()}
+	query := index.Query{Hash: index.Hash(text), Begin: q.Begin, End: q.End, TimeFalls: x.log.ClockStepAt() > x.log.Begin()}
 	var readErr error
 	err = x.files.Query(ctx, query, func(offset int64) bool {
 		if found[offset] {
@@ -80,7 +80,7 @@ func (x *Index) await(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	for at := x.indexed.Load(); at < end && x.log.RecordBytes(at, end) < maxCatchUp; at = x.indexed.Load() {
+	for x.indexed.Load() < end && x.behind(end) < maxCatchUp {
 		x.queues.Progress().Notify()
 		x.queried.Notify()
 		select {

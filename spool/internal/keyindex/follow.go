@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -62,7 +63,7 @@ func (x *Index) awaitRecords(ctx context.Context, idle *time.Timer) error {
 	case <-x.queues.Progress():
 		defer idle.Reset(idleDelay)
 	case <-idle.C:
-		x.files.RemoveBefore(x.log.Base())
+		x.removeOld()
 		return x.files.Rest()
 	case <-ctx.Done():
 		return nil
@@ -86,8 +87,13 @@ func (x *Index) Step() (more bool, err error) {
 	}
 	x.rewindLocked()
 	if base := x.log.Base(); x.indexed.Load() < base {
+		for _, f := range x.log.Retained().Files() {
+			if f.Compressed > 0 && f.To > x.indexed.Load() {
+				return true, x.addCompressed(f)
+			}
+		}
 		x.indexed.Store(base)
-		x.files.RemoveBefore(base)
+		x.removeOld()
 	}
 	from, to := x.indexed.Load(), x.queues.Dispatched()
 	if from >= to {
@@ -127,15 +133,46 @@ func (x *Index) addRecords(from, to int64) (next int64, err error) {
 		if v.PhysicalOffset() >= from+stepBytes {
 			return false
 		}
-		if v.SysFlag().Transaction() != message.TransactionRollback {
-			if commitlog.ScanKeys(&x.keys, v.Topic(), v.Properties()); len(x.keys.Hashes) > 0 {
-				addErr = x.files.Add(v.PhysicalOffset(), v.StoreTimestamp(), x.keys.Hashes)
-			}
-		}
+		addErr = x.addRecord(v)
 		return addErr == nil
 	}})
 	if errors.Is(err, segment.ErrRetired) && from < x.log.Base() { // the next step starts at the new base
 		err = nil
 	}
 	return next, errors.Join(err, addErr)
+}
+
+// addCompressed indexes the next records of a compressed file. Its readers report any damage.
+func (x *Index) addCompressed(f held.File) error {
+	var addErr error
+	left := stepBytes
+	err := x.log.Reader.ScanRetained(f, x.indexed.Load(), func(v *message.View) bool {
+		addErr = x.addRecord(v)
+		if addErr == nil {
+			x.indexed.Store(v.PhysicalOffset() + int64(v.Size()))
+			left -= v.Size()
+		}
+		return addErr == nil && left > 0
+	}, nil)
+	if errors.Is(err, held.ErrNoFile) { // deleted just now
+		return nil
+	}
+	if err == nil && addErr == nil && left > 0 {
+		x.indexed.Store(max(f.To, x.indexed.Load()))
+	}
+	return errors.Join(err, addErr)
+}
+
+func (x *Index) addRecord(v *message.View) error {
+	commitlog.ScanKeys(&x.keys, v.Topic(), v.Properties())
+	if len(x.keys.Hashes) == 0 || v.SysFlag().Transaction() == message.TransactionRollback {
+		return nil
+	}
+	return x.files.Add(v.PhysicalOffset(), v.StoreTimestamp(), x.keys.Hashes)
+}
+
+// behind estimates the bytes of records before a log offset that are not indexed yet.
+func (x *Index) behind(end int64) int64 {
+	from := x.indexed.Load()
+	return x.log.CompressedBytes(from) + x.log.RecordBytes(from, end)
 }

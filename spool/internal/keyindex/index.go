@@ -102,7 +102,6 @@ func (x *Index) Recover() error {
 	case x.closed:
 		return commitlog.ErrClosed
 	}
-	base := x.log.Base()
 	// The files of deleted records go last, because the checkpoint may count their entries.
 	last, err := x.files.Recover(x.start.clean, 0, x.start.logEnd, x.start.sealed)
 	if err != nil {
@@ -117,8 +116,8 @@ func (x *Index) Recover() error {
 			return err
 		}
 	}
-	x.files.RemoveBefore(base)
-	x.indexed.Store(max(next, base))
+	x.removeOld()
+	x.indexed.Store(max(next, x.log.Begin()))
 	x.recovered = true
 	return nil
 }
@@ -134,7 +133,10 @@ func (x *Index) resumeOffset(last int64) (next int64, known bool) {
 		next = min(mark.Indexed, x.start.logEnd)
 	}
 	if last < max(next, x.log.Base()) {
-		return next, mark != nil
+		if mark == nil {
+			return 0, false
+		}
+		return max(next, last+1), true // before the segments, it need not be a record boundary
 	}
 	_, err := x.log.Reader.Scan(last, x.start.logEnd, commitlog.Visitor{
 		Record: func(v *message.View) bool {
@@ -185,7 +187,7 @@ func (x *Index) rewindLocked() bool {
 // Shutdown indexes the remaining records, unless they exceed maxCatchUp, and closes the files cleanly.
 func (x *Index) Shutdown() {
 	var err error
-	for more := true; more && err == nil && x.log.RecordBytes(x.indexed.Load(), x.queues.Dispatched()) < maxCatchUp; {
+	for more := true; more && err == nil && x.behind(x.queues.Dispatched()) < maxCatchUp; {
 		more, err = x.Step()
 	}
 	x.mu.Lock()
@@ -222,5 +224,5 @@ func (x *Index) Stats() Stats {
 	if x.files == nil {
 		return Stats{}
 	}
-	return Stats{x.log.RecordBytes(x.indexed.Load(), x.queues.Dispatched()), x.files.Entries(), x.errors.Load()}
+	return Stats{x.behind(x.queues.Dispatched()), x.files.Entries(), x.errors.Load()}
 }

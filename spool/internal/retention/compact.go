@@ -17,6 +17,7 @@ import (
 // A compactor is the state of these decisions, guarded by Manager.mu.
 type compactor struct {
 	tally    tally
+	sampler  sampler
 	failures int // consecutive
 	failedAt time.Time
 }
@@ -53,7 +54,7 @@ func (m *Manager) limitHeadroom() headroom {
 		return headroom{}
 	}
 	quota, active := m.segments.Quota(), m.segments.Last().Base()
-	left := m.limit(maxBytes) - m.retained.Bytes() - m.log.RecordBytes(0, active)
+	left := m.limit(maxBytes) - m.heldBytes() - m.log.RecordBytes(0, active)
 	left -= (left%quota + quota) % quota // only whole segments can be used
 	return headroom{left - m.log.RecordBytes(active, m.log.End()), max(maxBytes/8, quota)}
 }
@@ -176,17 +177,23 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 	if share > 0 && c.backingOff() {
 		return false, nil
 	}
-	mergeable := m.mergeable(files)
-	rewriteEmptiest := func() error { return m.rewrite(emptiest) }
+	mergeable, compress := m.mergeable(files), m.compressionDue(deficit)
+	var compressible []held.File
+	if compress {
+		compressible = c.sampler.compressible(files)
+	}
+	rewriteEmptiest := func() error { return m.rewrite(compress, emptiest) }
+	compactOldest := func() error { return m.compactOldest(compress) }
 	for _, step := range []struct {
 		due bool
 		run func() error
 	}{
-		{m.log.CompleteFrom() > m.log.Base(), m.compactOldest}, // it was interrupted
+		{m.log.CompleteFrom() > m.log.Base(), compactOldest}, // it was interrupted
 		{share == 0, rewriteEmptiest},
-		{len(mergeable) > 0, func() error { return m.rewrite(mergeable...) }},
+		{len(mergeable) > 0, func() error { return m.rewrite(compress, mergeable...) }},
 		{deficit > 0 && share <= maxRewriteShare/3, rewriteEmptiest},
-		{blocked && m.worthCompacting(), m.compactOldest},
+		{len(compressible) > 0, func() error { return m.rewrite(compress, compressible...) }},
+		{blocked && m.worthCompacting(compress), compactOldest},
 		{urgent && share <= maxRewriteShare, rewriteEmptiest},
 	} {
 		if step.due {
@@ -233,13 +240,20 @@ func (m *Manager) mergeable(files []held.File) []held.File {
 	return nil
 }
 
-// worthCompacting reports whether copying from the log's start frees space: cursors have passed three
-// quarters of the first segments, or an eighth of all. A log full of unread messages is left alone.
-func (m *Manager) worthCompacting() bool {
+// worthCompacting reports whether copying from the log's start frees space: three quarters of the first
+// segments, or an eighth of all. A log full of unread messages that do not compress is left alone.
+func (m *Manager) worthCompacting(compress bool) bool {
 	segs := m.segments.Segments()
 	var retained, total int64
-	for _, seg := range segs[:len(segs)-1] {
-		retained, total = retained+m.compactor.tally.bytes[seg.Base()], total+seg.Bytes()
+	for i, seg := range segs[:len(segs)-1] {
+		share := 1.0
+		if compress {
+			share = sizes(m.compactor.sampler.at(seg.Base())).Share()
+		}
+		if i == 0 && share < 1 {
+			return true
+		}
+		retained, total = retained+int64(share*float64(m.compactor.tally.bytes[seg.Base()])), total+seg.Bytes()
 		if retained <= total/4 {
 			return true
 		}

@@ -19,7 +19,7 @@ import (
 //	copy written and synced           the segment, and a partial file that Open removes
 //	copy renamed, directory synced    both; the segment is deleted without another copy
 //	segment retired                   the copy
-func (m *Manager) compactOldest() error {
+func (m *Manager) compactOldest(compress bool) error {
 	seg, err := m.checkpointedOldest()
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (m *Manager) compactOldest() error {
 		return err
 	}
 	if m.retainedBy(seg) != "" {
-		err := m.copyRetained(held.File{From: seg.Base(), To: seg.End()}, func(add func(*message.View) bool) error {
+		err := m.copyRetained(seg.Base(), seg.End(), compress, func(add func(*message.View) bool) error {
 			_, err := m.log.Reader.Scan(seg.Base(), seg.End(), commitlog.Visitor{Verify: true, Record: add, Damage: m.skipDamage})
 			return err
 		})
@@ -40,8 +40,8 @@ func (m *Manager) compactOldest() error {
 }
 
 // rewrite replaces adjacent files by one with their still retained records, or by none.
-func (m *Manager) rewrite(files ...held.File) error {
-	return m.copyRetained(held.File{From: files[0].From, To: files[len(files)-1].To}, func(add func(*message.View) bool) error {
+func (m *Manager) rewrite(compress bool, files ...held.File) error {
+	return m.copyRetained(files[0].From, files[len(files)-1].To, compress || anyCompressed(files), func(add func(*message.View) bool) error {
 		for _, f := range files {
 			if err := m.log.Reader.ScanRetained(f, f.From, add, m.skipDamage); err != nil {
 				return err
@@ -53,21 +53,31 @@ func (m *Manager) rewrite(files ...held.File) error {
 
 // copyRetained writes the file for a range of the log. The queues first drop the entries of the records
 // that are not copied, so a cursor created meanwhile cannot start there.
-func (m *Manager) copyRetained(f held.File, records held.Source) error {
-	tally := &m.compactor.tally
-	if err := m.freeSpaceForCopy(tally.bytes[f.From]); err != nil { // before reading everything in vain
+// With compress, the file is compressed if that is worth it. Its exact size is known before anything is written.
+func (m *Manager) copyRetained(from, to int64, compress bool, records held.Source) error {
+	tally, sampler := &m.compactor.tally, &m.compactor.sampler
+	expected := tally.bytes[from]
+	if compress && expected > 0 {
+		if sample := sampler.at(from); sizes(sample).Share() < 1 {
+			expected = expected * sample.Size() / sample.Bytes
+		}
+	}
+	if err := m.freeSpaceForCopy(expected); err != nil { // before reading everything in vain
 		return err
 	}
-	if err := m.queues.RaiseMins(max(f.To, m.log.CompleteFrom()), tally.release); err != nil {
+	if err := m.queues.RaiseMins(max(to, m.log.CompleteFrom()), tally.release); err != nil {
 		return err
 	}
 	retained := func(add func(*message.View) bool) error {
 		return records(func(v *message.View) bool { return !m.queues.Has(v) || add(v) })
 	}
-	err := retained(func(v *message.View) bool {
-		f.Bytes += int64(v.Size())
-		return true
-	})
+	f, err := held.Measure(from, to, compress, retained)
+	if err == nil && compress {
+		sampler.samples[from] = f // a sample that was too hopeful must not cause another try
+	}
+	if sizes(f).Share() == 1 {
+		f.Records, f.Compressed = 0, 0
+	}
 	// The result can equal the existing file if a damaged entry made it look emptier than it is.
 	if err == nil && !slices.Contains(m.retained.Files(), f) {
 		err = m.writeRetained(f, retained)
@@ -83,9 +93,14 @@ func (m *Manager) writeRetained(f held.File, records held.Source) error {
 	if err := m.freeSpaceForCopy(f.Size()); err != nil {
 		return err
 	}
-	if f.Bytes > 0 && len(m.retained.Files()) == 0 {
-		if err := segment.WriteFormat(m.dir.FS, m.dir.Root, segment.FeatureHeld); err != nil {
+	needs := held.Features(m.retained.Files()...)
+	if f.Bytes > 0 && len(held.Features(f)) > len(needs) {
+		needs = held.Features(f)
+		if err := segment.WriteFormat(m.dir.FS, m.dir.Root, needs...); err != nil {
 			return err
+		}
+		if f.Compressed > 0 {
+			m.logger.Info("space is short; compressing the backlog, which earlier versions cannot read")
 		}
 	}
 	if err := m.log.PutRetained(f, records); err != nil {
@@ -93,10 +108,8 @@ func (m *Manager) writeRetained(f held.File, records held.Source) error {
 		return err
 	}
 	m.copied.Add(f.Size())
-	if len(m.retained.Files()) == 0 {
-		if err := segment.WriteFormat(m.dir.FS, m.dir.Root); err != nil {
-			m.logger.Warn("cannot update the format file; earlier versions still reject the store", "err", err)
-		}
+	if len(held.Features(m.retained.Files()...)) < len(needs) {
+		m.dir.UpdateFormat()
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (m *Manager) followStep(deficit int64, urgent bool) (progress bool, err err
 		return false, err
 	}
 	if segs := m.segments.Segments(); len(segs) > 1 && m.leaderDeleted(segs[0].End()) && !m.compactor.backingOff() {
-		if err = m.compactOldest(); err == nil {
+		if err = m.compactOldest(m.compressionDue(deficit)); err == nil {
 			return true, nil
 		}
 	}

@@ -102,7 +102,7 @@ func (m *Manager) limit(maxBytes int64) int64 { return max(maxBytes, 2*m.segment
 // countedBytes returns Bytes without the files that must not cause a rejection or a deletion.
 func (m *Manager) countedBytes() int64 {
 	usage := m.segments.Usage()
-	bytes := usage.Bytes + m.retained.Bytes()
+	bytes := usage.Bytes + m.heldBytes()
 	if m.o.KeepUnread { // a read of a slow queue briefly pins many retired files
 		return bytes - usage.Pinned
 	}

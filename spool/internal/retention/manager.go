@@ -53,6 +53,7 @@ type Options struct {
 	MaxBytes    int64
 	MinFree     int64
 	KeepUnread  bool
+	Compress    bool
 	AsyncFlush  bool
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
 	PeerLimits  func() (limits []deletion.Limits, waiting bool)
@@ -89,6 +90,7 @@ type Manager struct {
 
 	capacity capacity
 	sample   atomic.Pointer[diskSample]
+	outlook  atomic.Pointer[Outlook]
 
 	// Guarded by the log's append lock.
 	fillable *segment.Segment // the last segment whose second half no hook needed
@@ -130,7 +132,7 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		queues: queues, checkpoints: checkpoints,
 		clock:          newClock(dir.Now(), queues.LastStoreTime(), o.MaxAge),
 		hooks:          hooks{log: log, queues: queues},
-		compactor:      compactor{tally: tally{log: log, queues: queues}},
+		compactor:      compactor{tally: tally{log: log, queues: queues}, sampler: sampler{log, make(map[int64]held.File)}},
 		gate:           commitlog.Gate{Logger: dir.Logger},
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
@@ -139,6 +141,8 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 	m.updateQuota()
 	m.sample.Store(new(diskSample))
 	m.sampleDisk()
+	m.outlook.Store(new(Outlook))
+	m.updateOutlook(false)
 	log.SetSpace(m)
 	return m
 }
@@ -226,6 +230,7 @@ func (m *Manager) Pass(ctx context.Context) {
 	m.updateCapacity()
 	m.enforceQuota()
 	m.sampleDisk()
+	m.updateOutlook(m.mayCompress())
 	m.retireExpired()
 	m.shrinkToLimit()
 	m.compact(ctx)
@@ -258,7 +263,7 @@ func (m *Manager) updateMins() {
 
 // Bytes returns the disk space that counts towards MaxBytes.
 func (m *Manager) Bytes() int64 {
-	return m.segments.Usage().Bytes + m.retained.Bytes()
+	return m.segments.Usage().Bytes + m.heldBytes()
 }
 
 // Stats are the manager's counters since Open.

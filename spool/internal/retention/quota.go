@@ -20,13 +20,20 @@ func (m *Manager) shortSegments() bool { return m.segments.Quota() < m.segments.
 // updateQuota sets the quota to the configured segment size. If fewer than four such segments fit
 // into the disk space available to the log, the quota is at most a sixteenth of that space: the disk is
 // checked before each segment, and a fast producer must not use up the reserve within one.
+// Segments also shrink with what a compressed backlog leaves of MaxBytes, because the last two are never compressed.
 func (m *Manager) updateQuota() {
-	quota := min(m.log.WantedSegmentBytes(), m.segments.Size())
-	if free, total, err := m.space(); err == nil {
-		if space := m.segments.Usage().Allocated + free - m.reserveFor(free, total, 0); space < 4*quota {
-			// A power of two does not follow every small change of the free space.
-			quota = min(quota, 1<<(bits.Len64(uint64(max(space/16, minQuota)))-1))
+	wanted := min(m.log.WantedSegmentBytes(), m.segments.Size())
+	quota := wanted
+	fit := func(space, segments int64) {
+		if space < 4*wanted { // a power of two does not follow every small change of the space
+			quota = min(quota, 1<<(bits.Len64(uint64(max(space/segments, minQuota)))-1))
 		}
+	}
+	if free, total, err := m.space(); err == nil {
+		fit(m.segments.Usage().Allocated+free-m.reserveFor(free, total, 0), 16)
+	}
+	if m.o.MaxBytes > 0 && anyCompressed(m.retained.Files()) {
+		fit(max(m.o.MaxBytes-m.heldBytes(), m.o.MaxBytes/8), 4)
 	}
 	m.segments.SetQuota(quota)
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -93,17 +94,23 @@ func (d *Dir) checkFormat() error {
 		d.Logger.Error("cannot read the store's format version; assuming the current one", "err", err)
 		err = d.Quarantine(segment.FormatFile, segment.FormatFile+".bak")
 	}
-	if err != nil || found {
-		return err
+	// A power cut may have left it naming a feature whose files are gone.
+	if hadFiles, _ := d.Exists(held.Dir); err == nil && (!found || hadFiles) {
+		d.UpdateFormat()
 	}
-	var features []string
-	if entries, _ := d.List(held.Dir); len(entries) > 0 {
-		features = append(features, segment.FeatureHeld)
+	return err
+}
+
+// UpdateFormat makes the format file name the features that the files in held/ need, and no others. A failure is
+// only logged: no file means version 1, and an outdated one only keeps earlier versions away.
+func (d *Dir) UpdateFormat() {
+	entries, err := d.List(held.Dir)
+	if err == nil {
+		err = segment.WriteFormat(d.FS, d.Root, held.Features(slices.Concat(held.List(entries))...)...)
 	}
-	if err := segment.WriteFormat(d.FS, d.Root, features...); err != nil {
-		d.Logger.Warn("cannot save the store's format version", "err", err) // no file means version 1
+	if err != nil {
+		d.Logger.Warn("cannot save the store's format version", "err", err)
 	}
-	return nil
 }
 
 // Path returns the path of name, which is relative to the root like every name that a Dir takes.

@@ -1,0 +1,132 @@
+package held
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// A block is whole records in one zstd frame:
+//
+//	0 magic 4 | 4 CRC-32 4 | 8 block length 4 | 12 length of the records 4 | 16 last record's log offset 8 | 24 frame
+//
+// The CRC covers what follows it. Its initial value is the block's position, so the search after damage does not
+// accept a block that is part of a message.
+const (
+	blockMagic     = "SLZ\x01"
+	blockHeaderLen = 24
+	// blockBytes bounds the records of a block, unless it has only one. A read of one record decompresses that
+	// much, and a bad sector destroys about twice as much. Larger blocks hardly compress better.
+	blockBytes = 32 << 10
+)
+
+// The options of both coders are constant and valid. The decoder never exceeds the capacity of its buffer.
+var decoder, _ = zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true))
+
+func newEncoder() *zstd.Encoder {
+	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+		zstd.WithEncoderCRC(false), zstd.WithWindowSize(4*blockBytes), zstd.WithLowerEncoderMem(true))
+	return encoder
+}
+
+// appendBlock appends the block for a position in its file. last is the log offset of the last record.
+func appendBlock(dst []byte, encoder *zstd.Encoder, records []byte, last, position int64) []byte {
+	start, be := len(dst), binary.BigEndian
+	dst = encoder.EncodeAll(records, append(dst, make([]byte, blockHeaderLen)...))
+	block := dst[start:]
+	copy(block, blockMagic)
+	be.PutUint32(block[8:], uint32(len(block)))
+	be.PutUint32(block[12:], uint32(len(records)))
+	be.PutUint64(block[16:], uint64(last))
+	be.PutUint32(block[4:], blockCRC(block, int(position)))
+	return dst
+}
+
+func blockCRC(block []byte, position int) uint32 {
+	return crc32.Update(uint32(position), crc32.IEEETable, block[8:])
+}
+
+// blockAt returns the block at a position, unverified, or nil. It may fault.
+func (c *Content) blockAt(position int) []byte {
+	rest := c.records[position:]
+	if len(rest) < blockHeaderLen || string(rest[:len(blockMagic)]) != blockMagic {
+		return nil
+	}
+	size := int64(binary.BigEndian.Uint32(rest[8:]))
+	if size < blockHeaderLen || size > int64(len(rest)) {
+		return nil
+	}
+	return rest[:size]
+}
+
+// recentBlocks is a direct-mapped cache for the process. It knows a block by its bytes, so no entry is ever stale.
+var recentBlocks [32]cachedBlock
+
+type cachedBlock struct {
+	mu             sync.Mutex
+	position       int
+	block, records []byte
+}
+
+// decode calls use with the records of the block at a position, unless that is damaged. They are valid only during
+// the call. It may fault.
+func (c *Content) decode(block []byte, position int, use func(records []byte)) {
+	crc, size := binary.BigEndian.Uint32(block[4:]), int64(binary.BigEndian.Uint32(block[12:]))
+	slot := &recentBlocks[crc%uint32(len(recentBlocks))]
+	if size > blockBytes {
+		slot = new(cachedBlock)
+	}
+	slot.mu.Lock()
+	defer slot.mu.Unlock()
+	if slot.position != position || !bytes.Equal(slot.block, block) {
+		if size > c.Bytes || crc != blockCRC(block, position) {
+			return
+		}
+		slot.position = -1
+		slot.block = append(slot.block[:0], block...) // the decoder must not fault
+		records, err := decoder.DecodeAll(slot.block[blockHeaderLen:], slices.Grow(slot.records[:0], int(max(size, blockBytes))))
+		if err != nil || int64(len(records)) != size {
+			return
+		}
+		slot.position, slot.records = position, records
+	}
+	use(slot.records)
+}
+
+// findInBlocks is hopTo for a compressed file. It copies the record, so that a reader keeps no block in memory.
+func (c *Content) findInBlocks(position int, offset int64) (v message.View, ok bool) {
+	block := c.blockAt(position)
+	for block != nil && int64(binary.BigEndian.Uint64(block[16:])) < offset {
+		position += len(block)
+		block = c.blockAt(position)
+	}
+	if block != nil {
+		c.decode(block, position, func(records []byte) {
+			v, ok = findRecord(records, offset)
+			ok = ok && v.Reset(slices.Clone(v.Bytes())) == nil
+		})
+	}
+	return v, ok
+}
+
+// blockRecords is unit for a compressed file.
+func (c *Content) blockRecords(position int) (records []byte, next int) {
+	block := c.blockAt(position)
+	if block != nil {
+		c.decode(block, position, func(decoded []byte) { records = slices.Clone(decoded) })
+	}
+	if records != nil {
+		return records, position + len(block)
+	}
+	next = c.nextPage(position) // which may fault
+	if i := bytes.IndexByte(c.records[position+1:next], blockMagic[0]); i >= 0 {
+		next = position + 1 + i
+	}
+	return nil, next
+}
