@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -103,7 +104,7 @@ func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Comm
 	return protocol.NewJSONResponse(nil, &found)
 }
 
-// A landStream appends the requests of a connection in their order. Each waits for the disk on a
+// A landStream appends the requests of a connection in their order. Each burst waits for the disk on a
 // goroutine of its own, so that the next are read meanwhile and share a flush.
 type landStream struct {
 	*lander
@@ -112,7 +113,20 @@ type landStream struct {
 	limiter  *fleet.Limiter
 	pace     fleet.Pace
 	waiting  atomic.Int32
+	burst    []landedRequest
 }
+
+// A landedRequest is a request that has been appended or rejected, and has no response yet.
+type landedRequest struct {
+	asked      *protocol.Command
+	began, due time.Time
+	landed     int
+	end        int64
+	err        error
+}
+
+// Up to maxJoined requests of up to maxJoinedBytes each are answered together.
+const maxJoined, maxJoinedBytes = 128, 4 << 10
 
 // maxLandWaits bounds those goroutines; beyond, the connection's reader waits itself.
 const maxLandWaits = 32
@@ -134,32 +148,46 @@ func (s *landStream) Request(req *protocol.Command, w *remoting.Writer) {
 	if u.landed > 0 {
 		s.contacts.Count(u.landed, len(req.Body))
 	}
-	landed, end := u.landed, u.end
-	if (end > 0 || due.After(began)) && s.waiting.Load() < maxLandWaits {
-		asked := &protocol.Command{Opaque: req.Opaque, Coding: req.Coding, Flag: req.Flag}
+	alone := due.After(began) || len(req.Body) > maxJoinedBytes
+	if alone {
+		s.Flush(w)
+	}
+	asked := &protocol.Command{Opaque: req.Opaque, Coding: req.Coding, Flag: req.Flag}
+	s.burst = append(s.burst, landedRequest{asked, began, due, u.landed, u.end, err})
+	if alone || len(s.burst) == maxJoined {
+		s.Flush(w)
+		_ = w.Drain() // the next request may wait
+	}
+}
+
+// Flush has the requests since the last call answered in one write.
+func (s *landStream) Flush(w *remoting.Writer) {
+	burst := s.burst
+	s.burst = nil
+	waits := slices.ContainsFunc(burst, func(r landedRequest) bool { return r.end > 0 || r.due.After(r.began) })
+	if waits && s.waiting.Load() < maxLandWaits {
 		s.waiting.Add(1)
 		if s.conn.Go(func(context.Context) {
 			defer s.waiting.Add(-1)
-			_ = s.conn.Reply(asked, s.whenDue(due, s.outcome(began, landed, end, err))) // who is gone asks for the cursor
+			frames := s.appendResponses(nil, burst)
+			_ = s.conn.Write(func(dst []byte) []byte { return append(dst, frames...) }) // who is gone asks for the cursor
 		}) {
 			return
 		}
 		s.waiting.Add(-1)
 	}
-	w.Buf = remoting.AppendResponse(w.Buf, req, s.whenDue(due, s.outcome(began, landed, end, err)))
-	if due.After(began) { // the next request may wait too
-		_ = w.Drain()
+	w.Buf = s.appendResponses(w.Buf, burst)
+}
+
+// appendResponses returns once the messages are durable and the edge's rate allows the responses.
+func (s *landStream) appendResponses(dst []byte, burst []landedRequest) []byte {
+	for _, r := range burst {
+		resp := s.outcome(r.began, r.landed, r.end, r.err)
+		s.limiter.Wait(s.conn.Context(), r.due)
+		dst = remoting.AppendResponse(dst, r.asked, s.limiter.Announce(resp))
 	}
+	return dst
 }
-
-// whenDue returns a response once the edge's rate allows it.
-func (s *landStream) whenDue(due time.Time, resp *protocol.Command) *protocol.Command {
-	s.limiter.Wait(s.conn.Context(), due)
-	return s.limiter.Announce(resp)
-}
-
-// Flush has nothing left to answer.
-func (s *landStream) Flush(*remoting.Writer) {}
 
 // outcome is the answer to a request, once the log is durable up to end. err is why no more landed.
 func (l *lander) outcome(began time.Time, landed int, end int64, err error) *protocol.Command {

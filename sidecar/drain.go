@@ -20,6 +20,7 @@ const (
 // stay open, and their messages are waited for too. If ctx ends first, the sidecar stops, or only an operator can
 // clear the rest, it returns the number of undelivered messages and an error that names their kinds.
 func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
+	defer s.lanes.SuspendLinger()()
 	var retried time.Time
 	var left undelivered.Summary
 	for !s.stopping.Load() {

@@ -55,6 +55,9 @@ func (q *Queue) Max() int64 { return q.inner().CommittedMax() }
 
 func init() {
 	dispatch.End = func(q dispatch.Queue) int64 { return q.(*Queue).inner().Max() }
+	dispatch.Mark = func(s dispatch.Spool, match func([]byte) bool) { s.(*Spool).log.Mark.Store(&match) }
+	dispatch.MarkedEnd = func(q dispatch.Queue) int64 { return q.(*Queue).inner().Target().MarkedEnd.Load() }
+	dispatch.Postpone = func(w any, postpone func() bool) { (*consumequeue.Watch)(w.(*Watch)).Postpone(postpone) }
 	dispatch.CatchUp = func(s dispatch.Spool) {
 		if s, ok := s.(*Spool); ok {
 			s.queues.Barrier.CatchUp()

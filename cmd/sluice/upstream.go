@@ -48,7 +48,7 @@ func newUpstreamList() *cobra.Command {
 
 func listUpstreams(out io.Writer, status lanes.Status) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "UPSTREAM\tSTATE\tBACKLOG\tPROFILES\tRATE\tBUDGET USED\tWHY")
+	fmt.Fprintln(w, "UPSTREAM\tSTATE\tBACKLOG\tPROFILES\tRATE\tBUDGET USED\tLINGER\tWHY")
 	for _, u := range status.Upstreams {
 		rate, budget := "-", "-"
 		if u.RateLimit > 0 {
@@ -62,7 +62,7 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 				u.Profiles[i] = "[" + name + "]"
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, cell(u.LastError))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, u.Linger, cell(u.LastError))
 	}
 	for _, u := range status.Upstreams {
 		if u.TransferTo != "" {

@@ -16,6 +16,12 @@ var (
 	End func(q Queue) int64
 	// CatchUp waits as Max does, but once for all queues. End then includes the messages acknowledged before the call.
 	CatchUp func(s Spool)
+	// Mark has s mark each later batch in which the properties of a message match.
+	Mark func(s Spool, match func(properties []byte) bool)
+	// MarkedEnd returns the offset after the newest message of q in a marked batch. It may be beyond End.
+	MarkedEnd func(q Queue) int64
+	// Postpone has a new *spool.Watch go on waiting, without a call of Grown, whenever postpone returns true.
+	Postpone func(watch any, postpone func() bool)
 )
 
 // Clamp returns min(offset, q.Max()). It waits only if offset is beyond End.

@@ -49,9 +49,9 @@ type Meter struct {
 // NewMeter returns a Meter without a connection.
 func NewMeter(timeout time.Duration) *Meter { return &Meter{timeout: timeout, large: map[int]int{}} }
 
-// Wrap returns c as the connection to watch from now on. TLS goes on top of the result.
+// Wrap returns c, a result of Link.Dial, as the connection to watch from now on. TLS goes on top of the result.
 func (m *Meter) Wrap(c net.Conn) net.Conn {
-	w := &meteredConn{Conn: c, meter: m}
+	w := &meteredConn{Conn: c, meter: m, link: SocketOf(c).c.link}
 	if s, ok := c.(syscall.Conn); ok {
 		_, err := s.SyscallConn()
 		w.socket = err == nil // without one, written bytes count as received

@@ -24,7 +24,7 @@ func peer(t *testing.T, m *Meter, bytesPerSecond, limit int) net.Conn {
 			time.Sleep(time.Second)
 		}
 	}()
-	return m.Wrap(near)
+	return m.Wrap(&conn{Conn: near, link: New(Options{})})
 }
 
 // closedAfter returns how long the meter leaves the connection open from now on.

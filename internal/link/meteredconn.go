@@ -3,6 +3,8 @@ package link
 import (
 	"net"
 	"sync/atomic"
+
+	"github.com/sluicemq/sluice/internal/longlock"
 )
 
 // writeChunk is the unit in which a long write becomes visible to the Meter.
@@ -16,6 +18,11 @@ type meteredConn struct {
 	written atomic.Int64
 	closed  atomic.Bool
 
+	link   *Link
+	mu     longlock.Mutex // held over writes
+	corked []byte         // see Link.Cork
+	err    error          // of writing those
+
 	compresses bool // guarded by Meter.mu
 }
 
@@ -24,7 +31,7 @@ type compressingConn interface {
 	Compression() (written int64, active bool)
 }
 
-func (c *meteredConn) Write(p []byte) (n int, err error) {
+func (c *meteredConn) write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		var more int
 		more, err = c.Conn.Write(p[n:min(n+writeChunk, len(p))])

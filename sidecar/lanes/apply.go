@@ -160,6 +160,11 @@ func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover
 			}
 			next.schedulers[name] = s.newScheduler(name)
 		}
+		for _, p := range u.Profiles {
+			if p.Linger > 0 {
+				dispatch.Mark(s.spool, awaited)
+			}
+		}
 		next.schedulers[name].apply(u.withDefaults())
 	}
 	for _, r := range rules {
@@ -224,13 +229,16 @@ func (s *Set) reroute(next *plan) (dropped []*lane) {
 			l.added = l.added || old == nil
 		} else if old != nil {
 			dropped = append(dropped, l)
-			for _, f := range l.forwarders {
-				f.wake()
-			}
 		}
 	}
 	s.known, s.applying = 0, false
 	s.addForwardersLocked()
+	for _, l := range s.lanes {
+		for _, f := range l.forwarders {
+			f.markDue()
+			f.wake()
+		}
+	}
 	for _, key := range begun {
 		if l := s.lanes[key]; l != nil {
 			l.added = false

@@ -26,6 +26,7 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 	if err != nil {
 		return 0, err
 	}
+	defer s.SuspendLinger()()
 	d := &drain{set: s, name: name, began: time.Now()}
 	if err := d.noteEnds(ctx); err != nil {
 		return 0, err

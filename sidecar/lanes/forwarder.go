@@ -38,6 +38,8 @@ type forwarder struct {
 	shown atomic.Pointer[snapshot] // nil if there is nothing unusual to show
 	via   atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
 
+	due, dueBytes atomic.Int64 // the queue's end and Tail.Bytes at the last markDue
+
 	// mu is held over disk I/O, but never while a sender runs. Use lock and unlock.
 	mu        longlock.Mutex
 	watch     spool.Watch
@@ -76,6 +78,7 @@ type activity struct {
 func newForwarder(l *lane, q *spool.Queue) *forwarder {
 	f := &forwarder{lane: l, queue: q}
 	f.watch.Grown = f.wake
+	dispatch.Postpone(&f.watch, f.awaitTick)
 	return f
 }
 
@@ -180,12 +183,16 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 		return 0, err
 	}
 	policy, end := f.lane.set.o.Policy(f.queue.Topic()), dispatch.End(f.queue)
-	f.lag.observe(f.cursor.Offset(), end)
+	ready := end
+	if next := f.nextSpan(mainTrack, end).from; next >= f.due.Load() && next < end && f.openSplit() == nil && f.awaitTick() {
+		ready = next
+	}
+	f.lag.observe(f.cursor.Offset(), ready)
 	if again, err = f.steer(policy, end); err != nil || again <= 0 {
 		return again, err
 	}
-	allowed := f.allowedEnd(end)
-	if allowed < end || f.cursor.Offset() > end { // the latter while the topic is being deleted
+	allowed := f.allowedEnd(ready)
+	if allowed < ready || f.cursor.Offset() > end { // the latter while the topic is being deleted
 		again = min(again, pollPause)
 	}
 	main, live := f.nextSpan(mainTrack, allowed), f.nextSpan(liveTrack, allowed)
@@ -243,6 +250,7 @@ func (f *forwarder) nextSpan(track int, end int64) span {
 	case last == nil:
 	case f.halted[track], track == mainTrack && s.in != nil && s.in.whole():
 		s.to = s.from
+	case last.previous == nil && last.entry.scheduler.tick.linger.Load() > 0: // a tick need not wait for the one before
 	case !last.full && s.to-s.from < fewMessages: // like Nagle's algorithm: a trickle waits for the acknowledgement
 		s.to = s.from
 	}

@@ -108,7 +108,7 @@ func (s *scheduler) status() UpstreamStatus {
 	return UpstreamStatus{
 		Name: s.name, State: c.state, Since: c.since, LastError: c.why, LastAccepted: s.lastAccepted,
 		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
-		UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
+		Linger: s.limits.Linger, UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
 	}
 }
 
@@ -146,6 +146,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 	var idle *entry
 	if r := l.route.Load(); r != nil {
 		idle = &entry{scheduler: r.schedulers[0]}
+		s.Linger = time.Duration(idle.scheduler.tick.linger.Load())
 	}
 	for _, f := range forwarders {
 		shown, via, backlog := f.snapshot(), cmp.Or(f.via.Load(), idle), int64(0)

@@ -23,6 +23,7 @@ type scheduler struct {
 	deliveries *forward.Ledger // nil without Options.Ledger
 	settings   atomic.Pointer[Upstream]
 	sender     atomic.Pointer[sender]
+	tick       tick
 	changed    wake.Signal // wakes run
 	running    bool        // guarded by Set.mu
 
@@ -102,6 +103,7 @@ func (s *scheduler) retire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.retired = true
+	s.tick.setLinger(0)
 	s.sender.Load().retire()
 	s.changed.Notify()
 }
@@ -201,6 +203,7 @@ func (s *scheduler) setProfileLocked(name string) {
 		s.chargeLinkLocked(sender)
 	}
 	s.profile, s.limits, s.throttleUntil = name, u.Profiles[name], time.Time{}
+	s.tick.setLinger(s.limits.Linger)
 	s.setRateLocked()
 	s.enforceBudgetLocked(sender)
 	sender.charges.due.Notify()
@@ -283,6 +286,9 @@ func (s *scheduler) admitsLocked(q *fairQueue, f *flow, e *entry, more int64) bo
 	window, other, share := s.window.Bytes(), &s.live, s.settings.Load().FreshShare
 	if q == other {
 		other, share = &s.backlog, 1-share
+		if s.limits.Linger > 0 {
+			window = max(window, tickWindow)
+		}
 	}
 	own, preparing := q.bytesInFlight(f.priority)
 	if e.compression == 0 { // first batches spend at least half their time on look-ups

@@ -105,6 +105,11 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		return nil
 	}
 	t.span, t.route = f.nextSpan(track, f.allowedEnd(dispatch.End(f.queue))), f.route
+	f.markDue()
+	if t.entry.scheduler.tick.linger.Load() > 0 { // the next linger may begin while the sender is busy
+		f.queue.Unwatch(&f.watch)
+		f.queue.Watch(f.due.Load(), &f.watch)
+	}
 	t.policy, t.previous, t.settled = f.lane.set.o.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
 	if t.sender.BatchLimit != nil {
 		t.maxOutgoing = t.sender.BatchLimit()

@@ -80,7 +80,7 @@ type Options struct {
 // A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its
 // methods may be called concurrently.
 //
-// Lock order: operating, mu, forwarder.mu, ledger.saving, scheduler.mu, ledger.mu. All others are leaves.
+// Lock order: operating, mu, forwarder.mu, ledger.saving, scheduler.mu, ledger.mu or tick.mu. All others are leaves.
 type Set struct {
 	o       Options
 	spool   *spool.Spool
@@ -90,6 +90,7 @@ type Set struct {
 	planner planner
 	plan    atomic.Pointer[plan]
 	keyed   atomic.Int32 // forwarders that keep keys in memory
+	hurried atomic.Int32 // callers of SuspendLinger
 	changed wake.Signal  // wakes Run
 	due     wake.Signal  // wakes maintain
 	losses  lossQueue

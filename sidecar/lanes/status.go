@@ -52,7 +52,8 @@ type LaneStatus struct {
 	Backlog      int64         `json:"backlog"`              // messages
 	BacklogBytes int64         `json:"backlog_bytes"`
 	OldestAge    time.Duration `json:"oldest_age_ns"`
-	Rate         float64       `json:"rate"` // messages settled per second, lately
+	Linger       time.Duration `json:"linger_ns,omitempty"` // of its upstream
+	Rate         float64       `json:"rate"`                // messages settled per second, lately
 	Counts
 }
 
@@ -68,6 +69,7 @@ type UpstreamStatus struct {
 	Profiles     []string         `json:"profiles"`
 	RateLimit    int64            `json:"rate_limit"`             // bytes per second; 0: none
 	DailyBudget  int64            `json:"daily_budget"`           // bytes; 0: none
+	Linger       time.Duration    `json:"linger_ns,omitempty"`    // of the profile
 	UsedToday    int64            `json:"used_today"`             // bytes of the budget
 	Healings     map[string]int64 `json:"healings"`               // by step: reconnect, failover, resolve, restart
 	Sender       upstream.Stats   `json:"sender"`                 // reset when the sender is replaced

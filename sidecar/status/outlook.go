@@ -11,9 +11,9 @@ const longestDrain = 10 * 365 * 24 * time.Hour
 
 // drain estimates when a backlog is gone, nil for never. What goes on coming in
 // counts against the rate.
-func drain(backlog int64, o Outlook) *time.Duration {
+func drain(backlog int64, o Outlook, linger time.Duration) *time.Duration {
 	// A lane that keeps up has a few messages under way, and no rate to spare.
-	if backlog == 0 || o.OldestAge < 2*time.Second {
+	if backlog == 0 || o.OldestAge < linger+2*time.Second {
 		return new(time.Duration)
 	}
 	seconds := float64(backlog) / (o.Rate - o.Inflow)
@@ -45,7 +45,7 @@ func (r *Report) addLanes(s lanes.Status, inflow map[string]float64) {
 		if halted(&l) {
 			never[l.Upstream] = true
 		} else {
-			o.Drain = drain(l.Backlog, o)
+			o.Drain = drain(l.Backlog, o, l.Linger)
 		}
 		sum := sums[l.Upstream]
 		sum.add(o)
@@ -57,7 +57,7 @@ func (r *Report) addLanes(s lanes.Status, inflow map[string]float64) {
 	for _, u := range s.Upstreams {
 		o := sums[u.Name]
 		if !never[u.Name] {
-			o.Drain = drain(u.Backlog, o)
+			o.Drain = drain(u.Backlog, o, u.Linger)
 		}
 		if o.Drain == nil || r.Drain != nil && *o.Drain > *r.Drain {
 			r.Drain = o.Drain

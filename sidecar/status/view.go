@@ -89,16 +89,16 @@ func (v *View) upstreams(r *Report) {
 			last = Span(r.Time.Sub(u.LastAccepted)) + " ago"
 		}
 		rows = append(rows, []any{u.Name, u.State, u.Backlog, units.Number(u.Inflow), units.Number(u.Rate), estimate(u.Drain), u.Forwarded, last})
-		if u.RateLimit > 0 || u.DailyBudget > 0 {
+		if u.RateLimit > 0 || u.DailyBudget > 0 || u.Linger > 0 {
 			rate := "-"
 			if u.RateLimit > 0 {
 				rate = Size(u.RateLimit) + "/s"
 			}
-			limits = append(limits, []any{u.Name, cmp.Or(u.Profile, "-"), rate, share(u.UsedToday, u.DailyBudget)})
+			limits = append(limits, []any{u.Name, cmp.Or(u.Profile, "-"), rate, share(u.UsedToday, u.DailyBudget), u.Linger.String()})
 		}
 	}
 	v.table("UPSTREAM,STATE,BACKLOG,IN/S,OUT/S,DRAIN,FORWARDED,LAST ACK", rows)
-	v.table("UPSTREAM,PROFILE,RATE LIMIT,SENT TODAY", limits)
+	v.table("UPSTREAM,PROFILE,RATE LIMIT,SENT TODAY,LINGER", limits)
 }
 
 // lanes lists those first that do worst.

@@ -22,6 +22,7 @@ type Batch struct {
 	open    openGroup
 	end     int64
 	reserve Reserve
+	marked  bool // by Log.Mark
 	keys    KeyScanner
 	light   []lightOffset
 	member  member
@@ -59,7 +60,7 @@ type Result struct {
 // Reset empties the batch, cancels its reserve and keeps its memory.
 func (b *Batch) Reset() {
 	b.dropFrom(0, 0)
-	b.groups, b.open, b.end, b.reserve = 0, openGroup{}, 0, NoReserve
+	b.groups, b.open, b.end, b.reserve, b.marked = 0, openGroup{}, 0, NoReserve, false
 }
 
 // Grow allocates space for further messages whose records have the given bytes in total, and for
@@ -182,6 +183,9 @@ func (b *Batch) AddScanned(t *Target, m *message.Message, keys *Keys) (int, erro
 	e := &b.entries[len(b.entries)-1]
 	e.target, e.start, e.end, e.group, e.queued = t, start, len(buf), b.groups, Queued(m.SysFlag)
 	b.summarize(e, m, keys, o.IndexKeys)
+	if match := t.log.Mark.Load(); match != nil && (*match)(m.Properties) {
+		b.marked = true
+	}
 	if !b.open.active {
 		b.groups++
 	}

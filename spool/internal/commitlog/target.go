@@ -3,6 +3,7 @@ package commitlog
 import (
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // A Queue is a consume queue, as far as the log knows it.
@@ -14,6 +15,8 @@ type Queue interface {
 // A Target assigns the offsets of one queue. The log does this under its append lock, so an offset
 // is taken only by a record that was written.
 type Target struct {
+	MarkedEnd atomic.Int64 // see dispatch.MarkedEnd
+
 	log   *Log
 	queue Queue
 	next  int64 // guarded by writer.mu
@@ -51,6 +54,7 @@ func (t *Target) Reset(next int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.next, t.tail = next, Tail{Next: next}
+	t.MarkedEnd.Store(0)
 }
 
 // Advance makes the offset of the next message at least next.
@@ -77,6 +81,9 @@ func (b *Batch) advanceTails(from, to int) {
 		if t := run[i].target; t.added > 0 && run[i].queued {
 			t.mu.Lock()
 			t.tail = Tail{Next: b.Result(from+i).QueueOffset + 1, Bytes: t.tail.Bytes + int64(t.added)}
+			if b.marked {
+				t.MarkedEnd.Store(t.tail.Next)
+			}
 			t.mu.Unlock()
 			t.added = 0
 		}

@@ -110,18 +110,19 @@ func (q *Queue) Wake() {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waited.Store(false)
 	if q.grown != nil {
 		close(q.grown)
 		q.grown = nil
 	}
 	for w := q.watches; w != nil; {
 		next := w.next
-		w.waiting, w.next, w.prev = false, nil, nil
-		w.Grown()
+		if w.postpone == nil || !w.postpone() {
+			q.unlinkLocked(w)
+			w.Grown()
+		}
 		w = next
 	}
-	q.watches = nil
+	q.waited.Store(q.watches != nil)
 }
 
 // A Watch waits for a queue to grow without a goroutine. The zero value with Grown set is ready.
@@ -132,9 +133,13 @@ type Watch struct {
 	// must not call the queue.
 	Grown func()
 
+	postpone   func() bool
 	waiting    bool // this and the links are guarded by Queue.mu
 	next, prev *Watch
 }
+
+// Postpone implements dispatch.Postpone.
+func (w *Watch) Postpone(postpone func() bool) { w.postpone = postpone }
 
 // Watch makes w wait until there is a message at offset or the topic is deleted. If that is already
 // so, it returns false and w does not wait.
@@ -158,6 +163,11 @@ func (q *Queue) Unwatch(w *Watch) bool {
 	if !w.waiting {
 		return false
 	}
+	q.unlinkLocked(w)
+	return true
+}
+
+func (q *Queue) unlinkLocked(w *Watch) {
 	if w.prev != nil {
 		w.prev.next = w.next
 	} else {
@@ -167,5 +177,4 @@ func (q *Queue) Unwatch(w *Watch) bool {
 		w.next.prev = w.prev
 	}
 	w.waiting, w.next, w.prev = false, nil, nil
-	return true
 }

@@ -1,0 +1,148 @@
+package lanes
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/dispatch"
+	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+const (
+	// tickWindow is the least window for live data under a linger. It takes the records of over 100 small messages.
+	tickWindow = 48 << 10
+	// maxCork bounds how long the requests of a tick wait for each other.
+	maxCork = 32 * time.Millisecond
+	// limitParts keeps a linger to a quarter of a stream's limits, so that it causes no rejection and no expiry.
+	limitParts = 4
+)
+
+// A tick holds back the new messages for one upstream, from the first one until the linger has passed or all together
+// fill a batch. Their forwarders ask for no permit meanwhile, so the wait counts neither as lag nor as a round trip.
+type tick struct {
+	linger atomic.Int64 // a time.Duration
+
+	mu      sync.Mutex // only the planner's lock is taken under it
+	timer   *time.Timer
+	waiting map[*forwarder]amount
+	total   amount
+}
+
+// An amount is a number of messages and the bytes of their records.
+type amount struct{ messages, bytes int64 }
+
+// awaited reports whether a message is a request or a reply.
+func awaited(properties []byte) bool {
+	return slices.ContainsFunc([]string{message.PropertyReplyToClient, message.PropertyCorrelationID, mqttprops.Response, mqttprops.Correlation},
+		func(name string) bool { return bytes.Contains(properties, []byte(name)) })
+}
+
+// SuspendLinger sends all messages without a linger until resume is called.
+func (s *Set) SuspendLinger() (resume func()) {
+	s.hurried.Add(1)
+	for _, sched := range s.plan.Load().schedulers {
+		sched.tick.fire()
+	}
+	return func() { s.hurried.Add(-1) }
+}
+
+// markDue exempts the messages that the queue has now from the linger.
+func (f *forwarder) markDue() {
+	f.due.Store(dispatch.End(f.queue))
+	f.dueBytes.Store(f.queue.Tail().Bytes)
+}
+
+// awaitTick reports whether the messages that are not due may wait, and if so has the tick wake the forwarder. The
+// spool's dispatcher calls it for each growth of the queue, so it does not take the forwarder's lock.
+func (f *forwarder) awaitTick() bool {
+	r := f.lane.route.Load()
+	if r == nil {
+		return false
+	}
+	s := r.schedulers[0]
+	if via := f.via.Load(); via != nil {
+		s = via.scheduler
+	}
+	k := &s.tick
+	if k.linger.Load() == 0 {
+		return false
+	}
+	p, batch := f.lane.set.o.Policy(f.queue.Topic()), s.settings.Load().Limit
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	linger, due := time.Duration(k.linger.Load()), f.due.Load()
+	before, now := k.waiting[f], amount{dispatch.End(f.queue) - due, f.queue.Tail().Bytes - f.dueBytes.Load()}
+	switch {
+	case now.messages <= 0, f.lane.set.hurried.Load() > 0,
+		p.Priority > 0, p.Ack == protocol.LevelUpstream, dispatch.MarkedEnd(f.queue) > due,
+		linger > min(cmp.Or(p.TTL, wake.Forever), cmp.Or(p.MaxAge, wake.Forever))/limitParts:
+		return false
+	case k.waiting == nil:
+		k.waiting, k.timer = map[*forwarder]amount{}, time.AfterFunc(linger, s.sendTick)
+	}
+	k.waiting[f] = now
+	k.total = amount{k.total.messages + now.messages - before.messages, k.total.bytes + now.bytes - before.bytes}
+	if k.total.messages >= min(int64(batch.Messages), cmp.Or(p.MaxMessages, math.MaxInt64)/limitParts) ||
+		k.total.bytes >= min(int64(batch.Bytes), p.MaxBytes/limitParts) {
+		k.fireLocked()
+	}
+	return true
+}
+
+// setLinger also ends the current wait.
+func (k *tick) setLinger(d time.Duration) {
+	k.linger.Store(int64(d))
+	k.fire()
+}
+
+// fire makes the waiting messages due, and returns the forwarders that it has woken.
+func (k *tick) fire() []*forwarder {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.fireLocked()
+}
+
+func (k *tick) fireLocked() []*forwarder {
+	if k.waiting == nil {
+		return nil
+	}
+	k.timer.Stop()
+	woken := slices.Collect(maps.Keys(k.waiting))
+	k.waiting, k.total = nil, amount{}
+	for _, f := range woken {
+		f.markDue()
+		f.wake()
+	}
+	return woken
+}
+
+// sendTick fires the tick and joins its requests into one write for each connection. Drivers write on goroutines of
+// their own, so the link stays corked for one more pause after the last batch has reached the sender.
+func (s *scheduler) sendTick() {
+	sender := s.sender.Load()
+	if sender.Link != nil {
+		defer sender.Link.Cork()()
+	}
+	woken, limit := s.tick.fire(), min(maxCork, time.Duration(s.tick.linger.Load())/4)
+	for pause, busy := time.Millisecond, len(woken) > 1; busy && pause < limit; pause *= 2 {
+		busy = slices.ContainsFunc(woken, func(f *forwarder) bool { return f.woken.Load() }) || s.preparing()
+		wake.Sleep(sender.life, pause)
+	}
+}
+
+// preparing reports whether live data is on its way to the sender of a working upstream.
+func (s *scheduler) preparing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, unsent := s.live.bytesInFlight(math.MinInt)
+	return s.outage == nil && (unsent > 0 || !s.live.empty())
+}
