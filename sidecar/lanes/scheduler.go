@@ -72,10 +72,15 @@ func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *s
 	}
 }
 
+// keptWorkers is how many goroutines stay for further batches, because a new one must grow its stack.
+const keptWorkers = 4
+
 // run issues permits until ctx ends or the scheduler is retired, and then waits for their batches.
 func (s *scheduler) run(ctx context.Context) {
 	var batches sync.WaitGroup
 	defer batches.Wait()
+	next, workers := make(chan *transmission), 0
+	defer close(next)
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		if s.retired {
@@ -91,10 +96,21 @@ func (s *scheduler) run(ctx context.Context) {
 			wake.SleepOr(ctx, wait, s.changed)
 			continue
 		}
-		batches.Go(func() {
-			defer t.release()
-			t.entry.client.use(ctx, t)
-		})
+		select {
+		case next <- t:
+		default:
+			stays := workers < keptWorkers
+			workers = min(workers+1, keptWorkers)
+			batches.Go(func() {
+				for ; t != nil; t = <-next {
+					t.entry.client.use(ctx, t)
+					t.release()
+					if !stays {
+						return
+					}
+				}
+			})
+		}
 	}
 }
 

@@ -94,13 +94,15 @@ func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	return t
 }
 
-// locked runs f under the scheduler's lock and then wakes the scheduler.
+// locked runs f under the scheduler's lock and then wakes the scheduler, if an entry waits for it.
 func (t *transmission) locked(f func(s *scheduler)) {
 	s := t.entry.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s)
-	s.changed.Notify()
+	if !s.live.empty() || !s.backlog.empty() {
+		s.changed.Notify()
+	}
 }
 
 func (t *transmission) resizeLocked(bytes int64) {
@@ -295,7 +297,9 @@ func (t *transmission) release() {
 		}
 		t.leaveWindowLocked()
 		delete(s.permits, t)
-		s.enforceBudgetLocked(s.sender.Load())
+		if s.limits.DailyBudget > 0 { // it takes a system call for each connection
+			s.enforceBudgetLocked(s.sender.Load())
+		}
 	})
 }
 
