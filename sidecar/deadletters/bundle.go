@@ -30,15 +30,17 @@ func (s *Store) SetAside(ctx context.Context, upstream string, ms []message.Mess
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	defer s.wake()
-	s.bundledAt = time.Now()
 	h, records, err := bundleOf(upstream, ms)
 	if err == nil {
 		err = s.makeRoomLocked(ctx, h.Bytes)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = s.addLocked(&entry{h, bundled}, records)
 	}
-	return s.addLocked(&entry{h, bundled}, records)
+	if err == nil {
+		s.bundledAt = time.Now()
+	}
+	return err
 }
 
 func bundleOf(upstream string, ms []message.Message) (h header, records []byte, err error) {

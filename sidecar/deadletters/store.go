@@ -63,7 +63,7 @@ type Store struct {
 	// disk is held by whoever uses files; functions named …Locked need it.
 	disk      sync.Mutex
 	ledger    *ledger
-	bundledAt time.Time // of the last SetAside
+	bundledAt time.Time // of the last successful SetAside
 
 	// mu is inside disk and never held over a system call, so that a hung disk stops
 	// no report. The index changes under both locks and is read under either.
