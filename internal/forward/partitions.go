@@ -186,7 +186,11 @@ func (s *State) restorePartitions(cluster ClusterID, saved map[LogID]*Position) 
 func (p *partitionPositions) encode(tails *Tails) string {
 	saved := slices.Collect(maps.Keys(p.in))
 	if len(saved) > savedPartitions {
-		slices.SortFunc(saved, func(a, b LogID) int { return tails.Get(b).AckedAt.Compare(tails.Get(a).AckedAt) })
+		ackedAt := make(map[LogID]time.Time, len(saved)) // other sources change the tails during the sort
+		for _, log := range saved {
+			ackedAt[log] = tails.Get(log).AckedAt
+		}
+		slices.SortFunc(saved, func(a, b LogID) int { return ackedAt[b].Compare(ackedAt[a]) })
 		saved = saved[:savedPartitions]
 	}
 	slices.SortFunc(saved, func(a, b LogID) int {
