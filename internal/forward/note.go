@@ -43,9 +43,9 @@ type Note struct {
 	// ReplayedTo is the offset after the messages that an operator has asked to send again.
 	ReplayedTo int64 `json:"replayed_to,omitempty"`
 
-	Target protocol.MessageQueue `json:"target,omitzero"` // RocketMQ queue that was sent to last
-	Site   Site                  `json:"site"`            // Sluice broker that was sent to last
-	Landed int64                 `json:"landed"`          // lower bound of the cursor there
+	Target protocol.MessageQueue `json:"target,omitzero"`  // RocketMQ queue that was sent to last
+	Site   Site                  `json:"site,omitzero"`    // Sluice broker that was sent to last
+	Landed int64                 `json:"landed,omitempty"` // lower bound of the cursor there
 
 	// Keyed means that the source has had a message with an ordering key, so it waits for a Target that is away.
 	Keyed bool `json:"keyed,omitempty"`

@@ -3,7 +3,8 @@
 //
 //   - A Spec declares each file: how replicas get it, and the policy for its loss.
 //   - A File is a snapshot that is replaced atomically. It has a checksum and a generation, which counts its changes.
-//   - A Journal is a file of checksummed lines. A Journaled is a File whose changes go to a journal once it is large.
+//   - A Journal is a file of checksummed lines. A Journaled is a File whose changes go to a journal once it is large,
+//     or at any size if it is hot.
 //   - A Saver decides when a state is saved: it groups changes, retries, and logs a failure once.
 //   - A Store is one directory. Its manifest has the generation that each file has reached, so a start can tell a
 //     deleted or restored file from a new one. It keeps each loss as a problem until an operator dismisses it.

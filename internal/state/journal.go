@@ -20,6 +20,7 @@ type Journal struct {
 
 	used  bool // the file may have content
 	named bool // its name is durable
+	hot   bool // of a Spec.Hot file
 }
 
 // NewJournal returns the journal at path. It reads nothing yet.
@@ -48,6 +49,9 @@ func (j *Journal) Read() (lines [][]byte, exists bool, err error) {
 
 // Append makes one more line durable. text has no line end.
 func (j *Journal) Append(text []byte) error {
+	if j.hot { // an open file would go on taking lines after its deletion
+		defer j.Close()
+	}
 	line := segment.AppendLine(nil, text)
 	err := j.open()
 	if err == nil {
@@ -65,6 +69,16 @@ func (j *Journal) Append(text []byte) error {
 	}
 	j.end, j.named = j.end+int64(len(line)), true
 	return nil
+}
+
+// reserve fills a new journal with zeros, as far as it can. The sync of a line that overwrites them writes its page and
+// no metadata, which would take three times as much. Readers take the zeros for a torn line.
+func (j *Journal) reserve(size int64) {
+	zeros := make([]byte, 64<<10)
+	err := j.open()
+	for at := int64(0); at < size && err == nil; at += int64(len(zeros)) {
+		_, err = j.file.WriteAt(zeros, at)
+	}
 }
 
 // Clear durably removes all lines.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"log/slog"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -25,7 +26,12 @@ import (
 //	F.journal renamed to .bak    F alone: nothing follows the line that names it
 //	new F.journal synced         F alone, or F.bak and both journals
 //
-// So there are always two ways to the newest state. It is not safe for concurrent use.
+// So there are always two ways to the newest state.
+//
+// A Spec.Hot file uses the journal at any size. While it is small, the first save of a process still replaces it,
+// and so includes the owner's corrections to the loaded state.
+//
+// It is not safe for concurrent use.
 type Journaled struct {
 	// Small is the size of the largest snapshot that every change replaces.
 	Small int
@@ -37,7 +43,16 @@ type Journaled struct {
 	digest       // of the snapshot
 	behind bool  // the journal has changes that the snapshot lacks
 	foldAt int64 // size of the journal at which it is folded
+
+	replaced int // snapshots that replace has written
+	hotAfter int // a small hot file uses the journal once replaced exceeds this
 }
+
+// fullDiskSaves is the number of saves for which a small hot file does without a journal that has found no space.
+const fullDiskSaves = 300
+
+// maxReserved bounds the zeros of a hot journal. It is the share of an edge with some 5,000 queues.
+const maxReserved = 1 << 20
 
 // A digest is the size and the CRC-32C of what was written to it.
 type digest struct {
@@ -66,6 +81,10 @@ func (j *Journaled) File() *File { return j.file }
 
 func (j *Journaled) journalPath() string { return j.file.Path() + ".journal" }
 
+func (j *Journaled) newJournal() *Journal {
+	return &Journal{fs: j.file.fs, path: j.journalPath(), hot: j.file.tracker.spec.Hot}
+}
+
 // Open calls load, which is File.Load or File.Read, with parse, and then apply with each change since the snapshot.
 func (j *Journaled) Open(load func(*File, func([]byte) error) (bool, error), parse, apply func([]byte) error) (found bool, err error) {
 	j.file.Replay = func(found bool) (int, error, error) {
@@ -86,7 +105,7 @@ func (j *Journaled) Open(load func(*File, func([]byte) error) (bool, error), par
 
 func (j *Journaled) replay(apply func([]byte) error) (count int, damage, err error) {
 	j.dropJournal()
-	current := NewJournal(j.file.fs, j.journalPath())
+	current := j.newJournal()
 	older, olderExists, olderErr := NewJournal(j.file.fs, j.journalPath()+".bak").Read()
 	newer, newerExists, newerErr := current.Read()
 	if err := errors.Join(olderErr, newerErr); err != nil {
@@ -137,7 +156,8 @@ func changesAfter(lines [][]byte, whole []byte) (changes [][]byte, lost int, con
 
 // TakesWhole reports whether the next Save writes the whole state instead of the change.
 func (j *Journaled) TakesWhole() bool {
-	return j.size-Overhead <= j.Small || j.behind && j.journal == nil
+	hot := j.file.tracker.spec.Hot && j.replaced > j.hotAfter
+	return j.size-Overhead <= j.Small && !hot || j.behind && j.journal == nil
 }
 
 // Save makes a change durable. whole returns the state that includes it, or nil if that must not be written now.
@@ -147,11 +167,17 @@ func (j *Journaled) Save(change Text, whole func() Text) error {
 		return j.replace(whole())
 	}
 	err := j.append(change, whole)
-	if segment.NoSpace(err) { // a snapshot overwrites an old one
-		return j.replace(whole())
+	if segment.NoSpace(err) {
+		j.hotAfter = j.replaced + fullDiskSaves
 	}
-	return err
+	if !needsSnapshot(err) {
+		return err
+	}
+	return j.replace(whole())
 }
+
+// needsSnapshot reports whether a journal has been deleted or cannot grow. A snapshot overwrites an old one.
+func needsSnapshot(err error) bool { return segment.NoSpace(err) || errors.Is(err, fs.ErrNotExist) }
 
 func (j *Journaled) append(change Text, whole func() Text) error {
 	var line bytes.Buffer
@@ -159,7 +185,7 @@ func (j *Journaled) append(change Text, whole func() Text) error {
 		return fmt.Errorf("cannot encode a change of %s: %w", j.file.Path(), err)
 	}
 	if j.journal == nil {
-		if err := j.rotate(); err != nil {
+		if err := j.rotate(0); err != nil {
 			return err
 		}
 		j.foldAt = 0 // at once, so that this journal leads on from the backup
@@ -184,13 +210,16 @@ func (j *Journaled) Settle(whole func() Text) error {
 	case j.journal == nil:
 		return j.replace(whole())
 	}
-	return j.fold(whole(), j.file.generation)
+	if err := j.fold(whole(), j.file.generation); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return j.replace(whole())
 }
 
 // Rewrite saves a change that is too large for a line. The backup and the journals lack it until the next snapshot.
 func (j *Journaled) Rewrite(state Text) error {
 	if !j.TakesWhole() && j.journal != nil {
-		if err := j.fold(state, j.file.generation+1); !segment.NoSpace(err) {
+		if err := j.fold(state, j.file.generation+1); !needsSnapshot(err) {
 			return err
 		}
 	}
@@ -199,8 +228,12 @@ func (j *Journaled) Rewrite(state Text) error {
 
 // replace writes a snapshot, and then removes the journals, the older first: a remaining one leads to no other state.
 func (j *Journaled) replace(state Text) error {
-	if err := j.snapshot(state, j.file.nextGeneration(), nil); err != nil || !j.exists {
+	if err := j.snapshot(state, j.file.nextGeneration(), nil); err != nil {
 		return err
+	}
+	j.replaced++
+	if !j.exists {
+		return nil
 	}
 	j.dropJournal()
 	for _, suffix := range []string{".bak", ""} {
@@ -220,7 +253,7 @@ func (j *Journaled) fold(state Text, generation int64) error {
 	if err := j.snapshot(state, generation, j.journal); err != nil {
 		return err
 	}
-	return j.rotate()
+	return j.rotate(min(j.share(), maxReserved))
 }
 
 // snapshot replaces the file, after it has named the new content in a journal, unless that is nil.
@@ -246,13 +279,18 @@ func (j *Journaled) snapshot(state Text, generation int64, journal *Journal) err
 	return err
 }
 
-// rotate begins a journal for the snapshot, which has all changes. After a failure the previous one goes on.
-func (j *Journaled) rotate() error {
+// rotate begins a journal for the snapshot, which has all changes. After a failure the previous one goes on,
+// unless it is hot. A hot journal begins with that many reserved bytes.
+func (j *Journaled) rotate(reserved int64) error {
 	if err := IgnoreMissing(j.file.fs.Rename(j.journalPath(), j.journalPath()+".bak")); err != nil {
 		return fmt.Errorf("cannot begin %s: %w", j.journalPath(), err)
 	}
 	j.exists = true
-	next := NewJournal(j.file.fs, j.journalPath())
+	next := j.newJournal()
+	if next.hot {
+		j.dropJournal() // it is not open, and has lost its name
+		next.reserve(reserved)
+	}
 	if err := next.Append(j.wholeLine()); err != nil {
 		next.Close()
 		_ = j.file.fs.Remove(j.journalPath()) // or the next rotation would make it the backup

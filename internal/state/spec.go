@@ -43,6 +43,7 @@ type Spec struct {
 	Class   Class
 	Policy  Policy
 	Private bool   // only the owner may read it
+	Hot     bool   // it may change every second; see Journaled
 	Effect  string // the consequence of a loss
 	Fix     string // what an operator does about it
 }
@@ -71,7 +72,7 @@ var specs = []Spec{
 
 	{Name: "cursors.json", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 	{Name: "cursors.at", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
-	{Name: "edge.json", Class: Replicated, Policy: Report, Effect: "upstreams may store messages twice, and an edge without edge_id may have a new id", Fix: duplicates},
+	{Name: "edge.json", Class: Replicated, Policy: Report, Hot: true, Effect: "upstreams may store messages twice, and an edge without edge_id may have a new id", Fix: duplicates},
 	{Name: "residence.json", Class: Replicated, Policy: Report, Effect: "waiting messages may reach their maximum age later", Fix: "Check the backlog"},
 	{Name: "streams.json", Class: Replicated, Policy: Report, Effect: "gap records and counts of dropped messages may be missing", Fix: "Run 'sluice reconcile'"},
 	{Name: "timerwheel", Class: Replicated}, // its existence says that timercheck is Apache's

@@ -143,7 +143,9 @@ func TestNewMessagesAtOldOffsetsAreNeverTakenForDoubles(t *testing.T) {
 		"log lost, ledger kept": func(s *site) *site {
 			s.crash()
 			dir := s.t.TempDir()
-			must(s.t, os.Rename(s.dir+"/edge.json", dir+"/edge.json"))
+			for _, name := range []string{"/edge.json", "/edge.json.journal"} {
+				must(s.t, os.Rename(s.dir+name, dir+name))
+			}
 			return newSite(s.t, s.route.Load(), dir)
 		},
 	} {

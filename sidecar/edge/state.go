@@ -6,6 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // state is the file edge.json, or one change in its journal.
@@ -42,6 +43,9 @@ func (e *Edge) save(changed forward.Rows) (err error) {
 		err = e.file.Rewrite(e.whole())
 	} else {
 		err = e.file.Save(&state{e.unsaved, changed}, e.whole)
+	}
+	if segment.NoSpace(err) && e.file.TakesWhole() { // the state has outgrown the old snapshot that this one overwrites
+		err = e.o.Spool.UseBallast(func() error { return e.file.Rewrite(e.whole()) })
 	}
 	if err == nil {
 		e.unsaved.Copies = nil

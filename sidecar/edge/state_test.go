@@ -98,8 +98,8 @@ func setPosition(e *Edge, topic int, position string) {
 	ledgerOf(e, "a").WithState(sourceOf(topic), func(s *forward.State) { s.Offsets = position })
 }
 
-// manyTopics are enough for a journal, and for a rewrite.
-const manyTopics = 1500
+// manyTopics are enough for a journal from the start on, and for a rewrite.
+const manyTopics = 2000
 
 // journaledEdge returns an edge whose next small change goes to the journal.
 func journaledEdge(t *testing.T) (*Edge, *faultfs.FS) {
