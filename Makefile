@@ -92,7 +92,7 @@ ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && e
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -250,6 +250,12 @@ bench-wan:
 # The same link to Kafka, beside Kafka's Java producer; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-kafka:
 	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench Kafka -benchtime 1x -timeout 1h ./test/bench -rounds $(ROUNDS)
+
+# What a reading costs a gateway in link bytes, CPU time, flash and disk space, beside a NATS leaf node and a mosquitto bridge. Needs root,
+# iproute2, loop devices, mkfs.ext4, mosquitto and an idle machine. In a mount namespace of its own, even an interrupted run leaves no mount.
+# For a quick look: SPEED='-rates 10 -trickle 10s -offline=false'.
+bench-edge:
+	$(GO) test -tags $(BUILD_TAGS),interop -exec 'unshare --mount' -run '^$$' -bench Edge -benchtime 1x -timeout 1h ./test/bench $(SPEED)
 
 # The SDK beside Apache's Go and Java clients; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-sdk:

@@ -74,10 +74,15 @@ func readings() []string {
 	rng := rand.New(rand.NewPCG(1, 1))
 	bodies := make([]string, backlog)
 	for i := range bodies {
-		bodies[i] = fmt.Sprintf(`{"device": "pump-%02d", "ts": %d, "temp": %.1f, "bar": %.2f, "rpm": %d, "state": "running"}`,
-			i%40, 1790000000000+25*int64(i), 60+4*rng.NormFloat64(), 5+0.3*rng.NormFloat64(), 1400+rng.IntN(101))
+		bodies[i] = reading(rng, i, 25*int64(i))
 	}
 	return bodies
+}
+
+// reading returns body number n, which was taken some milliseconds after the first.
+func reading(rng *rand.Rand, n int, millis int64) string {
+	return fmt.Sprintf(`{"device": "pump-%02d", "ts": %d, "temp": %.1f, "bar": %.2f, "rpm": %d, "state": "running"}`,
+		n%40, 1790000000000+millis, 60+4*rng.NormFloat64(), 5+0.3*rng.NormFloat64(), 1400+rng.IntN(101))
 }
 
 // fillSidecar starts a sidecar whose upstream is unreachable, sends it the bodies, and returns its HTTP address. The short back-off

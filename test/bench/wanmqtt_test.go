@@ -63,11 +63,11 @@ func BenchmarkWANToMosquitto(b *testing.B) {
 	}
 }
 
-// countPublications subscribes to the topic. It reads seldom and decodes nothing, so that it takes little of the cores.
+// countPublications subscribes to all topics. It reads seldom and decodes nothing, so that it takes little of the cores.
 func countPublications(b *testing.B, address string) *atomic.Int64 {
 	conn, err := net.Dial("tcp", address)
 	must(b, err)
-	const connect, subscribe = "\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00", "\x82\x06\x00\x01\x00\x01" + topic + "\x00"
+	const connect, subscribe = "\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00", "\x82\x06\x00\x01\x00\x01#\x00"
 	_, err = io.WriteString(conn, connect+subscribe)
 	must(b, err)
 	in, received := bufio.NewReaderSize(conn, 1<<20), new(atomic.Int64)
@@ -95,15 +95,20 @@ func countPublications(b *testing.B, address string) *atomic.Int64 {
 
 // runMosquitto starts Debian's mosquitto without persistence, and returns its address.
 func runMosquitto(b *testing.B, settings string) string {
+	address := freeAddress(b)
+	runMosquittoAt(b, address, settings)
+	return address
+}
+
+func runMosquittoAt(b *testing.B, address, settings string) process {
 	program, err := exec.LookPath("mosquitto")
 	must(b, err)
-	dir, address := b.TempDir(), freeAddress(b)
+	dir := b.TempDir()
 	host, port, _ := net.SplitHostPort(address)
 	// Changing the user would cancel the signal that ends it with the benchmark.
 	config := fmt.Appendf(nil, "listener %s %s\nallow_anonymous true\nuser root\n%s\n", port, host, settings)
 	must(b, os.WriteFile(filepath.Join(dir, "config"), config, 0o600))
-	startServer(b, dir, address, program, "-c", "config")
-	return address
+	return startServer(b, dir, address, program, "-c", "config")
 }
 
 // fillBridge starts a bridge whose remote server is unreachable, and sends it the bodies. Its settings only make room
