@@ -131,7 +131,9 @@ func (c *edgeConn) Close() error {
 	err := c.Conn.Close()
 	c.reading.Lock()
 	defer c.reading.Unlock()
-	c.stop()
+	var stopping sync.WaitGroup
+	stopping.Go(c.stop) // a coroutine must not be resumed by a goroutine that is locked to its thread
+	stopping.Wait()
 	return err
 }
 
