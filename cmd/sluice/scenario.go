@@ -10,9 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/deletion"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 	policies "github.com/sluicemq/sluice/sidecar/streams"
@@ -42,8 +40,8 @@ func newScenario(c *configs.Sidecar, link int64, ratio float64) *scenario {
 
 // complete adds the links.
 func (s *scenario) complete() simulate.Scenario {
-	for name, u := range s.config.Upstreams {
-		limits := node.LinkProfiles(u)[cmp.Or(s.profiles[name], u.Profile)]
+	for name := range s.config.Upstreams {
+		limits := s.profile(name)
 		s.Links = append(s.Links, simulate.Link{Name: name, Rate: min(s.link, cmp.Or(limits.Rate, s.link)), DailyBudget: limits.DailyBudget})
 	}
 	return s.Scenario
@@ -118,22 +116,9 @@ func (s *scenario) add(stream string, f simulate.Flow) error {
 			f.Links = append(f.Links, lane.Upstream)
 		}
 	}
-	if cmp.Or(f.Policy.Compression, "none") != "none" {
-		f.WireBytes = f.RecordBytes / s.ratio
-	}
-	if s.config.CompressBacklog {
-		record := deletion.Compressed{Records: 1, Before: int64(f.RecordBytes), After: int64(s.compressedBody(f)) + compressedOverhead}
-		f.StoreRatio = cmp.Or(s.measured, 1/record.Share())
-	}
+	s.compress(&f)
 	s.Flows = append(s.Flows, f)
 	return nil
-}
-
-// compressedOverhead is what compression leaves of simulate.RecordOverhead.
-const compressedOverhead = 30
-
-func (s *scenario) compressedBody(f simulate.Flow) float64 {
-	return max(f.RecordBytes-simulate.RecordOverhead, 0) / s.ratio
 }
 
 // overlap tells whether some topic fits two patterns. Where both have a star, their ends decide.

@@ -35,13 +35,15 @@ func newSimulate(s streams) *cobra.Command {
 		Use:   "simulate",
 		Short: "Estimate the effect of an upstream outage on a sidecar",
 		Long: `Estimate the effect of an outage of all upstreams on a sidecar: when each stream fills, what is rejected
-or dropped, how long draining takes, and how much is written to flash. Nothing is changed.
+or dropped, how long draining takes, and how much is written to flash. For an upstream behind a gateway, it also
+estimates the link bytes of a normal day, with its linger. Nothing is changed.
 
 Limits come from the configuration. Traffic is given with --rate, or else measured at the running sidecar,
-whose backlog and free disk then count as well.
+whose backlog, free disk and store's compression ratio then count as well.
 
 The model assumes steady traffic, no resending of rejected messages, local groups that keep up, and a link for each
-upstream that resumes at once with a full budget. It ignores filters and the default compression to a Sluice broker.
+upstream that resumes at once with a full budget. It ignores filters. Without a gateway, only a stream's own
+compression counts on the link.
 Times and losses are within about 10 %. The flash figure is up to 55 % too high, but omits the journal and the
 card's write amplification.`,
 		Example: `  sluice simulate --offline 72h
@@ -56,7 +58,7 @@ card's write amplification.`,
 	durationVar(cmd, &c.measure, "measure", 0, "measure the traffic for this long; default: the average since the sidecar started")
 	f.StringVar(&c.link, "link", "1MiB", "link speed in `BYTES` per second; an upstream's lower rate limit still applies")
 	f.IntVar(&c.batch, "batch", 1, "messages that producers send together")
-	f.Float64Var(&c.ratio, "compression", 1, "`RATIO` by which streams with compression shrink on the link")
+	f.Float64Var(&c.ratio, "compression", 1, "`RATIO` by which bodies shrink when many are compressed together; about 6 for small JSON readings")
 	f.BoolVar(&c.json, "json", false, "print JSON")
 	f.BoolVar(&c.check, "check", false, "exit with 1 if a message would be rejected or dropped, or the backlog would never drain")
 	cmd.MarkFlagsMutuallyExclusive("rate", "measure")
@@ -76,7 +78,10 @@ func (c *simulateCommand) run(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return usageError{err}
 	}
-	traffic := "as given"
+	traffic := "as given, with bodies that do not compress"
+	if c.ratio > 1 {
+		traffic = fmt.Sprintf("as given, with bodies that compress %g to 1", c.ratio)
+	}
 	if len(c.rates) == 0 {
 		if traffic, err = c.observe(ctx, s); err != nil {
 			return err
@@ -86,6 +91,7 @@ func (c *simulateCommand) run(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return usageError{err}
 	}
+	p.DailyLinkBytes = s.dailyLinkBytes()
 	if c.json {
 		err = printJSONLine(w, p)
 	} else {

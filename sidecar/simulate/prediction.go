@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -31,6 +32,8 @@ type Prediction struct {
 	HeldBytes  int64          `json:"held_bytes"` // at the end of the outage
 	Drain      *time.Duration `json:"drain_ns"`   // from then on; nil: not within Horizon
 	Flash      Flash          `json:"flash"`
+	// DailyLinkBytes is what a day without an outage takes, by upstream. Predict leaves it to its caller.
+	DailyLinkBytes map[string]int64 `json:"daily_link_bytes,omitempty"`
 }
 
 // An Outcome is what becomes of one stream. Counts are of messages, at the end of the outage.
@@ -100,6 +103,9 @@ func (p *Prediction) String() string {
 	fmt.Fprintf(&b, "flash     %s, %s a day: messages %s, flushes %s, copies %s, other %s\n",
 		status.Size(f.Total()), status.Size(round(float64(f.Total())*day.Seconds()/p.Offline.Seconds())),
 		status.Size(f.Records), status.Size(f.Flushes), status.Size(f.Copies), status.Size(f.Other))
+	for _, name := range slices.Sorted(maps.Keys(p.DailyLinkBytes)) {
+		fmt.Fprintf(&b, "link      %s a day to %s, while it is online\n", status.Size(p.DailyLinkBytes[name]), name)
+	}
 	return b.String()
 }
 

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/simulate"
+)
+
+// What compression leaves of a message besides its body, fitted to the results of `make bench-edge`.
+const (
+	storedOverhead = 20  // in a store
+	drainOverhead  = 12  // in a backlog's batch
+	liveOverhead   = 42  // in a request of its own, with the response
+	packetOverhead = 226 // of each write to a gateway: three packets with TLS and WebSocket
+)
+
+func (s *scenario) compressedBody(f *simulate.Flow) float64 {
+	return max(f.RecordBytes-simulate.RecordOverhead, 0) / s.ratio
+}
+
+// compress sets the space of a flow's messages in a full store, and their size when it drains.
+func (s *scenario) compress(f *simulate.Flow) {
+	if s.config.CompressBacklog {
+		record := deletion.Compressed{Records: 1, Before: int64(f.RecordBytes), After: int64(s.compressedBody(f)) + storedOverhead}
+		f.StoreRatio = cmp.Or(s.measured, 1/record.Share())
+	}
+	switch {
+	case f.Policy.Compression == "none":
+	case !slices.ContainsFunc(f.Links, func(name string) bool { return !s.isGateway(name) }):
+		f.WireBytes = s.compressedBody(f) + drainOverhead
+	case f.Policy.Compression != "":
+		f.WireBytes = f.RecordBytes / s.ratio
+	}
+}
+
+func (s *scenario) isGateway(upstream string) bool {
+	u := s.config.Upstreams[upstream]
+	return u.Kind == configs.KindRocketMQ && u.URL+u.Token != ""
+}
+
+func (s *scenario) profile(upstream string) lanes.Profile {
+	u := s.config.Upstreams[upstream]
+	return node.LinkProfiles(u)[cmp.Or(s.profiles[upstream], u.Profile)]
+}
+
+// dailyLinkBytes estimates what the traffic takes on the link to each gateway on a day without an outage.
+func (s *scenario) dailyLinkBytes() map[string]int64 {
+	daily := map[string]int64{}
+	for name := range s.config.Upstreams {
+		var bytes, prompt, lingering float64 // per second; the last two count sends
+		for _, f := range s.Flows {
+			if !s.isGateway(name) || !slices.Contains(f.Links, name) {
+				continue
+			}
+			sends := f.Rate / float64(s.Store.Batch)
+			bytes += f.Rate*(s.compressedBody(&f)+drainOverhead) + sends*(liveOverhead-drainOverhead)
+			if f.Policy.Priority > 0 || f.Policy.Ack == protocol.LevelUpstream {
+				prompt += sends
+			} else {
+				lingering += sends
+			}
+		}
+		writes := prompt + lingering/max(math.Ceil(lingering*s.profile(name).Linger.Seconds()), 1)
+		if bytes > 0 {
+			daily[name] = int64((bytes + writes*packetOverhead) * (24 * time.Hour).Seconds())
+		}
+	}
+	return daily
+}
