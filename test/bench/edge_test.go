@@ -93,8 +93,10 @@ func (t costTable) measureTrickle(b *testing.B, p programs, rate int) {
 	}
 	began := time.Now()
 	sendToAll(b, all, count, interval)
-	b.ReportMetric(float64(count)/time.Since(began).Seconds(), "msg/s") // of the slowest
-	time.Sleep(time.Second)                                             // for the readings that linger
+	if took := time.Since(began); took > time.Duration(count)*interval*11/10 {
+		b.Errorf("a producer reached only %.1f readings a second, so the rows of this rate do not hold", float64(count)/took.Seconds())
+	}
+	time.Sleep(time.Second) // for the readings that linger
 	for column, each := range all {
 		for c, after := range each.costs() {
 			t.set(costRow{c, rate}, column, (after-before[column][c])/float64(count))
