@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
+	"github.com/sluicemq/sluice/spool/offline"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -228,4 +230,22 @@ func TestKeysOfCompressedMessagesAreFound(t *testing.T) {
 			stop()
 		}
 	})
+}
+
+func TestWalkReportsMissingFiles(t *testing.T) {
+	for _, dir := range []string{"held", "commitlog"} {
+		e := newCompressingEdge(t, 5)
+		e.backlog(8)
+		e.must(e.s.stop())
+		e.must(os.Remove(globSorted(t, e.o.Dir, dir, "*")[0]))
+		store, err := offline.Open(e.o.Dir)
+		e.must(err)
+		damaged := 0
+		_, err = store.Walk(t.Context(), offline.Walk{Record: func(*message.View) bool { return true }, Damage: func(offline.Damage) { damaged++ }})
+		store.Close()
+		e.must(err)
+		if damaged != 1 {
+			t.Errorf("without the first file of %s, an export would report %d damaged ranges", dir, damaged)
+		}
+	}
 }

@@ -16,6 +16,7 @@ import (
 
 // heldFiles are the records from before the log's beginning that cursors held.
 type heldFiles struct {
+	listed []held.File // with a copy of a segment that is still in the log
 	names  []held.File
 	files  []*file          // the same ones
 	floors map[string]int64 // queue to its least cursor
@@ -31,6 +32,7 @@ func (s *Store) loadHeld() error {
 		return err
 	}
 	names, _ := held.List(entries)
+	s.held.listed = names
 	for _, name := range names {
 		if len(s.segments) > 0 && name.From >= s.Begin() {
 			break

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/record"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -51,12 +52,21 @@ var errStopped = errors.New("the walk was stopped")
 // Walk goes over the held records and then the log. It finds the records, the damage and the end with the
 // code of recovery. The error is the context's, or that of reading a file.
 func (s *Store) Walk(ctx context.Context, what Walk) (End, error) {
-	log, err := s.newWalker()
+	last, err := s.lastRun()
+	if err != nil {
+		return End{}, err
+	}
+	log, err := s.newWalker(last)
 	if err != nil {
 		return End{}, err
 	}
 	log.Quick = what.Quick
 	w := &visitor{ctx: ctx, what: what, begin: s.Begin(), flushed: log.Flushed()}
+	commitlog.EachMissing(s.saved.Extent, s.Begin(), s.held.listed, func(from, to int64, cause string) {
+		if !last.Foreign && to > what.From { // RocketMQ's broker deletes files without updating the list
+			_ = w.Damage(from, to, errors.New(cause)) // the walk notices that ctx has ended
+		}
+	})
 	if stoppedAt, err := s.walkHeld(w); stoppedAt >= 0 || err != nil {
 		return End{Offset: max(stoppedAt, 0)}, err
 	}
@@ -77,11 +87,7 @@ func (s *Store) Walk(ctx context.Context, what Walk) (End, error) {
 	return End{end.Offset, end.Torn}, err
 }
 
-func (s *Store) newWalker() (*commitlog.Walker, error) {
-	last, err := s.lastRun()
-	if err != nil {
-		return nil, err
-	}
+func (s *Store) newWalker(last storedir.LastRun) (*commitlog.Walker, error) {
 	stored, err := s.queuedEnd()
 	if err != nil && !s.check.lost() { // otherwise a start rebuilds the queues
 		return nil, err

@@ -20,12 +20,7 @@ func (ld *loader) reportMissing(want checkpoint.Extent) {
 		ld.log.logger.Error("messages are missing", "cause", cause, "from", from, "to", to)
 		ld.log.dir.RecordDamage(storedir.Repair{From: from, To: to, Cause: cause, Seed: true})
 	}
-	if want.Known && want.Start < ld.log.Base() {
-		report(want.Start, ld.log.Base(), "the oldest log files were missing")
-	}
-	if want.Held != (checkpoint.HeldFiles{}) && want.Held != ld.log.heldFiles() {
-		report(want.Held.From, want.Held.To, "files in held/ were missing or replaced")
-	}
+	EachMissing(want, ld.log.Base(), ld.log.retained.Files(), report)
 	for _, f := range ld.log.retained.Files() {
 		if errors.Is(ld.log.verifier.checkRetained(f), errChanged) {
 			ld.log.verifier.short = append(ld.log.verifier.short, f)
@@ -34,8 +29,18 @@ func (ld *loader) reportMissing(want checkpoint.Extent) {
 	}
 }
 
-func (l *Log) heldFiles() (h checkpoint.HeldFiles) {
-	for i, f := range l.retained.Files() {
+// EachMissing calls report with the ranges in which a store lacks files that its checkpoint lists. base is that of its first segment.
+func EachMissing(want checkpoint.Extent, base int64, files []held.File, report func(from, to int64, cause string)) {
+	if want.Known && want.Start < base {
+		report(want.Start, base, "the oldest log files were missing")
+	}
+	if want.Held != (checkpoint.HeldFiles{}) && want.Held != describeHeld(files) {
+		report(want.Held.From, want.Held.To, "files in held/ were missing or replaced")
+	}
+}
+
+func describeHeld(files []held.File) (h checkpoint.HeldFiles) {
+	for i, f := range files {
 		if i == 0 {
 			h.From = f.From
 		}
@@ -45,7 +50,7 @@ func (l *Log) heldFiles() (h checkpoint.HeldFiles) {
 }
 
 // SaveExtent lists the files that recovery has found. The losses must have been saved.
-func (l *Log) SaveExtent() error { return l.saveExtent(l.Base(), l.heldFiles()) }
+func (l *Log) SaveExtent() error { return l.saveExtent(l.Base(), describeHeld(l.retained.Files())) }
 
 // saveExtent ignores a full disk, which could otherwise never be emptied. The next checkpoint saves the list too.
 func (l *Log) saveExtent(start int64, files checkpoint.HeldFiles) error {
@@ -75,7 +80,7 @@ func (l *Log) PutRetained(f held.File, records held.Source) error {
 	if err := l.retained.Put(f, records); err != nil {
 		return err
 	}
-	return l.saveExtent(start, l.heldFiles())
+	return l.saveExtent(start, describeHeld(l.retained.Files()))
 }
 
 // maxRecreated bounds the segments that recreateOldest brings back. More than that need a seed.

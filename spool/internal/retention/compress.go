@@ -151,11 +151,9 @@ func (m *Manager) updateOutlook(compress bool) {
 	if inLimit == 0 {
 		inLimit = unlimitedBytes
 	}
-	var compressed int64
+	var stored int64
 	for _, f := range m.retained.Files() {
-		if f.Compressed > 0 {
-			compressed, onDisk, inLimit = compressed+f.Bytes, onDisk-f.Size(), inLimit-sizes(f).Counted()
-		}
+		stored, onDisk, inLimit = stored+f.Bytes, onDisk-f.Size(), inLimit-sizes(f).Counted()
 	}
-	m.outlook.Store(&Outlook{compressed + int64(float64(max(min(onDisk, inLimit), 0))/share), 1 / share})
+	m.outlook.Store(&Outlook{stored + int64(float64(max(min(onDisk, inLimit), 0))/share), 1 / share})
 }
