@@ -13,18 +13,20 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// lazyFlushDelay is how long records that nobody waits for stay unflushed under synchronous flush, or
-// twice that in a busy log. A flush that somebody waits for usually comes first.
+// lazyFlushDelay is how long records that nobody waits for stay unflushed under synchronous flush.
 const lazyFlushDelay = 2 * time.Millisecond
 
 // A Flusher runs the group commit. A caller that needs a flush and finds none running
 // flushes everything written so far, for all waiters.
 type Flusher struct {
-	log      *Log
-	appended wake.Signal
-	count    atomic.Int64 // of successful flushes
-	urgent   atomic.Int32 // running calls of FlushNow
-	hurry    wake.Signal  // ends the flush window
+	log    *Log
+	count  atomic.Int64 // of successful flushes
+	urgent atomic.Int32 // running calls of FlushNow
+	hurry  wake.Signal  // ends the flush window
+
+	// lazy fires lazyFlushDelay after an append, unless a flush begins first. One usually does, and then Run does not wake.
+	lazy        *time.Timer
+	lazyStarted atomic.Bool
 
 	mu      sync.Mutex
 	running bool
@@ -133,7 +135,7 @@ func (f *Flusher) lead(ctx context.Context, end int64) {
 // syncSegments syncs everything written and advances Flushed. It syncs the segments in order, so
 // the durable bytes are always a prefix of the log.
 func (f *Flusher) syncSegments() error {
-	end := f.log.End()
+	end := f.takeAppended()
 	for {
 		seg := f.oldest
 		err := rewriteRange(seg, max(f.rewrite.From, seg.Base()), min(f.rewrite.To, seg.End()))
@@ -206,13 +208,22 @@ func (l *Log) Failure() error {
 	return nil
 }
 
-// notifyAppended wakes the goroutine that acts next on new records.
+// notifyAppended tells the parts that act next on new records.
 func (w *writer) notifyAppended() {
+	w.log.Preparer.noteAppend()
 	if w.log.o.AsyncFlush {
 		w.log.committedSignal.Notify()
-	} else {
-		w.log.Flusher.appended.Notify()
+	} else if f := &w.log.Flusher; f.lazyStarted.CompareAndSwap(false, true) {
+		f.lazy.Reset(lazyFlushDelay)
 	}
+}
+
+// takeAppended stops the lazy timer and returns the offset up to which the caller must flush. Because of the order
+// of its steps, any append beyond that offset starts the timer again.
+func (f *Flusher) takeAppended() int64 {
+	f.lazy.Stop()
+	f.lazyStarted.Store(false)
+	return f.log.End()
 }
 
 // Run flushes the records that nobody waits for, until ctx ends.
@@ -221,13 +232,13 @@ func (f *Flusher) Run(ctx context.Context) {
 		f.runPeriodically(ctx)
 		return
 	}
-	for f.appended.Wait(ctx) {
-		end := f.log.End()
-		if !wake.Sleep(ctx, lazyFlushDelay) {
+	for {
+		select {
+		case <-f.lazy.C:
+			_ = f.log.FlushTo(ctx, f.takeAppended()) // breakDown reports a failure
+		case <-ctx.Done():
 			return
 		}
-		// Newer records have set the signal again. To flush them now would split the groups of those who wait.
-		_ = f.log.FlushTo(ctx, end) // breakDown reports a failure
 	}
 }
 

@@ -134,7 +134,7 @@ func Open(dir *storedir.Dir, file *checkpoint.File, st checkpoint.State, o Optio
 		committedSignal: wake.NewSignal(),
 	}
 	l.Reader.log, l.Repairs.log, l.verifier.log, l.writer.log, l.loader.log = l, l, l, l, l
-	l.Flusher = Flusher{log: l, appended: wake.NewSignal(), hurry: wake.NewSignal()}
+	l.Flusher = Flusher{log: l, lazy: time.NewTimer(wake.Forever), hurry: wake.NewSignal()}
 	l.Preparer = Preparer{log: l, signal: wake.NewSignal()}
 	if st.Truncation != nil {
 		if err := l.loader.eraseTail(*st.Truncation, st.Slot.SegmentBytes); err != nil {

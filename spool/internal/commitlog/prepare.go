@@ -21,11 +21,16 @@ const (
 	prepareBackoff = time.Second
 )
 
+// While the log grows slowly, the Preparer wakes only for retention's passes and for each step of growth.
+// A step is a fixed part of a segment, and at most maxWakeStep bytes.
+const maxWakeStep, wakeStepsPerSegment = 256 << 10, 64
+
 // A Preparer creates the next segment and fills blocks before appends need them.
 type Preparer struct {
 	log             *Log
 	signal          wake.Signal
-	leaderEndsEarly atomic.Bool // a follower's last full segment was short, so filling the next would be wasted
+	wakeAt          atomic.Int64 // the log offset at which an append notifies Run, or 0
+	leaderEndsEarly atomic.Bool  // a follower's last full segment was short, so filling the next would be wasted
 }
 
 // An appendRate measures how fast the log, or its count of flushes, grows. One goroutine uses it.
@@ -72,23 +77,30 @@ func (p *Preparer) Run(ctx context.Context) {
 		if failing = err != nil; failing || filled {
 			continue
 		}
-		p.await(ctx, rate.last > 0 || end != rate.end, end)
+		p.await(ctx, max(int64(rate.last*rateInterval.Seconds()), end-rate.end), end)
 	}
 }
 
-// await returns when there may be more to prepare: soon if the log is growing, and otherwise once it has grown beyond end.
-func (p *Preparer) await(ctx context.Context, growing bool, end int64) {
-	var appended <-chan struct{}
-	var tick <-chan time.Time
-	if !growing {
-		appended = p.log.end.changed()
+// noteAppend wakes Run if the log has reached wakeAt.
+func (p *Preparer) noteAppend() {
+	if at := p.wakeAt.Load(); at != 0 && p.log.End() >= at {
+		p.Notify()
 	}
-	if growing || p.log.End() != end {
+}
+
+// await returns when there may be more to prepare: soon if the log has grown by a step within a rateInterval,
+// and otherwise once it is a step beyond end.
+func (p *Preparer) await(ctx context.Context, grown, end int64) {
+	var tick <-chan time.Time
+	if step := min(p.log.segments.Quota()/wakeStepsPerSegment+1, maxWakeStep); grown >= step {
 		tick = wake.Tick(rateInterval)
+	} else {
+		p.wakeAt.Store(end + step)
+		defer p.wakeAt.Store(0)
+		p.noteAppend()
 	}
 	select {
 	case <-tick:
-	case <-appended:
 	case <-p.signal:
 	case <-ctx.Done():
 	}

@@ -50,7 +50,7 @@ func (c *Cursor) set() *CursorSet { return &c.queue.topic.store.cursors }
 func (c *Cursor) Advance(to int64) {
 	for at := c.Offset(); at < to; at = c.Offset() {
 		if c.offset.CompareAndSwap(at, to) {
-			c.set().markDirty()
+			c.set().noteMove(to - at)
 		}
 	}
 }
@@ -89,6 +89,8 @@ type CursorSet struct {
 	diskFull atomic.Bool // the last save failed for lack of space
 	moved    wake.Signal
 	hurry    wake.Signal               // ends a pause of RunSave
+	moves    atomic.Int64              // messages passed since the last save began
+	movedFar wake.Signal               // moves has reached fewMoves
 	savedAt  atomic.Pointer[time.Time] // when the last attempt to save ended
 	lost     atomic.Int64              // messages deleted before a cursor read them
 

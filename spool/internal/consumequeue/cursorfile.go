@@ -26,6 +26,13 @@ func (set *CursorSet) markDirty() {
 	}
 }
 
+func (set *CursorSet) noteMove(messages int64) {
+	if set.moves.Add(messages) >= fewMoves {
+		set.movedFar.Notify()
+	}
+	set.markDirty()
+}
+
 // BeforeSave sets a function, or nil, that each save calls after it has read the offsets and before it writes them.
 func (set *CursorSet) BeforeSave(f func()) {
 	set.saveMu.Lock()
@@ -56,6 +63,8 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 	set.saveMu.Lock()
 	defer set.saveMu.Unlock()
 	set.dirty.Store(false)
+	set.moves.Store(0)
+	set.movedFar.Clear()
 	list := cursorList{cursors: set.All(), minSince: set.minSince}
 	list.offsets = make([]int64, len(list.cursors))
 	for i, c := range list.cursors {
@@ -116,12 +125,10 @@ func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
 // reports that appends are being rejected, in which case small moves do not wait longer.
 func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 	hurry := set.hurry // nil after a failure
-	for hurried := false; set.moved.Wait(ctx); {
-		for i := 0; i < SlowSaveFactor && !hurried; i++ {
-			hurried = wake.SleepOr(ctx, set.store.o.CursorInterval, hurry) || set.Unsaved() >= fewMoves || urgent()
-			if ctx.Err() != nil {
-				return
-			}
+	for restUntil := time.Now(); set.moved.Wait(ctx); {
+		set.awaitSave(ctx, max(time.Until(restUntil), 0), hurry, urgent())
+		if ctx.Err() != nil {
+			return
 		}
 		start := time.Now()
 		if set.dirty.Load() {
@@ -134,8 +141,24 @@ func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 			}
 			set.store.dir.SpaceCheck.Notify()
 		}
-		hurried = wake.SleepOr(ctx, 9*time.Since(start), hurry)
+		restUntil = time.Now().Add(9 * time.Since(start))
 	}
+}
+
+// awaitSave waits for rest and one interval, or SlowSaveFactor intervals while few messages are unsaved. hurry ends the wait.
+func (set *CursorSet) awaitSave(ctx context.Context, rest time.Duration, hurry wake.Signal, urgent bool) {
+	interval := set.store.o.CursorInterval
+	earliest := time.Now().Add(rest + interval)
+	if !urgent && set.Unsaved() < fewMoves {
+		select {
+		case <-set.movedFar:
+		case <-time.After(rest + SlowSaveFactor*interval):
+		case <-ctx.Done():
+		case <-hurry:
+			return
+		}
+	}
+	wake.SleepOr(ctx, time.Until(earliest), hurry)
 }
 
 // load reads the cursors and moves each into its queue's range. Cursors that moved back are saved at

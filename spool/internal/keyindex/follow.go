@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// batchDelay lets records accumulate, so that the index wakes seldom.
+	// batchDelay is the least pause between two batches, so that the index wakes seldom.
 	batchDelay = 20 * time.Millisecond
 	// idleDelay without a new record makes the index free its memory.
 	idleDelay    = 10 * time.Second
@@ -59,6 +59,7 @@ func (x *Index) Run(ctx context.Context) {
 
 // awaitRecords waits until records have accumulated or a query waits. If idle fires first, it frees memory.
 func (x *Index) awaitRecords(ctx context.Context, idle *time.Timer) error {
+	began := time.Now()
 	select {
 	case <-x.queues.Progress():
 		defer idle.Reset(idleDelay)
@@ -68,12 +69,8 @@ func (x *Index) awaitRecords(ctx context.Context, idle *time.Timer) error {
 	case <-ctx.Done():
 		return nil
 	}
-	delay := time.NewTimer(batchDelay)
-	defer delay.Stop()
-	select {
-	case <-delay.C:
-	case <-x.queried:
-	case <-ctx.Done():
+	if left := batchDelay - time.Since(began); left > 0 { // a timer for a lone record would wake the process again
+		wake.SleepOr(ctx, left, x.queried)
 	}
 	return nil
 }
