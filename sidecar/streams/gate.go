@@ -22,7 +22,6 @@ var errNoRoom = errors.New("no room in the stream")
 // Append implements broker.Gate. Sends that find room go into the log with one write, and allocate
 // nothing. One that waits keeps those behind it waiting: they stay in order.
 func (t *Table) Append(ctx context.Context, b *spool.Batch, sends []broker.Send) {
-	defer t.wake.Notify()
 	var began time.Time // of the first wait: a burst waits once, not once for each send
 	for i, tried := 0, 0; i < len(sends); i++ {
 		if i == tried {
@@ -147,6 +146,7 @@ func (t *Table) enter(b *spool.Batch, sends []broker.Send) {
 				a.stream.accepted = a.stream.accepted.plus(one)
 			}
 			a.bookLocked()
+			t.noteTrafficLocked(a.stream)
 		}
 	}
 }
@@ -182,6 +182,7 @@ func (t *Table) awaitRoom(ctx context.Context, b *spool.Batch, s *broker.Send, b
 }
 
 func (t *Table) refuse(b *spool.Batch, s *broker.Send) {
+	defer t.wake.Notify()
 	stream := t.Of(s.Topic)
 	t.mu.Lock()
 	defer t.mu.Unlock()

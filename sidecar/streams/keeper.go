@@ -42,16 +42,41 @@ func (t *Table) Run(ctx context.Context) error {
 
 // runKeeper does rounds. With nothing held it sleeps until something happens.
 func (t *Table) runKeeper(ctx context.Context, gaps wake.Signal) {
-	for {
+	for ctx.Err() == nil {
 		next := time.Now().Add(t.round())
 		t.shedAhead(ctx)
 		if len(t.ledger.read().waiting()) > 0 {
 			gaps.Notify()
 		}
-		t.await(ctx, nil, roundPause+time.Duration(len(t.all()))*pausePerQueue)
-		if t.await(ctx, t.wake, time.Until(next)); ctx.Err() != nil {
-			return
+		t.awaitRound(ctx, next)
+	}
+}
+
+// awaitRound returns when a round is due or requested. A round visits every queue, so traffic within the
+// limits causes only one for each roundEvery, when other housekeeping wakes the process anyway.
+func (t *Table) awaitRound(ctx context.Context, due time.Time) {
+	earliest := time.Now().Add(roundPause + time.Duration(len(t.all()))*pausePerQueue)
+	if !wake.SleepOr(ctx, min(time.Until(due), wake.Until(roundEvery)), t.wake) {
+		select {
+		case <-t.wake:
+		case <-t.traffic:
+		case <-time.After(time.Until(due)):
+		case <-ctx.Done():
 		}
+	}
+	t.await(ctx, nil, time.Until(earliest))
+	t.wake.Clear()
+	t.traffic.Clear()
+}
+
+// noteTrafficLocked requests a round because messages have entered or left s. It comes at once if a limit depends on it.
+func (t *Table) noteTrafficLocked(s *Stream) {
+	p := s.Policy()
+	short := func(age time.Duration) bool { return age > 0 && age < precision*roundEvery }
+	if !p.fits(s.held) || s.overdueLocked() || short(p.TTL) || short(p.MaxAge) || len(p.RetainFor) > 0 || t.spool.Shortage() > 0 {
+		t.wake.Notify()
+	} else {
+		t.traffic.Notify()
 	}
 }
 

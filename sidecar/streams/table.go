@@ -59,6 +59,7 @@ type Table struct {
 	layout     atomic.Pointer[layout]
 	timeline   *timeline
 	wake       wake.Signal // of the keeper
+	traffic    wake.Signal // like wake, for a round that can wait for up to roundEvery
 	stopped    chan struct{}
 	shedding   chan struct{} // a lock, before work, of who makes room in the store
 	heard      atomic.Bool   // an upstream has acknowledged something since a gap was opened
@@ -91,7 +92,7 @@ func New(o Options) (*Table, error) {
 		o: o, spool: o.Spool, log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		storeBytes: cmp.Or(stats.MaxBytes, max(stats.DiskTotal, 1<<30)),
 		accounts:   map[*spool.Queue]*account{}, wake: wake.NewSignal(), stopped: make(chan struct{}),
-		shedding: make(chan struct{}, 1),
+		shedding: make(chan struct{}, 1), traffic: wake.NewSignal(),
 	}
 	t.maxBytes = t.storeBytes
 	if o.Spool.Limits().Compresses { // it holds more than its size, and says when it is full
@@ -139,8 +140,10 @@ func (t *Table) Floor(q *spool.Queue) int64 { return t.ledger.read().floor(q).Of
 func (t *Table) Passed(q *spool.Queue) {
 	if a := t.lookup(q); a != nil {
 		_ = t.survey(a) // the keeper tries again, and reports
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.noteTrafficLocked(a.stream)
 	}
-	t.wake.Notify()
 }
 
 // Backlog describes the messages of q from an offset on, with the residence time of the oldest.
