@@ -2,11 +2,13 @@ package link
 
 import (
 	"errors"
+	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rawsocket"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -26,6 +28,7 @@ const (
 // A conn is a socket whose bytes are counted.
 type conn struct {
 	net.Conn
+	in     io.Reader // reads Conn without waking the runtime's monitor thread
 	link   *Link
 	server string          // the address given to Link.Dial, also if the socket leads to a proxy
 	raw    syscall.RawConn // nil if there is no socket
@@ -48,7 +51,7 @@ type conn struct {
 
 // adopt starts to count the bytes of a new connection.
 func (l *Link) adopt(nc net.Conn, server string, judge func(works bool)) (*conn, error) {
-	c := &conn{Conn: nc, link: l, server: server, header: headerBytes(nc.RemoteAddr()), opened: time.Now(), judge: judge}
+	c := &conn{Conn: nc, in: rawsocket.WrapConn(nc), link: l, server: server, header: headerBytes(nc.RemoteAddr()), opened: time.Now(), judge: judge}
 	if socket, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = socket.SyscallConn() // without it, packets are estimated
 	}
@@ -76,7 +79,7 @@ func headerBytes(peer net.Addr) int64 {
 }
 
 func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
+	n, err := c.in.Read(p)
 	if n > 0 {
 		c.count(n)
 		c.heardAt.Store(int64(time.Since(c.opened)))
