@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"slices"
 	"syscall"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 )
 
 // RunService opens and runs a node that owns its process. In addition to Open and Run, it reloads on
-// SIGHUP, manages the Go memory limit, uses the sockets that systemd has passed, and reports to systemd.
+// SIGHUP, manages the Go runtime, uses the sockets that systemd has passed, and reports to systemd.
 // It calls ready once all listeners are bound, and again if the node has restarted with a new identity.
 func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 	hangups := make(chan os.Signal, 1)
@@ -82,6 +83,10 @@ func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <
 			systemd.reportHealth(ctx, n.monitor.Progressing, n.monitor.Line)
 			return nil
 		})
+	}
+	// Other nodes depend on the prompt responses of a core or a replica, so those keep all processors.
+	if n.replication == nil && slices.Equal(n.Config().Roles, []string{configs.RoleSidecar}) {
+		n.supervisor.add("processors", n.onceStarted(adaptProcessors))
 	}
 	// An idle process would keep the garbage of recovery and of its first saves for minutes.
 	defer time.AfterFunc(time.Second, func() {

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"runtime"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// With several processors, the Go runtime wakes a second thread whenever one goroutine hands a message to another.
+// A nearly idle process is cheaper on one processor. System calls that block release it, as usual.
+const (
+	// A process is busy once it has used busyCPU of user time within busyWithin,
+	busyCPU, busyWithin = 20 * time.Millisecond, 200 * time.Millisecond
+	// and until it uses less than calmCPU in calmFor.
+	calmCPU, calmFor = 100 * time.Millisecond, 2 * time.Second
+)
+
+// adaptProcessors keeps the process on one processor while it is not busy, until ctx ends. The kernel signals
+// the use of CPU time, so an idle process does not wake for this.
+func adaptProcessors(ctx context.Context) {
+	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
+		return
+	}
+	used := make(chan os.Signal, 1)
+	signal.Notify(used, unix.SIGVTALRM)
+	defer signal.Stop(used) // the runtime ignores a later signal
+	defer runtime.SetDefaultGOMAXPROCS()
+	for busy := true; ; {
+		cpu, calm := busyCPU, (<-chan time.Time)(nil)
+		if busy {
+			cpu, calm = calmCPU, time.After(calmFor)
+		}
+		began, faults := time.Now(), majorFaults()
+		if _, err := unix.Setitimer(unix.ItimerVirtual, unix.MakeItimerval(0, cpu)); err != nil {
+			return
+		}
+		select {
+		case <-used:
+			if !busy && (time.Since(began) < busyWithin || majorFaults() != faults) {
+				busy = true
+				runtime.SetDefaultGOMAXPROCS()
+			}
+		case <-calm:
+			if majorFaults() == faults {
+				busy = false
+				runtime.GOMAXPROCS(1)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// majorFaults returns the number of page faults that have waited for a disk. They make a process busy too,
+// because a goroutine keeps its processor during that wait.
+func majorFaults() int {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) // fails only for wrong arguments
+	return int(usage.Majflt)
+}

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/fixture"
+)
+
+func TestProcessorsFollowTheLoad(t *testing.T) {
+	if runtime.GOMAXPROCS(0) == 1 || runtime.NumCPU() == 1 || os.Getenv("GOMAXPROCS") != "" {
+		t.Skip("needs the runtime's default of several processors")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { adaptProcessors(ctx) })
+	single := func(want bool) error {
+		if n := runtime.GOMAXPROCS(0); (n == 1) != want {
+			return fmt.Errorf("%d processors", n)
+		}
+		return nil
+	}
+	fixture.Eventually(t, func() error { return single(true) })
+	fixture.Eventually(t, func() error {
+		// The test sends the timer's signals itself, because a loaded host may grant it little CPU time.
+		fixture.Must(t, syscall.Kill(os.Getpid(), syscall.SIGVTALRM))
+		return single(false)
+	})
+}
+
+func TestExplicitProcessorCountStays(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "2")
+	done := make(chan struct{})
+	go func() {
+		adaptProcessors(t.Context())
+		close(done)
+	}()
+	fixture.Receive(t, done, "return")
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package node
+
+import "context"
+
+func adaptProcessors(context.Context) {}
