@@ -70,7 +70,8 @@ func (s *Store) open(sequence int64) (err error) {
 	}
 	allocated, err := s.units.Allocated()
 	s.space.settle(allocated >= size)
-	_ = s.reserve() // a full disk must not keep a store from opening
+	// The first messages of a new store take a chunk for each of the two smallest classes.
+	_ = s.reserve(reserveChunks + max(2-len(s.space.chunks), 0)) // a full disk must not keep a store from opening
 	return err
 }
 
@@ -137,7 +138,7 @@ func (s *Store) place(q *Queue, offset int64) (at, room int64, err error) {
 		return 0, 0, fmt.Errorf("write unit %d of %s/%d: %w", offset, q.Topic, q.ID, ErrGone)
 	}
 	// As long as there are chunks, further ones are wanted and not needed.
-	if err := s.reserve(); err != nil && len(s.space.solid) == 0 && !s.space.hasRoom(classOf(q.end())) {
+	if err := s.reserve(reserveChunks); err != nil && len(s.space.solid) == 0 && !s.space.hasRoom(classOf(q.end())) {
 		return 0, 0, err
 	}
 	s.mu.Lock()
@@ -148,8 +149,8 @@ func (s *Store) place(q *Queue, offset int64) (at, room int64, err error) {
 }
 
 // reserve makes chunks ready, so that a full disk still takes units.
-func (s *Store) reserve() error {
-	for len(s.space.solid) < reserveChunks {
+func (s *Store) reserve(chunks int) error {
+	for len(s.space.solid) < chunks {
 		n := len(s.space.chunks)
 		if last := len(s.space.hollow) - 1; last >= 0 {
 			n = s.space.hollow[last]
