@@ -55,7 +55,7 @@ func newEdgeList(s streams) *cobra.Command {
 
 An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
 unreported when it is in contact without a recent report. The figures are those of its last report.
-VOLUME is what the brokers have received from it since it was first listed, after compression.
+VOLUME is what the brokers have received from it since it was first listed, without the connection's compression.
 Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
 If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Example: "  sluice edge list\n  sluice edge list --state quiet\n  sluice edge list 'plant7-*' --json",

@@ -22,7 +22,11 @@ const (
 	packetOverhead = 226 // of each write to a gateway: three packets with TLS and WebSocket
 )
 
+// compressedBody returns what is left of a body, by --compression or else by the ratio of the running sidecar's store.
 func (s *scenario) compressedBody(f *simulate.Flow) float64 {
+	if s.ratio == 1 && s.measured > 1 {
+		return max(f.RecordBytes/s.measured-deletion.DerivedBytes-storedOverhead, 0)
+	}
 	return max(f.RecordBytes-simulate.RecordOverhead, 0) / s.ratio
 }
 

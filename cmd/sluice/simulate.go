@@ -43,7 +43,7 @@ whose backlog, free disk and store's compression ratio then count as well.
 
 The model assumes steady traffic, no resending of rejected messages, local groups that keep up, and a link for each
 upstream that resumes at once with a full budget. It ignores filters. Without a gateway, only a stream's own
-compression counts on the link.
+compression counts on the link. With one, the model assumes an upgraded core with one broker group.
 Times and losses are within about 10 %. The flash figure is up to 55 % too high, but omits the journal and the
 card's write amplification.`,
 		Example: `  sluice simulate --offline 72h

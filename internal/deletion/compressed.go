@@ -1,9 +1,9 @@
 package deletion
 
 const (
-	// derivedBytes is the space of a message in its queue and in the key index. A compressed record can be smaller
+	// DerivedBytes is the space of a message in its queue and in the key index. A compressed record can be smaller
 	// than that, so it counts too. Otherwise a store would take twice its limit.
-	derivedBytes = 41
+	DerivedBytes = 41
 	// maxRatio bounds a backlog in multiples of the limit, and with it the number of files and the length of a seed.
 	maxRatio = 8
 	// Records that would keep more than maxShare of their space stay as they are.
@@ -15,7 +15,7 @@ type Compressed struct{ Records, Before, After int64 }
 
 // Counted returns the bytes that they count towards a store's size limit.
 func (c Compressed) Counted() int64 {
-	return max(min(c.After+c.Records*derivedBytes, c.Before), c.After, c.Before/maxRatio)
+	return max(min(c.After+c.Records*DerivedBytes, c.Before), c.After, c.Before/maxRatio)
 }
 
 // Share returns the part of their space that they keep, or 1 if compression is not worth it.

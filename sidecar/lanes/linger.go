@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	tickWindow = 48 << 10
 	// maxCork bounds how long the requests of a tick wait for each other.
 	maxCork = 32 * time.Millisecond
+	// spaceCheck is how soon a linger ends when the store lacks space, which the waiting messages may occupy.
+	spaceCheck = time.Second
 	// limitParts keeps a linger to a quarter of a stream's limits, so that it causes no rejection and no expiry.
 	limitParts = 4
 )
@@ -33,6 +36,7 @@ type tick struct {
 
 	mu      sync.Mutex // only the planner's lock is taken under it
 	timer   *time.Timer
+	due     time.Time
 	waiting map[*forwarder]amount
 	total   amount
 }
@@ -87,7 +91,12 @@ func (f *forwarder) awaitTick() bool {
 		linger > min(cmp.Or(p.TTL, wake.Forever), cmp.Or(p.MaxAge, wake.Forever))/limitParts:
 		return false
 	case k.waiting == nil:
-		k.waiting, k.timer = map[*forwarder]amount{}, time.AfterFunc(linger, s.sendTick)
+		k.waiting, k.due = map[*forwarder]amount{}, time.Now().Add(linger)
+		k.timer = time.AfterFunc(min(linger, spaceCheck), func() {
+			if !k.extend(f.lane.set.spool) {
+				s.sendTick()
+			}
+		})
 	}
 	k.waiting[f] = now
 	k.total = amount{k.total.messages + now.messages - before.messages, k.total.bytes + now.bytes - before.bytes}
@@ -95,6 +104,19 @@ func (f *forwarder) awaitTick() bool {
 		k.total.bytes >= min(int64(batch.Bytes), p.MaxBytes/limitParts) {
 		k.fireLocked()
 	}
+	return true
+}
+
+// extend starts the timer again and returns true, unless the linger is over or the store lacks space.
+func (k *tick) extend(store *spool.Spool) bool {
+	short := store.Shortage() > 0 || store.Writable() != nil
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	left := time.Until(k.due)
+	if short || left <= 0 || k.waiting == nil {
+		return false
+	}
+	k.timer.Reset(min(left, spaceCheck))
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // lingering is simulate with a linger of a minute.
@@ -98,6 +99,11 @@ func TestWhatEndsALinger(t *testing.T) {
 		"reload":  (*site).reload,
 		"profile": func(s *site) { s.must(s.SetProfile("core", "free")) },
 		"restart": func(s *site) { s.stop(); s.start() },
+		"a store that rejects messages": func(s *site) {
+			pass(10 * time.Second)
+			s.Set.spool.Suspend(spool.ErrFull)
+			pass(spaceCheck)
+		},
 		"drain": func(s *site) {
 			_, err := s.Drain(s.t.Context(), "core")
 			s.must(err)
