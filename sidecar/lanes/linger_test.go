@@ -101,8 +101,9 @@ func TestWhatEndsALinger(t *testing.T) {
 		"restart": func(s *site) { s.stop(); s.start() },
 		"a store that rejects messages": func(s *site) {
 			pass(10 * time.Second)
-			s.Set.spool.Suspend(spool.ErrFull)
-			pass(spaceCheck)
+			s.spool.Suspend(spool.ErrFull)
+			pass(2 * spaceCheck)
+			s.spool.Suspend(nil)
 		},
 		"drain": func(s *site) {
 			_, err := s.Drain(s.t.Context(), "core")
