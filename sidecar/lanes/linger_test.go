@@ -99,12 +99,6 @@ func TestWhatEndsALinger(t *testing.T) {
 		"reload":  (*site).reload,
 		"profile": func(s *site) { s.must(s.SetProfile("core", "free")) },
 		"restart": func(s *site) { s.stop(); s.start() },
-		"a store that rejects messages": func(s *site) {
-			pass(10 * time.Second)
-			s.spool.Suspend(spool.ErrFull)
-			pass(2 * spaceCheck)
-			s.spool.Suspend(nil)
-		},
 		"drain": func(s *site) {
 			_, err := s.Drain(s.t.Context(), "core")
 			s.must(err)
@@ -139,5 +133,18 @@ func TestABacklogDoesNotLinger(t *testing.T) {
 			s.put("t", "a", 300)
 		})
 		want(t, "sent", s.core.seen().stored, 301)
+	})
+}
+
+func TestAStoreThatRejectsMessagesEndsTheLinger(t *testing.T) {
+	lingering(t, func(t *testing.T, s *site) {
+		s.start()
+		s.put("t", "a", 1)
+		pass(10 * time.Second)
+		want(t, "sent before", len(s.core.of("t")), 0)
+		s.spool.Suspend(spool.ErrFull)
+		pass(2 * spaceCheck)
+		want(t, "sent afterwards", len(s.core.of("t")), 1)
+		s.spool.Suspend(nil)
 	})
 }

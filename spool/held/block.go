@@ -103,8 +103,9 @@ func (c *Content) decode(block []byte, position int, use func(records []byte)) {
 // findInBlocks is hopTo for a compressed file. It copies the record, so that a reader keeps no block in memory.
 func (c *Content) findInBlocks(position int, offset int64) (v message.View, ok bool) {
 	// A page fault would keep its processor while it waits for the disk. Most blocks are within two pages.
-	file, at := c.index[:len(c.index)+len(c.records)], int64(len(c.index)+position)
-	segment.Populate(file, at, min(at+2*pageSize, int64(len(file))))
+	if at := len(c.index) + position; at < len(c.mapped) {
+		segment.Populate(c.mapped, int64(at), int64(min(at+2*pageSize, len(c.mapped))))
+	}
 	block := c.blockAt(position)
 	for block != nil && int64(binary.BigEndian.Uint64(block[16:])) < offset {
 		position += len(block)

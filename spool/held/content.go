@@ -19,12 +19,13 @@ const (
 type Content struct {
 	File
 	index, records []byte
+	mapped         []byte // both, if a Set has mapped them
 }
 
 // Content takes data for the bytes of f, which may be damaged or cut short.
 func (f File) Content(data []byte) Content {
 	n, end := min(f.indexLen(), int64(len(data))), min(f.Size(), int64(len(data)))
-	return Content{f, data[:n], data[n:end]}
+	return Content{File: f, index: data[:n], records: data[n:end]}
 }
 
 func appendEntry(b []byte, offset, position int64) []byte {

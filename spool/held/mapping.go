@@ -72,6 +72,7 @@ func (s *Set) mapFile(f File) (*Mapping, error) {
 		m.data, err = in.Map(min(size, f.Size()))
 	}
 	m.Content = f.Content(m.data)
+	m.mapped = m.data
 	return m, err
 }
 
