@@ -115,7 +115,7 @@ func TestAQuietClientLooksUpOnlyChangedRoutes(t *testing.T) {
 				}
 				c, err := client.Connect(t.Context(), client.Options{NameServers: []string{n.Addr().String()}, Network: network, Quiet: true, OnOutcome: asked.count})
 				fixture.Must(t, err)
-				defer c.Close()
+				defer func() { _ = c.Close() }()
 				route := func(i int) *client.Route {
 					route, err := c.PublishRoute(t.Context(), fmt.Sprint("t", i), client.DefaultTopic, 4)
 					fixture.Must(t, err)

@@ -118,7 +118,7 @@ func TestStateThatHasOutgrownItsSnapshotsIsSavedOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	sp, err := spool.Open(spool.Options{Dir: dir, SegmentBytes: 256 << 10})
 	fixture.Must(t, err, os.WriteFile(dir+"/ballast", nil, 0o600))
-	defer running(t, sp.Run) // only to close it: retention would restore the ballast
+	defer func() { fixture.Must(t, sp.Close()) }() // it does not run, because retention would restore the ballast
 	e.o.Spool = sp
 	hasBallast := func() bool {
 		_, err := os.Stat(dir + "/ballast")

@@ -94,19 +94,31 @@ func (d *Dir) checkFormat() error {
 		d.Logger.Error("cannot read the store's format version; assuming the current one", "err", err)
 		err = d.Quarantine(segment.FormatFile, segment.FormatFile+".bak")
 	}
-	// A power cut may have left it naming a feature whose files are gone.
-	if hadFiles, _ := d.Exists(held.Dir); err == nil && (!found || hadFiles) {
+	if err == nil && (!found || d.formatOutdated()) {
 		d.UpdateFormat()
 	}
 	return err
 }
 
+func (d *Dir) features() ([]string, error) {
+	entries, err := d.List(held.Dir)
+	return held.Features(slices.Concat(held.List(entries))...), err
+}
+
+// formatOutdated reports whether the format file names a feature whose files are gone, as it may after a power cut.
+func (d *Dir) formatOutdated() bool {
+	var saved struct{ Needs []string }
+	text, readErr := d.FS.ReadFile(d.Path(segment.FormatFile))
+	features, err := d.features()
+	return errors.Join(readErr, err, segment.DecodeState(text, &saved)) == nil && !slices.Equal(saved.Needs, features)
+}
+
 // UpdateFormat makes the format file name the features that the files in held/ need, and no others. A failure is
 // only logged: no file means version 1, and an outdated one only keeps earlier versions away.
 func (d *Dir) UpdateFormat() {
-	entries, err := d.List(held.Dir)
+	features, err := d.features()
 	if err == nil {
-		err = segment.WriteFormat(d.FS, d.Root, held.Features(slices.Concat(held.List(entries))...)...)
+		err = segment.WriteFormat(d.FS, d.Root, features...)
 	}
 	if err != nil {
 		d.Logger.Warn("cannot save the store's format version", "err", err)
