@@ -42,6 +42,10 @@ type scheduler struct {
 	throttle      condition // why entries were last held back
 	throttleUntil time.Time
 	counts        Counts
+
+	// When live data last sent a request after look-ups, and its priority; see headStart. Guarded by mu.
+	openedAt  time.Time
+	openedFor int
 }
 
 // A sender is an upstream.Sender for as long as a scheduler uses it.
@@ -311,7 +315,7 @@ func (s *scheduler) admitsLocked(q *fairQueue, f *flow, e *entry, more int64) bo
 		own -= preparing / 2
 	}
 	others, _ := other.bytesInFlight(math.MinInt)
-	if _, urgent := s.live.bytesInFlight(f.priority + 1); urgent > 0 {
+	if _, urgent := s.live.bytesInFlight(f.priority + 1); urgent > 0 || s.openedFor > f.priority && time.Since(s.openedAt) < headStart {
 		window /= 2
 	}
 	return own == 0 || own+more+min(others, int64(share*float64(window))) <= window

@@ -118,12 +118,19 @@ func (t *transmission) resizeLocked(bytes int64) {
 // wireBytes returns the part of the window that the batch takes.
 func (t *transmission) wireBytes() int64 { return int64(float64(t.bytes) / t.compression) }
 
+// headStart is how long lower priorities still keep to half the window after live data has opened its way. Otherwise
+// the other half could reach the connection before its request does.
+const headStart = 50 * time.Millisecond
+
 // sending records the first request of the batch. The time before it says nothing about the link's queues.
 func (t *transmission) sending() {
 	t.locked(func(s *scheduler) {
 		if t.sentAt.IsZero() {
 			t.sentAt = time.Now()
 			t.flow.preparing -= t.wireBytes()
+			if t.live && t.sentAt.Sub(t.since) > headStart {
+				s.openedAt, s.openedFor = t.sentAt, t.flow.priority
+			}
 			for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
 				bytes, preparing := q.bytesInFlight(math.MinInt)
 				t.load += bytes - preparing
@@ -222,9 +229,10 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 	} else {
 		pending = t.sendWithin(stallAfter, b)
 	}
-	wire := t.sender.Stats().WireBytes
+	wire, first := t.sender.Stats().WireBytes, false
 	t.locked(func(s *scheduler) {
 		if sent, ok := pending.(*forward.Transfer); ok && !t.sentAt.IsZero() && !sent.Partial() {
+			first = s.compression == 0 && t.sentAt.Sub(t.since) > headStart
 			s.compression = min(max(float64(t.bytes)/float64(cmp.Or(int64(sent.WireBytes), t.bytes+1)), 1), maxCompression)
 			t.load = int64(float64(t.load) * min(t.compression/s.compression, 1)) // or too high an estimate would pass for a wide link
 			t.flow.inFlight -= t.wireBytes()
@@ -235,6 +243,11 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		t.chargeWireLocked(wire)
 		t.unbufferLocked()
 	})
+	// The first batch on a long path measures its round trip. In one write with the next ones, as in one TLS record,
+	// it would arrive only with them, and the window would stay too large.
+	if first {
+		time.Sleep(time.Millisecond)
+	}
 	return pending
 }
 
