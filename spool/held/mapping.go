@@ -20,7 +20,6 @@ var ErrNoFile = errors.New("no file of held records covers it")
 type Mapping struct {
 	Content
 	fs   segment.FS
-	data []byte
 	refs atomic.Int64
 }
 
@@ -67,19 +66,20 @@ func (s *Set) mapFile(f File) (*Mapping, error) {
 		return nil, err
 	}
 	defer in.Close()
+	var data []byte
 	size, err := in.Size()
 	if err == nil && size > 0 {
-		m.data, err = in.Map(min(size, f.Size()))
+		data, err = in.Map(min(size, f.Size()))
 	}
-	m.Content = f.Content(m.data)
-	m.mapped = m.data
+	m.Content = f.Content(data)
+	m.mapped = data
 	return m, err
 }
 
 // Release ends what one Acquire began.
 func (m *Mapping) Release() {
-	if m.refs.Add(-1) == 0 && m.data != nil {
-		_ = m.fs.Unmap(m.data) // nothing is left to do for a range that cannot be unmapped
+	if m.refs.Add(-1) == 0 && m.mapped != nil {
+		_ = m.fs.Unmap(m.mapped) // nothing is left to do for a range that cannot be unmapped
 	}
 }
 
