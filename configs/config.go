@@ -361,9 +361,9 @@ type Upstream struct {
 	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
 	// is a template.
 	URL string `koanf:"url" join:","`
-	// A NATS server's authentication token, an HTTP bearer token or, for kind `rocketmq`, a token of `sluice edge token` to join
+	// A NATS server's authentication token, a bearer token for HTTP or Kafka or, for kind `rocketmq`, a token of `sluice edge token` to join
 	// with at the first start. An edge that has joined no longer needs it.
-	Token string `koanf:"token" kind:"rocketmq,nats,http" secret:"true"`
+	Token string `koanf:"token" kind:"rocketmq,nats,kafka,http" secret:"true"`
 
 	// Name server addresses. Required unless `url` is set. If both are, the one from the stronger source applies.
 	Namesrv []string `koanf:"namesrv" kind:"rocketmq"`
@@ -409,13 +409,17 @@ type Upstream struct {
 
 	// Template of the topic upstream. Messages that came in over MQTT keep their MQTT topic unless this is set.
 	Topic string `koanf:"topic" kind:"kafka,mqtt" format:"template"`
-	// SASL mechanism for `user`. `auto` tries those that the broker offers, the strongest first, but `plain` only over TLS.
-	SASL string `koanf:"sasl" kind:"kafka" default:"auto" oneof:"auto,scram-sha-512,scram-sha-256,plain"`
+	// SASL mechanism for `user`, or `oauthbearer` for `token`. `auto` tries those that the broker offers, the strongest first, but `plain` and
+	// `oauthbearer` only over TLS.
+	SASL string `koanf:"sasl" kind:"kafka" default:"auto" oneof:"auto,scram-sha-512,scram-sha-256,plain,oauthbearer"`
+	// Send each batch in a transaction, so that not even a crash repeats a message. Turn it off on an unreliable link, because
+	// an open transaction holds up the topic's consumers. The sidecar is then an idempotent producer.
+	Transactions bool `koanf:"transactions" kind:"kafka" default:"true"`
 
 	// Quality of service of the published messages.
 	QoS int64 `koanf:"qos" kind:"mqtt" default:"1" range:"1,2"`
-	// MQTT client id. Defaults to `sluice-<edge id>-<name>`.
-	ClientID string `koanf:"client_id" kind:"mqtt"`
+	// Client id. Defaults to `sluice-<edge id>` for Kafka, and to `sluice-<edge id>-<name>` for MQTT.
+	ClientID string `koanf:"client_id" kind:"kafka,mqtt"`
 	// MQTT version. `auto` tries 5, and then 3.1.1.
 	MQTTVersion string `koanf:"mqtt_version" kind:"mqtt" default:"auto" oneof:"auto,5,3.1.1"`
 

@@ -10,7 +10,14 @@ func (k *checker) kafka(key string, u Upstream) {
 	if (u.User == "") != (u.Password == "") {
 		k.failf(key+".user", "want both user and password, or neither")
 	}
-	if u.User == "" && u.SASL != "auto" {
+	switch {
+	case u.Token != "" && u.User != "":
+		k.failf(key+".token", "want either a token or a user")
+	case u.SASL == "oauthbearer":
+		if u.Token == "" {
+			k.failf(key+".sasl", "oauthbearer needs a token")
+		}
+	case u.User == "" && u.SASL != "auto":
 		k.failf(key+".sasl", "has no effect without user and password")
 	}
 	if t := k.addressTemplate(key+".topic", u.Topic); t != nil {

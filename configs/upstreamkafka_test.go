@@ -15,7 +15,10 @@ func TestKafkaUpstreamIsChecked(t *testing.T) {
 		`url: a, sasl: plain`:            "has no effect without user",
 		`url: a, topic: "plant/{topic}"`: "is not a Kafka topic",
 		`url: a, topic: "{name}"`:        "there is no {name}",
-		`url: a, token: t`:               "applies only to kind rocketmq or nats or http",
+		`url: "tls://a", token: t, client_id: c, transactions: false`: "",
+		`url: a, token: t, sasl: oauthbearer`:                         "",
+		`url: a, sasl: oauthbearer`:                                   "needs a token",
+		`url: a, token: t, user: u, password: p`:                      "either a token or a user",
 	} {
 		_, err := Loader{Set: []string{"roles=sidecar", "sidecar.upstreams={core: {kind: kafka, " + keys + "}}"}}.Load()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

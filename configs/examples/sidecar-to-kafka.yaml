@@ -1,5 +1,5 @@
 # An edge host that forwards to Kafka. A topic such as flights goes to the Kafka topic edge.flights.
-# Consumers with isolation.level=read_committed get each message once.
+# A lost link repeats no message, and the status reports those that a crash may have repeated.
 roles: [sidecar]
 data: /var/lib/sluice
 
@@ -12,7 +12,9 @@ sidecar:
       kind: kafka
       url: kafka://127.0.0.1:9092 # tls://HOST:PORT for TLS; list several brokers
       topic: "edge.{topic}"
+      transactions: false # an open transaction would hold up consumers while the link is down
       # user: plant7
       # password: ${file:/etc/sluice/kafka-password}
+      # token: ${file:/run/sluice/kafka-token} # OAUTHBEARER, instead of a user
   lanes:
     - {topics: ["*"], upstream: core}

@@ -115,7 +115,7 @@ func (n *Node) newHTTP(u senderConfig) (upstream.Sender, error) {
 
 func (n *Node) newKafka(u senderConfig) (upstream.Sender, error) {
 	return upstream.NewKafka(upstream.KafkaOptions{
-		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, SASL: u.SASL, Topic: u.Topic,
-		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, SASL: u.SASL, Topic: u.Topic, ClientID: u.ClientID,
+		NoTransactions: !u.Transactions, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
 }

@@ -46,7 +46,7 @@ func (d *Driver) inspect(ctx context.Context) {
 }
 
 func (d *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (read forward.ReadCursor, _ error) {
-	if q.Site.Broker != siteName || d.fallback.Load() != nil {
+	if q.Site.Broker != siteName || !d.transactional() {
 		return nil, nil
 	}
 	table, err := d.table(ctx)

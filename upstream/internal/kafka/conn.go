@@ -37,8 +37,6 @@ var spoken = map[kmsg.Key]versionRange{
 }
 
 var (
-	formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("sluice"))
-
 	errUnsupported = errors.New("the broker supports no suitable version of the request")
 	errNotKafka    = errors.New("the response is not Kafka's; check the port, and whether it needs TLS")
 )
@@ -48,6 +46,7 @@ type conn struct {
 	address   string
 	socket    net.Conn
 	meter     *link.Meter
+	formatter *kmsg.RequestFormatter
 	opened    time.Time                  // just after any stall of the previous connection
 	throttled *atomic.Pointer[time.Time] // the pool's
 	// Set by the handshake.
@@ -111,7 +110,7 @@ func (c *conn) start(ctx context.Context, request kmsg.Request) *call {
 	if ctx.Err() != nil {
 		return failedCall(ctx.Err())
 	}
-	frame := formatter.AppendRequest(nil, request, next.id)
+	frame := c.formatter.AppendRequest(nil, request, next.id)
 	next.size = len(frame)
 	if err := c.enqueue(next); err != nil {
 		return failedCall(err)

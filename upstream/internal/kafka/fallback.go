@@ -42,6 +42,8 @@ func (d *Driver) forbidden(ctx context.Context, err error) *forbiddenError {
 	return nil
 }
 
+func (d *Driver) transactional() bool { return !d.o.NoTransactions && d.fallback.Load() == nil }
+
 // hasCommitted reports whether the cluster has a cursor of the edge, which shows that it can run transactions.
 func (d *Driver) hasCommitted() bool {
 	table := d.lastTable.Load()

@@ -28,7 +28,12 @@ type Options struct {
 	Network sockets.Network // nil: the operating system's
 
 	User, Password string
-	SASL           string // scram-sha-512, scram-sha-256 or plain; default: those that the broker offers
+	Token          string // for oauthbearer, instead of a user
+	SASL           string // scram-sha-512, scram-sha-256, plain or oauthbearer; default: those that the broker offers
+	ClientID       string // default: sluice-<edge id>
+
+	// NoTransactions makes the sender an idempotent producer, which needs no cursor topic.
+	NoTransactions bool
 
 	Topic string // template; default "{topic}"
 	// Timeout limits a handshake, and the wait for a response while no bytes move; default 10 s.
@@ -82,7 +87,7 @@ func New(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("topic: %w", err)
 	}
 	d.cluster = &cluster{topics: map[string]*topicState{}, pool: &pool{
-		link: link.Wrap(o.Network, link.Hosts(servers)), tls: encryption, timeout: o.Timeout,
+		link: link.Wrap(o.Network, link.Hosts(servers)), tls: encryption, timeout: o.Timeout, clientID: d.clientID,
 		mechanisms: mechanisms, broken: func() { d.AuditNow() }, brokers: map[string]*broker{}, conns: map[*conn]bool{},
 	}}
 	for _, s := range servers {
@@ -97,6 +102,8 @@ func New(o Options) (*Driver, error) {
 	d.UseSettings(d.Features().Destination, o.User)
 	return d, nil
 }
+
+func (d *Driver) clientID() string { return cmp.Or(d.o.ClientID, "sluice-"+d.Ledger().Edge()) }
 
 // Serve closes all connections when ctx ends.
 func (d *Driver) Serve(ctx context.Context) error {

@@ -13,16 +13,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 const plainName = "PLAIN"
 
-// mechanismsOf returns the SASL mechanisms to try, the strongest first. PLAIN shows the password, so without
-// encryption it must be chosen.
+// mechanismsOf returns the SASL mechanisms to try, the strongest first. PLAIN and OAUTHBEARER show the secret, so without
+// encryption they must be chosen.
 func mechanismsOf(o *Options, encrypted bool) ([]sasl.Mechanism, error) {
-	if o.User == "" {
+	switch {
+	case o.Token != "" && !encrypted && !strings.EqualFold(o.SASL, "oauthbearer"):
+		return nil, errors.New("a token needs TLS; to send it unencrypted, set sasl: oauthbearer")
+	case o.Token != "":
+		return []sasl.Mechanism{oauth.Auth{Token: o.Token}.AsMechanism()}, nil
+	case o.User == "":
 		return nil, nil
 	}
 	hashed := scram.Auth{User: o.User, Pass: o.Password}
@@ -80,7 +86,7 @@ func (c *conn) handshake(ctx context.Context, mechanism sasl.Mechanism) error {
 	// A broker that wants a login closes the connection at the first other request.
 	_, err = await[*kmsg.MetadataResponse](ctx, c.start(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}))
 	if wasClosed(err) {
-		return fmt.Errorf("%w; it may need user and password", err)
+		return fmt.Errorf("%w; it may need user and password, or a token", err)
 	}
 	return err
 }

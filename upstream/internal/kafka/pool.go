@@ -30,6 +30,7 @@ type pool struct {
 	tls        *tls.Config
 	timeout    time.Duration
 	mechanisms []sasl.Mechanism
+	clientID   func() string
 
 	mechanism atomic.Int32              // index of the one that a broker has accepted last
 	breaks    atomic.Uint64             // counts events after which a broker may have lost records
@@ -137,6 +138,7 @@ func (p *pool) open(ctx context.Context, address string, meter *link.Meter, mech
 		return nil, fmt.Errorf("broker %s: %w", address, err)
 	}
 	c := &conn{address: address, socket: socket, meter: meter, throttled: &p.throttled, opened: time.Now().Add(1)}
+	c.formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID(p.clientID()))
 	if err = p.adopt(c); err == nil {
 		err = c.handshake(ctx, mechanism)
 	}

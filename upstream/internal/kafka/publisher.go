@@ -45,7 +45,7 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 }
 
 func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
-	p.transactional = p.d.fallback.Load() == nil
+	p.transactional = p.d.transactional()
 	if p.transactional {
 		err := p.resume()
 		cause := p.d.forbidden(p.ctx, err)
