@@ -1,13 +1,16 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // Reload reads the configuration and the certificates again, and applies all changes or none. Unlike
@@ -36,7 +39,7 @@ func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err er
 	if _, err := readCredentials(&next.Access); err != nil || s == nil {
 		return nil, err
 	}
-	settings, err := t.nextSidecarSettings(s, next, configs.Diff(old, next))
+	settings, err := t.nextSidecarSettings(s, old, next, configs.Diff(old, next))
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +62,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	sidecarChanged := s != nil && changes.Touch("sidecar")
 	var settings sidecar.Settings
 	if sidecarChanged {
-		if settings, err = t.nextSidecarSettings(s, next, changes); err != nil {
+		if settings, err = t.nextSidecarSettings(s, old, next, changes); err != nil {
 			return err
 		}
 	}
@@ -67,6 +70,11 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		return err
 	}
 	if sidecarChanged {
+		for name, u := range next.Sidecar.Upstreams {
+			if useSecret := upstream.Adapt(settings.Upstreams[name].Sender).Features().UseSecret; useSecret != nil {
+				useSecret(cmp.Or(u.Token, u.Password))
+			}
+		}
 		applySidecar(s, settings)
 	}
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
@@ -103,16 +111,28 @@ func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reloa
 
 // nextSidecarSettings reuses the senders that changes do not affect. A new sender must reconnect and
 // resend the batch in flight, which an upstream without deduplication then stores twice.
-func (t reloadTarget) nextSidecarSettings(s *sidecar.Sidecar, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
+func (t reloadTarget) nextSidecarSettings(s *sidecar.Sidecar, old, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
 	settings, err := t.sidecarSettings(next)
 	if err != nil {
 		return sidecar.Settings{}, err
 	}
 	for name, current := range s.Settings().Upstreams {
-		if u, ok := settings.Upstreams[name]; ok && !changes.Reconnects(name) {
+		if u, ok := settings.Upstreams[name]; ok && keepsSender(old, changes, name, current.Sender) {
 			u.Sender = current.Sender
 			settings.Upstreams[name] = u
 		}
 	}
 	return settings, nil
+}
+
+// keepsSender reports whether the sender of an upstream outlasts changes. It may outlast a new secret in a file. A secret
+// that is edited in the configuration needs a new sender, whose login the health window tests.
+func keepsSender(old *configs.Config, changes configs.Changes, name string, sender upstream.Sender) bool {
+	if upstream.Adapt(sender).Features().UseSecret != nil && old.Stale() {
+		prefix := "sidecar.upstreams." + name
+		changes = slices.DeleteFunc(slices.Clone(changes), func(c configs.Change) bool {
+			return (c.Key == prefix+".password" || c.Key == prefix+".token") && c.Old == c.New // both are set, and so masked
+		})
+	}
+	return !changes.Reconnects(name)
 }

@@ -53,6 +53,7 @@ const (
 type Driver struct {
 	*forward.Core
 	o       Options
+	secret  atomic.Pointer[string] // the current token or password
 	topic   template.Template
 	site    forward.Site
 	cluster *cluster
@@ -78,11 +79,12 @@ func New(o Options) (*Driver, error) {
 		return nil, err
 	}
 	encryption := link.ClientTLS(o.TLS, servers[0])
-	mechanisms, err := mechanismsOf(&o, encryption != nil)
+	d := &Driver{o: o, sources: map[forward.Source]*source{}}
+	d.secret.Store(new(cmp.Or(o.Token, o.Password)))
+	mechanisms, err := mechanismsOf(&o, &d.secret, encryption != nil)
 	if err != nil {
 		return nil, err
 	}
-	d := &Driver{o: o, sources: map[forward.Source]*source{}}
 	if d.topic, err = template.ParseAddress(o.Topic); err != nil {
 		return nil, fmt.Errorf("topic: %w", err)
 	}
@@ -127,6 +129,7 @@ func (d *Driver) Features() forward.Features {
 		Destination: fmt.Sprintf("kafka %s topic=%s", strings.Join(d.cluster.seeds, ","), d.o.Topic),
 		Pipelined:   true, UseLedger: d.UseLedger, Link: d.cluster.link, Problems: d.problems,
 		Throttled: func() time.Time { return *cmp.Or(d.cluster.throttled.Load(), new(time.Time)) },
+		UseSecret: func(secret string) { d.secret.Store(&secret) },
 		Probe:     d.cluster.verify,
 		Verify:    func(ctx context.Context, _ string) error { return d.cluster.verify(ctx) },
 	}

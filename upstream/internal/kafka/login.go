@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,18 +22,20 @@ import (
 const plainName = "PLAIN"
 
 // mechanismsOf returns the SASL mechanisms to try, the strongest first. PLAIN and OAUTHBEARER show the secret, so without
-// encryption they must be chosen.
-func mechanismsOf(o *Options, encrypted bool) ([]sasl.Mechanism, error) {
+// encryption they must be chosen. Each login loads the current secret.
+func mechanismsOf(o *Options, secret *atomic.Pointer[string], encrypted bool) ([]sasl.Mechanism, error) {
 	switch {
 	case o.Token != "" && !encrypted && !strings.EqualFold(o.SASL, "oauthbearer"):
 		return nil, errors.New("a token needs TLS; to send it unencrypted, set sasl: oauthbearer")
 	case o.Token != "":
-		return []sasl.Mechanism{oauth.Auth{Token: o.Token}.AsMechanism()}, nil
+		bearer := func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: *secret.Load()}, nil }
+		return []sasl.Mechanism{oauth.Oauth(bearer)}, nil
 	case o.User == "":
 		return nil, nil
 	}
-	hashed := scram.Auth{User: o.User, Pass: o.Password}
-	all := []sasl.Mechanism{hashed.AsSha512Mechanism(), hashed.AsSha256Mechanism(), plain.Auth{User: o.User, Pass: o.Password}.AsMechanism()}
+	hashed := func(context.Context) (scram.Auth, error) { return scram.Auth{User: o.User, Pass: *secret.Load()}, nil }
+	unhashed := func(context.Context) (plain.Auth, error) { return plain.Auth{User: o.User, Pass: *secret.Load()}, nil }
+	all := []sasl.Mechanism{scram.Sha512(hashed), scram.Sha256(hashed), plain.Plain(unhashed)}
 	if o.SASL == "" || o.SASL == "auto" {
 		return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !encrypted && m.Name() == plainName }), nil
 	}

@@ -273,15 +273,20 @@ func (c *connection) retireIfEmpty() bool {
 	return c.err != nil
 }
 
-// expire closes the connection after its lifetime, between two messages.
+// expire retires the connection after its lifetime.
 func (c *connection) expire() {
 	select {
 	case <-c.closed:
 	case <-time.After(c.lifetime):
-		if c.reserve(context.Background()) == nil {
-			c.close(errRetired)
-			c.turn.Unlock()
-		}
+		c.retire()
+	}
+}
+
+// retire closes the connection between two messages.
+func (c *connection) retire() {
+	if c.reserve(context.Background()) == nil {
+		c.close(errRetired)
+		c.turn.Unlock()
 	}
 }
 

@@ -131,7 +131,7 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	}
 	c.in = bufio.NewReader(c.stream)
 	var body []byte
-	if _, err = c.stream.Write(encodeConnect(v, d.clientID(c.index), d.o.User, d.o.Password)); err == nil {
+	if _, err = c.stream.Write(encodeConnect(v, d.clientID(c.index), d.o.User, *d.password.Load())); err == nil {
 		body, err = readConnack(c.in)
 	}
 	if forward.ClosedByPeer(err) {

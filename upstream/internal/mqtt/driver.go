@@ -63,6 +63,7 @@ type Driver struct {
 	crowded wake.Signal      // sources share a full window
 	running sync.WaitGroup
 
+	password      atomic.Pointer[string] // replaces o.Password
 	droppedRetain atomic.Bool
 
 	mu        sync.Mutex
@@ -92,6 +93,7 @@ func New(o Options) (*Driver, error) {
 	for i := range d.meters {
 		d.meters[i] = link.NewMeter(o.Timeout)
 	}
+	d.password.Store(&o.Password)
 	d.Core = forward.New(d, o.Logger)
 	d.UseSettings(d.destination(), o.User, o.ClientID, fmt.Sprint(d.version, o.QoS))
 	return d, nil
@@ -142,8 +144,21 @@ func (d *Driver) Reset(r forward.Remedy) {
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, Link: d.link,
+		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
 		Probe: d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems,
+	}
+}
+
+// usePassword retires the connections of another password. A server may cut them when that expires, which would repeat
+// the messages in flight.
+func (d *Driver) usePassword(password string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changed := *d.password.Swap(&password) != password
+	for _, c := range d.conns {
+		if changed && !d.stopped && c.open() {
+			d.running.Go(c.retire)
+		}
 	}
 }
 
