@@ -7,8 +7,11 @@ import (
 	"github.com/sluicemq/sluice/internal/httpforward"
 )
 
-// FormatLines is the Upstream.Format that sends batches.
-const FormatLines = "lines"
+// The values of Upstream.Format that send batches.
+const (
+	FormatLines = "lines"
+	FormatRaw   = "raw"
+)
 
 // A Header is a header of the requests to an HTTP upstream.
 type Header struct {

@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/missed", "internal/fleet", "internal/lanerule", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats", "internal/storestatus"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "internal/listen", "internal/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/handler", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/errcode", "internal/popext", "internal/lookup", "internal/dispatch", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/prelogin", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered", "internal/units"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/httpprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/errcode", "internal/popext", "internal/lookup", "internal/dispatch", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/prelogin", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered", "internal/units"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -79,6 +79,7 @@ var neighbours = map[string][]string{
 	"internal/lanerule":           {"broker/filter"},
 	"internal/handler":            {"remoting"},
 	"internal/httpforward":        {"internal/link"},
+	"internal/mqttprops":          {"internal/httpprops"},
 	"internal/template":           {"protocol/cargo", "protocol/message"},
 	"internal/forward":            {"internal/fleet"},
 	"internal/apachestore":        {"protocol"},

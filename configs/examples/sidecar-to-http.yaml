@@ -16,9 +16,12 @@ sidecar:
       kind: http
       url: "http://127.0.0.1:19801/v1/topics/{topic}/messages"
       content_encoding: true # gzip
+      # For a database:
+      # url: "https://metrics.example.com/api/v1/import"
+      # format: raw # batches the bodies as they are, one to a line
       # For a service of your own:
       # url: "https://example.com/events/{topic}"
-      # format: lines # batches as JSON lines
+      # format: lines # wraps each body in a JSON object with its properties
       # headers: [{name: X-Api-Key, value: "${file:/etc/sluice/api-key}"}]
   lanes:
     - {topics: ["*"], upstream: hub}

@@ -36,6 +36,9 @@ func (s Source) Spooled() bool { return s.Track < 2 }
 // PropertyEdge is the property, and in NATS the header, that names the edge which forwarded a message.
 const PropertyEdge = cargo.PropertyEdge
 
+// GapTopic is the local topic of the gap records.
+const GapTopic = "SLUICE_GAPS"
+
 // A Compression is how messages are to be packed, where the receiver takes it.
 type Compression string
 

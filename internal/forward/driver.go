@@ -60,6 +60,9 @@ type Caps struct {
 	Unlocked bool
 	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.
 	Probes bool
+	// Series, if not nil, restricts that: a message may pass only those of other series, because the receiver would
+	// refuse the ones that it has overtaken.
+	Series func(*message.Message) string
 	// Generation changes whenever earlier responses may no longer hold. Only DedupID uses it.
 	Generation uint64
 	// Now is a moment before a DedupID receiver can store the next request.

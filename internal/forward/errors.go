@@ -16,6 +16,8 @@ var (
 	ErrRestart = errors.New("the batch must be sent again")
 	// ErrAfterFailure is the result of messages that do not count because an earlier one is not stored.
 	ErrAfterFailure = fmt.Errorf("%w: an earlier message is not stored", ErrRestart)
+	// ErrUnwanted is the result of traces or gap records for which the upstream has no place. They count as filtered.
+	ErrUnwanted = fmt.Errorf("%w: the upstream has no place for the topic", ErrRestart)
 	// ErrFenced is wrapped when a request fails because its cursor has been opened again.
 	ErrFenced = errors.New("fenced")
 	// ErrNoCursor means that a receiver keeps no cursors, and so has no idempotent produce requests.

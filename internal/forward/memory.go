@@ -42,7 +42,7 @@ func (s *State) recall(slots []Slot, generation uint64, resentTo int64) {
 }
 
 // remember keeps the outcomes of the messages after the accepted ones. A refusal matters only if a later message
-// may be stored.
+// may be stored, or if it is the message's own.
 func (s *State) remember(accepted, rest []Slot, caps Caps) {
 	for i := 0; i < len(accepted) && len(s.memory.outcomes) > 0; i++ {
 		s.forgetOutcome(accepted[i].Offset)
@@ -51,7 +51,7 @@ func (s *State) remember(accepted, rest []Slot, caps Caps) {
 		switch {
 		case slot.Status == Unknown, i == 0 && !s.failed && Rejection(slot.Err) != nil: // the latter is now the caller's
 			s.forgetOutcome(slot.Offset)
-		case slot.Status != Unsent && s.memory.generation == caps.Generation && (caps.Pipelined || slot.Offset < s.Sent):
+		case slot.Status != Unsent && s.memory.generation == caps.Generation && (caps.Pipelined || slot.Offset < s.Sent || caps.Probes && Rejection(slot.Err) != nil):
 			s.rememberOutcome(slot)
 		}
 	}

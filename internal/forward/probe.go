@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // A probe is one message that is sent ahead of its turn. If it is stored, it is remembered, and the messages that it
@@ -35,9 +37,8 @@ func (s *search) chooseProbe(slots []Slot) int {
 		return 0
 	case s.waiting == nil:
 		return last
-	case time.Since(s.probedAt) >= evidenceAge:
-		s.probedAt, s.probedTo = time.Now(), 0
 	}
+	s.expireProbes()
 	untried := slices.IndexFunc(slots, func(slot Slot) bool { return slot.Offset >= s.probedTo })
 	if untried < 0 {
 		return 0
@@ -45,6 +46,30 @@ func (s *search) chooseProbe(slots []Slot) int {
 	i := min(max(probeGrowth*(untried-1), 1), last)
 	s.probedTo = slots[i].Offset + 1
 	return i
+}
+
+// chooseSeries is chooseProbe among the first messages of the other series.
+func (s *search) chooseSeries(ms []message.Message, slots []Slot, seriesOf func(*message.Message) string) int {
+	if s == nil || s.waiting == nil || slices.ContainsFunc(slots, func(s Slot) bool { return s.Stored() }) {
+		return 0
+	}
+	s.expireProbes()
+	seen := map[string]bool{seriesOf(&ms[0]): true}
+	for i := 1; i < len(ms) && len(seen) <= shortRun; i++ {
+		series := seriesOf(&ms[i])
+		if !seen[series] && slots[i].Offset >= s.probedTo {
+			s.probedTo = slots[i].Offset + 1
+			return i
+		}
+		seen[series] = true
+	}
+	return 0
+}
+
+func (s *search) expireProbes() {
+	if time.Since(s.probedAt) >= evidenceAge {
+		s.probedAt, s.probedTo = time.Now(), 0
+	}
 }
 
 // judgeProbe returns the result of a batch that was a probe. err concerns the probe, and is errProbed if that was stored

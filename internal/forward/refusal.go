@@ -193,7 +193,7 @@ func (t *Transfer) judge(err error) error {
 		s.rejected, s.rejectedTo = s.rejected+1, at+1
 		s.to, s.closedTo, s.trials, s.waiting, t.State.retrying = 0, 0, trials{}, nil, false
 		long := time.Since(s.since) >= runPatience || t.core.rejected.Load()-s.allBefore >= maxRunLetters
-		t.result.Probe = mayProbe && s.rejected >= shortRun && long
+		t.result.Probe = mayProbe && s.rejected >= shortRun && long && t.caps.Series == nil
 		t.result.Remembered = mayProbe && !s.alone
 		return err
 	}

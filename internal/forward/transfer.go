@@ -214,7 +214,8 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	t.next += accepted
 	Mark(r.slots[accepted:], Unsent)
 	err = cmp.Or(cause, err)
-	if n > 1 && isRefusal(err) { // it may concern any of them
+	itemized := r.caps.Probes && cause != nil
+	if n > 1 && isRefusal(err) && !itemized { // it may concern any of them
 		st.searching().to = t.requestedTo
 		return nil
 	}
@@ -226,7 +227,9 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	s := t.State.search
 	t.caps = r.caps
 	if t.Probe {
-		if r.caps.Probes {
+		if r.caps.Series != nil {
+			t.ahead = s.chooseSeries(ms, r.slots, r.caps.Series)
+		} else if r.caps.Probes {
 			t.ahead = s.chooseProbe(r.slots)
 		}
 		if t.ahead == 0 {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,8 @@ type URL struct {
 	Input bool
 	// PerMessage means that the messages of one queue may have different URLs.
 	PerMessage bool
+	// PerTopic means that each topic has a URL of its own.
+	PerTopic bool
 
 	path, query template.Template
 }
@@ -66,6 +69,7 @@ func ParseURL(text string) (u *URL, err error) {
 	}
 	u.Example.RawQuery, u.Input = u.query.Example(), inputPath.MatchString(u.Example.Path)
 	u.PerMessage = u.path.VariesInQueue() || u.query.VariesInQueue()
+	u.PerTopic = slices.Contains(append(u.path.Fields(), u.query.Fields()...), "topic")
 	return u, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/httpprops"
 	"github.com/sluicemq/sluice/internal/template"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -45,6 +46,9 @@ func newTransform(r Rule) (t *Transform, err error) {
 	if t.body, err = template.Parse(r.Body); err != nil {
 		return nil, fmt.Errorf("body: %w", err)
 	}
+	if t.body != nil { // the producer's type is that of another body
+		t.without[httpprops.ContentType] = true
+	}
 	return t, nil
 }
 
@@ -83,6 +87,9 @@ func (t *Transform) Changes(property string) bool { return t != nil && t.without
 // Apply changes m, whose new parts are appended to room. An error is the message's for good.
 func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error) {
 	if t.body != nil {
+		if encoding, ok := message.Property(m.Properties, httpprops.ContentEncoding); ok {
+			return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
+		}
 		if m.Body, err = message.Decompress(m.SysFlag, m.Body, mostUnpacked); err != nil {
 			return room, fmt.Errorf("unpack the body for the lane's template: %w", err)
 		}

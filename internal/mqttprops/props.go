@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/httpprops"
 )
 
 // The properties of a stored message that came by MQTT.
@@ -45,7 +47,7 @@ func (f *Fields) Set(name, value string) bool {
 		f.Retain = value == "true"
 	case Empty:
 		f.empty = true
-	case ContentType:
+	case ContentType, httpprops.ContentType:
 		f.ContentType = value
 	case Response:
 		f.Response = value

@@ -292,9 +292,6 @@ func (f *forwarder) divertLocked(via *entry) func() {
 	}
 }
 
-// errNoTraceTopic is the result of traces that the upstream has no topic for, or whose topic its rules deny. They count as filtered.
-var errNoTraceTopic = fmt.Errorf("%w: the upstream has no trace topic", forward.ErrRestart)
-
 // start gives the batch to the sender and frees its memory.
 func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	_, bundles := f.lane.set.o.Letters.(bundler)
@@ -309,7 +306,7 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 		return t.start(batch)
 	}
 	if n, err := t.sender.QueuesOf(t.ctx, t.route.topic); n == 0 {
-		return traces{forward.Result{Err: cmp.Or(err, errNoTraceTopic)}}
+		return traces{forward.Result{Err: cmp.Or(err, forward.ErrUnwanted)}}
 	}
 	return traces{t.start(batch)}
 }
@@ -321,7 +318,7 @@ type traces struct{ forward.Pending }
 func (t traces) Wait() forward.Result {
 	r := t.Pending.Wait()
 	if r.Accepted == 0 && forward.Forbidden(r.Err) {
-		r.Err = errNoTraceTopic
+		r.Err = forward.ErrUnwanted
 	}
 	return r
 }

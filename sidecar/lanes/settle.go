@@ -60,7 +60,7 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 		f.acknowledgedBy(t.entry)
 	}
 	switch rejected := forward.Rejection(r.Err); {
-	case errors.Is(r.Err, errNoTraceTopic):
+	case errors.Is(r.Err, forward.ErrUnwanted):
 		counts.Sent = 0
 		for i := range t.fates {
 			if t.fates[i] == outgoing {

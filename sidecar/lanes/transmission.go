@@ -284,7 +284,7 @@ func (t *transmission) complete(r forward.Result) {
 		}
 		s.paceLocked(t, r)
 		switch {
-		case forward.Rejection(r.Err) != nil:
+		case forward.Rejection(r.Err) != nil, errors.Is(r.Err, forward.ErrUnwanted):
 			t.entry.retry, t.entry.pauses = nil, nil
 			if r.Probe { // a single rejection may have been found without the upstream
 				s.endOutageLocked()

@@ -1,9 +1,13 @@
 package streams
 
-import "time"
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/internal/forward"
+)
 
 // GapTopic is the local topic whose messages are gap records: one Gap each, as JSON.
-const GapTopic = "SLUICE_GAPS"
+const GapTopic = forward.GapTopic
 
 // GroupCursor begins the names of the spool's cursors that hold messages for a local group.
 const GroupCursor = "%GROUP%"

@@ -41,15 +41,17 @@ func (o *outcome) add(stored []ingest.Stored) {
 }
 
 // respond sends the response of a successful request.
-func (o *outcome) respond(w http.ResponseWriter, body any) {
+func (o *outcome) respond(w http.ResponseWriter, body any) { answer(w, o.status(w), body) }
+
+// status sets the headers of a successful request's response, and returns its status.
+func (o *outcome) status(w http.ResponseWriter) int {
 	if o.Count > 0 && o.repeats == o.Count {
 		w.Header().Set(replayedHeader, "true")
 	}
-	status := http.StatusOK
 	if o.pending {
-		status = http.StatusAccepted
+		return http.StatusAccepted
 	}
-	answer(w, status, body)
+	return http.StatusOK
 }
 
 // acknowledge responds with a receipt for each message.

@@ -2,6 +2,7 @@
 //
 //	POST /v1/topics/{topic}/messages                  one message, an NDJSON batch, or records to split
 //	OPTIONS on that path                              the cursor of a sidecar that forwards; see package httpforward
+//	POST /v1/topics/{topic}/relay/...                 a request for an HTTP upstream to replay
 //	GET  /v1/topics/{topic}/events                    messages as server-sent events
 //	POST /v1/topics/{topic}/groups/{group}/position   how far a group has consumed them
 //	GET  /healthz  /readyz  /v1/status  /metrics  /console/
@@ -99,7 +100,8 @@ func New(o Options) *Door {
 	d := &Door{o: o, ingest: o.Path.Door(Name), open: context.Background(), warnings: rate.Sometimes{Interval: time.Minute}}
 	d.ingest.Show(d.figures)
 	d.conns.Limit, d.conns.Clients = fdlimit.Share(httpguard.MaxConnections), true
-	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postMessages))
+	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postWith(formatOf)))
+	d.mountRelay()
 	d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))

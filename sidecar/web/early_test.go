@@ -67,7 +67,7 @@ func TestClientThatWritesBeforeItReadsSeesEarlyErrors(t *testing.T) {
 		403: {head: postLine + "Sec-Fetch-Site: cross-site\r\n"},
 		404: {head: "POST /v1/logs HTTP/1.1\r\nHost: x\r\n"},
 		413: {head: postLine, o: Options{MaxBody: 1000}},
-		415: {head: postLine + "Content-Encoding: br\r\n"},
+		415: {head: postLine + "X-Sluice-Split: lines\r\nContent-Encoding: br\r\n"},
 		417: {head: postLine + "Expect: miracles\r\n"},
 		431: {head: postLine + "Cookie: " + body[:100<<10] + "\r\n"},
 		503: {head: postLine, o: Options{Unavailable: func() error { return io.EOF }}},

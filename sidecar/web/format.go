@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/httpprops"
 	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -21,9 +22,10 @@ type format struct {
 	batch      bool     // each line describes a message
 	split      splitter // if not nil, each record is a body
 	splitName  string
-	key        string         // of idempotency; "" if there is none
-	charset    string         // in lower case; "" if not declared
-	attributes ingest.Message // of the single message, or of every record
+	key        string             // of idempotency; "" if there is none
+	charset    string             // in lower case; "" if not declared
+	attributes ingest.Message     // of the single message, or of every record
+	relayed    *httpprops.Request // nil unless the whole request is stored
 }
 
 // batchSubtypes are the media subtypes of newline-delimited JSON, without "x-". None is registered, so there are many.

@@ -31,11 +31,20 @@ type submission struct {
 	nextMark landing.Mark // set by identify
 }
 
-func (d *Door) postMessages(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
+// postWith returns the handler of the submissions whose format a function reads.
+func (d *Door) postWith(read formatReader) func(http.ResponseWriter, *http.Request, ingest.Client, string) error {
+	return func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
+		return d.post(w, r, c, topic, read)
+	}
+}
+
+type formatReader func(*http.Request) (format, error)
+
+func (d *Door) post(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string, read formatReader) error {
 	if err := d.ingest.MaySend(c, topic); err != nil { // before the body takes memory
 		return err
 	}
-	f, err := formatOf(r)
+	f, err := read(r)
 	if err != nil {
 		return err
 	}
@@ -64,12 +73,17 @@ func announcesBody(r *http.Request) bool {
 }
 
 func (p *submission) storeSingle() error {
-	if size := p.r.ContentLength; size <= p.o.MaxBody && len(contentEncodings(p.r)) == 0 {
+	var decoder converter
+	encodings := contentEncodings(p.r)
+	if known, err := decompressor(encodings); err == nil && p.format.relayed == nil {
+		decoder, encodings = known, nil
+	}
+	if size := p.r.ContentLength; size <= p.o.MaxBody && decoder == nil {
 		if err := p.checkSize(int(size)); err != nil {
 			return err
 		}
 	}
-	if err := p.body.receive(p.w, p.r, p.o.MaxBody, min(int(p.o.MaxBody), p.o.MaxMessage)); err != nil {
+	if err := p.body.receiveWith(decoder, p.w, p.r, p.o.MaxBody, min(int(p.o.MaxBody), p.o.MaxMessage)); err != nil {
 		return err
 	}
 	if err := p.body.stage(p.r.Context(), len(p.body.text)+perMessage); err != nil {
@@ -78,6 +92,7 @@ func (p *submission) storeSingle() error {
 	p.identify(p.body.text)
 	m := p.format.attributes
 	m.Body = p.body.text
+	p.describe(&m, encodings) // after identify, because a retry may have other headers
 	return p.store([]ingest.Message{m})
 }
 
@@ -133,7 +148,11 @@ func (p *submission) store(messages []ingest.Message) error {
 	if p.body.releaseAllBut(size); size > 0 {
 		defer watchResponse(&p.body.staging, p.w, httpguard.VisitorOf(p.r).Conn).Stop()
 	}
-	acknowledge(p.w, stored, p.format.batch)
+	if p.format.relayed != nil {
+		p.acknowledgeRelayed(stored)
+	} else {
+		acknowledge(p.w, stored, p.format.batch)
+	}
 	return nil
 }
 
@@ -166,6 +185,11 @@ func (b *body) receive(w http.ResponseWriter, r *http.Request, limit int64, deco
 	if err != nil {
 		return err
 	}
+	return b.receiveWith(c, w, r, limit, decodedLimit)
+}
+
+// receiveWith is receive with a given decoder. Without one, the body stays as it is.
+func (b *body) receiveWith(c converter, w http.ResponseWriter, r *http.Request, limit int64, decodedLimit int) error {
 	if _, err := b.read(w, r, limit); err != nil {
 		w.Header().Set("Connection", "close") // the rest of the body is not waited for
 		return readError(err)

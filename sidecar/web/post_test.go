@@ -136,8 +136,8 @@ func TestBadRequestsStoreNothingAndNameTheCause(t *testing.T) {
 		status int
 		says   string
 	}{
-		"unknown encoding":  {sample{"", "Content-Encoding: br", "x"}, 415, `\"br\" is not supported`},
-		"two encodings":     {sample{"", asGzip + asGzip, gzipped(text)}, 415, "gzip, gzip"},
+		"unknown encoding":  {sample{"split=lines", "Content-Encoding: br", "x"}, 415, `\"br\" is not supported`},
+		"two encodings":     {sample{"split=lines", asGzip + asGzip, gzipped(text)}, 415, "gzip, gzip"},
 		"no gzip":           {sample{"", asGzip, "this is plain text"}, 400, "invalid header"},
 		"empty gzip":        {sample{"", asGzip, ""}, 400, "truncated"},
 		"truncated gzip":    {sample{"", asGzip + asBatch, text[:len(text)-3]}, 400, "truncated"},

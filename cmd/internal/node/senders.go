@@ -107,7 +107,7 @@ func (n *Node) newHTTP(u senderConfig) (upstream.Sender, error) {
 		headers.Add(h.Name, h.Value)
 	}
 	return upstream.NewHTTP(upstream.HTTPOptions{
-		URL: u.URL, User: u.User, Password: u.Password, Token: u.Token, Headers: headers, Lines: u.Format == configs.FormatLines,
+		URL: u.URL, User: u.User, Password: u.Password, Token: u.Token, Headers: headers, Lines: u.Format == configs.FormatLines, Raw: u.Format == configs.FormatRaw,
 		Gzip: u.ContentEncoding, TLS: u.tlsConfig, MaxBatchBytes: int(u.Batch.Bytes), Timeout: time.Duration(u.Timeout),
 		Network: n.options.Network, Logger: u.log,
 	})

@@ -33,7 +33,8 @@ func verdictOf(r *response, ownType bool) verdict {
 	case s == http.StatusRequestEntityTooLarge:
 		return tooLarge
 	case s == http.StatusBadRequest, s == http.StatusUnprocessableEntity, s == http.StatusRequestURITooLong, s == http.StatusRequestHeaderFieldsTooLarge,
-		!r.fromInput() && (r.aboutURL() || s == http.StatusConflict), ownType && s == http.StatusUnsupportedMediaType:
+		!r.fromInput() && (r.aboutURL() || s == http.StatusConflict),
+		ownType && (s == http.StatusUnsupportedMediaType || s == http.StatusNotAcceptable):
 		return suspect
 	}
 	return refused

@@ -106,6 +106,7 @@ type response struct {
 	header   http.Header
 	text     string // safe to show
 	needsTLS bool   // the port speaks only HTTPS
+	report
 }
 
 func (r *response) Error() string { return r.text }
@@ -126,7 +127,7 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if call.before != nil {
 			call.before(conn)
 		}
-		resp, body, err := conn.exchange(ctx, c.newRequest(call))
+		resp, err := conn.exchange(ctx, c.newRequest(call))
 		if err == nil && resp.StatusCode == http.StatusUnauthorized {
 			conn.close() // the next attempt must dial, which the Link slows down
 		}
@@ -137,7 +138,7 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		next, err := resp.Location()
 		keepsMethod := resp.StatusCode == http.StatusTemporaryRedirect || resp.StatusCode == http.StatusPermanentRedirect
 		if err != nil || !keepsMethod || !c.url.Has(next) || sent > maxRedirects {
-			return c.finish(resp, body, next), sent, nil
+			return c.finish(resp, next), sent, nil
 		}
 		call.url = next
 	}
@@ -151,7 +152,7 @@ func (c *client) serverResponds(ctx context.Context, host string) bool {
 	}
 	defer c.pool.put(conn)
 	defer conn.close() // servers allow a new connection a longer idle time
-	_, _, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")})
+	_, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")})
 	return err == nil
 }
 
@@ -170,8 +171,8 @@ func (c *client) newRequest(call call) *http.Request {
 }
 
 // finish describes a response, and tells the Link whether the credentials work. location may be nil.
-func (c *client) finish(resp *http.Response, body []byte, location *url.URL) *response {
-	r := &response{status: resp.StatusCode, header: resp.Header}
+func (c *client) finish(resp *reply, location *url.URL) *response {
+	r, body := &response{status: resp.StatusCode, header: resp.Header, report: resp.report}, resp.start
 	r.text = strings.TrimSpace(fmt.Sprintf("%s responds with %d %s", c.pool.address, r.status, http.StatusText(r.status)))
 	switch {
 	case r.ok():

@@ -3,6 +3,7 @@ package http
 import (
 	"bufio"
 	"cmp"
+	"compress/gzip"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,7 +19,8 @@ import (
 )
 
 const (
-	// maxResponse bounds the bytes that are read for one request, headers included. A longer body costs the connection.
+	// maxResponse bounds the bytes that are read for one request, headers included, or for one item of a bulk API.
+	// A longer body costs the connection.
 	maxResponse = 256 << 10
 	// keptBody is the part of a response's body that can show in an error.
 	keptBody = 4 << 10
@@ -78,9 +80,16 @@ func (c *conn) close() {
 	_ = socket.Close()
 }
 
-// exchange writes a request and returns its response, with the start of the body. It closes the connection
-// unless that can carry another request.
-func (c *conn) exchange(ctx context.Context, req *http.Request) (*http.Response, []byte, error) {
+// A reply is a response whose body has been read.
+type reply struct {
+	*http.Response
+	start  []byte // of the body of a failure
+	report report // in the body of a success
+	broken bool   // reading the body has failed
+}
+
+// exchange writes a request and returns its response. It closes the connection unless that can carry another request.
+func (c *conn) exchange(ctx context.Context, req *http.Request) (*reply, error) {
 	const headerBytes = 1 << 10
 	began, size := time.Now(), int(req.ContentLength)+headerBytes
 	c.meter.Begin(size)
@@ -96,23 +105,39 @@ func (c *conn) exchange(ctx context.Context, req *http.Request) (*http.Response,
 		if c.meter.StalledSince(began) {
 			err = fmt.Errorf("%w after %s", forward.ErrUnanswered, time.Since(began).Round(time.Second))
 		}
-		return nil, nil, cmp.Or(context.Cause(ctx), err)
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	c.meter.Answered()
-	// The status stands even if the body is cut off.
-	body, bodyErr := io.ReadAll(io.LimitReader(resp.Body, keptBody))
-	if bodyErr == nil {
-		_, bodyErr = io.Copy(io.Discard, resp.Body)
-	}
+	r := c.readBody(resp)
+	_, bodyErr := io.Copy(io.Discard, resp.Body)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer time.AfterFunc(writeGrace, c.close).Stop()
 	}
-	if writeErr := <-written; writeErr != nil || bodyErr != nil || resp.Close || c.limit.N <= 0 || c.in.Buffered() > 0 {
+	if writeErr := <-written; writeErr != nil || bodyErr != nil || r.broken || resp.Close || c.limit.N <= 0 || c.in.Buffered() > 0 {
 		c.close()
 	} else {
 		c.watch()
 	}
-	return resp, body, nil
+	return r, nil
+}
+
+// readBody reads what matters of a body. The status stands even if that fails.
+func (c *conn) readBody(resp *http.Response) *reply {
+	r, body := &reply{Response: resp}, &io.LimitedReader{R: resp.Body, N: maxResponse}
+	var err error
+	if resp.Header.Get("Content-Encoding") == "gzip" && resp.ContentLength != 0 { // a configured header may ask for it
+		body.R, err = gzip.NewReader(resp.Body)
+	}
+	switch {
+	case err != nil:
+	case resp.StatusCode < http.StatusMultipleChoices:
+		r.report, err = readReport(resp, body, func() { c.limit.N, body.N = maxResponse, maxResponse })
+	default:
+		r.start, err = io.ReadAll(io.LimitReader(body, keptBody))
+	}
+	r.broken = err != nil
+	r.report.cutOff = r.broken && c.limit.N > 0 && body.N > 0 // the next response would pass the limit too
+	return r
 }
 
 // readResponse skips interim responses.

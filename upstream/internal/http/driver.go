@@ -2,7 +2,7 @@
 // message once (cursor.go). Any other server receives at least once.
 //
 //	publisher.go ─▶ encode.go ─▶ client.go ─▶ pool.go ─▶ link
-//	     └─ classify.go, limits.go
+//	     └─ classify.go, limits.go; for failures in a 2xx response, report.go and bulk.go
 //
 // Each source has one request in flight. All locks but a source's State are leaves.
 package http
@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -34,8 +35,10 @@ type Options struct {
 	Headers http.Header
 	// Lines sends batches as JSON lines instead of one body per request. An input with cursors always gets lines.
 	Lines bool
-	Gzip  bool
-	TLS   *tls.Config // for an https URL; nil: the system's roots
+	// Raw sends batches of bodies as they are, one to a line. It excludes Lines.
+	Raw  bool
+	Gzip bool
+	TLS  *tls.Config // for an https URL; nil: the system's roots
 	// MaxBatchBytes bounds the body of a request with several messages, before compression. The default is 1 MiB.
 	MaxBatchBytes int
 	// Timeout bounds connecting, and the time in which a request makes no progress. The default is 10 s.
@@ -52,9 +55,10 @@ type Driver struct {
 	destination string
 	client      *client
 
-	size     *sizeLimit
-	input    inputState
-	verified verification
+	size       *sizeLimit
+	input      inputState
+	verified   verification
+	remainders sync.Map // the last *remainder of a forward.Source
 }
 
 // New returns a Driver. It opens no connection.
@@ -68,6 +72,7 @@ func New(o Options) (*Driver, error) {
 	if o.TLS != nil && !u.Server.TLS {
 		return nil, errors.New("url: must begin with https:// if TLS is configured")
 	}
+	o.Raw = o.Raw && !u.Input // it would take each line for the description of a message
 	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes)}
 	resource := sha256.Sum256([]byte(o.URL[len(u.Example.Scheme+"://"+u.Example.Host):])) // the path of a webhook is often its secret
 	d.destination = fmt.Sprintf("%s://%s %x", u.Example.Scheme, u.Server.Address, resource[:8])
@@ -76,7 +81,11 @@ func New(o Options) (*Driver, error) {
 		return nil, err
 	}
 	d.Core = forward.New(d, o.Logger)
-	d.UseSettings(d.destination, fmt.Sprint(d.client.headers, o.Lines, o.Gzip))
+	settings := fmt.Sprint(d.client.headers, o.Lines, o.Gzip)
+	if o.Raw { // saved proofs have the text without it
+		settings += " raw"
+	}
+	d.UseSettings(d.destination, settings)
 	return d, nil
 }
 
@@ -99,7 +108,7 @@ func (d *Driver) Features() forward.Features {
 }
 
 func (d *Driver) batchLimit() int {
-	if d.o.Lines || d.mayKeepCursors() {
+	if d.o.Lines || d.o.Raw || d.mayKeepCursors() {
 		return 0
 	}
 	return 1

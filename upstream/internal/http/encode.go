@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/httpforward"
+	"github.com/sluicemq/sluice/internal/httpprops"
 	"github.com/sluicemq/sluice/internal/identity"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -137,6 +138,10 @@ func (e *entry) describe(c *call) {
 	rest, prefix := url.Values{}, ""
 	if e.forInput {
 		prefix = "property."
+	} else {
+		for _, restored := range [...]string{httpprops.ContentType, httpprops.ContentEncoding, httpprops.RelayRequest, httpprops.RelayHeaders} {
+			delete(e.properties, restored)
+		}
 	}
 	for name, value := range e.properties {
 		rest.Set(prefix+name, value)
@@ -168,7 +173,7 @@ func mediaType(body []byte) string {
 	case json.Valid(body):
 		return typeJSON
 	}
-	return "text/plain; charset=utf-8"
+	return typeText
 }
 
 var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}

@@ -34,11 +34,18 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 }
 
 // Connect opens the source's cursor if the server keeps one.
-func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
+func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+	if p.hasGapRecords() && (!p.d.url.PerTopic || p.d.o.Raw) { // they would be taken for data
+		return forward.Caps{}, cmp.Or(p.d.verify(p.ctx, ""), forward.ErrUnwanted) // during an outage, gaps stay open
+	}
 	if st := p.t.State; st.Ticket == 0 {
 		c, err := p.d.claimCursor(p.ctx, &st.Note)
 		if errors.Is(err, errNoCursors) {
-			return forward.Caps{Dedup: forward.DedupNone, Probes: true}, nil
+			caps := forward.Caps{Dedup: forward.DedupNone, Probes: true}
+			if p.replays(&ms[0]) {
+				caps.Series = relayTarget
+			}
+			return caps, nil
 		} else if err != nil {
 			return forward.Caps{}, err
 		}
@@ -47,22 +54,30 @@ func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 	return forward.Caps{Dedup: forward.DedupCursor}, nil
 }
 
+func (p *publisher) hasGapRecords() bool {
+	return p.t.Source.Topic == forward.GapTopic && p.t.Source.Spooled()
+}
+
+// replays reports whether a message is sent as the request that it was. Another sidecar stores it as it is.
+func (p *publisher) replays(m *message.Message) bool { return !p.d.url.Input && relayTarget(m) != "" }
+
 // Prepare implements forward.Publisher.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forward.Request, err error) {
 	d, st := p.d, p.t.State
-	r := &request{publisher: p, ticketed: st.Ticket != 0}
-	if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return s.Remembered }); i > 0 {
-		ms = ms[:i]
-	} else if i == 0 {
-		r.slots = slots[:1]
+	r := &request{publisher: p, slots: slots, ticketed: st.Ticket != 0, relayed: p.replays(&ms[0])}
+	if slots[0].Remembered {
+		if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return !s.Remembered }); i > 0 {
+			r.slots = slots[:i]
+		}
 		return r, nil
 	}
 	r.call = call{method: http.MethodPost, header: http.Header{httpforward.HeaderEdge: {d.Ledger().Edge()}}}
-	n := 1
-	if d.o.Lines || r.ticketed {
+	n := 0
+	if d.o.Lines || d.o.Raw || r.ticketed {
 		n, err = r.fillLines(ms[:min(len(ms), maxLines)])
-	} else {
-		err = r.fillSingle(&ms[0])
+	}
+	if n == 0 && err == nil {
+		n, err = 1, r.fillSingle(&ms[0])
 	}
 	if err != nil {
 		return nil, err
@@ -73,8 +88,13 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 		r.call.header.Set(httpforward.HeaderSource, url.QueryEscape(source))
 		r.call.header.Set(httpforward.HeaderTicket, strconv.FormatInt(st.Ticket, 10))
 	}
-	r.call.header.Set("Idempotency-Key", idempotencyKey(source, ms[:n], &r.call))
-	if d.o.Gzip {
+	r.key = idempotencyKey(source, ms[:n], &r.call)
+	key := r.key
+	if r.resume() {
+		key = idempotencyKey(source, ms[:n], &r.call)
+	}
+	r.call.header.Set("Idempotency-Key", key)
+	if d.o.Gzip && r.call.header["Content-Encoding"] == nil {
 		r.call.compress()
 	}
 	return r, nil
@@ -102,38 +122,65 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 		return err
 	}
 	r.entryOf(m).describe(&r.call)
-	r.ownType = r.call.header.Get("Content-Type") != typeJSON && r.d.client.headers["Content-Type"] == nil
+	if r.d.url.Input {
+		return nil
+	}
+	if err := r.d.client.restore(&r.call, m); err != nil {
+		return &forward.RejectedError{Reason: err.Error()}
+	}
+	encoded := r.call.header["Content-Encoding"] != nil
+	if r.d.o.Raw && !r.relayed && !encoded && actionLine.Match(m.Body) {
+		r.call.body = appendRaw(nil, m.Body)
+		r.call.header.Set("Content-Type", typeLines)
+	}
+	r.ownType = r.relayed || encoded || r.call.header.Get("Content-Type") != typeJSON && r.d.client.headers["Content-Type"] == nil
 	return nil
 }
 
-// fillLines encodes the first n of ms: those that share a URL and fit into a request.
+// fillLines encodes the first n of ms: those that share a URL and a media type, and fit into a request. n is 0 if the
+// first one needs a request of its own.
 func (r *request) fillLines(ms []message.Message) (n int, err error) {
 	c, limit, hop := &r.call, r.d.size.get(), identity.Hop("")
 	if ledger := r.d.Ledger(); ledger.OfSidecar() {
 		hop = identity.NewHop(ledger.Edge(), r.d.destination)
 	}
-	c.header.Set("Content-Type", typeLines)
-	for ; n < len(ms); n++ {
+	for ; n < len(ms) && !r.replays(&ms[n]); n++ {
+		if r.slots[n].Remembered {
+			continue
+		}
 		m, u, err := r.export(&ms[n])
+		contentType := typeLines
+		if err == nil && r.d.o.Raw {
+			contentType = rawType(m)
+		}
 		switch {
-		case n == 0 && err != nil:
+		case n == 0 && (err != nil || contentType == ""):
 			return 0, err
 		case n == 0:
-			c.url = u
-		case err != nil || *u != *c.url || len(c.body)+len(m.Body) > limit:
+			c.url, r.ownType = u, contentType != typeLines && r.d.client.headers["Content-Type"] == nil
+			c.header.Set("Content-Type", contentType)
+		case err != nil || *u != *c.url || contentType != c.header.Get("Content-Type") || len(c.body)+len(m.Body) > limit:
 			return n, nil //nolint:nilerr // the message is rejected when it is the first
 		}
-		e := r.entryOf(m)
-		if r.ticketed {
-			e.place(m, httpforward.Sequence{Queue: int32(r.t.Source.Queue), Offset: m.QueueOffset, Fingerprint: cargo.Fingerprint(&ms[n])}, hop)
-		}
-		longer := e.appendLine(c.body)
+		longer := r.appendLine(m, &ms[n], hop)
 		if n > 0 && len(longer) > limit {
 			break
 		}
 		c.body = longer
 	}
 	return n, nil
+}
+
+// appendLine returns the body with m, which is the exported form of stored.
+func (r *request) appendLine(m, stored *message.Message, hop identity.Hop) []byte {
+	if r.d.o.Raw {
+		return appendRaw(r.call.body, m.Body)
+	}
+	e := r.entryOf(m)
+	if r.ticketed {
+		e.place(m, httpforward.Sequence{Queue: int32(r.t.Source.Queue), Offset: m.QueueOffset, Fingerprint: cargo.Fingerprint(stored)}, hop)
+	}
+	return e.appendLine(r.call.body)
 }
 
 // idempotencyKey returns a UUID that is the same for each repeat of a request, and differs for other messages with

@@ -3,6 +3,7 @@ package http
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -16,17 +17,46 @@ type request struct {
 	*publisher
 	call       call
 	slots      []forward.Slot
-	plainBytes int       // of the body before compression
-	ticketed   bool      // it moves a cursor
-	ownType    bool      // the body has chosen a media type that a server for JSON rejects
-	triedAt    time.Time // when a trial has written it
+	plainBytes int        // of the body before compression
+	ticketed   bool       // it moves a cursor
+	ownType    bool       // the body has chosen a media type that a server for JSON rejects
+	triedAt    time.Time  // when a trial has written it
+	relayed    bool       // it replays a producer's request
+	key        string     // of idempotency, before resume
+	rest       *remainder // that it carries in place of the whole message, or nil
+}
+
+// sentSlots returns the slots of the messages in the body.
+func (r *request) sentSlots() (sent []*forward.Slot) {
+	for i := range r.slots {
+		if !r.slots[i].Remembered {
+			sent = append(sent, &r.slots[i])
+		}
+	}
+	return sent
+}
+
+// mark gives the messages in the body one outcome.
+func (r *request) mark(status forward.Status) {
+	switch {
+	case r.rest == nil:
+	case status == forward.Stored:
+		r.d.remainders.Delete(r.t.Source)
+	case status == forward.Unknown:
+		r.rest.certain = false
+	default:
+		status = forward.Unknown // a part of the message is stored
+	}
+	for _, slot := range r.sentSlots() {
+		slot.Status = status
+	}
 }
 
 // Send waits for the response.
 func (r *request) Send() (n int, err error) {
 	d := r.d
 	if r.slots[0].Remembered {
-		return 1, nil
+		return len(r.slots), nil
 	}
 	if r.t.Trial {
 		r.call.before = r.stayIdle
@@ -43,7 +73,7 @@ func (r *request) Send() (n int, err error) {
 		return len(r.slots), r.judge(resp)
 	}
 	if sent > 0 {
-		forward.Mark(r.slots, forward.Unknown)
+		r.mark(forward.Unknown)
 	}
 	d.verified.record(err)
 	if sent == 0 || !forward.ClosedByPeer(err) {
@@ -71,20 +101,30 @@ func (r *request) judge(resp *response) error {
 	d := r.d
 	v := verdictOf(resp, r.ownType)
 	d.size.record(v, len(r.slots), r.plainBytes)
-	forward.Mark(r.slots, forward.Refused)
+	r.mark(forward.Refused)
+	if len(r.slots) > 1 && strings.Contains(resp.text, "partial write") { // InfluxDB has stored the good lines
+		r.mark(forward.Unknown)
+	}
 	switch {
 	case v == stored:
-		forward.Mark(r.slots, forward.Stored)
 		d.verified.record(nil)
+		if !r.ticketed && (resp.failure != "" || resp.cutOff || resp.items != nil) {
+			return r.judgeReport(resp)
+		}
+		r.mark(forward.Stored)
 		return nil
 	case resp.status == http.StatusServiceUnavailable && resp.header["Retry-After"] != nil && !d.url.Input && !resp.fromInput():
 		return resp // a quota; a sidecar's input also responds so if it may have stored the messages
 	case v == unknown:
-		forward.Mark(r.slots, forward.Unknown)
+		r.mark(forward.Unknown)
 		return resp
+	case r.relayed && (v == suspect && resp.aboutURL() || resp.status == http.StatusMethodNotAllowed):
+		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials, url, and the path that the producer adds"}
 	case v == refused:
 		return resp
-	case v == tooLarge:
+	case v == suspect && r.hasGapRecords() && !d.url.Input && !resp.aboutURL():
+		return forward.ErrUnwanted
+	case v == tooLarge, r.relayed: // the producer has chosen the whole request, and would not repeat it either
 		return &forward.RejectedError{Reason: resp.text}
 	case resp.status == http.StatusForbidden:
 		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials and url"}

@@ -1,0 +1,34 @@
+package web
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/httpprops"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
+
+// typeForm is also what curl, wget and Python's urllib declare for any body.
+const typeForm = "application/x-www-form-urlencoded"
+
+var formBody = regexp.MustCompile(`^[\w.%+*~\[\]-]+=[^\s"]*$`)
+
+// describe adds the headers that travel with the body of a single message. encodings are those of the stored body.
+// A property that the query sets overrides its header.
+func (p *submission) describe(m *ingest.Message, encodings []string) {
+	add := func(name, value string) {
+		if value != "" && !slices.ContainsFunc(m.Properties, func(given ingest.Property) bool { return given.Name == name }) {
+			m.Properties = append(m.Properties, ingest.Property{Name: name, Value: value})
+		}
+	}
+	relayed, contentType := p.format.relayed, p.r.Header.Get("Content-Type")
+	if !strings.HasPrefix(contentType, typeForm) || relayed != nil && formBody.Match(m.Body) {
+		add(httpprops.ContentType, contentType)
+	}
+	add(httpprops.ContentEncoding, strings.Join(encodings, ", "))
+	if relayed != nil {
+		_, headers := relayed.Encode()
+		add(httpprops.RelayHeaders, headers)
+	}
+}

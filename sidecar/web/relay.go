@@ -1,0 +1,79 @@
+package web
+
+import (
+	"encoding/json"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/httpprops"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
+
+// This file stores whole requests, which an HTTP upstream replays.
+
+// relayKey is the ordering key of all relayed requests. Prometheus rejects samples that arrive out of order.
+const relayKey = "relay"
+
+var (
+	relayPrefix = regexp.MustCompile(`^(/[^/]*){4}`) // /v1/topics/{topic}/relay, however it is escaped
+	// noContentPath matches the write APIs of InfluxDB, Prometheus, Loki and VictoriaMetrics.
+	noContentPath = regexp.MustCompile(`/(write|write_lp|push|import)(/|$)`)
+)
+
+func (d *Door) mountRelay() {
+	const path = " /v1/topics/{topic}/relay"
+	relay := withInfluxLogin(d.aboutTopic(d.postWith(relayFormatOf)))
+	for _, method := range []string{http.MethodPost, http.MethodPut} {
+		d.mux.Handle(method+path, relay)
+		d.mux.Handle(method+path+"/", relay)
+	}
+	// InfluxDB's clients ask this before they write, without credentials.
+	d.mux.HandleFunc(http.MethodGet+path+"/ping", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
+}
+
+// withInfluxLogin accepts a user and a password in the forms of InfluxDB's clients, some of which lack basic authentication.
+func withInfluxLogin(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		authorization, query := r.Header.Get("Authorization"), r.URL.Query()
+		token, isToken := strings.CutPrefix(authorization, "Token ")
+		user, password, isLogin := strings.Cut(token, ":")
+		switch {
+		case isToken && isLogin:
+			r.SetBasicAuth(user, password)
+		case authorization == "" && query.Has("u"):
+			r.SetBasicAuth(query.Get("u"), query.Get("p"))
+		}
+		next.ServeHTTP(w, r)
+	}
+}
+
+func relayFormatOf(r *http.Request) (f format, err error) {
+	f.relayed, err = httpprops.NewRequest(r.Method, relayPrefix.ReplaceAllString(r.URL.EscapedPath(), ""), r.URL.RawQuery, r.Header)
+	if err != nil {
+		return f, malformed("%v", err)
+	}
+	request, _ := f.relayed.Encode()
+	f.attributes = ingest.Message{OrderingKey: relayKey, Properties: []ingest.Property{{Name: httpprops.RelayRequest, Value: request}}}
+	f.key, err = idempotencyKeyOf(r.Header)
+	return f, err
+}
+
+// acknowledgeRelayed responds as the client's own server would after a success. Those clients cannot read a receipt.
+func (p *submission) acknowledgeRelayed(stored []ingest.Stored) {
+	var o outcome
+	o.add(stored)
+	status, path, contentType := o.status(p.w), p.format.relayed.Path, p.r.Header.Get("Content-Type")
+	bePatient(p.w)
+	switch {
+	case status == http.StatusOK && noContentPath.MatchString(path):
+		p.w.WriteHeader(http.StatusNoContent)
+	case strings.Contains(contentType, "protobuf"): // for OTLP, an empty message in the encoding of the request
+		p.w.Header().Set("Content-Type", "application/x-protobuf")
+		p.w.WriteHeader(status)
+	case strings.HasSuffix(path, "/_bulk"):
+		answer(p.w, status, json.RawMessage(`{"took":0,"errors":false,"items":[]}`))
+	default:
+		answer(p.w, status, struct{}{})
+	}
+}

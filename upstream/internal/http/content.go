@@ -1,0 +1,76 @@
+package http
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/httpforward"
+	"github.com/sluicemq/sluice/internal/httpprops"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+const typeText = "text/plain; charset=utf-8"
+
+func property(m *message.Message, name string) string {
+	value, _ := message.Property(m.Properties, name)
+	return string(value)
+}
+
+// relayTarget returns the method, path and query of a relayed request, and "" for any other message.
+func relayTarget(m *message.Message) string { return property(m, httpprops.RelayRequest) }
+
+// restore makes a call with one message resemble the producer's request.
+func (c *client) restore(call *call, m *message.Message) error {
+	for header, name := range map[string]string{"Content-Type": httpprops.ContentType, "Content-Encoding": httpprops.ContentEncoding} {
+		value := property(m, name)
+		if err := httpforward.CheckHeaderValue(value); err != nil {
+			return fmt.Errorf("property %s: %w", name, err)
+		}
+		if value != "" {
+			call.header.Set(header, value)
+		}
+	}
+	if relayTarget(m) == "" {
+		return nil
+	}
+	relayed, err := httpprops.ParseRequest(relayTarget(m), property(m, httpprops.RelayHeaders))
+	if err != nil {
+		return err
+	}
+	for configured := range c.headers {
+		maps.DeleteFunc(relayed.Header, func(name string, _ []string) bool { return httpprops.SameName(name, configured) })
+	}
+	maps.Copy(call.header, relayed.Header)
+	call.method, call.url = relayed.Method, relayed.URL(*call.url)
+	return nil
+}
+
+// rawType returns the media type of a raw batch with the message, or "" if that needs a request of its own.
+func rawType(m *message.Message) string {
+	declared, text := property(m, httpprops.ContentType), bytes.TrimSpace(m.Body)
+	switch {
+	case property(m, httpprops.ContentEncoding) != "", strings.Contains(declared, "protobuf"), !isText(m.Body),
+		httpforward.CheckHeaderValue(declared) != nil:
+		return ""
+	case !bytes.HasPrefix(text, []byte("{")) && !strings.Contains(declared, "json"):
+		return cmp.Or(declared, typeText)
+	case bytes.IndexByte(text, '\n') >= 0 && len(splitActions(text)) > 1: // see remainder
+		return ""
+	}
+	return typeLines
+}
+
+// appendRaw appends a body as the next line, or lines, of a raw batch. Indented JSON is put on one line, because a
+// server would skip or misread its parts.
+func appendRaw(dst, body []byte) []byte {
+	body = bytes.TrimSuffix(body, []byte("\n"))
+	var compact bytes.Buffer
+	if bytes.IndexByte(body, '\n') >= 0 && json.Compact(&compact, body) == nil {
+		body = compact.Bytes()
+	}
+	return append(append(dst, body...), '\n')
+}
