@@ -284,7 +284,13 @@ func (t *transmission) complete(r forward.Result) {
 		}
 		s.paceLocked(t, r)
 		switch {
-		case forward.Rejection(r.Err) != nil, errors.Is(r.Err, forward.ErrUnwanted):
+		case errors.Is(r.Err, forward.ErrUnwanted):
+			t.entry.retry, t.entry.pauses = nil, nil
+			if s.outage != nil && s.live.empty() && s.backlog.empty() { // no batch will end it, so verification takes over
+				s.endOutageLocked()
+				t.sender.contact.due.Notify()
+			}
+		case forward.Rejection(r.Err) != nil:
 			t.entry.retry, t.entry.pauses = nil, nil
 			if r.Probe { // a single rejection may have been found without the upstream
 				s.endOutageLocked()

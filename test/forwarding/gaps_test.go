@@ -4,9 +4,11 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/natstest"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -37,6 +39,34 @@ func TestDroppingARejectedGapRecordMakesNoOther(t *testing.T) {
 				t.Fatalf("the dead letters are of %q, want %q", got, want)
 			}
 			must(t, m.sidecar.control("POST /v1/dlq/drop", object{}, nil))
+		}
+	})
+}
+
+// A dataOnlyCluster is a webhook with one URL for all topics.
+type dataOnlyCluster struct{ cluster }
+
+func (c dataOnlyCluster) settings(host string) object {
+	settings := c.cluster.settings(host)
+	settings["url"] = strings.Replace(settings["url"].(string), "{topic}", orders, 1)
+	return settings
+}
+
+func TestGapRecordStaysAtTheEdgeOfAServerThatTakesOnlyData(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		m := newModel(t, kind{start: startWebhook("single"), readFrame: readChunk}, rand.New(rand.NewPCG(1, 1)))
+		m.config.cluster = dataOnlyCluster{m.config.cluster}
+		m.reload()
+		must(t, m.postLines(orders, strings.NewReader(`{"body": "`+strings.Repeat("x", maxBody+1)+`"}`), new(object)))
+		m.sleep(resumeWithin)
+		m.link.disconnect(time.Now().Add(2 * time.Hour))
+		m.sleep(time.Hour)
+		must(t, m.sidecar.control("POST /v1/dlq/drop", object{}, nil))
+		m.sleep(time.Hour + resumeWithin)
+		var report status.Report
+		must(t, m.sidecar.control("GET /v1/status", nil, &report))
+		if stored := m.config.cluster.stored(); len(stored) > 0 || report.Backlog > 0 || len(report.Problems) > 0 || report.Gaps.Records != 1 {
+			t.Errorf("the server has %d messages; the backlog is %d, the problems are %q, the gaps %+v", len(stored), report.Backlog, report.Problems, report.Gaps)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
@@ -26,6 +27,8 @@ func verdictOf(r *response, ownType bool) verdict {
 	switch s := r.status; {
 	case r.ok():
 		return stored
+	case s == http.StatusInternalServerError && strings.HasSuffix(r.text, ": too old sample"):
+		return suspect // Prometheus 2.42 responds so in place of 400, at every attempt
 	case s == http.StatusFound, s == http.StatusSeeOther, s >= http.StatusInternalServerError:
 		return unknown // a server may redirect to the result of a request
 	case r.header["Retry-After"] != nil, r.needsTLS:

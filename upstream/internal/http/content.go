@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"regexp"
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/httpforward"
@@ -68,9 +71,29 @@ func rawType(m *message.Message) string {
 // server would skip or misread its parts.
 func appendRaw(dst, body []byte) []byte {
 	body = bytes.TrimSuffix(body, []byte("\n"))
-	var compact bytes.Buffer
-	if bytes.IndexByte(body, '\n') >= 0 && json.Compact(&compact, body) == nil {
-		body = compact.Bytes()
+	if bytes.IndexByte(body, '\n') >= 0 && indented.Match(body) {
+		if lines, err := compactValues(body); err == nil {
+			return append(dst, lines...)
+		}
 	}
 	return append(append(dst, body...), '\n')
+}
+
+// indented matches what may be JSON with a line break inside a value.
+var indented = regexp.MustCompile(`(?s)^\s*[{\[].*\n[^{]`)
+
+// compactValues returns a sequence of JSON values with one to a line.
+func compactValues(text []byte) ([]byte, error) {
+	var lines bytes.Buffer
+	for in := json.NewDecoder(bytes.NewReader(text)); ; {
+		var value json.RawMessage
+		switch err := in.Decode(&value); {
+		case errors.Is(err, io.EOF):
+			return lines.Bytes(), nil
+		case err != nil:
+			return nil, err
+		}
+		_ = json.Compact(&lines, value) // it is valid
+		lines.WriteByte('\n')
+	}
 }

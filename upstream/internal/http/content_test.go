@@ -48,7 +48,7 @@ func deliver(t *testing.T, d *Driver, ms []message.Message) (dead []int64, waiti
 func TestRawBatchesHaveTheBodiesOneToALine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, nil)
-		ms := withBodies(`{"a": 1}`, "{\"b\": 2}\n", "{\n  \"c\": \"x y\"\n}\n", "t v=1", "t v=2\nt v=3\n", "\x00\n", "packed", "t v=4")
+		ms := withBodies(`{"a": 1}`, "{\"b\": 2}\n", "{}\n{\n  \"c\": \"x y\"\n}\n", "t v=1", "t v=2\nt v=3\n", "\x00\n", "packed", "t v=4")
 		ms[6].SetProperty(httpprops.ContentEncoding, "snappy")
 		ms[6].SetProperty(httpprops.ContentType, "application/x-protobuf")
 		forwardtest.SendAll(t, s.driver(Options{Raw: true, Gzip: true}), ms)
@@ -57,7 +57,7 @@ func TestRawBatchesHaveTheBodiesOneToALine(t *testing.T) {
 			got = append(got, [3]string{r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), r.body})
 		}
 		want := [][3]string{
-			{typeLines, "gzip", "{\"a\": 1}\n{\"b\": 2}\n{\"c\":\"x y\"}\n"}, {typeText, "gzip", "t v=1\nt v=2\nt v=3\n"},
+			{typeLines, "gzip", "{\"a\": 1}\n{\"b\": 2}\n{}\n{\"c\":\"x y\"}\n"}, {typeText, "gzip", "t v=1\nt v=2\nt v=3\n"},
 			{"application/octet-stream", "gzip", "\x00\n"}, {"application/x-protobuf", "snappy", "packed"}, {typeText, "gzip", "t v=4\n"},
 		}
 		if !slices.Equal(got, want) {
@@ -109,7 +109,7 @@ func TestRelayedRequestPassesNoneOfItsOwnPath(t *testing.T) {
 				case r.URL.Path != "/write":
 					w.WriteHeader(http.StatusNotFound)
 				case r.body < fmt.Sprintf("%05d", c.tooOld):
-					w.WriteHeader(http.StatusBadRequest)
+					http.Error(w, "too old sample", []int{400, 500}[r.body[4]%2])
 				default:
 					stored = append(stored, r.body)
 				}
