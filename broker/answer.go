@@ -39,6 +39,7 @@ func (s *sendStream) answerAll(st *staging, w *remoting.Writer, level protocol.L
 			s.answerStored(st, w, o, send, level)
 		}
 		if err != nil {
+			s.conn.Observe(nil, err)
 			s.counters.refused.Add(int64(o.count))
 		}
 		if err != nil || o.count == 0 {

@@ -106,6 +106,7 @@ func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 			err = s.stageRequest(req)
 		}
 	}
+	s.conn.Observe(req, err)
 	if err == nil {
 		return
 	}
@@ -291,7 +292,7 @@ func (s *sendStream) stageBatch(req *protocol.Command) (wait bool, err error) {
 // batchError gives the error of a batch entry a response code, unless it has one.
 func batchError(err error) error {
 	if coded := (*protocol.Error)(nil); errors.As(err, &coded) {
-		return coded
+		return err
 	}
 	if errors.Is(err, landing.ErrBusy) || errors.Is(err, landing.ErrNotSaved) {
 		return err

@@ -110,6 +110,16 @@ func (c *Conn) LocalAddr() netip.AddrPort { return c.local }
 // Guard returns what decides on the requests of this connection, nil when nothing does.
 func (c *Conn) Guard() Guard { return c.guard }
 
+// Observe passes the outcome of a request to the second guard, if that has such a method. The connection calls it
+// for what it or a guard rejects, and a handler may for the rest. req is nil if it was unreadable or is gone.
+func (c *Conn) Observe(req *protocol.Command, err error) {
+	if o, ok := c.second.(interface {
+		Observe(*protocol.Command, error)
+	}); ok {
+		o.Observe(req, err)
+	}
+}
+
 // ID returns a number that no other connection in this process has.
 func (c *Conn) ID() uint64 { return c.id }
 

@@ -68,6 +68,7 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 		}
 	}()
 	if err := g.Admit(req); err != nil {
+		c.Observe(req, err)
 		c.refuse(req, err.Code, err.Remark)
 		return false
 	}

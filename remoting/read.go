@@ -247,6 +247,7 @@ func (c *Conn) logEnd() {
 	var bad *frameError
 	switch {
 	case errors.As(err, &bad):
+		c.Observe(nil, protocol.Errorf(protocol.InvalidParameter, "malformed input: %s", bad.reason))
 		c.ep.warn.Warn("connection closed: malformed input", "remote", c.name, "reason", bad.reason)
 	case errors.Is(err, errWriteStuck), errors.Is(err, errHandshake), errors.Is(err, errFlushPanic), errors.Is(err, membudget.ErrEvicted):
 		c.ep.warn.Warn("connection closed", "remote", c.name, "reason", err)

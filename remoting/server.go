@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -251,6 +252,9 @@ func (s *Server) upgrade(c *Conn) error {
 	if err := t.HandshakeContext(ctx); err != nil {
 		if c.ctx.Err() != nil {
 			return ErrClosed
+		}
+		if strings.Contains(err.Error(), "tls: ") { // the errors of a lost connection lack the prefix
+			c.Observe(nil, protocol.Errorf(protocol.InvalidParameter, "%v: %v", errHandshake, err))
 		}
 		return fmt.Errorf("%w: %w", errHandshake, err)
 	}

@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -106,7 +107,8 @@ func (c *ringCheck) reject(hop identity.Hop, laps int, cause string) error {
 	}
 	r.cause, r.laps, r.rejectedAt = cause, laps, time.Now()
 	c.rings[hop] = r
-	return protocol.Errorf(protocol.NoPermission, "%s; they wait until you correct an upstream or a route of the ring", cause)
+	err := protocol.Errorf(protocol.NoPermission, "%s; they wait until you correct an upstream or a route of the ring", cause)
+	return errors.Join(err, health.ErrReported)
 }
 
 // Problems returns the rings in which a sender was rejected recently, and which a reload has not opened here.

@@ -78,6 +78,7 @@ var reasons = []Problem{
 	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget on the edge."},
 	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
 	{"input-failing", Warning, "An input fails", askEdge},
+	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},
 	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
 	{"downlink-blocked", Warning, "Receives no commands: a local stream is full", "Consume the commands on the edge, or raise the stream's limit."},
 	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route on the edge, or correct the producer's topic."},

@@ -5,6 +5,7 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -52,6 +53,9 @@ var (
 	BudgetUsed = Kind{Code: "budget-used", Severity: Degraded,
 		Fix: "Wait for the next day, raise daily_budget, or select another profile."}
 )
+
+// ErrReported is joined to an error whose cause has its own problem, so that no other part reports it again.
+var ErrReported = errors.New("see the status")
 
 // A Problem is one thing that is wrong now, or a loss that nobody has dismissed yet.
 type Problem struct {

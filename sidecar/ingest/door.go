@@ -24,6 +24,7 @@ type Door struct {
 
 	messages, bytes, limited, denied atomic.Int64
 	figures                          atomic.Pointer[func() Figures]
+	rejections                       rejections
 }
 
 // Stored says where a message stands, and which level it has reached.

@@ -34,10 +34,13 @@ func (d *Door) shown() *Figures {
 var inputFailing = health.Kind{Code: "input-failing", Severity: health.Degraded,
 	Fix: "Correct the permission, limit or full disk that the error names. It is retried."}
 
-// Problems returns the problem that the input shows in its figures, if any.
-func (s DoorStatus) Problems() []health.Problem {
-	if s.Figures == nil || s.Figures.Problem == "" {
-		return nil
+// Problems returns the problem that the input shows in its figures, if any, and the producers that it always rejects.
+func (s DoorStatus) Problems() (found []health.Problem) {
+	if s.Figures != nil && s.Figures.Problem != "" {
+		found = append(found, inputFailing.Problemf(s.Name, "the %s door: %s", s.Name, s.Figures.Problem))
 	}
-	return health.List{inputFailing.Problemf(s.Name, "the %s door: %s", s.Name, s.Figures.Problem)}
+	if s.producers != nil {
+		found = append(found, *s.producers...)
+	}
+	return found
 }

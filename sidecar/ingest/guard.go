@@ -1,6 +1,8 @@
 package ingest
 
 import (
+	"cmp"
+
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -41,6 +43,29 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		return protocol.AsError(d.pass(r, &g.client, messages, bytes))
 	}
 	return nil
+}
+
+// Observe records the outcome of a request; see remoting.Conn.Observe. Route lookups count as sends do, because
+// a producer with a wrong password gets no further.
+func (g *guard) Observe(req *protocol.Command, err error) {
+	if err != nil && req != nil && req.RequestCode() != protocol.GetRouteInfoByTopic {
+		if messages, _ := load(req); messages == 0 {
+			return
+		}
+	}
+	g.door.Record(err, func() Attempt {
+		c := Client{Addr: g.client.Addr}
+		if req == nil {
+			return Attempt{Client: c}
+		}
+		field := func(name string) string {
+			value, _ := req.Fields.Get(name)
+			return string(value)
+		}
+		c.User = field(signature.AccessKey)
+		group := cmp.Or(field("a"), field("producerGroup")) // the short and the long form of the header
+		return Attempt{Client: c, Name: group, Target: cmp.Or(field("b"), field("topic")), Form: cmp.Or(group, "route")}
+	})
 }
 
 func (g *guard) signedWith(password string, req *protocol.Command) bool {

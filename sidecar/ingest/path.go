@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -59,6 +61,7 @@ type Options struct {
 	// Epoch names this life of the spool, in which an offset means one message.
 	Epoch    string
 	Settings Settings
+	Logger   *slog.Logger // may be nil
 }
 
 // suspended returns the error for a request that would wait for missing replicas, or nil. Creating a
@@ -149,8 +152,11 @@ type DoorStatus struct {
 	Bytes    int64  `json:"bytes"`    // of their bodies
 	Limited  int64  `json:"limited"`  // messages that a rate limit turned away
 	Denied   int64  `json:"denied"`   // requests without the credentials or the right
+	Rejected int64  `json:"rejected"` // attempts of producers that would be rejected again; see Door.Record
 
 	Figures *Figures `json:"figures,omitempty"` // nil unless the door shows any
+
+	producers *health.List // a pointer, so that the type stays comparable
 }
 
 // Status lists the doors by name.
@@ -160,7 +166,9 @@ func (p *Path) Status() []DoorStatus {
 	list := make([]DoorStatus, 0, len(p.doors))
 	for _, name := range slices.Sorted(maps.Keys(p.doors)) {
 		d := p.doors[name]
-		list = append(list, DoorStatus{name, d.messages.Load(), d.bytes.Load(), d.limited.Load(), d.denied.Load(), d.shown()})
+		list = append(list, DoorStatus{
+			name, d.messages.Load(), d.bytes.Load(), d.limited.Load(), d.denied.Load(), d.rejections.total.Load(), d.shown(), d.rejectedProducers(),
+		})
 	}
 	return list
 }

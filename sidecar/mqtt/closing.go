@@ -141,6 +141,10 @@ func (c *connection) reportEnd(err error) {
 	if told && c.version == mqtt5 {
 		_ = c.write([]byte{packets.DISCONNECT << 4, 2, byte(r.code), 0})
 	}
+	switch r.code {
+	case codeMalformed, codeProtocolError, codeTooLarge, codeBadAlias: // the reader's errors; account has recorded those of messages
+		c.door.record(ingest.Attempt{Client: c.client, Name: c.session.id}, r)
+	}
 	attributes := []any{"client", c.session.id, "from", c.conn.RemoteAddr(), "err", err}
 	switch {
 	case told && r != errShuttingDown:

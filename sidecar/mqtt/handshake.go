@@ -10,12 +10,14 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 const maxClientID = 256 // bytes
@@ -220,5 +222,9 @@ func rejectionCause(code reasonCode) string {
 
 func (c *connection) logRejection(cause, id string, err error) {
 	c.door.rejectedConnections.Add(1)
+	if cause == "tls" && strings.Contains(err.Error(), "tls: ") || cause == "not-mqtt" { // the errors of a lost connection lack the prefix
+		err = reason{codeProtocolError, err.Error()}
+	}
+	c.door.record(ingest.Attempt{Client: c.client, Name: id, Form: cause}, err)
 	c.door.warnOf("MQTT connection rejected", cause, "from", c.conn.RemoteAddr(), "client", clip(id), "user", clip(c.client.User), "err", err)
 }

@@ -95,6 +95,9 @@ func (p *publisher) account(arrivals []arrival) {
 		default:
 			p.door.rejectedMessages.Add(1)
 		}
+		if !a.will && (a.stored || a.err != nil) {
+			p.door.record(ingest.Attempt{Client: p.client, Name: p.id, Target: a.Name}, a.err)
+		}
 		if a.err != nil {
 			p.door.warn("MQTT message not acknowledged", "client", p.id, "topic", clip(a.Name), "err", a.err)
 		}

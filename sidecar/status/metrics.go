@@ -162,6 +162,7 @@ func (s series) doors(r *Report) {
 		at.Count("door_bytes_total", d.Bytes, "Body bytes that the input admitted.")
 		at.Count("door_limited_messages_total", d.Limited, "Messages rejected by a rate limit.")
 		at.Count("door_denied_requests_total", d.Denied, "Requests rejected for missing credentials or permissions.")
+		at.Count("door_rejected_total", d.Rejected, "Requests, messages and connections of producers that the input rejected permanently.")
 		if f := d.Figures; f != nil {
 			at.Count("door_sources", f.Sources, "Open connections, or followed files.")
 			at.Count("door_turned_away_connections_total", f.TurnedAway, "Connections that the input rejected.")

@@ -139,12 +139,12 @@ func (v *View) streams(r *Report) {
 func (v *View) entrances(r *Report) {
 	var doors, downlinks [][]any
 	for _, d := range r.Doors {
-		doors = append(doors, []any{d.Name, d.Messages, Size(d.Bytes), d.Limited, d.Denied, d.Figures.AllDropped()})
+		doors = append(doors, []any{d.Name, d.Messages, Size(d.Bytes), d.Limited, d.Denied, d.Figures.AllDropped(), d.Rejected})
 	}
 	for _, d := range r.Downlinks {
 		downlinks = append(downlinks, []any{d.Name, d.State, d.Pending, d.Stored, d.Expired, d.Looped, d.Refused, d.Missed})
 	}
-	v.table("DOOR,MESSAGES,SIZE,LIMITED,DENIED,DROPPED", doors)
+	v.table("DOOR,MESSAGES,SIZE,LIMITED,DENIED,DROPPED,REJECTED", doors)
 	v.table("DOWNLINK,STATE,PENDING,STORED,EXPIRED,LOOPED,REFUSED,MISSED", downlinks)
 }
 

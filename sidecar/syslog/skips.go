@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -26,12 +27,15 @@ func (d *Door) skipped(from netip.Addr, cause string, lines, bytes int) {
 }
 
 // rejectForeign reports a datagram, a line or a connection (with 0 lines) whose bytes are not syslog.
-func (d *Door) rejectForeign(from netip.Addr, protocol string, lines int) {
+func (d *Door) rejectForeign(from netip.Addr, received string, lines int) {
 	d.foreign.Add(1)
+	d.o.Ingest.Record(protocol.Errorf(protocol.MessageIllegal, "want syslog, have %s", received), func() ingest.Attempt {
+		return ingest.Attempt{Client: ingest.Client{Addr: netip.AddrPortFrom(from, 0)}, Target: d.o.Topic, Form: causeForeign}
+	})
 	d.skipped(from, causeForeign, lines, 0)
 	d.foreignWarnings.Do(func() {
 		d.o.Logger.Warn("the syslog input drops data that is not syslog; check the sender's protocol, compression and TLS setting",
-			"from", from, "received", protocol)
+			"from", from, "received", received)
 	})
 }
 

@@ -60,6 +60,7 @@ func (d *Door) store(ctx context.Context, client ingest.Client, messages []inges
 	defer release()
 	for ctx.Err() == nil {
 		n, _, err := d.o.Ingest.PutPrefix(ctx, client, d.o.Topic, messages)
+		d.o.Ingest.Record(err, func() ingest.Attempt { return ingest.Attempt{Client: client, Target: d.o.Topic} })
 		if err == nil {
 			d.problem.Store("")
 			return n

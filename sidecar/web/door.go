@@ -30,6 +30,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // Name is that of the door in ingest.Settings and in its status.
@@ -142,6 +143,7 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 		default:
 			err = f(w, r, clientOf(r), topic)
 		}
+		d.record(r, err)
 		if err != nil {
 			refuse(w, r, err)
 		}
@@ -150,6 +152,8 @@ func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c inges
 
 func (d *Door) countForeign(from net.Addr, first byte) {
 	d.foreign.Add(1)
+	err := invalid("the client uses another protocol; check its port and TLS setting")
+	d.ingest.Record(err, func() ingest.Attempt { return ingest.Attempt{Client: ingest.Client{Addr: sockets.AddrPort(from)}} })
 	d.warnings.Do(func() {
 		d.o.Logger.Warn("the HTTP input rejects a client that uses another protocol; check its port and TLS setting",
 			"from", from, "first_byte", fmt.Sprintf("%#02x", first))
@@ -164,6 +168,9 @@ func (d *Door) figures() ingest.Figures {
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.partAtStop(w)
 	d.mux.ServeHTTP(w, r)
+	if r.Pattern == "" {
+		d.record(r, invalid("nothing serves %.16s on this path; use POST /v1/topics/TOPIC/messages, or a path below /v1/topics/TOPIC/relay/", r.Method))
+	}
 }
 
 // partAtStop tells a client not to send another request over a connection that is about to end.

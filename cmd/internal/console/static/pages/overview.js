@@ -70,6 +70,7 @@ const inputs = (rows) => table(rows, [
   numberColumn("Limited", (i) => count(i.limited)),
   numberColumn("Denied", (i) => count(i.denied)),
   numberColumn("Dropped", (i) => count(sum(Object.values(i.figures?.dropped ?? {})))),
+  numberColumn("Rejected", (i) => count(i.rejected)),
 ]);
 
 const streams = (rows) => table(rows, [
