@@ -438,7 +438,8 @@ type Upstream struct {
 	// The wait after a failure doubles each time, with full jitter.
 	Backoff Backoff `koanf:"backoff" reload:"live"`
 
-	// Bytes per second of forwarded messages. 0 means no limit.
+	// Bytes per second of forwarded messages. 0 means no limit, except that an MQTT server gets a backlog at 300 messages a
+	// second on top of live traffic.
 	Rate Size `koanf:"rate" default:"0" reload:"live"`
 	// Bytes per day of all traffic, in both directions and with headers. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live"`

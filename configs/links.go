@@ -12,7 +12,7 @@ import (
 type LinkProfile struct {
 	// Profile name. Required.
 	Name string `koanf:"name"`
-	// Bytes per second. 0 means no limit.
+	// Bytes per second. 0 means no limit, except for the pace of an MQTT backlog.
 	Rate Size `koanf:"rate"`
 	// Bytes per day. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget"`

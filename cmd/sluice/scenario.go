@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 	policies "github.com/sluicemq/sluice/sidecar/streams"
@@ -40,9 +41,13 @@ func newScenario(c *configs.Sidecar, link int64, ratio float64) *scenario {
 
 // complete adds the links.
 func (s *scenario) complete() simulate.Scenario {
-	for name := range s.config.Upstreams {
+	s.BacklogRates = map[string]float64{}
+	for name, u := range s.config.Upstreams {
 		limits := s.profile(name)
 		s.Links = append(s.Links, simulate.Link{Name: name, Rate: min(s.link, cmp.Or(limits.Rate, s.link)), DailyBudget: limits.DailyBudget})
+		if u.Kind == configs.KindMQTT && limits.Rate == 0 {
+			s.BacklogRates[name] = forward.BacklogRate
+		}
 	}
 	return s.Scenario
 }

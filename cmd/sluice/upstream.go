@@ -102,8 +102,8 @@ func newUpstreamDrain() *cobra.Command {
 		Use:   "drain UPSTREAM",
 		Short: "Retry an upstream now, and wait until it has all accepted messages",
 		Long: `Retry an upstream now, and wait until it has all messages accepted so far, including delayed messages and open
-transactions. Its rate limit and budget still apply. The command fails once the rest needs an operator, as dead
-letters do. For ten minutes after a success, a reload is allowed to remove the upstream.`,
+transactions. Its rate limit, its budget and the pace of an MQTT backlog still apply. The command fails once the rest
+needs an operator, as dead letters do. For ten minutes after a success, a reload is allowed to remove the upstream.`,
 		Example: "  sluice upstream drain core --timeout 10m",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -112,14 +112,14 @@ letters do. For ten minutes after a success, a reload is allowed to remove the u
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
-		for _, c := range undeliveredFor(ctx, ctl, args[0]).Without(undelivered.Backlog, undelivered.Unsorted).Counts {
+		for _, c := range explainWait(ctx, cmd.ErrOrStderr(), ctl, args[0]).Without(undelivered.Backlog, undelivered.Unsorted).Counts {
 			if !c.NeedsOperator {
 				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: waiting for %s\n", c)
 			}
 		}
 		n, err := orderLanes(ctx, ctl, "drain", lanes.Order{Upstream: args[0]})
 		if err != nil && ctx.Err() != nil {
-			return errors.Join(fmt.Errorf("%s is not drained yet", args[0]), undeliveredFor(cmd.Context(), ctl, args[0]).Err())
+			return errors.Join(fmt.Errorf("%s is not drained yet", args[0]), explainWait(cmd.Context(), cmd.ErrOrStderr(), ctl, args[0]).Err())
 		} else if err != nil {
 			return err
 		}
@@ -128,11 +128,16 @@ letters do. For ten minutes after a success, a reload is allowed to remove the u
 	return cmd
 }
 
-// undeliveredFor returns what waits for an upstream, for an explanation. It is empty if the sidecar does not respond.
-func undeliveredFor(ctx context.Context, ctl *controlFlags, upstream string) undelivered.Summary {
+// explainWait prints what throttles an upstream, and returns what waits for it. That is empty if the sidecar does not respond.
+func explainWait(ctx context.Context, out io.Writer, ctl *controlFlags, upstream string) undelivered.Summary {
 	r, err := fetchStatus(ctx, ctl)
 	if err != nil || r.Sidecar == nil {
 		return undelivered.Summary{}
+	}
+	for _, u := range r.Sidecar.Upstreams {
+		if u.Name == upstream && u.State == lanes.Throttled {
+			fmt.Fprintf(out, "sluice: %s is throttled: %s\n", upstream, u.LastError)
+		}
 	}
 	return r.Sidecar.Remaining().For(upstream)
 }

@@ -14,12 +14,14 @@ type Range struct {
 	At     time.Time `json:"at"` // when it was noticed
 	// Unresolved marks a possible loss that was neither repaired by sending again nor dismissed.
 	Unresolved bool `json:"unresolved,omitempty"`
+	// Unreceived is only for CauseNoSubscriber.
+	Unreceived Unreceived `json:"unreceived,omitzero"`
 }
 
 // A Cause says why a Range is reported.
 type Cause string
 
-// The causes. With all but the last three, messages may be upstream twice.
+// The causes. With all but the last four, messages may be upstream twice.
 const (
 	CauseUnanswered   Cause = "unanswered"    // sent again after an unknown outcome
 	CauseRestart      Cause = "restart"       // may have been sent before the sidecar started
@@ -30,6 +32,7 @@ const (
 	CauseReplay       Cause = "replay"        // sent again by an operator, or with lost messages among them
 	CauseUpstreamLost Cause = "upstream-lost" // acknowledged, and the broker no longer knows of it
 	CauseNotDurable   Cause = "not-durable"   // stored, but not flushed or not replicated
+	CauseNoSubscriber Cause = "no-subscriber" // acknowledged, and dropped because nobody subscribes
 	CauseReordered    Cause = "reordered"     // stored out of order
 )
 
@@ -57,6 +60,8 @@ func (r *Range) consequence() string {
 	switch {
 	case r.Cause == CauseNotDurable:
 		return "the upstream has not flushed or replicated messages and may lose them"
+	case r.Cause == CauseNoSubscriber:
+		return "the upstream drops messages because nobody subscribes to them"
 	case r.Unresolved:
 		return "the upstream has lost messages that are not sent again automatically"
 	case r.Cause == CauseUpstreamLost:
@@ -82,7 +87,7 @@ func (l *Ledger) addRange(r Range) (extended bool) {
 				return true
 			}
 		}
-	case CauseUpstreamLost, CauseReordered:
+	case CauseUpstreamLost, CauseNoSubscriber, CauseReordered:
 	default:
 		s.duplicates += uint64(r.To - r.From)
 	}

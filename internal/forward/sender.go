@@ -64,6 +64,9 @@ type Features struct {
 
 	// Rate returns the bytes per second that the upstream last said it allows, or 0 for no limit.
 	Rate func() int64
+	// PacedBacklog means that the upstream acknowledges messages that it then drops for a slow subscriber. Unless a
+	// rate is set, it gets backlogs at BacklogRate.
+	PacedBacklog bool
 	// Throttled returns the end of the last delay by which the upstream enforces a quota without refusing anything.
 	Throttled func() time.Time
 	// Reports takes the edge reports.
@@ -74,6 +77,10 @@ type Features struct {
 	// replies cannot be relayed. It does not wait for the network.
 	ExpectReplies func(clientID string) error
 }
+
+// BacklogRate is the messages per second by which a paced backlog shrinks. It leaves a subscriber that takes 500
+// room for live traffic.
+const BacklogRate = 300
 
 // QueuesOf is Queues, or 0 for an upstream without queues.
 func (f *Features) QueuesOf(ctx context.Context, topic string) (int, error) {

@@ -235,6 +235,7 @@ func (s *Set) reroute(next *plan) (dropped []*lane) {
 	s.addForwardersLocked()
 	for _, l := range s.lanes {
 		for _, f := range l.forwarders {
+			f.interrupted.Store(true)
 			f.markDue()
 			f.wake()
 		}

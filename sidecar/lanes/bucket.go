@@ -2,10 +2,10 @@ package lanes
 
 import "time"
 
-// A bucket is a token bucket of bytes that holds one second of its rate. It may go into debt,
+// A bucket is a token bucket of bytes or messages that holds one second of its rate. It may go into debt,
 // so that a message of any size passes and its true cost can be charged afterwards.
 type bucket struct {
-	rate   float64 // bytes per second; 0: no limit
+	rate   float64 // per second; 0: no limit
 	tokens float64
 	at     time.Time
 }

@@ -22,21 +22,28 @@ type entry struct {
 	client    client
 	topic     string // upstream
 
-	live, backlog slot
-	claim         *flow
-	waitingSince  time.Time   // zero while it is in no queue
-	retry         *retryState // its own consecutive failures; nil if there are none
-	pauses        *retryState // requests for a pause since its own last acknowledgement
-	compression   float64     // factor by which its last batch has shrunk; 0 if unknown
-	largeBytes    int64       // of the message that it has last held back; see cutMessage
-	serial        bool        // the sender has waited for the result of its last batch, so its batches do not overlap
-	fallback      bool        // a failover upstream serves the client meanwhile
+	catchUp
+	live, backlog, paced slot
+	claim                *flow
+	waitingSince         time.Time   // zero while it is in no queue
+	retry                *retryState // its own consecutive failures; nil if there are none
+	pauses               *retryState // requests for a pause since its own last acknowledgement
+	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
+	largeBytes           int64       // of the message that it has last held back; see cutMessage
+	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
+	fallback             bool        // a failover upstream serves the client meanwhile
 }
 
 // A demand says what a client has to send.
 type demand struct {
 	class
 	live, backlog bool
+
+	// For the pace of backlogs.
+	unsent      int64 // see forwarder.unsent
+	interrupted bool  // those are no live traffic
+	overtakes   bool  // live is for the live track
+	release     bool  // the entry waits for a release
 }
 
 // entries are a client's entries for the upstreams of a route, the preferred one first.
@@ -45,7 +52,7 @@ type entries []entry
 func newEntries(r *route, c client) entries {
 	all := make(entries, len(r.schedulers))
 	for i, s := range r.schedulers {
-		all[i] = entry{scheduler: s, client: c, topic: r.topic}
+		all[i] = entry{scheduler: s, client: c, topic: r.topic, catchUp: catchUp{interrupted: i > 0}}
 	}
 	return all
 }
@@ -105,25 +112,30 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))
 	}
 	if rest > 0 {
+		e.interrupted = true
 		e.placeLocked(demand{})
 		s.resting[e] = struct{}{}
 		return rest, false
 	}
 	e.largeBytes = 0
 	delete(s.resting, e)
-	e.placeLocked(d)
+	e.placeLocked(e.withholdLocked(d))
 	return wake.Forever, !now.Before(s.quietUntil) && (s.outage == nil || !s.outage.probing && !now.Before(s.probeAtLocked(e)))
 }
 
 // placeLocked puts the entry into the queues that d names and removes it from the others.
 func (e *entry) placeLocked(d demand) {
-	var live, backlog *flow
+	var live, backlog, paced *flow
 	if d.live {
 		live = e.scheduler.live.flow(d.class)
 	}
 	if d.backlog {
 		backlog = e.scheduler.backlog.flow(d.class)
 	}
+	if d.release {
+		paced = e.scheduler.paced.flow(d.class)
+	}
+	e.paced.move(e, paced)
 	e.moveLocked(live, backlog)
 	if e.claim != nil {
 		e.claim.claims--

@@ -32,11 +32,12 @@ const (
 // The cursor moves only past settled messages. So a crash sends again what was in flight, and what was
 // settled since the cursors were last saved.
 type forwarder struct {
-	lane  *lane
-	queue *spool.Queue
-	woken atomic.Bool
-	shown atomic.Pointer[snapshot] // nil if there is nothing unusual to show
-	via   atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
+	lane        *lane
+	queue       *spool.Queue
+	woken       atomic.Bool
+	interrupted atomic.Bool              // by a start, a reload, a rewind or a fail-over; see demand
+	shown       atomic.Pointer[snapshot] // nil if there is nothing unusual to show
+	via         atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
 
 	due, dueBytes atomic.Int64 // the queue's end and Tail.Bytes at the last markDue
 
@@ -197,22 +198,27 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	}
 	main, live := f.nextSpan(mainTrack, allowed), f.nextSpan(liveTrack, allowed)
 	f.queue.Unwatch(&f.watch)
-	if live.empty() && (main.empty() || f.openSplit() != nil) && (!f.queue.Watch(end, &f.watch) || !f.current()) {
+	paced := f.via.Load().scheduler.sender.Load().PacedBacklog // then each new message lets one go
+	if live.empty() && (main.empty() || f.openSplit() != nil || paced) && (!f.queue.Watch(end, &f.watch) || !f.current()) {
 		again = 0
 	}
 	d, wait := f.demandLocked(policy, main, live, end)
 	if !d.live && !d.backlog {
+		if d.unsent == 0 {
+			f.interrupted.Store(false)
+		}
 		if failing := f.entries.withdraw(); f.idleLocked() {
 			f.fault, f.dormant = nil, !failing && f.via.Load() == &f.entries[0] && f.cursor.Offset() == end
 		}
 		return again, nil
 	}
+	d.overtakes, d.interrupted = f.liveNext, f.interrupted.Swap(false)
 	return min(again, wait, f.entries.enqueue(d)), nil
 }
 
 // demandLocked classifies the next batches as live data or backlog, and returns when that may change.
 func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) (d demand, again time.Duration) {
-	d, again, f.liveNext = demand{class: classOf(p)}, wake.Forever, false
+	d, again, f.liveNext = demand{class: classOf(p), unsent: f.unsent(end)}, wake.Forever, false
 	switch o := f.overtaking; {
 	case main.empty():
 		d.live, f.liveNext = !live.empty(), true
@@ -221,6 +227,8 @@ func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) 
 		d.backlog = !d.live || f.settings().FreshShare == 0
 	case o.newest != nil && !o.mainKnown: // old values with an unknown outcome must not arrive after new ones
 		d.live = true
+	case f.via.Load().sendable(d.unsent) == 0: // the backlog has no use for its share
+		d.live, f.liveNext = true, true
 	case f.last[liveTrack] != nil:
 		d.backlog = true
 	case time.Now().Before(o.liveDue):

@@ -289,7 +289,7 @@ func (s *scheduler) wakeAllLocked() {
 	for e := range s.resting {
 		e.client.wake()
 	}
-	for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
+	for _, q := range [...]*fairQueue{&s.live, &s.backlog, &s.paced} {
 		for e := range q.entries {
 			e.client.wake()
 		}

@@ -30,6 +30,7 @@ func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 	return func() {
 		for _, f := range forwarders {
 			f.lock()
+			f.interrupted.Store(true)
 			f.paused, f.notBefore, f.restarts, f.fault = false, time.Time{}, 0, nil
 			if f.idleLocked() {
 				f.resetLocked()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
@@ -17,6 +18,10 @@ var (
 		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
 	upstreamQuota = health.Kind{Code: "upstream-quota", Severity: health.Notice,
 		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
+	backlogPaced = health.Kind{Code: "backlog-paced", Severity: health.Notice,
+		Fix: "The pace keeps the server from dropping messages for slow subscribers. If yours take more, set the upstream's rate."}
+	noSubscriber = health.Kind{Code: "no-subscriber", Severity: health.Degraded,
+		Fix: "Start the subscriber or correct the topic, and then replay the messages. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
 		Fix: "Free disk space: forwarding must store something, such as a dead letter."}
 	routeBlocked = health.Kind{Code: "route-blocked", Severity: health.Degraded,
@@ -43,6 +48,8 @@ func (s Status) Problems() []health.Problem {
 			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError))
 		} else if u.LastError == whyPaced {
 			found.Addf(upstreamQuota, u.Name, "upstream %s limits the rate, so messages are sent more slowly", u.Name)
+		} else if u.LastError == whyBacklogPaced && u.Backlog > 0 {
+			found.Addf(backlogPaced, u.Name, "upstream %s is throttled: %s", u.Name, u.LastError)
 		}
 		if u.DailyBudget > 0 && u.UsedToday >= u.DailyBudget {
 			found.Addf(health.BudgetUsed, u.Name, "upstream %s has used up its daily budget", u.Name)
@@ -82,7 +89,8 @@ func (s *Set) Problems() []health.Problem {
 			found = append(found, sender.Problems(name)...)
 		}
 		ranges := sender.Stats().Ranges
-		found = slices.Concat(found, possibleLoss(name, ranges, s.unreplayable(ranges)), schedulers[name].problems())
+		lost := slices.DeleteFunc(slices.Clone(ranges), func(r forward.Range) bool { return r.Unreceived.Messages > 0 })
+		found = slices.Concat(found, possibleLoss(name, lost, s.unreplayable(lost)), s.unreceived(name, ranges), schedulers[name].problems())
 	}
 	return found
 }
@@ -138,4 +146,29 @@ func possibleLoss(name string, ranges []forward.Range, unreplayable int64) healt
 	}
 	return health.List{upstreamLoss.Problemf(name,
 		"upstream %s may have lost %d %s, the first in topic %s (%s); %s", name, messages, noun, first.Source.Topic, first.Cause, advice)}
+}
+
+// unreceived returns the problem of an upstream that has dropped messages for lack of a subscriber, until they are
+// replayed or dismissed.
+func (s *Set) unreceived(name string, ranges []forward.Range) health.List {
+	var all forward.Unreceived
+	ranges = slices.DeleteFunc(slices.Clone(ranges), func(r forward.Range) bool { return !r.Unresolved || r.Unreceived.Messages == 0 })
+	if len(ranges) == 0 {
+		return nil
+	}
+	first := ranges[0].Source
+	only := " --topic " + first.Topic
+	for _, r := range ranges {
+		all.Add(r.Unreceived)
+		if r.Source.Topic != first.Topic {
+			only = ""
+		}
+	}
+	advice := fmt.Sprintf("once a subscriber is there, use 'sluice upstream replay %s --since %s%s'",
+		cmp.Or(first.For, name), time.UnixMilli(all.Stored).UTC().Format(time.RFC3339Nano), only)
+	if s.unreplayable(ranges) > 0 {
+		advice += ", but the spool no longer has them all"
+	}
+	return health.List{noSubscriber.Problemf(name,
+		"upstream %s had no subscriber for %d of the messages and dropped them, the first to topic %q; %s", name, all.Messages, all.Topic, advice)}
 }

@@ -37,6 +37,8 @@ type scheduler struct {
 	cut           cutMessages
 	compression   float64 // of the last batch; see entry
 	live, backlog fairQueue
+	paced         fairQueue // entries that wait for a release; see catchup.go
+	releases      bucket    // in messages
 	permits       map[*transmission]struct{}
 	failureState
 	throttle      condition // why entries were last held back
@@ -73,6 +75,7 @@ func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *s
 		name: name, log: log, quota: quota, deliveries: deliveries, changed: wake.NewSignal(),
 		failureState: newFailureState(), permits: map[*transmission]struct{}{},
 		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
+		paced: fairQueue{clock: map[int]float64{}}, releases: bucket{rate: forward.BacklogRate},
 	}
 }
 
@@ -91,13 +94,15 @@ func (s *scheduler) run(ctx context.Context) {
 			s.mu.Unlock()
 			return
 		}
-		t, wait := s.nextLocked(time.Now())
+		now := time.Now()
+		untilRelease := s.releaseLocked(now)
+		t, wait := s.nextLocked(now)
 		if t != nil {
 			t.ctx, t.cancel = context.WithCancel(t.sender.life)
 		}
 		s.mu.Unlock()
 		if t == nil {
-			wake.SleepOr(ctx, wait, s.changed)
+			wake.SleepOr(ctx, min(wait, untilRelease), s.changed)
 			continue
 		}
 		select {

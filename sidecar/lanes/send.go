@@ -100,7 +100,10 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		<-other.settled
 		f.lock()
 	}
-	if !f.maySend(t, track) || ctx.Err() != nil {
+	if track == mainTrack && t.sender.PacedBacklog && f.current() {
+		t.limit.Messages = min(t.limit.Messages, t.entry.sendable(f.unsent(dispatch.End(f.queue))))
+	}
+	if t.limit.Messages == 0 || !f.maySend(t, track) || ctx.Err() != nil {
 		t.weigh(0, 0)
 		return nil
 	}

@@ -131,6 +131,7 @@ func (f *forwarder) acknowledgedBy(e *entry) {
 			}
 			f.log().Info("forwarding has switched upstreams", "from", via.scheduler.name, "to", e.scheduler.name)
 			f.via.Store(e)
+			f.interrupted.Store(true)
 		}
 	}
 }
@@ -227,6 +228,7 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 		f.ahead += own
 	} else {
 		f.ahead = max(f.ahead-of[otherTrack], 0)
+		t.refundSkipped(own, of[outgoing])
 	}
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
 	f.lane.count(t.entry.scheduler, c, own)

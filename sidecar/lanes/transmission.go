@@ -88,6 +88,7 @@ func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	t.queue.buffered++
 	t.resizeLocked(size)
 	t.chargeLocked(size)
+	e.interrupted = e.interrupted || t.since.Sub(e.waitingSince) >= s.settings.Load().StallAfter // as for a daily budget
 	e.moveLocked(nil, nil)
 	s.permits[t] = struct{}{}
 	s.throttleUntil = earlier(s.throttleUntil, t.since.Add(time.Second))

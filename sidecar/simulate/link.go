@@ -2,15 +2,17 @@ package simulate
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
 // A link is a Link under way. Its first day begins when it comes back.
 type link struct {
 	Link
-	lanes []lane
-	day   int
-	used  float64 // bytes of that day
+	backlogRate float64 // see Scenario
+	lanes       []lane
+	day         int
+	used        float64 // bytes of that day
 }
 
 // A lane is a stream on a link.
@@ -22,8 +24,8 @@ type lane struct {
 func (l lane) waitingBytes() float64 { return (l.end - *l.cursor) * l.WireBytes }
 func (l lane) weight() float64       { return float64(l.Policy.Weight) }
 
-func newLink(l Link, all []*stream) *link {
-	k := &link{Link: l}
+func newLink(l Link, backlogRate float64, all []*stream) *link {
+	k := &link{Link: l, backlogRate: backlogRate}
 	for _, s := range all {
 		if i := slices.Index(s.Links, l.Name); i >= 0 {
 			k.lanes = append(k.lanes, lane{s, &s.cursors[i]})
@@ -41,6 +43,7 @@ func (k *link) forward(since, step float64) {
 	if k.DailyBudget > 0 {
 		left = max(min(left, float64(k.DailyBudget)-k.used), 0)
 	}
+	released := cmp.Or(k.backlogRate*step, math.Inf(1))
 	// Those that need less than their share come first, and leave the rest to the others.
 	slices.SortFunc(k.lanes, func(a, b lane) int {
 		return cmp.Or(cmp.Compare(b.Policy.Priority, a.Policy.Priority), cmp.Compare(a.waitingBytes()/a.weight(), b.waitingBytes()/b.weight()))
@@ -52,9 +55,10 @@ func (k *link) forward(since, step float64) {
 				weights += other.weight()
 			}
 		}
-		share := left * l.weight() / weights
+		share := min(left*l.weight()/weights, (l.Rate*step+released*l.weight()/weights)*l.WireBytes)
 		sent := min(share, l.waitingBytes())
 		*l.cursor = min(l.end, *l.cursor+share/l.WireBytes)
 		left, k.used = left-sent, k.used+sent
+		released -= max(sent/l.WireBytes-l.Rate*step, 0)
 	}
 }

@@ -23,7 +23,7 @@ func Predict(s Scenario) (*Prediction, error) {
 	}
 	p := w.outcome(s.Offline)
 	for _, l := range s.Links {
-		w.links = append(w.links, newLink(l, all))
+		w.links = append(w.links, newLink(l, s.BacklogRates[l.Name], all))
 	}
 	p.Drain = w.drain()
 	for i, st := range all {

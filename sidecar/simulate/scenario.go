@@ -28,6 +28,8 @@ type Scenario struct {
 	Store   Store
 	Flows   []Flow
 	Links   []Link
+	// BacklogRates are the messages a second by which a backlog may shrink, for the links that have such a pace.
+	BacklogRates map[string]float64
 }
 
 // A Store is what matters of spool.Options.

@@ -27,7 +27,7 @@ func BenchmarkWANToMosquitto(b *testing.B) {
 	p, all := buildPrograms(b), readings()
 	sidecar := func(version string, devices int) func(*testing.B, string, []string) {
 		return func(b *testing.B, relay string, bodies []string) {
-			fillSidecarByKey(b, p, fmt.Sprintf(`kind: mqtt, url: "mqtt://%s", mqtt_version: %q`, relay, version), bodies, devices)
+			fillSidecarByKey(b, p, fmt.Sprintf(`kind: mqtt, rate: 1GiB, url: "mqtt://%s", mqtt_version: %q`, relay, version), bodies, devices)
 		}
 	}
 	bridge := func(version string) func(*testing.B, string, []string) {

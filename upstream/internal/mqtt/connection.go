@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -30,7 +29,7 @@ const (
 	maxIdle = 30 * time.Second
 )
 
-var errRetired = errors.New("the connection was closed while it was idle")
+var errRetired = fmt.Errorf("%w: the connection was closed while it was idle", forward.ErrRestart)
 
 // A connection publishes within the server's limits. One goroutine reads and one writes, so that the reader never
 // waits for the server to read.
@@ -68,7 +67,10 @@ type flight struct {
 	slot     int
 	size     int
 	topic    string
-	ownTopic bool // see publication
+	stored   int64 // see publication
+	ownTopic bool  // likewise
+	retain   bool
+	dropped  bool // nobody subscribes to it, and it is not retained
 	id       uint16
 	released bool // QoS 2 has sent its PUBREL
 }
@@ -169,7 +171,7 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 		return false
 	}
 	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
-	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, ownTopic: p.ownTopic, id: id})
+	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, stored: p.stored, ownTopic: p.ownTopic, retain: p.retain, id: id})
 	r.sentLocked(slot)
 	c.meter.Begin(p.size())
 	c.buffered.Notify()
@@ -284,6 +286,7 @@ func (c *connection) expire() {
 
 // retire closes the connection between two messages.
 func (c *connection) retire() {
+	c.unwanted.Store(true)
 	if c.reserve(context.Background()) == nil {
 		c.close(errRetired)
 		c.turn.Unlock()
@@ -332,7 +335,9 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 	if i == 0 || c.flights[0].released {
 		c.meter.Answered()
 	}
-	switch f := &c.flights[i]; {
+	f := &c.flights[i]
+	f.dropped = f.dropped || r.code == codeNoSubscribers && !f.retain
+	switch {
 	case r.code >= codeFailure && f.released:
 		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
 	case r.code >= codeFailure:

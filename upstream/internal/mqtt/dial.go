@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/internal/wsstream"
 )
 
@@ -25,6 +26,8 @@ const (
 	// rounds in which 3.1.1 was accepted and 5 was not, and for one connection of at most silentLifetime.
 	silentRounds   = 3
 	silentLifetime = time.Hour
+	// connectIntervalAWS is the least time that AWS IoT allows between two CONNECTs of a client id.
+	connectIntervalAWS = time.Second
 )
 
 // errNoConnack marks a connection that the peer has closed in place of a response to CONNECT.
@@ -104,6 +107,9 @@ func (d *Driver) negotiate(ctx context.Context, s *server) (*connection, error) 
 
 // dial returns a connection that the server has accepted. It does not run yet.
 func (d *Driver) dial(ctx context.Context, s *server, v version, index int) (*connection, error) {
+	if isAWS(s.Address) && !wake.Sleep(ctx, time.Until(d.dialed[index].Add(connectIntervalAWS))) {
+		return nil, context.Cause(ctx)
+	}
 	meter := d.meters[index]
 	connecting, cancel := context.WithTimeout(ctx, d.o.Timeout)
 	defer cancel()
@@ -115,6 +121,7 @@ func (d *Driver) dial(ctx context.Context, s *server, v version, index int) (*co
 	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
 	meter.Begin(0)
 	defer meter.End(0)
+	defer func() { d.dialed[index] = time.Now() }()
 	if err := d.handshake(c, conn, v); err != nil {
 		c.close(err)
 		return nil, c.failure()

@@ -59,8 +59,9 @@ type Driver struct {
 	link        *link.Link
 	meters      [maxConnections]*link.Meter
 
-	dialing longlock.Attempt // its holder may open a connection
-	crowded wake.Signal      // sources share a full window
+	dialing longlock.Attempt          // its holder may open a connection
+	dialed  [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
+	crowded wake.Signal               // sources share a full window
 	running sync.WaitGroup
 
 	password      atomic.Pointer[string] // replaces o.Password
@@ -145,7 +146,7 @@ func (d *Driver) Reset(r forward.Remedy) {
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
-		Probe: d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems,
+		Probe: d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
 	}
 }
 

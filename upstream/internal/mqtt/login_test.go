@@ -1,13 +1,18 @@
 package mqtt
 
 import (
+	"context"
+	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/memnet"
 	"github.com/sluicemq/sluice/internal/mqtttest"
 )
 
@@ -23,4 +28,32 @@ func TestNewPasswordReconnectsBetweenTwoMessages(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A redirected network leads every address to one server in memory.
+type redirected struct {
+	*memnet.Network
+	to string
+}
+
+func (r redirected) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	return r.Network.Dial(ctx, r.to)
+}
+
+func TestAWSGetsOneConnectASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, last := memnet.New(), time.Time{}
+		server := mqtttest.Start(t, network, mqtttest.Config{Reject: func(byte, string) ([]byte, bool) {
+			if time.Since(last) < time.Second {
+				t.Errorf("two CONNECTs are %s apart", time.Since(last))
+			}
+			last = time.Now()
+			return nil, true
+		}})
+		d, err := New(Options{URL: "mqtt://iot.amazonaws.com.invalid", Network: redirected{network, server.Address()}})
+		fixture.Must(t, err)
+		for range 3 {
+			wantError(t, d.probe(t.Context()), "without a CONNACK")
+		}
+	})
 }

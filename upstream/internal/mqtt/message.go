@@ -18,6 +18,7 @@ type publication struct {
 	topic      string
 	properties []byte // with their length; nil under 3.1.1
 	payload    []byte
+	stored     int64 // see forward.Unreceived
 	retain     bool
 	ownTopic   bool // other messages of its queue may have other topics
 }
@@ -44,7 +45,7 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 		}
 		return true
 	})
-	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), retain: fields.Retain && l.retains}
+	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), stored: m.StoreTimestamp, retain: fields.Retain && l.retains}
 	if d.topic != nil {
 		p.topic, p.ownTopic = string(d.topic.AppendTo(nil, m)), d.topicVaries
 	} else if p.ownTopic = p.topic != ""; !p.ownTopic {

@@ -24,6 +24,7 @@ type request struct {
 
 	// Guarded by the connection's mu until Settle.
 	slots      []forward.Slot // nil once they are settled
+	dropped    []flight       // acknowledged, although nobody subscribes
 	unanswered int
 	answered   chan struct{} // closed when unanswered reaches 0; nil unless Wait waits
 }
@@ -158,6 +159,8 @@ func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
 	r.slots[f.slot].Status, r.slots[f.slot].Err = status, err
 	if status != forward.Stored {
 		r.flow.failed.Store(true)
+	} else if f.dropped && r.t.Source.Topic != forward.GapTopic { // gap records stay visible at the edge
+		r.dropped = append(r.dropped, *f)
 	}
 	if r.unanswered--; r.unanswered == 0 && r.answered != nil {
 		close(r.answered)
@@ -190,6 +193,9 @@ func (r *request) Settle() forward.Response {
 		} else if slots[i].Status == forward.Unknown && slots[i].Err == nil {
 			slots[i].Err = context.Cause(r.ctx)
 		}
+	}
+	for _, f := range r.dropped {
+		r.d.Ledger().ReportUnreceived(r.t.Source, slots[f.slot].Offset, forward.Unreceived{Messages: 1, Topic: serverText(f.topic), Stored: f.stored})
 	}
 	r.d.leave(r.t.Source, r.flow)
 	return forward.Response{}

@@ -14,6 +14,7 @@ type reasonCode byte
 
 const (
 	codeSuccess            reasonCode = 0x00
+	codeNoSubscribers      reasonCode = 0x10
 	codeFailure            reasonCode = 0x80 // this and all higher codes are errors
 	codeMalformed          reasonCode = 0x81
 	codeProtocolError      reasonCode = 0x82
