@@ -17,6 +17,8 @@ func (k *checker) kafka(key string, u Upstream) {
 		if u.Token == "" {
 			k.failf(key+".sasl", "oauthbearer needs a token")
 		}
+	case u.Token != "" && !u.TLS.Enabled && !encryptedURL.MatchString(u.URL):
+		k.failf(key+".token", "needs TLS; to send it unencrypted, set sasl: oauthbearer")
 	case u.User == "" && u.SASL != "auto":
 		k.failf(key+".sasl", "has no effect without user and password")
 	}

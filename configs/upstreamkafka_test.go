@@ -17,6 +17,7 @@ func TestKafkaUpstreamIsChecked(t *testing.T) {
 		`url: a, topic: "{name}"`:        "there is no {name}",
 		`url: "tls://a", token: t, client_id: c, transactions: false`: "",
 		`url: a, token: t, sasl: oauthbearer`:                         "",
+		`url: a, token: t`:                                            "needs TLS",
 		`url: a, sasl: oauthbearer`:                                   "needs a token",
 		`url: a, token: t, user: u, password: p`:                      "either a token or a user",
 	} {

@@ -52,6 +52,9 @@ type Fence interface {
 //
 // Lock order: a State's mu, Table.mu.
 type Ledger struct {
+	// DriverState is what the Kafka driver leaves in memory for its successor after a reload.
+	DriverState atomic.Value
+
 	o       LedgerOptions
 	table   *Table
 	section *section // guarded by table.mu

@@ -136,6 +136,7 @@ func (s *State) applyPartitionLoss() {
 	p := s.partitions()
 	from := p.lostFrom
 	p.lostFrom, s.Offsets = noLoss, p.encode(&s.ledger.tails)
+	s.forgetOutcomes() // the loss may concern only messages that are stored but not accepted yet
 	s.loseBehindCursor(from)
 }
 

@@ -64,6 +64,7 @@ type cut struct {
 type Tails struct {
 	countSettled atomic.Pointer[func(Source, int64, int64, func(*message.Message) bool) int64] // see Ledger.UseCount
 	wake         wake.Signal                                                                   // notifies keepPositions of a cut
+	losses       atomic.Uint64
 
 	mu         sync.Mutex
 	tails      map[LogID]*Tail
@@ -74,6 +75,9 @@ type Tails struct {
 func (t *Tails) init() {
 	t.wake, t.tails, t.cuts, t.partitions = wake.NewSignal(), map[LogID]*Tail{}, map[Source][]cut{}, map[Source]*partitionPositions{}
 }
+
+// Losses counts the losses that have been found in any log.
+func (t *Tails) Losses() uint64 { return t.losses.Load() }
 
 // update calls change with mu held, if the log has a tail.
 func (t *Tails) update(log LogID, change func(*Tail)) {
@@ -163,6 +167,7 @@ func (l *Ledger) Observe(log LogID, before *Tail, stated LogEnd) (lost bool) {
 			return
 		}
 		tail.End, tail.unanswered, tail.lastCut = stated.End, 0, &cut{log, from}
+		t.losses.Add(1)
 		for _, source := range tail.sources {
 			t.cuts[source] = append(t.cuts[source], *tail.lastCut)
 		}

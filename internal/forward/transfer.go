@@ -198,7 +198,7 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	if r.caps.Unlocked {
 		st.unlock()
 	}
-	if t.Sending != nil {
+	if t.Sending != nil && slices.ContainsFunc(slots, func(s Slot) bool { return !s.Remembered }) { // else there is no round trip to time
 		t.Sending()
 	}
 	n, err := r.Send()

@@ -1,5 +1,5 @@
-// Package kafkatest has a Kafka cluster in memory, for tests under virtual time. It models partitions, transactions
-// with fencing and timeouts, and compaction. test/interop runs the driver against the real one.
+// Package kafkatest has a Kafka cluster in memory, for tests under virtual time. It models partitions, idempotence,
+// transactions with fencing and timeouts, and compaction. test/interop runs the driver against the real one.
 package kafkatest
 
 import (
@@ -32,7 +32,7 @@ type Options struct {
 	Throttle time.Duration
 }
 
-// A Hook returns the error code for a request, or 0. name is a topic or a transactional id.
+// A Hook returns the error code for a request, or 0. name is a topic, a setting of a new topic, or a transactional id.
 type Hook func(key kmsg.Key, name string) int16
 
 // A Cluster is a set of brokers with one state.
@@ -50,11 +50,12 @@ type Cluster struct {
 	rotation  int // moves all leaders and coordinators
 	starts    int32
 	fetched   int
+	traffic   map[string]int // by client id
 }
 
 // Start runs a cluster until the test ends.
 func Start(t testing.TB, network sockets.Network, o Options) *Cluster {
-	c := &Cluster{t: t, o: o, network: network, closers: map[io.Closer]bool{}, state: newState()}
+	c := &Cluster{t: t, o: o, network: network, closers: map[io.Closer]bool{}, state: newState(), traffic: map[string]int{}}
 	if c.o.Host == "" {
 		c.o.Host = "127.0.0.1"
 	}
@@ -119,6 +120,12 @@ func (c *Cluster) FetchedBytes() (bytes int) {
 	return bytes
 }
 
+// Traffic returns the size of a client's requests and their responses.
+func (c *Cluster) Traffic(clientID string) (bytes int) {
+	c.locked(func() { bytes = c.traffic[clientID] })
+	return bytes
+}
+
 // BackUp returns a function that restarts the cluster with the present content of some topics, or without any with
 // its whole present state.
 func (c *Cluster) BackUp(topics ...string) (restore func()) {
@@ -169,7 +176,8 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 		request := kmsg.RequestForKey(header.Int16())
 		request.SetVersion(header.Int16())
 		out := kbin.AppendInt32(make([]byte, 4), header.Int32())
-		if header.NullableString(); request.IsFlexible() {
+		clientID := header.String()
+		if request.IsFlexible() {
 			kmsg.SkipTags(&header)
 			out = append(out, 0)
 		}
@@ -177,7 +185,10 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 			c.t.Errorf("malformed %T: %v", request, err)
 			return
 		}
-		c.locked(func() { out = c.handle(broker, request).AppendTo(out) })
+		c.locked(func() {
+			out = c.handle(broker, request).AppendTo(out)
+			c.traffic[clientID] += len(frame) + len(out)
+		})
 		binary.BigEndian.PutUint32(out, uint32(len(out)-4))
 		if _, err := conn.Write(out); err != nil {
 			return

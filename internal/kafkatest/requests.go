@@ -138,10 +138,16 @@ func (c *Cluster) metadata(r *kmsg.MetadataRequest, response *kmsg.MetadataRespo
 
 func (c *Cluster) create(t *kmsg.CreateTopicsRequestTopic) int16 {
 	code := c.hooked(kmsg.CreateTopics, t.Topic)
+	for _, setting := range t.Configs {
+		code = cmp.Or(code, c.hooked(kmsg.CreateTopics, setting.Name))
+	}
+	if t.NumPartitions > 0 {
+		code = cmp.Or(code, c.hooked(kmsg.CreateTopics, "num.partitions"))
+	}
 	if c.state.topics[t.Topic] != nil {
 		return kerr.TopicAlreadyExists.Code
 	} else if code == 0 {
-		c.state.createTopic(t.Topic, t.NumPartitions, slices.ContainsFunc(t.Configs, func(s kmsg.CreateTopicsRequestTopicConfig) bool {
+		c.state.createTopic(t.Topic, max(t.NumPartitions, 1), slices.ContainsFunc(t.Configs, func(s kmsg.CreateTopicsRequestTopicConfig) bool {
 			return s.Name == "cleanup.policy" && *s.Value == "compact"
 		}))
 	}
@@ -149,6 +155,14 @@ func (c *Cluster) create(t *kmsg.CreateTopicsRequestTopic) int16 {
 }
 
 func (c *Cluster) initProducer(broker int, r *kmsg.InitProducerIDRequest, response *kmsg.InitProducerIDResponse) {
+	if r.TransactionalID == nil {
+		response.ErrorCode = c.hooked(kmsg.InitProducerID, "")
+		if response.ErrorCode == 0 {
+			c.state.producers++
+			response.ProducerID, response.ProducerEpoch = c.state.producers, 0
+		}
+		return
+	}
 	id := *r.TransactionalID
 	t := c.state.transactions[id]
 	switch response.ErrorCode = c.hooked(kmsg.InitProducerID, id); {
@@ -203,7 +217,7 @@ func (c *Cluster) produce(broker int, r *kmsg.ProduceRequest, response *kmsg.Pro
 	for _, t := range r.Topics {
 		results := kmsg.ProduceResponseTopic{Topic: t.Topic}
 		for _, sent := range t.Partitions {
-			result := kmsg.ProduceResponseTopicPartition{Partition: sent.Partition}
+			result := kmsg.ProduceResponseTopicPartition{Partition: sent.Partition, BaseOffset: -1}
 			result.ErrorCode = c.store(broker, r.TransactionID, partitionName{t.Topic, sent.Partition}, sent.Records, &result)
 			results.Partitions = append(results.Partitions, result)
 		}
@@ -240,7 +254,16 @@ func (c *Cluster) store(broker int, id *string, name partitionName, raw []byte, 
 		case known && last.epoch == b.ProducerEpoch && last.sequence != b.FirstSequence, known && last.epoch != b.ProducerEpoch && b.FirstSequence != 0:
 			return kerr.OutOfOrderSequenceNumber.Code
 		}
-		p.writers[b.ProducerID] = writer{b.ProducerEpoch, b.FirstSequence + b.NumRecords}
+		p.writers[b.ProducerID] = writer{epoch: b.ProducerEpoch, sequence: b.FirstSequence + b.NumRecords}
+	} else if b.ProducerID >= 0 {
+		switch last, known := p.writers[b.ProducerID]; {
+		case known && last.first == b.FirstSequence && last.sequence == b.FirstSequence+b.NumRecords:
+			result.BaseOffset = last.offset
+			return code
+		case known && last.sequence != b.FirstSequence:
+			return kerr.OutOfOrderSequenceNumber.Code
+		}
+		p.writers[b.ProducerID] = writer{sequence: b.FirstSequence + b.NumRecords, first: b.FirstSequence, offset: p.end}
 	}
 	result.BaseOffset = p.end
 	p.append(e)

@@ -32,6 +32,9 @@ type partition struct {
 type writer struct {
 	epoch    int16
 	sequence int32 // the next one
+	// Of the last batch outside a transaction, which is all that a broker remembers across a restart.
+	first  int32
+	offset int64
 }
 
 // An entry is a record batch or a marker.
@@ -174,6 +177,23 @@ func (c *Cluster) Records(topics ...string) (records []Record) {
 // OmitMarkers leaves the records of some topics open when their transaction ends, as Kafka 4.4 does in a partition
 // without a leader.
 func (c *Cluster) OmitMarkers(topics ...string) { c.locked(func() { c.state.leaderless = topics }) }
+
+// ExpireProducers makes all partitions forget their producers, as a day of silence does.
+func (c *Cluster) ExpireProducers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range c.state.topics {
+		for _, p := range t.partitions {
+			clear(p.writers)
+		}
+	}
+}
+
+// Producers returns the number of producer ids that have been given out.
+func (c *Cluster) Producers() (n int64) {
+	c.locked(func() { n = c.state.producers })
+	return n
+}
 
 // CreateTopic adds an empty topic.
 func (c *Cluster) CreateTopic(name string, partitions int32, compacted bool) {

@@ -51,6 +51,10 @@ type kind struct {
 	readFrame frameReader
 	// A kind that deduplicates, or keeps order, does so without exceptions until a step that voids it.
 	deduplicates, keepsOrder bool
+	// volatile is set if both rest on the sender's memory, which a restart or another name or address of the upstream clears.
+	volatile bool
+	// modelOnly is set if only a sidecar's configuration makes the kind differ from others.
+	modelOnly bool
 	// acknowledgesUnflushed is set if a crash may lose what a degraded server has acknowledged.
 	acknowledgesUnflushed bool
 	// hidesLoss is set if the protocol cannot show that a server has lost what it acknowledged.
@@ -61,8 +65,10 @@ var kinds = []kind{
 	{name: "sluice", start: startSluice, readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true},
 	{name: "jetstream", start: startJetStream(false), readFrame: readNATSFrame, deduplicates: true},
 	{name: "jetstream-atomic", start: startJetStream(true), readFrame: readNATSFrame, deduplicates: true, keepsOrder: true},
-	{name: "kafka", start: startKafka(true), readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true},
-	{name: "kafka-plain", start: startKafka(false), readFrame: readRocketMQFrame},
+	{name: "kafka", start: startKafka(kafkaTransactional), readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true},
+	{name: "kafka-idempotent", start: startKafka(kafkaIdempotent), readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true, volatile: true},
+	{name: "kafka-switching", start: startKafka(kafkaSwitching), readFrame: readRocketMQFrame, modelOnly: true},
+	{name: "kafka-plain", start: startKafka(kafkaPlain), readFrame: readRocketMQFrame},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
 	{name: "mqtt5", start: startMQTT("auto"), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true},

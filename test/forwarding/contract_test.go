@@ -81,7 +81,7 @@ var contractFaults = []contractFault{
 func TestContract(t *testing.T) {
 	for _, k := range kinds {
 		for i, fault := range contractFaults {
-			if fault.loses && k.hidesLoss {
+			if fault.loses && k.hidesLoss || k.modelOnly {
 				continue
 			}
 			t.Run(k.name+"/"+fault.name, func(t *testing.T) {
@@ -107,7 +107,8 @@ func (c *contract) check(fault contractFault) {
 	reported := func(queue int, offset int64) bool {
 		return slices.ContainsFunc(ranges, func(r forward.Range) bool { return r.Source.Queue == queue && r.From <= offset && offset < r.To })
 	}
-	exact := c.caps.Dedup != forward.DedupNone && !fault.loses
+	forgets := c.kind.volatile && fault.name == "sender-crash"
+	exact := c.kind.deduplicates && !fault.loses && !forgets
 	copies, newest := map[[2]int64]int{}, map[int]int64{}
 	for _, r := range c.cluster.stored() {
 		var queue int
@@ -132,10 +133,10 @@ func (c *contract) check(fault contractFault) {
 			}
 		}
 	}
-	if fault.name == "none" && len(ranges) > 0 {
-		c.t.Errorf("without a fault, these ranges are reported: %+v", ranges)
+	if (fault.name == "none" || exact && c.kind.volatile) && len(ranges) > 0 {
+		c.t.Errorf("without a cause, these ranges are reported: %+v", ranges)
 	}
-	if deduplicates := c.caps.Dedup != forward.DedupNone; deduplicates != c.kind.deduplicates {
+	if deduplicates := c.caps.Dedup != forward.DedupNone; deduplicates != (c.kind.deduplicates && !c.kind.volatile) {
 		c.t.Errorf("the driver declares %+v", c.caps)
 	}
 }

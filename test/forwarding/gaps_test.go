@@ -23,7 +23,7 @@ func (c untaggedCluster) settings(host string) object {
 
 func TestDroppingARejectedGapRecordMakesNoOther(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		m := newModel(t, kind{start: startKafka(true), readFrame: readRocketMQFrame}, rand.New(rand.NewPCG(1, 1)))
+		m := newModel(t, kind{start: startKafka(kafkaTransactional), readFrame: readRocketMQFrame}, rand.New(rand.NewPCG(1, 1)))
 		m.config.cluster = untaggedCluster{m.config.cluster}
 		m.reload()
 		must(t, m.postLines(orders, strings.NewReader(`{"body": "x"}`), new(object)))

@@ -20,15 +20,30 @@ import (
 type kafkaCluster struct {
 	*kafkatest.Cluster
 	name   string
+	mode   kafkaMode
 	rights kafkatest.Hook
+	loads  int // of its settings
 }
 
-func startKafka(transactions bool) startCluster {
+// A kafkaMode is how a sidecar produces.
+type kafkaMode int
+
+const (
+	kafkaTransactional kafkaMode = iota
+	kafkaIdempotent
+	kafkaSwitching // between those two, with each new configuration
+	kafkaPlain     // the cluster forbids both
+)
+
+func startKafka(mode kafkaMode) startCluster {
 	return func(t *testing.T, network *memnet.Network, name, host string) cluster {
-		c := &kafkaCluster{name: name, Cluster: kafkatest.Start(t, network, kafkatest.Options{ID: name, Host: host, Topics: upstreamTopics, MaxBytes: maxBody, LimitPlain: true})}
+		if mode == kafkaIdempotent { // a broker soon forgets a producer whose clock is not set
+			time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
+		}
+		c := &kafkaCluster{name: name, mode: mode, Cluster: kafkatest.Start(t, network, kafkatest.Options{ID: name, Host: host, Topics: upstreamTopics, MaxBytes: maxBody, LimitPlain: true})}
 		c.rights = func(key kmsg.Key, _ string) int16 {
-			if key == kmsg.FindCoordinator && !transactions {
-				return kerr.TransactionalIDAuthorizationFailed.Code
+			if mode == kafkaPlain && (key == kmsg.FindCoordinator || key == kmsg.InitProducerID) {
+				return kerr.ClusterAuthorizationFailed.Code
 			}
 			return 0
 		}
@@ -38,11 +53,13 @@ func startKafka(transactions bool) startCluster {
 }
 
 func (c *kafkaCluster) settings(host string) object {
-	return object{"kind": "kafka", "url": strings.Replace(c.URL(), linkHost, host, 1)}
+	c.loads++
+	idempotent := c.mode == kafkaIdempotent || c.mode == kafkaSwitching && c.loads%2 == 0
+	return object{"kind": "kafka", "transactions": !idempotent, "url": strings.Replace(c.URL(), linkHost, host, 1)}
 }
 
 func (c *kafkaCluster) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewKafka(upstream.KafkaOptions{URL: c.URL(), Network: l})
+	return upstream.NewKafka(upstream.KafkaOptions{URL: c.URL(), Network: l, NoTransactions: c.mode == kafkaIdempotent})
 }
 
 func (c *kafkaCluster) stored() (records []record) {

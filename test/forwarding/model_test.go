@@ -117,6 +117,9 @@ func runModel(t *testing.T, k kind, seed uint64) {
 		}
 		t.Logf("%s step %d, from message #%d: %s", clock(time.Now()), n, len(m.history.sent), s.name)
 		m.traffic(rng)
+		if k.volatile && slices.Contains(forgettingSteps, s.name) {
+			m.allowExceptions()
+		}
 		s.run(m, rng)
 	}
 	m.finish(generator(*stepCount + 1))

@@ -51,6 +51,9 @@ var steps = []step{
 	{"dead-letters", (*model).handleDeadLetters},
 }
 
+// forgettingSteps void the guarantees of a volatile kind.
+var forgettingSteps = []string{"route", "restart", "power-cut", "rename", "rename-restart", "transfer", "transfer-restart", "roll-back"}
+
 // selectSteps returns the steps of a seed. The first seed has all, shuffled. Others have about half: after
 // a crash or a transfer wide ranges are reported, which would hide the mistakes of other steps.
 func selectSteps(k kind, seed uint64, rng *rand.Rand) []step {

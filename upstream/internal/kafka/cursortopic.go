@@ -20,10 +20,11 @@ const (
 	fetchBytes       = 1 << 20
 )
 
-// cursorSettings keep the partitions short, because each start of a sender reads one.
+// cursorSettings keep the partitions short, because each start of a sender reads one. Only the first is essential,
+// and the last are those that a managed service is most likely to forbid.
 var cursorSettings = [...][2]string{
-	{"cleanup.policy", "compact"}, {"compression.type", "uncompressed"}, {"segment.bytes", "1048576"},
-	{"segment.ms", "600000"}, {"delete.retention.ms", "600000"}, {"min.cleanable.dirty.ratio", "0.2"},
+	{"cleanup.policy", "compact"}, {"segment.ms", "600000"}, {"delete.retention.ms", "600000"},
+	{"compression.type", "uncompressed"}, {"segment.bytes", "1048576"}, {"min.cleanable.dirty.ratio", "0.2"},
 }
 
 // cursorPartition returns the partition of an edge's cursors, and the value for cursorTable.boot. It creates the topic if that is missing.
@@ -49,6 +50,7 @@ func (c *cluster) cursorPartition(ctx context.Context, edge string) (p partition
 	return p, boot, nil
 }
 
+// createCursorTopic asks for less after each refusal, and at last leaves all but compaction to the cluster.
 func (c *cluster) createCursorTopic(ctx context.Context) error {
 	topic := kmsg.CreateTopicsRequestTopic{Topic: CursorTopic, NumPartitions: cursorPartitions, ReplicationFactor: -1}
 	for _, s := range cursorSettings {
@@ -59,6 +61,23 @@ func (c *cluster) createCursorTopic(ctx context.Context) error {
 		topic.ReplicationFactor = 3
 	}
 	c.mu.Unlock()
+	for {
+		switch err := c.createTopic(ctx, topic); {
+		case err == nil, hasCode(err, kerr.TopicAlreadyExists):
+			return nil
+		case !isDefinite(err) && !hasCode(err, kerr.NotController):
+			return fmt.Errorf("cannot create the topic %s: %w", CursorTopic, err)
+		case topic.NumPartitions < 0, hasCode(err, kerr.NotController, kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed):
+			return forbid(fmt.Sprintf("the topic %s is missing and cannot be created (%v)", CursorTopic, err))
+		case len(topic.Configs) > 1:
+			topic.Configs = topic.Configs[:len(topic.Configs)-1]
+		default:
+			topic.NumPartitions, topic.ReplicationFactor = -1, -1
+		}
+	}
+}
+
+func (c *cluster) createTopic(ctx context.Context, topic kmsg.CreateTopicsRequestTopic) error {
 	request := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: int32(c.timeout.Milliseconds() * 3 / 4)}
 	response, err := await[*kmsg.CreateTopicsResponse](ctx, c.ask(ctx, request))
 	if err != nil {
@@ -68,14 +87,7 @@ func (c *cluster) createCursorTopic(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	switch err := errorOf(created.ErrorCode, created.ErrorMessage); {
-	case err == nil, hasCode(err, kerr.TopicAlreadyExists):
-		return nil
-	case kerr.IsRetriable(err) && !hasCode(err, kerr.NotController):
-		return fmt.Errorf("cannot create the topic %s: %w", CursorTopic, err)
-	default:
-		return forbid(fmt.Sprintf("the topic %s is missing and cannot be created (%v)", CursorTopic, err))
-	}
+	return errorOf(created.ErrorCode, created.ErrorMessage)
 }
 
 // checkCompaction makes sure that retention deletes no cursor, if the user may ask.

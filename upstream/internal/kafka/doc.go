@@ -8,8 +8,11 @@
 // request under one producer epoch, which makes the original transaction protocol safe.
 // Every broker from 2.1 speaks that.
 //
-// Where the cluster or the user's rights forbid this, records go without a transaction, and the core reports possible
-// duplicates (fallback.go). In both modes, a partition that ends before an acknowledged offset shows a loss (audit.go).
+// With Options.NoTransactions, or where the cluster refuses them (fallback.go), the driver is an idempotent producer
+// (idempotent.go). Its state is only in memory, so it declares forward.DedupNone, and tells the core of each message
+// that it will not repeat (retries.go). In both modes, a partition that ends before an acknowledged offset shows a
+// loss (audit.go).
 //
-// Lock order: a source's State, cursors.reading, a broker's dialing, a conn's writing. All other locks are leaves.
+// Lock order: a source's State, cursors.reading or sequences.adding, a broker's dialing, a conn's writing. All other
+// locks are leaves.
 package kafka

@@ -44,17 +44,26 @@ func isResponse(err error) bool {
 	return ok
 }
 
+// isDefinite reports whether a broker has refused a request, and waiting would not help.
+func isDefinite(err error) bool {
+	_, login := errors.AsType[*loginError](err)
+	return errors.Is(err, errUnsupported) || isResponse(err) && !login && !kerr.IsRetriable(err) && !hasCode(err, underWay...)
+}
+
 // The classes of error codes, after the brokers' LogValidator, UnifiedLog and TransactionCoordinator.
 var (
 	// tooLarge is about a batch, and so permanent only for a batch of one record.
 	tooLarge = []*kerr.Error{kerr.MessageTooLarge, kerr.RecordListTooLarge}
 	// fenced means that the coordinator has ended the transaction: it took too long, or a clone has the id.
 	fenced = []*kerr.Error{kerr.ProducerFenced, kerr.InvalidProducerEpoch}
+	// outOfSequence means that a partition does not continue a producer's sequence.
+	outOfSequence = append([]*kerr.Error{
+		kerr.InvalidProducerIDMapping, kerr.UnknownProducerID, kerr.OutOfOrderSequenceNumber, kerr.DuplicateSequenceNumber,
+	}, fenced...)
 	// outdated is cured by new metadata or a new producer epoch.
 	outdated = append([]*kerr.Error{
-		kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition, kerr.FencedLeaderEpoch, kerr.NotCoordinator, kerr.InvalidTxnState,
-		kerr.InvalidProducerIDMapping, kerr.UnknownProducerID, kerr.OutOfOrderSequenceNumber, kerr.TransactionAbortable,
-	}, fenced...)
+		kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition, kerr.FencedLeaderEpoch, kerr.NotCoordinator, kerr.InvalidTxnState, kerr.TransactionAbortable,
+	}, outOfSequence...)
 	// mayBeStored can follow an append.
 	mayBeStored = []*kerr.Error{
 		kerr.RequestTimedOut, kerr.NotEnoughReplicasAfterAppend, kerr.NotLeaderForPartition, kerr.UnknownTopicOrPartition,

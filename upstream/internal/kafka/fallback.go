@@ -3,14 +3,26 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
 )
 
 var atLeastOnce = health.Kind{Code: "upstream-at-least-once", Severity: health.Notice,
-	Fix: "For exactly once, see docs/reference/forwarding.md#kafka. Transactions are tried again every few minutes."}
+	Fix: "See docs/reference/forwarding.md#kafka for what Kafka must allow; it is tried again every few minutes. To do without transactions, set transactions: false."}
+
+// coordinatorTime is how long a new cluster may take to create its transaction log, after the first timeout.
+const coordinatorTime = 30 * time.Second
+
+// An idempotenceRefusal is the response with which the cluster has last ruled out a producer id.
+type idempotenceRefusal struct {
+	err error
+	at  time.Time
+}
 
 // A forbiddenError says why the cluster or the user's rights rule out transactions with a cursor.
 type forbiddenError struct{ reason string }
@@ -26,20 +38,35 @@ func (d *Driver) forbidden(ctx context.Context, err error) *forbiddenError {
 		return known
 	}
 	switch {
-	case errors.Is(err, errUnsupported), hasCode(err, kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat):
-		return &forbiddenError{"the cluster has no transactions"}
 	case hasCode(err, kerr.TransactionalIDAuthorizationFailed, kerr.ClusterAuthorizationFailed):
 		return &forbiddenError{"the user may not write with the transactional ids that begin with " + namePrefix(d.Ledger().Edge())}
 	case hasCode(err, kerr.TopicAuthorizationFailed):
 		return &forbiddenError{"the user may not read and write the topic " + CursorTopic}
-	case hasCode(err, kerr.InvalidTransactionTimeout):
-		return &forbiddenError{"the cluster's transaction.max.timeout.ms is too short"}
 	case errors.Is(err, errNoCoordinator) && !d.hasCommitted():
+		d.uncoordinatedAt.CompareAndSwap(nil, new(time.Now()))
+		if time.Since(*d.uncoordinatedAt.Load()) < coordinatorTime {
+			return nil
+		}
 		if _, err := d.cluster.refresh(ctx, "__transaction_state", false); hasCode(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed) {
 			return &forbiddenError{"the cluster has no transaction coordinator; it may have fewer brokers than transaction.state.log.replication.factor"}
 		}
+	case hasCode(err, outdated...), hasCode(err, kerr.OffsetOutOfRange), hasCode(err, kerr.UnknownServerError) && d.hasCommitted():
+	case isDefinite(err):
+		return &forbiddenError{"the cluster refuses transactions: " + err.Error()}
 	}
 	return nil
+}
+
+// fallBackAfter returns the error of a transaction, and falls back if that rules out further ones.
+func (r *request) fallBackAfter(err error) error {
+	if errors.Is(err, forward.ErrRestart) || hasCode(err, kerr.TopicAuthorizationFailed, kerr.InvalidTimestamp) { // about its records
+		return err
+	}
+	if cause := r.d.forbidden(r.ctx, err); cause != nil {
+		r.d.fallBack(cause)
+		return fmt.Errorf("%w: %w", forward.ErrRestart, err)
+	}
+	return err
 }
 
 func (d *Driver) transactional() bool { return !d.o.NoTransactions && d.fallback.Load() == nil }
@@ -79,8 +106,10 @@ func (d *Driver) retryTransactions(ctx context.Context) {
 }
 
 func (d *Driver) problems(upstream string) (found health.List) {
-	if cause := d.fallback.Load(); cause != nil {
-		found.Addf(atLeastOnce, upstream, "upstream %s gets messages at least once, not exactly once: %s", upstream, cause.reason)
+	if refusal := d.unsequenced.Load(); refusal != nil && !d.transactional() {
+		found.Addf(atLeastOnce, upstream, "upstream %s gets messages at least once, so a lost response can repeat some: the cluster refuses idempotent producers: %v", upstream, refusal.err)
+	} else if cause := d.fallback.Load(); cause != nil {
+		found.Addf(atLeastOnce, upstream, "upstream %s gets messages at least once, so a crash of the sidecar can repeat some: %s", upstream, cause.reason)
 	}
 	return found
 }

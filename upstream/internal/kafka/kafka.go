@@ -52,17 +52,20 @@ const (
 // A Driver sends to one Kafka cluster.
 type Driver struct {
 	*forward.Core
-	o       Options
-	secret  atomic.Pointer[string] // the current token or password
-	topic   template.Template
-	site    forward.Site
-	cluster *cluster
-	cursors cursors
+	o           Options
+	secret      atomic.Pointer[string] // the current token or password
+	destination string
+	topic       template.Template
+	site        forward.Site
+	cluster     *cluster
+	cursors     cursors
 
 	storedAtRetry uint64 // Stats.Stored at the last retry of transactions; only inspect uses it
 
 	lastTable         atomic.Pointer[cursorTable]
-	fallback          atomic.Pointer[forbiddenError] // nil while transactions are used
+	fallback          atomic.Pointer[forbiddenError]     // nil while transactions are used
+	unsequenced       atomic.Pointer[idempotenceRefusal] // nil unless records go without a producer id
+	uncoordinatedAt   atomic.Pointer[time.Time]          // when the cluster first named no transaction coordinator
 	transactionMillis atomic.Int32
 	uncompressed      atomic.Bool // the cluster has rejected compression
 
@@ -101,7 +104,8 @@ func New(o Options) (*Driver, error) {
 	d.cluster.breaks.Store(rand.Uint64()) // see forward.Contact
 	d.transactionMillis.Store(int32(min(max(firstTransactionTimeout, 3*o.Timeout), longestTransactionTimeout).Milliseconds()))
 	d.Core = forward.New(d, o.Logger)
-	d.UseSettings(d.Features().Destination, o.User)
+	d.destination = fmt.Sprintf("kafka %s topic=%s", strings.Join(d.cluster.seeds, ","), o.Topic)
+	d.UseSettings(d.destination, o.User)
 	return d, nil
 }
 
@@ -126,7 +130,7 @@ func (d *Driver) Reset(r forward.Remedy) {
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: fmt.Sprintf("kafka %s topic=%s", strings.Join(d.cluster.seeds, ","), d.o.Topic),
+		Destination: d.destination,
 		Pipelined:   true, UseLedger: d.UseLedger, Link: d.cluster.link, Problems: d.problems,
 		Throttled: func() time.Time { return *cmp.Or(d.cluster.throttled.Load(), new(time.Time)) },
 		UseSecret: func(secret string) { d.secret.Store(&secret) },

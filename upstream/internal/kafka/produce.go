@@ -17,7 +17,7 @@ type envelope struct {
 
 // produce sends batches to their leaders, those of a partition in order, and sets their results. It returns the
 // bytes that it has sent. transactionalID is nil outside a transaction.
-func (c *cluster) produce(ctx context.Context, transactionalID *string, batches []*batch, stampOf func(*batch) stamp) (bytes int) {
+func (c *cluster) produce(ctx context.Context, transactionalID *string, batches []*batch) (bytes int) {
 	envelopes := c.pack(ctx, batches)
 	for _, e := range envelopes {
 		// The broker gives up on its replicas before the Meter gives up on the broker.
@@ -28,7 +28,7 @@ func (c *cluster) produce(ctx context.Context, transactionalID *string, batches 
 				i, request.Topics = len(request.Topics), append(request.Topics, kmsg.ProduceRequestTopic{Topic: b.topic})
 			}
 			t := &request.Topics[i]
-			t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.index, Records: b.encode(stampOf(b))})
+			t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.index, Records: b.encode(b.stamp)})
 		}
 		e.call = c.start(ctx, e.leader, request)
 		bytes += e.call.size

@@ -44,8 +44,9 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source)}
 }
 
-func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
-	p.transactional = p.d.transactional()
+func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+	// No cursor knows of the messages that have gone without a transaction.
+	p.transactional = p.d.transactional() && len(p.d.session().retryOf(p.transfer.State, ms[0].QueueOffset).messages) == 0
 	if p.transactional {
 		err := p.resume()
 		cause := p.d.forbidden(p.ctx, err)
@@ -72,9 +73,22 @@ func (p *publisher) resume() error {
 	return err
 }
 
-// Prepare makes records of the messages up to the first that cannot join them.
+// Prepare makes records of the messages up to the first that cannot join them. Unanswered batches go first,
+// in a request of their own.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
 	r := &request{publisher: p, last: map[partition]*batch{}}
+	if !p.transactional {
+		r.messages, r.session = ms, p.d.session()
+		r.retry = r.session.retryOf(p.transfer.State, ms[0].QueueOffset)
+		r.retry.recall(ms, slots)
+		if len(r.retry.unanswered) > 0 {
+			r.slots, r.batches = slots[:1], r.retry.unanswered
+			for _, b := range r.batches {
+				r.last[b.partition] = b
+			}
+			return r, nil
+		}
+	}
 	for i := range ms {
 		if slots[i].Remembered && !p.transactional {
 			r.slots = slots[:i+1]
@@ -116,7 +130,7 @@ func (r *request) add(spooled *message.Message, i int) (added, more bool, err er
 	alone := size > r.source.batchBytes
 	b := r.last[at]
 	full := b != nil && len(b.records)+size > r.source.batchBytes
-	// Without sequence numbers, a partition's second batch could be stored after its first has failed.
+	// Outside a transaction, a partition's second batch could be stored after its first has failed.
 	if i > 0 && alone || full && !r.transactional {
 		return false, false, nil
 	}

@@ -36,10 +36,35 @@ type batch struct {
 	records []byte // encoded, not compressed
 	count   int32
 	slots   []int // of its messages in the request
+	stamp   stamp
+	before  *forward.Tail // of the partition when the batch was first sent
 	// Of the response.
 	sent bool
 	end  int64 // offset after its last record
 	err  error
+
+	// For an idempotent producer.
+	sequence   *sequence
+	offsets    []int64 // of its messages, once its request has failed
+	resends    int
+	expired    bool  // it has gone again after producerLifetime
+	trustedEnd int64 // of the partition just before that
+}
+
+// start returns the offset of the first record, which is negative if the broker has not stated it.
+func (b *batch) start() int64 { return b.end - int64(b.count) }
+
+func (b *batch) lastOffset() int64 { return b.offsets[len(b.offsets)-1] }
+
+// status returns the outcome of the batch's first request outside a transaction.
+func (b *batch) status() forward.Status {
+	switch {
+	case b.err == nil:
+		return forward.Stored
+	case b.sent && (!isResponse(b.err) || hasCode(b.err, mayBeStored...)):
+		return forward.Unknown
+	}
+	return forward.Refused
 }
 
 // add appends a record, whose headers are the given properties.
@@ -60,25 +85,24 @@ func (b *batch) add(key, value, properties []byte, scratch *[]byte) {
 
 // A stamp has the fields of a batch's header that do not depend on its records.
 type stamp struct {
-	producerID  int64 // -1 outside a transaction, as are epoch and sequence
-	epoch       int16
-	sequence    int32
-	timestamp   int64
-	compression forward.Compression
+	sequence      // all -1 without a producer id
+	transactional bool
+	timestamp     int64
+	compression   forward.Compression
 }
 
 // encode returns the batch as a broker stores it.
 func (b *batch) encode(s stamp) []byte {
 	header := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: b.count - 1, FirstTimestamp: s.timestamp, MaxTimestamp: s.timestamp,
-		ProducerID: s.producerID, ProducerEpoch: s.epoch, FirstSequence: s.sequence, NumRecords: b.count, Records: b.records,
+		ProducerID: s.producerID, ProducerEpoch: s.epoch, FirstSequence: s.next, NumRecords: b.count, Records: b.records,
 	}
 	if packed := s.compression.Shrink(new([]byte), b.records); packed != nil {
 		if header.Records, header.Attributes = packed, compressedZstd; s.compression == forward.LZ4 {
 			header.Attributes = compressedLZ4
 		}
 	}
-	if s.producerID >= 0 {
+	if s.transactional {
 		header.Attributes |= transactionalFlag
 	}
 	header.Length = int32(headerBytes - lengthEnd + len(header.Records))

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // A request is the records that are committed together or, without transactions, sent at once.
@@ -20,6 +21,11 @@ type request struct {
 	batches     []*batch
 	bytes       int
 	last        map[partition]*batch
+
+	// Without transactions.
+	messages []message.Message // all that remain of the core's batch
+	session  *session
+	retry    *retry
 
 	// While it is prepared.
 	topic   string
@@ -35,9 +41,12 @@ func (r *request) Send() (int, error) {
 		return len(r.slots), err
 	}
 	if r.transactional {
-		return len(r.slots), r.transact()
+		return len(r.slots), r.fallBackAfter(r.transact())
 	}
-	return len(r.slots), r.sendPlain()
+	if len(r.retry.unanswered) > 0 {
+		return len(r.slots), r.resend()
+	}
+	return len(r.slots), r.sendIdempotent()
 }
 
 // checkEnds looks for a loss in the request's partitions, if a broker may have had one. Their offsets would show it too,
@@ -79,7 +88,7 @@ func (r *request) transact() error {
 		s.table.propose(cursor)
 		s.last = lastCommit{cursor, unanswered}
 		s.commitEnds.Store(ends + 1)
-		r.watch(r.batches)
+		r.watch()
 		err = s.end(r.ctx, d.cluster, true)
 	} else if _, broken := errors.AsType[*connError](err); !broken && s.coordinator != "" {
 		_ = s.end(r.ctx, d.cluster, false) // lets consumers go on; else the next initialization aborts it
@@ -117,24 +126,16 @@ func (r *request) stage(cursor *cursorRecord) error {
 	position.add([]byte(cursor.name), cursor.value(), nil, &r.record)
 	batches := append(r.batches[:len(r.batches):len(r.batches)], position)
 	err := s.begin(r.ctx, d.cluster, batches)
-	if err != nil && !hasCode(err, kerr.TopicAuthorizationFailed) {
-		if cause := d.forbidden(r.ctx, err); cause != nil {
-			d.fallBack(cause)
-			return fmt.Errorf("%w: %w", forward.ErrRestart, err)
-		}
-	}
 	if failed := firstFailed(batches); failed != nil {
 		return r.diagnose(failed)
 	} else if err != nil {
 		return err
 	}
-	lost := r.produce(&s.name, batches, func(b *batch) stamp {
-		st := s.stamp(b, r.stamp())
-		if b == position {
-			st.compression = forward.Uncompressed
-		}
-		return st
-	})
+	for _, b := range batches {
+		b.stamp = s.stamp(b, r.stamp())
+	}
+	position.stamp.compression = forward.Uncompressed
+	lost := r.produce(&s.name, batches)
 	if failed := firstFailed(batches); failed != nil {
 		return r.diagnose(failed)
 	}
@@ -146,39 +147,20 @@ func (r *request) stage(cursor *cursorRecord) error {
 	return err
 }
 
-func (r *request) sendPlain() error {
-	r.produce(nil, r.batches, func(*batch) stamp { return r.stamp() })
-	var stored []*batch
-	for _, b := range r.batches {
-		status := forward.Refused
-		if b.err == nil {
-			status, stored = forward.Stored, append(stored, b)
-		} else if b.sent && (!isResponse(b.err) || hasCode(b.err, mayBeStored...)) {
-			status = forward.Unknown
-		}
-		for _, i := range b.slots {
-			r.slots[i].Status = status
-		}
-	}
-	r.watch(stored)
-	if failed := firstFailed(r.batches); failed != nil {
-		return r.diagnose(failed)
-	}
-	return nil
-}
-
 // produce sends batches, and reports whether their offsets show that a partition has lost records.
-func (r *request) produce(transactionalID *string, batches []*batch, stampOf func(*batch) stamp) (lost bool) {
-	ledger, before := r.d.Ledger(), make([]forward.Tail, len(batches))
-	for i, b := range batches {
-		before[i] = ledger.Tails().Get(r.d.logOf(b.partition))
+func (r *request) produce(transactionalID *string, batches []*batch) (lost bool) {
+	ledger := r.d.Ledger()
+	for _, b := range batches {
+		if b.before == nil { // the offset of a repeat is that of its first copy
+			b.before = new(ledger.Tails().Get(r.d.logOf(b.partition)))
+		}
 	}
-	wire := r.d.cluster.produce(r.ctx, transactionalID, batches, stampOf)
+	wire := r.d.cluster.produce(r.ctx, transactionalID, batches)
 	r.d.CountWire(wire)
 	r.transfer.WireBytes += wire
-	for i, b := range batches {
-		stated := forward.LogEnd{End: b.end - int64(b.count), Contact: before[i].Contact}
-		if b.err == nil && stated.End >= 0 && ledger.Observe(r.d.logOf(b.partition), &before[i], stated) {
+	for _, b := range batches {
+		stated := forward.LogEnd{End: b.start(), Contact: b.before.Contact}
+		if b.err == nil && stated.End >= 0 && ledger.Observe(r.d.logOf(b.partition), b.before, stated) {
 			lost = true
 		}
 	}
@@ -188,11 +170,13 @@ func (r *request) produce(transactionalID *string, batches []*batch, stampOf fun
 	return lost
 }
 
-// watch has stored batches checked for losses.
-func (r *request) watch(batches []*batch) {
-	stored := make([]forward.Records, len(batches))
-	for i, b := range batches {
-		stored[i] = forward.Records{Log: r.d.logOf(b.partition), From: b.end - int64(b.count), To: b.end}
+// watch has the stored batches checked for losses.
+func (r *request) watch() {
+	var stored []forward.Records
+	for _, b := range r.batches {
+		if b.err == nil && b.start() >= 0 {
+			stored = append(stored, forward.Records{Log: r.d.logOf(b.partition), From: b.start(), To: b.end})
+		}
 	}
 	r.transfer.State.StoredInPartitions(r.d.clusterID(), r.slots[0].Offset, r.end(), stored)
 }
@@ -200,10 +184,10 @@ func (r *request) watch(batches []*batch) {
 // earliestClock is before any date that a host with a set clock can have.
 var earliestClock = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// stamp returns the stamp of a batch outside a transaction.
+// stamp returns the stamp of a batch without a producer id.
 func (r *request) stamp() stamp {
 	now := time.Now()
-	s := stamp{producerID: -1, epoch: -1, sequence: -1, timestamp: now.UnixMilli(), compression: r.transfer.Compression}
+	s := stamp{sequence: sequence{-1, -1, -1}, timestamp: now.UnixMilli(), compression: r.transfer.Compression}
 	if now.Before(earliestClock) || now.Before(r.source.untimedUntil) { // retention then goes by the broker's clock
 		s.timestamp = noTimestamp
 	}
@@ -225,6 +209,9 @@ func (r *request) diagnose(b *batch) error {
 		s.untimedUntil = time.Now().Add(time.Hour)
 		r.d.o.Logger.Warn("Kafka rejects the time of this host, so records get no timestamp for an hour", "error", b.err)
 	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
+	case b.sequence != nil && hasCode(b.err, kerr.ClusterAuthorizationFailed, kerr.UnsupportedForMessageFormat, kerr.UnsupportedVersion, kerr.InvalidRequest):
+		r.d.unsequenced.Store(&idempotenceRefusal{b.err, time.Now()})
+	case b.sequence != nil && b.stamp.next > 0 && hasCode(b.err, outOfSequence...): // the next batch gets another sequence
 	case b.topic == CursorTopic:
 		return b.err
 	case hasCode(b.err, kerr.TopicAuthorizationFailed):

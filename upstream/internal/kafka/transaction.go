@@ -124,8 +124,8 @@ func (p *producer) begin(ctx context.Context, c *cluster, batches []*batch) erro
 
 // stamp completes the stamp of the producer's next batch for a partition.
 func (p *producer) stamp(b *batch, s stamp) stamp {
-	s.producerID, s.epoch, s.sequence = p.id, p.epoch, p.sequences[b.partition]
-	p.sequences[b.partition] = (s.sequence + b.count) & math.MaxInt32
+	s.sequence, s.transactional = sequence{p.id, p.epoch, p.sequences[b.partition]}, true
+	p.sequences[b.partition] = (s.next + b.count) & math.MaxInt32
 	return s
 }
 
