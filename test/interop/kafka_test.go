@@ -53,7 +53,8 @@ func startKafka(t *testing.T, settings ...string) *kafkaCluster {
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + k.ca.Cert,
 		"listener.name.mutual.ssl.client.auth=required",
 		"listener.name.relayed.sasl.enabled.mechanisms=SCRAM-SHA-256", "listener.name.relayed.scram-sha-256." + scram,
-		"listener.name.secure.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		"listener.name.secure.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		`listener.name.secure.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";`,
 		"listener.name.secure.scram-sha-256." + scram, "listener.name.secure.scram-sha-512." + scram,
 		`listener.name.secure.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_edge="` + kafkaPassword + `";`,
 		fmt.Sprintf("listener.name.secure.connections.max.reauth.ms=%d", kafkaSession.Milliseconds()),
@@ -111,6 +112,8 @@ func TestForwardingToKafka(t *testing.T) {
 	t.Run("SASL", k.testSASL)
 	t.Run("wrong password", k.testWrongPassword)
 	t.Run("write only", k.testWriteOnly)
+	t.Run("idempotence", k.testIdempotence)
+	t.Run("token", k.testToken)
 	t.Run("cuts", k.testCuts)
 	t.Run("late requests", k.testLateRequests)
 	t.Run("killed sidecar", k.testKilledSidecar)

@@ -199,6 +199,16 @@ func TestLossOfRecordsThatAreNotAcceptedYetIsRepaired(t *testing.T) {
 	})
 }
 
+func TestOnlyABatchThatIsTooLargeForTheLinkIsGivenUp(t *testing.T) {
+	for offered, want := range map[int]bool{1: true, 2: false} {
+		r := request{messages: forwardtest.Spooled(0, offered), retry: &retry{messages: map[int64]sentMessage{0: {}, 1: {}}}}
+		b := &batch{offsets: []int64{0, 1}, sent: true, err: forward.ErrUnanswered, resends: maxResends - 1}
+		if settled := r.settleResent(b); settled != want || (len(r.retry.messages) == 0) != want {
+			t.Errorf("with batches of %d: settled %t, and remembers %v", offered, settled, r.retry.messages)
+		}
+	}
+}
+
 func TestRetriesAreBounded(t *testing.T) {
 	s := session{retries: map[forward.Source]*retry{}}
 	b := &batch{records: make([]byte, 1<<20), offsets: []int64{0}}
@@ -313,7 +323,7 @@ func TestCursorTopicIsCreatedWithinAPolicy(t *testing.T) {
 }
 
 func TestSingleReadingCostsLittleMoreThanWithLibrdkafka(t *testing.T) {
-	const librdkafka = 279 // bytes of a request and its response
+	const librdkafka = 289 // bytes of a request with a key, and of its response
 	for given, clientID := range map[string]string{"": "sluice-plant-1", "own": "own"} {
 		synctest.Test(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 200)
@@ -328,7 +338,8 @@ func TestSingleReadingCostsLittleMoreThanWithLibrdkafka(t *testing.T) {
 				ms[i].Body = fmt.Appendf(nil, `{"device": "pump-07", "ts": %d, "temp": 61.3, "bar": 5.12, "rpm": 1450, "state": "running"}`, ms[i].BornTimestamp)
 				ms[i].SetProperty(message.PropertyUniqueKey, forward.FallbackKey(&ms[i]))
 				ms[i].SetProperty(message.PropertyShardingKey, "pump-07")
-				forwardtest.SendAll(t, d, ms[i:i+1])
+				_, err := d.Send(t.Context(), forward.Batch{Source: orders, Messages: ms[i : i+1], Compression: forward.Auto})
+				fixture.Must(t, err)
 				time.Sleep(5 * time.Second)
 			}
 			if bytes := r.Traffic(clientID) / len(ms); bytes < len(ms[0].Body) || bytes > librdkafka*3/2 {

@@ -19,13 +19,13 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-const plainName = "PLAIN"
+const plainName, bearerName = "PLAIN", "OAUTHBEARER"
 
 // mechanismsOf returns the SASL mechanisms to try, the strongest first. PLAIN and OAUTHBEARER show the secret, so without
 // encryption they must be chosen. Each login loads the current secret.
 func mechanismsOf(o *Options, secret *atomic.Pointer[string], encrypted bool) ([]sasl.Mechanism, error) {
 	switch {
-	case o.Token != "" && !encrypted && !strings.EqualFold(o.SASL, "oauthbearer"):
+	case o.Token != "" && !encrypted && !strings.EqualFold(o.SASL, bearerName):
 		return nil, errors.New("a token needs TLS; to send it unencrypted, set sasl: oauthbearer")
 	case o.Token != "":
 		bearer := func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: *secret.Load()}, nil }
@@ -54,7 +54,7 @@ type loginError struct {
 
 func (e *loginError) Error() string {
 	text := fmt.Sprintf("broker %s rejects the login with %s: %v", e.address, strings.Join(e.tried, ", "), e.cause)
-	if slices.Contains(e.offered, plainName) && !slices.Contains(e.tried, plainName) {
+	if slices.Contains(e.offered, plainName) && !slices.Contains(e.tried, plainName) && !slices.Contains(e.tried, bearerName) {
 		text += "; if the user has PLAIN, set sasl: plain, which without TLS sends the password unencrypted"
 	}
 	return text
