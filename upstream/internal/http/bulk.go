@@ -167,7 +167,7 @@ func (r *request) itemError(resp *response, i int, a action, slot *forward.Slot)
 	if status == 0 || status == http.StatusConflict && a.name == "create" && !slot.FirstCopy { // by an earlier attempt
 		return nil
 	}
-	err := fmt.Errorf("%s, but with %d for a document: %s", resp.text, status, cmp.Or(r.d.client.printable(resp.causes[i]), http.StatusText(status)))
+	err := fmt.Errorf("%s, but has not stored a document: %s", resp.text, cmp.Or(r.d.client.printable(resp.causes[i]), http.StatusText(status)))
 	switch {
 	case status == http.StatusTooManyRequests:
 		return &forward.BusyError{After: forward.BusyPause, Err: err}

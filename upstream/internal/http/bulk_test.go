@@ -198,3 +198,14 @@ func FuzzSplitActions(f *testing.F) {
 		}
 	})
 }
+
+func TestClosedIndexMakesNoDeadLetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newServer(t, func(w http.ResponseWriter, _ received) {
+			_, _ = io.WriteString(w, `{"errors":true,"items":[{"index":{"status":400,"error":{"type":"index_closed_exception"}}}]}`)
+		}).driver(Options{})
+		if _, waiting := deliver(t, d, withBodies(indexing("a"), indexing("b"))); waiting != 2 {
+			t.Errorf("%d wait", waiting)
+		}
+	})
+}

@@ -98,6 +98,9 @@ func (r *report) readItems(in *json.Decoder, next func()) error {
 			if hasError || result.Status >= http.StatusMultipleChoices && action != "delete" { // a missing document is no error there
 				failed = cmp.Or(result.Status, http.StatusBadRequest)
 			}
+			if bytes.Contains(result.Error, []byte(`"index_closed_exception"`)) { // it has 400, but passes as a block does
+				failed = http.StatusForbidden
+			}
 			if hasError && len(r.causes) < maxCauses {
 				r.causes[len(r.items)] = string(result.Error[:min(len(result.Error), maxCause)])
 			}
