@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -11,10 +12,9 @@ import (
 )
 
 const (
-	// propertyOrigin names the edge that wrote a gap record, if another has relayed it.
-	propertyOrigin = "SLUICE_ORIGIN"
+	propertyOrigin = origin.Property
 	// unverified precedes the id of an edge in a message that did not come from its owner. Such a message is
-	// not rejected, because consumers republish messages with their properties, and sidecars relay gap records.
+	// not rejected, because consumers republish messages with their properties, and sidecars relay those of others.
 	unverified = "unverified:"
 
 	// edgeClientPrefix begins the ids of the clients behind enrolled edges. Each edge thus has its own ids, and

@@ -11,9 +11,9 @@ import (
 type Downlink struct {
 	// Name of the upstream. Required.
 	Upstream string `koanf:"upstream"`
-	// RocketMQ topic or NATS subject, in which `{edge}` is the edge id. Required.
+	// RocketMQ topic or NATS subject, in which `{edge}` is the edge id. In a topic, `*` matches any characters. Required.
 	From string `koanf:"from"`
-	// Local topic. Defaults to `from`; required for NATS.
+	// Local topic. Defaults to `from`; required for NATS, and not allowed with a pattern of topics.
 	To string `koanf:"to"`
 	// RocketMQ only: tags to accept, as `all || {edge}`, in which `{edge}` is the edge id. Defaults to all.
 	Tags string `koanf:"tags"`
@@ -66,13 +66,38 @@ func (k *checker) downlinks(s *Sidecar) {
 }
 
 func (k *checker) rocketDownlink(key string, d Downlink) {
-	k.ordinaryTopic(key+".from", d.From)
+	if !strings.Contains(d.From, "*") || checkPattern(d.From) != nil || d.From[0] == '%' {
+		k.ordinaryTopic(key+".from", d.From)
+	} else if d.To != "" {
+		k.failf(key+".to", "cannot be used with the pattern %q, whose topics keep their names; a lane can rename them", d.From)
+	}
+	for _, name := range sortedKeys(k.c.Sidecar.Downlinks) {
+		other := k.c.Sidecar.Downlinks[name]
+		if "sidecar.downlinks."+name != key && d.repeats(other) {
+			k.failf(key+".from", "%q can match a topic that downlink %s reads too, whose messages would be stored twice", d.From, name)
+		}
+	}
 	if d.Stream != "" {
 		k.failf(key+".stream", "has no effect: upstream %s is of kind rocketmq", d.Upstream)
 	}
 	if d.Tags != "" && strings.Trim(d.Tags, "| ") == "" {
 		k.failf(key+".tags", "%q names no tag; want for example \"a || b\"", d.Tags)
 	}
+}
+
+// repeats reports whether d has a pattern that can match a topic of another downlink, and shares the group or the result with it.
+func (d Downlink) repeats(other Downlink) bool {
+	shares := d.Group != "" && d.Group == other.Group || d.Tags == other.Tags && cmp.Or(other.To, other.From) == other.From
+	a, b := strings.Split(d.From, "*"), strings.Split(other.From, "*")
+	if len(a) == 1 || d.Upstream != other.Upstream || !shares {
+		return false
+	}
+	// If any name matches two patterns, this one does, in the call in which other has the longer end.
+	name := other.From
+	if len(b) > 1 {
+		name = max(a[0], b[0]) + d.From + other.From
+	}
+	return matches(d.From, name) && matches(other.From, name)
 }
 
 func (k *checker) natsDownlink(key string, d Downlink) {

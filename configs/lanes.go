@@ -79,6 +79,8 @@ func (k *checker) nats(key string, u Upstream) {
 		k.failf(key+".subject", "%q lacks {topic}: all topics would be published to the same subject", u.Subject)
 	} else if strings.ContainsAny(u.Subject, " \t*>") || strings.Contains("."+u.Subject+".", "..") || u.Subject[0] == '$' {
 		k.failf(key+".subject", "%q is not a subject that can be published to", u.Subject)
+	} else if strings.Contains(u.Subject, "{origin}") {
+		k.failf(key+".subject", "cannot use {origin}, because a queue has one subject; read the header Sluice-Property-SLUICE_ORIGIN instead")
 	}
 	if strings.ContainsAny(u.Domain, " \t\r\n.*>") {
 		k.failf(key+".domain", "%q is not a JetStream domain: no spaces, dots, * or >", u.Domain)

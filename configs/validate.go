@@ -156,7 +156,7 @@ func (k *checker) sidecar() {
 
 func (k *checker) doors(d *Doors) {
 	k.inputAddresses()
-	if !k.deviceDoors(d) && len(listen.Inputs(k.c)) == 0 && k.c.Has(RoleSidecar) {
+	if !k.deviceDoors(d) && len(listen.Inputs(k.c))+len(k.c.Sidecar.Downlinks) == 0 && k.c.Has(RoleSidecar) {
 		k.failf("sidecar.doors", "all inputs are disabled; give at least one a listen address")
 	}
 	k.entrance("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Unix, d.RocketMQ.Limits, d.RocketMQ.Users)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 
@@ -69,7 +70,7 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 // local reports whether the settings show that a topic is meant for consumers on this host.
 func (s Settings) local(topic, edge string) bool {
 	for _, d := range s.downlinks(edge) {
-		if cmp.Or(d.To, d.From) == topic {
+		if matched, _ := path.Match(cmp.Or(d.To, d.From), topic); matched {
 			return true
 		}
 	}

@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/missed", "internal/fleet", "internal/lanerule", "internal/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "internal/bench", "settings", "internal/replica/...", "internal/election", "internal/controller/...", "internal/mqttstate", "internal/query", "internal/httpguard", "internal/gateway", "internal/grpcapi/...", "internal/brokerstats", "internal/storestatus"}},
 	{"commit point", []string{"internal/commit"}},
 	{"engines", []string{"internal/link", "internal/listen", "internal/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/handler", "internal/identity", "internal/enroll", "internal/state"}},
-	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/mqttprops", "internal/httpprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/errcode", "internal/popext", "internal/lookup", "internal/dispatch", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/prelogin", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered", "internal/units"}},
+	{"words", []string{"internal/version", "internal/apachestore", "protocol/...", "sockets/...", "internal/template", "internal/origin", "internal/mqttprops", "internal/httpprops", "internal/wsstream", "internal/textfile", "internal/javahash", "internal/javaprops", "internal/deletion", "internal/errcode", "internal/popext", "internal/lookup", "internal/dispatch", "internal/duetime", "internal/queueepoch", "internal/timespan", "internal/longlock", "internal/wake", "internal/membudget", "internal/fdlimit", "internal/prelogin", "internal/rawsocket", "internal/metrics/...", "internal/health", "internal/undelivered", "internal/units"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -80,7 +80,8 @@ var neighbours = map[string][]string{
 	"internal/handler":            {"remoting"},
 	"internal/httpforward":        {"internal/link"},
 	"internal/mqttprops":          {"internal/httpprops"},
-	"internal/template":           {"protocol/cargo", "protocol/message"},
+	"internal/template":           {"internal/origin", "protocol/cargo", "protocol/message"},
+	"internal/origin":             {"protocol/cargo", "protocol/message"},
 	"internal/forward":            {"internal/fleet"},
 	"internal/apachestore":        {"protocol"},
 	"internal/lookup":             {"protocol/..."},
@@ -114,7 +115,7 @@ var neighbours = map[string][]string{
 	"sidecar/syslog":            {"sidecar/ingest"},
 	"sidecar/internal/keyorder": {"sidecar/streams"},
 	"sidecar/tail":              {"sidecar/ingest"},
-	"sidecar/downlink":          {"sidecar/ingest", "sidecar/internal/checkpoints"},
+	"sidecar/downlink":          {"sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
 
 	"sidecar/internal/checkpoints": {"sidecar/ingest"},
 

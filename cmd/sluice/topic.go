@@ -76,25 +76,7 @@ func listTopics(ctx context.Context, c *client.Client, system bool) ([]string, e
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(topics, func(topic string) bool { return !users(topic, info) }), nil
-}
-
-// users tells a user's topic from those that brokers make for themselves. Every cluster and
-// every broker has topics of its own name.
-func users(topic string, info *protocol.ClusterInfo) bool {
-	name := strings.TrimSuffix(topic, message.ReplyTopicSuffix)
-	if _, ok := info.ClusterAddrTable[name]; ok {
-		return false
-	}
-	if _, ok := info.BrokerAddrTable[topic]; ok {
-		return false
-	}
-	// Newer brokers have system topics that this binary does not know, under one prefix.
-	if strings.HasPrefix(strings.ToLower(topic), message.SystemTopicPrefix) {
-		return false
-	}
-	return !message.IsSystemTopic(topic) && !strings.HasPrefix(topic, message.RetryPrefix) &&
-		!strings.HasPrefix(topic, message.DeadLetterPrefix)
+	return slices.DeleteFunc(topics, func(topic string) bool { return !lookup.IsUserTopic(topic, info) }), nil
 }
 
 func newTopicDelete(s streams) *cobra.Command {

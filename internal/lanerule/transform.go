@@ -81,6 +81,14 @@ func (t *Transform) addPair(pair string) error {
 	return t.takeOff(name)
 }
 
+// SetEdge calls template.Template.SetEdge for all templates.
+func (t *Transform) SetEdge(edge string) {
+	t.body.SetEdge(edge)
+	for _, pair := range t.set {
+		pair.SetEdge(edge)
+	}
+}
+
 // Changes reports whether a property is removed or replaced. t may be nil.
 func (t *Transform) Changes(property string) bool { return t != nil && t.without[property] }
 

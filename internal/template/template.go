@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -23,7 +24,8 @@ type Template []piece
 // A piece is text, then the value of a placeholder, if it has a name.
 type piece struct {
 	text, name, property string
-	quoted               bool // as a JSON string
+	edge                 string // the {origin} of a message that names none
+	quoted               bool   // as a JSON string
 }
 
 var placeholder = regexp.MustCompile(`\{([A-Za-z][\w.%-]*)(\|\w*)?\}`)
@@ -46,6 +48,13 @@ func ParseAddress(text string) (Template, error) {
 		return nil, errors.New("an address cannot hold {body}")
 	}
 	return t, nil
+}
+
+// SetEdge sets the {origin} of messages that no edge has forwarded yet. It must precede concurrent use.
+func (t Template) SetEdge(edge string) {
+	for i := range t {
+		t[i].edge = edge
+	}
 }
 
 // Fields returns the names of the placeholders whose values come from the message.
@@ -87,7 +96,7 @@ func Parse(text string) (Template, error) {
 
 func (p *piece) resolve() error {
 	switch p.name {
-	case "topic", "queue", "offset", "time", "body":
+	case "topic", "queue", "offset", "time", "body", "origin":
 	case "tag", "key", "id":
 		p.property = propertyPlaceholders[p.name]
 	case "host":
@@ -100,7 +109,7 @@ func (p *piece) resolve() error {
 	default:
 		var ok bool
 		if p.property, ok = strings.CutPrefix(p.name, "property."); !ok || p.property == "" {
-			return fmt.Errorf("there is no {%s}: want topic, host, queue, offset, time, id, key, tag, body or property.NAME", p.name)
+			return fmt.Errorf("there is no {%s}: want topic, host, origin, queue, offset, time, id, key, tag, body or property.NAME", p.name)
 		}
 	}
 	return nil
@@ -129,6 +138,11 @@ func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst 
 			value = strconv.AppendInt(buf[:0], m.StoreTimestamp, 10)
 		case "body":
 			value = m.Body
+		case "origin":
+			value = origin.Of(m.Properties)
+			if len(value) == 0 {
+				value = append(buf[:0], p.edge...)
+			}
 		default:
 			value, _ = message.Property(m.Properties, p.property)
 		}

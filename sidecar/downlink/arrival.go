@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/internal/timespan"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -150,6 +152,9 @@ func (l *link) local(a *arrival, left time.Duration) ingest.Message {
 	m.Key, m.Tag = props[message.PropertyKeys], props[message.PropertyTags]
 	m.WaitedLevel, _ = strconv.Atoi(props[message.PropertyDelay])
 	props[PropertyFrom], props[PropertyVia] = l.Upstream, identity.Path(props[PropertyVia]).Fetched(l.o.Edge)
+	if l.To == streams.GapTopic && props[origin.Property]+props[upstream.PropertyEdge] == "" {
+		props[origin.Property] = l.Upstream // else it would pass for a gap record of this sidecar
+	}
 	if left > 0 {
 		props[PropertyTTL] = max(left.Round(time.Millisecond), time.Millisecond).String()
 	}

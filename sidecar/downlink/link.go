@@ -1,6 +1,7 @@
 package downlink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,7 @@ type link struct {
 	log  *slog.Logger
 
 	sharing atomic.Int64 // number of links to the same upstream
+	topics  atomic.Int64 // number of those that match its pattern
 
 	mu    sync.Mutex
 	parts map[string]condition
@@ -59,7 +61,7 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 	first := condition{state: Offline, err: errConnecting}
 	l := &link{Subscription: sub, counts: new(counts), name: name, o: o, log: o.Logger.With("downlink", name),
 		parts: map[string]condition{whole: first}, worst: first, since: time.Now()}
-	l.key = fmt.Sprintf("%s %s %s", sub.Upstream, sub.Group, sub.From)
+	l.key = fmt.Sprintf("%s %s %s", sub.Upstream, sub.Group, cmp.Or(sub.pattern, sub.From))
 	if before != nil {
 		l.counts = before.counts
 	}
@@ -69,7 +71,7 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 func (l *link) run(ctx context.Context) {
 	switch up := l.Sender.(type) {
 	case rocketUpstream:
-		l.persist(ctx, whole, nil, func(ctx context.Context) error { return followTopic(ctx, l, up) })
+		l.persist(ctx, whole, nil, func(ctx context.Context) error { return followRocketMQ(ctx, l, up) })
 	case natsUpstream:
 		l.persist(ctx, whole, nil, (&consumer{link: l, up: up}).session)
 	}
@@ -135,6 +137,7 @@ func (l *link) change(parts func()) {
 	}
 	l.mu.Unlock()
 	switch {
+	case l.pattern != "" && l.pattern != l.From: // the pattern's link logs for all its topics
 	case errors.Is(now.err, errConnecting), now.state == before.state && !errors.Is(before.err, errConnecting):
 	case now.state == Online:
 		l.log.Info("downlink is online", "upstream", l.Upstream, "group", l.Group)
@@ -148,6 +151,9 @@ func (l *link) status() Status {
 	defer l.mu.Unlock()
 	s := Status{Name: l.name, Upstream: l.Upstream, Group: l.Group, Topic: l.To, State: l.worst.state, Since: l.since, Pending: l.worst.pending,
 		Stored: l.stored.Load(), Expired: l.expired.Load(), Looped: l.looped.Load(), Refused: l.refused.Load(), Missed: l.missed.Load()}
+	if l.pattern != "" {
+		s.Topics = new(l.topics.Load())
+	}
 	if l.worst.err != nil {
 		s.LastError = l.worst.err.Error()
 	}

@@ -55,6 +55,10 @@ func (p *puller) redirect(ctx context.Context, r client.CheckedPull) error {
 	if !r.Reset && !r.Diverged && p.at.Next > r.Max { // the broker had no epoch to check
 		return p.rewind(ctx, r.Min, r.Max)
 	}
+	if r.Diverged && p.deletedAfterReading(ctx) {
+		p.moveTo(r.Next, r.Epoch)
+		return nil
+	}
 	if r.Checked || !r.Reset { // Apache's broker announces a reset only once
 		if err := p.confirmMaster(ctx); err != nil {
 			return err
@@ -68,6 +72,17 @@ func (p *puller) redirect(ctx context.Context, r client.CheckedPull) error {
 	}
 	p.moveTo(r.Next, r.Epoch)
 	return nil
+}
+
+// deletedAfterReading reports whether a queue has diverged only because a topic of a pattern was deleted while a
+// pull waited at its end. That is no gap.
+func (p *puller) deletedAfterReading(ctx context.Context) bool {
+	if p.pattern == "" || p.master == "" || p.status().Pending > 0 {
+		return false
+	}
+	_, err := p.peek(ctx, 0)
+	failure, responded := errors.AsType[*protocol.Error](err)
+	return responded && failure.Code == protocol.TopicNotExist
 }
 
 // confirmMaster fails unless the session has read from the current master. Only that may move the position, because

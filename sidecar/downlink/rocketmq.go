@@ -29,15 +29,23 @@ const (
 	shortHold = 100 * time.Second
 )
 
-// followTopic reads all queues of a RocketMQ topic. It pulls and commits under the group's
-// name without joining it: there is nobody to share queues with.
-func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
+// followRocketMQ reads the link's topic, or those of its pattern.
+func followRocketMQ(ctx context.Context, l *link, up rocketUpstream) error {
 	c, err := up.ShareClient(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Release() // after the last commits
-	routes := &routeWatch{client: c.Client, topic: l.From}
+	if l.pattern == "" {
+		return followTopic(ctx, l, c, newRouteWatch(c.Client, l.From))
+	}
+	followPattern(ctx, l, c)
+	return ctx.Err()
+}
+
+// followTopic reads all queues of a RocketMQ topic. It pulls and commits under the group's
+// name without joining it: there is nobody to share queues with.
+func followTopic(ctx context.Context, l *link, c *upstream.SharedClient, routes *routeWatch) error {
 	running := map[protocol.MessageQueue]func(){}
 	defer func() {
 		for _, stop := range running {
@@ -69,7 +77,7 @@ func followTopic(ctx context.Context, l *link, up rocketUpstream) error {
 			}
 		}
 		l.answered(whole, 0)
-		if !wake.Sleep(ctx, routeInterval) {
+		if !routes.wait(ctx) {
 			return ctx.Err()
 		}
 	}
@@ -225,6 +233,10 @@ func (p *puller) commit(ctx context.Context, first bool) error {
 }
 
 func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
+	key := p.part
+	if p.pattern != "" { // it would become the record's key at Kafka; the mark selects the local queue instead
+		key = ""
+	}
 	for _, m := range messages {
 		props := message.ParseProperties(m.Properties)
 		if !wanted(p.Tags, props[message.PropertyTags]) {
@@ -232,7 +244,7 @@ func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
 		}
 		arrivals = append(arrivals, arrival{
 			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
-				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: p.part, Mark: p.markOf(p.part, positionOf(m))},
+				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, Mark: p.markOf(p.part, positionOf(m))},
 			properties: props, stored: time.UnixMilli(m.StoreTimestamp), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/wake"
 )
 
 const (
@@ -19,11 +20,26 @@ const (
 
 // A routeWatch keeps the route of a topic fresh while no messages do. One goroutine calls current, and any suspect.
 type routeWatch struct {
-	client *client.Client
-	topic  string
+	client  *client.Client
+	topic   string
+	changed wake.Signal // a name server has announced a change of the topic
 
 	refreshedAt time.Time // zero before the first call
 	suspectedAt atomic.Pointer[time.Time]
+}
+
+func newRouteWatch(c *client.Client, topic string) *routeWatch {
+	return &routeWatch{client: c, topic: topic, changed: wake.NewSignal()}
+}
+
+// wait returns when current should be called again, and reports whether ctx is still alive.
+func (w *routeWatch) wait(ctx context.Context) bool {
+	if wake.SleepOr(ctx, routeInterval, w.changed) && wake.Sleep(ctx, registrationLag) {
+		if _, err := w.client.RefreshRoute(ctx, w.topic); err != nil {
+			w.changed.Notify()
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // suspect has the route refreshed soon.

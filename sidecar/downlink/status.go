@@ -25,7 +25,8 @@ type Status struct {
 	Name      string    `json:"name"`
 	Upstream  string    `json:"upstream"`
 	Group     string    `json:"group"`
-	Topic     string    `json:"topic"` // the local one
+	Topic     string    `json:"topic"`            // the local one, or a pattern
+	Topics    *int64    `json:"topics,omitempty"` // how many match the pattern; nil without one
 	State     State     `json:"state"`
 	Since     time.Time `json:"since"`
 	LastError string    `json:"last_error,omitempty"` // why it is not online
@@ -39,7 +40,7 @@ type Status struct {
 
 var (
 	downlinkOffline = health.Kind{Code: "downlink-offline", Severity: health.Degraded,
-		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it."}
+		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it. A pattern needs a user that may list the cluster."}
 	downlinkBlocked = health.Kind{Code: "downlink-blocked", Severity: health.Degraded,
 		Fix: "Make room in the local topic's stream. Messages wait upstream."}
 )

@@ -3,6 +3,7 @@ package downlink
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -44,6 +45,8 @@ func (c *consumer) checkStream(ctx context.Context, js jetstream.JetStream, info
 	switch state := described.State; {
 	case described.Cluster != nil && described.Cluster.Leader == "": // a replica has responded, and may be behind
 		return errNoLeader
+	case !mayHold(&described.Config, c.From) && info.NumPending == 0 && info.NumAckPending == 0:
+		return fmt.Errorf("the stream has the subjects %v, but not %s; set the downlink's stream to the one that has it", described.Config.Subjects, c.From)
 	case adopted:
 		c.at.Next = max(c.at.Next, int64(state.FirstSeq))
 	case c.at.Next > int64(state.LastSeq)+1:
@@ -58,6 +61,12 @@ func (c *consumer) checkStream(ctx context.Context, js jetstream.JetStream, info
 		c.passDeleted(described.State.FirstSeq)
 	}
 	return c.refetch(ctx, stream, info)
+}
+
+// mayHold reports whether a stream can get messages of a subject. Servers accept a consumer for any subject.
+func mayHold(config *jetstream.StreamConfig, subject string) bool {
+	return config.Mirror != nil || len(config.Sources) > 0 || config.SubjectTransform != nil ||
+		slices.ContainsFunc(config.Subjects, func(own string) bool { return subjectsOverlap(own, subject) })
 }
 
 // wantsAll reports whether each message of a stream is for this downlink, and none supersedes another. The server

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,7 +21,7 @@ type Subscription struct {
 	// Sender knows the way there: an *upstream.RocketMQ or an *upstream.NATS. It need not run.
 	Sender upstream.Sender
 
-	From   string // a RocketMQ topic, or a NATS subject, which may have wildcards
+	From   string // a RocketMQ topic or a NATS subject; both may have wildcards
 	Tags   string // RocketMQ: "a || b"; default all
 	Stream string // NATS: the stream that has the subject
 	Group  string // the consumer group or durable consumer, this sidecar's alone; default sluice-<edge>-<name>
@@ -29,6 +30,8 @@ type Subscription struct {
 	TTL time.Duration // from when the upstream stored a message; 0: only what messages say themselves
 
 	MinBackoff, MaxBackoff time.Duration // see upstream.Backoff
+
+	pattern string // of RocketMQ topics: From, or the one that has matched From; else empty
 }
 
 type rocketUpstream interface {
@@ -41,10 +44,17 @@ type natsUpstream interface {
 
 func (s Subscription) withDefaults(name, edge string) Subscription {
 	s.Group, s.To = cmp.Or(s.Group, identity.DownlinkGroup(edge, name)), cmp.Or(s.To, s.From)
+	if _, ok := s.Sender.(rocketUpstream); ok && strings.Contains(s.From, "*") {
+		s.pattern = s.From
+	}
 	return s
 }
 
 func (s Subscription) check() error {
+	if s.pattern != "" && s.To == s.From { // its topics must keep their names
+		s.From = strings.ReplaceAll(s.From, "*", "x")
+		s.To = s.From
+	}
 	if err := cmp.Or(message.ValidateTopic(s.To), message.ValidateGroup(s.Group)); err != nil {
 		return err
 	}

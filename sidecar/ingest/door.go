@@ -59,7 +59,7 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.MaySend(c, topic); err != nil || len(messages) == 0 {
 		return nil, err
 	}
-	if topic == streams.GapTopic && origins == nil {
+	if topic == streams.GapTopic && origins == nil && !isFetched(messages[0].Encoded) {
 		return nil, d.deny(errGapTopic)
 	}
 	t := drafts.Get().(*draft)
@@ -177,6 +177,8 @@ func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
 		}
 		if origins != nil {
 			key, ok = origins[i], true
+		} else if !ok && len(t.marks) > 0 && isFetched(props) {
+			key, ok = t.marks[i].Cursor[:], true // it stands for the upstream's queue
 		}
 		if ok {
 			t.keyed, t.keys = append(t.keyed, i), append(t.keys, key)

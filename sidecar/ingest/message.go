@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -101,6 +102,9 @@ func (m *Message) encode(buf []byte) []byte {
 		if setterOf(p.Name) == byProducer {
 			buf = message.AppendProperty(buf, p.Name, p.Value)
 		}
+	}
+	if len(m.Encoded) > 0 { // only those can name an edge
+		buf = origin.Keep(buf, buf)
 	}
 	return buf
 }

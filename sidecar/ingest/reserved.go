@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -22,8 +23,7 @@ const (
 	propertyVia     = "SLUICE_VIA"
 	propertyNotice  = "SLUICE_DEAD_LETTER"
 	propertyLocal   = "SLUICE_LOCAL"
-	// propertyOrigin marks a gap record that another sidecar wrote, and names that sidecar.
-	propertyOrigin = "SLUICE_ORIGIN"
+	propertyOrigin  = origin.Property
 )
 
 // A setter says who may set a property. Each level includes the ones before it.
@@ -83,8 +83,16 @@ func Screen(dst, group []byte, topic string, props []byte) ([]byte, error) {
 	dst = message.AppendPropertiesIf(dst, props, func(name []byte) bool { return setterOf(name) <= sender })
 	if _, marked := message.Property(props, propertyOrigin); gap && !marked {
 		dst = message.AppendProperty(dst, propertyOrigin, string(edge))
+	} else if sender == byPeer {
+		dst = origin.Keep(dst, props)
 	}
 	return dst, nil
+}
+
+// isFetched reports whether a downlink has brought a message. No producer can set that property.
+func isFetched(props []byte) bool {
+	_, fetched := message.Property(props, propertyFrom)
+	return fetched
 }
 
 // appendEncoded appends an input's own properties. A downlink copies them from an upstream's

@@ -24,7 +24,7 @@ func TestScreen(t *testing.T) {
 		"plain":    {"app", "t", "a=1", "a=1", nil},
 		"producer": {"app", "t", allReserved, "a=1 SLUICE_TTL=9s SLUICE_SUBJECT=s b=SLUICE_FROM", nil},
 		"sidecar": {"SLUICE_SIDECAR_7", "t", allReserved,
-			"a=1 SLUICE_VIA=x SLUICE_EDGE=child SLUICE_DEAD_LETTER=7 SLUICE_TTL=9s SLUICE_SUBJECT=s b=SLUICE_FROM", nil},
+			"a=1 SLUICE_VIA=x SLUICE_EDGE=child SLUICE_DEAD_LETTER=7 SLUICE_TTL=9s SLUICE_SUBJECT=s b=SLUICE_FROM SLUICE_ORIGIN=child", nil},
 		"producer's gap":       {"app", "SLUICE_GAPS", "a=1", "", errGapTopic},
 		"gap without an edge":  {"SLUICE_SIDECAR", "SLUICE_GAPS", "a=1", "", errGapTopic},
 		"gap of another group": {"app", "SLUICE_GAPS", "SLUICE_EDGE=child", "", errGapGroup},

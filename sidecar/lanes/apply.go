@@ -168,6 +168,9 @@ func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover
 		next.schedulers[name].apply(u.withDefaults())
 	}
 	for _, r := range rules {
+		if r.Transform != nil && s.o.Ledger != nil {
+			r.Transform.SetEdge(s.deliveries(r.Upstream).Edge())
+		}
 		for _, name := range s.history.load()[r.Upstream].Formerly {
 			if _, configured := to.Upstreams[name]; !configured {
 				r.formerNames = append(r.formerNames, name)

@@ -9,8 +9,11 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/httpprops"
 	"github.com/sluicemq/sluice/internal/mqttprops"
 	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -138,6 +141,21 @@ func (p *publication) appendStored(props []ingest.Property, client, door string)
 		}
 	}
 	return props
+}
+
+// relayedProperties returns the origin and the media type of a message from another sidecar, encoded, or else nil.
+func (p *publication) relayedProperties() []byte {
+	var named []byte
+	for _, u := range p.User {
+		if u.Key == origin.Property || u.Key == cargo.PropertyEdge {
+			named = message.AppendProperty(named, u.Key, u.Val)
+		}
+	}
+	if named == nil {
+		return nil
+	}
+	props := message.AppendProperty(nil, origin.Property, string(origin.Of(named)))
+	return message.AppendProperty(props, httpprops.ContentType, p.ContentType)
 }
 
 // sparkplugNode returns "group/node" for a topic spBv1.0/group/type/node[/device] of Sparkplug B, and else "".

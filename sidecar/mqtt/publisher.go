@@ -66,7 +66,7 @@ func (b *topicBatch) fill(arrivals []arrival, client, mark string) {
 		if a := &arrivals[i]; a.due() && a.Topic == arrivals[0].Topic {
 			from := len(b.properties)
 			b.properties = a.appendStored(b.properties, client, mark)
-			m := ingest.Message{Body: a.Payload, ID: a.messageID, OrderingKey: a.Name, Properties: b.properties[from:]}
+			m := ingest.Message{Body: a.Payload, ID: a.messageID, OrderingKey: a.Name, Properties: b.properties[from:], Encoded: a.relayedProperties()}
 			if len(m.Body) == 0 {
 				m.Body = mqttprops.EmptyBody
 			}

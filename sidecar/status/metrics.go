@@ -178,6 +178,9 @@ func (s series) downlink(d downlink.Status) {
 	for _, state := range downlink.States() {
 		s.with("state", string(state)).Flag("downlink_state", state == d.State, "1 for the downlink's current state, 0 for the others.")
 	}
+	if d.Topics != nil {
+		s.Count("downlink_topics", *d.Topics, "Upstream topics that match the downlink's pattern.")
+	}
 	s.Count("downlink_pending_messages", d.Pending, "Messages waiting upstream at its last response.")
 	s.Count("downlink_stored_messages_total", d.Stored, "Messages stored in the local topic.")
 	for cause, n := range map[string]int64{"expired": d.Expired, "looped": d.Looped, "refused": d.Refused, "missed": d.Missed} {

@@ -142,6 +142,9 @@ func (v *View) entrances(r *Report) {
 		doors = append(doors, []any{d.Name, d.Messages, Size(d.Bytes), d.Limited, d.Denied, d.Figures.AllDropped(), d.Rejected})
 	}
 	for _, d := range r.Downlinks {
+		if d.Topics != nil {
+			d.Name += fmt.Sprintf(" (topics: %d)", *d.Topics)
+		}
 		downlinks = append(downlinks, []any{d.Name, d.State, d.Pending, d.Stored, d.Expired, d.Looped, d.Refused, d.Missed})
 	}
 	v.table("DOOR,MESSAGES,SIZE,LIMITED,DENIED,DROPPED,REJECTED", doors)

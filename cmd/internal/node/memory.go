@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"maps"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -175,7 +176,7 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 	switch {
 	case onlyController(c):
 		limit = controllerMemoryLimit
-	case c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv):
+	case c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv) && !fetchesByPattern(c):
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
 	stop := afterEachGC(func() {
@@ -189,6 +190,14 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 		stop()
 		debug.SetMemoryLimit(previous)
 	}, nil
+}
+
+// fetchesByPattern reports whether a downlink may read thousands of queues. With their goroutines, the collector
+// would never rest under sidecarMemoryLimit.
+func fetchesByPattern(c *configs.Config) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.Sidecar.Downlinks)), func(d configs.Downlink) bool {
+		return d.To == "" && strings.Contains(d.From, "*")
+	})
 }
 
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -69,6 +70,8 @@ func (s *idScope) appendQualified(dst, key []byte, m *message.Message) []byte {
 		var raw [12]byte
 		_, _ = d.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(raw[:0], m.CopyID), m.BodyCRC))
 	}
+	edge, _ := message.Property(m.Properties, origin.Property) // the edges behind a relay may choose the same keys
+	_, _ = d.Write(edge)
 	if s.shared {
 		_, _ = d.Write(m.Properties)
 		_, _ = d.Write(m.Body)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -83,7 +84,7 @@ func packProperties(m *message.Message, fields *mqttprops.Fields, others []packe
 		}
 		// A client's property keeps its prefix where it would pass for one of the message's own, such as SLUICE_EDGE.
 		if name, escaped := strings.CutPrefix(u.Key, mqttprops.User); escaped {
-			if own, _ := message.Property(m.Properties, name); len(own) == 0 {
+			if own, _ := message.Property(m.Properties, name); len(own) == 0 && name != origin.Property {
 				u.Key = name
 			}
 		}
