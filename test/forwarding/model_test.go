@@ -53,6 +53,7 @@ func TestMain(m *testing.M) {
 var regressionSeeds = map[string][]int{
 	"sluice":           {1027, 1031},
 	"kafka":            {86, 94, 102, 137, 1035},
+	"kafka-switching":  {29},
 	"apache":           {4023},
 	"jetstream-atomic": {4005, 4011, 20180},
 	"mqtt311":          {1008},

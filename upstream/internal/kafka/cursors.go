@@ -234,6 +234,10 @@ func (c *cursors) final(ctx context.Context, edge, name string, alone bool, unco
 		return t, nil
 	}
 	err = c.reading.Do(ctx, func() (err error) {
+		if c.table != nil && c.table != t { // it was read after the initialization, and reading again would outdate it for the next caller
+			t = c.table
+			return nil
+		}
 		if !alone && t.lastRead <= reads { // one read serves all producers that were initialized before it
 			err = c.catchUp(ctx, t)
 		}
