@@ -92,7 +92,7 @@ ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && e
 
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -175,6 +175,17 @@ vectors:
 # what mostly tests Apache's servers, and what takes longest.
 interop:
 	@$(TEST) -tags $(BUILD_TAGS),interop $(SHORT) -parallel 3 -timeout 45m -run $(call declared,$(call tagged,interop,test/interop)) ./test/interop
+
+# The recipes of docs/destinations.md through an outage. The tests mostly wait, so all run at once.
+# Needs Python, Prometheus, InfluxDB, VictoriaMetrics and mosquitto.
+destinations:
+	test/destinations/python/run install
+	$(IN_MEMORY) $(TEST) -tags $(BUILD_TAGS),interop -parallel 8 -timeout 15m -skip '^TestKafka$$' ./test/destinations
+
+# Kafka's recipe, with three brokers, TLS and SCRAM. Needs a JDK and Maven.
+destinations-kafka:
+	test/interop/java/run build
+	BRIEF=1 $(TEST) -tags $(BUILD_TAGS),interop -timeout 30m -v -run '^TestKafka$$' ./test/destinations
 
 # Apache's own integration tests against our servers; APACHE selects classes. Needs a JDK and Maven.
 conformance:

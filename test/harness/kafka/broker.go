@@ -15,7 +15,7 @@ import (
 
 const bootTime = 3 * time.Minute // on a busy machine
 
-// A Broker is a cluster of one process, which is also the controller.
+// A Broker is one process of a cluster, and also one of its controllers.
 type Broker struct {
 	Address string // of the plain-text listener LOCAL
 	Dir     string // log directory
@@ -31,11 +31,16 @@ type Listener struct {
 	Listen, Advertised string
 }
 
-// StartBroker starts a broker that lives as long as t. settings are lines of its properties file.
+// StartBroker starts a cluster of one broker that lives as long as t. settings are lines of its properties file.
 func StartBroker(t testing.TB, script string, listeners []Listener, settings ...string) *Broker {
 	t.Helper()
+	return StartCluster(t, script, [][]Listener{listeners}, settings...)[0]
+}
+
+// newBroker writes a broker's properties file, in which settings override the defaults.
+func newBroker(t testing.TB, script, controller string, listeners []Listener, settings []string) *Broker {
+	t.Helper()
 	b := &Broker{t: t, script: script, Address: harness.FreeAddrTB(t), Dir: filepath.Join(t.TempDir(), "logs")}
-	controller := harness.FreeAddrTB(t)
 	listen, advertised, protocols := "CONTROLLER://"+controller, "CONTROLLER://"+controller, "CONTROLLER:PLAINTEXT"
 	for _, l := range append([]Listener{{"LOCAL", "PLAINTEXT", b.Address, b.Address}}, listeners...) {
 		listen += fmt.Sprintf(",%s://%s", l.Name, l.Listen)
@@ -45,13 +50,11 @@ func StartBroker(t testing.TB, script string, listeners []Listener, settings ...
 	// A killed broker cannot register again until its session has expired.
 	b.config = harness.WriteConfigTB(t, "kafka", `
 process.roles=broker,controller
-node.id=1
 listeners=%s
 advertised.listeners=%s
 listener.security.protocol.map=%s
 inter.broker.listener.name=LOCAL
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@%s
 log.dirs=%s
 broker.heartbeat.interval.ms=500
 broker.session.timeout.ms=3000
@@ -63,15 +66,24 @@ transaction.state.log.num.partitions=2
 log.cleaner.dedupe.buffer.size=2097152
 log.index.size.max.bytes=262144
 %s
-`, listen, advertised, protocols, controller, b.Dir, strings.Join(settings, "\n"))
-	b.Start()
+`, listen, advertised, protocols, b.Dir, strings.Join(settings, "\n"))
 	return b
 }
 
 // Start starts the broker's process, and waits until it listens.
 func (b *Broker) Start() {
 	b.t.Helper()
+	b.spawn()
+	b.awaitListener()
+}
+
+func (b *Broker) spawn() {
+	b.t.Helper()
 	b.child = harness.SpawnTB(b.t, "kafka", exec.Command(b.script, "kafka", b.config))
+}
+
+func (b *Broker) awaitListener() {
+	b.t.Helper()
 	for late := time.After(bootTime); ; {
 		conn, err := net.Dial("tcp", b.Address)
 		if err == nil {

@@ -70,6 +70,14 @@ func (c *Client) DeleteTopic(t testing.TB, name string) {
 	c.call(t, "delete", name)
 }
 
+// Leader waits until all replicas of a topic are in sync, and returns the id of the broker that leads a partition.
+func (c *Client) Leader(t testing.TB, topic string, partition int) int {
+	t.Helper()
+	id, err := strconv.Atoi(c.call(t, "leader", topic, strconv.Itoa(partition))[0])
+	must(t, err)
+	return id
+}
+
 // CreateUser stores a password for both SCRAM mechanisms.
 func (c *Client) CreateUser(t testing.TB, user, password string) {
 	t.Helper()

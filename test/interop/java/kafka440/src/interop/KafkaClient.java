@@ -62,6 +62,7 @@ public final class KafkaClient {
           pause(deadline, "the deletion");
         }
       }
+      case "leader" -> out.append(leader(words[1], Integer.parseInt(words[2]))).append('\n');
       case "user" -> {
         for (ScramMechanism m : List.of(ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512)) {
           admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(words[1], new ScramCredentialInfo(m, 4096), words[2]))).all().get();
@@ -95,6 +96,13 @@ public final class KafkaClient {
     }
     try (KafkaConsumer<byte[], byte[]> consumer = consumer(name, "read_uncommitted")) {
       consumer.endOffsets(consumer.assignment()); // waits for the leaders
+    }
+  }
+
+  private int leader(String topic, int partition) throws Exception {
+    for (long deadline = deadline(); ; pause(deadline, "the replicas of " + topic)) {
+      var partitions = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions();
+      if (partitions.stream().allMatch(p -> p.isr().size() == p.replicas().size())) return partitions.get(partition).leader().id();
     }
   }
 

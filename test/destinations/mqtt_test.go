@@ -1,0 +1,34 @@
+//go:build interop
+
+package destinations
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+// The subscriber is away until the end, so mosquitto must keep its session across the restart, and more than its default of
+// 1,000 messages. The subscriber's speed does not matter.
+func TestMQTT(t *testing.T) {
+	t.Parallel()
+	address := harness.FreeAddr(t)
+	r := newRecipe(t, "mqtt.example.com:1883", address)
+	// Started by root, mosquitto would change to a user that cannot write the test's directory.
+	local := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\nuser root\n", port(address))
+	central := startServer(t, listens(address), "mosquitto", "-c", r.write("mosquitto.conf", r.block("mosquitto.conf")+local))
+	at := " -h 127.0.0.1 -p " + port(address)
+	subscribe := r.inline("mosquitto_sub -") + at
+	run(t, strings.Fields(subscribe+" -E")...)
+
+	e := r.startEdge("to-mqtt.yaml")
+	count := e.outage(central, 600, e.producer("readings", strconv.Itoa))
+
+	// A duplicate would push this last message beyond those that the subscriber reads.
+	run(t, strings.Fields(fmt.Sprintf("mosquitto_pub %s -q 1 -t plants/end -m %d", at, count))...)
+	received := run(t, strings.Fields(fmt.Sprintf("%s -C %d", subscribe, count+1))...)
+	awaitReadings(t, count+1, func() []string { return strings.Fields(received) })
+}
