@@ -56,6 +56,9 @@ func (s *search) chooseSeries(ms []message.Message, slots []Slot, seriesOf func(
 	s.expireProbes()
 	seen := map[string]bool{seriesOf(&ms[0]): true}
 	for i := 1; i < len(ms) && len(seen) <= shortRun; i++ {
+		if Rejection(slots[i].Err) != nil { // it will not be sent again, so the next one may pass it
+			continue
+		}
 		series := seriesOf(&ms[i])
 		if !seen[series] && slots[i].Offset >= s.probedTo {
 			s.probedTo = slots[i].Offset + 1

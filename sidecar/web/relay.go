@@ -29,7 +29,10 @@ func (d *Door) mountRelay() {
 		d.mux.Handle(method+path+"/", relay)
 	}
 	// InfluxDB's clients ask this before they write, without credentials.
-	d.mux.HandleFunc(http.MethodGet+path+"/ping", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
+	d.mux.HandleFunc(http.MethodGet+path+"/ping", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Influxdb-Version", "unknown")
+		w.WriteHeader(http.StatusNoContent)
+	})
 }
 
 // withInfluxLogin accepts a user and a password in the forms of InfluxDB's clients, some of which lack basic authentication.

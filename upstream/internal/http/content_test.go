@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/httpforward"
 	"github.com/sluicemq/sluice/internal/httpprops"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -99,6 +100,7 @@ func TestRelayedRequestPassesNoneOfItsOwnPath(t *testing.T) {
 	}{
 		"old samples first":     {paths: slices.Repeat([]string{"/write"}, old+100), tooOld: old, dead: old},
 		"one path is missing":   {paths: []string{"/logs", "/logs", "/events", "/write", "/write", "/logs", "/write"}, dead: 4},
+		"then old samples":      {paths: []string{"/query", "/write", "/write", "/write", "/write"}, tooOld: 3, dead: 3},
 		"every path is missing": {paths: []string{"/logs", "/events", "/logs"}, waiting: 3},
 		"the path goes missing": {paths: []string{"/write", "/logs", "/logs"}, waiting: 2},
 	} {
@@ -138,6 +140,36 @@ func TestGapRecordsNeedAnAddressOfTheirOwn(t *testing.T) {
 			r := s.driver(c.o).Start(t.Context(), forward.Batch{Source: forward.Source{Topic: forward.GapTopic}, Messages: withBodies("{}")}).Wait()
 			if !errors.Is(r.Err, c.want) || len(s.received()) != c.requests {
 				t.Errorf("%s: %v after %d requests", c.o.URL, r.Err, len(s.received()))
+			}
+		})
+	}
+}
+
+func TestRelayPathOfASidecarGetsNoGapRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newServer(t, respondWith(http.StatusForbidden, httpforward.HeaderInput, "1")).driver(Options{URL: "/v1/topics/{topic}/relay"})
+		r := d.Start(t.Context(), forward.Batch{Source: forward.Source{Topic: forward.GapTopic}, Messages: withBodies("{}")}).Wait()
+		if !errors.Is(r.Err, forward.ErrUnwanted) {
+			t.Errorf("got %v", r.Err)
+		}
+	})
+}
+
+func TestLoginPageIsNoDeliveryToAnAPI(t *testing.T) {
+	const page = "\n<!DOCTYPE html><title>Log in</title>"
+	for i, c := range []struct {
+		raw      bool
+		ms       []message.Message
+		response string
+		waiting  int
+	}{{true, withBodies("a"), page, 1}, {false, relayedTo("/write"), page, 1}, {true, withBodies("a"), "ok", 0}, {false, withBodies("a"), page, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newServer(t, func(w http.ResponseWriter, _ received) {
+				w.Header().Set("Content-Type", "text/html")
+				_, _ = w.Write([]byte(c.response))
+			}).driver(Options{Raw: c.raw})
+			if dead, waiting := deliver(t, d, c.ms); waiting != c.waiting || dead != nil {
+				t.Errorf("case %d: %d wait; dead letters %v", i, waiting, dead)
 			}
 		})
 	}

@@ -64,7 +64,7 @@ func (p *publisher) replays(m *message.Message) bool { return !p.d.url.Input && 
 // Prepare implements forward.Publisher.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forward.Request, err error) {
 	d, st := p.d, p.t.State
-	r := &request{publisher: p, slots: slots, ticketed: st.Ticket != 0, relayed: p.replays(&ms[0])}
+	r := &request{publisher: p, slots: slots, ticketed: st.Ticket != 0}
 	if slots[0].Remembered {
 		if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return !s.Remembered }); i > 0 {
 			r.slots = slots[:i]
@@ -128,12 +128,13 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 	if err := r.d.client.restore(&r.call, m); err != nil {
 		return &forward.RejectedError{Reason: err.Error()}
 	}
+	r.target = relayTarget(m)
 	encoded := r.call.header["Content-Encoding"] != nil
-	if r.d.o.Raw && !r.relayed && !encoded && actionLine.Match(m.Body) {
+	if r.d.o.Raw && r.target == "" && !encoded && actionLine.Match(m.Body) {
 		r.call.body = appendRaw(nil, m.Body)
 		r.call.header.Set("Content-Type", typeLines)
 	}
-	r.ownType = r.relayed || encoded || r.call.header.Get("Content-Type") != typeJSON && r.d.client.headers["Content-Type"] == nil
+	r.ownType = r.target != "" || encoded || r.call.header.Get("Content-Type") != typeJSON && r.d.client.headers["Content-Type"] == nil
 	return nil
 }
 

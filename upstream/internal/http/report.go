@@ -1,6 +1,7 @@
 package http
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -20,7 +21,10 @@ const (
 	maxCauses, maxCause = 1000, 1 << 10
 )
 
-var otlpPath = regexp.MustCompile(`/v1\w*/(traces|metrics|logs|profiles)/?$`)
+var (
+	otlpPath  = regexp.MustCompile(`/v1\w*/(traces|metrics|logs|profiles)/?$`)
+	pageStart = regexp.MustCompile(`(?i)<(!doctype )?html`)
+)
 
 // A report is what the body of a 2xx response says about failures. The zero value reports none.
 type report struct {
@@ -28,6 +32,7 @@ type report struct {
 	items   []uint16 // of a bulk API: for each action the status of its error, or 0
 	causes  map[int]string
 	cutOff  bool // the body has ended before it told
+	page    bool // it is a web page
 }
 
 // readReport reads as much of a body as it needs. It calls next after each item of a bulk API, of which it keeps little.
@@ -38,7 +43,11 @@ func readReport(resp *http.Response, body io.Reader, next func()) (r report, err
 		r.readProtobuf(data, otlpPath.MatchString(resp.Request.URL.Path))
 		return r, err
 	}
-	err = r.readJSON(json.NewDecoder(body), next)
+	in := json.NewDecoder(body)
+	err = r.readJSON(in, next)
+	if isHTML(resp.Header) {
+		r.page = pageStart.MatchReader(bufio.NewReader(in.Buffered()))
+	}
 	if errors.Is(err, io.EOF) || errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) {
 		err = nil
 	}

@@ -21,7 +21,7 @@ type request struct {
 	ticketed   bool       // it moves a cursor
 	ownType    bool       // the body has chosen a media type that a server for JSON rejects
 	triedAt    time.Time  // when a trial has written it
-	relayed    bool       // it replays a producer's request
+	target     string     // see relayTarget; empty unless it replays a request
 	key        string     // of idempotency, before resume
 	rest       *remainder // that it carries in place of the whole message, or nil
 }
@@ -69,6 +69,12 @@ func (r *request) Send() (n int, err error) {
 	if err == nil && r.ticketed && resp.ok() && !resp.fromInput() {
 		err = fmt.Errorf("%w, but is not the sidecar that has opened the cursor", resp)
 	}
+	if err == nil && r.target != "" {
+		resp.text = d.client.printable(r.target) + ": " + resp.text
+	}
+	if err == nil && resp.page && r.callsAPI() {
+		err = fmt.Errorf("%w, but with a web page; check url, and whether the network or a proxy wants a login", resp)
+	}
 	if err == nil {
 		return len(r.slots), r.judge(resp)
 	}
@@ -84,6 +90,11 @@ func (r *request) Send() (n int, err error) {
 		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
 	}
 	return len(r.slots), &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
+}
+
+// callsAPI reports whether the right server would not respond with a web page. A webhook or a form's handler may.
+func (r *request) callsAPI() bool {
+	return (r.d.o.Raw || r.target != "") && !strings.Contains(r.call.header.Get("Content-Type"), "form")
 }
 
 // stayIdle begins a trial, unless the connection ends first.
@@ -118,13 +129,16 @@ func (r *request) judge(resp *response) error {
 	case v == unknown:
 		r.mark(forward.Unknown)
 		return resp
-	case r.relayed && (v == suspect && resp.aboutURL() || resp.status == http.StatusMethodNotAllowed):
+	case r.target != "" && (v == suspect && resp.aboutURL() || resp.status == http.StatusMethodNotAllowed):
 		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials, url, and the path that the producer adds"}
+	case r.hasGapRecords() && !d.url.Input && (v == suspect && !resp.aboutURL() || resp.fromInput() && resp.status == http.StatusForbidden):
+		return forward.ErrUnwanted // as at another sidecar's relay path
 	case v == refused:
 		return resp
-	case v == suspect && r.hasGapRecords() && !d.url.Input && !resp.aboutURL():
-		return forward.ErrUnwanted
-	case v == tooLarge, r.relayed: // the producer has chosen the whole request, and would not repeat it either
+	case r.target != "": // the producer has chosen the whole request, and would not repeat it either
+		r.slots[0].Err = &forward.RejectedError{Reason: resp.text}
+		return r.slots[0].Err
+	case v == tooLarge:
 		return &forward.RejectedError{Reason: resp.text}
 	case resp.status == http.StatusForbidden:
 		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials and url"}
