@@ -36,11 +36,14 @@ func publicNote(n forward.Note) Note {
 }
 
 func (r Range) core() forward.Range {
-	return forward.Range{Source: forward.Source(r.Source), From: r.From, To: r.To, Cause: forward.Cause(r.Cause), At: r.At, Unresolved: r.Unresolved}
+	return forward.Range{
+		Source: forward.Source(r.Source), From: r.From, To: r.To, Cause: forward.Cause(r.Cause), At: r.At,
+		Unresolved: r.Unresolved, Unreceived: forward.Unreceived(r.Unreceived),
+	}
 }
 
 func publicRange(r forward.Range) Range {
-	return Range{Source: Source(r.Source), From: r.From, To: r.To, Cause: Cause(r.Cause), At: r.At, Unresolved: r.Unresolved}
+	return Range{Source: Source(r.Source), From: r.From, To: r.To, Cause: Cause(r.Cause), At: r.At, Unresolved: r.Unresolved, Unreceived: Unreceived(r.Unreceived)}
 }
 
 func (s Stats) core() forward.Stats {

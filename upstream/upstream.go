@@ -137,12 +137,21 @@ type Range struct {
 	At     time.Time `json:"at"` // when it was noticed
 	// Unresolved marks a possible loss that was neither repaired by sending again nor dismissed.
 	Unresolved bool `json:"unresolved,omitempty"`
+	// Unreceived is only for CauseNoSubscriber.
+	Unreceived Unreceived `json:"unreceived,omitzero"`
+}
+
+// Unreceived describes the messages of a Range that the upstream has dropped for lack of a subscriber.
+type Unreceived struct {
+	Messages int64  `json:"messages"`
+	Topic    string `json:"topic"`  // of the first one, at the upstream
+	Stored   int64  `json:"stored"` // when the spool stored the oldest, in Unix milliseconds
 }
 
 // A Cause says what is in doubt about a Range.
 type Cause string
 
-// The causes. With all but the last three, messages may be upstream twice.
+// The causes. With all but the last four, messages may be upstream twice.
 const (
 	CauseUnanswered   Cause = "unanswered"    // sent again after an unknown outcome
 	CauseRestart      Cause = "restart"       // may have been sent before the sidecar started
@@ -153,6 +162,7 @@ const (
 	CauseReplay       Cause = "replay"        // sent again by an operator, or with lost messages among them
 	CauseUpstreamLost Cause = "upstream-lost" // acknowledged, and the broker no longer knows of it
 	CauseNotDurable   Cause = "not-durable"   // stored, but not flushed or not replicated
+	CauseNoSubscriber Cause = "no-subscriber" // acknowledged, and dropped because nobody subscribes
 	CauseReordered    Cause = "reordered"     // stored out of order
 )
 

@@ -12,7 +12,8 @@ import (
 )
 
 var edgeCloned = health.Kind{Code: "edge-cloned", Severity: health.Degraded,
-	Fix: "Give each host its own sidecar.edge_id and restart it. Keep its data directory: the backlog is still forwarded, and what both have inherited arrives twice."}
+	Fix: "Give each host its own sidecar.edge_id and restart it. Keep its data directory: the backlog is still forwarded, and what both have inherited arrives twice. " +
+		"If both relay the same topics, stop one."}
 
 const (
 	// cloneTimeout is how long a clone is reported after its last announcement. It covers two of a Watch's rounds.

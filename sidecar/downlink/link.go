@@ -37,6 +37,8 @@ type link struct {
 	o    *Options
 	log  *slog.Logger
 
+	newStore bool // no downlink had subscribed when the link was made
+
 	sharing atomic.Int64 // number of links to the same upstream
 	topics  atomic.Int64 // number of those that match its pattern
 
@@ -62,6 +64,7 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 	l := &link{Subscription: sub, counts: new(counts), name: name, o: o, log: o.Logger.With("downlink", name),
 		parts: map[string]condition{whole: first}, worst: first, since: time.Now()}
 	l.key = fmt.Sprintf("%s %s %s", sub.Upstream, sub.Group, cmp.Or(sub.pattern, sub.From))
+	l.newStore = o.Checkpoints.IsNew()
 	if before != nil {
 		l.counts = before.counts
 	}

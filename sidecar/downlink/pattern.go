@@ -87,7 +87,7 @@ func (p *patternReader) startReader(ctx context.Context, topic string) topicRead
 	sub := p.Subscription
 	sub.From, sub.To = topic, topic
 	l, routes := newLink(p.name, sub, p.o, p.link), newRouteWatch(p.client.Client, topic)
-	l.log = l.log.With("topic", topic)
+	l.log, l.newStore = l.log.With("topic", topic), p.newStore
 	routes.changed.Notify() // the first route may come from a name server that does not know all its brokers yet
 	return topicReader{l, routes, start(ctx, func(ctx context.Context) {
 		l.persist(ctx, whole, p.client.Client, func(ctx context.Context) error { return followTopic(ctx, l, p.client, routes) })

@@ -82,6 +82,9 @@ func (l *link) save(ctx context.Context, source string, at checkpoints.Checkpoin
 // reportGap must precede the move that passes a gap. messages is 0 if their number is unknown.
 func (l *link) reportGap(cause checkpoints.Cause, messages int64) {
 	gap := checkpoints.Gap{Downlink: l.name, From: l.From, Cause: cause, Messages: messages, Filtered: !takesAllTags(l.Tags)}
+	if cause == checkpoints.Replaced { // one problem for all topics
+		gap.From = l.pattern
+	}
 	l.missed.Add(messages)
 	l.log.Error("a downlink has found a gap; continuing after it", "gap", gap.String())
 	if l.o.Checkpoints != nil {

@@ -40,7 +40,10 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 		}
 		start = r.Min
 	}
-	p.at = p.loadPosition(partOf(p.queue)).checkpoint() // earlier releases name a static queue by its leader too
+	p.at = p.loadPosition(partOf(p.queue)).checkpoint()                        // earlier releases name a static queue by its leader too
+	if p.pattern != "" && p.newStore && known && start > 0 && p.at.Next == 0 { // a relay's store is the only way on for what it has fetched
+		p.reportGap(checkpoints.Replaced, 0)
+	}
 	p.at.Next = max(p.at.Next, start)
 	for _, q := range route.Read {
 		if q.BrokerName == p.queue.BrokerName {

@@ -24,7 +24,7 @@ type Door struct {
 
 	messages, bytes, limited, denied atomic.Int64
 	figures                          atomic.Pointer[func() Figures]
-	rejections                       rejections
+	rejections                       *rejections // a pointer, so that the type stays comparable
 }
 
 // Stored says where a message stands, and which level it has reached.

@@ -117,7 +117,7 @@ func (p *Path) Door(name string) *Door {
 	defer p.mu.Unlock()
 	d := p.doors[name]
 	if d == nil {
-		d = &Door{name: name, o: &p.o}
+		d = &Door{name: name, o: &p.o, rejections: new(rejections)}
 		d.apply(p.settings[name])
 		p.doors[name] = d
 	}

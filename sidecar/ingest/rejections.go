@@ -76,7 +76,7 @@ type rejections struct {
 // for each attempt. Back pressure is not the producer's fault, and ends a streak as a success does.
 // Unless the input has rejected something recently, a success costs one atomic load and no call of describe.
 func (d *Door) Record(err error, describe func() Attempt) {
-	r, rejected := &d.rejections, Permanent(err) && !errors.Is(err, health.ErrReported)
+	r, rejected := d.rejections, Permanent(err) && !errors.Is(err, health.ErrReported)
 	if !rejected && !r.active.Load() {
 		return
 	}

@@ -90,7 +90,7 @@ func attempt(d *Door, word string, serial int) {
 }
 
 func TestSuccessIsNotDescribedWithoutStreaks(t *testing.T) {
-	d := &Door{}
+	d := &Door{rejections: new(rejections)}
 	attempt(d, "bad", 0)
 	attempt(d, "good", 0)
 	d.Record(nil, func() Attempt {
@@ -102,7 +102,7 @@ func TestSuccessIsNotDescribedWithoutStreaks(t *testing.T) {
 func BenchmarkRecordSuccess(b *testing.B) {
 	for _, before := range []string{"good", "bad", "scan"} {
 		b.Run(before, func(b *testing.B) {
-			d := &Door{}
+			d := &Door{rejections: new(rejections)}
 			attempt(d, before, 0)
 			for b.Loop() {
 				d.Record(nil, func() Attempt { return Attempt{Name: "other", Target: "readings"} })

@@ -132,10 +132,29 @@ func TestChangedPatternRepeatsNothing(t *testing.T) {
 		for i, from := range []string{"s-1", "s-*", "*", "s-1"} {
 			s.send(c, "broker-a", "s-1", fmt.Sprint(i))
 			relay := s.relay(from, data)
-			time.Sleep(settle)
+			if problems := s.settled().Problems; len(problems) > 0 {
+				t.Errorf("with %s the problems are %q", from, problems)
+			}
 			relay.Stop()
 		}
 		s.want("s-1", "0", "1", "2", "3")
+	})
+}
+
+func TestRelayThatHasLostItsStoreSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "t", "u", "SLUICE_GAPS")
+		s.start("roles=namesrv,broker")
+		c := s.connect()
+		s.send(c, "broker-a", "t", "x")
+		s.send(c, "broker-a", "u", "x")
+		old := s.relay("*", "data="+t.TempDir())
+		s.wantHealthy(2, 2)
+		old.Stop()
+		s.relay("*", "data="+t.TempDir())
+		if problems := s.settled().Problems; len(problems) != 1 || !strings.Contains(problems[0], "has a new store") {
+			t.Errorf("the problems are %q, want one gap", problems)
+		}
 	})
 }
 

@@ -16,9 +16,10 @@ type Cause string
 
 // The causes.
 const (
-	Deleted Cause = "source-deleted" // the upstream deleted them before they were fetched
-	Lost    Cause = "source-lost"    // the upstream has lost the end of its queue or stream
-	Moved   Cause = "group-moved"    // the group is past them, and the broker cannot say whether by a reset
+	Deleted  Cause = "source-deleted" // the upstream deleted them before they were fetched
+	Lost     Cause = "source-lost"    // the upstream has lost the end of its queue or stream
+	Moved    Cause = "group-moved"    // the group is past them, and the broker cannot say whether by a reset
+	Replaced Cause = "store-replaced" // the group has fetched them into another store, which may not have forwarded them
 )
 
 // A Gap describes upstream messages that a downlink will not get.
@@ -39,6 +40,9 @@ func (g Gap) String() string {
 	case g.Cause == Lost:
 		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced; "+
 			"any that it stores or releases again arrive twice", g.Downlink, g.From)
+	case g.Cause == Replaced:
+		return fmt.Sprintf("downlink %s has a new store, but its group had fetched messages of %s before; "+
+			"if the old store had not forwarded them all, fetch them again with 'sluice group reset' at the upstream", g.Downlink, g.From)
 	case g.Filtered:
 		return fmt.Sprintf("downlink %s may have missed up to %d messages of %s that %s; it cannot tell how many had its tags", g.Downlink, g.Messages, g.From, why)
 	}

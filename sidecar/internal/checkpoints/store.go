@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/queueepoch"
@@ -44,6 +45,7 @@ type Store struct {
 	file   *state.File
 	ledger ingest.Gaps
 	saver  *state.Saver
+	used   atomic.Bool
 
 	mu      sync.Mutex // never held during I/O
 	content content
@@ -56,6 +58,7 @@ func Open(file *state.File, ledger ingest.Gaps) (*Store, error) {
 		return nil, fmt.Errorf("open the checkpoints of downlinks: %w", err)
 	}
 	s := &Store{file: file, ledger: ledger, content: loaded.clone()}
+	s.used.Store(loaded.Checkpoints != nil)
 	s.saver = state.NewSaver(state.SaverOptions{Save: s.write})
 	return s, nil
 }
@@ -67,6 +70,9 @@ func (c *content) clone() content {
 	}
 	return copied
 }
+
+// IsNew reports whether the store has never had a checkpoint. A nil Store cannot tell.
+func (s *Store) IsNew() bool { return s != nil && !s.used.Load() }
 
 // Get returns the checkpoint of the source whose marks have that cursor. A nil Store has none.
 func (s *Store) Get(subscription string, cursor landing.ID) (c Checkpoint, ok bool) {
@@ -81,6 +87,7 @@ func (s *Store) Get(subscription string, cursor landing.ID) (c Checkpoint, ok bo
 
 // Set replaces a checkpoint in memory, until Flush. The log must be durable up to the mark that it names.
 func (s *Store) Set(subscription string, cursor landing.ID, c Checkpoint) {
+	s.used.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// A JetStream subscription has one source. One under an earlier server address would be out of date if it returned.
