@@ -154,23 +154,3 @@ func TestRelayPathOfASidecarGetsNoGapRecords(t *testing.T) {
 		}
 	})
 }
-
-func TestLoginPageIsNoDeliveryToAnAPI(t *testing.T) {
-	const page = "\n<!DOCTYPE html><title>Log in</title>"
-	for i, c := range []struct {
-		raw      bool
-		ms       []message.Message
-		response string
-		waiting  int
-	}{{true, withBodies("a"), page, 1}, {false, relayedTo("/write"), page, 1}, {true, withBodies("a"), "ok", 0}, {false, withBodies("a"), page, 0}} {
-		synctest.Test(t, func(t *testing.T) {
-			d := newServer(t, func(w http.ResponseWriter, _ received) {
-				w.Header().Set("Content-Type", "text/html")
-				_, _ = w.Write([]byte(c.response))
-			}).driver(Options{Raw: c.raw})
-			if dead, waiting := deliver(t, d, c.ms); waiting != c.waiting || dead != nil {
-				t.Errorf("case %d: %d wait; dead letters %v", i, waiting, dead)
-			}
-		})
-	}
-}

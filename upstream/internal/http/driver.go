@@ -2,7 +2,7 @@
 // message once (cursor.go). Any other server receives at least once.
 //
 //	publisher.go ─▶ encode.go ─▶ client.go ─▶ pool.go ─▶ link
-//	     └─ classify.go, limits.go; for failures in a 2xx response, report.go and bulk.go
+//	     └─ classify.go, limits.go; for failures in a 2xx response, report.go, bulk.go and portal.go
 //
 // Each source has one request in flight. All locks but a source's State are leaves.
 package http
@@ -58,6 +58,7 @@ type Driver struct {
 	size       *sizeLimit
 	input      inputState
 	verified   verification
+	pages      pageHistory
 	remainders sync.Map // the last *remainder of a forward.Source
 }
 
@@ -74,6 +75,7 @@ func New(o Options) (*Driver, error) {
 	}
 	o.Raw = o.Raw && !u.Input // it would take each line for the description of a message
 	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes)}
+	d.pages = pageHistory{withoutPage: map[string]bool{}, withPage: map[forward.Source]forward.Range{}}
 	resource := sha256.Sum256([]byte(o.URL[len(u.Example.Scheme+"://"+u.Example.Host):])) // the path of a webhook is often its secret
 	d.destination = fmt.Sprintf("%s://%s %x", u.Example.Scheme, u.Server.Address, resource[:8])
 	conns := newPool(link.Wrap(o.Network, []string{u.Server.Host()}), u.Server.Address, link.ClientTLS(o.TLS, u.Server), o.Timeout)

@@ -1,7 +1,6 @@
 package http
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -45,8 +44,10 @@ func readReport(resp *http.Response, body io.Reader, next func()) (r report, err
 	}
 	in := json.NewDecoder(body)
 	err = r.readJSON(in, next)
-	if isHTML(resp.Header) {
-		r.page = pageStart.MatchReader(bufio.NewReader(in.Buffered()))
+	if isHTML(resp.Header) && errors.As(err, new(*json.SyntaxError)) {
+		text, err := io.ReadAll(io.MultiReader(in.Buffered(), body))
+		r.page = pageStart.Match(text)
+		return r, err
 	}
 	if errors.Is(err, io.EOF) || errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) {
 		err = nil

@@ -72,8 +72,8 @@ func (r *request) Send() (n int, err error) {
 	if err == nil && r.target != "" {
 		resp.text = d.client.printable(r.target) + ": " + resp.text
 	}
-	if err == nil && resp.page && r.callsAPI() {
-		err = fmt.Errorf("%w, but with a web page; check url, and whether the network or a proxy wants a login", resp)
+	if err == nil && resp.ok() {
+		err = r.checkPage(resp)
 	}
 	if err == nil {
 		return len(r.slots), r.judge(resp)
@@ -90,11 +90,6 @@ func (r *request) Send() (n int, err error) {
 		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
 	}
 	return len(r.slots), &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
-}
-
-// callsAPI reports whether the right server would not respond with a web page. A webhook or a form's handler may.
-func (r *request) callsAPI() bool {
-	return (r.d.o.Raw || r.target != "") && !strings.Contains(r.call.header.Get("Content-Type"), "form")
 }
 
 // stayIdle begins a trial, unless the connection ends first.

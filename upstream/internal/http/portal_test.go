@@ -1,0 +1,99 @@
+package http
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+var loginPage = "<!--" + strings.Repeat(" ", 8<<10) + "-->\n<!DOCTYPE html><title>Log in</title>"
+
+func TestLoginPageIsNoDeliveryToAnAPI(t *testing.T) {
+	for i, c := range []struct {
+		raw      bool
+		ms       []message.Message
+		response string
+		waiting  int
+	}{{true, withBodies("a"), loginPage, 1}, {false, relayedTo("/write"), loginPage, 1}, {true, withBodies("a"), "ok", 0}, {false, withBodies("a"), loginPage, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newServer(t, func(w http.ResponseWriter, _ received) {
+				w.Header().Set("Content-Type", "text/html")
+				_, _ = w.Write([]byte(c.response))
+			}).driver(Options{Raw: c.raw})
+			if dead, waiting := deliver(t, d, c.ms); waiting != c.waiting || dead != nil {
+				t.Errorf("case %d: %d wait; dead letters %v", i, waiting, dead)
+			}
+		})
+	}
+}
+
+// behindPortal returns the driver of a webhook, and the switch of a portal that responds in its place.
+func behindPortal(t *testing.T, o Options) (*Driver, *atomic.Bool) {
+	var captive atomic.Bool
+	return newServer(t, func(w http.ResponseWriter, _ received) {
+		if captive.Load() {
+			w.Header().Set("Content-Type", "text/html")
+			_, _ = w.Write([]byte(loginPage))
+		}
+	}).driver(o), &captive
+}
+
+func possibleLosses(d *Driver) []forward.Range {
+	return slices.DeleteFunc(d.Stats().Ranges, func(r forward.Range) bool { return !r.Unresolved })
+}
+
+func TestMessagesForAWebhookWaitBehindAPortal(t *testing.T) {
+	for _, o := range []Options{{}, {Lines: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			d, captive := behindPortal(t, o)
+			ms := forwardtest.Spooled(0, 4)
+			forwardtest.SendAll(t, d, ms[:1])
+			captive.Store(true)
+			if dead, waiting := deliver(t, d, ms[1:]); waiting != 3 || dead != nil {
+				t.Fatalf("%d wait; dead letters %v", waiting, dead)
+			}
+			captive.Store(false)
+			if dead, waiting := deliver(t, d, ms[1:]); waiting != 0 || dead != nil || len(possibleLosses(d)) > 0 {
+				t.Errorf("%d wait; dead letters %v; losses %v", waiting, dead, possibleLosses(d))
+			}
+		})
+	}
+}
+
+func TestAStartBehindAPortalIsReportedOnceTheWebhookResponds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, captive := behindPortal(t, Options{})
+		ms := forwardtest.Spooled(0, 5)
+		captive.Store(true)
+		forwardtest.SendAll(t, d, ms[:3])
+		if lost := possibleLosses(d); len(lost) > 0 {
+			t.Fatalf("a webhook may always respond with a page, but these are reported: %v", lost)
+		}
+		captive.Store(false)
+		forwardtest.SendAll(t, d, ms[3:])
+		if lost := possibleLosses(d); len(lost) != 1 || lost[0].From != 0 || lost[0].To != 3 {
+			t.Errorf("reported %v, want the first three messages", lost)
+		}
+	})
+}
+
+func TestResponsesOfDifferentURLsAreNotCompared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, page := behindPortal(t, Options{URL: "/{offset}"})
+		ms := forwardtest.Spooled(0, 3)
+		for i := range ms {
+			page.Store(i != 1)
+			forwardtest.SendAll(t, d, ms[i:i+1])
+		}
+		if lost := possibleLosses(d); len(lost) > 0 {
+			t.Errorf("reported %v", lost)
+		}
+	})
+}
