@@ -22,6 +22,8 @@ const (
 	// The pause between two attempts to connect doubles between these bounds.
 	minRedialPause = 50 * time.Millisecond
 	maxRedialPause = time.Second
+	// ReconnectTime is how long a Client may need to find the Raft leader after the network has returned.
+	ReconnectTime = responseTimeout + 2*maxRedialPause
 )
 
 // ClientOptions configure a Client.
@@ -226,6 +228,14 @@ func (c *Client) Await(ctx context.Context, done func(View) bool) (View, error) 
 			return view, ctx.Err()
 		}
 	}
+}
+
+// AwaitLeader returns the View once it has a Raft leader, or after a timeout.
+func (c *Client) AwaitLeader(ctx context.Context, timeout time.Duration) View {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	view, _ := c.Await(ctx, func(v View) bool { return v.Leader })
+	return view
 }
 
 // Revision returns the lowest revision of the controllers. One that has never responded counts as 0.

@@ -172,6 +172,20 @@ func TestMasterThatLosesOnlyTheControllersStays(t *testing.T) {
 	})
 }
 
+func TestPromoteWaitsForTheConnectionToTheControllers(t *testing.T) {
+	withElectedGroup(t, 2, 1, func(a *arbiter, g *group, h []*host) {
+		g.startAll()
+		_, slaves := a.settle(h...)
+		g.block(slaves[0], &host{o: Options{Listen: arbiterAddress}})
+		g.await("the slave has lost the controllers", func() bool { return slaves[0].Status().Controllers.Leader == "" })
+		g.heal()
+		must(g.t, slaves[0].Promote(g.t.Context(), false))
+		if master, _ := a.settle(h...); master != slaves[0] {
+			g.t.Error("the master has not changed")
+		}
+	})
+}
+
 func TestStopAndPromoteHandOver(t *testing.T) {
 	withElectedGroup(t, 3, 2, func(a *arbiter, g *group, h []*host) {
 		g.startAll()

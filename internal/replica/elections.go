@@ -172,7 +172,8 @@ func (e *elections) awaitSuccessor() {
 func (e *elections) claimOffice(ctx context.Context, force bool) error {
 	e.claiming.Lock()
 	defer e.claiming.Unlock()
-	r, saved, before := e.r, e.r.meta.get(), e.client.View()
+	r, saved := e.r, e.r.meta.get() // so the claim does not depose a master that is elected during the wait
+	before := e.client.AwaitLeader(ctx, election.ReconnectTime)
 	if !before.Leader {
 		return fmt.Errorf("no election is possible: %w, or they are not initialized; see 'sluice controller status'", errNoQuorum)
 	}

@@ -132,9 +132,7 @@ func (s *controllerSet) prepare(ctx context.Context, removal bool) error {
 	if removal {
 		s.r.store.Load().source.AwaitChange()
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.r.silenceTimeout())
-	defer cancel()
-	if _, err := s.client.Await(ctx, func(v election.View) bool { return v.Leader }); err != nil {
+	if !s.client.AwaitLeader(ctx, s.r.silenceTimeout()).Leader {
 		return errNoQuorum
 	}
 	return nil
