@@ -244,7 +244,7 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	end = s.limit(ms)
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {
-		t.Idle = s.trials.begin(ms[0].QueueOffset)
+		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body))
 	}
 	if end < len(ms) && r.caps.Pipelined {
 		return end, fmt.Errorf("%w: a part of it was sent to find a refused message", ErrRestart)

@@ -40,21 +40,24 @@ func ClosedByPeer(err error) bool {
 // trials are the results so far for one message.
 type trials struct {
 	offset         int64
+	size           int // of its body
 	closes, extra  int
 	reaction, idle time.Duration // idle is that of the next trial
 	completed      time.Time
 }
 
 // begin returns the idle time of a message's next trial. The caller may have dropped that of the last one.
-func (r *trials) begin(offset int64) time.Duration {
+func (r *trials) begin(offset int64, size int) time.Duration {
 	if r.offset != offset {
 		*r = trials{offset: offset}
 	}
+	r.size = size
 	return r.idle
 }
 
 // judgeClose returns a *SuspectError if the message causes the close, and wraps ErrRestart if a trial should follow
-// at once. At a server that has just been found to refuse in this way, two trials without a wait are enough.
+// at once. At a server that has just been found to refuse in this way, two trials without a wait are enough, except for a
+// much smaller message, since the cause may have been a size limit.
 func (t *Transfer) judgeClose(e *ClosedError) error {
 	s, known := t.State.searching(), t.core.closer.Load()
 	r, after := &s.trials, max(e.After, minReaction)
@@ -77,7 +80,7 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	case !e.Tried || after > min(2*r.reaction, maxReaction) || after < r.reaction/2:
 		*r = trials{offset: r.offset, extra: min(r.extra+min(r.closes-1, 1), maxExtraTrials)}
 		return e.Err
-	case closes && after <= 2*known.reaction:
+	case closes && after <= 2*known.reaction && r.size >= known.size/2:
 		if r.closes == 1 {
 			r.idle = 0
 			return again
@@ -87,7 +90,7 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	case r.closes < closingTrials+r.extra:
 		return again
 	default:
-		t.core.closer.Store(&trials{reaction: r.reaction, completed: time.Now()})
+		t.core.closer.Store(&trials{size: r.size, reaction: r.reaction, completed: time.Now()})
 	}
 	*r = trials{}
 	return &SuspectError{Err: fmt.Errorf("the server closes the connection at this message: %w", e.Err), Settings: "the server's access rules and size limit"}

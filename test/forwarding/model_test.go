@@ -56,7 +56,7 @@ var regressionSeeds = map[string][]int{
 	"kafka-switching":  {29},
 	"apache":           {4023},
 	"jetstream-atomic": {4005, 4011, 20180},
-	"mqtt311":          {1008},
+	"mqtt311":          {1008, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007},

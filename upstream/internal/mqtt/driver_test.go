@@ -321,6 +321,45 @@ func TestACloseRejectsAMessageOnlyIfItIsTheCause(t *testing.T) {
 	}
 }
 
+func TestACrashOfTheServerRejectsNoMessage(t *testing.T) {
+	for lastClose := 1; lastClose <= 8; lastClose++ {
+		closes := 0 // guarded by the server's lock
+		config := mqtttest.Config{
+			Judge: func(m mqtttest.Message) mqtttest.Verdict {
+				if string(m.Payload) != "00000" {
+					closes++
+				}
+				return mqtttest.Verdict{Close: closes > 0}
+			},
+			Reject: func(byte, string) ([]byte, bool) { return nil, closes == lastClose },
+		}
+		run(t, fmt.Sprint(lastClose), config, Options{Version: "3.1.1"}, func(t *testing.T, s site) {
+			ms := forwardtest.Spooled(0, 2)
+			forwardtest.SendAll(t, s, ms[:1])
+			if rejected, _ := s.deliver(0, ms[1:], 10); rejected != nil && s.probe(t.Context()) != nil {
+				t.Error("the close with which the server went down has rejected the message")
+			}
+		})
+	}
+}
+
+func TestASizeLimitIsNoEvidenceAgainstSmallMessages(t *testing.T) {
+	closes := 0 // guarded by the server's lock
+	config := mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(1000))}, Judge: func(m mqtttest.Message) (v mqtttest.Verdict) {
+		if string(m.Payload) == "00002" && closes < 3 {
+			closes, v.Close = closes+1, true
+		}
+		return v
+	}}
+	run(t, "overloaded", config, Options{Version: "3.1.1"}, func(t *testing.T, s site) {
+		ms := forwardtest.Spooled(0, 3)
+		ms[1].Body = make([]byte, 2000)
+		if rejected, err := s.deliver(0, ms, 20); err != nil || !slices.Equal(rejected, []int64{1}) {
+			t.Errorf("got %v and the rejections %v", err, rejected)
+		}
+	})
+}
+
 func TestQueuesGetFurtherConnections(t *testing.T) {
 	further := func(client string) bool { return client != "sluice-edge-core" }
 	for _, c := range []struct {

@@ -70,7 +70,7 @@ func (r *request) Send() (n int, err error) {
 			return n, err
 		}
 		if r.t.Trial {
-			err = r.publishAlone(&p, n)
+			err = r.runTrial(&p, n)
 		} else {
 			err = r.publish(&p, n)
 		}
@@ -96,7 +96,23 @@ func (r *request) publish(p *publication, slot int) error {
 	return r.publishInTurn(p, slot)
 }
 
-// publishAlone is publish for a trial. It waits for the outcome.
+// runTrial is publish for a trial. A close counts only if the server then accepts a connection, because a crash looks the same.
+func (r *request) runTrial(p *publication, slot int) error {
+	if err := r.publishAlone(p, slot); err != nil {
+		return err
+	}
+	c := r.flow.conn
+	c.mu.Lock()
+	closed, ok := errors.AsType[*forward.ClosedError](r.slots[slot].Err)
+	c.mu.Unlock()
+	if ok && c.index == 0 {
+		next, err := r.d.connected(r.ctx)
+		closed.Tried = err == nil && next.server == c.server
+	}
+	return nil
+}
+
+// publishAlone sends a message as the only one on its connection, and waits for the outcome.
 func (r *request) publishAlone(p *publication, slot int) error {
 	c := r.flow.conn
 	if err := c.reserve(r.ctx); err != nil {
@@ -122,7 +138,7 @@ func (r *request) publishAlone(p *publication, slot int) error {
 		s.Err = end.refusal(c, p.topic, p.ownTopic)
 	} else if closed, ok := errors.AsType[*forward.ClosedError](s.Err); ok {
 		closed.Err = fmt.Errorf("%w, after %d bytes to %q", closed.Err, p.size(), serverText(p.topic))
-		closed.Tried, closed.After = c.index == 0, time.Since(began)
+		closed.After = time.Since(began)
 	}
 	return nil
 }
