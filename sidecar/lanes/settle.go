@@ -80,7 +80,7 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 		err = f.parkNext(ctx, t, rejected)
 	case r.SetAside > 0:
 		err = f.setAside(ctx, t, r.SetAside)
-	case r.Probe:
+	case r.Probe, errors.Is(r.Err, forward.ErrNextTrial):
 		t.cutAfter(r.Accepted)
 	case errors.Is(r.Err, forward.ErrRestart):
 		t.cutAfter(r.Accepted)
