@@ -62,6 +62,7 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	s, known := t.State.searching(), t.core.closer.Load()
 	r, after := &s.trials, max(e.After, minReaction)
 	closes := known != nil && time.Since(known.completed) < evidenceAge
+	again := fmt.Errorf("%w: %w", ErrRestart, e.Err)
 	if !t.Trial {
 		repeated := t.afterClose || t.slots[t.result.Accepted].Offset < s.closedTo
 		s.closedTo = t.requestedTo
@@ -70,9 +71,11 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 			return e.Err
 		}
 		s.to, s.alone = s.closedTo, true
-		return fmt.Errorf("%w: %w", ErrRestart, e.Err)
+		return again
 	}
-	again := fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
+	if s.waiting == nil && r.extra == 0 { // further series may recur for days, and each trial costs a connection
+		again = fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
+	}
 	r.reaction = cmp.Or(r.reaction, after)
 	r.closes++
 	r.idle = 3 * time.Duration(r.closes) * r.reaction
