@@ -85,3 +85,18 @@ func TestRemovingAFailoverUpstreamSavesTheCursors(t *testing.T) {
 		want(t, "saved cursor", cursorOf(s.spool.LookupQueue([]byte("t"), 0), "core").Durable(), 2)
 	})
 }
+
+func TestPausesOfAFullUpstreamAreNoQuota(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start()
+		s.core.behave(askingForAPause)
+		for second := range 40 {
+			if second == 20 {
+				s.core.behave(nil)
+			}
+			s.put("t", "", 1)
+			pass(time.Second)
+			want(t, "problems", len(s.Status().Problems()), 0)
+		}
+	})
+}

@@ -15,7 +15,8 @@ const (
 	// firstPace is the lowest rate until one has been measured.
 	firstPace = 64 << 10
 
-	whyPaced = "the upstream limits the rate"
+	whyPaced  = "the upstream limits the rate"
+	whyPaused = "the upstream has asked for a pause"
 )
 
 // A pace keeps to a quota that the upstream does not state. The quota is used up at each request for a pause, so
@@ -26,6 +27,15 @@ type pace struct {
 	slowedAt, resumeAt time.Time
 	base, batch        float64 // the rate and the size of a batch at resumeAt
 	accepted           int64   // since slowedAt
+	measured           bool    // between two requests for a pause
+}
+
+// reason names a quota only once it is measured, because an upstream with a full disk asks for pauses too.
+func (p *pace) reason() string {
+	if p.measured {
+		return whyPaced
+	}
+	return whyPaused
 }
 
 func (p *pace) active(now time.Time) bool { return now.Sub(p.resumeAt) < paceLife }
@@ -68,7 +78,7 @@ func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Durat
 	default:
 		batch = rate / pacedBatches
 	}
-	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch}
+	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch, measured: old.active(t.since)}
 }
 
 // paceLocked gives the result of a batch to the pace, which counts only what the upstream has accepted.

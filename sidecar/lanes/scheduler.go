@@ -257,7 +257,7 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 		return nil, wake.Forever
 	}
 	if wait := s.quietUntil.Sub(now); wait > 0 {
-		return nil, s.throttleLocked(now, wait, whyPaced)
+		return nil, s.throttleLocked(now, wait, s.pace.reason())
 	}
 	forLive, forBacklog, again := s.allowanceLocked()
 	if forLive <= 0 {
@@ -271,7 +271,7 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 	}
 	size, early := s.pace.allow(now, int64(s.settings.Load().Limit.Bytes))
 	if early > 0 {
-		return nil, s.throttleLocked(now, early, whyPaced)
+		return nil, s.throttleLocked(now, early, s.pace.reason())
 	}
 	if s.limits.Rate > 0 {
 		size = min(size, max(s.limits.Rate/8, 1))
