@@ -108,15 +108,16 @@ func (r *waitingRoom) close() {
 // is, or its wait is over.
 func (h *heldPull) wait() bool {
 	h.limitSkipping()
-	at, skipping := h.from, h.skipping()
+	from, at, skipping := h.from, h.from, h.skipping()
 	if h.room.history.mayReach(h.queue, at) {
 		at = min(at, dispatch.End(h.queue)) // a watch waits only at the queue's end
 	}
 	if !h.queue.Watch(at, &h.watch) {
 		return false
 	}
-	// It may have been over, or the group moved, just before the pull began to wait.
-	over := h.over.Load() || skipping && h.offset < h.queue.Min() || h.room.offsets.ResetWaits(h.queue.Topic(), h.group.Name, h.queue.ID())
+	// It may have been over, the topic deleted or the group moved, just before the pull began to wait.
+	deleted := at < from && !h.room.history.mayReach(h.queue, from)
+	over := h.over.Load() || deleted || skipping && h.offset < h.queue.Min() || h.room.offsets.ResetWaits(h.queue.Topic(), h.group.Name, h.queue.ID())
 	return !over || !h.queue.Unwatch(&h.watch)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -81,4 +82,25 @@ func TestDeletionCostsTheSame(t *testing.T) {
 		}
 		s.Close()
 	}
+}
+
+// A held pull that saw the old tail would wait on for messages that are gone.
+func TestWatchOfADeletedTopicSeesAnEmptyQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(t, t.TempDir()))
+		start(t, s)
+		q := s.Queue("TopicTest", 0)
+		put(t, s, q, "m")
+		if err := q.Wait(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		seen := int64(-1)
+		if !q.Watch(1, &Watch{Grown: func() { seen = q.Tail().Next }}) {
+			t.Fatal("the watch does not wait")
+		}
+		if err := s.DeleteTopic("TopicTest"); err != nil || seen != 0 {
+			t.Errorf("the watch has seen the tail %d, want 0; error: %v", seen, err)
+		}
+	})
 }

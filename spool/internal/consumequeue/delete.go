@@ -56,18 +56,15 @@ func (s *Store) emptyTopic(tp *topic) error {
 	if err := s.log.Flusher.FlushNow(end); err != nil {
 		return err
 	}
-	queues := s.queuesOf(tp)
-	if err := s.buryLocked(tp, end, queues); err != nil {
-		return err
-	}
-	for _, q := range queues {
-		q.target.Reset(0)
-	}
-	return nil
+	return s.buryLocked(tp, end, s.queuesOf(tp), func(q *Queue) {
+		q.target.Reset(0) // first, because a woken reader looks at the tail
+		q.Wake()
+	})
 }
 
 // buryLocked saves a tombstone and empties the old queues, which have no record at or after it.
-func (s *Store) buryLocked(tp *topic, at int64, old []*Queue) error {
+// It calls emptied for each, which must wake the queue's readers.
+func (s *Store) buryLocked(tp *topic, at int64, old []*Queue, emptied func(*Queue)) error {
 	if err := s.tombstones.Bury(tp.name, at, s.tombstoneHorizon()); err != nil {
 		return err
 	}
@@ -86,7 +83,7 @@ func (s *Store) buryLocked(tp *topic, at int64, old []*Queue) error {
 		q.pending = nil
 		q.floor.Store(0)
 		q.setBounds(0, 0)
-		q.Wake()
+		emptied(q)
 	}
 	s.dispatcher.touched = slices.DeleteFunc(s.dispatcher.touched, func(q *Queue) bool { return q.topic == tp && q.pending == nil })
 	return nil

@@ -45,7 +45,7 @@ func (s *Store) ApplyTombstone(topic string, at int64) (applied bool, err error)
 			old = append(old, q)
 		}
 	}
-	return true, s.buryLocked(tp, at, old)
+	return true, s.buryLocked(tp, at, old, (*Queue).Wake)
 }
 
 // DropTombstones durably forgets that some topics were deleted. The next Open must rebuild the queues.

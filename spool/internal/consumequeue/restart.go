@@ -54,7 +54,7 @@ func (s *Store) buryOnRestart(q *Queue, at, logOffset int64) error {
 		return fmt.Errorf("cannot find the deletion of topic %s: %w", q.Topic(), err)
 	}
 	s.logger.Warn("a queue's offsets start again; deleting the topic's earlier messages", "topic", q.Topic(), "queue", q.id, "offset", tombstone)
-	return s.buryLocked(q.topic, tombstone, old)
+	return s.buryLocked(q.topic, tombstone, old, (*Queue).Wake)
 }
 
 // splitTopic returns the queues that were deleted together with restarted, and the log offset of the
