@@ -46,6 +46,7 @@ func Rejection(err error) *RejectedError {
 type BusyError struct {
 	After time.Duration
 	Err   error
+	Fault bool // the cause is the server's own trouble, such as a full disk, and no quota
 }
 
 // BusyPause is the wait after a server says that it is busy without naming a time.

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -92,6 +93,25 @@ func TestPausesOfAFullUpstreamAreNoQuota(t *testing.T) {
 		s.core.behave(askingForAPause)
 		for second := range 40 {
 			if second == 20 {
+				s.core.behave(nil)
+			}
+			s.put("t", "", 1)
+			pass(time.Second)
+			want(t, "problems", len(s.Status().Problems()), 0)
+		}
+	})
+}
+
+func TestRecurringFaultsOfAnUpstreamAreNoQuota(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start()
+		for second := range 60 {
+			switch second % 20 {
+			case 0:
+				s.core.behave(func(upstream.Batch) (int, int, error) {
+					return 0, 0, &forward.BusyError{After: time.Second, Err: errRefused, Fault: true}
+				})
+			case 5:
 				s.core.behave(nil)
 			}
 			s.put("t", "", 1)

@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"errors"
 	"math"
 	"time"
 
@@ -27,12 +28,11 @@ type pace struct {
 	slowedAt, resumeAt time.Time
 	base, batch        float64 // the rate and the size of a batch at resumeAt
 	accepted           int64   // since slowedAt
-	measured           bool    // between two requests for a pause
+	quota              bool    // it was measured between two requests for a pause, and no fault has caused the second
 }
 
-// reason names a quota only once it is measured, because an upstream with a full disk asks for pauses too.
 func (p *pace) reason() string {
-	if p.measured {
+	if p.quota {
 		return whyPaced
 	}
 	return whyPaused
@@ -78,7 +78,7 @@ func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Durat
 	default:
 		batch = rate / pacedBatches
 	}
-	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch, measured: old.active(t.since)}
+	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch, quota: old.active(t.since)}
 }
 
 // paceLocked gives the result of a batch to the pace, which counts only what the upstream has accepted.
@@ -91,5 +91,8 @@ func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
 	}
 	if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
 		s.slowLocked(t, accepted, pause)
+	}
+	if busy, ok := errors.AsType[*forward.BusyError](r.Err); ok && busy.Fault {
+		s.pace.quota = false
 	}
 }

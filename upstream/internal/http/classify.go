@@ -60,7 +60,7 @@ func withPause(err error) error {
 	if pause == 0 {
 		return err
 	}
-	return &forward.BusyError{After: pause, Err: err}
+	return &forward.BusyError{After: pause, Err: err, Fault: r.status >= http.StatusInternalServerError}
 }
 
 // retryAfter returns the pause that a response asks for, or 0. A date counts from the response's own, because

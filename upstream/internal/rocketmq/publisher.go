@@ -87,7 +87,7 @@ func (p *publisher) Explain(err error) error {
 	case curable(err), p.route != nil && errors.As(err, new(lookup.AwayError)): // the refreshed route may have the broker
 		return &forward.StaleError{Err: err}
 	case code == protocol.SystemBusy && forward.RetryAfter(err) == 0:
-		return &forward.BusyError{After: forward.BusyPause, Err: err}
+		return &forward.BusyError{After: forward.BusyPause, Err: err, Fault: true}
 	}
 	return err
 }

@@ -111,7 +111,7 @@ func (r *request) response() (stored int, err error) {
 	case resp.ResponseCode() == protocol.MessageIllegal:
 		return stored, &forward.RejectedError{Reason: err.Error()}
 	case h.RetryAfter > 0:
-		err = &forward.BusyError{After: time.Duration(min(h.RetryAfter, maxRetryAfter.Milliseconds())) * time.Millisecond, Err: err}
+		err = &forward.BusyError{After: time.Duration(min(h.RetryAfter, maxRetryAfter.Milliseconds())) * time.Millisecond, Err: err, Fault: true}
 	}
 	return stored, fmt.Errorf("cannot store in %s queue %d of %s: %w", r.topic, r.target.QueueID, r.target.BrokerName, err)
 }
