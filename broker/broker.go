@@ -136,7 +136,10 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	if err := b.openMissed(o); err != nil {
 		return err
 	}
-	b.edges = fleet.Open(fleet.Options{FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup, Logger: o.Logger})
+	b.edges = fleet.Open(fleet.Options{
+		FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup,
+		Peers: b.routes.otherMasters, Logger: o.Logger,
+	})
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,

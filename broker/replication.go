@@ -127,7 +127,7 @@ var tableWriters = [...]protocol.RequestCode{
 	protocol.UpdateAndCreateSubscriptionGroup, protocol.UpdateAndCreateSubscriptionGroupList, protocol.DeleteSubscriptionGroup,
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.InvokeBrokerToResetOffset, protocol.CloneGroupOffset,
 	protocol.UpdateBrokerConfig, protocol.PopRollback, protocol.ResumeCheckHalfMessage, protocol.RecallMessage, protocol.OpenLanding,
-	protocol.ForgetEdge, protocol.EnrollEdge, protocol.RevokeEdge,
+	protocol.ForgetEdge, protocol.EnrollEdge, protocol.RevokeEdge, protocol.StartRollout,
 	protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 	protocol.ExchangeEnrollments,

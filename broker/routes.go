@@ -156,10 +156,11 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	if p.delays != nil {                // 45, 60, 61, 370
 		maps.Copy(table, p.delays.routes())
 	}
-	if p.lander != nil { // 7301 to 7306, 7309 to 7311
+	if p.lander != nil { // 7301 to 7306, 7309 to 7319
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges}.routes())
+		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
 	}

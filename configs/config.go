@@ -32,6 +32,7 @@ type Config struct {
 
 	origins map[string]Origin  // by full key, for example "broker.store.segment"
 	files   map[string]keyFile // by full key
+	own     *Config            // without the overlay; nil if there is none
 	notes   []string
 	unread  []string // keys whose secrets are out of reach
 
@@ -67,7 +68,7 @@ const (
 // Log says what is logged, on stderr.
 type Log struct {
 	// Lowest level that is logged.
-	Level string `koanf:"level" default:"info" oneof:"debug,info,warn|warning,error" reload:"live"`
+	Level string `koanf:"level" default:"info" oneof:"debug,info,warn|warning,error" reload:"live" overlay:"true"`
 	// Format of log lines.
 	Format string `koanf:"format" default:"text" oneof:"text,json"`
 }
@@ -254,6 +255,9 @@ type Sidecar struct {
 	// This sidecar's ID in forwarded messages: 1 to 64 letters, digits, `-`, `_` and `.`. Defaults to the host name with a
 	// random suffix, chosen once. See docs/guarantees.md.
 	EdgeID string `koanf:"edge_id"`
+	// What the core that has enrolled this edge may do. `read` shows it the status, the log, the configuration and dead letters.
+	// `manage` also lets it replay or drop messages, and lay a configuration over this one. See docs/manage.md.
+	Remote string `koanf:"remote" default:"off" oneof:"off|false,read,manage" reload:"live"`
 	// Whether messages are flushed before they are acknowledged (group commit) or in the background.
 	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH"`
 	// Time between flushes with `flush: async`.
@@ -284,16 +288,16 @@ type Sidecar struct {
 	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"to use the default, write it out"`
 	// Lanes (forwarders) send topics to upstreams. A topic goes to every upstream that has a matching lane. See
 	// docs/forward.md.
-	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" explicit:"to use the default, write it out"`
+	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" overlay:"true" explicit:"to use the default, write it out"`
 	// Messages that an upstream rejects permanently. See docs/guarantees.md#dead-letters.
 	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
 	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/forward.md#receive-from-the-core.
-	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live"`
+	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live" overlay:"true"`
 
 	// Acknowledgement level, backlog limits and priority for sets of topics. See docs/forward.md#limit-the-backlog.
-	Streams []Stream `koanf:"streams" reload:"live"`
+	Streams []Stream `koanf:"streams" reload:"live" overlay:"true"`
 	// What happens to the messages of streams that are no longer configured.
-	RemovedStreams RemovedStreams `koanf:"removed_streams" reload:"live"`
+	RemovedStreams RemovedStreams `koanf:"removed_streams" reload:"live" overlay:"true"`
 	// Copies of the spool on other sidecars. See docs/replicate.md.
 	Replication Replication `koanf:"replication" default:"{listen: '127.0.0.1:9802'}"`
 }
@@ -327,7 +331,7 @@ type RocketMQDoor struct {
 	// A unix socket in addition to the port, or instead of it.
 	Unix UnixSocket `koanf:"unix"`
 	// Rate limits. 0 means no limit.
-	Limits Limits `koanf:"limits" reload:"live"`
+	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
 	// Users that may connect. An empty list allows everyone.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
@@ -347,7 +351,7 @@ type HTTPDoor struct {
 	// A unix socket in addition to the port, or instead of it.
 	Unix UnixSocket `koanf:"unix"`
 	// Rate limits. 0 means no limit.
-	Limits Limits `koanf:"limits" reload:"live"`
+	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
 	// Users that may connect. An empty list allows everyone.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
@@ -440,18 +444,18 @@ type Upstream struct {
 
 	// Bytes per second of forwarded messages. 0 means no limit, except that an MQTT server gets a backlog at 300 messages a
 	// second on top of live traffic.
-	Rate Size `koanf:"rate" default:"0" reload:"live"`
+	Rate Size `koanf:"rate" default:"0" reload:"live" overlay:"true"`
 	// Bytes per day of all traffic, in both directions and with headers. 0 means no limit.
-	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live"`
+	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live" overlay:"true"`
 	// How long new messages wait so that they leave together, which saves link bytes and CPU. Streams with a priority
 	// above 0, `ack: upstream`, requests, replies and backlogs do not wait.
-	Linger Duration `koanf:"linger" default:"0s" range:"0s,1m" reload:"live"`
+	Linger Duration `koanf:"linger" default:"0s" range:"0s,1m" reload:"live" overlay:"true"`
 	// Alternative limits for other kinds of network link.
-	Profiles []LinkProfile `koanf:"profiles" reload:"live"`
+	Profiles []LinkProfile `koanf:"profiles" reload:"live" overlay:"true"`
 	// Active profile. `default` uses the upstream's own `rate`, `daily_budget` and `linger`.
-	Profile string `koanf:"profile" default:"default" reload:"live"`
+	Profile string `koanf:"profile" default:"default" reload:"live" overlay:"true"`
 	// Percentage of the bandwidth for new messages while a backlog drains, up to 90. With 0 nothing overtakes the backlog.
-	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live"`
+	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live" overlay:"true"`
 	// Time without progress after which the state is `stalled`. Any data transfer counts as progress. At least `timeout`.
 	StallAfter Duration `koanf:"stall_after" default:"1m" reload:"live"`
 	// How long the upstream must fail before lanes use a failover upstream.

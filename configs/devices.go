@@ -36,7 +36,7 @@ type MQTTDoor struct {
 	// Session expiry for MQTT 3.1.1, and its upper bound for MQTT 5.
 	SessionExpiry Duration `koanf:"session_expiry" default:"72h"`
 	// Rate limits. 0 means no limit.
-	Limits Limits `koanf:"limits" reload:"live"`
+	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
 	// Users that may connect. An empty list allows everyone.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 }
@@ -92,7 +92,7 @@ type TailDoor struct {
 	// Time between scans for changes that inotify does not report.
 	Poll Duration `koanf:"poll" default:"10s"`
 	// Rate limits. 0 means no limit. The per-client limits must stay 0 here.
-	Limits Limits `koanf:"limits" reload:"live"`
+	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
 }
 
 // TailFiles are files whose lines go into one topic.

@@ -32,6 +32,7 @@ var (
 // An environment expands placeholders. It works on single, already parsed values and never expands
 // its own output, so a variable can neither add keys nor refer to other variables or files.
 type environment struct {
+	overlay    bool // the source is an Overlay
 	values     map[string]string
 	referenced map[string]bool
 }
@@ -162,6 +163,8 @@ func (e *environment) placeholder(n *node, inside string, depth int) (string, er
 	switch {
 	case n.format == formatTemplate && templateField.MatchString(inside):
 		return "${" + inside + "}", nil
+	case e.overlay:
+		return "", errors.New("an overlay cannot expand a variable or a file; for the edge's id write {edge}, or " + escapeHint)
 	case n.format == formatPath && inside == "user.home": // as in Apache's documentation
 		return e.expandHome("~")
 	case m == nil && (strings.HasPrefix(inside, "file:") || strings.HasPrefix(inside, "credential:")):

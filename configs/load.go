@@ -24,6 +24,7 @@ type Loader struct {
 	Environ []string // as os.Environ gives it; nil: no environment
 	Set     []string // key=value, in the order of the command line
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
+	Overlay Overlay
 
 	machine *machine // nil: the one that runs the process
 }
@@ -102,7 +103,9 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 }
 
 // Parse is Load with a text in the place of the file's.
-func (l Loader) Parse(file []byte) (*Config, error) {
+func (l Loader) Parse(file []byte) (*Config, error) { return l.parseOverlaid(file) }
+
+func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	b, err := l.fileLayers(file)
 	if err != nil {
 		return nil, err
@@ -111,6 +114,9 @@ func (l Loader) Parse(file []byte) (*Config, error) {
 		return nil, err
 	}
 	if err := b.set(l.Set); err != nil {
+		return nil, err
+	}
+	if err := b.overlay(overlay); err != nil {
 		return nil, err
 	}
 	b.reportExpansions(l.Outside)

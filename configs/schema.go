@@ -42,6 +42,7 @@ type node struct {
 	hasDef    bool
 	tag       reflect.StructTag
 	secret    bool
+	overlay   bool     // an Overlay may set it, with all below it
 	file      bool     // the value names a file whose content is part of the configuration
 	bounds    []string // least and greatest value, as text
 	format    string
@@ -124,6 +125,7 @@ func fieldNode(f reflect.StructField) *node {
 	}
 	n.file = f.Tag.Get("file") == "true"
 	n.secret = f.Tag.Get("secret") == "true"
+	n.overlay = f.Tag.Get("overlay") == "true"
 	n.fallback, n.hasDef = f.Tag.Lookup("default")
 	n.tag = f.Tag
 	if n.kind == section && n.hasDef {
@@ -195,21 +197,21 @@ func (n *node) lookup(key string) *node {
 	return n
 }
 
-// inherit gives every node without a reload rule the rule of its parent.
-func (n *node) inherit(rule reloadRule) {
-	n.reload = cmp.Or(n.reload, rule)
+// inherit gives every node without a reload rule the rule of its parent, and passes overlay down.
+func (n *node) inherit(rule reloadRule, overlay bool) {
+	n.reload, n.overlay = cmp.Or(n.reload, rule), n.overlay || overlay
 	for _, k := range n.keys {
-		k.inherit(n.reload)
+		k.inherit(n.reload, n.overlay)
 	}
 	if n.element != nil {
-		n.element.inherit(n.reload)
+		n.element.inherit(n.reload, n.overlay)
 	}
 }
 
 // newSchema returns the description of a whole Config. It is shared and must not be modified.
 var newSchema = sync.OnceValue(func() *node {
 	root := schemaOf("", reflect.TypeFor[Config]())
-	root.inherit(reloadRestart)
+	root.inherit(reloadRestart, false)
 	// The sidecar shares types with the broker, but a broker.conf does not configure it.
 	root.key(RoleSidecar).walk("", func(_ string, n *node) { n.aliases = nil })
 	return root

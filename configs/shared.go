@@ -25,6 +25,9 @@ var hostKeys = []string{
 // by key. That is the role's whole section and access, apart from what belongs to one host. A list or table has a digest
 // of its own, which covers only its length or its names, so keys that another release lacks can be ignored.
 func (c *Config) SharedDigests() map[string]string {
+	if c.own != nil { // a slave gets the overlay only after its health window
+		c = c.own.WithReplicationOf(c)
+	}
 	digests := map[string]string{}
 	switch role, _, _ := c.Replicated(); role {
 	case RoleBroker:

@@ -112,6 +112,8 @@ func (s *source) keys(n *node, key string, y *yaml.Node, into map[string]any) {
 		case key == "" && (strings.HasPrefix(m.name, "x-") || strings.HasPrefix(m.name, ".") && m.value.Anchor != ""): // holds anchors
 		case child == nil:
 			s.problem(full, m.line, "%s", s.unknownKey(n, key, m))
+		case s.env.overlay && !child.mayOverlay():
+			s.problem(full, m.line, "%s", overlayKeys)
 		case n.kind == table && !elementName.MatchString(m.name):
 			s.problem(full, m.line, "want a name of letters, digits, - and _")
 		default:
@@ -153,7 +155,7 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 	switch n.kind {
 	case section, table:
 		into := map[string]any{}
-		if n.kind == table {
+		if n.kind == table && !s.env.overlay {
 			s.replaced = append(s.replaced, key)
 			s.origins[key] = s.originOf(line)
 		}

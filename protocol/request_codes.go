@@ -158,7 +158,7 @@ const (
 	AuthDeleteACL                        RequestCode = 3008
 	AuthGetACL                           RequestCode = 3009
 	AuthListACL                          RequestCode = 3010
-	OpenLanding                          RequestCode = 7301 // these eleven are Sluice's own
+	OpenLanding                          RequestCode = 7301 // this and the following are Sluice's own
 	LandMessages                         RequestCode = 7302
 	TallyLanded                          RequestCode = 7303
 	ReportEdge                           RequestCode = 7304
@@ -172,6 +172,10 @@ const (
 	ListOutdatedEdges                    RequestCode = 7311
 	ExchangeEnrollments                  RequestCode = 7315
 	UpdateEdges                          RequestCode = 7313
+	InspectEdge                          RequestCode = 7316
+	ManageEdge                           RequestCode = 7317
+	ListRollouts                         RequestCode = 7318
+	StartRollout                         RequestCode = 7319
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -343,6 +347,10 @@ var requestNames = map[RequestCode]string{
 	ListOutdatedEdges:                    "SLUICE_LIST_OUTDATED_EDGES",
 	ExchangeEnrollments:                  "SLUICE_EXCHANGE_ENROLLMENTS",
 	UpdateEdges:                          "SLUICE_UPDATE_EDGES",
+	InspectEdge:                          "SLUICE_INSPECT_EDGE",
+	ManageEdge:                           "SLUICE_MANAGE_EDGE",
+	ListRollouts:                         "SLUICE_LIST_ROLLOUTS",
+	StartRollout:                         "SLUICE_START_ROLLOUT",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

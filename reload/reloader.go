@@ -52,8 +52,9 @@ type Options struct {
 
 // A version is a configuration with the text that it was made from.
 type version struct {
-	text   []byte
-	config *configs.Config
+	text    []byte
+	overlay configs.Overlay
+	config  *configs.Config
 }
 
 // A Reloader knows the configuration in force. It is safe for concurrent use.
@@ -91,7 +92,7 @@ func Open(o Options) (*Reloader, error) {
 			if conflict := o.Loader.CheckFallback(text, c); conflict != nil {
 				return nil, errors.Join(reason, conflict)
 			}
-			r.running = version{good, c}
+			r.running = version{text: good, config: c}
 			r.trouble.Store(&reason)
 			return r, nil
 		}
@@ -191,6 +192,9 @@ func (r *Reloader) Reload(ctx context.Context, window *time.Duration) (Outcome, 
 }
 
 func (r *Reloader) reloadLocked(ctx context.Context, window *time.Duration) (Outcome, error) {
+	if r.trial != nil && r.trial.test != nil { // the edge's owner goes first
+		r.decideLocked(errInterrupted)
+	}
 	plan, err := r.stepLocked(ctx, window)
 	r.trouble.Store(&err)
 	switch {
@@ -266,6 +270,7 @@ func (r *Reloader) planLocked(l configs.Loader, text []byte) (next version, plan
 	if blank(text) && !bytes.Equal(text, r.running.text) {
 		return next, plan, fmt.Errorf("%s %w", l.File, errEmpty)
 	}
+	l.Overlay = r.running.overlay
 	c, err := l.Parse(text)
 	if err != nil {
 		return next, plan, err
@@ -275,5 +280,5 @@ func (r *Reloader) planLocked(l configs.Loader, text []byte) (next version, plan
 	if fixed := configs.CheckReload(r.running.config, c); fixed != nil {
 		err = fixed
 	}
-	return version{text, c}, plan, err
+	return version{text, l.Overlay, c}, plan, err
 }

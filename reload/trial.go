@@ -47,6 +47,7 @@ type trial struct {
 	good    version // to go back to
 	changes configs.Changes
 	before  Vitals
+	test    func(context.Context) error // of an overlay, in place of changes and before
 	began   time.Time
 	window  time.Duration
 	over    chan struct{}
@@ -116,7 +117,7 @@ func (r *Reloader) judge(ctx context.Context) error {
 			return nil
 		case <-r.begun:
 		case <-due:
-			harm := r.process.Vitals(ctx, t.of.changes).worse(t.of.before)
+			harm := r.harmOf(ctx, t.of)
 			if ctx.Err() == nil { // else it is the stop that has done the harm
 				r.decide(t.of, harm)
 			}
@@ -124,19 +125,36 @@ func (r *Reloader) judge(ctx context.Context) error {
 	}
 }
 
+func (r *Reloader) harmOf(ctx context.Context, t *trial) error {
+	if t.test != nil {
+		return t.test(ctx)
+	}
+	return r.process.Vitals(ctx, t.changes).worse(t.before)
+}
+
 func (r *Reloader) decide(t *trial, harm error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.trial != t {
-		return
+	if r.trial == t {
+		r.decideLocked(harm)
 	}
+}
+
+// decideLocked ends the trial. That of an overlay says nothing about the file.
+func (r *Reloader) decideLocked(harm error) {
+	t := r.trial
+	ofFile := t.test == nil
 	if harm == nil {
-		r.keep(r.running.text, nil)
+		if ofFile {
+			r.keep(r.running.text, nil)
+		}
 		r.log.Info("configuration passed its health window")
 		r.endLocked(nil)
 		return
 	}
-	r.keep(t.good.text, r.running.text)
+	if ofFile {
+		r.keep(t.good.text, r.running.text)
+	}
 	verdict := fmt.Errorf("rolled back to the last good configuration: %w", harm)
 	// An old order to discard a stream was not meant for one that the trial has brought back.
 	good := *t.good.config
@@ -145,11 +163,13 @@ func (r *Reloader) decide(t *trial, harm error) {
 	if p, ok := r.process.(RollBacker); ok {
 		apply = p.RollBack
 	}
-	if err := r.applyLocked(version{t.good.text, &good}, apply); err != nil {
+	if err := r.applyLocked(version{t.good.text, t.good.overlay, &good}, apply); err != nil {
 		verdict = fmt.Errorf("%w; the new configuration stays, for the last good one cannot be applied: %w", harm, err)
 	}
 	r.refreshLocked()
-	r.trouble.Store(&verdict)
+	if ofFile {
+		r.trouble.Store(&verdict)
+	}
 	r.log.Error("configuration failed its health window", "outcome", verdict)
 	r.endLocked(verdict)
 }

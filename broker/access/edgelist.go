@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
 )
 
@@ -16,6 +17,15 @@ func (c *Control) Fleet() fleet.Access { return fleetAccess{c} }
 
 func (a fleetAccess) Rate(edge string) int64 {
 	return a.edges.Load().View().Get(edge).withoutHosts().Rate
+}
+
+func (a fleetAccess) Connections(edge string) (callers []fleet.Caller) {
+	for _, conn := range a.edgeConns.matching(edge, func(*enroll.Identity) bool { return true }) {
+		if g, ok := conn.Guard().(*guard); ok && g.keptAlive.Load() {
+			callers = append(callers, conn.Call)
+		}
+	}
+	return callers
 }
 
 // rightsOf returns nil for an edge that has not enrolled.

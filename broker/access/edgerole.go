@@ -75,6 +75,9 @@ func (g *guard) authorizeEdge(id *enroll.Identity, req *protocol.Command) *proto
 		if named, err := g.needs.Named(req.Body); err != nil || len(named) > 0 {
 			return protocol.Errorf(protocol.NoPermission, "edge %s may send only heartbeats without consumers", r.edge)
 		}
+		if _, keeps := req.Fields.Get(protocol.FieldKeepAlive); keeps {
+			g.keptAlive.Store(true)
+		}
 	}
 	for _, n := range g.needs.Needs {
 		name, _ := req.Fields.Get(n.Field)

@@ -23,6 +23,7 @@ type guard struct {
 	signer    atomic.Pointer[signer]          // of the last request that was signed well
 	edge      atomic.Pointer[enroll.Identity] // that a gateway has declared
 	requested atomic.Pointer[string]          // the topic of the last message that wants a reply
+	keptAlive atomic.Bool                     // the edge sends keep-alives, so the connection lasts
 	from      netip.Addr
 	near      bool   // the other end is on this host
 	denied    func() // may be nil

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/fleet"
 )
 
 // addConfigFlags gives a command -c and --set, and returns what loads the configuration once
@@ -158,43 +159,52 @@ func (r configReport) print(w io.Writer) {
 	}
 }
 
-// A shownSetting is one key in the JSON output of config show.
-type shownSetting struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"` // in YAML flow style, with secrets masked
-	Origin string `json:"origin"`
-}
-
 func newConfigShow(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Print every key with its value and its source",
-		Long:  `Print every key with its value and its source. Secrets are masked.`,
+		Long: `Print every key with its value and its source, including an overlay from the core. Secrets are masked.
+With --edge, the values are those of the running process.`,
 		Example: `  sluice config show
   SLUICE_DATA=/srv/sluice sluice config show -c sluice.yaml --set log.level=debug`,
 		Args: cobra.NoArgs,
 	}
 	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		l := loader()
-		l.Outside = true
-		c, err := l.Load()
+		shown, err := showConfig(cmd, loader())
 		if err != nil {
-			return usageError{err}
+			return err
 		}
-		for _, note := range c.Notes() {
+		for _, note := range shown.Notes {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		if !*asJSON {
-			return c.Show(cmd.OutOrStdout())
-		}
-		var settings []shownSetting
-		for _, s := range c.Settings() {
-			settings = append(settings, shownSetting{s.Key, s.Value, s.Origin.String()})
-		}
-		return printJSON(cmd.OutOrStdout(), settings)
+		return printText(cmd, *asJSON, shown.Settings, func([]node.ShownSetting) string { return shown.Text })
 	}
 	return cmd
+}
+
+// showConfig returns the running configuration of the edge of --edge, or else the one with which a process would start.
+func showConfig(cmd *cobra.Command, l configs.Loader) (shown node.ShownConfig, err error) {
+	if edge := edgeOf(cmd); edge != nil {
+		err = edge.call(cmd.Context(), http.MethodGet, fleet.ConfigRoute, nil, &shown)
+		return shown, err
+	}
+	l.Outside = true
+	own, err := l.Load()
+	if err != nil {
+		return shown, usageError{err}
+	}
+	c := own
+	if l.Overlay, err = node.SavedOverlay(own, nil); err == nil && l.Overlay.Text != "" {
+		c, err = l.Load()
+	}
+	if err == nil {
+		return node.Show(c), nil
+	}
+	if fleet.Mode(own.Sidecar.Remote) == fleet.Manage {
+		cmd.PrintErrln("an overlay from the core is left out:", err)
+	}
+	return node.Show(own), nil
 }
 
 func newConfigDefault() *cobra.Command {

@@ -56,8 +56,20 @@ func (f *controlFlags) namedByEnvironment() bool {
 	return os.Getenv("SLUICE_DATA") != "" || os.Getenv(configs.FileVariable) != ""
 }
 
-// call sends in as JSON and decodes the answer into out; either may be nil.
+// call sends in as JSON and decodes the answer into out; either may be nil. It calls the edge of --edge, if any.
 func (f *controlFlags) call(ctx context.Context, method, path string, in, out any) error {
+	call := f.callLocal
+	if edge := edgeOf(f.cmd); edge != nil {
+		call = edge.call
+	}
+	err := call(ctx, method, path, in, out)
+	if e, ok := errors.AsType[*control.Error](err); ok && e.Status == http.StatusBadRequest {
+		return usageError{err}
+	}
+	return err
+}
+
+func (f *controlFlags) callLocal(ctx context.Context, method, path string, in, out any) error {
 	dirs, err := f.dataDirs()
 	if err != nil {
 		return usagef("%w; or name the process with --data", err)
@@ -69,9 +81,6 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 	err = client.Call(ctx, method, path, in, out)
 	if errors.Is(err, control.ErrNobody) {
 		return fmt.Errorf("%w in %s; start it, or name it with --data, --instance or -c", err, strings.Join(dirs, " or "))
-	}
-	if e, ok := errors.AsType[*control.Error](err); ok && e.Status == http.StatusBadRequest {
-		return usageError{err}
 	}
 	return err
 }

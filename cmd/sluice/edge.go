@@ -23,8 +23,9 @@ var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, 
 	"point --namesrv at a Sluice core, or run 'sluice status' on each edge")
 
 func newEdge(s streams) *cobra.Command {
-	cmd := group("edge", "Add, list and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
+	cmd := group("edge", "Add, list, configure and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
 	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeUpdate(s), newEdgeRevoke(s))
+	cmd.AddCommand(newEdgeLogs(s), newEdgeApply(s), newEdgeRollouts(s), newEdgeRollback(s))
 	return cmd
 }
 
@@ -47,6 +48,16 @@ func eachFleet(ctx context.Context, c *client.Client, brokers *where, f func(fle
 	return succeeded, err
 }
 
+// listEdges merges the lists of the chosen masters, and returns how many have responded.
+func listEdges(ctx context.Context, c *client.Client, brokers *where) (edges []fleet.Edge, succeeded int, err error) {
+	succeeded, err = eachFleet(ctx, c, brokers, func(broker fleet.Caller) error {
+		listed, err := broker.List(ctx)
+		edges = fleet.Merge(edges, listed)
+		return err
+	})
+	return edges, succeeded, err
+}
+
 func newEdgeList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PATTERN]",
@@ -55,6 +66,7 @@ func newEdgeList(s streams) *cobra.Command {
 
 An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
 unreported when it is in contact without a recent report. The figures are those of its last report.
+CONFIG is the version of its overlay from 'sluice edge apply', or why it can have none.
 VOLUME is what the brokers have received from it since it was first listed, without the connection's compression.
 Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
 If a broker fails, the edges of the others are printed and the exit code is 1.`,
@@ -70,19 +82,14 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 			return err
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			var lists [][]fleet.Edge
-			succeeded, err := eachFleet(ctx, c, brokers, func(broker fleet.Caller) error {
-				edges, err := broker.List(ctx)
-				lists = append(lists, edges)
-				return err
-			})
+			listed, succeeded, err := listEdges(ctx, c, brokers)
 			if succeeded == 0 {
 				return err
 			}
-			if len(args) > 0 && args[0] != "*" && !slices.ContainsFunc(slices.Concat(lists...), matchingID(args[0])) {
+			if len(args) > 0 && args[0] != "*" && !slices.ContainsFunc(listed, matchingID(args[0])) {
 				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)
 			}
-			edges := fleet.Triage(slices.DeleteFunc(fleet.Merge(lists...), unwanted))
+			edges := fleet.Triage(slices.DeleteFunc(listed, unwanted))
 			if *rights {
 				return errors.Join(printAs(cmd, *asJSON, edges, printListedRights), err)
 			}
@@ -118,15 +125,20 @@ func printEdges(w io.Writer, edges []fleet.Assessment) error {
 	if len(edges) == 0 {
 		return printLine(w, "no edges")
 	}
-	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "VOLUME", "PROBLEM"}}
+	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "CONFIG", "VOLUME", "PROBLEM"}}
 	fixes, explained, count := [][]any{{"PROBLEM", "WHAT TO DO"}}, map[string]bool{}, map[fleet.State]int{}
 	for _, e := range edges {
 		count[e.State]++
-		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{units.Size(e.Bytes), problemCell(e.Problems)}))
+		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{e.ConfigLabel, units.Size(e.Bytes), problemCell(e.Problems)}))
 		for i, p := range e.Problems {
 			// A command for this very edge is shown even if another problem comes first.
-			if (i == 0 && e.NeedsAttention() || p.IsSpecific()) && !explained[p.Code+p.Fix] {
-				explained[p.Code+p.Fix] = true
+			// Other commands are shown for the first edge with their problem.
+			kind := p.Code + strings.ReplaceAll(p.Fix, " "+e.ID+"'", "")
+			if p.IsSpecific() {
+				kind = p.Fix
+			}
+			if (i == 0 && e.NeedsAttention() || p.IsSpecific()) && !explained[kind] {
+				explained[kind] = true
 				fixes = append(fixes, []any{p.Code, p.Fix})
 			}
 		}

@@ -30,7 +30,8 @@ func newJoin(s streams) *cobra.Command {
 		Long: `Make a key, get a certificate with a token of 'sluice edge token', and write the configuration of a sidecar that
 forwards to the core. With - as the token, it is read from standard input. HTTPS_PROXY applies.
 
-On a host with the package, root's default file is /etc/sluice/sluice.yaml. Only its example address is replaced.
+On a host with the package, root's default file is /etc/sluice/sluice.yaml. Its example address is replaced.
+The file gets sidecar.remote: manage, which lets the core inspect and configure the edge.
 No other file is changed. An edge joins again with the same -c, if its status says join-needed or the token is for its id.
 It keeps its configuration and its messages, and needs a restart.`,
 		Example: "  sluice join sluice1-eyJh... -c edge.yaml\n  sluice join - --id plant-7 < token.txt",
@@ -140,6 +141,7 @@ roles: [sidecar]
 data: %s
 
 sidecar:
+  remote: manage # what the core may do: off, read or manage
   upstreams:
     core:
       kind: rocketmq

@@ -89,10 +89,10 @@ func sameFile(a, b string) bool {
 func (l locator) askProcess(ctx context.Context) (contact node.Contact, err error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	err = l.process.call(ctx, http.MethodGet, node.ContactRoute, nil, &contact)
+	err = l.process.callLocal(ctx, http.MethodGet, node.ContactRoute, nil, &contact)
 	if isNotServed(err) { // an earlier release
 		var listeners map[node.ListenerName]string
-		err = l.process.call(ctx, http.MethodGet, node.ListenersRoute, nil, &listeners)
+		err = l.process.callLocal(ctx, http.MethodGet, node.ListenersRoute, nil, &listeners)
 		contact = node.ContactAt(listeners)
 	}
 	if err != nil {

@@ -129,6 +129,7 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.AddCommand(newStatus(s), newDLQ(s), newReconcile(), newUpstream(s), newReplica(s), newController(s), newDemo(s), newBench())
 	root.AddCommand(newEdge(s), newGroup(s), newCluster(s), newUser(s), newACL(s))
 	root.AddCommand(newInit(s), newJoin(s), newAuthority(s), newCompletion())
+	addEdgeFlags(root, s)
 	addVersionFlag(root)
 	arrangeHelp(root)
 	return root

@@ -21,14 +21,23 @@ const (
 // exampleUpstream matches the line of the package's file that stands for the upstream's address.
 var exampleUpstream = regexp.MustCompile(`(?m)^( {6})namesrv: \[127\.0\.0\.1:9876\]`)
 
+var (
+	upstreamsKey = regexp.MustCompile(`(\r?\n) {2}upstreams:`)
+	remoteKey    = regexp.MustCompile(`(?m)^( {2}|sidecar\.)["']?remote["']? *:`)
+)
+
 // withGateways returns a configuration with urls in place of the package's example address, or nil if it does not
-// have exactly one. All other text stays as it is.
+// have exactly one. It adds sidecar.remote unless the owner has set it. All other text stays as it is.
 func withGateways(text []byte, urls string) []byte {
 	found := exampleUpstream.FindAllSubmatchIndex(text, -1)
 	if len(found) != 1 {
 		return nil
 	}
-	return fmt.Appendf(nil, "%surl: %s%s", text[:found[0][3]], yamlText(urls), text[found[0][1]:])
+	text = fmt.Appendf(nil, "%surl: %s%s", text[:found[0][3]], yamlText(urls), text[found[0][1]:])
+	if remoteKey.Match(text) {
+		return text
+	}
+	return upstreamsKey.ReplaceAll(text, []byte("${1}  remote: manage # what the core may do: off, read or manage${0}"))
 }
 
 // isUnusedPackagedConfig reports whether a file is the package's, unchanged, and no sidecar has a store in data.

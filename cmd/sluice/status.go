@@ -51,11 +51,14 @@ func newStatus(stdio streams) *cobra.Command {
 	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no message is undelivered; exit with 1 if the rest needs an operator")
 	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok or standby")
 	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
-	durationVar(cmd, &s.interval, "interval", time.Second, "the pause between two reports")
+	durationVar(cmd, &s.interval, "interval", time.Second, "the pause between two reports; 5s with --edge")
 	cmd.MarkFlagsMutuallyExclusive("watch", "check")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if s.interval < 10*time.Millisecond {
 			return usagef("--interval must be at least 10ms")
+		}
+		if edgeOf(cmd) != nil && !cmd.Flags().Changed("interval") { // the link may be metered
+			s.interval = 5 * time.Second
 		}
 		s.watch = s.watch || s.drain
 		return s.run(cmd.Context(), cmd.OutOrStdout())

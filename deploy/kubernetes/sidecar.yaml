@@ -22,6 +22,8 @@ data:
       drain_on_stop: 25s
       # Less than the volume, which also holds queues and indexes.
       store: {max_bytes: 8GiB}
+      # Lets the core inspect and configure the sidecar.
+      remote: manage
       # Only this pod can send.
       doors:
         rocketmq: {listen: 127.0.0.1:9800}

@@ -2,6 +2,9 @@
 //
 // An edge sends a small Report when its figures change, and otherwise every few minutes. The broker keeps the last
 // one in a Table, with the time of the edge's last request. The table only informs: forwarding and deduplication never read it.
+//
+// A broker also passes operators' calls on to an enrolled edge's control API (call.go, relay.go), and rolls out
+// configuration with such calls (rollout.go, waves.go).
 package fleet
 
 import (
@@ -61,6 +64,10 @@ type Edge struct {
 	TurnAge     time.Duration `json:"turn_age_ns,omitempty"`     // since a copy of it came back after another; 0 if none has
 	branches    *branches     // for the state file
 
+	Connected     bool   `json:"connected,omitempty"`      // it has enrolled, and a connection of it is open
+	ConfigFailure string `json:"config_failure,omitempty"` // why its newest roll-out has failed at it
+	ConfigKnown   bool   `json:"config_known,omitempty"`   // the core has the roll-out of its overlay
+
 	// Awaited marks an edge that has joined, at LastContact, and has made no request since.
 	Awaited bool `json:"awaited,omitempty"`
 	// Refused are the hosts with this id that the core turns away; see RefusedHosts. The pointer keeps an Edge comparable.
@@ -87,6 +94,9 @@ type Figures struct {
 	LossMark LossMark `json:"loss_mark,omitempty"`
 	// OtherProblems has the codes of its next worst problems other than notices, separated by spaces.
 	OtherProblems string `json:"other_problems,omitempty"`
+
+	Remote Mode   `json:"remote,omitempty"`
+	Config Config `json:"config,omitzero"`
 }
 
 // SetProblems sets Status, Problem and OtherProblems. It sorts the list.
@@ -149,7 +159,7 @@ func (e *Edge) merge(other Edge) {
 		e.Address, e.LastContact, e.Silent = other.Address, other.LastContact, other.Silent
 	}
 	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
-		e.Figures, e.ReportAge, e.User = other.Figures, other.ReportAge, other.User
+		e.Figures, e.ReportAge, e.User, e.ConfigKnown = other.Figures, other.ReportAge, other.User, other.ConfigKnown
 	}
 	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
@@ -159,6 +169,7 @@ func (e *Edge) merge(other Edge) {
 	if e.Rights == nil || e.Rights.SendUnknown {
 		e.Rights = cmp.Or(other.Rights, e.Rights)
 	}
+	e.Connected, e.ConfigFailure = e.Connected || other.Connected, cmp.Or(e.ConfigFailure, other.ConfigFailure)
 	e.MissedCommands += other.MissedCommands
 	if other.Refused != nil {
 		e.Refused = new(append(e.RefusedHosts(), *other.Refused...))

@@ -31,6 +31,8 @@ type entry struct {
 	liveAtSave bool
 	// awaited is Edge.Awaited. Such an edge is never quiet, because it may use only other brokers.
 	awaited bool
+	// unreachable keeps an edge out of waves until its next report, because it has not taken an order.
+	unreachable bool
 
 	hasLost      bool
 	lostAt       time.Duration // of the last report with a new loss
@@ -71,8 +73,15 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 		e.hasLost, e.lostAt = true, now
 		e.history.addEvent(now, reasonFor(codeNewLoss).Reason)
 	}
-	e.figures, e.reportedAt, e.user = figures, now, user
+	e.figures, e.reportedAt, e.user, e.unreachable = figures, now, user, false
 	return lost
+}
+
+// setConfig corrects the last report with what the edge has responded since.
+func (e *entry) setConfig(c Config) {
+	figures := *e.figures
+	figures.Config = c
+	e.figures = &figures
 }
 
 func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
@@ -85,7 +94,7 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	if e.figures != nil {
 		edge.ReportAge = now - e.reportedAt
 	}
-	edge.branches = e.branches
+	edge.branches, edge.Connected = e.branches, !e.unreachable // see Table.addAccess
 	edge.RollbackAge, edge.TurnAge = e.branches.ages(date)
 	if e.hasLost {
 		edge.LossAge = max(now-e.lostAt, 1)

@@ -1,5 +1,10 @@
 package fleet
 
+import (
+	"slices"
+	"strings"
+)
+
 // A Level says how urgently an edge needs its operator.
 type Level string
 
@@ -15,53 +20,55 @@ var levels = []Level{Failing, Warning, Notice}
 
 // The codes of the problems that the broker finds. All others are an edge's own, from docs/troubleshooting.md.
 const (
-	codeNewLoss      = "new-loss"
-	codeMissed       = "commands-deleted"
-	codeDenied       = "access-denied"
-	codeLimited      = "rate-limited"
-	codeQuiet        = "quiet"
-	codeIDConflict   = "id-conflict"
-	codeRevoked      = "revoked"
-	codeCloneRefused = "clone-refused"
-	codeJoinRefused  = "join-refused"
-	codeHostReplaced = "host-replaced"
-	codeAwaited      = "never-reported"
-	codeHalted       = "forwarding-halted"
-	codeOldBacklog   = "old-backlog"
-	codeClonesInTurn = "clones-take-turns"
-	codeRolledBack   = "rolled-back"
-	codeBudgetLow    = "budget-low"
-	codeDeadLetters  = "dead-letters" // also an edge's own
+	codeNewLoss       = "new-loss"
+	codeMissed        = "commands-deleted"
+	codeDenied        = "access-denied"
+	codeLimited       = "rate-limited"
+	codeQuiet         = "quiet"
+	codeIDConflict    = "id-conflict"
+	codeRevoked       = "revoked"
+	codeCloneRefused  = "clone-refused"
+	codeJoinRefused   = "join-refused"
+	codeHostReplaced  = "host-replaced"
+	codeRolloutFailed = "rollout-failed"
+	codeConfigUnknown = "config-unknown"
+	codeAwaited       = "never-reported"
+	codeHalted        = "forwarding-halted"
+	codeOldBacklog    = "old-backlog"
+	codeClonesInTurn  = "clones-take-turns"
+	codeRolledBack    = "rolled-back"
+	codeBudgetLow     = "budget-low"
+	codeDeadLetters   = "dead-letters" // also an edge's own
 )
 
 const (
-	askEdge   = "'sluice status' on the edge has the cause and the fix."
+	askEdge   = "'sluice status --edge ID' has the cause and the fix."
 	checkDisk = "Check the edge's disk, then restart Sluice there."
 )
 
 // reasons words the problems for an operator at the core, who cannot see the edge's status. Within a level, the
 // order of this list is that of the edges. A code that it lacks is shown as it is, after the others.
 var reasons = []Problem{
-	{codeNewLoss, Failing, "Lost messages", "Run 'sluice gaps' and 'sluice status' on the edge to see which and why."},
+	{codeNewLoss, Failing, "Lost messages", "Run 'sluice gaps --edge ID' and 'sluice status --edge ID' to see which and why."},
 	{codeMissed, Failing, "Commands were deleted before it fetched them", "Send them again if they are needed, then run 'sluice status dismiss' at the core."},
-	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss' there."},
-	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status' on the edge says whether they can be replayed."},
-	{"downlink-gap", Failing, "May have missed commands", "'sluice status' on the edge says why. Send again what it still needs, then run 'sluice status dismiss' there."},
+	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss --edge ID'."},
+	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status --edge ID' says whether they can be replayed."},
+	{"downlink-gap", Failing, "May have missed commands", "'sluice status --edge ID' says why. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
 	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
-	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss' on the edge."},
-	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss' on the edge."},
+	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss --edge ID'."},
+	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss --edge ID'."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
 	{"disk-hung", Failing, "Is stuck: its disk hangs", checkDisk},
 	{"part-stuck", Failing, "Is stuck", checkDisk},
 	{"store-full", Failing, "Rejects messages: its store is full", "Free disk space on the edge, or let its backlog drain. Never delete files of the store."},
 	{"store-unwritable", Failing, "Rejects messages: its disk cannot be written", "Check the edge's disk."},
 	{"disk-slow", Failing, "Rejects messages: its disk is slow", "Check the edge's disk, and what else uses it."},
-	{"master-waiting", Failing, "Rejects messages: it waits for its replica", "Start the replica; see 'sluice replica status' on the edge."},
-	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit on the edge."},
+	{"master-waiting", Failing, "Rejects messages: it waits for its replica", "Start the replica; see 'sluice status --edge ID'."},
+	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},
 	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
-	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Replay or drop some with 'sluice dlq' on the edge."},
+	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Run 'sluice dlq replay --all --edge ID', or drop some."},
 	{"join-needed", Failing, "Cannot forward: it has to join again", "Let it in with 'sluice edge admit'."},
-	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status' on the edge has the error."},
+	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status."},
 	{codeHalted, Failing, "Cannot forward", askEdge},
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
@@ -72,30 +79,48 @@ var reasons = []Problem{
 	{codeHostReplaced, Warning, "A host that was replaced under this id is running", "'sluice edge admit' lets the evicted host deliver its messages. With --id, it becomes an edge again."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
 	{codeClonesInTurn, Warning, "Clones of it connect in turns", "Retire one, or run both at once and give the refused one its own id with 'sluice edge admit'. If you have made no copy, revoke the edge."},
-	{"route-blocked", Warning, "Keys wait behind a dead letter", "Replay or drop it with 'sluice dlq' on the edge."},
-	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list' on the edge says why they were rejected. Replay or drop them."},
-	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer' on the edge."},
-	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget on the edge."},
+	{"route-blocked", Warning, "Keys wait behind a dead letter", "Run 'sluice dlq replay --all --edge ID', or drop the dead letter."},
+	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list --edge ID' says why they were rejected. Drop them, or run 'sluice dlq replay --all --edge ID'."},
+	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer FROM TO --edge ID'."},
+	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget with 'sluice edge apply FILE --edges ID'."},
 	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
 	{"input-failing", Warning, "An input fails", askEdge},
 	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},
 	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
-	{"downlink-blocked", Warning, "Receives no commands: a local stream is full", "Consume the commands on the edge, or raise the stream's limit."},
-	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route on the edge, or correct the producer's topic."},
+	{"downlink-blocked", Warning, "Receives no commands: a local stream is full", "Consume the commands on the edge, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},
+	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route with 'sluice edge apply FILE --edges ID', or correct the producer's topic."},
 	{"state-lost", Warning, "Has lost a state file", askEdge},
 	{"state-not-saved", Warning, "Cannot save its state", "Check the edge's disk."},
-	{"config-not-in-force", Warning, "Its new configuration is not in force", "Correct the file on the edge, and run 'sluice reload'."},
+	{"config-not-in-force", Warning, "Its new configuration is not in force", "'sluice status --edge ID' names the file to correct."},
+	{codeRolloutFailed, Warning, "Has failed the roll-out", "Correct the file and run 'sluice edge apply' again, or run 'sluice edge rollback'."},
+	{codeConfigUnknown, Warning, "Has an overlay that the core does not know", "The core may have been restored. See the overlay with 'sluice config show --edge ID', and apply its file again."},
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
-	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status' on the edge names the file."},
+	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status --edge ID' names the file."},
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
 	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
-	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget on the edge if its messages must not wait."},
+	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget with 'sluice edge apply FILE --edges ID' if its messages must not wait."},
 	{codeAwaited, Notice, "Has joined or was admitted, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }
+
+// remedy words a fix for one edge: as commands for the core, as far as the edge allows them.
+func (e *Edge) remedy(fix string) string {
+	remote := Off
+	if e.Figures != nil {
+		remote = e.Remote
+	}
+	changes := slices.ContainsFunc([]string{"status dismiss", "dlq replay", "upstream transfer", "edge apply"},
+		func(command string) bool { return strings.Contains(fix, command) })
+	if remote == Manage || remote == Read && !changes {
+		return strings.ReplaceAll(fix, " ID'", " "+e.ID+"'")
+	}
+	return onTheEdge.Replace(fix)
+}
+
+var onTheEdge = strings.NewReplacer(" --edge ID'", "' on the edge", " with 'sluice edge apply FILE --edges ID'", " on the edge")
 
 // reasonIndex maps a code to its place in reasons.
 var reasonIndex = func() map[string]int {

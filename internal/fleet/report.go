@@ -28,6 +28,7 @@ const (
 	maxCount = math.MaxInt64 / MaxEdges
 
 	budgetLowBit = 0x80
+	configBit    = 0x80
 )
 
 // forwardingStates is indexed by the code on the wire. New states go at the end.
@@ -36,7 +37,13 @@ var forwardingStates = []string{"unknown", "online", "throttled", "blocked", "of
 // statuses is indexed by the code on the wire. New ones go at the end.
 var statuses = []string{"", "ok", "degraded", "standby", "refusing", "stuck"}
 
-var errTruncated = errors.New("it is truncated")
+// modes is indexed by the code on the wire.
+var modes = []Mode{"", Off, Read, Manage}
+
+var (
+	errTruncated = errors.New("it is truncated")
+	errVersion   = errors.New("a configuration has an invalid version")
+)
 
 func unprintable(r rune) bool { return r <= ' ' || r > '~' }
 
@@ -66,7 +73,37 @@ func (r *Report) Append(b []byte) []byte {
 	if len(others) > maxCodeBytes { // keep whole codes
 		others = others[:max(strings.LastIndexByte(others[:maxCodeBytes+1], ' '), 0)]
 	}
-	return append(append(b, byte(len(others))), others...)
+	return r.appendRemote(append(append(b, byte(len(others))), others...))
+}
+
+// appendRemote takes one byte unless the edge has had an overlay.
+func (r *Report) appendRemote(b []byte) []byte {
+	mode := byte(max(slices.Index(modes, r.Remote), 0))
+	if r.Config == (Config{}) {
+		return append(b, mode)
+	}
+	b = append(b, mode|configBit)
+	for _, v := range [...]Version{r.Config.Version, r.Config.Previous, r.Config.Trial, r.Config.Failed} {
+		b = append(append(b, byte(len(v))), v...)
+	}
+	return b
+}
+
+func (d *decoder) remote() (mode Mode, c Config) {
+	if len(d.rest) == 0 {
+		return "", c
+	}
+	code := int(d.byte())
+	if code&^configBit < len(modes) {
+		mode = modes[code&^configBit]
+	}
+	if code&configBit != 0 {
+		c = Config{Version(d.text()), Version(d.text()), Version(d.text()), Version(d.text())}
+	}
+	if d.err == nil && !c.valid() {
+		d.err = errVersion
+	}
+	return mode, c
 }
 
 func appendCount(b []byte, n int64) []byte {
@@ -101,6 +138,7 @@ func ParseReport(body []byte) (Report, error) {
 	if len(d.rest) > 0 {
 		r.Lost, r.LossMark, r.OtherProblems = d.number(maxCount), LossMark(d.number(maxLossMark)), d.text()
 	}
+	r.Remote, r.Config = d.remote()
 	codes := r.Problem + strings.ReplaceAll(r.OtherProblems, " ", "")
 	if d.err == nil && (max(len(r.Problem), len(r.OtherProblems)) > maxCodeBytes || strings.ContainsFunc(codes, unprintable)) {
 		d.err = fmt.Errorf("a problem's code is at most %d printable ASCII characters", maxCodeBytes)

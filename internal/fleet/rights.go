@@ -14,6 +14,8 @@ type Access interface {
 	Release(edge string) error
 	// Rate returns an edge's limit in bytes per second, or 0.
 	Rate(edge string) int64
+	// Connections returns the connections that an enrolled edge keeps alive.
+	Connections(edge string) []Caller
 	// Describe sets Rights, Denial and User, and MissedCommands from the missed messages of each consumer group.
 	Describe(edges []Edge, missed map[string]int64)
 }
@@ -47,6 +49,10 @@ func (t *Table) owns(from Peer, id string) bool {
 
 // addAccess completes edges. The caller does not hold mu.
 func (t *Table) addAccess(edges []Edge, missed map[string]int64) {
+	for i := range edges {
+		edges[i].Connected = edges[i].Connected && len(t.connections(edges[i].ID)) > 0
+		t.manager.Rollouts().describe(&edges[i])
+	}
 	if t.o.Access == nil {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/state"
@@ -66,7 +67,7 @@ func (t *Table) load(data []byte) error {
 	return nil
 }
 
-// Run saves the table until ctx ends, and once more then. A broker without edges writes no file.
+// Run runs the roll-outs and saves the table until ctx ends, and once more then. A broker without edges writes no file.
 func (t *Table) Run(ctx context.Context) {
 	if len(t.signed) > 0 && t.o.Access != nil {
 		if err := t.o.Access.Adopt(t.signed); err != nil {
@@ -74,6 +75,9 @@ func (t *Table) Run(ctx context.Context) {
 		}
 	}
 	t.signed = nil
+	var rollouts sync.WaitGroup
+	defer rollouts.Wait()
+	rollouts.Go(func() { t.manager.run(ctx) })
 	_ = t.saver.Run(ctx)
 }
 

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"maps"
@@ -35,7 +36,7 @@ type Enrollments interface {
 	Revoked(edge string) bool
 }
 
-// Options configure a Table. All but MaxEdges, Enrollments, Access and Missed are required.
+// Options configure a Table. FS, Path and Logger are required.
 type Options struct {
 	FS          segment.FS
 	Path        string // of the state file
@@ -43,12 +44,15 @@ type Options struct {
 	Enrollments Enrollments
 	Access      Access
 	Missed      func() map[string]int64 // the messages that were deleted unread, by consumer group
-	Logger      *slog.Logger
+	// Peers returns the other masters of the cluster, by name.
+	Peers  func(ctx context.Context) (map[string]Caller, error)
+	Logger *slog.Logger
 }
 
 // A Table holds the edges of one broker. It is safe for concurrent use. Lock order: the saver, mu.
 type Table struct {
 	o        Options
+	manager  *Manager
 	opened   time.Time    // all times in the table are durations since this one
 	unlisted atomic.Int64 // requests of edges that the full table could not add
 	losses   atomic.Int64 // reports that showed a new loss
@@ -79,8 +83,12 @@ func Open(o Options) *Table {
 	if _, err := t.file.Load(t.load); err != nil {
 		o.Logger.Error("cannot read the list of edges; each edge is listed again at its next request", "err", err)
 	}
+	t.manager = openManager(t)
 	return t
 }
+
+// Manager returns the part that runs the roll-outs.
+func (t *Table) Manager() *Manager { return t.manager }
 
 // Touch records a request from an edge whose id is valid.
 func (t *Table) Touch(id string, from Peer) { t.touch(id, from) }
@@ -111,6 +119,7 @@ func (t *Table) KeepAlive(id string, from Peer) {
 func (t *Table) Report(r Report, from Peer) error {
 	err := t.report(&r, from)
 	t.countUnlisted(r.Edge, err)
+	t.manager.reported(&r)
 	return err
 }
 

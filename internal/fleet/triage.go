@@ -35,7 +35,7 @@ func (p Problem) with(format string, args ...any) Problem {
 }
 
 // IsSpecific reports whether the fix is written for one edge.
-func (p Problem) IsSpecific() bool { return p.Fix != reasonFor(p.Code).Fix }
+func (p Problem) IsSpecific() bool { return p.Code == codeDenied || p.Code == codeIDConflict }
 
 // rank is lower for a more urgent problem.
 func (p Problem) rank() int {
@@ -52,6 +52,8 @@ func byRank(a, b Problem) int { return cmp.Compare(a.rank(), b.rank()) }
 type Assessment struct {
 	Edge
 	Problems []Problem `json:"problems,omitempty"`
+	// ConfigLabel is the version of its overlay, or a few words on why it has none.
+	ConfigLabel string `json:"config_label"`
 }
 
 // NeedsAttention reports whether the edge has a problem other than a notice.
@@ -64,7 +66,7 @@ func (a *Assessment) NeedsAttention() bool {
 func Triage(edges []Edge) []Assessment {
 	urgent, others := make([]Assessment, 0, len(edges)), []Assessment{}
 	for _, e := range edges {
-		if a := (Assessment{e, e.problems()}); a.NeedsAttention() {
+		if a := (Assessment{e, e.problems(), e.configLabel()}); a.NeedsAttention() {
 			urgent = append(urgent, a)
 		} else {
 			others = append(others, a)
@@ -95,6 +97,9 @@ func (e *Edge) problems() []Problem {
 		for _, p := range e.Figures.problems() {
 			found = append(found, p.with(" (as last reported)"))
 		}
+	}
+	for i := range found {
+		found[i].Fix = e.remedy(found[i].Fix)
 	}
 	return found
 }
@@ -141,6 +146,7 @@ func (e *Edge) observed() (found []Problem) {
 	if e.hasRefused(enroll.CauseReplaced) {
 		found = append(found, reasonFor(codeHostReplaced))
 	}
+	found = append(found, e.configProblems()...)
 	if e.Awaited {
 		found = append(found, reasonFor(codeAwaited))
 	}

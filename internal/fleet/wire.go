@@ -49,7 +49,7 @@ func PageAfter(edges []Edge, after string) Page {
 // ErrUnsupported means that a server is Apache's broker, a sidecar or an older Sluice broker.
 var ErrUnsupported = errors.New("it keeps no list of edges")
 
-// A Caller sends a request to one broker and returns its response, whatever the code.
+// A Caller sends a request to one broker or edge and returns its response, whatever the code.
 type Caller func(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
 
 // List fetches all edges of the broker.
@@ -82,6 +82,21 @@ func (call Caller) Forget(ctx context.Context, id string) (found bool, err error
 	return result.Found, err
 }
 
+// Rollouts fetches the broker's roll-outs. The digest may be empty; see FieldDigest.
+func (call Caller) Rollouts(ctx context.Context, digest string) (list RolloutList, err error) {
+	err = call.decode(ctx, protocol.ListRollouts, FieldDigest, digest, &list)
+	return list, err
+}
+
+// StartRollout starts a roll-out at the broker, and returns it with its version.
+func (call Caller) StartRollout(ctx context.Context, r Rollout) (started Rollout, err error) {
+	body, err := json.Marshal(r)
+	if err == nil {
+		err = call.Decode(ctx, protocol.NewRequest(protocol.StartRollout, nil, body), &started)
+	}
+	return started, err
+}
+
 func (call Caller) decode(ctx context.Context, code protocol.RequestCode, field, value string, body any) error {
 	req := protocol.NewRequest(code, nil, nil)
 	req.AddField(field, value)
@@ -90,18 +105,23 @@ func (call Caller) decode(ctx context.Context, code protocol.RequestCode, field,
 
 // Decode sends a request that only Sluice knows, and decodes the JSON of its response into body.
 func (call Caller) Decode(ctx context.Context, req *protocol.Command, body any) error {
-	code := protocol.RequestCode(req.Code)
+	text, err := call.bodyOf(ctx, req)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, body); err != nil {
+		return fmt.Errorf("cannot decode the response to %v: %w", req.RequestCode(), err)
+	}
+	return nil
+}
+
+func (call Caller) bodyOf(ctx context.Context, req *protocol.Command) ([]byte, error) {
 	resp, err := call(ctx, req)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case resp.ResponseCode() == protocol.RequestCodeNotSupported || resp.Language == protocol.LanguageJava:
-		return ErrUnsupported
-	case resp.Err() != nil:
-		return resp.Err()
+		return nil, ErrUnsupported
 	}
-	if err := json.Unmarshal(resp.Body, body); err != nil {
-		return fmt.Errorf("cannot decode the response to %v: %w", code, err)
-	}
-	return nil
+	return resp.Body, resp.Err()
 }

@@ -11,5 +11,8 @@ import (
 // tells that from wrong credentials.
 func Forbidden(err error) bool {
 	cause, ok := errors.AsType[*protocol.Error](err)
-	return ok && cause.Code == protocol.NoPermission && strings.Contains(cause.Error(), "has no permission to access")
+	return ok && cause.Code == protocol.NoPermission && strings.Contains(cause.Error(), DenialText)
 }
+
+// DenialText is in the text of each error for which Forbidden holds.
+const DenialText = "has no permission to access"

@@ -71,6 +71,10 @@ type Features struct {
 	Throttled func() time.Time
 	// Reports takes the edge reports.
 	Reports fleet.Sender
+	// UseAgent lets the upstream manage the edge. It is called before Run, and only for the core that has enrolled it.
+	UseAgent func(fleet.Agent)
+	// Denial returns the error with which that core denies the edge a topic, or nil if it does not or cannot be asked.
+	Denial func(ctx context.Context, topic string) error
 	// RelayReplies passes replies to forwarded requests on to the local clients that find returns.
 	RelayReplies func(find func(clientID string) (Requester, bool))
 	// ExpectReplies reserves a place for a local client that is about to store a request, or returns why its

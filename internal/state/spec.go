@@ -87,6 +87,7 @@ var specs = []Spec{
 	{Name: "config/consumerOrderInfo.json", Class: Replicated, Policy: Report, Effect: "ordered pops may deliver messages again", Fix: duplicates},
 	{Name: "config/delayMigration.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/delayOffset.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
+	{Name: "config/edges.json.rollouts.json", Class: Replicated, Policy: Report, Effect: "edges that return or join may get an older configuration", Fix: "Check 'sluice edge rollouts'"},
 	{Name: "config/edges.json", Class: Replicated},
 	{Name: "config/enrollments.json.identity.json", Class: Replicated, Policy: Report, Private: true, Effect: "the pair may have to join again", Fix: "Check its status"},
 	{Name: "config/enrollments.json", Class: Replicated, Policy: Report, Private: true, Effect: "revoked edges may connect, and used tokens may work again", Fix: "Repeat 'sluice edge revoke' for them"},
@@ -109,6 +110,7 @@ var specs = []Spec{
 	{Name: "dead-letters/*", Class: Replicated, Policy: Report, Effect: "the messages in them are lost", Fix: "Send them again if their producers still have them"},
 	{Name: "lanes/upstreams.json", Class: Replicated, Policy: Report, Effect: "the backlog of a renamed upstream may not be transferred", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/downlinks.json", Class: Replicated, Policy: Report, Effect: "downlinks may skip or repeat messages, and their gaps may not be listed", Fix: "Check 'sluice gaps' and the latest commands"},
+	{Name: "lanes/overlay.json", Class: Replicated, Policy: Report, Effect: "the edge may lack the configuration from its core until it connects", Fix: "Check 'sluice config show'"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/*", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 

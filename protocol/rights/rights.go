@@ -261,6 +261,10 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.EnrollEdge:        from(Operators, cluster(Update)),
 	protocol.UpdateEdges:       from(Operators, cluster(Update)),
 	protocol.RevokeEdge:        from(Operators, cluster(Update)),
+	protocol.InspectEdge:       from(Operators, cluster(Get)),
+	protocol.ManageEdge:        from(Operators, cluster(Update)),
+	protocol.ListRollouts:      from(Operators, cluster(Get)),
+	protocol.StartRollout:      from(Operators, cluster(Update)),
 	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),
 
 	protocol.ExchangeEnrollments: from(Operators, cluster(Update)), // and a super user

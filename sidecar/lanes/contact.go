@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -13,7 +14,8 @@ const firstRetry = 100 * time.Millisecond
 // A contact is what is known of an upstream apart from the outcome of batches, so that an idle one is not
 // taken to work. It is guarded by scheduler.mu.
 type contact struct {
-	due wake.Signal // wakes keepContact
+	due  wake.Signal // wakes keepContact
+	news atomic.Bool // an operator has changed something, so the next report goes soon
 
 	pending     bool  // no verification has ended, and no batch was acknowledged
 	err         error // of the last verification; an acknowledged batch clears it
@@ -41,6 +43,9 @@ func (s *Set) keepContact(sched *scheduler, sender *sender) {
 	for first := true; sender.life.Err() == nil; {
 		topics := s.reportTopics(sched)
 		s.sendLastReport(sched, sender, topics)
+		if sender.contact.news.Swap(false) && time.Until(reportAt) > firstReport {
+			reportAt = time.Now().Add(firstReport)
+		}
 		switch {
 		case sched.verify(sender, topics) != nil:
 			wake.SleepOr(sender.life, sched.verifyPause(time.Since(working)), sender.contact.due)

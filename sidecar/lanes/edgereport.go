@@ -70,7 +70,7 @@ func (s *Set) sendLastReport(sched *scheduler, sender *sender, topics []string) 
 
 // figures sums up all lanes and the sidecar's problems for a report to an upstream.
 func (s *Set) figures(to string) fleet.Figures {
-	f, worst := fleet.Figures{Version: version.Get().Version}, Online
+	f, worst := fleet.Figures{Version: version.Get().Version, Remote: fleet.Off}, Online
 	overdue := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter })
 	for l, forwarders := range s.activeLanes() {
 		status := l.status(forwarders, overdue)

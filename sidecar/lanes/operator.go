@@ -51,9 +51,10 @@ func (s *Set) SetProfile(name, profile string) error {
 	return k.chooseProfile(profile)
 }
 
-// RetryNow ends the back-off of every upstream.
+// RetryNow ends the back-off of every upstream, and has changed figures reported soon.
 func (s *Set) RetryNow() {
 	for _, sched := range s.plan.Load().schedulers {
+		sched.sender.Load().contact.news.Store(true)
 		sched.retryNow()
 	}
 }

@@ -85,6 +85,9 @@ func (t *Table) fateLocked(a *account, s Settings, next *Policy, sums map[Effect
 	if next.Name != name {
 		add(Effect{What: "move to stream " + next.Name}, a.held)
 	}
+	if next.Order == LatestWins && a.stream.Policy().Order != LatestWins {
+		add(Effect{What: "may be superseded by later ones with their key", Loses: true}, a.held)
+	}
 	for group, c := range groupCursors(a.queue) {
 		if n := a.tail.Next - c.Offset(); n > 0 && !slices.Contains(next.RetainFor, group) {
 			add(Effect{What: "are no longer held for group " + group, Loses: true}, amount{n, a.held.bytes / a.held.messages * n})

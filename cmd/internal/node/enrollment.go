@@ -54,7 +54,7 @@ func IsEnrolled(c *configs.Config) bool { return len(enrolledAddresses(c)) > 0 }
 // enrolledAddresses returns the gateways of the first such upstream.
 func enrolledAddresses(c *configs.Config) (addresses []string) {
 	for _, name := range slices.Sorted(maps.Keys(c.Sidecar.Upstreams)) {
-		if u := c.Sidecar.Upstreams[name]; c.Has(configs.RoleSidecar) && u.Kind == configs.KindRocketMQ && gateway.IsEnrolled(u.URL) {
+		if u := c.Sidecar.Upstreams[name]; c.Has(configs.RoleSidecar) && isCore(u) {
 			urls, _ := gateway.ParseURLs(u.URL)
 			for _, url := range urls {
 				addresses = append(addresses, url.Address)

@@ -65,7 +65,9 @@ type Node struct {
 	options  Options
 	reloader *reload.Reloader
 	log      *slog.Logger
+	audit    *slog.Logger // log, but no level hides the changes that the core makes
 	logLevel slog.LevelVar
+	agent    agent
 
 	budget      budgets
 	auth        *auth
@@ -118,13 +120,19 @@ func load(o Options) (*Node, error) {
 	if err != nil {
 		return nil, ConfigError{err}
 	}
-	c := reloader.Config()
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace, monitor: monitor.New()}
+	n.agent.node = n
+	n.agent.restoreOverlay()
+	c := reloader.Config()
+	n.agent.config.Store(c)
+	if IsEnrolled(c) {
+		n.agent.recent.next, o.Log = o.Log, &n.agent.recent
+	}
 	n.states = map[string]*state.Store{}
 	n.drainScope = context.WithTimeout
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
-	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
+	n.log, n.audit = newLogger(o.Log, c.Log.Format, &n.logLevel), newLogger(o.Log, c.Log.Format, slog.LevelInfo)
 	n.certs = newCertificateCache(n.log, &n.monitor.Health, n.retryUpstreams)
 	n.certs.setUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))

@@ -77,6 +77,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		}
 		applySidecar(s, settings)
 	}
+	t.agent.config.Store(next)
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.setUpstreams(next)
 	t.certs.reload()

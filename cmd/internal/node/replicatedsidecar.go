@@ -43,6 +43,7 @@ type replicatedSidecar struct {
 	relayEnd time.Time     // relayPeriod after the end of the last service
 
 	identityChanged wake.Signal
+	overlayChanged  wake.Signal
 	beganUnjoined   bool
 	logins          loginHistory
 }
@@ -51,7 +52,7 @@ type replicatedSidecar struct {
 func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
 	s := &replicatedSidecar{
 		replication: n.newReplication(c), sockets: inputs, reserved: map[string]string{}, running: make(chan struct{}),
-		identityChanged: wake.NewSignal(), beganUnjoined: !hasJoined(c),
+		identityChanged: wake.NewSignal(), overlayChanged: wake.NewSignal(), beganUnjoined: !hasJoined(c),
 	}
 	n.closers = append(n.closers, s.close)
 	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
@@ -84,6 +85,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 			close(s.running)
 		}
 	}))
+	n.supervisor.add("overlay", func(ctx context.Context) error { n.agent.followOverlay(ctx, s.overlayChanged); return nil })
 	return s.open(c, store, s)
 }
 
@@ -203,6 +205,7 @@ func (s *replicatedSidecar) newStandby(c *configs.Config, store replica.Store) (
 		return nil, err
 	}
 	s.standby.SetSpool(store.Spool)
+	s.overlayChanged.Notify() // seeding may have replaced it
 	return sidecarStandby{kept, s, s.relayEnd}, nil
 }
 
@@ -216,6 +219,9 @@ type sidecarStandby struct {
 func (s sidecarStandby) StateChanged(name string) {
 	if strings.HasPrefix(name, enroll.PairFile) {
 		s.role.identityChanged.Notify()
+	}
+	if strings.HasPrefix(name, overlayFile) {
+		s.role.overlayChanged.Notify()
 	}
 	s.KeptOffsets.StateChanged(name)
 }

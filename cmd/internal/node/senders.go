@@ -56,7 +56,11 @@ func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
 			return nil, err
 		}
 	}
-	return upstream.NewRocketMQ(o)
+	sender, err := upstream.NewRocketMQ(o)
+	if err == nil && isCore(u.Upstream) {
+		upstream.Adapt(sender).Features().UseAgent(&n.agent)
+	}
+	return sender, err
 }
 
 func (n *Node) newNATS(u senderConfig) (upstream.Sender, error) {

@@ -2,12 +2,17 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"net/http"
+	"path/filepath"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -22,6 +27,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 	if err := n.openMember(c); err != nil {
 		return err
 	}
+	n.agent.mount()
 	n.monitor.Sources.Sidecar = func() *status.Monitor { return n.sidecar.Load().Monitor }
 	n.routes.HandleFunc("/", n.controlSidecar) // the node has its own status, metrics and probes
 	if replicates(c, configs.RoleSidecar) {
@@ -48,6 +54,10 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 
 // newSidecarService builds a sidecar and puts it into its slot: once without replication, and else at each promotion.
 func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica.Service, error) {
+	overlays, err := newOverlays(n, state.NewFileWithDir(store.State().On(o.FS), filepath.Join(o.Dir, overlayFile), n.log))
+	if err != nil {
+		return nil, err
+	}
 	s, err := sidecar.New(o, store)
 	if err != nil {
 		return nil, err
@@ -55,7 +65,14 @@ func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica
 	routes := new(http.ServeMux)
 	s.Mount(routes)
 	part := serving.Sidecar{Master: s, Monitor: s.Monitor(), HTTPInput: s.HTTPInput(), Control: routes}
-	return wrappedService{s, n.sidecar.Hold(part, s.Run)}, nil
+	overlays.sidecar = s
+	n.agent.overlays.Store(overlays)
+	return wrappedService{s, n.sidecar.Hold(part, func(ctx context.Context) error {
+		group, ctx := errgroup.WithContext(ctx)
+		group.Go(func() error { overlays.run(ctx); return nil })
+		group.Go(func() error { return s.Run(ctx) })
+		return group.Wait()
+	})}, nil
 }
 
 func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.Options, error) {

@@ -53,6 +53,9 @@ var _ fleet.Sender = (*Driver)(nil)
 // SendReport tells a Sluice broker how this edge is doing, and returns the bytes that took. A sidecar calls it
 // about once a minute, never concurrently; see fleet.Sender. The bytes are not part of Stats.
 func (s *Driver) SendReport(ctx context.Context, figures fleet.Figures, link fleet.Link, topics []string) (bytes int) {
+	if s.agent != nil {
+		figures.Remote, figures.Config = s.agent.State()
+	}
 	r := &s.reports
 	if r.expire(); r.preferred != topics[0] {
 		r.preferred, r.rejections, r.retryAt = topics[0], 0, time.Time{}

@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/link"
 	"github.com/sluicemq/sluice/protocol"
@@ -77,6 +78,7 @@ type Driver struct {
 	reports reportState
 	rate    atomic.Int64 // see fleet.FieldRate
 
+	agent     fleet.Agent // nil unless the upstream has enrolled the edge
 	announcer announcer
 	downlinks downlinkBrokers
 
@@ -102,7 +104,11 @@ func New(o Options) (*Driver, error) {
 	o.Network, o.TLS = l, link.Resuming(o.TLS)
 	observe := loginObserver{l}.observe
 	s := new(Driver)
-	handlers := remoting.Table{protocol.AnnounceEdge: {Handler: s.hearAnnouncement}}
+	handlers := remoting.Table{
+		protocol.AnnounceEdge: {Handler: s.hearAnnouncement},
+		protocol.InspectEdge:  {Handler: s.serveCore, Limit: maxCoreCalls},
+		protocol.ManageEdge:   {Handler: s.serveCore, Limit: maxCoreCalls},
+	}
 	c, err := client.New(client.Options{
 		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
 		CallTimeout: o.Timeout, OnDeposed: func(addr string) { s.remote.Abandon(addr); s.replies.abandon(addr) }, OnOutcome: observe,
@@ -158,6 +164,7 @@ func (s *Driver) Features() forward.Features {
 		Destination: s.Destination(), Pipelined: true, UseLedger: s.UseLedger, Link: s.link,
 		Probe: s.Probe, Verify: s.Verify, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
 		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
+		UseAgent: func(a fleet.Agent) { s.agent = a }, Denial: s.denial,
 	}
 }
 

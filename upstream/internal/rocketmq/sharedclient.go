@@ -76,6 +76,7 @@ func (s *Driver) ShareClient(ctx context.Context) (*SharedClient, error) {
 		return nil, err
 	}
 	own.UseLedger(s.Ledger()) // its keep-alives name the edge
+	own.agent = s.agent
 	own.users.start(own.client)
 	return own.newLoan(), nil
 }

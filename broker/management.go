@@ -1,0 +1,113 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
+)
+
+// maxEdgeCalls bounds the calls of edges that read, and those that change, which run at once.
+const maxEdgeCalls = 64
+
+// managementHandlers serve requests 7316 to 7319 (docs/reference/protocol.md, "Managing edges").
+type managementHandlers struct {
+	table  *fleet.Table
+	access *access.Control
+}
+
+func (h managementHandlers) routes() remoting.Table {
+	return remoting.Table{
+		protocol.InspectEdge:  {Handler: h.call, Limit: maxEdgeCalls},
+		protocol.ManageEdge:   {Handler: h.call, Limit: maxEdgeCalls},
+		protocol.ListRollouts: {Handler: h.list, Limit: adminLimit},
+		protocol.StartRollout: {Handler: h.start, Limit: adminLimit},
+	}
+}
+
+// operatorOf names the sender of a request for the logs.
+func operatorOf(c *remoting.Conn, req *protocol.Command) string {
+	peer := edgePeer(c, req)
+	return cmp.Or(peer.User, peer.Addr.String())
+}
+
+func (h managementHandlers) call(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	if len(req.Body) == 0 { // see fleet.Caller.Probe
+		return handler.Success(), nil
+	}
+	call, err := fleet.ParseCall(req)
+	if err != nil {
+		return nil, err
+	}
+	// Only the signer is verified. Another master names the user for whom it asks.
+	call.User = strings.TrimSuffix(operatorOf(c, req)+" for "+call.User, " for ")
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
+	defer cancel()
+	r, err := h.table.Call(ctx, call)
+	if err == nil && r.Status == http.StatusOK && call.Method == http.MethodGet && strings.HasPrefix(call.Path, "/v1/dlq/") {
+		err = h.mayReadLetter(c, req, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.Command(), nil
+}
+
+// mayReadLetter requires the right on a dead letter's topic for its content.
+func (h managementHandlers) mayReadLetter(c *remoting.Conn, req *protocol.Command, r fleet.Response) error {
+	var letter struct {
+		Topic string `json:"topic"`
+	}
+	if err := r.Decode(&letter); err != nil {
+		return err
+	}
+	return h.access.MayRead(c, req, []byte(letter.Topic))
+}
+
+func (h managementHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	digest, _ := req.Fields.Get(fleet.FieldDigest)
+	return protocol.NewJSONResponse(nil, new(h.table.Manager().List(string(digest))))
+}
+
+func (h managementHandlers) start(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	var r fleet.Rollout
+	if err := json.Unmarshal(req.Body, &r); err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "invalid roll-out: %v", err)
+	}
+	r.User = operatorOf(c, req)
+	started, err := h.table.Manager().Start(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return protocol.NewJSONResponse(nil, started)
+}
+
+// otherMasters implements fleet.Options.Peers.
+func (r *readQueues) otherMasters(ctx context.Context) (map[string]fleet.Caller, error) {
+	peers := map[string]fleet.Caller{}
+	if len(r.servers) == 0 {
+		return peers, nil
+	}
+	route, err := r.route(ctx, r.header.ClusterName) // each broker has this topic
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range route.Brokers {
+		peers[b.Name] = func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+			if b.Address == "" {
+				return nil, errors.New("it has no master")
+			}
+			return r.client.Call(ctx, b.Address, req)
+		}
+	}
+	delete(peers, r.header.BrokerName)
+	return peers, nil
+}

@@ -1,0 +1,175 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/reload"
+	"github.com/sluicemq/sluice/sidecar"
+)
+
+// overlays takes the orders of roll-outs for one sidecar. A promotion makes another. It is safe for concurrent use.
+type overlays struct {
+	node    *Node
+	sidecar *sidecar.Sidecar
+	saved   atomic.Pointer[savedOverlay]
+	saver   *state.Saver
+	attempt atomic.Pointer[attempt] // nil unless one runs
+	begun   wake.Signal
+
+	ordering longlock.Mutex
+	before   reload.Vitals // of the first attempt at a roll-out, because a later one may still see the harm of the first
+}
+
+// An attempt is an order that is being checked, or in its health window.
+type attempt struct {
+	fleet.Order
+	over chan struct{}
+}
+
+func newOverlays(n *Node, file *state.File) (*overlays, error) {
+	saved, err := state.LoadValue[savedOverlay](file)
+	if err != nil {
+		return nil, fmt.Errorf("open the overlay from the core: %w", err)
+	}
+	o := &overlays{node: n, begun: wake.NewSignal()}
+	o.saved.Store(&saved)
+	o.saver = state.NewSaver(state.SaverOptions{
+		Save: func() error { return file.Save(state.JSON(o.saved.Load())) }, Delay: time.Minute, Retry: time.Minute,
+		Logger: n.log, Subject: "the overlay from the core", Effect: "a restart would bring back the previous one until the edge connects",
+	})
+	return o, nil
+}
+
+// run makes the attempts until ctx ends. They do not depend on the core's call, whose connection they may cut.
+func (o *overlays) run(ctx context.Context) {
+	var saving sync.WaitGroup
+	defer saving.Wait()
+	saving.Go(func() { o.saver.Loop(ctx) })
+	for o.begun.Wait(ctx) {
+		a := o.attempt.Load()
+		o.try(ctx, a.Order)
+		o.attempt.Store(nil)
+		close(a.over)
+		o.node.retryUpstreams() // and reports the outcome
+	}
+}
+
+// save does not fail, because an overlay may be what cures a full disk.
+func (o *overlays) save(next savedOverlay) {
+	o.saved.Store(&next)
+	if o.saver.Save() != nil {
+		o.saver.Changed()
+	}
+}
+
+func (o *overlays) try(ctx context.Context, order fleet.Order) {
+	saved, log := *o.saved.Load(), o.node.audit.With("rollout", order.Rollout)
+	if saved.Tried != order.Rollout {
+		saved.Tried, saved.Attempts, saved.Failure, o.before = order.Rollout, 0, "", nil
+	}
+	saved.Attempts++
+	err := error(harm{fmt.Errorf("the sidecar has stopped in %d health windows", unclearAttempts), 1})
+	if saved.Attempts <= unclearAttempts {
+		o.save(saved)
+		err = o.apply(ctx, order)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return
+	case errors.Is(err, reload.ErrBusy):
+		saved.Attempts--
+		defer wake.Sleep(ctx, fleet.TrialPoll)
+	case err == nil:
+		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version}
+		o.node.agent.unusable.Store(nil)
+		log.Info("the overlay from the core is in force", "version", order.To)
+	case saved.Attempts >= attemptsFor(err):
+		saved.Failure = fmt.Sprintf("%.1000s", err)
+		log.Error("the overlay from the core has failed", "cause", err)
+	default:
+		log.Warn("the overlay from the core gets another attempt, because an outage may be the cause", "cause", err)
+	}
+	o.save(saved)
+}
+
+// apply returns at the end of the health window.
+func (o *overlays) apply(ctx context.Context, order fleet.Order) error {
+	if order.To != "" && order.Text == "" {
+		return harm{fmt.Errorf("rejected: the core has dropped the file of version %s; apply it again", order.To), 1}
+	}
+	outcome, err := o.node.reloader.SetOverlay(o.step(ctx, order, false))
+	if err != nil {
+		return harm{fmt.Errorf("rejected: %w", err), 1}
+	}
+	if outcome.Trial == nil {
+		return nil
+	}
+	return outcome.Trial.Wait(ctx)
+}
+
+func (o *overlays) outcome() (now fleet.Outcome) {
+	a := o.attempt.Load() // first, because it ends after its result is saved
+	saved := o.saved.Load()
+	if o.node.agent.unusable.Load() == nil {
+		now.Version, now.Previous = saved.Version, saved.Previous
+	}
+	if a != nil {
+		now.Trial = a.Rollout
+	} else if saved.Failure != "" {
+		now.Failed, now.Cause = saved.Tried, saved.Failure
+	}
+	return now
+}
+
+// serveOrder begins an attempt, unless the order is a repeated or an outdated one.
+func (o *overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
+	var order fleet.Order
+	if err := control.Read(r, &order); err != nil {
+		return fleet.Outcome{}, err
+	}
+	if order.Rollout == "" || !order.Rollout.Valid() || !order.To.Valid() || len(order.Text) > fleet.MaxOverlay {
+		return fleet.Outcome{}, control.Errorf(http.StatusBadRequest, "the order has an invalid version, or more than %d bytes", fleet.MaxOverlay)
+	}
+	o.ordering.Lock()
+	defer o.ordering.Unlock()
+	if now := o.outcome(); now.Trial == "" && now.Version == order.From && now.Failed != order.Rollout {
+		o.attempt.Store(&attempt{order, make(chan struct{})})
+		o.begun.Notify()
+	}
+	return o.outcome(), nil
+}
+
+func (o *overlays) serveOutcome(r *http.Request) (fleet.Outcome, error) {
+	if a := o.attempt.Load(); a != nil {
+		wake.SleepOr(r.Context(), fleet.TrialPoll, a.over)
+	}
+	return o.outcome(), nil
+}
+
+func (o *overlays) serveDiff(r *http.Request) (reload.Plan, error) {
+	var order fleet.Order
+	if err := control.Read(r, &order); err != nil {
+		return reload.Plan{}, err
+	}
+	outcome, err := o.node.reloader.SetOverlay(o.step(r.Context(), order, true))
+	if err != nil {
+		outcome.Refused = err.Error()
+	}
+	return outcome.Plan, nil
+}
+
+// withOverlays returns the handler for a method of the agent's current overlays.
+func withOverlays[T any](a *agent, serve func(*overlays, *http.Request) (T, error)) http.Handler {
+	return control.Handle(func(r *http.Request) (any, error) { return serve(a.overlays.Load(), r) })
+}

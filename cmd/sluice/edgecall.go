@@ -1,0 +1,169 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+// remoteCommands take --edge, as do all commands below them.
+var remoteCommands = []string{"status", "dlq", "gaps", "upstream", "reconcile", "config show"}
+
+// A remoteEdge is an edge whose control API a command calls through the core. It is also the value of --edge.
+type remoteEdge struct {
+	id     string
+	client *client.Client
+}
+
+func (e *remoteEdge) Type() string { return "string" }
+
+func (e *remoteEdge) String() string { return e.id }
+
+func (e *remoteEdge) Set(id string) error {
+	e.id = id
+	return cargo.CheckEdge(id)
+}
+
+// edgeOf returns the edge that --edge names, or nil.
+func edgeOf(cmd *cobra.Command) *remoteEdge {
+	if !cmd.Flags().Changed("edge") {
+		return nil
+	}
+	edge, _ := cmd.Flag("edge").Value.(*remoteEdge)
+	return edge
+}
+
+func addEdgeFlags(root *cobra.Command, s streams) {
+	for _, name := range remoteCommands {
+		top, _, _ := root.Find(strings.Fields(name)) // it exists
+		eachCommand(top, func(cmd *cobra.Command) {
+			if cmd.Flags().Lookup("config") != nil { // not a group
+				addEdgeFlag(cmd, s)
+			}
+		})
+	}
+}
+
+// addEdgeFlag gives a command --edge and, hidden, the connection flags that it lacks.
+func addEdgeFlag(cmd *cobra.Command, s streams) {
+	edge, run, connection := new(remoteEdge), cmd.RunE, new(cobra.Command)
+	cmd.Flags().Var(edge, "edge", "run it for the edge with this `ID`, through its core; -c, --data and the connection flags of 'sluice edge list' then select the core")
+	r := addReachFlags(connection, s)
+	var added []string
+	connection.Flags().VisitAll(func(f *pflag.Flag) {
+		if cmd.Flags().Lookup(f.Name) == nil {
+			f.Hidden, added = true, append(added, f.Name)
+			cmd.Flags().AddFlag(f)
+		}
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if i := slices.IndexFunc(added, cmd.Flags().Changed); i >= 0 && edge.id == "" {
+			return usagef("--%s needs --edge", added[i])
+		}
+		if edge.id == "" {
+			return run(cmd, args)
+		}
+		for _, local := range []string{"dir", "set"} {
+			if cmd.Flags().Changed(local) {
+				return usagef("--%s cannot be used with --edge", local)
+			}
+		}
+		*r.local.process = controlFlags{cmd, cmd.Flag("data").Value.String(), cmd.Flag("instance").Value.String()}
+		return r.with(cmd, func(_ context.Context, c *client.Client) error {
+			edge.client = c
+			return run(cmd, args)
+		})
+	}
+}
+
+// anyMaster returns a master that responds. Each passes calls and roll-outs on to the others.
+func anyMaster(ctx context.Context, c *client.Client) (master fleet.Caller, err error) {
+	_, err = eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
+		if master != nil {
+			return nil
+		}
+		err := call.Probe(ctx)
+		if err == nil {
+			master = call
+		}
+		return err
+	})
+	switch {
+	case master != nil:
+		return master, nil
+	case errors.Is(err, errNoFleet):
+		return nil, errors.New("no broker can call edges; run the command at a Sluice core of this version")
+	}
+	return nil, err
+}
+
+// call is controlFlags.call for the edge.
+func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any) error {
+	master, err := anyMaster(ctx, e.client)
+	if err == nil {
+		err = fleet.Transport(master.Send).Do(ctx, fleet.Call{Edge: e.id, Method: method, Path: path}, in, out)
+	}
+	if !fleet.IsOffline(err) {
+		return err
+	}
+	edges, _, listErr := listEdges(ctx, e.client, &where{})
+	if i := slices.IndexFunc(edges, matchingID(e.id)); i >= 0 {
+		return explainOffline(fleet.Triage(edges[i : i+1])[0], err)
+	} else if listErr == nil {
+		return fmt.Errorf("the core lists no edge %s; see 'sluice edge list'", e.id)
+	}
+	return err
+}
+
+// explainOffline adds an edge's last report to the error of a call that has not reached it.
+func explainOffline(e fleet.Assessment, err error) error {
+	if e.Rights == nil {
+		err = fmt.Errorf("edge %s has not joined with a token, so the core cannot call it", e.ID)
+	}
+	if e.Figures == nil {
+		return fmt.Errorf("%w; it has never reported; problems: %s", err, problemCell(e.Problems))
+	}
+	return fmt.Errorf("%w; last contact %s ago; last report %s ago: status %s, %d undelivered, %d dead letters, %d gaps, configuration: %s, problems: %s",
+		err, fleet.FormatAge(e.Silent), fleet.FormatAge(e.ReportAge), cmp.Or(e.Status, "unknown"), e.Undelivered, e.DeadLetters, e.Gaps, e.ConfigLabel, problemCell(e.Problems))
+}
+
+func newEdgeLogs(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "logs ID",
+		Short: "Print the recent log lines of an edge",
+		Long: `Print the recent log lines of an edge, oldest first. An edge keeps the last 128 KiB since its start in memory.
+It must be connected, and have sidecar.remote: read or manage.`,
+		Example: "  sluice edge logs plant-7 -c core.yaml\n  sluice edge logs plant-7 --lines 0",
+		Args:    cobra.ExactArgs(1),
+	}
+	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
+	count := cmd.Flags().Uint16("lines", 100, "print the last `N` lines; 0 prints all")
+	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, args []string) error {
+		edge := remoteEdge{client: c}
+		if err := edge.Set(args[0]); err != nil {
+			return usageError{err}
+		}
+		var lines []string
+		err := edge.call(ctx, http.MethodGet, fleet.LogRoute+"?lines="+strconv.Itoa(int(*count)), nil, &lines)
+		if err == nil && *asJSON {
+			return printJSON(cmd.OutOrStdout(), lines)
+		}
+		for _, line := range lines {
+			err = cmp.Or(err, printLine(cmd.OutOrStdout(), "%s", line))
+		}
+		return err
+	})
+	return cmd
+}

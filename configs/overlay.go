@@ -1,0 +1,69 @@
+package configs
+
+import (
+	"slices"
+
+	"github.com/knadh/koanf/providers/rawbytes"
+)
+
+// An Overlay is a configuration that an edge has from its core. It wins over all other sources, but counts only with
+// sidecar.remote: manage. It may set the keys with the tag overlay, and has no placeholders. A list replaces the
+// edge's own, and a table adds to it. The zero value is none.
+type Overlay struct {
+	Name string // for origins
+	Text string // YAML in UTF-8
+}
+
+const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, lanes, downlinks, " +
+	"the limits of inputs other than syslog, and the rate, daily_budget, linger, fresh_share, profile and profiles of an upstream"
+
+// Check returns the Problems that the overlay would have at any edge.
+func (o Overlay) Check() error {
+	b, err := Loader{}.fileLayers(nil)
+	if err == nil {
+		err = b.overlay(o)
+	}
+	if err != nil {
+		return err
+	}
+	b.reportExpansions(false)
+	return b.problems.err()
+}
+
+func (b *layers) overlay(o Overlay) error {
+	if o == (Overlay{}) {
+		return nil
+	}
+	s := b.newSource(Origin{Source: FromFile, Name: o.Name})
+	s.env = newEnvironment(nil)
+	s.env.overlay = true
+	if err := b.load(rawbytes.Provider([]byte(o.Text)), s, s); err != nil {
+		return err
+	}
+	b.took(s)
+	return nil
+}
+
+// parseOverlaid is Parse with an overlay. The edge's own sources must be valid alone, because the core can take it back.
+func (l Loader) parseOverlaid(file []byte) (*Config, error) {
+	own, err := l.parse(file, Overlay{})
+	if err != nil || l.Overlay == (Overlay{}) || own.Sidecar.Remote != "manage" {
+		return own, err
+	}
+	c, err := l.parse(file, l.Overlay)
+	if c == nil {
+		return nil, err
+	}
+	for _, name := range sortedKeys(c.Sidecar.Upstreams) {
+		if _, known := own.Sidecar.Upstreams[name]; !known {
+			return nil, Problems{c.ProblemAt("sidecar.upstreams."+name, unknownUpstream(name, sortedKeys(own.Sidecar.Upstreams)))}
+		}
+	}
+	c.own = own
+	return c, err
+}
+
+// mayOverlay reports whether an overlay may set a key, or one below it.
+func (n *node) mayOverlay() bool {
+	return n.overlay || n.kind == table && n.element.mayOverlay() || slices.ContainsFunc(n.keys, (*node).mayOverlay)
+}

@@ -1,0 +1,127 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
+// Progress says how far a roll-out has come. It counts each listed edge that matches, unless that is revoked.
+type Progress struct {
+	*Rollout
+	State    string `json:"state"`    // running, waiting (for offline edges), done, stopped, replaced or taken back
+	Done     int    `json:"done"`     // have passed their health window
+	Pending  int    `json:"pending"`  // are connected, and in their health window or waiting for their wave
+	Offline  int    `json:"offline"`  // get it on contact
+	Failed   int    `json:"failed"`   // have rejected it or rolled it back
+	Withheld int    `json:"withheld"` // do not get it, because it was stopped, replaced or taken back
+	Skipped  int    `json:"skipped"`  // are too old, or do not allow it
+}
+
+// Progress counts the edges of a roll-out.
+func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
+	p := Progress{Rollout: r, State: "done"}
+	for i := range edges {
+		if e := &edges[i]; r.Concerns(e) {
+			*p.counterOf(all, e)++
+		}
+	}
+	switch {
+	case all.undoOf(r.Version) != nil:
+		p.State = "taken back"
+	case r.Stopped():
+		p.State = "stopped"
+	case p.Pending > 0:
+		p.State = "running"
+	case p.Offline > 0:
+		p.State = "waiting"
+	case p.Done == 0 && p.Withheld > 0:
+		p.State = "replaced"
+	}
+	return p
+}
+
+// Concerns reports whether an edge counts in the roll-out's Progress.
+func (r *Rollout) Concerns(e *Edge) bool { return !e.Revoked && e.State != Refused && r.Matches(e.ID) }
+
+func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
+	var has Config
+	if e.Figures != nil {
+		has = e.Config
+	}
+	_, by := all.orderFor(e.ID, has)
+	awaitsUndo := p.Undoes != "" && (has.Trial == p.Undoes || has.Version == p.Undoes)
+	switch {
+	case e.Unmanaged() != "":
+		return &p.Skipped
+	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo:
+		return &p.Done
+	case has.Failed == p.Version, p.Stop != nil && p.Stop.Edge == e.ID:
+		return &p.Failed
+	case by != p.Rollout && !awaitsUndo && has.Trial != p.Version:
+		return &p.Withheld
+	case e.Connected:
+		return &p.Pending
+	}
+	return &p.Offline
+}
+
+// Counts returns the figures in words.
+func (p Progress) Counts() string {
+	parts := []string{fmt.Sprintf("%d done", p.Done)}
+	for _, c := range []struct {
+		edges int
+		name  string
+	}{{p.Pending, "pending"}, {p.Offline, "offline"}, {p.Failed, "failed"}, {p.Withheld, "withheld"}, {p.Skipped, "skipped"}} {
+		if c.edges > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", c.edges, c.name))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// describe sets what the roll-outs say about an edge.
+func (all Rollouts) describe(e *Edge) {
+	if r := all.first(func(r *Rollout) bool { return r.Matches(e.ID) }); r != nil && r.Stop != nil && r.Stop.Edge == e.ID {
+		e.ConfigFailure = fmt.Sprintf("%s: %s", r.Version, r.Stop.Cause)
+	}
+	e.ConfigKnown = e.Figures != nil && e.Config.Version != "" && all.Find(string(e.Config.Version)) != nil
+}
+
+// Unmanaged returns why an edge takes no overlay, or "" if it does or has not reported yet.
+func (e *Edge) Unmanaged() string {
+	switch {
+	case e.Figures != nil && e.Remote == "":
+		return "too old for this, or its broker is"
+	case e.Rights == nil:
+		return "not joined with a token"
+	case e.Figures != nil && e.Remote != Manage:
+		return "sidecar.remote is " + string(e.Remote)
+	}
+	return ""
+}
+
+// configLabel says in a few words which overlay an edge has, or why it can have none.
+func (e *Edge) configLabel() string {
+	switch {
+	case e.Figures == nil:
+		return "-"
+	case e.Remote == "":
+		return "too old"
+	case e.Remote != Manage:
+		return "remote: " + string(e.Remote)
+	case e.Config.Trial != "":
+		return "trying " + string(e.Config.Trial)
+	}
+	return cmp.Or(string(e.Config.Version), "own file")
+}
+
+func (e *Edge) configProblems() (found []Problem) {
+	if e.ConfigFailure != "" {
+		found = append(found, reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure))
+	}
+	if e.Figures != nil && e.Config.Version != "" && !e.ConfigKnown {
+		found = append(found, reasonFor(codeConfigUnknown))
+	}
+	return found
+}

@@ -1,0 +1,121 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// probeTimeout is how long an edge has to show that a connection which looks open still works.
+const probeTimeout = 5 * time.Second
+
+// Call is the Transport of a master. It uses one of the edge's connections, or else asks the other masters.
+// The caller has checked the user's right.
+func (t *Table) Call(ctx context.Context, c Call) (Response, error) {
+	r, err := t.callConnected(ctx, c)
+	if r.Status == statusOffline && !c.Relayed {
+		r, err = t.callThroughPeers(ctx, c, r)
+	}
+	if c.Needs() == Manage && r.Status != statusOffline {
+		t.o.Logger.Info("change requested at an edge", c.LogFields("status", r.Status, "err", err)...)
+	}
+	return r, err
+}
+
+// LogFields returns what both ends log of a change, followed by more.
+func (c *Call) LogFields(more ...any) []any {
+	return append([]any{"edge", c.Edge, "user", clip(c.User), "route", clip(c.Path), "request", fmt.Sprintf("%.200s", c.Body)}, more...)
+}
+
+func (t *Table) callConnected(ctx context.Context, c Call) (Response, error) {
+	conn, tooOld := t.probe(ctx, c.Edge)
+	switch {
+	case conn == nil && tooOld:
+		return Refusal(http.StatusNotImplemented, "edge %s is too old for calls from the core; upgrade it, or run the command on the edge", c.Edge), nil
+	case conn == nil:
+		return Refusal(statusOffline, "edge %.64s is offline", c.Edge), nil
+	}
+	r, err := conn.Send(ctx, c)
+	if err != nil {
+		err = fmt.Errorf("no result from edge %s, which may have executed the call: %w", c.Edge, err)
+	}
+	return r, err
+}
+
+// probe returns the first connection on which an edge responds to an empty call. Without that check, a change could
+// wait in a dead link, and take effect long after its command has failed.
+func (t *Table) probe(ctx context.Context, edge string) (conn Caller, tooOld bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn Caller
+		err  error
+	}
+	conns := t.connections(edge)
+	results := make(chan result, len(conns))
+	for _, conn := range conns {
+		go func() { results <- result{conn, conn.Probe(ctx)} }()
+	}
+	tooOld = len(conns) > 0
+	for range conns {
+		r := <-results
+		if r.err == nil {
+			return r.conn, false
+		}
+		tooOld = tooOld && errors.Is(r.err, ErrUnsupported)
+	}
+	return nil, tooOld
+}
+
+func (t *Table) connections(edge string) []Caller {
+	if t.o.Access == nil {
+		return nil
+	}
+	return t.o.Access.Connections(edge)
+}
+
+// callThroughPeers tries the other masters in turn, so that at most one passes the call on.
+func (t *Table) callThroughPeers(ctx context.Context, c Call, offline Response) (Response, error) {
+	peers, failure := t.peers(ctx)
+	c.Relayed = true
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		if err := peers[name].Probe(ctx); err != nil {
+			if !errors.Is(err, ErrUnsupported) {
+				failure = cmp.Or(failure, fmt.Errorf("broker %s: %w", name, err))
+			}
+			continue
+		}
+		if r, err := peers[name].Send(ctx, c); r.Status != statusOffline {
+			return r, err
+		}
+	}
+	if failure != nil {
+		return Refusal(statusOffline, "edge %.64s is offline, or connected to a master that cannot be asked (%v)", c.Edge, failure), nil
+	}
+	return offline, nil
+}
+
+// Probe returns nil if a master or an edge is there to take calls. After an error, the caller may safely try another.
+func (call Caller) Probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := call.bodyOf(ctx, protocol.NewRequest(protocol.InspectEdge, nil, nil))
+	return err
+}
+
+func (t *Table) peers(ctx context.Context) (map[string]Caller, error) {
+	if t.o.Peers == nil {
+		return map[string]Caller{}, nil
+	}
+	return t.o.Peers(ctx)
+}
+
+// clip bounds a text from an edge or a client.
+func clip(text string) string { return fmt.Sprintf("%.1000s", text) }
