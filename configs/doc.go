@@ -145,6 +145,7 @@
 //	range     "least,most" for a number, size or duration
 //	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;
 //	join      a string may be written as a list, whose items are joined with this separator
+//	overlay   "true": an Overlay may set the key, and all below it
 //	secret    "true": the value is masked, and may be a ${file:…} or ${credential:…} reference
 //	file      "true": the value names a file, and new content counts as a change of the key
 //	reload    "live", "reconnect" (to the upstream) or "restart"; inherited, and "restart" at the top

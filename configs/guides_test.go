@@ -17,7 +17,11 @@ func TestYAMLOfTheGuidesIsValid(t *testing.T) {
 		must(t, err)
 		for _, block := range yamlBlock.FindAllSubmatch(text, -1) {
 			blocks++
-			if _, err := (Loader{File: "sluice.yaml", Outside: true, Environ: []string{"PWD=/home/reader"}}).Parse(block[1]); err != nil {
+			l, own := Loader{File: "sluice.yaml", Outside: true, Environ: []string{"PWD=/home/reader"}}, block[1]
+			if filepath.Base(guide) == "manage.md" { // its files are overlays
+				l.Overlay, own = Overlay{"overlay", string(own)}, []byte("sidecar: {remote: manage}")
+			}
+			if _, err := l.Parse(own); err != nil {
 				t.Errorf("%s: %v\n%s", guide, err, block[1])
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 func TestTagsAreValid(t *testing.T) {
 	known := regexp.MustCompile(`\b((koanf|kind|default(_\w+)?|oneof|join|explicit|conf):"[^"]+"|range:"[^,"]+,[^,"]+"|` +
-		`(secret|file):"true"|format:"(path|template|text)"|reload:"(live|reconnect|restart)") ?`)
+		`(secret|file|overlay):"true"|format:"(path|template|text)"|reload:"(live|reconnect|restart)") ?`)
 	for _, d := range allDeclarations() {
 		if rest := known.ReplaceAllString(string(d.tag), ""); rest != "" {
 			t.Errorf("%s has the invalid tag %s", d.path, rest)

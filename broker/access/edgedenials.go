@@ -47,6 +47,14 @@ func (d *denials) note(what, fix string) {
 	d.at, d.last = time.Now(), &fleet.Denial{What: what, Fix: fix}
 }
 
+func (a fleetAccess) ForgetDenial(edge string) {
+	if r := a.roles.latest(edge); r != nil {
+		r.denials.mu.Lock()
+		defer r.denials.mu.Unlock()
+		r.denials.at = time.Time{}
+	}
+}
+
 // want adds denied topics, and returns all recent ones.
 func (d *denials) want(send, receive []string) (allSend, allReceive []string) {
 	d.mu.Lock()

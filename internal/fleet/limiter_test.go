@@ -12,6 +12,8 @@ type owners map[string]string
 
 func (o owners) Owner(edge string) string        { return o[edge] }
 func (owners) Rate(string) int64                 { return 1 << 20 }
+func (owners) Connections(string) []Caller       { return nil }
+func (owners) ForgetDenial(string)               {}
 func (owners) Describe([]Edge, map[string]int64) {}
 
 func (o owners) Release(edge string) error {

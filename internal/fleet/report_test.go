@@ -63,6 +63,7 @@ func TestInvalidReportsNameTheCause(t *testing.T) {
 
 func FuzzParseReport(f *testing.F) {
 	f.Add(plant7.Append(nil))
+	f.Add((&Report{"a", Figures{Remote: Manage, Config: Config{Version: "2-abcd", Failed: "3-0123"}}}).Append(nil))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		r, err := ParseReport(body)
 		if err != nil {

@@ -16,6 +16,8 @@ type Access interface {
 	Rate(edge string) int64
 	// Connections returns the connections that an enrolled edge keeps alive.
 	Connections(edge string) []Caller
+	// ForgetDenial ends the Denial of an edge, until it is denied again.
+	ForgetDenial(edge string)
 	// Describe sets Rights, Denial and User, and MissedCommands from the missed messages of each consumer group.
 	Describe(edges []Edge, missed map[string]int64)
 }

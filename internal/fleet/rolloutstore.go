@@ -104,7 +104,12 @@ func (m *Manager) update(change func(*savedRollouts)) error {
 	return nil
 }
 
-func (m *Manager) merge(others ...*Rollout) error {
+func (m *Manager) merge(others Rollouts) error {
+	for _, r := range others {
+		if known := m.Rollouts().Find(string(r.Version)); r.Stop != nil && (known == nil || known.Stop == nil) {
+			m.table.o.Access.ForgetDenial(r.Stop.Edge) // as in deliver
+		}
+	}
 	return m.update(func(s *savedRollouts) { s.Rollouts = s.Rollouts.Merge(others) })
 }
 
@@ -143,7 +148,7 @@ func (m *Manager) sync(ctx context.Context) (busy bool, err error) {
 		}
 		m.missing[name], busy = time.Time{}, busy || list.Busy
 		if len(list.Rollouts) > 0 {
-			err = cmp.Or(err, m.merge(list.Rollouts...))
+			err = cmp.Or(err, m.merge(list.Rollouts))
 		}
 	}
 	for _, since := range m.missing {

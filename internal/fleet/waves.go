@@ -185,6 +185,7 @@ func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered boo
 		case !due, by == nil && !poll && has.Failed != v:
 			return nil
 		case err == nil && has.Failed == v:
+			m.table.o.Access.ForgetDenial(id) // the edge has stopped asking, so nobody should grant it
 			return m.stop(v, Stop{id, clip(outcome.Cause)})
 		}
 		wake.Sleep(ctx, orderPause)

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/test/harness"
+)
+
+func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
+	core, edge, overlay := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "edge.yaml"), filepath.Join(t.TempDir(), "o.yaml")
+	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
+	startInitializedCore(t, core)
+	call(t, nil, "join", tokenOf(t, core), "-c", edge, "--id", "a").want(t, exitOK)
+	environ := []string{"SLUICE_SIDECAR_DOORS_HTTP_LISTEN=127.0.0.1:0", "SLUICE_SIDECAR_DOORS_ROCKETMQ_LISTEN=", "SLUICE_SIDECAR_STORE_SEGMENT=16MiB"}
+	sidecar := nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: edge, Environ: environ}})
+	atCore := func(line string) result {
+		return call(t, nil, append(strings.Fields(line), "-c", core, "--timeout", "1m")...)
+	}
+	awaitOutput(t, atCore, "edge list", "own file")
+
+	apply := "edge apply " + overlay + " --edges a"
+	fixture.WriteFile(t, overlay, "data: /tmp")
+	atCore(apply).want(t, exitUsage, "o.yaml:1: data: an overlay can set only")
+	for _, text := range fixture.WindowsEncodings("log:\n  level: warn\n") {
+		fixture.WriteFile(t, overlay, text)
+		atCore(apply+" --dry-run").want(t, exitOK, "log.level: info -> warn")
+	}
+	atCore("edge rollouts").want(t, exitOK, "no roll-outs")
+	atCore(apply).want(t, exitOK, "1 done")
+	atCore("edge rollouts 1").want(t, exitOK, "level: warn")
+	atCore("edge logs a").want(t, exitOK, "user=admin")
+
+	for _, line := range []string{
+		"config show", "config show --json", "gaps", "gaps --stream x", "dlq list", "dlq show 7", "dlq replay --all", "dlq drop 7",
+		"status dismiss", "reconcile", "upstream list", "upstream drain core", "upstream profile core lte",
+	} {
+		if remote, local := atCore(line+" --edge a"), call(t, environ, append(strings.Fields(line), "-c", edge)...); remote != local {
+			t.Errorf("%s gives %+v at the core, and %+v at the edge", line, remote, local)
+		}
+	}
+	call(t, nil, "dlq", "list", "--tls").want(t, exitUsage, "--tls needs --edge")
+	call(t, nil, "status", "--edge", "").want(t, exitUsage)
+
+	atCore("edge rollback").want(t, exitOK, "take back 1-", "1 done")
+	fixture.WriteFile(t, overlay, "sidecar.upstreams.other.rate: 1KiB")
+	atCore(apply+" --dry-run").want(t, exitUsage, "would reject")
+	atCore(apply).want(t, exitFailure, `no upstream is named "other"`)
+	sidecar.Stop()
+	atCore("status --edge a").want(t, exitFailure, "edge a is offline", "last report")
+	atCore("status --edge b").want(t, exitFailure, "lists no edge b")
+}

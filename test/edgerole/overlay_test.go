@@ -1,0 +1,186 @@
+package edgerole
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+const goodOverlay = "sidecar: {upstreams: {core: {rate: 1MiB}}, streams: [{name: new, topics: [t]}]}"
+
+// A managedShop is an edge that the core configures. It may send only to the topic t.
+type managedShop struct {
+	*shop
+	core *core
+	dir  string
+}
+
+func startManaged(t *testing.T, settings ...string) *managedShop {
+	s := &managedShop{core: startCluster(t), dir: t.TempDir()}
+	token := s.core.token(&enroll.Identity{Edge: "shop", Send: []string{"t"}, Receive: []string{"commands"}})
+	s.run(append(settings, "sidecar.upstreams.core.token="+token.Text())...)
+	time.Sleep(10 * time.Second)
+	return s
+}
+
+func (s *managedShop) run(settings ...string) {
+	host := s.core.newHost()
+	s.shop = s.core.runShop(host, host, s.dir, append([]string{managed}, settings...)...)
+}
+
+func (s *managedShop) begin(r fleet.Rollout) fleet.Version {
+	r.Edges = []string{"*"}
+	started, err := s.core.admin.caller().StartRollout(s.t.Context(), r)
+	fixture.Must(s.t, err)
+	return started.Version
+}
+
+// await returns "done", or why the newest roll-out has stopped.
+func (s *managedShop) await() string {
+	for range 300 {
+		time.Sleep(time.Second)
+		all := s.core.Broker().Edges().Manager().Rollouts()
+		if p := all.Progress(all[0], []fleet.Edge{s.core.listed("shop").Edge}); p.Stop != nil {
+			return p.Stop.Cause
+		} else if p.Done == 1 {
+			return p.State
+		}
+	}
+	return "no result"
+}
+
+func (s *managedShop) roll(r fleet.Rollout) string {
+	s.begin(r)
+	return s.await()
+}
+
+func (s *managedShop) wantRate(want string) {
+	s.t.Helper()
+	if got := s.Config().Sidecar.Upstreams["core"].Rate.String(); got != want {
+		s.t.Errorf("the rate is %s, want %s", got, want)
+	}
+}
+
+func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t)
+		s.core.admin.must(send(protocol.SendMessageV2, "payroll", "x"))
+		s.send("t", "first")
+		wantText(t, s.roll(fleet.Rollout{Text: goodOverlay}), "done")
+		cases := [][2]string{
+			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "downlink d does not work: pull: NO_PERMISSION"},
+			{"sidecar.downlinks.d: {upstream: core, from: commands}", "downlink d does not work"}, // the topic does not exist
+			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the lane of t"},
+			{"sidecar.upstreams.core.daily_budget: 100", "is used up"},
+			{"sidecar.upstreams.core.daily_budget: 250KiB", "cuts the edge off"},
+			{"sidecar.upstreams.core.rate: 1", "cuts the edge off"},
+			{"sidecar.upstreams.core.url: sluice://10.0.0.9:1", "can set only"},
+		}
+		for i, c := range cases {
+			wantText(t, s.roll(fleet.Rollout{Text: c[0]}), c[1])
+			s.wantRate("1MiB")
+			s.send("t", fmt.Sprint(i))
+			if r := s.after(10 * time.Second); r.Status != "ok" || !r.Drained() {
+				t.Errorf("after %s the edge has a backlog, or the problems %q", c[0], r.Problems)
+			}
+			if problems := s.core.listed("shop").Problems; len(problems) != 1 || problems[0].Code != "rollout-failed" {
+				t.Errorf("after %s the core lists %+v", c[0], problems)
+			}
+		}
+		s.wantReconciled()
+	})
+}
+
+func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t)
+		for range 5 {
+			s.send("denied", "waits")
+		}
+		time.Sleep(5 * time.Second)
+		good := s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: new, topics: [denied]}]"})
+		wantText(t, s.await(), "done")
+		dropping := []string{
+			"sidecar.streams: [{name: new, topics: [denied], ttl: 1s}]",
+			"sidecar.streams: [{name: new, topics: [denied], max_messages: 1, when_full: drop-oldest}]",
+			"sidecar.streams: [{name: new, topics: [denied], order: latest-wins}]",
+			"sidecar.removed_streams.discard: [new]",
+			"sidecar.lanes: [{topics: [t], upstream: core}]",
+			"sidecar.lanes: [{topics: ['*'], upstream: core, filter: 'a = 1'}]",
+		}
+		for _, text := range dropping {
+			wantText(t, s.roll(fleet.Rollout{Text: text}), "needs --allow-drop")
+		}
+		wantText(t, s.roll(fleet.Rollout{Undoes: good}), "done") // the stream drains
+		if left := s.after(time.Second).Remaining().Total; left != 5 {
+			t.Errorf("%d messages are left, want 5", left)
+		}
+		wantText(t, s.roll(fleet.Rollout{Text: dropping[0], AllowDrop: true}), "done")
+		if r := s.after(time.Minute); !r.Drained() {
+			t.Errorf("%d messages have not expired", r.Remaining().Total)
+		}
+	})
+}
+
+func TestInterruptedHealthWindowStopsNoRollout(t *testing.T) {
+	for name, interrupt := range map[string]func(*managedShop){
+		"outage": func(s *managedShop) {
+			defer s.core.site.Block(coreAddress, s.core.last)()
+			time.Sleep(time.Minute)
+		},
+		"restart of the core": func(s *managedShop) {
+			s.core.Stop()
+			time.Sleep(time.Minute)
+			s.core.start()
+		},
+		"restart of the edge": func(s *managedShop) {
+			s.Stop()
+			s.run()
+		},
+		"reload": func(s *managedShop) {
+			_, err := s.Reload(s.t.Context())
+			fixture.Must(s.t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := startManaged(t)
+				s.begin(fleet.Rollout{Text: goodOverlay})
+				time.Sleep(10 * time.Second)
+				s.wantRate("1MiB")
+				interrupt(s)
+				s.wantRate("0")
+				wantText(t, s.await(), "done")
+				s.wantRate("1MiB")
+			})
+		})
+	}
+}
+
+func TestOverlayOutlastsRestartsAndReloadsWithoutTheCore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const profile = "sidecar.upstreams.core.profiles=[{name: lte}]"
+		s := startManaged(t, profile)
+		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.upstreams.core: {rate: 1MiB, profile: lte}"}), "done")
+		s.core.Stop()
+		s.Stop()
+		s.run(profile, "sidecar.remote=off")
+		s.wantRate("0")
+		s.Stop()
+		s.run() // the overlay does not fit this
+		wantText(t, strings.Join(s.after(time.Second).Problems, "\n"), "the overlay from the core is not in force")
+		s.Stop()
+		s.run(profile)
+		s.wantRate("1MiB")
+		_, err := s.Reload(t.Context())
+		fixture.Must(t, err)
+		s.wantRate("1MiB")
+	})
+}
