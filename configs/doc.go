@@ -5,12 +5,13 @@
 //
 // # Sources
 //
-// Four sources are merged key by key. Later ones win:
+// These sources are merged key by key. Later ones win:
 //
 //  1. The defaults.
 //  2. A YAML file or a broker.conf of up to 4 MiB, named by `-c FILE` or `SLUICE_CONFIG`.
 //  3. Environment variables: `broker.store.max_bytes` is `SLUICE_BROKER_STORE_MAX_BYTES`.
 //  4. `--set key=value` flags.
+//  5. An overlay from the core. See docs/manage.md.
 //
 // A later source replaces a whole list, and upstreams in a file replace the default upstream. In variables and flags,
 // write a list with commas or in YAML flow style, `[{topics: [a], upstream: core}]`, and a controller's peers as

@@ -19,7 +19,7 @@ func TestYAMLOfTheGuidesIsValid(t *testing.T) {
 			blocks++
 			l, own := Loader{File: "sluice.yaml", Outside: true, Environ: []string{"PWD=/home/reader"}}, block[1]
 			if filepath.Base(guide) == "manage.md" { // its files are overlays
-				l.Overlay, own = Overlay{"overlay", string(own)}, []byte("sidecar: {remote: manage}")
+				l.Overlay, own = Overlay{Name: "overlay", Text: string(own)}, []byte("sidecar: {remote: manage}")
 			}
 			if _, err := l.Parse(own); err != nil {
 				t.Errorf("%s: %v\n%s", guide, err, block[1])

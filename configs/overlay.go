@@ -6,12 +6,15 @@ import (
 	"github.com/knadh/koanf/providers/rawbytes"
 )
 
-// An Overlay is a configuration that an edge has from its core. It wins over all other sources, but counts only with
-// sidecar.remote: manage. It may set the keys with the tag overlay, and has no placeholders. A list replaces the
-// edge's own, and a table adds to it. The zero value is none.
+// An Overlay is a configuration that an edge has from its core. It wins over all other sources. It may set the
+// keys with the tag overlay, and has no placeholders. A list replaces the edge's own, and a table adds to it.
+// The zero value is none.
 type Overlay struct {
 	Name string // for origins
 	Text string // YAML in UTF-8
+	// StreamsOnly leaves out all but sidecar.streams, as sidecar.remote: off does. The streams always stay, because
+	// the edge's own limits could drop the backlog that they have allowed.
+	StreamsOnly bool
 }
 
 const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, lanes, downlinks, " +
@@ -31,12 +34,12 @@ func (o Overlay) Check() error {
 }
 
 func (b *layers) overlay(o Overlay) error {
-	if o == (Overlay{}) {
+	if o.Text == "" {
 		return nil
 	}
 	s := b.newSource(Origin{Source: FromFile, Name: o.Name})
 	s.env = newEnvironment(nil)
-	s.env.overlay = true
+	s.env.overlay, s.streamsOnly = true, o.StreamsOnly
 	if err := b.load(rawbytes.Provider([]byte(o.Text)), s, s); err != nil {
 		return err
 	}
@@ -47,9 +50,10 @@ func (b *layers) overlay(o Overlay) error {
 // parseOverlaid is Parse with an overlay. The edge's own sources must be valid alone, because the core can take it back.
 func (l Loader) parseOverlaid(file []byte) (*Config, error) {
 	own, err := l.parse(file, Overlay{})
-	if err != nil || l.Overlay == (Overlay{}) || own.Sidecar.Remote != "manage" {
+	if err != nil || l.Overlay.Text == "" {
 		return own, err
 	}
+	l.Overlay.StreamsOnly = l.Overlay.StreamsOnly || own.Sidecar.Remote == "off"
 	c, err := l.parse(file, l.Overlay)
 	if c == nil {
 		return nil, err

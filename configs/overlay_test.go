@@ -17,7 +17,7 @@ sidecar:
 `
 
 func overlaid(text string, set ...string) (*Config, error) {
-	return Loader{File: "edge.yaml", Set: set, Environ: []string{"SECRET=hunter2"}, Overlay: Overlay{"overlay 1", text}}.Parse([]byte(managedEdge))
+	return Loader{File: "edge.yaml", Set: set, Environ: []string{"SECRET=hunter2"}, Overlay: Overlay{Name: "overlay 1", Text: text}}.Parse([]byte(managedEdge))
 }
 
 func TestOverlayReplacesListsAndAddsToTables(t *testing.T) {
@@ -39,10 +39,12 @@ sidecar:
 	}
 }
 
-func TestOverlayCountsOnlyWithTheOwnersConsent(t *testing.T) {
-	for _, mode := range []string{"off", "read"} {
-		if c, err := overlaid("log: {level: debug}", "sidecar.remote="+mode); err != nil || c.Log.Level != "info" {
-			t.Errorf("with %s the overlay counts; error: %v", mode, err)
+func TestOwnerCanFreezeAnOverlayOrKeepOnlyItsStreams(t *testing.T) {
+	for mode, level := range map[string]string{"off": "info", "read": "debug"} {
+		c, err := overlaid("log.level: debug\nsidecar.streams: [{name: new, topics: [a]}]", "sidecar.remote="+mode)
+		must(t, err)
+		if c.Log.Level != level || c.Sidecar.Streams[0].Name != "new" {
+			t.Errorf("with %s the level is %s, and the streams are %+v", mode, c.Log.Level, c.Sidecar.Streams)
 		}
 	}
 	if mode := load(t, Loader{}).Sidecar.Remote; mode != "off" {
@@ -65,7 +67,7 @@ var forbiddenOverlays = map[string]string{
 func TestOverlayCannotReachTheHost(t *testing.T) {
 	for text, cause := range forbiddenOverlays {
 		_, atEdge := overlaid(text)
-		for _, err := range []error{atEdge, Overlay{"f", text}.Check()} {
+		for _, err := range []error{atEdge, Overlay{Name: "f", Text: text}.Check()} {
 			if err == nil || !strings.Contains(err.Error(), cause) {
 				t.Errorf("%s: %v, want %q", text, err, cause)
 			}

@@ -28,6 +28,7 @@ type source struct {
 	replaced []string // tables and lists that this source gives as a whole
 	problems Problems
 
+	streamsOnly        bool // see Overlay
 	env                *environment
 	expansions         map[string]expansion
 	values, valueBytes int // read so far
@@ -112,6 +113,7 @@ func (s *source) keys(n *node, key string, y *yaml.Node, into map[string]any) {
 		case key == "" && (strings.HasPrefix(m.name, "x-") || strings.HasPrefix(m.name, ".") && m.value.Anchor != ""): // holds anchors
 		case child == nil:
 			s.problem(full, m.line, "%s", s.unknownKey(n, key, m))
+		case s.streamsOnly && full != RoleSidecar && !strings.HasPrefix(full, "sidecar.streams"):
 		case s.env.overlay && !child.mayOverlay():
 			s.problem(full, m.line, "%s", overlayKeys)
 		case n.kind == table && !elementName.MatchString(m.name):

@@ -1,6 +1,6 @@
 // Package control is how commands talk to a running process: HTTP with JSON on a unix socket.
-// The mode of the socket is all the access control there is, so what is served here must be
-// served nowhere else.
+// The mode of the socket is all the access control there is, so whoever serves these routes elsewhere
+// must check its callers.
 package control
 
 import (

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
@@ -253,7 +253,7 @@ func (s *Server) upgrade(c *Conn) error {
 		if c.ctx.Err() != nil {
 			return ErrClosed
 		}
-		if strings.Contains(err.Error(), "tls: ") { // the errors of a lost connection lack the prefix
+		if prelogin.IsTLSFault(err) {
 			c.Observe(nil, protocol.Errorf(protocol.InvalidParameter, "%v: %v", errHandshake, err))
 		}
 		return fmt.Errorf("%w: %w", errHandshake, err)

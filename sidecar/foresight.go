@@ -30,10 +30,11 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 		}
 		topics[l.Topic] = true
 		was, _ := now.rule(l.Upstream, l.Topic)
-		if is, _ := next.rule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
+		replaces := func(r LaneRule) bool { return r.Matches(l.Topic) && now.nameAt(r.Upstream, l.Topic) == "" }
+		if is, stays := next.rule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
 			losses = append(losses, fmt.Sprintf("a new filter keeps messages of %s from upstream %s", l.Topic, l.Upstream))
-		} else if !slices.ContainsFunc(next.Lanes, func(r LaneRule) bool { return r.Matches(l.Topic) }) {
-			losses = append(losses, fmt.Sprintf("no lane forwards %s to %s or elsewhere", l.Topic, l.Upstream))
+		} else if !stays && !slices.ContainsFunc(next.Lanes, replaces) {
+			losses = append(losses, fmt.Sprintf("no lane forwards %s to upstream %s, or to another in its place", l.Topic, l.Upstream))
 		}
 	}
 	for _, r := range next.Lanes {

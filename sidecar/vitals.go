@@ -52,6 +52,9 @@ func (s *Sidecar) probe(ctx context.Context, chosen func(upstream string) bool) 
 		if u.Probe != nil && chosen(name) {
 			probes.Go(func() {
 				err := u.Probe(ctx)
+				if err != nil {
+					err = health.ProbeError{Err: err}
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				answers[name] = err

@@ -127,6 +127,9 @@ func checkConfig(ctx context.Context, l configs.Loader) (configReport, error) {
 	c, err := l.Load()
 	if err == nil {
 		obstacles := configProblems(node.Check(c, isRunning(ctx, c.Data)))
+		_, unfit := node.Overlaid(l, c)
+		conflicts, _ := errors.AsType[configs.Problems](unfit)
+		obstacles = append(obstacles, configProblems(conflicts)...)
 		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes(), Obstacles: obstacles}, nil
 	}
 	problems, _ := errors.AsType[configs.Problems](err)
@@ -194,17 +197,11 @@ func showConfig(cmd *cobra.Command, l configs.Loader) (shown node.ShownConfig, e
 	if err != nil {
 		return shown, usageError{err}
 	}
-	c := own
-	if l.Overlay, err = node.SavedOverlay(own, nil); err == nil && l.Overlay.Text != "" {
-		c, err = l.Load()
+	c, err := node.Overlaid(l, own)
+	if err != nil {
+		cmd.PrintErrln("the overlay from the core is not shown in full:", err)
 	}
-	if err == nil {
-		return node.Show(c), nil
-	}
-	if fleet.Mode(own.Sidecar.Remote) == fleet.Manage {
-		cmd.PrintErrln("an overlay from the core is left out:", err)
-	}
-	return node.Show(own), nil
+	return node.Show(c), nil
 }
 
 func newConfigDefault() *cobra.Command {

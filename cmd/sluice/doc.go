@@ -29,7 +29,8 @@
 //
 // Commands that manage a running process, such as `status`, `reload` and `dlq`, use its control socket, so run them as
 // its user or as root. They look in `./sluice-data`, then at the installed service. Select another process with
-// `--data DIR`, `--instance NAME`, `-c FILE`, `$SLUICE_DATA` or `$SLUICE_CONFIG`.
+// `--data DIR`, `--instance NAME`, `-c FILE`, `$SLUICE_DATA` or `$SLUICE_CONFIG`. With `--edge ID`, they call that edge through
+// its core instead.
 //
 // Commands that use the RocketMQ protocol also work with Apache's clusters, except `edge`. They connect to the first of
 // these that applies:

@@ -8,14 +8,15 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/errcode"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // rolloutPatience is how long a command waits for a core that does not respond, or for edges that were connected.
@@ -34,6 +35,7 @@ func viewFleet(ctx context.Context, c *client.Client, warnings io.Writer) (v fle
 	if _, err := anyMaster(ctx, c); err != nil {
 		return v, err
 	}
+	warnAway(ctx, warnings, c)
 	v.edges, _, err = listEdges(ctx, c, &where{}) // first, so that no failed edge is seen before its wave or its stop
 	succeeded, failure := eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
 		list, err := call.Rollouts(ctx, "")
@@ -59,8 +61,8 @@ func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, version fle
 		pause = time.Second/2 + time.Duration(len(view.edges))*time.Millisecond/2
 		r := view.rollouts.Find(string(version))
 		if err != nil || r == nil {
-			if time.Since(active) > rolloutPatience {
-				return errors.Join(fmt.Errorf("cannot follow roll-out %s, which continues when its master is back; see 'sluice edge rollouts'", version), err)
+			if time.Since(active) > rolloutPatience || errcode.Is(err, protocol.NoPermission) {
+				return errors.Join(fmt.Errorf("cannot follow roll-out %s, which continues at the core; see 'sluice edge rollouts'", version), err)
 			}
 			continue
 		}
@@ -91,13 +93,13 @@ func (f *rolloutFlags) conclude(p fleet.Progress, edges []fleet.Edge) error {
 	for _, why := range slices.Sorted(maps.Keys(skipped)) {
 		f.cmd.PrintErrf("skipped %s: %s\n", nameIDs(skipped[why]), why)
 	}
-	state := strings.Replace(p.State, "waiting", "waiting for the offline edges, which get it on contact", 1)
-	switch err := printOutcome(f.cmd, *f.asJSON, p, "roll-out %s is %s", p.Version, state); {
+	state := cmp.Or(map[string]string{"waiting": "is waiting for edges that return or join", "failed": "has failed"}[p.State], "is "+p.State)
+	switch err := printOutcome(f.cmd, *f.asJSON, p, "roll-out %s %s", p.Version, state); {
 	case p.Stopped() && p.Done > 0:
 		return fmt.Errorf("edge %s: %s; the edges that have the file keep it until 'sluice edge rollback'", p.Stop.Edge, p.Stop.Cause)
 	case p.Stop != nil:
 		return fmt.Errorf("edge %s: %s", p.Stop.Edge, p.Stop.Cause)
-	case p.Pending+p.Failed+p.Withheld > 0:
+	case p.Pending+p.Failed+p.Withheld > 0, p.State == "taken back":
 		return errors.New("not all connected edges have it; see 'sluice edge rollouts' and 'sluice edge list'")
 	case p.Skipped > 0 && p.Skipped == len(edges) && p.Undoes == "":
 		return errors.New("none of the edges can take it; they get it once they can")
@@ -119,8 +121,8 @@ func newEdgeRollouts(s streams) *cobra.Command {
 		Short: "List roll-outs with their progress, or print the file of one",
 		Long: `List the roll-outs, the newest first. With a VERSION or its number, print that roll-out's file.
 
-An edge is pending while it waits for its wave or tests the file. It is withheld if the roll-out was stopped, replaced or
-taken back, and skipped if it is too old or does not allow overlays. 'sluice edge list' shows the version of each edge.`,
+An edge is pending while it waits for its wave or tests the file. It is skipped if it is too old or does not allow
+overlays. The counts are those of today, so a replaced roll-out has no edge done. 'sluice edge list' shows the version of each edge.`,
 		Example: "  sluice edge rollouts -c core.yaml\n  sluice edge rollouts 7 > shops.yaml",
 		Args:    cobra.MaximumNArgs(1),
 	}

@@ -9,12 +9,12 @@ import (
 // Progress says how far a roll-out has come. It counts each listed edge that matches, unless that is revoked.
 type Progress struct {
 	*Rollout
-	State    string `json:"state"`    // running, waiting (for offline edges), done, stopped, replaced or taken back
+	State    string `json:"state"`    // running, waiting (for edges that can take it), done, stopped, failed, replaced or taken back
 	Done     int    `json:"done"`     // have passed their health window
 	Pending  int    `json:"pending"`  // are connected, and in their health window or waiting for their wave
 	Offline  int    `json:"offline"`  // get it on contact
 	Failed   int    `json:"failed"`   // have rejected it or rolled it back
-	Withheld int    `json:"withheld"` // do not get it, because it was stopped, replaced or taken back
+	Withheld int    `json:"withheld"` // keep another version, because it was stopped, replaced or taken back
 	Skipped  int    `json:"skipped"`  // are too old, or do not allow it
 }
 
@@ -33,7 +33,9 @@ func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 		p.State = "stopped"
 	case p.Pending > 0:
 		p.State = "running"
-	case p.Offline > 0:
+	case p.Failed > 0:
+		p.State = "failed"
+	case p.Offline > 0, p.Done+p.Withheld == 0:
 		p.State = "waiting"
 	case p.Done == 0 && p.Withheld > 0:
 		p.State = "replaced"
@@ -54,11 +56,11 @@ func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
 	switch {
 	case e.Unmanaged() != "":
 		return &p.Skipped
-	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo:
+	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.Find(string(has.Version)) != nil):
 		return &p.Done
 	case has.Failed == p.Version, p.Stop != nil && p.Stop.Edge == e.ID:
 		return &p.Failed
-	case by != p.Rollout && !awaitsUndo && has.Trial != p.Version:
+	case by != p.Rollout && (!awaitsUndo || all.undoOf(p.Undoes) != p.Rollout) && has.Trial != p.Version:
 		return &p.Withheld
 	case e.Connected:
 		return &p.Pending
@@ -72,7 +74,7 @@ func (p Progress) Counts() string {
 	for _, c := range []struct {
 		edges int
 		name  string
-	}{{p.Pending, "pending"}, {p.Offline, "offline"}, {p.Failed, "failed"}, {p.Withheld, "withheld"}, {p.Skipped, "skipped"}} {
+	}{{p.Pending, "pending"}, {p.Offline, "offline"}, {p.Failed, "failed"}, {p.Withheld, "on another version"}, {p.Skipped, "skipped"}} {
 		if c.edges > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.edges, c.name))
 		}

@@ -24,14 +24,9 @@ func (t *Table) Call(ctx context.Context, c Call) (Response, error) {
 		r, err = t.callThroughPeers(ctx, c, r)
 	}
 	if c.Needs() == Manage && r.Status != statusOffline {
-		t.o.Logger.Info("change requested at an edge", c.LogFields("status", r.Status, "err", err)...)
+		c.Audit(t.o.Logger).Info("change requested at an edge", "status", r.Status, "err", err)
 	}
 	return r, err
-}
-
-// LogFields returns what both ends log of a change, followed by more.
-func (c *Call) LogFields(more ...any) []any {
-	return append([]any{"edge", c.Edge, "user", clip(c.User), "route", clip(c.Path), "request", fmt.Sprintf("%.200s", c.Body)}, more...)
 }
 
 func (t *Table) callConnected(ctx context.Context, c Call) (Response, error) {
@@ -116,6 +111,3 @@ func (t *Table) peers(ctx context.Context) (map[string]Caller, error) {
 	}
 	return t.o.Peers(ctx)
 }
-
-// clip bounds a text from an edge or a client.
-func clip(text string) string { return fmt.Sprintf("%.1000s", text) }

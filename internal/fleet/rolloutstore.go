@@ -30,6 +30,8 @@ const (
 	maxLead = 1000
 	// peerGrace is how long a master that has gone holds up the waves of the others. Its successor may have a wave to finish.
 	peerGrace = time.Minute
+	// exchangePause keeps masters that cannot agree from spinning.
+	exchangePause = 100 * time.Millisecond
 
 	// FieldDigest in protocol.ListRollouts identifies the roll-outs that the sender has.
 	FieldDigest = "digest"
@@ -64,7 +66,8 @@ type Manager struct {
 	saved    atomic.Pointer[savedRollouts]
 	claiming atomic.Bool               // see nextWave
 	syncedAt atomic.Pointer[time.Time] // nil before the first sync
-	due      wake.Signal
+	due      wake.Signal               // an edge may need an order
+	differs  wake.Signal               // another master may have other roll-outs
 
 	saving longlock.Mutex
 	file   *state.File
@@ -74,7 +77,7 @@ type Manager struct {
 }
 
 func openManager(t *Table) *Manager {
-	m := &Manager{table: t, due: wake.NewSignal(), missing: map[string]time.Time{}}
+	m := &Manager{table: t, due: wake.NewSignal(), differs: wake.NewSignal(), missing: map[string]time.Time{}}
 	m.file = state.NewFile(t.o.FS, t.o.Path+rolloutsSuffix, t.o.Logger)
 	saved, err := state.LoadValue[savedRollouts](m.file)
 	if err != nil {
@@ -121,7 +124,7 @@ func (m *Manager) List(digest string) RolloutList {
 	if digest != saved.digest {
 		list.Rollouts = saved.Rollouts
 		if digest != "" {
-			m.due.Notify()
+			m.differs.Notify()
 		}
 	}
 	return list
@@ -158,6 +161,18 @@ func (m *Manager) sync(ctx context.Context) (busy bool, err error) {
 	return busy, err
 }
 
+// exchange syncs whenever masters differ, also during a wave.
+func (m *Manager) exchange(ctx context.Context) {
+	for m.differs.Wait(ctx) {
+		_, err := m.sync(ctx)
+		m.due.Notify()
+		if err != nil { // the next step logs it
+			wake.Sleep(ctx, syncInterval)
+		}
+		wake.Sleep(ctx, exchangePause)
+	}
+}
+
 // Start serves protocol.StartRollout. It sets the version and the time, and the edges of a roll-out that goes back.
 func (m *Manager) Start(ctx context.Context, r Rollout) (*Rollout, error) {
 	if _, err := m.sync(ctx); err != nil {
@@ -182,7 +197,8 @@ func (m *Manager) Start(ctx context.Context, r Rollout) (*Rollout, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.table.o.Logger.Info("roll-out started", "version", r.Version, "user", r.User, "edges", r.Edges, "undoes", r.Undoes, "allow_drop", r.AllowDrop)
+	Audit(m.table.o.Logger).Info("roll-out started", "version", r.Version, "user", r.User, "edges", r.Edges, "undoes", r.Undoes, "allow_drop", r.AllowDrop)
+	_, _ = m.sync(ctx) // has the others fetch it now; after a failure they do so before their next wave
 	m.due.Notify()
 	return &r, nil
 }

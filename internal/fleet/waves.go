@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -75,6 +76,9 @@ func (m *Manager) reported(r *Report) {
 }
 
 func (m *Manager) run(ctx context.Context) {
+	var exchanging sync.WaitGroup
+	defer exchanging.Wait()
+	exchanging.Go(func() { m.exchange(ctx) })
 	if m.saved.Load().Wave != nil {
 		m.due.Notify()
 	}
@@ -215,6 +219,7 @@ func (m *Manager) ask(ctx context.Context, id string, v Version, has Config, pol
 // stop records that a roll-out has failed at an edge.
 func (m *Manager) stop(v Version, why Stop) error {
 	m.table.o.Logger.Error("a roll-out has failed at an edge", "version", v, "edge", why.Edge, "cause", why.Cause)
+	defer m.differs.Notify()
 	return m.update(func(s *savedRollouts) {
 		if r := s.Rollouts.Find(string(v)); r != nil && r.Stop == nil {
 			stopped := *r

@@ -88,3 +88,9 @@ func Because(reason string) string {
 	}
 	return ": " + reason
 }
+
+// A ProbeError is the failure of a subject whose upstream does not even respond to a probe.
+type ProbeError struct{ Err error }
+
+func (e ProbeError) Error() string { return e.Err.Error() }
+func (e ProbeError) Unwrap() error { return e.Err }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -149,3 +150,7 @@ func (c *meteredConn) Write(p []byte) (int, error) {
 	})
 	return c.Conn.Write(p)
 }
+
+// IsTLSFault reports whether a handshake has failed because of the peer's TLS, and not because the connection was lost.
+// Most errors of crypto/tls have no type.
+func IsTLSFault(err error) bool { return strings.Contains(err.Error(), "tls: ") }

@@ -10,13 +10,13 @@ import (
 	"io"
 	"net"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/fdlimit"
 	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/prelogin"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -222,7 +222,7 @@ func rejectionCause(code reasonCode) string {
 
 func (c *connection) logRejection(cause, id string, err error) {
 	c.door.rejectedConnections.Add(1)
-	if cause == "tls" && strings.Contains(err.Error(), "tls: ") || cause == "not-mqtt" { // the errors of a lost connection lack the prefix
+	if cause == "tls" && prelogin.IsTLSFault(err) || cause == "not-mqtt" {
 		err = reason{codeProtocolError, err.Error()}
 	}
 	c.door.record(ingest.Attempt{Client: c.client, Name: id, Form: cause}, err)

@@ -2,11 +2,13 @@ package edgerole
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -72,13 +74,15 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.core.admin.must(send(protocol.SendMessageV2, "payroll", "x"))
-		s.send("t", "first")
+		random := make([]byte, 400<<10)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(random) // it never fails
+		s.send("t", string(random))
 		wantText(t, s.roll(fleet.Rollout{Text: goodOverlay}), "done")
 		cases := [][2]string{
-			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "downlink d does not work: pull: NO_PERMISSION"},
+			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "has no permission to access Topic:payroll"},
 			{"sidecar.downlinks.d: {upstream: core, from: commands}", "downlink d does not work"}, // the topic does not exist
 			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the lane of t"},
-			{"sidecar.upstreams.core.daily_budget: 100", "is used up"},
+			{"sidecar.upstreams.core.daily_budget: 300KiB", "is used up"},
 			{"sidecar.upstreams.core.daily_budget: 250KiB", "cuts the edge off"},
 			{"sidecar.upstreams.core.rate: 1", "cuts the edge off"},
 			{"sidecar.upstreams.core.url: sluice://10.0.0.9:1", "can set only"},
@@ -96,6 +100,32 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 		}
 		s.wantReconciled()
 	})
+}
+
+func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
+	large := strings.Repeat("x", 3<<20)
+	for lanes, cause := range map[string]string{
+		"[{topics: [t], upstream: core, body: '{body}{body}'}]":             "which are dead letters now",
+		"[{topics: [t], upstream: down}, {topics: ['u*'], upstream: core}]": "upstream down for topic t does not work",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := startManaged(t, "sidecar.upstreams.down={kind: rocketmq, namesrv: ['10.0.0.1:1']}")
+			s.send("t", "before")
+			time.Sleep(time.Second)
+			s.begin(fleet.Rollout{Text: "sidecar.lanes: " + lanes})
+			time.Sleep(10 * time.Second)
+			s.send("t", large)
+			wantText(t, s.await(), cause)
+			replay := fleet.Call{Edge: "shop", Method: "POST", Path: "/v1/dlq/replay"}
+			fixture.Must(t, fleet.Transport(s.core.admin.caller().Send).Do(t.Context(), replay, struct{}{}, nil))
+			if r := s.after(10 * time.Second); r.Status != "ok" || r.Remaining().Total > 0 {
+				t.Errorf("%s has left %d messages, and the problems %q", lanes, r.Remaining().Total, r.Problems)
+			}
+			if n := s.core.listed("shop").Messages; n != 2 {
+				t.Errorf("with %s the core has %d messages, want 2", lanes, n)
+			}
+		})
+	}
 }
 
 func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
@@ -125,6 +155,34 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 		wantText(t, s.roll(fleet.Rollout{Text: dropping[0], AllowDrop: true}), "done")
 		if r := s.after(time.Minute); !r.Drained() {
 			t.Errorf("%d messages have not expired", r.Remaining().Total)
+		}
+	})
+}
+
+func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t)
+		s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: small, topics: [t], max_bytes: 100}]"})
+		time.Sleep(10 * time.Second)
+		if _, err := s.producer.Send(t.Context(), client.NewMessage("t", make([]byte, 200))); err == nil {
+			t.Error("the overlay is not in force")
+		}
+		wantText(t, s.await(), "stream small has rejected")
+	})
+}
+
+func TestBacklogOutlastsAnOverlayThatStopsCounting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const own, spare = "sidecar.streams=[{name: s, topics: [denied], ttl: 5s}]", "sidecar.upstreams.spare={kind: http, url: 'http://10.0.0.1:1'}"
+		s := startManaged(t, own, spare)
+		wantText(t, s.roll(fleet.Rollout{Text: "sidecar: {streams: [{name: s, topics: [denied]}], upstreams: {spare: {rate: 1MiB}}}"}), "done")
+		s.send("denied", "waits")
+		for _, settings := range [][]string{{own}, {own, spare, "sidecar.remote=read"}, {own, spare, "sidecar.remote=off"}} {
+			s.Stop()
+			s.run(settings...)
+			if left := s.after(time.Minute).Remaining().Total; left != 1 {
+				t.Fatalf("with %q, %d messages are left", settings, left)
+			}
 		}
 	})
 }
@@ -182,5 +240,13 @@ func TestOverlayOutlastsRestartsAndReloadsWithoutTheCore(t *testing.T) {
 		_, err := s.Reload(t.Context())
 		fixture.Must(t, err)
 		s.wantRate("1MiB")
+
+		s.Stop()
+		s.core.start()
+		s.run()
+		time.Sleep(10 * time.Second)
+		wantText(t, s.await(), "done") // one edge's local edit stops no roll-out
+		wantText(t, s.roll(fleet.Rollout{Undoes: "1"}), "done")
+		wantText(t, string(s.after(time.Second).Status), "ok")
 	})
 }

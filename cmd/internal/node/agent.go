@@ -89,7 +89,7 @@ func (a *agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 	}
 	advice := "narrow the request, or run the command on the edge"
 	if needs == fleet.Manage {
-		a.node.audit.Info("change requested by the core", c.LogFields()...)
+		c.Audit(a.node.log).Info("change requested by the core")
 		defer a.node.retryUpstreams() // and reports the new state
 		advice = "the change itself was made"
 	}

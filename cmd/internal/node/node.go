@@ -6,6 +6,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -65,7 +66,6 @@ type Node struct {
 	options  Options
 	reloader *reload.Reloader
 	log      *slog.Logger
-	audit    *slog.Logger // log, but no level hides the changes that the core makes
 	logLevel slog.LevelVar
 	agent    agent
 
@@ -122,20 +122,25 @@ func load(o Options) (*Node, error) {
 	}
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace, monitor: monitor.New()}
 	n.agent.node = n
-	n.agent.restoreOverlay()
+	if err := n.agent.restoreOverlay(); err != nil {
+		return nil, ConfigError{err}
+	}
 	c := reloader.Config()
 	n.agent.config.Store(c)
 	if IsEnrolled(c) {
-		n.agent.recent.next, o.Log = o.Log, &n.agent.recent
+		o.Log = io.MultiWriter(&n.agent.recent, cmp.Or(o.Log, io.Discard))
 	}
 	n.states = map[string]*state.Store{}
 	n.drainScope = context.WithTimeout
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
-	n.log, n.audit = newLogger(o.Log, c.Log.Format, &n.logLevel), newLogger(o.Log, c.Log.Format, slog.LevelInfo)
+	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
 	n.certs = newCertificateCache(n.log, &n.monitor.Health, n.retryUpstreams)
 	n.certs.setUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))
+	for _, p := range n.agent.Problems() {
+		n.log.Error("configuration", "problem", p.Cause)
+	}
 	for _, note := range c.Notes() {
 		n.log.Warn("configuration", "note", note)
 	}

@@ -45,8 +45,8 @@ func overlayPath(c *configs.Config) string {
 	return filepath.Join(StoreDir(c, configs.RoleSidecar), overlayFile)
 }
 
-// SavedOverlay returns the overlay in a sidecar's store, and changes nothing. fsys may be nil.
-func SavedOverlay(c *configs.Config, fsys segment.FS) (configs.Overlay, error) {
+// readOverlay returns the overlay in a sidecar's store, and changes nothing. fsys may be nil.
+func readOverlay(c *configs.Config, fsys segment.FS) (configs.Overlay, error) {
 	var saved savedOverlay
 	if !c.Has(configs.RoleSidecar) {
 		return configs.Overlay{}, nil
@@ -55,39 +55,59 @@ func SavedOverlay(c *configs.Config, fsys segment.FS) (configs.Overlay, error) {
 	return overlayOf(saved.Version, saved.Text), err
 }
 
+// Overlaid returns own, which l has loaded, with the overlay in its store. If that is out of reach or does not fit,
+// it returns what it can, and the reason.
+func Overlaid(l configs.Loader, own *configs.Config) (c *configs.Config, reason error) {
+	if l.Overlay, reason = readOverlay(own, nil); reason != nil && fleet.Mode(own.Sidecar.Remote) != fleet.Off {
+		return own, reason
+	} else if l.Overlay.Text == "" {
+		return own, nil
+	}
+	if c, reason = l.Load(); reason == nil {
+		return c, nil
+	}
+	l.Overlay.StreamsOnly = true
+	c, _ = l.Load() // the first reason stands
+	return cmp.Or(c, own), reason
+}
+
 // restoreOverlay puts the saved overlay into force: at the start, and at a slave whose master has saved another.
-// It returns false if it must be called again.
-func (a *agent) restoreOverlay() bool {
-	overlay, err := SavedOverlay(a.node.Config(), a.node.options.FS)
-	if err == nil {
-		_, err = a.node.reloader.SetOverlay(reload.OverlayStep{Overlay: overlay})
+// If a local edit has made it unusable, only its streams count. It fails if not even those can.
+func (a *agent) restoreOverlay() error {
+	overlay, err := readOverlay(a.node.Config(), a.node.options.FS)
+	if err != nil {
+		return nil //nolint:nilerr // opening the store reports a file that is lost or cannot be read
 	}
-	switch {
-	case errors.Is(err, reload.ErrBusy):
-		return false
-	case err != nil && !errors.Is(err, segment.ErrStateLost): // the store reports that
-		a.unusable.Store(&err)
-	default:
+	_, err = a.node.reloader.SetOverlay(reload.OverlayStep{Overlay: overlay})
+	if err == nil || errors.Is(err, reload.ErrBusy) {
 		a.unusable.Store(nil)
+		return err
 	}
-	return true
+	a.unusable.Store(new(err))
+	overlay.StreamsOnly = true
+	_, err = a.node.reloader.SetOverlay(reload.OverlayStep{Overlay: overlay})
+	return err
 }
 
 // followOverlay calls restoreOverlay at each signal.
 func (a *agent) followOverlay(ctx context.Context, changed wake.Signal) {
 	for changed.Wait(ctx) {
-		if !a.restoreOverlay() && wake.Sleep(ctx, time.Second) {
+		switch err := a.restoreOverlay(); {
+		case errors.Is(err, reload.ErrBusy):
+			wake.Sleep(ctx, time.Second)
 			changed.Notify()
+		case err != nil:
+			a.unusable.Store(&err)
 		}
 	}
 }
 
 func (a *agent) Problems() []health.Problem {
 	err := a.unusable.Load()
-	if mode, _ := a.State(); err == nil || mode != fleet.Manage {
+	if mode, _ := a.State(); err == nil || mode == fleet.Off {
 		return nil
 	}
-	p := configNotInForce.Problemf(overlayFile, "the overlay from the core is not in force: %v", *err)
+	p := configNotInForce.Problemf(overlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
 	p.Fix = "Apply one that fits with 'sluice edge apply' at the core, or correct the edge's file and restart it."
 	return health.List{p}
 }

@@ -74,7 +74,7 @@ func (o *overlays) save(next savedOverlay) {
 }
 
 func (o *overlays) try(ctx context.Context, order fleet.Order) {
-	saved, log := *o.saved.Load(), o.node.audit.With("rollout", order.Rollout)
+	saved, log := *o.saved.Load(), fleet.Audit(o.node.log.With("rollout", order.Rollout))
 	if saved.Tried != order.Rollout {
 		saved.Tried, saved.Attempts, saved.Failure, o.before = order.Rollout, 0, "", nil
 	}
@@ -121,9 +121,8 @@ func (o *overlays) apply(ctx context.Context, order fleet.Order) error {
 func (o *overlays) outcome() (now fleet.Outcome) {
 	a := o.attempt.Load() // first, because it ends after its result is saved
 	saved := o.saved.Load()
-	if o.node.agent.unusable.Load() == nil {
-		now.Version, now.Previous = saved.Version, saved.Previous
-	}
+	// An overlay that a local edit has made unusable counts too: that is the edge's problem, and not its roll-out's.
+	now.Version, now.Previous = saved.Version, saved.Previous
 	if a != nil {
 		now.Trial = a.Rollout
 	} else if saved.Failure != "" {

@@ -1,19 +1,25 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/units"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // An overlay is tested more strictly than a local reload, because nobody is there to look: a new lane or downlink
@@ -46,23 +52,35 @@ func attemptsFor(err error) int {
 	return unclearAttempts
 }
 
+// An overlayTrial judges one attempt.
+type overlayTrial struct {
+	node      *Node
+	sidecar   *sidecar.Sidecar
+	old, next *configs.Config
+	changes   configs.Changes
+	before    reload.Vitals
+	report    *status.Report // at the start of this attempt
+}
+
 func (o *overlays) step(ctx context.Context, order fleet.Order, dryRun bool) reload.OverlayStep {
 	check := func(old, next *configs.Config) (test func(context.Context) error, err error) {
-		changes := configs.Diff(old, next)
-		if err = o.foresee(ctx, next, order.AllowDrop); err != nil || dryRun || !changes.Touch("sidecar") {
+		t := overlayTrial{node: o.node, sidecar: o.sidecar, old: old, next: next, changes: configs.Diff(old, next), report: o.sidecar.Monitor().Report()}
+		if err = t.foresee(ctx, order.AllowDrop); err != nil || dryRun || !t.changes.Touch("sidecar") {
 			return nil, err
 		}
 		if o.before == nil {
-			o.before = reloadTarget{o.node}.Vitals(ctx, changes)
+			o.before = reloadTarget{o.node}.Vitals(ctx, t.changes)
 		}
-		before := o.before
-		return func(ctx context.Context) error { return o.test(ctx, old, changes, before) }, ctx.Err()
+		t.before = o.before
+		return t.test, ctx.Err()
 	}
 	return reload.OverlayStep{Overlay: overlayOf(order.To, order.Text), DryRun: dryRun, Check: check}
 }
 
 // foresee returns why an overlay must not even be tried.
-func (o *overlays) foresee(ctx context.Context, next *configs.Config, allowDrop bool) error {
+func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
+	const secondsPerDay = 24 * 60 * 60
+	next := t.next
 	if fleet.Mode(next.Sidecar.Remote) != fleet.Manage {
 		return fmt.Errorf("the edge has sidecar.remote: %s", next.Sidecar.Remote)
 	}
@@ -70,35 +88,41 @@ func (o *overlays) foresee(ctx context.Context, next *configs.Config, allowDrop 
 	if !slices.ContainsFunc(next.Sidecar.Lanes, func(l configs.Lane) bool { return toCore(l.Upstream) || slices.ContainsFunc(l.Failover, toCore) }) {
 		return errors.New("no lane would lead to the core, so the edge would not connect to it")
 	}
-	losses, err := o.sidecar.Foresee(ctx, sidecar.Settings{Streams: next.Sidecar.StreamSettings(), Lanes: laneRules(next), Downlinks: downlinkSettings(next)})
+	for _, u := range t.report.Upstreams {
+		rate, budget := loweredLimits(&u, t.old, next)
+		if toCore(u.Name) && (budget > 0 && budget < leastDailyBytes || rate > 0 && rate <= leastDailyBytes/secondsPerDay) {
+			return fmt.Errorf("the daily budget or the rate allows less than %s a day, which cuts the edge off from the core", units.Size(leastDailyBytes))
+		}
+	}
+	losses, err := t.sidecar.Foresee(ctx, sidecar.Settings{Streams: next.Sidecar.StreamSettings(), Lanes: laneRules(next), Downlinks: downlinkSettings(next)})
 	if err == nil && len(losses) > 0 && !allowDrop {
 		return fmt.Errorf("it would drop messages, which needs --allow-drop: %s", strings.Join(losses[:min(len(losses), shownLosses)], "; "))
 	}
 	return err
 }
 
-// test returns the harm at the end of a health window, the most certain one first.
-func (o *overlays) test(ctx context.Context, old *configs.Config, changes configs.Changes, before reload.Vitals) error {
-	now := reloadTarget{o.node}.Vitals(ctx, changes)
-	if o.node.Sidecar() != o.sidecar {
+// test returns the harm that the overlay may have done, the most certain one first.
+func (t overlayTrial) test(ctx context.Context) error {
+	now := reloadTarget{t.node}.Vitals(ctx, t.changes)
+	if t.node.Sidecar() != t.sidecar {
 		return errors.New("the host has stopped being the master")
 	}
-	if err := o.testLimits(old, changes); err != nil {
+	report := t.sidecar.Monitor().Report()
+	if err := cmp.Or(t.testBudgets(report), t.testStreams(report), t.testDeadLetters(report)); err != nil {
 		return harm{err, 1}
 	}
 	var found error
 	for _, name := range slices.Sorted(maps.Keys(now)) {
-		upstream, _, _ := strings.Cut(name, " for ") // see Sidecar.Vitals
-		if now[name] == nil {
-			continue
-		}
+		was, existed := t.before[name]
 		h := harm{fmt.Errorf("%s does not work: %w", name, now[name]), brokenAttempts}
-		switch denied := isDenial(now[name]); {
-		case denied && !isDenial(before[name]):
-			h.attempts = 1
-		case before[name] != nil, before[upstream] != nil:
+		switch {
+		case now[name] == nil, !existed && !t.changes.Touch("sidecar.lanes", "sidecar.downlinks"): // a producer's new topic
 			continue
-		case now[upstream] != nil:
+		case isDenial(now[name]) && !isDenial(was):
+			h.attempts = 1
+		case was != nil:
+			continue
+		case errors.As(now[name], new(health.ProbeError)):
 			h.attempts = unclearAttempts
 		}
 		if found == nil || h.attempts < attemptsFor(found) {
@@ -110,19 +134,71 @@ func (o *overlays) test(ctx context.Context, old *configs.Config, changes config
 
 func isDenial(err error) bool { return err != nil && strings.Contains(err.Error(), forward.DenialText) }
 
-// testLimits returns an error if a changed budget or rate stops an upstream, or will cut the edge off each day.
-func (o *overlays) testLimits(old *configs.Config, changes configs.Changes) error {
-	const secondsPerDay = 24 * 60 * 60
-	for _, u := range o.sidecar.Monitor().Report().Upstreams {
-		key, core := "sidecar.upstreams."+u.Name, isCore(old.Sidecar.Upstreams[u.Name])
-		was := LinkProfiles(old.Sidecar.Upstreams[u.Name])[u.Profile]
-		lowered := func(from, to int64) bool { return to > 0 && (from == 0 || to < from || changes.Touch(key+".profile")) }
-		switch budget := lowered(was.DailyBudget, u.DailyBudget); {
-		case budget && u.UsedToday >= u.DailyBudget:
-			return fmt.Errorf("the daily budget of %s is used up, which cuts the edge off from upstream %s", units.Size(u.DailyBudget), u.Name)
-		case core && (budget && u.DailyBudget < leastDailyBytes || lowered(was.Rate, u.RateLimit) && u.RateLimit <= leastDailyBytes/secondsPerDay):
-			return fmt.Errorf("the daily budget or the rate allows less than %s a day, which cuts the edge off from the core", units.Size(leastDailyBytes))
+// loweredLimits returns the rate and the budget that an upstream would get, where they are lower than now, and else 0.
+func loweredLimits(u *status.Upstream, old, next *configs.Config) (rate, budget int64) {
+	was, is, profile := old.Sidecar.Upstreams[u.Name], next.Sidecar.Upstreams[u.Name], u.Profile
+	if _, stays := LinkProfiles(is)[profile]; !stays || is.Profile != was.Profile {
+		profile = is.Profile
+	}
+	lowered := func(from, to int64) int64 {
+		if from == 0 || to < from {
+			return to
+		}
+		return 0
+	}
+	from, to := LinkProfiles(was)[u.Profile], LinkProfiles(is)[profile]
+	return lowered(from.Rate, to.Rate), lowered(from.DailyBudget, to.DailyBudget)
+}
+
+// testBudgets returns an error if a lower budget has stopped an upstream.
+func (t overlayTrial) testBudgets(now *status.Report) error {
+	for _, u := range t.report.Upstreams {
+		usedUp := func(p health.Problem) bool { return p.Code == health.BudgetUsed.Code && p.Subject == u.Name }
+		if _, budget := loweredLimits(&u, t.old, t.next); budget > 0 && slices.ContainsFunc(now.Health, usedUp) {
+			return fmt.Errorf("the daily budget of %s is used up, which cuts the edge off from upstream %s", units.Size(budget), u.Name)
 		}
 	}
 	return nil
+}
+
+// testStreams returns an error if a changed stream that was not full has rejected most of its messages.
+func (t overlayTrial) testStreams(now *status.Report) error {
+	before := map[string]streams.StreamStatus{}
+	for _, s := range t.report.Streams {
+		before[s.Name] = s
+	}
+	for _, s := range now.Streams {
+		was := before[s.Name]
+		if rejected := s.Rejected - was.Rejected; rejected > s.Accepted-was.Accepted && !was.Full && t.changes.Touch("sidecar.streams["+s.Name+"]") {
+			return fmt.Errorf("stream %s has rejected most messages of its producers (%d)", s.Name, rejected)
+		}
+	}
+	return nil
+}
+
+// testDeadLetters returns an error if a changed lane has turned most of its messages into dead letters.
+func (t overlayTrial) testDeadLetters(now *status.Report) error {
+	before := map[[2]string]lanes.Counts{}
+	for _, l := range t.report.Lanes {
+		before[[2]string{l.Upstream, l.Topic}] = l.Counts
+	}
+	for _, l := range now.Lanes {
+		was := before[[2]string{l.Upstream, l.Topic}]
+		parked := l.Parked - was.Parked
+		if parked > max(l.Forwarded-was.Forwarded, 0) && !reflect.DeepEqual(ruleOf(t.old, &l), ruleOf(t.next, &l)) {
+			return fmt.Errorf("upstream %s has rejected most messages of %s (%d), which are dead letters now", l.Upstream, l.Topic, parked)
+		}
+	}
+	return nil
+}
+
+// ruleOf returns the rule of a lane without its patterns, or an empty one.
+func ruleOf(c *configs.Config, l *status.Lane) lanes.Rule {
+	for _, rule := range laneRules(c) {
+		if rule.Upstream == l.Upstream && rule.Matches(l.Topic) {
+			rule.Topics = nil
+			return rule
+		}
+	}
+	return lanes.Rule{}
 }
