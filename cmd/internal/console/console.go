@@ -57,12 +57,17 @@ func New(o Options) *Console {
 	c := &Console{o: o, page: assets()}
 	// Status has its own workers, so that it is shown while the disk or a slave blocks the others.
 	status, stores := newWorkers(statusWorkers), newWorkers(storeWorkers)
+	edges := newWorkers(edgeWorkers) // so that slow edges delay no other page
 	c.route(status, "GET", "node", c.node)
 	c.route(status, "GET", "overview", c.overview)
 	c.route(status, "GET", "replicas", c.replicas)
 	c.route(status, "GET", "history", c.history.list)
 	c.route(stores, "GET", "edges", c.withEdges(listEdges))
 	c.route(stores, "GET", "edge", c.withEdges(showEdge))
+	c.route(stores, "GET", "rollouts", c.withEdges(listRollouts))
+	c.route(edges, "GET", "edge/live", c.withEdge(showLiveEdge))
+	c.route(edges, "POST", "edge/replay", c.replayAtEdge)
+	c.route(edges, "POST", "edge/dismiss", c.withEdge(dismissAtEdge))
 	c.route(stores, "GET", "gaps", c.withSidecar(listGaps))
 	c.route(stores, "GET", "dead-letters", c.withSidecar(listDeadLetters))
 	c.route(stores, "GET", "dead-letters/{id}", c.withSidecar(showDeadLetter))

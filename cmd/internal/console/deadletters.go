@@ -17,18 +17,22 @@ import (
 // maxSelectionBytes bounds the body of a replay or drop.
 const maxSelectionBytes = 64 << 10
 
-// listDeadLetters leaves out the message's id and key if the user may not read its topic.
+// hideUnreadable clears the message's id and key of each letter whose topic the user may not read.
+func (r *request) hideUnreadable(letters []deadletters.Letter) {
+	for i := range letters {
+		if l := &letters[i]; !r.may(protocol.ViewMessageByID, l.Topic, "") {
+			l.MessageID, l.Key = "", ""
+		}
+	}
+}
+
 func listDeadLetters(r *request, s *source.Sidecar) (any, error) {
 	p, err := r.listParams()
 	if err = cmp.Or(r.requireStatus(), err); err != nil {
 		return nil, err
 	}
 	letters, err := s.Letters.List(deadletters.Selection{})
-	for i := range letters {
-		if l := &letters[i]; !r.may(protocol.ViewMessageByID, l.Topic, "") {
-			l.MessageID, l.Key = "", ""
-		}
-	}
+	r.hideUnreadable(letters)
 	return pageOf(p, slices.DeleteFunc(letters, func(l deadletters.Letter) bool {
 		return l.State == deadletters.Delayed || !p.matches(l.Topic, l.Upstream, l.Key, l.MessageID, l.Reason)
 	})), err

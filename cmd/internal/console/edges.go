@@ -9,6 +9,8 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
+const recentRollouts = 5
+
 // withEdges returns a handler that calls h with the broker's edges, if the user may list them.
 func (c *Console) withEdges(h func(*request, *fleet.Table) (any, error)) handler {
 	return withSlot(c, brokerStore, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
@@ -35,11 +37,43 @@ func listEdges(r *request, table *fleet.Table) (any, error) {
 	return Edges{pageOf(p, edges), totals}, nil
 }
 
-func showEdge(r *request, table *fleet.Table) (any, error) {
+func showEdge(r *request, table *fleet.Table) (any, error) { return findEdge(r, table) }
+
+func findEdge(r *request, table *fleet.Table) (fleet.Detail, error) {
 	id := r.params.Get("id")
 	detail, found := table.Detail(id)
 	if !found {
-		return nil, errorf(http.StatusNotFound, "this broker lists no edge %.64q", id)
+		return detail, errorf(http.StatusNotFound, "this broker lists no edge %.64q", id)
 	}
 	return detail, nil
+}
+
+func listRollouts(r *request, table *fleet.Table) (any, error) {
+	if err := r.require(protocol.ListRollouts, "", ""); err != nil {
+		return nil, err
+	}
+	all := table.Manager().Rollouts()
+	page := Page[Rollout]{Total: len(all), Items: []Rollout{}}
+	if len(all) == 0 {
+		return page, nil
+	}
+	edges := table.List()
+	for _, rollout := range all[:min(len(all), recentRollouts)] {
+		page.Items = append(page.Items, describeRollout(all, rollout, edges))
+	}
+	return page, nil
+}
+
+// describeRollout counts the edges that do not report here apart, because this broker would never see them finish.
+func describeRollout(all fleet.Rollouts, rollout *fleet.Rollout, edges []fleet.Edge) Rollout {
+	known := slices.DeleteFunc(slices.Clone(edges), func(e fleet.Edge) bool {
+		return rollout.Concerns(&e) && e.Unmanaged() == "" && (e.Figures == nil || e.State == fleet.Unreported)
+	})
+	progress := all.Progress(rollout, known)
+	shown := Rollout{Rollout: *rollout, State: progress.State, Counts: progress.Counts(), Unreported: len(edges) - len(known)}
+	shown.Text = ""
+	if shown.State == "done" && shown.Unreported > 0 {
+		shown.State = "unknown"
+	}
+	return shown
 }

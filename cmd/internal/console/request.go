@@ -20,6 +20,7 @@ import (
 
 const (
 	statusWorkers = 8 // concurrent requests for node, overview, history and replicas
+	edgeWorkers   = 8 // concurrent requests that call an edge
 	storeWorkers  = 4 // concurrent other requests
 	workerWait    = 5 * time.Second
 	// responseTimeout bounds how long a client that reads or sends slowly occupies a worker.

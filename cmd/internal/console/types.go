@@ -19,7 +19,7 @@ import (
 // Times are RFC 3339 and are left out when unknown. Any text may come from a client or another host.
 
 // An Error is the body of every response whose status is not 200: 400 (bad parameter), 401, 403, 404,
-// 405, 413, 415, 429 (too many concurrent requests) or 503 (a standby, or a role change).
+// 405, 413, 415, 429 (too many concurrent requests), 502 (a failed call of an edge) or 503 (a standby, or a role change).
 type Error struct {
 	Error string `json:"error"`
 }
@@ -279,14 +279,14 @@ type DeadLetterDetail struct {
 	Content
 }
 
-// A Selection is the body of POST dead-letters/replay and POST dead-letters/drop, which need the
+// A Selection is the body of POST dead-letters/replay, dead-letters/drop and edge/replay?id=ID, which need the
 // content type application/json. Exactly one field must be set.
 type Selection struct {
 	IDs []int64 `json:"ids,omitempty"`
 	All bool    `json:"all,omitempty"`
 }
 
-// Changed is the response to a replay or drop.
+// Changed is the response to a replay or drop, and to POST edge/dismiss?id=ID, which dismisses all losses.
 type Changed struct {
 	Count int `json:"count"`
 }
@@ -306,4 +306,35 @@ type Replicas struct {
 type Edges struct {
 	Page[fleet.Assessment]
 	Totals fleet.Totals `json:"totals"` // of all edges, whatever the parameters are
+}
+
+// A Rollout is an item of GET rollouts, which has the five newest without their files. It counts this broker's edges.
+type Rollout struct {
+	fleet.Rollout
+	State      string `json:"state"` // that of fleet.Progress, or "unknown" if only unreported edges remain
+	Counts     string `json:"counts"`
+	Unreported int    `json:"unreported"` // edges that Counts leaves out
+}
+
+// LiveEdge is the response to GET edge/live?id=ID, which calls the edge.
+type LiveEdge struct {
+	EdgeStatus
+	DeadLetters      Excerpt[deadletters.Letter] `json:"dead_letters"`
+	DeadLettersError string                      `json:"dead_letters_error,omitempty"` // why some are not listed
+	MayManage        bool                        `json:"may_manage"`                   // the user's right, whatever the edge allows
+}
+
+// EdgeStatus has the fields of an edge's status that its page shows.
+type EdgeStatus struct {
+	Status    string                   `json:"status"`
+	Uptime    time.Duration            `json:"uptime_ns"`
+	Health    Excerpt[health.Problem]  `json:"health"`
+	Upstreams Excerpt[Upstream]        `json:"upstreams"`
+	Downlinks Excerpt[downlink.Status] `json:"downlinks"`
+}
+
+// An Excerpt has the first 50 items of an edge's list, without those that are invalid or exceed 16 KiB.
+type Excerpt[T any] struct {
+	Total int `json:"total"`
+	Items []T `json:"items,omitempty"`
 }

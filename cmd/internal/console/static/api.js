@@ -8,12 +8,12 @@ export function query(parameters) {
   return text && `?${text}`;
 }
 
-async function call(path, parameters, options) {
+async function call(path, parameters, options, signal = AbortSignal.timeout(TIMEOUT_MS)) {
   // fetch rejects an address with credentials, which a relative one inherits from the page's.
   const url = new URL(`api/${path.map(encodeURIComponent).join("/")}${query(parameters)}`, location.origin + location.pathname);
   let response, text;
   try {
-    response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    response = await fetch(url, { ...options, signal });
     text = await response.text();
   } catch {
     throw new Error("Sluice does not respond.");
@@ -23,7 +23,7 @@ async function call(path, parameters, options) {
   throw new Error((isJSON && JSON.parse(text).error) || `The request failed with HTTP status ${response.status}.`);
 }
 
-// get and post take the segments of a path, and throw an Error whose message can be shown.
-export const get = (path, parameters = {}) => call(path, parameters, {});
-export const post = (path, body) =>
-  call(path, {}, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+// get and post take the segments of a path, and throw an Error whose message can be shown. A signal replaces the timeout.
+export const get = (path, parameters = {}, signal) => call(path, parameters, {}, signal);
+export const post = (path, body, parameters = {}, signal) =>
+  call(path, parameters, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) }, signal);

@@ -8,15 +8,15 @@ export const PAGE_SIZE = 50;
 const FILTER_DELAY_MS = 200;
 
 const TONES = {
-  good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader"],
+  good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done"],
   bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "disconnected", "unreachable"],
-  muted: ["standby", "unreported", "follower"],
+  muted: ["standby", "unreported", "follower", "replaced", "taken back"],
 };
 
 // badge shows a state in the colour of its severity. Any other state is a warning.
 export function badge(state) {
   const tone = Object.keys(TONES).find((name) => TONES[name].includes(state)) ?? "warning";
-  return el("span", { class: `badge ${tone}` }, state);
+  return el("span", { class: `badge ${tone}` }, visible(state ?? ""));
 }
 
 export const link = (text, page, parameters) => el("a", { href: href(page, parameters) }, text);

@@ -1,34 +1,28 @@
 import { get, post } from "../api.js";
-import { el } from "../dom.js";
 import { plural, size, time, visible } from "../format.js";
 import { href } from "../route.js";
 import { badge, column, filter, heading, link, list, listParameters, muted, note, textColumn } from "../widgets.js";
+import { actionButton, outcomeNote } from "./actions.js";
 import { content } from "./message.js";
 
-const OUTCOME_MS = 15_000;
+export const queued = (n) => `Queued ${plural(n, "dead letter")} for another attempt.`;
 
-let outcome; // of the last replay or drop: {tone, text, until}
+export const letterColumns = [
+  column("State", (l) => badge(l.state)),
+  column("Since", (l) => time(l.parked_at)),
+  textColumn("Topic", (l) => visible(l.topic)),
+  column("Upstream", (l) => visible(l.upstream)),
+  textColumn("Reason", (l) => visible(l.reason ?? "")),
+];
 
-// The section is always present, so that the elements after it keep their places.
-function outcomeNote() {
-  const recent = outcome?.until > performance.now();
-  return el("section", { role: "status", hidden: !recent }, recent && note(outcome.tone, outcome.text));
-}
-
-// action is a button that replays or drops a selection, after a confirmation if there is a question.
+// action is a button that replays or drops a selection.
 function action(label, verb, selection, question, done) {
-  const onclick = async () => {
-    if (question && !confirm(question)) return;
-    try {
-      const letters = plural((await post(["dead-letters", verb], selection)).count, "dead letter");
-      outcome = { tone: "good", text: verb === "drop" ? `Dropped ${letters}.` : `Queued ${letters} for another attempt.` };
-    } catch (error) {
-      outcome = { tone: "bad", text: `Cannot ${verb}: ${error.message}` };
-    }
-    outcome.until = performance.now() + OUTCOME_MS;
-    done();
+  const destructive = verb === "drop";
+  const run = async () => {
+    const { count } = await post(["dead-letters", verb], selection);
+    return destructive ? `Dropped ${plural(count, "dead letter")}.` : queued(count);
   };
-  return el("button", { class: verb === "drop" && "bad", onclick }, label);
+  return actionButton({ label, verb, question, destructive, run, done });
 }
 
 const actions = ({ id, topic }, done) => [
@@ -45,11 +39,7 @@ export async function deadLetters({ parameters, refresh }) {
     outcomeNote(),
     list(page, parameters, [
       column("Id", (l) => link(`#${l.id}`, "dead-letter", { id: l.id })),
-      column("State", (l) => badge(l.state)),
-      column("Since", (l) => time(l.parked_at)),
-      textColumn("Topic", (l) => l.topic),
-      column("Upstream", (l) => l.upstream),
-      textColumn("Reason", (l) => visible(l.reason ?? "")),
+      ...letterColumns,
       column("", (l) => actions(l, refresh)),
     ], "There are no dead letters."),
   ];

@@ -6,8 +6,10 @@ import { changed } from "../route.js";
 import {
   badge, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
 } from "../widgets.js";
+import { liveStatus, visitEdge } from "./liveedge.js";
 
 const TONES = { failing: "bad", warning: "warning", notice: "muted" };
+const PATTERNS_SHOWN = 3;
 const SUMMARY_REUSE_MS = 10_000;
 
 const ago = (ns) => `${duration(ns)} ago`;
@@ -65,11 +67,30 @@ function refusedHosts(edges) {
   ]));
 }
 
+const progress = ({ counts, unreported, stop }) => [
+  counts,
+  unreported > 0 && `, ${count(unreported)} unreported`,
+  stop && el("small", {}, "Failed at ", link(visible(stop.edge), "edge", { id: stop.edge }), `: ${visible(stop.cause)}`),
+];
+
+const rollouts = (items) => el("section", { "aria-label": "Roll-outs" }, items.length > 0 && [
+  table(items, [
+    column("Roll-out", (r) => [r.version, r.undoes && muted(` takes back ${r.undoes}`)]),
+    column("State", (r) => badge(r.state)),
+    { ...textColumn("Progress", progress), class: "text problem" },
+    textColumn("Edges", (r) => visible(r.edges.slice(0, PATTERNS_SHOWN).join(", ")) + (r.edges.length > PATTERNS_SHOWN ? ", …" : "")),
+    column("Started", (r) => `${time(r.time)} by ${visible(r.user)}`),
+  ]),
+  muted("The newest roll-outs, as far as edges report to this broker. ", code("sluice edge rollouts"), " covers the whole core."),
+]);
+
 export async function edges({ parameters }) {
   const page = await get(["edges"], { ...listParameters(parameters), cause: parameters.cause });
+  const recent = await get(["rollouts"]).catch(() => ({ items: [] })); // they need a right of their own
   return [
     heading("Edges", filter(parameters, "Filter by id, address or version")),
     attention(page.totals),
+    rollouts(recent.items),
     causeFilter(page.totals, parameters.cause),
     list(page, parameters, [
       textColumn("Edge", (e) => link(visible(e.id), "edge", { id: e.id })),
@@ -79,23 +100,39 @@ export async function edges({ parameters }) {
       numberColumn("Last contact", (e) => ago(e.silent_ns)),
       column("State", (e) => badge(e.revoked ? "revoked" : e.state)),
       column("Version", (e) => e.version && visible(e.version)),
+      column("Configuration", (e) => e.config_label),
     ], parameters.cause ? "No edge has this problem now." : "No sidecar has contacted this broker yet."),
     refusedHosts(page.items),
   ];
 }
 
-export async function edge({ parameters }) {
+// reportedProblems leaves out what the live status shows in more detail.
+function reportedProblems(e, { status }) {
+  const liveCodes = status?.health.items?.map((p) => p.code) ?? [];
+  if (e.problems) {
+    return e.problems.filter((p) => !liveCodes.includes(p.code)).map((p) =>
+      note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`)));
+  }
+  if (e.state !== "online") return note("", "It sends no reports here: it is an older release, or reports to another broker.");
+  return liveCodes.length === 0 && note("good", "No problems reported.");
+}
+
+export async function edge({ parameters, refresh }) {
+  const live = visitEdge(parameters.id, refresh);
   const e = await get(["edge"], { id: parameters.id });
   const reported = e.samples.length > 0;
   const facts = [e.address, e.version && `version ${e.version}`, e.user && `user ${e.user}`].filter(Boolean);
   return [
     heading(visible(e.id), badge(e.revoked ? "revoked" : e.state), muted(visible(facts.join(" · ")))),
-    el("section", { "aria-label": "Problems" },
-      e.problems?.map((p) => note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`))) ??
-        (e.state === "online" ? note("good", "No problems.") : note("", "It sends no reports here: it is an older release, or reports to another broker."))),
+    el("section", { "aria-label": "Problems" }, reportedProblems(e, live)),
+    liveStatus(e, live),
     refusedHosts([e]),
+    el("h2", {}, "Last report"),
     tiles(["Last contact", ago(e.silent_ns), reported ? `reported ${ago(e.report_age_ns ?? 0)}` : "never reported"], ...(reported ? figures(e) : [])),
-    tiles(["Volume", size(e.volume_bytes), plural(e.volume_messages, "message")], ...(e.rights ? rights(e.rights) : [])),
+    tiles(
+      reported && ["Configuration", e.config_label, e.config?.failed && `${e.config.failed} has failed`],
+      ["Volume", size(e.volume_bytes), plural(e.volume_messages, "message")],
+      ...(e.rights ? rights(e.rights) : [])),
     reported && charts(e),
     section("History", table(e.events, [
       column("Time", (event) => time(Date.parse(e.last_contact) + (e.silent_ns - event.age_ns) / 1e6)),

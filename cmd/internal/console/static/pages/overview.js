@@ -1,9 +1,10 @@
 import { chart } from "../chart.js";
 import { el } from "../dom.js";
-import { count, decimal, drain, duration, plural, size, usage } from "../format.js";
+import { count, drain, duration, plural, size, usage } from "../format.js";
 import { samples } from "../samples.js";
-import { badge, column, heading, link, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles } from "../widgets.js";
+import { badge, column, heading, link, muted, note, numberColumn, section, sideBySide, table, tiles } from "../widgets.js";
 import { fleetSummary } from "./edges.js";
+import { downlinks, upstreams } from "./forwarding.js";
 
 const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
@@ -44,24 +45,9 @@ function sidecar(s) {
         chart("Backlog", samples, { backlog: "messages" }))),
     section("Upstreams", upstreams(s.upstreams)),
     sideBySide(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
-    s.downlinks.length > 0 && section("Downlinks", downlinks(s.downlinks)),
+    s.downlinks.length > 0 && section("Downlinks", downlinks(s.downlinks, (name) => link(name, "topic", { store: "sidecar", name }))),
   ];
 }
-
-const lastError = (rows) => rows.some((row) => row.last_error) && textColumn("Last error", (row) => row.last_error);
-
-// forwardingColumns are shared by upstreams and by the lanes of one topic.
-export const forwardingColumns = (rows) => [
-  column("State", (u) => badge(u.state)),
-  numberColumn("Backlog", (u) => count(u.backlog)),
-  numberColumn("Oldest", (u) => duration(u.backlog > 0 ? u.oldest_age_ns : null)),
-  numberColumn("Out/s", (u) => decimal(u.rate)),
-  numberColumn("Time to drain", (u) => drain(u.drain_ns)),
-  numberColumn("Forwarded", (u) => count(u.forwarded)),
-  lastError(rows),
-];
-
-const upstreams = (rows) => table(rows, [column("Upstream", (u) => u.name), ...forwardingColumns(rows)], "No upstream is configured.");
 
 const inputs = (rows) => table(rows, [
   column("Input", (i) => i.name),
@@ -79,16 +65,6 @@ const streams = (rows) => table(rows, [
   column("When full", (s) => s.when_full),
   numberColumn("Rejected", (s) => count(s.rejected)),
   numberColumn("Dropped", (s) => count(sum(Object.values(s.lost ?? {}).map((loss) => loss.messages)))),
-]);
-
-const downlinks = (rows) => table(rows, [
-  column("Downlink", (d) => d.name),
-  column("State", (d) => badge(d.state)),
-  column("Upstream", (d) => d.upstream),
-  column("Local topic", (d) => link(d.topic, "topic", { store: "sidecar", name: d.topic })),
-  numberColumn("Pending", (d) => count(d.pending)),
-  numberColumn("Stored", (d) => count(d.stored)),
-  lastError(rows),
 ]);
 
 function broker(b) {

@@ -6,7 +6,7 @@ import {
   PAGE_SIZE, bar, code, column, filter, heading, link, list, listParameters, muted, numberColumn, section, storeSwitch, systemToggle, table,
   textColumn, tiles,
 } from "../widgets.js";
-import { forwardingColumns } from "./overview.js";
+import { forwardingColumns } from "./forwarding.js";
 
 const PERMISSIONS = { rw: "read and write", r: "read only", w: "write only", "": "no access" };
 

@@ -1,0 +1,110 @@
+// The part of an edge's page that the edge itself supplies. Each call costs traffic on its link, so no timer makes one.
+
+import { get, post } from "../api.js";
+import { el } from "../dom.js";
+import { count, duration, plural, time, visible } from "../format.js";
+import { badge, bar, code, column, muted, note, section, table } from "../widgets.js";
+import { actionButton, outcomeNote } from "./actions.js";
+import { letterColumns, queued } from "./deadletters.js";
+import { downlinks, upstreams } from "./forwarding.js";
+
+const TIMEOUT_MS = 30_000; // longer than the broker waits for a worker and the edge
+const TONES = { notice: "muted", degraded: "warning", refusing: "bad", stuck: "bad" };
+const REMOTE_COMMAND = /'(sluice (?:status|dlq|gaps|upstream|reconcile|config show)\b[^']*)'( here\b)?/g;
+const CHANGING_COMMAND = /^sluice \w+ (dismiss|replay|drop|drain|transfer|discard)\b/;
+
+let visit; // of the open page: {id, refresh, ended, loading, at, status, error}
+
+addEventListener("hashchange", () => {
+  visit?.ended.abort(); // a browser has few connections, and the next page needs them
+  visit = undefined;
+});
+
+// visitEdge returns the live data of the open page. The first call of a visit starts to load them.
+export function visitEdge(id, refresh) {
+  if (!visit) {
+    visit = { id, refresh, ended: new AbortController() };
+    load(visit);
+  }
+  return visit;
+}
+
+async function load(live) {
+  const signal = AbortSignal.any([live.ended.signal, AbortSignal.timeout(TIMEOUT_MS)]);
+  const loading = get(["edge", "live"], { id: live.id }, signal).then((status) => ({ status }), (error) => ({ error }));
+  live.loading = loading;
+  const { status, error } = await loading;
+  if (live.loading !== loading || live !== visit) return;
+  Object.assign(live, { status, error, at: Date.now(), loading: null });
+  live.refresh();
+}
+
+function reload(live) {
+  load(live);
+  live.refresh();
+}
+
+// forCore rewrites the commands in an edge's text for a shell at the core, as far as the edge allows them.
+const forCore = (text, e) => visible(text).replace(REMOTE_COMMAND, (_, command) =>
+  (e.remote === "read" && CHANGING_COMMAND.test(command) ? `'${command}' on the edge` : `'${command} --edge ${e.id}'`));
+
+// whyReadOnly returns the reason for offering no change, or null.
+function whyReadOnly(e, status) {
+  if (!status.may_manage) return "changes need the action Update on the cluster";
+  if (!e.remote) return "the edge has not reported to this broker what it allows";
+  return e.remote === "manage" ? null : `the edge has sidecar.remote: ${e.remote}`;
+}
+
+function change(live, label, verb, body, question, describe) {
+  const run = async () => describe((await post(["edge", verb], body, { id: live.id }, AbortSignal.timeout(TIMEOUT_MS))).count);
+  return actionButton({ label, verb, question, run, edge: live.id, destructive: verb === "dismiss", done: () => reload(live) });
+}
+
+// omitted names the command that shows the rest of a list.
+const omitted = ({ total, items = [] }, command, e) =>
+  total > items.length && muted(`${count(total - items.length)} more: `, code(`sluice ${command} --edge ${e.id}`));
+
+export function liveStatus(e, live) {
+  const { status, error, loading } = live;
+  return el("section", { "aria-label": "Live status", "aria-busy": Boolean(loading) && "true" },
+    bar(el("h2", {}, "Live status"),
+      el("button", { disabled: Boolean(loading), onclick: () => reload(live) }, "Refresh"),
+      status && badge(status.status || "unknown"),
+      muted(loading ? "Asking the edge…" : [`as of ${time(live.at)}`, status && ` · up ${duration(status.uptime_ns)}`])),
+    outcomeNote(live.id),
+    error && note("warning", `No live status: ${visible(error.message)}`),
+    status && details(e, live));
+}
+
+function details(e, live) {
+  const { status } = live;
+  const readOnly = whyReadOnly(e, status);
+  const problems = status.health.items ?? [];
+  const question = `Dismiss all losses of edge ${e.id}, including any since the last refresh? This brings no message back.`;
+  return [
+    problems.map((p) => note(TONES[p.severity], el("b", {}, forCore(p.cause, e)), el("br"), muted(forCore(`[${p.code}] ${p.fix}`, e)))),
+    omitted(status.health, "status", e),
+    readOnly && muted(`Read-only: ${readOnly}.`),
+    !readOnly && problems.some((p) => p.fix.includes("sluice status dismiss")) &&
+      bar(change(live, "Dismiss losses", "dismiss", {}, question, (n) => `Dismissed ${plural(n, "problem")}.`)),
+    section("Upstreams", upstreams(status.upstreams.items ?? []), omitted(status.upstreams, "status", e)),
+    status.downlinks.total > 0 && section("Downlinks", downlinks(status.downlinks.items ?? [], visible), omitted(status.downlinks, "status", e)),
+    deadLetters(e, live, !readOnly),
+  ];
+}
+
+function deadLetters(e, live, mayChange) {
+  const { dead_letters: letters, dead_letters_error: error } = live.status;
+  const replayable = (l) => mayChange && l.state === "refused";
+  const offersAll = letters.items?.some(replayable) ?? (mayChange && letters.total > 0);
+  return el("section", { "aria-label": "Dead letters" },
+    bar(el("h2", {}, "Dead letters"),
+      offersAll && change(live, "Replay all", "replay", { all: true }, `Send all dead letters of edge ${e.id} again?`, queued)),
+    error && note("warning", `Cannot list them: ${visible(error)}`),
+    table(letters.items, [
+      column("Id", (l) => `#${l.id}`),
+      ...letterColumns,
+      column("", (l) => replayable(l) && change(live, "Replay", "replay", { ids: [l.id] }, null, queued)),
+    ], letters.total > 0 ? "None can be shown." : "There are no dead letters."),
+    omitted(letters, "dlq list", e));
+}
