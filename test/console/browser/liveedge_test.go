@@ -78,7 +78,7 @@ func (c securedCore) troubledEdge(t *testing.T, id string, mode fleet.Mode) edge
 // refreshUntil presses Refresh until the live status matches a regular expression.
 func (b *browser) refreshUntil(pattern string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`(s => s && !s.ariaBusy && (new RegExp(%q).test(s.innerText.replace(/\s+/g, " ")) || s.querySelector("button").click()))(document.querySelector(%q))`,
+	b.until(fmt.Sprintf(`(s => s && !s.querySelector("button").disabled && (new RegExp(%q).test(s.innerText.replace(/\s+/g, " ")) || s.querySelector("button").click()))(document.querySelector(%q))`,
 		pattern, liveSection))
 }
 

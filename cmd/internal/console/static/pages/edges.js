@@ -74,8 +74,9 @@ const progress = ({ counts, unreported, stop }) => [
 ];
 
 const rollouts = (items) => el("section", { "aria-label": "Roll-outs" }, items.length > 0 && [
+  el("h2", {}, "Roll-outs"),
   table(items, [
-    column("Roll-out", (r) => [r.version, r.undoes && muted(` takes back ${r.undoes}`)]),
+    column("Version", (r) => [r.version, r.undoes && muted(` takes back ${r.undoes}`)]),
     column("State", (r) => badge(r.state)),
     { ...textColumn("Progress", progress), class: "text problem" },
     textColumn("Edges", (r) => visible(r.edges.slice(0, PATTERNS_SHOWN).join(", ")) + (r.edges.length > PATTERNS_SHOWN ? ", …" : "")),

@@ -66,9 +66,13 @@ const omitted = ({ total, items = [] }, command, e) =>
 
 export function liveStatus(e, live) {
   const { status, error, loading } = live;
-  return el("section", { "aria-label": "Live status", "aria-busy": Boolean(loading) && "true" },
+  const onclick = ({ target }) => {
+    target.disabled = true; // at once, so that a double click makes one call
+    reload(live);
+  };
+  return el("section", { "aria-label": "Live status" },
     bar(el("h2", {}, "Live status"),
-      el("button", { disabled: Boolean(loading), onclick: () => reload(live) }, "Refresh"),
+      el("button", { disabled: Boolean(loading), onclick }, "Refresh"),
       status && badge(status.status || "unknown"),
       muted(loading ? "Asking the edge…" : [`as of ${time(live.at)}`, status && ` · up ${duration(status.uptime_ns)}`])),
     outcomeNote(live.id),
@@ -84,6 +88,7 @@ function details(e, live) {
   return [
     problems.map((p) => note(TONES[p.severity], el("b", {}, forCore(p.cause, e)), el("br"), muted(forCore(`[${p.code}] ${p.fix}`, e)))),
     omitted(status.health, "status", e),
+    problems.length > 0 && muted("A command without --edge needs a shell on the edge, unless the text names another host."),
     readOnly && muted(`Read-only: ${readOnly}.`),
     !readOnly && problems.some((p) => p.fix.includes("sluice status dismiss")) &&
       bar(change(live, "Dismiss losses", "dismiss", {}, question, (n) => `Dismissed ${plural(n, "problem")}.`)),
