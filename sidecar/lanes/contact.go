@@ -78,6 +78,10 @@ func (s *scheduler) verify(sender *sender, topics []string) (err error) {
 	if len(topics) == 0 {
 		sender.contact.rejection = nil
 	}
+	if len(topics) == 0 && s.outage != nil { // its last lane is gone, so no batch would ever end the outage
+		s.outage, s.onlineSince = nil, time.Now()
+		s.retryNowLocked()
+	}
 	if !sender.charges.stoppedAt.IsZero() { // the last real result stays
 		sender.contact.pending = false
 	} else if s.successes == successes && sender.life.Err() == nil {

@@ -74,9 +74,12 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.core.admin.must(send(protocol.SendMessageV2, "payroll", "x"))
-		random := make([]byte, 400<<10)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(random) // it never fails
-		s.send("t", string(random))
+		random := make([]byte, 50<<10)
+		source := rand.NewChaCha8([32]byte{})
+		for range 8 { // more than the budget below
+			_, _ = source.Read(random) // it never fails
+			s.send("t", string(random))
+		}
 		wantText(t, s.roll(fleet.Rollout{Text: goodOverlay}), "done")
 		cases := [][2]string{
 			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "has no permission to access Topic:payroll"},
@@ -103,7 +106,7 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 }
 
 func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
-	large := strings.Repeat("x", 3<<20)
+	large := strings.Repeat("x", 50<<10)
 	for lanes, cause := range map[string]string{
 		"[{topics: [t], upstream: core, body: '{body}{body}'}]":             "which are dead letters now",
 		"[{topics: [t], upstream: down}, {topics: ['u*'], upstream: core}]": "upstream down for topic t does not work",

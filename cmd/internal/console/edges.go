@@ -72,7 +72,7 @@ func describeRollout(all fleet.Rollouts, rollout *fleet.Rollout, edges []fleet.E
 	progress := all.Progress(rollout, known)
 	shown := Rollout{Rollout: *rollout, State: progress.State, Counts: progress.Counts(), Unreported: len(edges) - len(known)}
 	shown.Text = ""
-	if shown.State == "done" && shown.Unreported > 0 {
+	if (shown.State == "done" || shown.State == "waiting" && progress.Offline == 0) && shown.Unreported > 0 {
 		shown.State = "unknown"
 	}
 	return shown
