@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -30,16 +31,16 @@ func TestFleetDrainsAtOnce(t *testing.T) {
 	}
 	size, backlog := fleetSetting(t, "FLEET_EDGES", 40), fleetSetting(t, "FLEET_BACKLOG", 300)/edgeQueues
 	namesrv, addr := harness.FreeAddr(t), harness.FreeAddr(t)
-	names, broker := startFleetCore(t, namesrv, addr)
+	names, broker := startFleetCore(t, namesrv, addr, "{}")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	operator := createFleetTopic(ctx, t, &running, namesrv, addr)
+	operator := createFleetTopic(ctx, t, &running, namesrv, addr, nil)
 
 	edges := make([]*simulatedEdge, size)
 	for i := range edges {
-		edges[i] = newSimulatedEdge(t, i, namesrv, backlog)
+		edges[i] = newSimulatedEdge(t, i, nil, namesrv, backlog)
 		running.Go(func() { _ = edges[i].sender.Run(ctx) }) // a failure shows as unsent messages
 	}
 	peak, files := drainFleet(ctx, t, edges, broker.PID())
@@ -66,21 +67,24 @@ func fleetSetting(t *testing.T, name string, fallback int) int {
 }
 
 // startFleetCore starts a name server and a broker with default settings, each in a process of its own.
-// The broker serves profiles on FLEET_PPROF, if that is set.
-func startFleetCore(t *testing.T, namesrv, addr string) (names, broker *harness.Child) {
+// access is the broker's section of that name. The broker serves profiles on FLEET_PPROF, if that is set.
+func startFleetCore(t *testing.T, namesrv, addr, access string) (names, broker *harness.Child) {
 	names = harness.Launch(t, "namesrv", harness.WriteConfig(t, "namesrv", "{roles: [namesrv], data: %q, namesrv: {listen: %q}}", t.TempDir(), namesrv))
 	names.Ready(func(ctx context.Context) error {
 		_, err := harness.Ask(ctx, namesrv, protocol.GetBrokerClusterInfo, nil)
 		return err
 	})
-	config := harness.WriteConfig(t, "broker", "{roles: [broker], data: %q, broker: {listen: %q, namesrv: [%q]}}", t.TempDir(), addr, namesrv)
+	config := harness.WriteConfig(t, "broker", "{roles: [broker], data: %q, broker: {listen: %q, namesrv: [%q]}, access: %s}", t.TempDir(), addr, namesrv, access)
 	broker = harness.Spawn(t, "broker", exec.Command(harness.Binary(), "run", "-c", config, "--pprof="+os.Getenv("FLEET_PPROF")))
-	broker.Ready(harness.BrokerAnswers(addr))
+	broker.Ready(func(ctx context.Context) error {
+		_, err := harness.Ask(ctx, addr, protocol.GetBrokerRuntimeInfo, nil)
+		return err // a rejection of the unsigned request also shows that the broker runs
+	})
 	return names, broker
 }
 
-func createFleetTopic(ctx context.Context, t *testing.T, running *sync.WaitGroup, namesrv, addr string) *client.Client {
-	c, err := client.New(client.Options{NameServers: []string{namesrv}, CallTimeout: harness.Patience})
+func createFleetTopic(ctx context.Context, t *testing.T, running *sync.WaitGroup, namesrv, addr string, signer *signature.Signer) *client.Client {
+	c, err := client.New(client.Options{NameServers: []string{namesrv}, CallTimeout: harness.Patience, Signer: signer})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,12 +113,17 @@ func drainFleet(ctx context.Context, t *testing.T, edges []*simulatedEdge, pid i
 		draining.Wait()
 		close(done)
 	}()
+	return peakUntil(t, pid, done), openFiles(t, pid)
+}
+
+// peakUntil returns the highest anonymous memory that a process has until done is closed.
+func peakUntil(t *testing.T, pid int, done <-chan struct{}) (memory int64) {
 	for tick := time.Tick(20 * time.Millisecond); ; {
 		memory = max(memory, anonymous(t, pid))
 		select {
 		case <-tick:
 		case <-done:
-			return max(memory, anonymous(t, pid)), openFiles(t, pid)
+			return max(memory, anonymous(t, pid))
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -40,13 +41,16 @@ type simulatedEdge struct {
 	lastFailure                   error
 }
 
-func newSimulatedEdge(t *testing.T, number int, namesrv string, backlog int) *simulatedEdge {
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Timeout: edgeTimeout})
+func edgeID(number int) string { return fmt.Sprintf("plant-%05d", number) }
+
+// newSimulatedEdge returns an edge that dials on a network. nil is the operating system's.
+func newSimulatedEdge(t *testing.T, number int, network sockets.Network, namesrv string, backlog int) *simulatedEdge {
+	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Network: network, Timeout: edgeTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := &simulatedEdge{number: number, backlog: backlog, sender: sender}
-	sender.UseLedger(upstream.NewLedger(upstream.LedgerOptions{Edge: fmt.Sprintf("plant-%05d", number), Epoch: upstream.NewEpoch(), Upstream: "core", Keeper: e}))
+	sender.UseLedger(upstream.NewLedger(upstream.LedgerOptions{Edge: edgeID(number), Epoch: upstream.NewEpoch(), Upstream: "core", Keeper: e}))
 	return e
 }
 
