@@ -141,6 +141,23 @@ func TestTheCoreSeesBacklogAndDeadLettersAndThenSilence(t *testing.T) {
 	})
 }
 
+func TestAReportFollowsAnOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		edge, link := startReporting(t, core.namesrv, "plant7", lanes.Profile{DailyBudget: 1 << 20})
+		time.Sleep(time.Minute)
+		core.stop()
+		edge.must("orders", "waiting")
+		time.Sleep(10 * time.Second)
+		before := link.reports.Load()
+		core.start()
+		time.Sleep(3 * time.Minute)
+		if link.reports.Load() == before {
+			t.Errorf("no report has followed the outage; the usual interval is %s", core.onlyEdge().Interval)
+		}
+	})
+}
+
 func TestTheCoreSeesALoss(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)

@@ -15,7 +15,7 @@ const firstRetry = 100 * time.Millisecond
 // taken to work. It is guarded by scheduler.mu.
 type contact struct {
 	due  wake.Signal // wakes keepContact
-	news atomic.Bool // an operator has changed something, so the next report goes soon
+	news atomic.Bool // an operator has changed something or an outage has ended, so the next report goes soon
 
 	pending     bool  // no verification has ended, and no batch was acknowledged
 	err         error // of the last verification; an acknowledged batch clears it

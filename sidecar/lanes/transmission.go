@@ -289,7 +289,6 @@ func (t *transmission) complete(r forward.Result) {
 			t.entry.retry, t.entry.pauses = nil, nil
 			if s.outage != nil && s.live.empty() && s.backlog.empty() { // no batch will end it, so verification takes over
 				s.endOutageLocked()
-				t.sender.contact.due.Notify()
 			}
 		case forward.Rejection(r.Err) != nil:
 			t.entry.retry, t.entry.pauses = nil, nil
