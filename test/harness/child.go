@@ -70,6 +70,9 @@ func SpawnTB(t testing.TB, name string, cmd *exec.Cmd) *Child {
 // PID is the process id.
 func (c *Child) PID() int { return c.cmd.Process.Pid }
 
+// Output returns the end of what the child has written to both streams so far.
+func (c *Child) Output() string { return c.logs.String() }
+
 // Ended is closed when the child has ended.
 func (c *Child) Ended() <-chan struct{} { return c.ended }
 

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -23,6 +24,8 @@ type host struct {
 	dir string
 	env []string
 	*harness.Edge
+
+	file, listener string // of the last start
 }
 
 func (h *host) command(ctx context.Context, args ...string) *exec.Cmd {
@@ -52,19 +55,29 @@ func (h *host) run(args ...string) string {
 // await repeats a command until it succeeds with the wanted text in its output.
 func (h *host) await(want string, args ...string) {
 	h.t.Helper()
-	must(h.t, harness.Eventually(func(context.Context) error {
-		out, err := h.try(h.t.Context(), args...)
-		if err == nil && !regexp.MustCompile(want).MatchString(out) {
-			err = fmt.Errorf("sluice %q lacks %q: %s", args, want, out)
+	poll(h.t, 500*time.Millisecond, func(ctx context.Context) error {
+		out, err := h.try(ctx, args...)
+		if err != nil {
+			return err
 		}
-		return err
-	}))
+		return match(out, want)
+	})
+}
+
+func match(text, pattern string) error {
+	if !regexp.MustCompile(pattern).MatchString(text) {
+		return fmt.Errorf("no match for %q in:\n%s", pattern, text)
+	}
+	return nil
 }
 
 func (h *host) start(file, listener string) {
+	h.file, h.listener = file, listener
 	h.Child = harness.Spawn(h.t, filepath.Base(h.dir), h.command(context.Background(), "run", "-c", file))
 	h.Child.Ready(accepts(listener))
 }
+
+func (h *host) startAgain() { h.start(h.file, h.listener) }
 
 func newEdgeHost(t *testing.T, proxy string) *host {
 	h := &host{t: t, dir: t.TempDir(), Edge: &harness.Edge{RocketMQ: harness.FreeAddr(t), HTTP: harness.FreeAddr(t)}}
@@ -104,20 +117,22 @@ func replaced(t *testing.T, args []string, old, with string) []string {
 	return slices.Replace(slices.Clone(args), i, i+1, with)
 }
 
-// startSecuredCore starts three hosts that share the files of one 'sluice init'.
-func startSecuredCore(t *testing.T, initialize []string) (hosts []*host) {
+// startSecuredCore starts three hosts that share the files of one 'sluice init'. env has further variables for all.
+func startSecuredCore(t *testing.T, initialize []string, env ...string) (hosts []*host) {
 	dir := t.TempDir()
 	var gateways, public, members []string
 	for _, name := range []string{"a", "b", "c"} {
 		gateway := harness.FreeAddr(t)
 		gateways, public = append(gateways, gateway), append(public, net.JoinHostPort(coreName, portOf(gateway)))
-		members = append(members, fmt.Sprintf("%s=127.0.0.1:%d", name, harness.FreePort(t)-2))
-		hosts = append(hosts, &host{t: t, dir: dir, Edge: new(harness.Edge), env: []string{
+		namesrv := fmt.Sprint("127.0.0.1:", harness.FreePort(t)-2)
+		members = append(members, name+"="+namesrv)
+		hosts = append(hosts, &host{t: t, dir: dir, Edge: &harness.Edge{RocketMQ: namesrv}, env: []string{
 			"SLUICE_CLUSTER_SELF=" + name, "SLUICE_DATA=" + t.TempDir(), "SLUICE_GATEWAY_LISTEN=" + gateway, "SLUICE_BROKER_STORE_SEGMENT=16MiB", "SLUICE_BROKER_STORE_INDEX=false",
 		}})
 	}
 	hosts[0].run(append(replaced(t, initialize, "core.example.com:9443", strings.Join(public, ",")), "--members", strings.Join(members, ","))...)
 	for i, h := range hosts {
+		h.env = append(h.env, env...)
 		h.start("core.yaml", gateways[i])
 	}
 	return hosts
@@ -125,6 +140,7 @@ func startSecuredCore(t *testing.T, initialize []string) (hosts []*host) {
 
 func TestSecureFleetFromTheGuide(t *testing.T) {
 	harness.NeedRoot(t)
+	t.Parallel()
 	initialize, token, join := documentedSetup(t)
 	proxy := harness.FreeAddr(t)
 	startTinyproxy(t, proxy)

@@ -5,6 +5,7 @@ package proxies
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -27,6 +28,7 @@ var large = strings.Repeat("0123456789", 60_000)
 
 func TestRocketMQThroughProxies(t *testing.T) {
 	harness.NeedRoot(t)
+	t.Parallel()
 	cert, key := fixture.NamedCertificate(t, coreName)
 	proxy, gateway := harness.FreeAddr(t), harness.FreeAddr(t)
 	tinyproxy := startTinyproxy(t, proxy)
@@ -69,6 +71,7 @@ func TestRocketMQThroughProxies(t *testing.T) {
 
 func TestJetStreamThroughProxies(t *testing.T) {
 	harness.NeedRoot(t)
+	t.Parallel()
 	cert, key := fixture.NamedCertificate(t, coreName)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	must(t, err)
@@ -153,22 +156,32 @@ func send(t *testing.T, c *client.Client, body string) {
 
 // post stores a message in the topic up.
 func post(t *testing.T, edge *harness.Edge, body string) {
+	t.Helper()
+	must(t, tryPost(edge, body))
+}
+
+func tryPost(edge *harness.Edge, body string) error {
 	response, err := http.Post("http://"+edge.HTTP+"/v1/topics/up/messages", "text/plain", strings.NewReader(body))
-	must(t, err)
-	if must(t, response.Body.Close()); response.StatusCode != http.StatusOK {
-		t.Fatalf("cannot post: %s", response.Status)
+	if err != nil {
+		return err
 	}
+	if response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("cannot post: %s", response.Status)
+	}
+	return errors.Join(err, response.Body.Close())
 }
 
 func awaitStatus(t *testing.T, edge *harness.Edge, want string) {
 	t.Helper()
-	must(t, harness.Eventually(func(ctx context.Context) error {
-		status, err := edge.Get(ctx, "/v1/status")
-		if err == nil && !strings.Contains(string(status), want) {
-			err = fmt.Errorf("the status lacks %q: %s", want, status)
-		}
-		return err
-	}))
+	must(t, harness.Eventually(func(ctx context.Context) error { return statusHas(ctx, edge, want) }))
+}
+
+func statusHas(ctx context.Context, edge *harness.Edge, want string) error {
+	status, err := edge.Get(ctx, "/v1/status")
+	if err == nil && !strings.Contains(string(status), want) {
+		err = fmt.Errorf("the status lacks %q: %s", want, status)
+	}
+	return err
 }
 
 // awaitBodies waits until a topic has exactly the wanted messages, in any order.
