@@ -69,7 +69,7 @@ func TestInvalidEdgeReportsAreRejected(t *testing.T) {
 		valid := (&fleet.Report{Edge: "site-7"}).Append(nil)
 		for _, req := range []*protocol.Command{
 			requestWith(protocol.ReportEdge, fleet.FieldTopic, "../t", valid),
-			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", valid[:len(valid)-1]),
+			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", valid[:len(valid)-2]), // an older release lacks the last byte
 			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", (&fleet.Report{Edge: "\x1b[2J"}).Append(nil)),
 			requestWith(protocol.AnnounceEdge, fleet.FieldEdge, "\x1b[2J", []byte("GAAAAAAAAAAA")),
 			requestWith(protocol.AnnounceEdge, fleet.FieldEdge, "site-7", valid[:3]),

@@ -91,7 +91,7 @@ func complete(cmd *cobra.Command, placeholder, prefix string) ([]string, cobra.S
 // command does not talk to a cluster or the request fails, because a shell cannot show errors.
 func clusterNames(cmd *cobra.Command, groups bool) (names []string) {
 	flag := cmd.Flags().Lookup("namesrv")
-	if flag == nil {
+	if flag == nil || flag.Hidden { // the names at an edge are not those of its core
 		return nil
 	}
 	r, ok := flag.Value.(nameServerFlag)

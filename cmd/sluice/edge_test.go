@@ -33,8 +33,8 @@ func TestEdgeListMergesBrokersAndForgetRemoves(t *testing.T) {
 		t.Fatal(err)
 	}
 	edge := func(args ...string) result { return call(t, nil, append([]string{"edge", "-n", namesrv}, args...)...) }
-	want := regexp.MustCompile(`\nplant7 +online .* 1.2.3 +throttled +1203 +1d2h +0 +3 .* ago +0 ?B +Has dead letters \[dead-letters, old-backlog\]\n` +
-		`old +unreported .* ago +192.0.2.7( +-){6} +never +0 ?B +-\n1 online, 1 unreported, 0 quiet\n\nPROBLEM +WHAT TO DO\ndead-letters +'sluice dlq list' .*\n$`)
+	want := regexp.MustCompile(`\nplant7 +online .* 1.2.3 +throttled +1203 +1d2h +0 +3 .* ago +too old +0 ?B +Has dead letters \[dead-letters, old-backlog\]\n` +
+		`old +unreported .* ago +192.0.2.7( +-){6} +never +- +0 ?B +-\n1 online, 1 unreported, 0 quiet\n\nPROBLEM +WHAT TO DO\ndead-letters +'sluice dlq list' .*\n$`)
 	var got result
 	if harness.Eventually(func(context.Context) error { // until both brokers have registered
 		if got = edge("list"); !want.MatchString(got.out) {

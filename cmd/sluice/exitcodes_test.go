@@ -50,10 +50,11 @@ func newExitCodeSite(t *testing.T) *exitCodeSite {
 func (s *exitCodeSite) run(ctx context.Context, out io.Writer, line string) result {
 	args := strings.Fields(s.names.Replace(line))
 	if cmd, _, err := newRoot(streams{}).Find(args); err == nil {
-		if cmd.Flag("data") != nil && !strings.Contains(line, " -n ") && !strings.Contains(line, "--rate") {
+		takes := func(name string) bool { return cmd.Flag(name) != nil && !cmd.Flag(name).Hidden } // hidden ones need --edge
+		if takes("data") && !strings.Contains(line, " -n ") && !strings.Contains(line, "--rate") {
 			args = append(args, "--data", s.data)
 		}
-		if cmd.Flag("namesrv") != nil {
+		if takes("namesrv") {
 			args = append(args, "--timeout", "1m")
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -26,6 +28,8 @@ type contact struct {
 	lastReportDue bool // the Link stops after it
 	skipped       bool // the last attempt has sent no report
 
+	earlyReports *rate.Limiter // of those after outages; nil before the first
+
 	rejection     error  // of the last edge report
 	rejectedTopic string // the most certain topic of that report
 }
@@ -35,6 +39,18 @@ func (c *contact) recordLocked(err error) {
 		c.failedSince = time.Now()
 	}
 	c.pending, c.err = false, err
+}
+
+// resumeLocked has a report follow an outage, because the core then looks for due roll-outs. A link or a topic that
+// keeps failing gets few of these.
+func (c *contact) resumeLocked() {
+	if c.earlyReports == nil {
+		c.earlyReports = rate.NewLimiter(rate.Every(10*time.Minute), 5)
+	}
+	if c.earlyReports.Allow() {
+		c.news.Store(true)
+	}
+	c.due.Notify()
 }
 
 // keepContact verifies the upstream and sends edge reports to it, until the sender is retired.

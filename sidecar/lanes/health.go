@@ -186,10 +186,7 @@ func (s *scheduler) endOutageLocked() {
 		s.log.Info("upstream takes messages again", "after", time.Since(o.since).Round(time.Millisecond))
 		s.outage, s.onlineSince = nil, time.Now()
 		s.retryNowLocked()
-		// The core looks for due roll-outs when a report arrives.
-		contact := &s.sender.Load().contact
-		contact.news.Store(true)
-		contact.due.Notify()
+		s.sender.Load().contact.resumeLocked()
 	}
 }
 

@@ -176,7 +176,7 @@ func (f *managedFleet) rollOutBadFile() {
 func (f *managedFleet) returnAfterStop() {
 	f.shops[3].connect(f.t)
 	f.shops[4].connect(f.t)
-	f.await(`stopped +0 done, 1 failed, 4 withheld\n1-.* done +5 done`, "edge", "rollouts")
+	f.await(`stopped +0 done, 1 failed, 4 on another version\n1-.* done +5 done`, "edge", "rollouts")
 	for i, s := range f.shops {
 		f.await(`daily_budget: `+goodBudget, "config", "show", "--edge", s.id)
 		log := f.cores[0].run(atCore("edge", "logs", s.id, "--lines", "0")...)

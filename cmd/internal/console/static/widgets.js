@@ -9,7 +9,7 @@ const FILTER_DELAY_MS = 200;
 
 const TONES = {
   good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done"],
-  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "disconnected", "unreachable"],
+  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable"],
   muted: ["standby", "unreported", "follower", "replaced", "taken back"],
 };
 
