@@ -78,7 +78,7 @@ Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out ha
 			if *dryRun {
 				return f.preview(ctx, c, edges)
 			}
-			return f.start(ctx, c, fmt.Sprintf("Apply %s to %s, and to those that join later?", args[0], nameEdges(edges)))
+			return f.start(ctx, c, view, fmt.Sprintf("Apply %s to %s, and to those that join later?", args[0], nameEdges(edges)))
 		})
 	}
 	return cmd
@@ -122,12 +122,12 @@ This is a roll-out too, with the same checks, but a failure at one edge does not
 			return errors.New("there is no such roll-out of a file to take back; see 'sluice edge rollouts'")
 		}
 		f.rollout.Undoes = undone.Version
-		return f.start(ctx, c, fmt.Sprintf("Take back roll-out %s from %s?", undone.Version, strings.Join(undone.Edges, ",")))
+		return f.start(ctx, c, view, fmt.Sprintf("Take back roll-out %s from %s?", undone.Version, strings.Join(undone.Edges, ",")))
 	})
 	return cmd
 }
 
-func (f *rolloutFlags) start(ctx context.Context, c *client.Client, question string) error {
+func (f *rolloutFlags) start(ctx context.Context, c *client.Client, before fleetView, question string) error {
 	if err := f.user.confirm(question); err != nil {
 		return err
 	}
@@ -147,7 +147,8 @@ func (f *rolloutFlags) start(ctx context.Context, c *client.Client, question str
 	if f.noWait || err != nil {
 		return err
 	}
-	return f.follow(ctx, c, started.Version)
+	all := before.rollouts.Merge(fleet.Rollouts{&started})
+	return f.follow(ctx, c, all.Progress(all.Find(string(started.Version)), before.edges))
 }
 
 // nameEdges returns the number of edges and their first ids.

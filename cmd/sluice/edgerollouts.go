@@ -53,9 +53,10 @@ func (v fleetView) edgesOf(r *fleet.Rollout) []fleet.Edge {
 }
 
 // follow prints the progress of a roll-out until it has nothing more to do at the connected edges.
-func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, version fleet.Version) error {
+func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, first fleet.Progress) error {
 	var shown string
-	var reached int // the most edges that were not offline
+	version := first.Version
+	reached := first.Done + first.Pending // the most edges that were not offline
 	for active, pause := time.Now(), time.Duration(0); wake.Sleep(ctx, pause); {
 		view, err := viewFleet(ctx, c, io.Discard)
 		pause = time.Second/2 + time.Duration(len(view.edges))*time.Millisecond/2

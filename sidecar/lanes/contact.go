@@ -37,6 +37,8 @@ type contact struct {
 func (c *contact) recordLocked(err error) {
 	if err != nil && c.err == nil {
 		c.failedSince = time.Now()
+	} else if err == nil && c.err != nil {
+		c.resumeLocked()
 	}
 	c.pending, c.err = false, err
 }
