@@ -15,6 +15,8 @@ type Overlay struct {
 	// StreamsOnly leaves out all but sidecar.streams, as sidecar.remote: off does. The streams always stay, because
 	// the edge's own limits could drop the backlog that they have allowed.
 	StreamsOnly bool
+	// Fresh is set only while the overlay is first applied. Later, its order to discard a stream could hit other messages.
+	Fresh bool
 }
 
 const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, lanes, downlinks, " +
@@ -62,6 +64,9 @@ func (l Loader) parseOverlaid(file []byte) (*Config, error) {
 		if _, known := own.Sidecar.Upstreams[name]; !known {
 			return nil, Problems{c.ProblemAt("sidecar.upstreams."+name, unknownUpstream(name, sortedKeys(own.Sidecar.Upstreams)))}
 		}
+	}
+	if !l.Overlay.Fresh && c.Origin("sidecar.removed_streams.discard").Name == l.Overlay.Name {
+		c.Sidecar.RemovedStreams.Discard = nil
 	}
 	c.own = own
 	return c, err

@@ -37,6 +37,7 @@ func (r *Reloader) SetOverlay(step OverlayStep) (Outcome, error) {
 	}
 	good, l := r.running, withOverrides(r.loader, r.running.config.ReplicationOverrides())
 	l.Overlay = step.Overlay
+	l.Overlay.Fresh = step.Check != nil
 	c, err := l.Parse(good.text)
 	next := version{good.text, step.Overlay, c}
 	switch {

@@ -30,11 +30,13 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 		}
 		topics[l.Topic] = true
 		was, _ := now.rule(l.Upstream, l.Topic)
-		replaces := func(r LaneRule) bool { return r.Matches(l.Topic) && now.nameAt(r.Upstream, l.Topic) == "" }
+		replaces := func(r LaneRule) bool {
+			return r.Matches(l.Topic) && now.nameAt(r.Upstream, l.Topic) == "" && (r.Filter == "" || r.Filter == was.Filter)
+		}
 		if is, stays := next.rule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
 			losses = append(losses, fmt.Sprintf("a new filter keeps messages of %s from upstream %s", l.Topic, l.Upstream))
 		} else if !stays && !slices.ContainsFunc(next.Lanes, replaces) {
-			losses = append(losses, fmt.Sprintf("no lane forwards %s to upstream %s, or to another in its place", l.Topic, l.Upstream))
+			losses = append(losses, fmt.Sprintf("no lane forwards %s to upstream %s, or all of it to another in its place", l.Topic, l.Upstream))
 		}
 	}
 	for _, r := range next.Lanes {

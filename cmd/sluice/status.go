@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/replica"
@@ -71,6 +72,10 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 	var left undelivered.Summary
 	for first := true; ctx.Err() == nil; first = false {
 		r, err := awaitStatus(ctx, s.ctl)
+		refusal, refused := errors.AsType[*control.Error](err)
+		if refused && refusal.Status == http.StatusInsufficientStorage { // further calls would use up an edge's budget
+			return err
+		}
 		if err != nil && first { // later it may be a restart, which is worth watching
 			return err
 		}

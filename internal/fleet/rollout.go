@@ -146,6 +146,10 @@ func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
 	by := target
 	if undo := all.undoOf(has.Version); undo != nil && undo.Version.compare(target.Version) > 0 {
 		by = undo
+		// A version between the two has never run on this edge, so it must follow in its own waves.
+		if previous := all.Find(string(has.Previous)); previous != nil && all.undoOf(previous.Version) == nil {
+			target = previous
+		}
 	}
 	switch {
 	case target.Version == has.Version, by.Stopped(), by.Stop != nil && has.Failed == by.Version:

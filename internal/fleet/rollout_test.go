@@ -38,6 +38,7 @@ func TestOrderForAnEdge(t *testing.T) {
 		"back although another has failed":  {all: Rollouts{stopped(undo(2, 1)), applied(1, "*")}, has: 1, by: 2},
 		"back to a stopped one that it had": {all: Rollouts{undo(3, 2), applied(2, "*"), stopped(applied(1, "*"))}, has: 2, previous: 1, by: 3, to: 1},
 		"back past one that it never had":   {all: Rollouts{undo(3, 2), applied(2, "*"), stopped(applied(1, "*"))}, has: 2, by: 3},
+		"back past one that it has skipped": {all: Rollouts{undo(4, 3), applied(3, "*"), applied(2, "*"), applied(1, "*")}, has: 3, previous: 1, by: 4, to: 1},
 		"forward past a missed roll-back":   {all: Rollouts{applied(3, "*"), undo(2, 1), applied(1, "*")}, has: 1, by: 3, to: 3},
 		"nothing from a restored core":      {all: Rollouts{applied(1, "*")}, has: 2},
 		"nothing from a core that is empty": {has: 2},

@@ -91,7 +91,17 @@ func openManager(t *Table) *Manager {
 func (m *Manager) Rollouts() Rollouts { return m.saved.Load().Rollouts }
 
 // update saves a change, and then puts it into force.
-func (m *Manager) update(change func(*savedRollouts)) error {
+func (m *Manager) update(change func(*savedRollouts)) error { return m.change(change, false) }
+
+// record puts a fact into force even if it cannot be saved, so that one full disk holds up no other master.
+// After a restart, this one learns it again from its saved wave or from the others.
+func (m *Manager) record(change func(*savedRollouts)) {
+	if err := m.change(change, true); err != nil {
+		m.table.o.Logger.Warn("the progress of a roll-out is kept only in memory", "err", err)
+	}
+}
+
+func (m *Manager) change(change func(*savedRollouts), evenUnsaved bool) error {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	old := m.saved.Load()
@@ -100,20 +110,23 @@ func (m *Manager) update(change func(*savedRollouts)) error {
 	if next.seal().digest == old.digest && next.Wave == old.Wave {
 		return nil
 	}
-	if err := m.file.Save(state.JSON(next)); err != nil {
+	err := m.file.Save(state.JSON(next))
+	if err == nil || evenUnsaved {
+		m.saved.Store(next)
+	}
+	if err != nil {
 		return fmt.Errorf("cannot save the roll-outs: %w", err)
 	}
-	m.saved.Store(next)
 	return nil
 }
 
-func (m *Manager) merge(others Rollouts) error {
+func (m *Manager) merge(others Rollouts) {
 	for _, r := range others {
 		if known := m.Rollouts().Find(string(r.Version)); r.Stop != nil && (known == nil || known.Stop == nil) {
 			m.table.o.Access.ForgetDenial(r.Stop.Edge) // as in deliver
 		}
 	}
-	return m.update(func(s *savedRollouts) { s.Rollouts = s.Rollouts.Merge(others) })
+	m.record(func(s *savedRollouts) { s.Rollouts = s.Rollouts.Merge(others) })
 }
 
 // List serves protocol.ListRollouts. Another digest means that the sender may have news, which this master then fetches.
@@ -151,24 +164,21 @@ func (m *Manager) sync(ctx context.Context) (busy bool, err error) {
 		}
 		m.missing[name], busy = time.Time{}, busy || list.Busy
 		if len(list.Rollouts) > 0 {
-			err = cmp.Or(err, m.merge(list.Rollouts))
+			m.merge(list.Rollouts)
 		}
 	}
 	for _, since := range m.missing {
 		busy = busy || time.Since(since) < peerGrace
 	}
 	m.syncedAt.Store(new(time.Now()))
-	return busy, err
+	return busy, nil
 }
 
 // exchange syncs whenever masters differ, also during a wave.
 func (m *Manager) exchange(ctx context.Context) {
 	for m.differs.Wait(ctx) {
-		_, err := m.sync(ctx)
+		_, _ = m.sync(ctx) // the next step repeats it, and logs a failure
 		m.due.Notify()
-		if err != nil { // the next step logs it
-			wake.Sleep(ctx, syncInterval)
-		}
 		wake.Sleep(ctx, exchangePause)
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/wake"
 )
@@ -106,19 +104,24 @@ func (m *Manager) run(ctx context.Context) {
 func (m *Manager) step(ctx context.Context) (ran, again bool, err error) {
 	w := m.saved.Load().Wave
 	resumed := w != nil
-	if !resumed {
-		if w, again, err = m.nextWave(ctx); w == nil || err != nil {
-			return false, again, err
-		}
+	if resumed {
+		_, err = m.sync(ctx) // the roll-out may have ended while this group was away
+	} else {
+		w, again, err = m.nextWave(ctx)
 	}
-	var edges errgroup.Group
+	if w == nil || err != nil {
+		return false, again, err
+	}
+	var edges sync.WaitGroup
 	for _, id := range w.Edges {
-		edges.Go(func() error { return m.deliver(ctx, id, w.Rollout, resumed) })
+		edges.Go(func() { m.deliver(ctx, id, w.Rollout, resumed) })
 	}
-	if err := cmp.Or(edges.Wait(), ctx.Err()); err != nil {
-		return true, true, err
+	edges.Wait()
+	if ctx.Err() != nil {
+		return true, true, ctx.Err()
 	}
-	return true, true, m.update(func(s *savedRollouts) { s.Wave = nil })
+	m.record(func(s *savedRollouts) { s.Wave = nil })
+	return true, true, nil
 }
 
 // nextWave saves the next wave unless another master has one. Each master shows its claim before it looks at the
@@ -166,14 +169,13 @@ func (m *Manager) chooseWave() *wave {
 }
 
 // deliver takes one edge through a roll-out. ordered means that the edge may have its order already.
-// It fails only if a stop cannot be saved.
-func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered bool) error {
+func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered bool) {
 	var has Config
 	m.table.withReported(id, func(e *entry) { has = e.figures.Config })
 	poll := ordered
 	for began, heard := time.Now(), time.Now(); ctx.Err() == nil && time.Since(heard) < silenceLimit && time.Since(began) < edgeLimit; {
 		if m.Rollouts().undoOf(v) != nil {
-			return nil
+			return
 		}
 		outcome, due, err := m.ask(ctx, id, v, has, poll)
 		refusal, refused := errors.AsType[*control.Error](err)
@@ -187,15 +189,15 @@ func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered boo
 		}
 		switch _, by := m.Rollouts().orderFor(id, has); {
 		case !due, by == nil && !poll && has.Failed != v:
-			return nil
+			return
 		case err == nil && has.Failed == v:
 			m.table.o.Access.ForgetDenial(id) // the edge has stopped asking, so nobody should grant it
-			return m.stop(v, Stop{id, clip(outcome.Cause)})
+			m.stop(v, Stop{id, clip(outcome.Cause)})
+			return
 		}
 		wake.Sleep(ctx, orderPause)
 	}
 	m.table.withReported(id, func(e *entry) { e.unreachable = true })
-	return nil
 }
 
 // ask sends an edge its order if that is still due, or with poll asks what has become of it.
@@ -217,10 +219,10 @@ func (m *Manager) ask(ctx context.Context, id string, v Version, has Config, pol
 }
 
 // stop records that a roll-out has failed at an edge.
-func (m *Manager) stop(v Version, why Stop) error {
+func (m *Manager) stop(v Version, why Stop) {
 	m.table.o.Logger.Error("a roll-out has failed at an edge", "version", v, "edge", why.Edge, "cause", why.Cause)
 	defer m.differs.Notify()
-	return m.update(func(s *savedRollouts) {
+	m.record(func(s *savedRollouts) {
 		if r := s.Rollouts.Find(string(v)); r != nil && r.Stop == nil {
 			stopped := *r
 			stopped.Stop = &why

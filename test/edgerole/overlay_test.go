@@ -174,6 +174,34 @@ func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
 	})
 }
 
+func TestOverlayDiscardsAStreamOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t)
+		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.removed_streams.discard: [x]"}), "done")
+		s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: x, topics: [denied]}]"})
+		time.Sleep(5 * time.Second)
+		s.send("denied", "waits")
+		s.Stop()
+		s.run()
+		if left := s.after(time.Minute).Remaining().Total; left != 1 {
+			t.Errorf("%d messages are left, want 1", left)
+		}
+	})
+}
+
+func TestReadsLeaveTheBudgetForARollout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t, "sidecar.upstreams.core.daily_budget=150KiB")
+		var body string
+		for calls := 0; calls < 1000 && !strings.HasPrefix(body, "error"); calls++ {
+			body = s.core.admin.callEdge("shop", "GET /v1/status")
+			time.Sleep(time.Second)
+		}
+		wantText(t, body, "too little of the edge's daily budget")
+		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.upstreams.core.daily_budget: 1MiB"}), "done")
+	})
+}
+
 func TestBacklogOutlastsAnOverlayThatStopsCounting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const own, spare = "sidecar.streams=[{name: s, topics: [denied], ttl: 5s}]", "sidecar.upstreams.spare={kind: http, url: 'http://10.0.0.1:1'}"

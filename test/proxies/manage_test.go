@@ -128,12 +128,12 @@ func (f *managedFleet) disconnectTwo() {
 }
 
 // applyAndKill runs 'edge apply', and kills the master as soon as the command shows progress and the first shop's
-// status an effect of the file. That host returns after the command has ended.
-func (f *managedFleet) applyAndKill(text, effect string) (out string, err error) {
+// log a word of the file. That host returns after the command has ended.
+func (f *managedFleet) applyAndKill(text, word string) (out string, err error) {
 	master := f.master()
 	cmd := f.cores[0].command(f.t.Context(), atCore("edge", "apply", writeFile(f.t, "%s", text), "--edges", "shop-*", "--yes")...)
 	apply := harness.Spawn(f.t, "edge apply", cmd)
-	f.shops[0].awaitStatus(effect)
+	poll(f.t, 10*time.Millisecond, func(context.Context) error { return match(f.shops[0].Child.Output(), word) })
 	poll(f.t, 10*time.Millisecond, func(context.Context) error { return match(apply.Output(), `\d done`) })
 	master.Child.Kill()
 	err = apply.Wait()

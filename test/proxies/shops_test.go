@@ -69,7 +69,7 @@ func (s *shop) startTraffic() {
 	s.t.Cleanup(s.stopTraffic)
 }
 
-// awaitStatus waits for a text in the JSON of the edge's status. It starts no process, so it sees short-lived states.
+// awaitStatus waits for a text in the JSON of the edge's status.
 func (s *shop) awaitStatus(want string) {
 	s.t.Helper()
 	poll(s.t, 50*time.Millisecond, func(ctx context.Context) error { return statusHas(ctx, s.Edge, want) })

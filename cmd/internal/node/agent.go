@@ -16,8 +16,12 @@ import (
 	"github.com/sluicemq/sluice/internal/units"
 )
 
-// smallResponse is the size up to which a response leaves whatever is left of the budget, so that it can be raised.
-const smallResponse = 4 << 10
+const (
+	// budgetReserve divides the daily budget into the part that responses leave, so that the core can still raise it.
+	budgetReserve = 20
+	// smallResponse is the size up to which the result of a change or an order may use that reserve.
+	smallResponse = 4 << 10
+)
 
 // An agent serves the calls of the core that has enrolled the edge, with the handlers of the control socket.
 type agent struct {
@@ -99,8 +103,10 @@ func (a *agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 	if w.overflow || len(r.Packed) > fleet.MaxPackedResponse {
 		return fleet.Refusal(http.StatusInsufficientStorage, "the response exceeds %s, or %s compressed; %s", units.Size(fleet.MaxResponse), units.Size(fleet.MaxPackedResponse), advice)
 	}
-	if size := int64(len(r.Packed)); size > smallResponse && !a.affords(size) {
-		return fleet.Refusal(http.StatusInsufficientStorage, "the response of %s would take more than half of the edge's remaining daily budget; %s", units.Size(size), advice)
+	size := int64(len(r.Packed))
+	essential := size <= smallResponse && (needs == fleet.Manage || c.Path == fleet.OverlayRoute)
+	if !essential && !a.affords(size) {
+		return fleet.Refusal(http.StatusInsufficientStorage, "the response of %s would leave too little of the edge's daily budget; %s", units.Size(size), advice)
 	}
 	return r
 }
@@ -108,7 +114,7 @@ func (a *agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 // affords reports whether a response leaves the edge enough budget to stay connected.
 func (a *agent) affords(bytes int64) bool {
 	for _, u := range a.node.sidecar.Load().Monitor.Snapshot().Upstreams {
-		if u.DailyBudget > 0 && 2*bytes > u.DailyBudget-u.UsedToday && isCore(a.config.Load().Sidecar.Upstreams[u.Name]) {
+		if u.DailyBudget > 0 && u.DailyBudget-u.UsedToday-bytes < max(bytes, u.DailyBudget/budgetReserve) && isCore(a.config.Load().Sidecar.Upstreams[u.Name]) {
 			return false
 		}
 	}

@@ -28,7 +28,10 @@ type overlays struct {
 	begun   wake.Signal
 
 	ordering longlock.Mutex
-	before   reload.Vitals // of the first attempt at a roll-out, because a later one may still see the harm of the first
+
+	// Of the attempts at one roll-out. Only run uses them.
+	harms  map[int]int   // how often each kind has occurred, by harm.attempts
+	before reload.Vitals // of the first attempt, because a later one may still see the harm of the first
 }
 
 // An attempt is an order that is being checked, or in its health window.
@@ -42,7 +45,7 @@ func newOverlays(n *Node, file *state.File) (*overlays, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the overlay from the core: %w", err)
 	}
-	o := &overlays{node: n, begun: wake.NewSignal()}
+	o := &overlays{node: n, begun: wake.NewSignal(), harms: map[int]int{}}
 	o.saved.Store(&saved)
 	o.saver = state.NewSaver(state.SaverOptions{
 		Save: func() error { return file.Save(state.JSON(o.saved.Load())) }, Delay: time.Minute, Retry: time.Minute,
@@ -55,6 +58,7 @@ func newOverlays(n *Node, file *state.File) (*overlays, error) {
 func (o *overlays) run(ctx context.Context) {
 	var saving sync.WaitGroup
 	defer saving.Wait()
+	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
 	saving.Go(func() { o.saver.Loop(ctx) })
 	for o.begun.Wait(ctx) {
 		a := o.attempt.Load()
@@ -77,6 +81,7 @@ func (o *overlays) try(ctx context.Context, order fleet.Order) {
 	saved, log := *o.saved.Load(), fleet.Audit(o.node.log.With("rollout", order.Rollout))
 	if saved.Tried != order.Rollout {
 		saved.Tried, saved.Attempts, saved.Failure, o.before = order.Rollout, 0, "", nil
+		clear(o.harms)
 	}
 	saved.Attempts++
 	err := error(harm{fmt.Errorf("the sidecar has stopped in %d health windows", unclearAttempts), 1})
@@ -84,17 +89,19 @@ func (o *overlays) try(ctx context.Context, order fleet.Order) {
 		o.save(saved)
 		err = o.apply(ctx, order)
 	}
+	limit := attemptsFor(err)
+	o.harms[limit]++
 	switch {
 	case ctx.Err() != nil:
 		return
-	case errors.Is(err, reload.ErrBusy):
+	case errors.Is(err, reload.ErrBusy), errors.Is(err, errStepWaits):
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
 		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version}
 		o.node.agent.unusable.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
-	case saved.Attempts >= attemptsFor(err):
+	case o.harms[limit] >= limit, saved.Attempts >= unclearAttempts:
 		saved.Failure = fmt.Sprintf("%.1000s", err)
 		log.Error("the overlay from the core has failed", "cause", err)
 	default:

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/units"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -69,12 +70,28 @@ func (o *overlays) step(ctx context.Context, order fleet.Order, dryRun bool) rel
 			return nil, err
 		}
 		if o.before == nil {
-			o.before = reloadTarget{o.node}.Vitals(ctx, t.changes)
+			o.before = o.sidecar.Vitals(ctx, t.affects)
 		}
 		t.before = o.before
 		return t.test, ctx.Err()
 	}
 	return reload.OverlayStep{Overlay: overlayOf(order.To, order.Text), DryRun: dryRun, Check: check}
+}
+
+// affects reports whether the overlay changes an upstream, its lanes or its downlinks. An outage of another is not its fault.
+func (t overlayTrial) affects(upstream string) bool {
+	usesOf := func(c *configs.Config) configs.Sidecar {
+		uses := configs.Sidecar{Downlinks: map[string]configs.Downlink{}}
+		for _, l := range c.Sidecar.Lanes {
+			if l.Upstream == upstream {
+				uses.Lanes = append(uses.Lanes, l)
+			}
+		}
+		maps.Copy(uses.Downlinks, c.Sidecar.Downlinks)
+		maps.DeleteFunc(uses.Downlinks, func(_ string, d configs.Downlink) bool { return d.Upstream != upstream })
+		return uses
+	}
+	return t.changes.Touch("sidecar.upstreams."+upstream) || !reflect.DeepEqual(usesOf(t.old), usesOf(t.next))
 }
 
 // foresee returns why an overlay must not even be tried.
@@ -103,7 +120,7 @@ func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
 
 // test returns the harm that the overlay may have done, the most certain one first.
 func (t overlayTrial) test(ctx context.Context) error {
-	now := reloadTarget{t.node}.Vitals(ctx, t.changes)
+	now := t.sidecar.Vitals(ctx, t.affects)
 	if t.node.Sidecar() != t.sidecar {
 		return errors.New("the host has stopped being the master")
 	}
@@ -161,8 +178,14 @@ func (t overlayTrial) testBudgets(now *status.Report) error {
 	return nil
 }
 
-// testStreams returns an error if a changed stream that was not full has rejected most of its messages.
+// testStreams returns an error if a changed stream that was not full has rejected most of its messages, or if one blocks a downlink.
 func (t overlayTrial) testStreams(now *status.Report) error {
+	for _, d := range now.Downlinks {
+		worked := func(was downlink.Status) bool { return was.Name == d.Name && was.State == downlink.Online }
+		if d.State == downlink.Blocked && slices.ContainsFunc(t.report.Downlinks, worked) && t.changes.Touch("sidecar.streams") {
+			return fmt.Errorf("downlink %s is blocked: %s", d.Name, d.LastError)
+		}
+	}
 	before := map[string]streams.StreamStatus{}
 	for _, s := range t.report.Streams {
 		before[s.Name] = s
