@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -25,7 +26,7 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 	}
 	now, topics := s.Settings(), map[string]bool{}
 	for _, l := range s.lanes.Status().Lanes {
-		if l.Topic == streams.GapTopic || l.Topic == message.TopicTrace || next.local(l.Topic, s.edge.ID()) {
+		if l.Topic == streams.GapTopic || l.Topic == message.TopicTrace || next.fetches(l.Upstream, l.Topic, s.edge.ID()) {
 			continue
 		}
 		topics[l.Topic] = true
@@ -47,6 +48,13 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 		}
 	}
 	return losses, s.checkRights(ctx, next, slices.Sorted(maps.Keys(topics)))
+}
+
+// fetches reports whether a downlink fills a topic from an upstream. No lane sends such messages back there.
+func (s Settings) fetches(upstream, topic, edge string) bool {
+	s.Downlinks = maps.Clone(s.Downlinks)
+	maps.DeleteFunc(s.Downlinks, func(_ string, d downlink.Subscription) bool { return d.Upstream != upstream })
+	return s.local(topic, edge)
 }
 
 // checkRights asks before a message does, because a topic may have none for days.

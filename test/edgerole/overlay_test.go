@@ -162,6 +162,18 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 	})
 }
 
+func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startManaged(t, "sidecar.upstreams.out={kind: http, url: 'http://10.0.0.1:1'}", "sidecar.downlinks.d={upstream: core, from: commands}",
+			"sidecar.lanes=[{topics: ['*'], upstream: core}, {topics: [commands], upstream: out}]")
+		s.core.admin.must(send(protocol.SendMessageV2, "commands", "waits"))
+		time.Sleep(time.Minute)
+		const lanes = "sidecar.lanes: [{topics: [t], upstream: core}, {topics: [commands], upstream: out, filter: '%s'}]"
+		wantText(t, s.roll(fleet.Rollout{Text: fmt.Sprintf(lanes, "a = 1")}), "a new filter keeps messages of commands from upstream out")
+		wantText(t, s.roll(fleet.Rollout{Text: fmt.Sprintf(lanes, "")}), "done") // commands never went back to the core
+	})
+}
+
 func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startManaged(t)
