@@ -1,6 +1,9 @@
 package spool_test
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -71,6 +74,57 @@ func TestSidecarOnAFullDiskWithoutASizeKeepsMessagesAndRecovers(t *testing.T) {
 		s.must(s.send(1, 100_000))
 		s.verify()
 	})
+}
+
+// A lateBallastDisk lets all other work go ahead of the ballast file.
+type lateBallastDisk struct{ segment.FS }
+
+func (d lateBallastDisk) Create(name string) (segment.File, error) {
+	if filepath.Base(name) == "ballast" {
+		time.Sleep(time.Millisecond)
+	}
+	return d.FS.Create(name)
+}
+
+func TestFillingLeavesSpaceForTheBallastOnADiskWithoutASize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newUnsizedStore(t)
+		s.options.FS = lateBallastDisk{s.options.FS}
+		s.restart()
+		settle()
+		_, err := os.Stat(filepath.Join(s.options.Dir, "ballast"))
+		s.must(err)
+	})
+}
+
+func TestWriteThatFailsJustBeforeADeletionDoesNotShrinkADiskWithoutASize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newUnsizedStore(t)
+		s.options.FS = retiringDisk{s.options.FS, func() { _ = s.UseBallast(func() error { return syscall.ENOSPC }) }}
+		s.restart()
+		s.fill(100_000)
+		settle()
+		first := s.sent
+		s.cursor().Advance(first)
+		settle()
+		s.fill(100_000)
+		if second := s.sent - first; second < first/2 {
+			t.Errorf("the disk took %d messages, and %d after those were deleted", first, second)
+		}
+	})
+}
+
+// A retiringDisk calls a function just before the first segment leaves the log.
+type retiringDisk struct {
+	segment.FS
+	before func()
+}
+
+func (d retiringDisk) Rename(from, to string) error {
+	if strings.HasSuffix(from, "commitlog/"+segment.FileName(0)) {
+		d.before()
+	}
+	return d.FS.Rename(from, to)
 }
 
 func TestBrokerOnAFullDiskWithoutASizeDeletesTheOldestMessages(t *testing.T) {

@@ -39,7 +39,8 @@ func (m *Manager) updateCapacity() {
 	if m.dir.RanFull.Swap(false) {
 		m.noteFailedWrite()
 		if _, total, err := m.dir.Space(); err == nil && total == 0 {
-			c.bytes.Store(max(m.allocated(), minQuota))
+			// The last pass may have deleted segments after the write failed. Its sample is from before that.
+			c.bytes.Store(max(m.allocated(), m.sample.Load().allocated, minQuota))
 			c.expires = time.Now().Add(capacityLifetime)
 			m.logger.Warn("disk full; its file system reports no size, so assuming that of the log", "bytes", c.bytes.Load())
 		}

@@ -55,6 +55,9 @@ func (m *Manager) overUsed(d disk) bool {
 // MayFill implements commitlog.Space. Filling never uses the reserve.
 func (m *Manager) MayFill(next bool) bool {
 	d, err := m.statDisk()
+	if d.total == unlimitedBytes && !m.dir.HasBallast.Load() { // the ballast is such a disk's only reserve
+		return false
+	}
 	if next { // only if the pass would not delete it again
 		return err == nil && !m.shortSegments() && d.free >= d.reserve+m.segments.Quota()+segment.MaxFillStep
 	}
