@@ -33,8 +33,8 @@ func (f *Figures) showsNewLoss(previous *Figures) bool {
 	if previous == nil {
 		previous = &Figures{LossMark: noLoss}
 	}
-	for _, code := range f.codes() {
-		if slices.Contains(lossCodes, code) && !slices.Contains(previous.codes(), code) {
+	for _, code := range f.Codes() {
+		if slices.Contains(lossCodes, code) && !slices.Contains(previous.Codes(), code) {
 			return true
 		}
 	}

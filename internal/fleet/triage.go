@@ -158,12 +158,12 @@ func (e *Edge) observed() (found []Problem) {
 	return found
 }
 
-// codes returns the codes of the reported problems, the worst first.
-func (f *Figures) codes() []string { return strings.Fields(f.Problem + " " + f.OtherProblems) }
+// Codes returns the codes of the reported problems, the worst first.
+func (f *Figures) Codes() []string { return strings.Fields(f.Problem + " " + f.OtherProblems) }
 
 // problems returns the problems that a report names or that its figures show, the most urgent first.
 func (f *Figures) problems() (found []Problem) {
-	for _, code := range f.codes() {
+	for _, code := range f.Codes() {
 		p := reasonFor(code)
 		switch {
 		case f.Status == "ok":
@@ -184,7 +184,7 @@ func (f *Figures) problems() (found []Problem) {
 	if f.Backlog > 0 && f.OldestAge > oldBacklog {
 		found = append(found, reasonFor(codeOldBacklog).with(": messages have waited %s", FormatAge(f.OldestAge)))
 	}
-	if f.BudgetLow && !slices.Contains(f.codes(), "budget-used") {
+	if f.BudgetLow && !slices.Contains(f.Codes(), "budget-used") {
 		found = append(found, reasonFor(codeBudgetLow))
 	}
 	slices.SortStableFunc(found, byRank)

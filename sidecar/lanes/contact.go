@@ -26,7 +26,10 @@ type contact struct {
 
 	reported      bool // an edge report was sent while there was a budget left
 	lastReportDue bool // the Link stops after it
-	skipped       bool // the last attempt has sent no report
+	interrupted   bool // an outage has ended since the last report, or an attempt has sent none
+
+	problems   []string  // the codes in the last report
+	watchUntil time.Time // the end of one of them is reported early until then
 
 	earlyReports *rate.Limiter // of those after outages; nil before the first
 
@@ -50,6 +53,7 @@ func (c *contact) resumeLocked() {
 		c.earlyReports = rate.NewLimiter(rate.Every(10*time.Minute), 5)
 	}
 	if c.earlyReports.Allow() {
+		c.interrupted = true
 		c.news.Store(true)
 	}
 	c.due.Notify()
@@ -69,7 +73,9 @@ func (s *Set) keepContact(sched *scheduler, sender *sender) {
 			wake.SleepOr(sender.life, sched.verifyPause(time.Since(working)), sender.contact.due)
 			continue
 		case time.Now().Before(reportAt):
-			wake.SleepOr(sender.life, time.Until(reportAt), sender.contact.due)
+			if s.awaitReport(sched, sender, reportAt) {
+				reportAt = time.Now()
+			}
 		default:
 			wait := s.sendReport(sched, sender, topics)
 			if first {

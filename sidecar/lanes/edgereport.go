@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/version"
+	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -41,16 +42,34 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	sched.setRateLocked()
 	sender.contact.rejection, sender.contact.rejectedTopic = rejection, topics[0]
 	sender.contact.reported = sender.contact.reported || bytes > 0
-	resumed := sender.contact.skipped
-	sender.contact.skipped = bytes == 0
+	if bytes > 0 && sender.contact.interrupted {
+		sender.contact.watchUntil = time.Now().Add(fleet.MinInterval)
+	}
+	sender.contact.interrupted, sender.contact.problems = bytes == 0, figures.Codes()
 	sched.mu.Unlock()
 	if bytes == 0 { // the lookups of a failed attempt use the link too
 		return link.Interval(fleet.UsualBytes)
 	}
-	if resumed && figures.Problem != "" { // lanes and downlinks may have yet to notice that the upstream is back
-		return secondReport
-	}
 	return link.Interval(bytes)
+}
+
+// awaitReport sleeps until a time or until the contact is due. Lanes and downlinks notice one by one that their upstream
+// is back, so the first report after an outage may name a problem that is about to end. If one does, it returns early.
+func (s *Set) awaitReport(sched *scheduler, sender *sender, at time.Time) (problemEnded bool) {
+	sched.mu.Lock()
+	reported, watchUntil := sender.contact.problems, earlier(sender.contact.watchUntil, at)
+	sched.mu.Unlock()
+	for len(reported) > 0 && time.Until(watchUntil) > secondReport {
+		if wake.SleepOr(sender.life, secondReport, sender.contact.due) || sender.life.Err() != nil {
+			return false
+		}
+		now := s.figures(sched.name)
+		if slices.ContainsFunc(reported, func(code string) bool { return !slices.Contains(now.Codes(), code) }) {
+			return true
+		}
+	}
+	wake.SleepOr(sender.life, time.Until(at), sender.contact.due)
+	return false
 }
 
 // sendLastReport sends the report that a used-up budget waits for, if there is one, and lets the Link stop.

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/enroll"
@@ -301,6 +302,29 @@ func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
 		s.admit(s.awaitRefused("a", enroll.CauseToken))
 		awaitHealthy(t, edge)
 		time.Sleep(10 * time.Second)
+		if d, _ := s.core.Broker().Edges().Detail("a"); d.NeedsAttention() {
+			t.Errorf("the edge is listed with %v", d.Problems)
+		}
+	})
+}
+
+func TestListShowsSoonThatADownlinkHasFollowedItsUpstream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		edge := s.runEdge(t.TempDir(), s.token("a"))
+		post(t, s.network, edge, "1")
+		time.Sleep(10 * time.Second)
+		s.runCore()
+		orders := oneQueue("orders")
+		orders.Perm = protocol.PermWrite
+		must(t, admin.CreateTopic(t.Context(), s.admin, s.core.Addr(node.Broker), orders))
+		time.Sleep(25 * time.Second)
+		if d, _ := s.core.Broker().Edges().Detail("a"); !d.NeedsAttention() {
+			t.Fatal("the edge is listed without its downlink's problem")
+		}
+		must(t, admin.CreateTopic(t.Context(), s.admin, s.core.Addr(node.Broker), oneQueue("orders")))
+		awaitHealthy(t, edge)
+		time.Sleep(6 * time.Second)
 		if d, _ := s.core.Broker().Edges().Detail("a"); d.NeedsAttention() {
 			t.Errorf("the edge is listed with %v", d.Problems)
 		}
