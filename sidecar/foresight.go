@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/lanerule"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // maxDenialChecks bounds the requests with which Foresee tests new routes.
@@ -26,15 +25,15 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 	}
 	now, topics := s.Settings(), map[string]bool{}
 	for _, l := range s.lanes.Status().Lanes {
-		if l.Topic == streams.GapTopic || l.Topic == message.TopicTrace || next.fetches(l.Upstream, l.Topic, s.edge.ID()) {
+		if forward.Implicit(l.Topic) || next.fetches(l.Upstream, l.Topic, s.edge.ID()) {
 			continue
 		}
 		topics[l.Topic] = true
-		was, _ := now.rule(l.Upstream, l.Topic)
+		was, _ := now.LaneRule(l.Upstream, l.Topic)
 		replaces := func(r LaneRule) bool {
 			return r.Matches(l.Topic) && now.nameAt(r.Upstream, l.Topic) == "" && (r.Filter == "" || r.Filter == was.Filter)
 		}
-		if is, stays := next.rule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
+		if is, stays := next.LaneRule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
 			losses = append(losses, fmt.Sprintf("a new filter keeps messages of %s from upstream %s", l.Topic, l.Upstream))
 		} else if !stays && !slices.ContainsFunc(next.Lanes, replaces) {
 			losses = append(losses, fmt.Sprintf("no lane forwards %s to upstream %s, or all of it to another in its place", l.Topic, l.Upstream))
@@ -79,7 +78,7 @@ func (s *Sidecar) checkRights(ctx context.Context, next Settings, topics []strin
 
 // nameAt returns the name of a topic at an upstream, or "" if no lane leads it there.
 func (s Settings) nameAt(upstream, topic string) string {
-	rule, found := s.rule(upstream, topic)
+	rule, found := s.LaneRule(upstream, topic)
 	compiled, err := lanerule.Rule(rule).Compile()
 	if !found || err != nil {
 		return ""

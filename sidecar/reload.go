@@ -100,8 +100,8 @@ func (s *Sidecar) backlogEffects(next Settings) (effects []string) {
 
 // fate is empty for a backlog that next leaves alone.
 func (s Settings) fate(next Settings, upstream, topic string) string {
-	was, had := s.rule(upstream, topic)
-	is, has := next.rule(upstream, topic)
+	was, had := s.LaneRule(upstream, topic)
+	is, has := next.LaneRule(upstream, topic)
 	switch {
 	case had && !has:
 		return "lose their lane, and stay until they are transferred or discarded"
@@ -117,8 +117,8 @@ func (s Settings) fate(next Settings, upstream, topic string) string {
 	return ""
 }
 
-// rule is the one that leads a topic to an upstream, without its patterns.
-func (s Settings) rule(upstream, topic string) (LaneRule, bool) {
+// LaneRule returns the rule that leads a topic to an upstream, without its patterns.
+func (s Settings) LaneRule(upstream, topic string) (LaneRule, bool) {
 	for _, r := range s.Lanes {
 		if r.Upstream == upstream && r.Matches(topic) {
 			r.Topics = nil

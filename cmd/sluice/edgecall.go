@@ -129,9 +129,7 @@ func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any)
 
 // explainOffline adds an edge's last report to the error of a call that has not reached it.
 func explainOffline(e fleet.Assessment, err error) error {
-	if e.Rights == nil {
-		err = fmt.Errorf("edge %s has not joined with a token, so the core cannot call it", e.ID)
-	}
+	err = e.Explain(err)
 	if e.Figures == nil {
 		return fmt.Errorf("%w; it has never reported; problems: %s", err, problemCell(e.Problems))
 	}

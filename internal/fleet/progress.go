@@ -103,6 +103,14 @@ func (e *Edge) Unmanaged() string {
 	return ""
 }
 
+// Explain returns the error of a call to the edge, or the reason why no call can reach it.
+func (e *Edge) Explain(err error) error {
+	if IsOffline(err) && e.Rights == nil {
+		return fmt.Errorf("edge %s has not joined with a token, so the core cannot call it", e.ID)
+	}
+	return err
+}
+
 // configLabel says in a few words which overlay an edge has, or why it can have none.
 func (e *Edge) configLabel() string {
 	switch {

@@ -81,7 +81,7 @@ func (m *Manager) run(ctx context.Context) {
 		m.due.Notify()
 	}
 	// The jitter separates masters that want to start a wave at the same time.
-	pauses, failures := wake.Backoff{Min: time.Second, Max: time.Minute}, 0
+	pauses := wake.Backoff{Min: time.Second, Max: time.Minute}
 	for m.due.Wait(ctx) {
 		ran, again, err := m.step(ctx)
 		if again || err != nil {
@@ -89,11 +89,10 @@ func (m *Manager) run(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil {
 			m.table.o.Logger.Warn("roll-outs wait", "err", err)
-			wake.Sleep(ctx, pauses.Delay(failures))
-			failures++
+			wake.Sleep(ctx, pauses.Next())
 			continue
 		}
-		failures = 0
+		pauses.Reset()
 		if !ran {
 			wake.Sleep(ctx, pauses.Delay(0))
 		}

@@ -39,6 +39,9 @@ const PropertyEdge = cargo.PropertyEdge
 // GapTopic is the local topic of the gap records.
 const GapTopic = "SLUICE_GAPS"
 
+// Implicit reports whether a topic goes unchanged to every upstream that has a lane, whatever the patterns.
+func Implicit(topic string) bool { return topic == GapTopic || topic == message.TopicTrace }
+
 // A Compression is how messages are to be packed, where the receiver takes it.
 type Compression string
 

@@ -26,7 +26,7 @@ func (s *Set) Check(to Settings) error {
 	waiting := map[laneKey]int64{}
 	for c := range s.cursors() {
 		name, topic := c.Name(), c.Queue().Topic()
-		if _, stays := to.Upstreams[name]; !stays && s.plan.Load().schedulers[name] != nil && !implicit(topic) &&
+		if _, stays := to.Upstreams[name]; !stays && s.plan.Load().schedulers[name] != nil && !forward.Implicit(topic) &&
 			s.releaseOf(name).how == kept && s.successor(c, rules, to.Upstreams) == "" {
 			waiting[laneKey{name, topic}] += before(c)
 		}
@@ -270,9 +270,9 @@ func (s *Set) dropLanes(dropped []*lane, rollBack bool) {
 		case cursors == nil:
 		case r.how == discarded:
 			s.retiring[l.laneKey] = r
-		case rollBack && added && (othersForward || implicit(l.topic)):
+		case rollBack && added && (othersForward || forward.Implicit(l.topic)):
 			undone[l.upstream] = append(undone[l.upstream], cursors...)
-		case implicit(l.topic), backlog == 0 && othersForward:
+		case forward.Implicit(l.topic), backlog == 0 && othersForward:
 			s.retiring[l.laneKey] = release{how: drained, when: time.Now().Add(graceTime)}
 		}
 	}

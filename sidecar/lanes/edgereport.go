@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/health"
 	"github.com/sluicemq/sluice/internal/undelivered"
 	"github.com/sluicemq/sluice/internal/version"
@@ -123,7 +124,7 @@ func (s *Set) reportTopics(sched *scheduler) (topics []string) {
 		return nil
 	}
 	for l := range s.activeLanes() {
-		if r := l.route.Load(); r != nil && r.err == nil && !implicit(l.topic) && leadsThere(r.rule) {
+		if r := l.route.Load(); r != nil && r.err == nil && !forward.Implicit(l.topic) && leadsThere(r.rule) {
 			topics = append(topics, r.topic)
 			slices.SortFunc(topics, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 			topics = topics[:min(len(topics), fromLanes)]

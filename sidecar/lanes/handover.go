@@ -73,7 +73,7 @@ func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) 
 // Removing a filter does not bring those back.
 func (s *Set) leavesOut(heir string, c *spool.Cursor) bool {
 	topic, history := c.Queue().Topic(), s.history.load()
-	return before(c) > 0 && !implicit(topic) && history[heir].hadOtherFilter(topic, history[c.Name()].filterOf(topic))
+	return before(c) > 0 && !forward.Implicit(topic) && history[heir].hadOtherFilter(topic, history[c.Name()].filterOf(topic))
 }
 
 // startOffset returns where a new cursor begins: at the cursor of an upstream that is transferring to this

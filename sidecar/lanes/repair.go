@@ -139,7 +139,7 @@ func (s *Set) finishRepair(ctx context.Context, f *forwarder, losses []loss, fro
 func (s *Set) recordLoss(ctx context.Context, l loss, from int64) {
 	ledger := s.deliveries(l.upstream)
 	n, _ := ledger.Note(l.source)
-	if to := min(from, n.LostTo); n.LostFrom < to && l.source.Spooled() && !implicit(l.source.Topic) {
+	if to := min(from, n.LostTo); n.LostFrom < to && l.source.Spooled() && !forward.Implicit(l.source.Topic) {
 		gap := streams.Gap{Topic: l.source.Topic, Queue: int32(l.source.Queue), From: n.LostFrom, To: to, Cause: streams.UpstreamLost, Upstream: cmp.Or(l.source.For, l.upstream)}
 		if err := s.o.Streams.Lost(ctx, gap); err != nil {
 			s.o.Logger.Error("cannot write a gap record; the loss is only in the upstream's status", "topic", gap.Topic, "err", err)

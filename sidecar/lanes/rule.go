@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/forward"
 	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // PropertyFrom names the upstream from which a message came down. It is not sent back there.
@@ -23,9 +23,6 @@ func Forwarded(topic string) bool {
 	return (!message.IsSystemTopic(topic) || topic == message.TopicTrace) && !strings.HasPrefix(topic, message.RetryPrefix) &&
 		!strings.HasPrefix(topic, message.DeadLetterPrefix)
 }
-
-// implicit reports whether a topic goes unchanged to every upstream that has a lane, whatever the patterns.
-func implicit(topic string) bool { return topic == streams.GapTopic || topic == message.TopicTrace }
 
 func localOnly(properties []byte) bool {
 	_, ok := message.Property(properties, PropertyLocal)
@@ -81,7 +78,7 @@ func (rs rules) of(topic string) (found rules) {
 	for _, r := range rs {
 		switch {
 		case found.to(r.Upstream) != nil:
-		case implicit(topic):
+		case forward.Implicit(topic):
 			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}})
 		case r.Matches(topic):
 			found = append(found, r)

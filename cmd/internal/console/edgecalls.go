@@ -48,12 +48,8 @@ func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any)
 	if err := e.request.require(call.Code(), "", ""); err != nil {
 		return err
 	}
-	err := e.send.Do(ctx, call, in, out)
-	switch {
-	case fleet.IsOffline(err) && e.Rights == nil:
-		return errorf(http.StatusBadGateway, "edge %s has not joined with a token, so the core cannot call it", e.ID)
-	case err != nil:
-		return errorf(http.StatusBadGateway, "%.1000s", err)
+	if err := e.send.Do(ctx, call, in, out); err != nil {
+		return errorf(http.StatusBadGateway, "%.1000s", e.Explain(err))
 	}
 	return nil
 }

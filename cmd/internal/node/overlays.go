@@ -11,7 +11,6 @@ import (
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/longlock"
 	"github.com/sluicemq/sluice/internal/state"
 	"github.com/sluicemq/sluice/internal/wake"
 	"github.com/sluicemq/sluice/reload"
@@ -27,7 +26,7 @@ type overlays struct {
 	attempt atomic.Pointer[attempt] // nil unless one runs
 	begun   wake.Signal
 
-	ordering longlock.Mutex
+	ordering sync.Mutex
 
 	// Of the attempts at one roll-out. Only run uses them.
 	harms  map[int]int   // how often each kind has occurred, by harm.attempts

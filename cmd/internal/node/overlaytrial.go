@@ -205,23 +205,15 @@ func (t overlayTrial) testDeadLetters(now *status.Report) error {
 	for _, l := range t.report.Lanes {
 		before[[2]string{l.Upstream, l.Topic}] = l.Counts
 	}
+	old, next := sidecar.Settings{Lanes: laneRules(t.old)}, sidecar.Settings{Lanes: laneRules(t.next)}
 	for _, l := range now.Lanes {
+		oldRule, _ := old.LaneRule(l.Upstream, l.Topic)
+		nextRule, _ := next.LaneRule(l.Upstream, l.Topic)
 		was := before[[2]string{l.Upstream, l.Topic}]
 		parked := l.Parked - was.Parked
-		if parked > max(l.Forwarded-was.Forwarded, 0) && !reflect.DeepEqual(ruleOf(t.old, &l), ruleOf(t.next, &l)) {
+		if parked > max(l.Forwarded-was.Forwarded, 0) && !reflect.DeepEqual(oldRule, nextRule) {
 			return fmt.Errorf("upstream %s has rejected most messages of %s (%d), which are dead letters now", l.Upstream, l.Topic, parked)
 		}
 	}
 	return nil
-}
-
-// ruleOf returns the rule of a lane without its patterns, or an empty one.
-func ruleOf(c *configs.Config, l *status.Lane) lanes.Rule {
-	for _, rule := range laneRules(c) {
-		if rule.Upstream == l.Upstream && rule.Matches(l.Topic) {
-			rule.Topics = nil
-			return rule
-		}
-	}
-	return lanes.Rule{}
 }
