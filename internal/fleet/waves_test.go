@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,14 +23,47 @@ import (
 
 // A modelFleet is two masters, and edges that test an overlay for 30 s. The text "bad" cuts them off for that time.
 type modelFleet struct {
-	t   *testing.T
-	dir string
+	t     *testing.T
+	dir   string
+	disks [2]fillableDisk
 
 	mu          sync.Mutex
 	masters     [2]*Table // nil while it is down
 	stop        [2]func()
 	edges       map[string]*modelEdge
 	most, tried int // health windows at once, and of bad files
+}
+
+func newModelFleet(t *testing.T, edges int) *modelFleet {
+	f := &modelFleet{t: t, dir: t.TempDir(), edges: map[string]*modelEdge{}}
+	for i := range edges {
+		f.edges[fmt.Sprint("shop-", i)] = new(modelEdge)
+	}
+	for i := range f.masters {
+		f.disks[i].FS = segment.OS()
+		f.start(i)
+	}
+	return f
+}
+
+// A fillableDisk opens no file while it is full.
+type fillableDisk struct {
+	segment.FS
+	full atomic.Bool
+}
+
+func (d *fillableDisk) Create(name string) (segment.File, error) {
+	if d.full.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return d.FS.Create(name)
+}
+
+func (d *fillableDisk) Open(name string) (segment.File, error) {
+	if d.full.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return d.FS.Open(name)
 }
 
 type modelEdge struct {
@@ -119,7 +154,7 @@ func (f *modelFleet) change(change func()) {
 
 func (f *modelFleet) start(i int) {
 	table := Open(Options{
-		FS: segment.OS(), Path: filepath.Join(f.dir, fmt.Sprint(i)), Access: modelAccess{nil, f, i}, Logger: slog.New(slog.DiscardHandler),
+		FS: &f.disks[i], Path: filepath.Join(f.dir, fmt.Sprint(i)), Access: modelAccess{nil, f, i}, Logger: slog.New(slog.DiscardHandler),
 		Peers: func(context.Context) (map[string]Caller, error) {
 			return map[string]Caller{"other": f.callerOf(1 - i)}, nil
 		},
@@ -195,12 +230,7 @@ func TestWavesHoldAcrossMastersAndFailovers(t *testing.T) {
 	for seed := range uint64(12) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Log("seed", seed)
-			f, random := &modelFleet{t: t, dir: t.TempDir(), edges: map[string]*modelEdge{}}, rand.New(rand.NewPCG(seed, 0))
-			for i := range 7 {
-				f.edges[fmt.Sprint("shop-", i)] = new(modelEdge)
-			}
-			f.start(0)
-			f.start(1)
+			f, random := newModelFleet(t, 7), rand.New(rand.NewPCG(seed, 0))
 			good := f.roll(random, Rollout{Text: "good"})
 			f.wantEverywhere(good)
 			bad := f.roll(random, Rollout{Text: "bad"})
@@ -217,4 +247,48 @@ func TestWavesHoldAcrossMastersAndFailovers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startAt starts a roll-out at a master, and returns within the health window of its first wave.
+func (f *modelFleet) startAt(master int, r Rollout) Version {
+	f.pass(10 * time.Second)
+	r.Edges = []string{"shop-*"}
+	started, err := f.masters[master].manager.Start(f.t.Context(), r)
+	fixture.Must(f.t, err)
+	f.pass(10 * time.Second)
+	return started.Version
+}
+
+func TestFullDiskOfOneMasterHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newModelFleet(t, 2)
+		late := f.edges["shop-1"]
+		f.change(func() { late.master, late.offline = 1, true })
+		v := f.startAt(0, Rollout{Text: "good"})
+		f.disks[0].full.Store(true)
+		f.change(func() { late.offline = false })
+		f.pass(5 * time.Minute)
+		f.wantEverywhere(v)
+	})
+}
+
+func TestResumedWaveSendsNoOrderOfARolloutThatWasTakenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newModelFleet(t, 1)
+		edge := f.edges["shop-0"]
+		f.change(func() { edge.offline = true })
+		v := f.startAt(0, Rollout{Text: "bad"})
+		f.stop[0]()
+		crashed := Open(Options{FS: segment.OS(), Path: filepath.Join(f.dir, "0"), Logger: slog.New(slog.DiscardHandler)})
+		fixture.Must(t, crashed.manager.update(func(s *savedRollouts) { s.Wave = &wave{v, []string{"shop-0"}} }))
+		f.startAt(1, Rollout{Undoes: v})
+		f.change(func() { edge.master, edge.offline = 0, false })
+		f.start(0)
+		f.pass(5 * time.Minute)
+		f.change(func() {
+			if f.tried > 0 {
+				t.Error("the edge has tried the file")
+			}
+		})
+	})
 }
