@@ -235,6 +235,8 @@ func (s *scheduler) failedLocked(t *transmission, err error) []forward.Remedy {
 func (s *scheduler) escalateLocked(o *outage, u *Upstream) (remedies []forward.Remedy) {
 	var step string
 	switch lasted := time.Since(o.stepsFrom); {
+	case forward.Forbidden(o.err): // the connections work, and the core needs them to call the edge
+		return nil
 	case o.step == 0 && (lasted >= u.FailoverAfter/2 || errors.Is(o.err, forward.ErrUnanswered) && o.failures > 1):
 		o.step, step, remedies = 1, healReconnect, []forward.Remedy{forward.Reconnect}
 	case o.step == 1 && lasted >= u.StallAfter:

@@ -101,3 +101,15 @@ func TestChangeDoesNotWaitInASilentLink(t *testing.T) {
 		}
 	})
 }
+
+func TestEdgeWithADeniedTopicStaysWithinReach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, id := startCluster(t), identity("shop")
+		id.Send = []string{"allowed"}
+		c.joinShop(id, managed).send("denied", "x")
+		for range 30 {
+			time.Sleep(10 * time.Second)
+			wantText(t, c.admin.callEdge("shop", "GET /v1/status"), "no permission")
+		}
+	})
+}
