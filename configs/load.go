@@ -127,6 +127,9 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if overlay.StreamsOnly {
+		c.Sidecar.cancelRemovals()
+	}
 	if b.ha != nil {
 		c.completeBrokerConf(b.ha)
 	}

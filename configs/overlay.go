@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/knadh/koanf/providers/rawbytes"
@@ -57,6 +58,12 @@ func (l Loader) parseOverlaid(file []byte) (*Config, error) {
 	}
 	l.Overlay.StreamsOnly = l.Overlay.StreamsOnly || own.Sidecar.Remote == "off"
 	c, err := l.parse(file, l.Overlay)
+	problems, _ := errors.AsType[Problems](err)
+	for i := range problems {
+		if p := &problems[i]; p.Origin.Name != l.Overlay.Name {
+			p.Text += " (the conflict is with " + l.Overlay.Name + " from the core)"
+		}
+	}
 	if c == nil {
 		return nil, err
 	}
@@ -70,6 +77,18 @@ func (l Loader) parseOverlaid(file []byte) (*Config, error) {
 	}
 	c.own = own
 	return c, err
+}
+
+// cancelRemovals takes the streams that exist out of removed_streams. The edge's own file may have removed one
+// that its overlay still has.
+func (s *Sidecar) cancelRemovals() {
+	exists := func(name string) bool {
+		return slices.ContainsFunc(s.Streams, func(stream Stream) bool { return stream.Name == name })
+	}
+	r := &s.RemovedStreams
+	for _, names := range []*[]string{&r.Drain, &r.Transfer, &r.Discard} {
+		*names = slices.DeleteFunc(*names, exists)
+	}
 }
 
 // mayOverlay reports whether an overlay may set a key, or one below it.

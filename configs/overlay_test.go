@@ -52,6 +52,20 @@ func TestOwnerCanFreezeAnOverlayOrKeepOnlyItsStreams(t *testing.T) {
 	}
 }
 
+func TestStreamsOfAnOverlayOutlastTheirLocalRemoval(t *testing.T) {
+	for _, how := range []string{"drain", "transfer", "discard"} {
+		text, removal := "sidecar.streams: [{name: new, topics: [a]}]", "sidecar.removed_streams."+how+"=[new, old]"
+		if _, err := overlaid(text, removal); err == nil || !strings.Contains(err.Error(), "overlay 1") {
+			t.Errorf("%s: the error does not name the overlay: %v", how, err)
+		}
+		c, err := overlaid(text, removal, "sidecar.remote=off")
+		must(t, err)
+		if s := c.Sidecar.StreamSettings(); s.Policies[0].Name != "new" || len(s.Removed) != 1 || string(s.Removed["old"]) != how {
+			t.Errorf("%s: the streams are %+v", how, s)
+		}
+	}
+}
+
 var forbiddenOverlays = map[string]string{
 	"data: /tmp":                                                               "can set only",
 	"sidecar.remote: manage":                                                   "can set only",
