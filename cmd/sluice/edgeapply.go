@@ -43,8 +43,8 @@ own configuration. It replaces the edge's earlier overlay. The edges must have s
 The core runs the roll-out, also after this command has ended, and for edges that return or join later. An edge
 checks the file, and rolls it back if it does harm. The first such failure stops the roll-out.
 
-Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out has stopped, or no edge allows it;
-2 the file is invalid, or --dry-run has found an edge that would reject it.`,
+Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out has stopped, no edge allows it, or
+--dry-run has reached none; 2 the file is invalid, or --dry-run has found an edge that would reject it.`,
 		Example: "  sluice edge apply shops.yaml --edges 'shop-*' --dry-run -c core.yaml\n  sluice edge apply shops.yaml --edges 'shop-*' --wave 10 --yes -c core.yaml",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -52,5 +52,6 @@ func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
 	atCore(apply).want(t, exitFailure, `no upstream is named "other"`)
 	sidecar.Stop()
 	atCore("status --edge a").want(t, exitFailure, "edge a is offline", "last report")
+	atCore(apply+" --dry-run").want(t, exitFailure, "no edge has checked the file")
 	atCore("status --edge b").want(t, exitFailure, "lists no edge b")
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -62,6 +63,9 @@ func (f *rolloutFlags) preview(ctx context.Context, c *client.Client, edges []fl
 	}
 	if i := slices.IndexFunc(previews, func(p edgePreview) bool { return p.Refused != "" }); i >= 0 {
 		return usagef("edge %s would reject the file", previews[i].Edge)
+	}
+	if !slices.ContainsFunc(previews, func(p edgePreview) bool { return p.Unchecked == "" }) {
+		return errors.New("no edge has checked the file")
 	}
 	return nil
 }

@@ -84,8 +84,12 @@ func (p Progress) Counts() string {
 
 // describe sets what the roll-outs say about an edge.
 func (all Rollouts) describe(e *Edge) {
-	if r := all.first(func(r *Rollout) bool { return r.Matches(e.ID) }); r != nil && r.Stop != nil && r.Stop.Edge == e.ID {
+	switch r := all.first(func(r *Rollout) bool { return r.Matches(e.ID) }); {
+	case r == nil || r.Stop == nil:
+	case r.Stop.Edge == e.ID:
 		e.ConfigFailure = fmt.Sprintf("%s: %s", r.Version, r.Stop.Cause)
+	case e.Figures != nil && e.Config.Failed == r.Version: // the core keeps only the first cause
+		e.ConfigFailure = fmt.Sprintf("%s: 'sluice edge logs %s' has the cause", r.Version, e.ID)
 	}
 	e.ConfigKnown = e.Figures != nil && e.Config.Version != "" && all.Find(string(e.Config.Version)) != nil
 }

@@ -66,3 +66,14 @@ func TestMergeKeepsStopsAndTheLastGoodFiles(t *testing.T) {
 		t.Errorf("16, 6 and 5 are %+v, %+v and %+v", merged.Find("16"), merged.Find("6"), merged.Find("5"))
 	}
 }
+
+func TestEachEdgeAtWhichARolloutHasFailedIsListed(t *testing.T) {
+	all := Rollouts{stopped(undo(2, 1)), applied(1, "*")}
+	for failed, want := range map[int]int{0: 0, 1: 0, 2: 1} {
+		e := Edge{ID: "shop-1", Figures: &Figures{Config: Config{Version: numbered(1), Failed: numbered(failed)}}}
+		all.describe(&e)
+		if problems := e.configProblems(); len(problems) != want {
+			t.Errorf("after a failure of %q the problems are %v", numbered(failed), problems)
+		}
+	}
+}
