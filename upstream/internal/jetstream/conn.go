@@ -83,8 +83,8 @@ func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error
 	if err == nil {
 		err = answers.SetPendingLimits(-1, -1) // the window bounds them
 	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot subscribe to acknowledgements: %w", err)
+	if err != nil { // a denial of the subscription may have closed the connection already
+		return nil, cmp.Or(context.Cause(c.alive), fmt.Errorf("cannot subscribe to acknowledgements: %w", err))
 	}
 	return c, nil
 }
