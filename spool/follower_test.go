@@ -75,6 +75,21 @@ func TestFollowerDeletesOnlyWhatItsLeaderHas(t *testing.T) {
 	})
 }
 
+func TestWaitAfterTheCloseOfALeaderIsUnconfirmed(t *testing.T) {
+	eachLayout(t, func(t *testing.T, o Options) {
+		leader := openRole(t, o, Leader)
+		stop := start(t, leader)
+		var b Batch
+		_, err := b.Add(leader.Queue("T", 0), &message.Message{Body: []byte("x")})
+		must(t, errors.Join(err, leader.Append(&b)))
+		leader.StopCommits()
+		stop()
+		if err := leader.WaitDurable(t.Context(), b.End()); !errors.Is(err, ErrUnconfirmed) || !errors.Is(err, ErrClosed) {
+			t.Errorf("the wait has ended with %v", err)
+		}
+	})
+}
+
 func TestFollowerTakesNoMoreSpaceForShortSegments(t *testing.T) {
 	eachLayout(t, func(t *testing.T, o Options) {
 		o.SegmentBytes, o.MaxBytes = 1<<20, 4<<20

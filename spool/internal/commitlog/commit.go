@@ -87,7 +87,10 @@ func (l *Log) StopCommits() {
 
 // commitsStopped returns why no further Commit can be expected, or nil.
 func (l *Log) commitsStopped() error {
-	if err := l.Failure(); err != nil || l.gate.Err() == nil {
+	switch err := l.Failure(); {
+	case errors.Is(err, ErrClosed): // a waiter that StopCommits has woken may run only after the close
+		return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+	case err != nil, l.gate.Err() == nil:
 		return err
 	}
 	if err := l.gate.Reason(rankClosed); err != nil {
