@@ -197,6 +197,9 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.segments.Ready() { // the preparer was faster, and may have taken the last file that the limit allows
+		return nil
+	}
 	if ready, err := m.recycle(); ready || err != nil {
 		return err
 	}
