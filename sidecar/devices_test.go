@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 
@@ -77,7 +78,8 @@ func connect5(t *testing.T, i *instance) (*paho.Client, func() *paho.Publish) {
 		t.Fatal(err)
 	}
 	came := make(chan *paho.Publish, 1000)
-	c := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute})
+	// Paho writes a packet in pieces, which only a TCP connection keeps together.
+	c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})
 	c.AddOnPublishReceived(func(r paho.PublishReceived) (bool, error) { came <- r.Packet; return true, nil })
 	if _, err = c.Connect(t.Context(), &paho.Connect{ClientID: "five", CleanStart: true}); err != nil {
 		t.Fatal(err)
