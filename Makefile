@@ -29,7 +29,7 @@ SATURATION ?= 10m
 SCALE_GB ?= 50
 # Of binaries and packages: the tag of this commit, or else one that rises with every commit.
 VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(git rev-list --count HEAD 2>/dev/null || echo 0))
-LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/version.stamp=$(VERSION)
+LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/observe/version.stamp=$(VERSION)
 # Leaves out the gRPC library's tracing pages, which cost 5 MB.
 BUILD_TAGS := grpcnotrace
 PACKAGED := $(filter amd64 arm64 arm,$(ARCHS))
@@ -165,7 +165,7 @@ $(CURDIR)/bin/golangci-lint:
 
 # Generates the messages of the gRPC protocol. Needs npm and protoc.
 protobuf:
-	internal/grpcapi/rmqv2/generate
+	internal/rocketmq/grpcapi/rmqv2/generate
 
 # Records the golden bytes anew from the real Java client, name server and broker.
 vectors:
@@ -295,11 +295,11 @@ auto-failover-long:
 
 # Elections and replication under virtual time, with $(SEEDS) schedules of faults.
 simulate:
-	$(GO) test ./internal/replica/simulation -count=1 -timeout 3h -v -run '^TestSimulation$$' -seeds $(SEEDS)
+	$(GO) test ./internal/cluster/replica/simulation -count=1 -timeout 3h -v -run '^TestSimulation$$' -seeds $(SEEDS)
 
 # Removes one safety mechanism at a time, and demands that the simulation or a named test notices.
 mutations:
-	$(GO) test ./internal/replica/simulation -tags $(BUILD_TAGS),mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
+	$(GO) test ./internal/cluster/replica/simulation -tags $(BUILD_TAGS),mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
 
 # $(FLEET_EDGES) edges reconnect to one broker and drain at once, and as many get a roll-out, as a table. Needs 16,000 open files for each process.
 FLEET_EDGES ?= 5000

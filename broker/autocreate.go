@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	routelookup "github.com/sluicemq/sluice/internal/lookup"
+	routelookup "github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

@@ -18,9 +18,9 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/brokerstats"
-	"github.com/sluicemq/sluice/internal/missed"
-	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

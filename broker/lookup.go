@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

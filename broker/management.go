@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

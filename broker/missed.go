@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/sluicemq/sluice/internal/missed"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"

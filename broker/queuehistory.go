@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/dispatch"
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/dispatch"
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker/offsets"
-	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
-	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/settings"

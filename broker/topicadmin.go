@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

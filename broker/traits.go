@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/testbin"
+	"github.com/sluicemq/sluice/internal/testing/testbin"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client/rebalance"
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

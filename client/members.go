@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

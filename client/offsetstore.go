@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/client/internal/offsetfile"
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 )
 

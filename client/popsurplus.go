@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // A popBatch is messages of one pop, as stored.

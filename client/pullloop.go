@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/queueepoch"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 // queueCallbacks run ConsumerOptions.OnAssigned and OnRevoked, on the goroutine of each queue.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 )
 
 // A broker that loses the tail of a queue, or its whole disk, gives the lost offsets to new messages. A consumer that

@@ -14,7 +14,7 @@ import (
 	"weak"
 
 	"github.com/sluicemq/sluice/client/rebalance"
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 )
 
 // A quiet client does not ask a Sluice name server for each route that is due. The first such refresh is a check: its

@@ -17,7 +17,7 @@ import (
 
 	"github.com/knadh/koanf/providers/confmap"
 
-	"github.com/sluicemq/sluice/internal/javaprops"
+	"github.com/sluicemq/sluice/internal/text/javaprops"
 )
 
 // isBrokerConf tells whether a configuration file is one of Apache RocketMQ's broker, which are

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/tail"
 	"github.com/sluicemq/sluice/sockets"

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // A Downlink brings the messages of a subscription on an upstream into a local topic.

@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // A typo is a pattern that is legal in a filter, but probably not meant literally.

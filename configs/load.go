@@ -14,7 +14,7 @@ import (
 	"github.com/knadh/koanf/providers/rawbytes"
 	"github.com/knadh/koanf/v2"
 
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 // A Loader knows where one process finds its configuration. The zero Loader loads the

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
 )
 
 // defaultControllers returns the controllers of a replica that lists none. Port 0 means the bound port of

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 // maxKeyFile bounds a file with configuration, a secret or certificates, in bytes.

@@ -9,7 +9,7 @@ import (
 	"github.com/knadh/koanf/maps"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // Limits on the work that one source can cause. Aliases let a small file describe a huge tree.

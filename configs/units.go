@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/text/timespan"
 )
 
 // A Size is a number of bytes, written in human units: "64MiB", "10GiB", "1GB", "1048576".

@@ -1,8 +1,8 @@
 package configs
 
 import (
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 )
 
 func (k *checker) mqttUpstream(key string, u Upstream) {

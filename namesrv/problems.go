@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // registrationGap is a time within which each running broker registers, with a margin.

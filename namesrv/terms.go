@@ -3,7 +3,7 @@ package namesrv
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/sluicemq/sluice/internal/javaprops"
+	"github.com/sluicemq/sluice/internal/text/javaprops"
 )
 
 // maxJavaProperties bounds the text that ParseJavaProperties takes, in bytes.

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/prelogin"
-	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )

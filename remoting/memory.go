@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 

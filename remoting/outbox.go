@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -22,7 +22,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	statefiles "github.com/sluicemq/sluice/internal/state"
+	statefiles "github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"

@@ -1,7 +1,7 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/console/source"
+	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/web"

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/upstream"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/undelivered"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 const (

@@ -1,7 +1,7 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"

@@ -3,8 +3,8 @@ package sidecar
 import (
 	"path/filepath"
 
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"

@@ -1,7 +1,7 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
 )
 
 // Serve calls handle for each connection on a goroutine of its own, until ctx ends. Then it closes

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/sluicemq/sluice/internal/apachestore"
+	"github.com/sluicemq/sluice/internal/storage/apachestore"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"

@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
-	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"

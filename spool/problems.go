@@ -1,8 +1,8 @@
 package spool
 
 import (
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 )
 

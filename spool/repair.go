@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 )

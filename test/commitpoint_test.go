@@ -20,7 +20,7 @@ var (
 )
 
 // TestOneProducePath fails if the broker or the sidecar appends to the spool or waits for it
-// without package internal/commit, or encodes messages outside the broker's staging.
+// without package internal/storage/commit, or encodes messages outside the broker's staging.
 func TestOneProducePath(t *testing.T) {
 	checked := map[string]bool{}
 	for _, e := range imports(t) {
@@ -30,7 +30,7 @@ func TestOneProducePath(t *testing.T) {
 		}
 		checked[file] = true
 		for _, use := range selectors(t, filepath.Join("..", file), nil, commitCall) {
-			t.Errorf("%s: use package internal/commit", use)
+			t.Errorf("%s: use package internal/storage/commit", use)
 		}
 		if file != "broker/stage.go" && file != "broker/produce.go" {
 			for _, use := range selectors(t, filepath.Join("..", file), nil, stagingCall) {

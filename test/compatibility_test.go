@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/internal/controller/admin"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/cluster/controller/admin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar"

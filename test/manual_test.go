@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 var generatedPages = []string{"reference/commands.md", "reference/configuration.md", "reference/metrics.md", "reference/request-codes.md"}

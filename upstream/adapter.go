@@ -3,9 +3,9 @@ package upstream
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/net/link"
 )
 
 // Adapt returns s as a sidecar's forwarders use it. Programs that implement or call a Sender do not need it.

@@ -3,7 +3,7 @@ package upstream
 import (
 	"log/slog"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

@@ -1,7 +1,7 @@
 package upstream
 
 import (
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -3,7 +3,7 @@ package upstream
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // A Pipeliner is a Sender that can have several batches of one source in flight.

@@ -8,7 +8,7 @@
 // everything else passes. Where the receiver helps, messages are stored once; what
 // may be there twice is reported as a Range. docs/guarantees.md has the whole story.
 //
-// The senders and the Ledger of this package are wrappers. internal/forward has the delivery logic, and
+// The senders and the Ledger of this package are wrappers. internal/delivery/forward has the delivery logic, and
 // upstream/internal a driver for each protocol.
 package upstream
 
@@ -17,7 +17,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )

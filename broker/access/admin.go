@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // fleetAccess is the part of a Control that serves the list of edges and its operators.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
 )

@@ -9,8 +9,8 @@ import (
 	"path"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // A tableDigest tracks the changes of the table of enrollments. The zero value is ready.

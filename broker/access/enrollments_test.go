@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // A registrar applies requests to a table of enrollments.

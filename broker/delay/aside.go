@@ -3,7 +3,7 @@ package delay
 import (
 	"strconv"
 
-	"github.com/sluicemq/sluice/internal/duetime"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

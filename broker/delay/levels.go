@@ -10,8 +10,8 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/internal/commit"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

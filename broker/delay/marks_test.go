@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
-	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 )
 
 // syncInterval is how often the timer log is flushed. What came since is taken in from the

@@ -3,7 +3,7 @@ package groups_test
 import (
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/commit"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/commit"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 var errNoConfirmation = errors.New("the slaves have not responded in time")

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/broker/statefile"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -3,7 +3,7 @@ package pop
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 // maxMessages is the most that one pop takes, and so the most of one check point.

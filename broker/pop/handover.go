@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/handler"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

@@ -3,7 +3,7 @@ package pop
 import (
 	"strconv"
 
-	"github.com/sluicemq/sluice/internal/popext"
+	"github.com/sluicemq/sluice/internal/rocketmq/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

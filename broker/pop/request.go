@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/popext"
+	"github.com/sluicemq/sluice/internal/rocketmq/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

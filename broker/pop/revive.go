@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/retry"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"

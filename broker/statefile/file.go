@@ -1,6 +1,6 @@
 // Package statefile keeps a broker's tables in JSON files that Apache's broker can read.
 //
-// A File holds one state of a Go type; internal/state saves and verifies it. A Table puts a File behind rows
+// A File holds one state of a Go type; internal/storage/state saves and verifies it. A Table puts a File behind rows
 // that are read without a lock and changed by group commit.
 //
 // The generic types only convert to and from jsonFile, rowTable and tree, which have no type parameters. Go compiles
@@ -12,7 +12,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	statefiles "github.com/sluicemq/sluice/internal/state"
+	statefiles "github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

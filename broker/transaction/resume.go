@@ -3,8 +3,8 @@ package transaction
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/commit"
-	"github.com/sluicemq/sluice/internal/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

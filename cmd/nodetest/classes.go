@@ -8,7 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 )
 
 // Unclassified returns the files of a store for which nobody has decided how a slave gets them.
@@ -34,7 +34,7 @@ func checkClasses(t testing.TB, c *configs.Config) {
 		if names, err := Unclassified(node.StoreDir(c, role)); err != nil {
 			t.Errorf("cannot list the %s's store: %v", role, err)
 		} else if len(names) > 0 {
-			t.Errorf("the %s's store has files that internal/replica/mirror/class.go does not list, so a promoted slave would lack them: %q", role, names)
+			t.Errorf("the %s's store has files that internal/cluster/replica/mirror/class.go does not list, so a promoted slave would lack them: %q", role, names)
 		}
 	}
 }

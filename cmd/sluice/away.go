@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
-	"github.com/sluicemq/sluice/internal/controller"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/election"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 )
 
 func healthyController() *controller.Status {

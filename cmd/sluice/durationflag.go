@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/text/timespan"
 )
 
 // durationValue is a flag that accepts the same durations as the configuration, including days.

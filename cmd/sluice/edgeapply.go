@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 // rolloutFlags are the flags of the commands that start a roll-out.

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/remoting"

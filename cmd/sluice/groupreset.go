@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
-	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/gateway"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestUsersComeWithAReload: a running process begins to ask who it is, and takes a new secret

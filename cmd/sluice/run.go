@@ -17,7 +17,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/logwriter"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/version"
+	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
 func newRun(s streams) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 	policies "github.com/sluicemq/sluice/sidecar/streams"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/rescue"
-	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/archive"
 	"github.com/sluicemq/sluice/spool/offline"

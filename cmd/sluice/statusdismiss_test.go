@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 func TestStatusWaitsForAStartAndShowsTheFix(t *testing.T) {

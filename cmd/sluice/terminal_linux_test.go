@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // newPseudoTerminal returns the user's side and the program's side of a new terminal.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 	"github.com/sluicemq/sluice/sockets"
 )
 

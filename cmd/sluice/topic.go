@@ -13,8 +13,8 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
-	"github.com/sluicemq/sluice/internal/errcode"
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

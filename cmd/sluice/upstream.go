@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 

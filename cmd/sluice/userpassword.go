@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 const maxPasswordBytes = 1024

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/internal/version"
+	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
 func newVersion() *cobra.Command {

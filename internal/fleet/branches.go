@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // FieldLineage is the field of an announcement that has an identity.Lineage as JSON.

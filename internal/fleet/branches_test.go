@@ -3,7 +3,7 @@ package fleet
 import (
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 func TestLineagesShowRollbacksAndClones(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 )
 
 // worstEdges is the number of edges that get a series of their own in each per-edge metric.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // maxApplicants bounds the refused hosts of a Table.

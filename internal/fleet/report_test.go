@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 var plant7 = Report{Edge: "plant7", Figures: Figures{

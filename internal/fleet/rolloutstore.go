@@ -14,9 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/state"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol"
 )
 

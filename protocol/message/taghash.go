@@ -1,7 +1,7 @@
 package message
 
 import (
-	"github.com/sluicemq/sluice/internal/javahash"
+	"github.com/sluicemq/sluice/internal/text/javahash"
 )
 
 // TagHash is Java's String.hashCode of a tag given in UTF-8, sign-extended:

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 )
 
 // firstSequence is beyond any queue offset, so that no upstream takes a replay for

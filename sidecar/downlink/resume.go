@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // maxCopies bounds the list of copies, which grows by one with each boot that stores a message.

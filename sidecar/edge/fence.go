@@ -3,7 +3,7 @@ package edge
 import (
 	"fmt"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // Replicate makes senders pass barrier, which returns nil once the slaves have confirmed that this

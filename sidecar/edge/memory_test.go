@@ -5,8 +5,8 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -1,6 +1,6 @@
 package ingest
 
-import "github.com/sluicemq/sluice/internal/health"
+import "github.com/sluicemq/sluice/internal/observe/health"
 
 // Figures are what only a door itself knows. Counts are since the start.
 type Figures struct {

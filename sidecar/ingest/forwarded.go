@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/httpforward"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"

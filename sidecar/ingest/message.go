@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/duetime"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

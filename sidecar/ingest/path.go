@@ -23,7 +23,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

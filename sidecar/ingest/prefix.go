@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 

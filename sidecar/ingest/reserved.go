@@ -3,8 +3,8 @@ package ingest
 import (
 	"bytes"
 
-	"github.com/sluicemq/sluice/internal/duetime"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/dispatch"
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

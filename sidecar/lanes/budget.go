@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 var errBudget = errors.New("the daily budget is used up")

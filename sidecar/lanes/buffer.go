@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/duetime"
-	"github.com/sluicemq/sluice/internal/lanerule"
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/delivery/lanerule"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

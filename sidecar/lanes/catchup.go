@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // This file paces backlogs for an upstream with forward.Features.PacedBacklog.

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/mqtttest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/dispatch"
-	"github.com/sluicemq/sluice/internal/undelivered"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/spool"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // A client has batches to send: a forwarder, or a replay of dead letters.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/dispatch"
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )

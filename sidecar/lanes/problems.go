@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 var (

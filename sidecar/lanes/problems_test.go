@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 func TestReplayIsAdvisedOnlyForMessagesInTheSpool(t *testing.T) {

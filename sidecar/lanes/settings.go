@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/lanerule"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/lanerule"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
 )

@@ -3,8 +3,8 @@ package mqtt
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // A reason code ends a delivery (MQTT 5, section 4.4): a mosquitto bridge deletes the message, and so does

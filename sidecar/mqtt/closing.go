@@ -10,7 +10,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

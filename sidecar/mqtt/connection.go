@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

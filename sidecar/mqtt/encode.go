@@ -7,7 +7,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 )
 
 // A dialect is what a client's CONNECT says about the packets that it may be sent.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/fdlimit"
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/prelogin"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

@@ -3,7 +3,7 @@ package mqtt
 import (
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 )
 
 // lent reports whether a delivery still belongs to a group, which then accounts for it and saves it.

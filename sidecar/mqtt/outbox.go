@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

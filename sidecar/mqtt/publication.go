@@ -9,10 +9,10 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/httpprops"
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/mqttstate"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

@@ -3,7 +3,7 @@ package mqtt
 import (
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
 const (

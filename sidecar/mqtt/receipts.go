@@ -3,7 +3,7 @@ package mqtt
 import (
 	"hash/crc32"
 
-	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 )
 
 // A session is the state of a client id. It has at most one holder at a time: a connection, or a

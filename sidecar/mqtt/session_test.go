@@ -8,7 +8,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/mqttstate"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

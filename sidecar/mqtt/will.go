@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/mqttstate"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/units"
+	"github.com/sluicemq/sluice/internal/text/units"
 )
 
 // Size shows bytes in the largest unit that fits, and less than 0 as unknown.

@@ -3,8 +3,8 @@ package status
 import (
 	"fmt"
 
-	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/internal/storestatus"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/spool"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/observe/metrics/exposition"
 )
 
 const writeBuffer = 16 << 10

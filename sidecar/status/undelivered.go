@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/units"
+	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 

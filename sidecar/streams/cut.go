@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 )
 
 // A cut says for some queues before which offset their messages are to be given up.

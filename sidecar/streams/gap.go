@@ -3,7 +3,7 @@ package streams
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // GapTopic is the local topic whose messages are gap records: one Gap each, as JSON.

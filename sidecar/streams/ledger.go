@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

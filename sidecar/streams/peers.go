@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 )
 
 // A dropRule is the part of a policy that drops undelivered messages. Limits that are not set are deletion.Unlimited.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 )
 
 func TestPoliciesDropOnlyWhatAMajorityWould(t *testing.T) {

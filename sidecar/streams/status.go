@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/internal/deletion"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 func TestOnlyTrafficOverALimitCausesARoundAtOnce(t *testing.T) {

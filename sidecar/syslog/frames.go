@@ -8,7 +8,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
 // shortLine is the size in bytes of a connection's read buffer, and of the longest line that needs no lease.

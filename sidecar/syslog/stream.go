@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/sockets"
 )
 

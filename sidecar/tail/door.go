@@ -20,9 +20,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/sluicemq/sluice/internal/fdlimit"
-	"github.com/sluicemq/sluice/internal/health"
-	statefiles "github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	statefiles "github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fdlimit"
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
 )
 
 // A logFiles is a log: the live file, to which a configured name leads, and the files that rotation has made of it.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/internal/commit"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool"

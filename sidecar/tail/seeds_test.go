@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/memfs"
+	"github.com/sluicemq/sluice/internal/testing/memfs"
 )
 
 var (

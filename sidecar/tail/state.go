@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	statefiles "github.com/sluicemq/sluice/internal/state"
+	statefiles "github.com/sluicemq/sluice/internal/storage/state"
 )
 
 const stateVersion = 3

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/httpprops"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

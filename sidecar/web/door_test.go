@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"

@@ -14,9 +14,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/rawsocket"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/httpprops"
-	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

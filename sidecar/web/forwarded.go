@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/httpforward"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )

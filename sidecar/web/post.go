@@ -8,9 +8,9 @@ import (
 	"os"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/httpforward"
-	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )

@@ -3,7 +3,7 @@ package web
 import (
 	"net/http"
 
-	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 

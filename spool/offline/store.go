@@ -27,7 +27,7 @@ import (
 	"github.com/edsrzf/mmap-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/sluicemq/sluice/internal/apachestore"
+	"github.com/sluicemq/sluice/internal/storage/apachestore"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/storedir"

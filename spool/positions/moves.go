@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

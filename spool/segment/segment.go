@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 // ErrRetired tells that a segment left the log.

@@ -18,7 +18,7 @@ import (
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/timestamppb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/test/harness"

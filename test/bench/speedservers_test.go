@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/testbin"
+	"github.com/sluicemq/sluice/internal/testing/testbin"
 )
 
 type wireProtocol int

@@ -3,7 +3,7 @@
 package crash
 
 import (
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/test/harness/history"
 )
 

@@ -23,7 +23,7 @@ import (
 
 	"github.com/eclipse/paho.mqtt.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness/cluster"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/test/harness/cluster"
 	"github.com/sluicemq/sluice/test/harness/history"
 	"github.com/sluicemq/sluice/test/harness/netns"

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/sluicemq/sluice/internal/kafkatest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/upstream"
 )
 

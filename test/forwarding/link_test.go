@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 // All servers listen on linkHost. The host by which the sidecar names one selects the way to it.

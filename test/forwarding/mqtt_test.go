@@ -11,8 +11,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/mqtttest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/upstream"
 )
 

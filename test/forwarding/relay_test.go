@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

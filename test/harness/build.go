@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/testbin"
+	"github.com/sluicemq/sluice/internal/testing/testbin"
 )
 
 // Race tells whether tests and binary have the race detector.

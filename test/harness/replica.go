@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/protocol"
 )
 

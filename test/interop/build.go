@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/testbin"
+	"github.com/sluicemq/sluice/internal/testing/testbin"
 )
 
 // Places, as absolute paths: children run in directories of their own.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/test/harness"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	sdk "github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )

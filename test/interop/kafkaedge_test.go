@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/test/harness/kafka"
 	"github.com/sluicemq/sluice/upstream"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/test/harness"

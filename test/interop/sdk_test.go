@@ -15,7 +15,7 @@ import (
 
 	goclient "github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/sdk"
 )

@@ -10,8 +10,8 @@ import (
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
-	"github.com/sluicemq/sluice/internal/grpcapi/grpctest"
-	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"
 )

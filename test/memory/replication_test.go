@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/control"
 	generator "github.com/sluicemq/sluice/internal/bench"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/test/harness"
 )
 

@@ -7,10 +7,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/httpprops"
-	"github.com/sluicemq/sluice/internal/natstest"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
 // A hop returns the upstream that leads to sidecar n, and the settings which that sidecar needs.

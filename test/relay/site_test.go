@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/kafkatest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"
 )

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/election"
-	"github.com/sluicemq/sluice/internal/replica/wire"
+	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
 	"github.com/sluicemq/sluice/sockets"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/sluicemq/sluice/internal/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/sockets"
 )
 

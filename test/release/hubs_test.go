@@ -21,9 +21,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/sluicemq/sluice/internal/kafkatest"
-	"github.com/sluicemq/sluice/internal/mqtttest"
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/testing/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"

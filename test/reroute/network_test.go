@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 // A network is a memnet on which a host can fall silent: connections from and to it carry nothing, and do not close.

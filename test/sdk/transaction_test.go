@@ -12,7 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

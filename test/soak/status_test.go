@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // A status has the fields of `sluice status --json` that the soak reads.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sluicemq/sluice/internal/queueepoch"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 )
 

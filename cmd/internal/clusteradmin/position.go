@@ -3,7 +3,7 @@ package clusteradmin
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/timespan"
+	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/protocol"
 )
 

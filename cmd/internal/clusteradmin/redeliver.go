@@ -11,7 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/errcode"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/node"
-	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"

@@ -17,7 +17,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
-	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 )
 
 // The values of STORE in a path, which are also the names of roles.

@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
-	"github.com/sluicemq/sluice/internal/query"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

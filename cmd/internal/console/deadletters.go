@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/console/source"
+	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 )

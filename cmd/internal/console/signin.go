@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/httpguard"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )

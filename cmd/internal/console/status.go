@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/console/source"
+	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )

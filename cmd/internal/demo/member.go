@@ -14,7 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 )
 
 // A member is one node of the cluster. It keeps its directory and ports across restarts.

@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
-	"github.com/sluicemq/sluice/internal/brokerstats"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/internal/storestatus"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
 )

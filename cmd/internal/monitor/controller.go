@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/election"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 )
 
 // The problems of a controller.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // DismissRoute is the control route that ends lasting problems: those of the query's subject, or else all.

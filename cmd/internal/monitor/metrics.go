@@ -4,10 +4,10 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/sluicemq/sluice/internal/brokerstats"
-	"github.com/sluicemq/sluice/internal/metrics"
-	"github.com/sluicemq/sluice/internal/metrics/exposition"
-	"github.com/sluicemq/sluice/internal/storestatus"
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
+	"github.com/sluicemq/sluice/internal/observe/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 )
 
 func (m *Monitor) metricsHandler(from *Sources) http.Handler {

@@ -13,11 +13,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/metrics"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 

@@ -22,14 +22,14 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/sluicemq/sluice/internal/brokerstats"
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/metrics"
-	"github.com/sluicemq/sluice/internal/metrics/exposition"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
+	"github.com/sluicemq/sluice/internal/observe/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -124,7 +124,7 @@ func TestMetricReferenceIsCurrent(t *testing.T) {
 func TestScrapeHasEveryDeclaredMetric(t *testing.T) {
 	names := slices.Collect(maps.Keys(scrapeAllRoles(t)))
 	declaration := regexp.MustCompile(`\.(?:Count|Put|Flag|Histogram)\("(\w+)",`)
-	for _, dir := range []string{"cmd/internal/monitor", "internal/brokerstats", "internal/fleet", "internal/gateway", "internal/health", "sidecar/status"} {
+	for _, dir := range []string{"cmd/internal/monitor", "internal/observe/brokerstats", "internal/fleet", "internal/fleet/gateway", "internal/observe/health", "sidecar/status"} {
 		files, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no sources in %s: %v", dir, err)

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/brokerstats"
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/internal/version"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/version"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 

@@ -3,7 +3,7 @@ package monitor
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 // A summary is reused for twenty times as long as it took to read, within these bounds.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/metrics"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )

@@ -11,9 +11,9 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/units"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/text/units"
 )
 
 const (

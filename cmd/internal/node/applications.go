@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // openAuthority loads gateway.authority for the gateway, the name server and the broker.

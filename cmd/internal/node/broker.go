@@ -9,8 +9,8 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/metrics"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // A certificateCache holds the certificates and authorities of a node, and reloads them when their files change.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 	"github.com/sluicemq/sluice/upstream"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // everyListener enables all roles and listeners, on ports that the kernel selects.

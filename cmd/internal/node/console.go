@@ -9,8 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/httpguard"
-	"github.com/sluicemq/sluice/internal/version"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/observe/version"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 

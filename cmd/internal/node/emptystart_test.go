@@ -12,8 +12,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/enroll"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // A mountPoint is a data directory that shows either a disk or what lies beneath it.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 // The master cannot serve without the slave, and the slave has only the name server to find it.

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/grpcapi"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi"
 	"github.com/sluicemq/sluice/sockets"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/grpcapi/grpctest"
-	"github.com/sluicemq/sluice/internal/grpcapi/rmqv2"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
+	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestGRPCClientsOfBothReplicasFollowAHandOver(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestHousekeepingOfAnIdleNodeSlowsDown(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/mqtt"

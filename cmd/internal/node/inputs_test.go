@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // setAll makes the texts, numbers and lists of a struct differ from their zero values.

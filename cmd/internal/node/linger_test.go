@@ -14,7 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 // A burstNetwork records the most frames that one Read and one Write of its dialed connections have carried.

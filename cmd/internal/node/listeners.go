@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
 	"github.com/sluicemq/sluice/sockets"
 )
 

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/sockets/socketstest"
 )

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/membudget"
-	"github.com/sluicemq/sluice/internal/prelogin"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
 // baseMemoryLimit keeps all anonymous memory below 96 MB under load. Stored messages are read from

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/membudget"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
 func TestMemoryLimit(t *testing.T) {

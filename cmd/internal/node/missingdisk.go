@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // checkDiskPresent fails for an enrolled edge with neither identity nor token, which would acknowledge messages into

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/remoting"
 )

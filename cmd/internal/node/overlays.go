@@ -11,8 +11,8 @@ import (
 
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/state"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 )

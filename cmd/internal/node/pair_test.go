@@ -17,8 +17,8 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )

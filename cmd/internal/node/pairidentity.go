@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 )

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/gateway"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 

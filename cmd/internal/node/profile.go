@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/enroll"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 

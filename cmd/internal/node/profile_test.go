@@ -3,7 +3,7 @@ package node_test
 import (
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestReloadOfOneReplicaShowsOnBoth(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/upstream"

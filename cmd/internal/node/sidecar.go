@@ -11,8 +11,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/replica"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/deadletters"

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestVanishedStoreIsAProblemOfItsRoleInASharedDataDirectory(t *testing.T) {

@@ -2,8 +2,8 @@ package node
 
 import (
 	"github.com/sluicemq/sluice/broker/delay"
-	"github.com/sluicemq/sluice/internal/mqttstate"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/storage/mqttstate"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/spool/positions"
 )

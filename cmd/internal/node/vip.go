@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/listen"
+	"github.com/sluicemq/sluice/internal/net/listen"
 )
 
 // brokerOpensVIP reports whether the broker listens on its VIP port. Any other listener takes precedence.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/transaction"
-	"github.com/sluicemq/sluice/internal/undelivered"
+	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/lanes"

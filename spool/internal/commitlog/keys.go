@@ -3,7 +3,7 @@ package commitlog
 import (
 	"bytes"
 
-	"github.com/sluicemq/sluice/internal/javahash"
+	"github.com/sluicemq/sluice/internal/text/javahash"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 )

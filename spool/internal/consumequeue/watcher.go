@@ -3,7 +3,7 @@ package consumequeue
 import (
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 )
 
 // Deletions tells a watcher which messages the queues lose. It implements deletion.Queues.

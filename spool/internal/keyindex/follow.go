@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"

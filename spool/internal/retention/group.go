@@ -3,7 +3,7 @@ package retention
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 

@@ -3,7 +3,7 @@ package retention
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 

@@ -23,8 +23,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/deletion"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/state"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

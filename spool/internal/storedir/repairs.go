@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/health"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // A Repair is a damaged or missing range of the log that a peer may still have. It becomes a Loss if none has.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fixture"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // saveFleet gives a core that has not started a list of 5,000 edges, of which 13 are quiet, 16 have dead letters

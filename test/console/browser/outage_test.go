@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const upstreamsTable = `section[aria-label="Upstreams"]`

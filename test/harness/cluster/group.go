@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/controller"
-	"github.com/sluicemq/sluice/internal/replica"
+	"github.com/sluicemq/sluice/internal/cluster/controller"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"

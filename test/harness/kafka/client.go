@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fixture"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A Client is a JVM with Kafka's admin client, consumer and producer. It serves one call at a time.

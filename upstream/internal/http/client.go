@@ -16,8 +16,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/sluicemq/sluice/internal/httpforward"
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/net/link"
 )
 
 const maxRedirects = 3

@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/httpforward"
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/sockets"
 )
 

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"unicode/utf8"
 
-	"github.com/sluicemq/sluice/internal/httpforward"
-	"github.com/sluicemq/sluice/internal/httpprops"
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"unicode/utf8"
 
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

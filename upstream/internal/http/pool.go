@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/net/link"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // This file tells a delivery from the login page of a captive portal, which also has status 200. An API never responds

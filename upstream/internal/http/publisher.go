@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/httpforward"
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 )
 
 func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 const (

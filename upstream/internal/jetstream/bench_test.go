@@ -3,7 +3,7 @@ package jetstream
 import (
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // BenchmarkNATSSend drains into a JetStream server in this process.

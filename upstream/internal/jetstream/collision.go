@@ -12,7 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // This file decides whether a duplicate acknowledgement for a bare id is about the message itself. A

@@ -7,7 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/sluicemq/sluice/internal/textfile"
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 // CheckCredentials returns the error that each connection would have with a credentials file.

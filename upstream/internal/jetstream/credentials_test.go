@@ -16,9 +16,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/memnet"
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
 func must[T any](value T, err error) T {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 )

@@ -3,7 +3,7 @@ package jetstream
 import (
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // A flight is a run of consecutive messages that are published together. Slot i has the reply number

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/net/link"
 )
 
 // loginErrors end a handshake until someone changes credentials or settings.

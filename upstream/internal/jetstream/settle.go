@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 var errSuperseded = fmt.Errorf("%w: the stream may have lost messages since it was published", forward.ErrRestart)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/sluicemq/sluice/internal/natstest"
+	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
 func TestAWebSocketIsCompressedWhereTheServerOffersIt(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
 const (

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
-	"github.com/sluicemq/sluice/internal/kafkatest"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )

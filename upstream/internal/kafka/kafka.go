@@ -15,9 +15,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/template"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/template"
+	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/sockets"
 )
 

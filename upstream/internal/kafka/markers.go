@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // A coordinator ends a transaction with a marker in each of its partitions. Kafka 4.4 omits the marker of a partition

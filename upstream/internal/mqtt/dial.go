@@ -15,10 +15,10 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/wake"
-	"github.com/sluicemq/sluice/internal/wsstream"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/net/wsstream"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 const (

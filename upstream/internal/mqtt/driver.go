@@ -20,13 +20,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/health"
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/longlock"
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/template"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/template"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/origin"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

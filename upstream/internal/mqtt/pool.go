@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 // A server's Receive Maximum bounds the messages of one connection in a round trip. While several sources share a full

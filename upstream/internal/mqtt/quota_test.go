@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
-	"github.com/sluicemq/sluice/internal/mqtttest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 )
 
 func TestMessagesAfterARefusedOneAreSentOnce(t *testing.T) {

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/fixture"
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/forward/forwardtest"
-	"github.com/sluicemq/sluice/internal/mqttprops"
-	"github.com/sluicemq/sluice/internal/mqtttest"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 )
 
 func TestNoSubscriberIsALossExceptOfRetainedMessagesAndGapRecords(t *testing.T) {

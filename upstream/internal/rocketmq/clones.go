@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/identity"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

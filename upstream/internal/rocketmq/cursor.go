@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/sluicemq/sluice/internal/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net"
 	"regexp"
 
-	"github.com/sluicemq/sluice/internal/link"
+	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/link"
-	"github.com/sluicemq/sluice/internal/wake"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
 // A broker at which a downlink waits is asked to ping the edge, which costs a third of a keep-alive. A keep-alive

@@ -17,9 +17,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/client/clienttest"
-	"github.com/sluicemq/sluice/internal/duetime"
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/memnet"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/longlock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol"
 )
 

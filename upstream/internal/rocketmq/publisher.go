@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/forward"
-	"github.com/sluicemq/sluice/internal/lookup"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )

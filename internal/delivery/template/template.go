@@ -1,0 +1,182 @@
+// Package template fills in texts from a message: the names, properties and bodies of a route, and the
+// addresses at an upstream.
+package template
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// A Template is text with placeholders. Braces around anything but a name stand for
+// themselves, so that JSON needs no escapes. An empty text is the nil Template.
+type Template []piece
+
+// A piece is text, then the value of a placeholder, if it has a name.
+type piece struct {
+	text, name, property string
+	edge                 string // the {origin} of a message that names none
+	quoted               bool   // as a JSON string
+}
+
+var placeholder = regexp.MustCompile(`\{([A-Za-z][\w.%-]*)(\|\w*)?\}`)
+
+var propertyPlaceholders = map[string]string{
+	"tag": message.PropertyTags, "key": message.PropertyKeys, "id": message.PropertyUniqueKey,
+}
+
+// Literal returns a template without placeholders.
+func Literal(text string) Template { return Template{{text: text}} }
+
+// ParseAddress reads the template of a topic or URL at an upstream. It has {edge} in place of {body}, and is
+// filled in from a message that already names its edge.
+func ParseAddress(text string) (Template, error) {
+	t, err := Parse(strings.ReplaceAll(text, "{edge}", "{property."+cargo.PropertyEdge+"}"))
+	if err != nil {
+		return nil, errors.New(strings.Replace(err.Error(), "tag, body or", "tag, edge or", 1))
+	}
+	if slices.Contains(t.Fields(), "body") {
+		return nil, errors.New("an address cannot hold {body}")
+	}
+	return t, nil
+}
+
+// SetEdge sets the {origin} of messages that no edge has forwarded yet. It must precede concurrent use.
+func (t Template) SetEdge(edge string) {
+	for i := range t {
+		t[i].edge = edge
+	}
+}
+
+// Fields returns the names of the placeholders whose values come from the message.
+func (t Template) Fields() (names []string) {
+	for _, p := range t {
+		if p.name != "" {
+			names = append(names, p.name)
+		}
+	}
+	return names
+}
+
+// VariesInQueue reports whether the messages of one local queue may get different addresses from the template.
+func (t Template) VariesInQueue() bool {
+	return slices.ContainsFunc(t.Fields(), func(field string) bool {
+		return field != "topic" && field != "queue" && field != "property."+cargo.PropertyEdge
+	})
+}
+
+// Parse reads a template.
+func Parse(text string) (Template, error) {
+	var t Template
+	for text != "" {
+		at := placeholder.FindStringSubmatchIndex(text)
+		if at == nil {
+			return append(t, piece{text: text}), nil
+		}
+		p := piece{text: text[:at[0]], name: text[at[2]:at[3]], quoted: at[4] >= 0}
+		if p.quoted && text[at[4]:at[5]] != "|json" {
+			return nil, fmt.Errorf("%s: only json may follow the bar", text[at[0]:at[1]])
+		}
+		if err := p.resolve(); err != nil {
+			return nil, err
+		}
+		t, text = append(t, p), text[at[1]:]
+	}
+	return t, nil
+}
+
+func (p *piece) resolve() error {
+	switch p.name {
+	case "topic", "queue", "offset", "time", "body", "origin":
+	case "tag", "key", "id":
+		p.property = propertyPlaceholders[p.name]
+	case "host":
+		host, err := os.Hostname()
+		if err != nil {
+			return fmt.Errorf("{host}: %w", err)
+		}
+		host, _, _ = strings.Cut(host, ".")
+		*p = piece{text: string(p.appendValue([]byte(p.text), []byte(host)))}
+	default:
+		var ok bool
+		if p.property, ok = strings.CutPrefix(p.name, "property."); !ok || p.property == "" {
+			return fmt.Errorf("there is no {%s}: want topic, host, origin, queue, offset, time, id, key, tag, body or property.NAME", p.name)
+		}
+	}
+	return nil
+}
+
+// AppendTo appends the template as filled in from a message.
+func (t Template) AppendTo(dst []byte, m *message.Message) []byte {
+	return t.AppendEscaped(dst, m, nil)
+}
+
+// AppendEscaped is AppendTo, but escape appends each value from the message, unless it is nil.
+func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst []byte, value string) []byte) []byte {
+	var buf [message.MaxTopicNameLen]byte
+	for i := range t {
+		p := &t[i]
+		var value []byte
+		switch p.name {
+		case "":
+		case "topic":
+			value = append(buf[:0], m.Topic...)
+		case "queue":
+			value = strconv.AppendInt(buf[:0], int64(m.QueueID), 10)
+		case "offset":
+			value = strconv.AppendInt(buf[:0], m.QueueOffset, 10)
+		case "time":
+			value = strconv.AppendInt(buf[:0], m.StoreTimestamp, 10)
+		case "body":
+			value = m.Body
+		case "origin":
+			value = origin.Of(m.Properties)
+			if len(value) == 0 {
+				value = append(buf[:0], p.edge...)
+			}
+		default:
+			value, _ = message.Property(m.Properties, p.property)
+		}
+		if dst = append(dst, p.text...); escape != nil && p.name != "" {
+			dst = escape(dst, string(p.appendValue(nil, value)))
+		} else {
+			dst = p.appendValue(dst, value)
+		}
+	}
+	return dst
+}
+
+func (p *piece) appendValue(dst, value []byte) []byte {
+	if !p.quoted {
+		return append(dst, value...)
+	}
+	const hex = "0123456789abcdef"
+	dst = append(dst, '"')
+	for len(value) > 0 {
+		r, n := utf8.DecodeRune(value)
+		value = value[n:]
+		switch {
+		case r == '"' || r == '\\':
+			dst = append(dst, '\\', byte(r))
+		case r < ' ':
+			dst = append(dst, '\\', 'u', '0', '0', hex[r>>4], hex[r&15])
+		default:
+			dst = utf8.AppendRune(dst, r)
+		}
+	}
+	return append(dst, '"')
+}
+
+// Example returns the template's text with an x for each value, to check what surrounds the values.
+func (t Template) Example() string {
+	return string(t.AppendEscaped(nil, &message.Message{}, func(dst []byte, _ string) []byte { return append(dst, 'x') }))
+}

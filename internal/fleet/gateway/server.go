@@ -1,0 +1,315 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+const (
+	// maxTunnels is what a broker and a name server accept together.
+	maxTunnels = 16384
+	// connectTimeout bounds the check of a target and the connection to it. It is shorter than an edge's timeout,
+	// so that the edge learns the cause.
+	connectTimeout    = 3 * time.Second
+	nameServerStagger = 250 * time.Millisecond
+)
+
+// keepAlive finds vanished edges. Go's default of 15 s would cost an idle edge megabytes a day.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Minute, Interval: time.Minute, Count: 5}
+
+// Options configure a Server.
+type Options struct {
+	Listen string
+	TLS    *tls.Config // nil: plain HTTP, for a reverse proxy that ends TLS
+	// Authority, if set, lets edges join. Without TLS, other clients get a certificate of it for the Hosts.
+	Authority *enroll.Authority
+	Hosts     []string
+	// NameServers serve the edges' route queries, and list the brokers that edges may reach. There is at least one.
+	NameServers []string
+	// AllNameServers are all that the node knows of. Each keeps a copy of the table of enrollments.
+	AllNameServers []string
+	// Cluster, if set, limits edges to the brokers of that cluster. Unlike the list of all brokers, a name server
+	// gives these to other hosts without a signature.
+	Cluster string
+	Signer  *signature.Signer // of the gateway's own requests, never of an edge's
+	Network sockets.Network   // nil: the operating system's
+	Logins  *prelogin.Table   // may be nil
+	Logger  *slog.Logger
+}
+
+// A Server accepts tunnels, and connects each to a server of its cluster.
+type Server struct {
+	o              Options
+	listener       net.Listener
+	brokers        *directory
+	tables         *survey                // nil without an authority
+	issuer         atomic.Pointer[issuer] // nil without an authority
+	nextNameServer atomic.Uint32
+	headerMemory   *semaphore.Weighted
+	loginHeaders   *semaphore.Weighted // headerMemory for tunnels that have not logged in
+	warnings       *rate.Limiter
+	counters
+
+	mu       sync.Mutex
+	limit    int // of tunnels; 0 once Run stops
+	tunnels  int // including those that are being opened
+	handlers sync.WaitGroup
+}
+
+// NewServer binds the listener, which Run closes.
+func NewServer(o Options) (*Server, error) {
+	o.Network = sockets.OrSystem(o.Network)
+	s := &Server{
+		o: o, brokers: newDirectory(o), limit: maxTunnels, loginHeaders: semaphore.NewWeighted(2 * maxHeader),
+		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
+	}
+	if o.Authority != nil {
+		s.tables = newSurvey(o, s.brokers)
+		if _, err := s.SetAuthority(o.Authority); err != nil {
+			return nil, err
+		}
+	}
+	listener, err := o.Network.Listen(o.Listen)
+	if err != nil {
+		return nil, err
+	}
+	s.listener = quietListener{listener}
+	return s, nil
+}
+
+// Addr returns the listener's address.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Run serves until ctx ends, and then closes all tunnels.
+func (s *Server) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	server := httpguard.NewServer(ctx, httpguard.Options{
+		Handler: http.HandlerFunc(s.serve), Conns: &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true}, TLS: s.tlsConfig(),
+		Hosts:   httpguard.Hosts{Allowed: []string{"*"}}, // serve rejects all browsers
+		Timeout: httpguard.HeaderTimeout, Logins: s.o.Logins, Logger: s.o.Logger,
+	})
+	group.Go(func() error { return s.brokers.run(ctx) })
+	if s.tables != nil {
+		defer s.tables.running.Wait() // after the handlers, which add peers
+		group.Go(func() error { return s.tables.run(ctx) })
+	}
+	group.Go(func() error { return server.Serve(ctx, s.listener) })
+	err := group.Wait()
+	server.Close()
+	s.mu.Lock()
+	s.limit = 0
+	s.mu.Unlock()
+	s.handlers.Wait()
+	return err
+}
+
+// A rejection is the failure of a handshake.
+type rejection struct {
+	reason reason
+	cause  error
+}
+
+// rejectionOf returns the rejection for an error, which has the given reason unless it is an enroll.Refusal.
+func rejectionOf(err error, otherwise reason) *rejection {
+	if refusal, ok := errors.AsType[*enroll.Refusal](err); ok {
+		return &rejection{refused, refusal}
+	}
+	return &rejection{otherwise, err}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	if !s.enter() {
+		s.reject(w, r, &rejection{overloaded, fmt.Errorf("the gateway is stopping, or has its limit of %d tunnels", maxTunnels)})
+		return
+	}
+	defer s.leave()
+	if r.Method == http.MethodPost && s.issuer.Load() != nil {
+		s.serveApplication(w, r)
+	} else {
+		s.serveTunnel(w, r)
+	}
+}
+
+func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
+	admitted, err := s.admit(r)
+	if err != nil {
+		s.reject(w, r, rejectionOf(err, badRequest))
+		return
+	}
+	login := httpguard.VisitorOf(r).Login
+	if admitted.id != nil {
+		login.Leave()
+	}
+	ctx, cancel := admitted.bound(r.Context())
+	defer cancel()
+	if err := s.claimRun(ctx, admitted.id, r.URL.Query()); err != nil {
+		s.reject(w, r, s.appealFor(r, &rejection{refused, err}))
+		return
+	}
+	server, rejected := s.connect(r, admitted.id)
+	if rejected != nil {
+		s.reject(w, r, s.appealFor(r, rejected))
+		return
+	}
+	upgrader := websocket.Upgrader{
+		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		ReadBufferSize: socketBuffer, WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
+		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
+			s.reject(w, r, &rejection{badRequest, err})
+		},
+	}
+	ws, err := upgrader.Upgrade(w, r, nil)
+	if _, responded := errors.AsType[websocket.HandshakeError](err); !responded { // the connection is hijacked
+		defer login.Leave()
+	}
+	if err != nil {
+		_ = server.Close()
+		return
+	}
+	s.opened.Add(1)
+	if err := newTunnel(s, ws, server, login).run(ctx); err != nil && s.warnings.Allow() {
+		s.o.Logger.Warn("tunnel closed", "from", r.RemoteAddr, "reason", err)
+	}
+}
+
+var serverWriteBuffers sync.Pool
+
+func (s *Server) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tunnels >= s.limit {
+		return false
+	}
+	s.tunnels++
+	s.handlers.Add(1)
+	return true
+}
+
+func (s *Server) leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tunnels--
+	s.handlers.Done()
+}
+
+func (s *Server) reject(w http.ResponseWriter, r *http.Request, rejected *rejection) {
+	if enroll.ReasonOf(rejected.cause) != enroll.RenewalDue { // that one is routine
+		s.rejected[rejected.reason].Add(1)
+		if rejected.reason != badRequest && s.warnings.Allow() { // a public port gets many stray requests
+			s.o.Logger.Warn("tunnel rejected", "from", r.RemoteAddr, "reason", rejected.cause)
+		}
+	}
+	w.Header().Set("Connection", "close")
+	w.Header().Set(errorHeader, rejected.cause.Error())
+	http.Error(w, rejected.cause.Error(), reasons[rejected.reason].status)
+}
+
+// connect returns a connection to the target of a handshake, on which the edge has been declared. id is nil
+// unless the edge is enrolled.
+func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejection) {
+	target := r.URL.Query().Get(targetParameter)
+	if err := checkHandshake(r, target); err != nil {
+		return nil, &rejection{badRequest, err}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), connectTimeout)
+	defer cancel()
+	server, rejected := s.dial(ctx, target)
+	if rejected != nil {
+		return nil, rejected
+	}
+	visitor := httpguard.VisitorOf(r)
+	client := access.Distant(visitor.Addr, sockets.AddrPort(visitor.Conn.LocalAddr()).Addr())
+	var err error
+	if id != nil {
+		err = s.declareEdge(ctx, server, target, id, client)
+	} else {
+		_, err = server.Write(access.DeclareClient(client, s.o.Signer)) // fits into the empty socket buffer
+	}
+	if err != nil {
+		_ = server.Close()
+		return nil, rejectionOf(fmt.Errorf("the gateway cannot declare its client to %s: %w", target, err), unreachable)
+	}
+	return server, nil
+}
+
+func checkHandshake(r *http.Request, target string) error {
+	switch {
+	case !websocket.IsWebSocketUpgrade(r):
+		return errors.New("this Sluice gateway needs a WebSocket request; a reverse proxy must use HTTP/1.1 and pass on the headers Upgrade and Connection")
+	case r.Header.Get("Origin") != "":
+		return errors.New("this Sluice gateway does not serve browsers")
+	case !slices.Contains(websocket.Subprotocols(r), subprotocol):
+		return errors.New("this Sluice gateway needs the WebSocket subprotocol " + subprotocol + "; is the upstream's kind rocketmq?")
+	case target == "":
+		return errors.New("the request names no target; a reverse proxy must pass on the query")
+	}
+	return nil
+}
+
+func (s *Server) dial(ctx context.Context, target string) (net.Conn, *rejection) {
+	if target == anyNameServer {
+		return s.dialNameServer(ctx)
+	}
+	_, unix := sockets.UnixPath(target)
+	registered, err := s.brokers.has(ctx, target)
+	switch {
+	case err != nil:
+		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot list its cluster's brokers: %w", err)}
+	case !registered || unix:
+		return nil, &rejection{unknownTarget, fmt.Errorf("%.100q is not a registered broker of the gateway's cluster", target)}
+	}
+	conn, err := s.o.Network.Dial(ctx, target)
+	if err != nil {
+		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot reach the broker %s: %w", target, err)}
+	}
+	return conn, nil
+}
+
+// dialNameServer begins with another name server each time. One that is frozen still accepts connections, so the race
+// is for a response.
+func (s *Server) dialNameServer(ctx context.Context) (net.Conn, *rejection) {
+	all := s.o.NameServers
+	start := int(s.nextNameServer.Add(1) % uint32(len(all)))
+	conn, _, err := dialFirst(ctx, len(all), start, nameServerStagger, func(ctx context.Context, i int) (net.Conn, error) {
+		if len(all) > 1 {
+			s.brokers.awaitResponse(ctx, all[i])
+		}
+		return s.o.Network.Dial(ctx, all[i])
+	})
+	if err != nil {
+		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot reach a name server: %w", err)}
+	}
+	return conn, nil
+}
+
+// A quietListener applies keepAlive to its connections.
+type quietListener struct{ net.Listener }
+
+func (l quietListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAliveConfig(keepAlive) // fails if the peer has gone, which the first read reports
+	}
+	return conn, err
+}

@@ -1,0 +1,45 @@
+package httpguard
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// A Visitor is the sender of a request.
+type Visitor struct {
+	Addr  netip.AddrPort
+	Peer  *sockets.Peer   // the process at the other end of a unix socket, or nil
+	Near  bool            // the sender is on this host
+	Conn  net.Conn        // the socket, below TLS
+	Login *prelogin.Entry // see Options.Logins
+	// User and Password are the request's basic credentials. Nothing has checked them.
+	User, Password string
+
+	tracked *trackedConn
+}
+
+type visitorKey struct{}
+
+// WithVisitor returns the context for the requests of a connection.
+func WithVisitor(ctx context.Context, conn net.Conn) context.Context {
+	v := Visitor{Conn: conn, tracked: trackedOf(conn)}
+	if v.tracked != nil {
+		v.Conn, v.Login = v.tracked.Conn, v.tracked.login
+	}
+	v.Addr, v.Peer = sockets.AddrPort(v.Conn.RemoteAddr()), sockets.PeerOf(v.Conn)
+	v.Near = access.IsNear(v.Addr.Addr(), sockets.AddrPort(v.Conn.LocalAddr()).Addr())
+	return context.WithValue(ctx, visitorKey{}, v)
+}
+
+// VisitorOf returns the sender of a request. For a request that no Server has read, it has only the credentials.
+func VisitorOf(r *http.Request) Visitor {
+	v, _ := r.Context().Value(visitorKey{}).(Visitor)
+	v.User, v.Password, _ = r.BasicAuth()
+	return v
+}

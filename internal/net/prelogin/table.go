@@ -1,0 +1,189 @@
+// Package prelogin bounds the connections of a process that have not logged in, on all its ports together.
+//
+//	accept ─▶ connected ─▶ waiting ─▶ in a slot, for a few round trips ─▶ logged in, and no longer counted
+//
+// A connection is cheap until it begins TLS or HTTP, for which it needs a slot. Before its login, a client on a slow
+// link looks like one that stalls. So nothing is closed while there is space, a slot is safe for a grace period, and
+// the connections that yield first are those of the largest class: the same source, at the same stage.
+package prelogin
+
+import (
+	"cmp"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+const (
+	// budgetPerSlot gives the default budget 256 slots, which take about 64 KiB each.
+	budgetPerSlot  = 192 << 10
+	maxSlots       = 768 // below the number at which an HTTP server evicts connections itself
+	entriesPerSlot = 8
+	// grace is the time for one round trip while others wait.
+	grace = 3 * time.Second
+	// A connection that has sent bulkBytes also needs one of bulkSlots, because TLS buffers messages of up to 256 KiB.
+	bulkBytes = 24 << 10
+	bulkSlots = 16
+	bulkGrace = 10 * time.Second
+)
+
+// A stage is how far a connection has got. From firstFlight on it has a slot, and each write begins the next stage.
+type stage int
+
+const (
+	connected stage = iota
+	waiting
+	firstFlight
+	lastFlight = firstFlight + 3
+)
+
+// A sourceKey is an IPv4 address or an IPv6 /64, and the port that it connects to.
+type sourceKey struct {
+	network netip.Prefix
+	port    uint16
+}
+
+// A source counts the entries that have one key.
+type source struct {
+	key     sourceKey
+	total   int
+	byStage [lastFlight + 1]int
+}
+
+// A Table has the connections that have not logged in. A nil *Table has no limit.
+type Table struct {
+	required func() bool
+	limit    int // of entries
+	slots    int
+	grace    time.Duration
+	bulk     *Table
+
+	mu      sync.Mutex
+	sources map[sourceKey]*source
+	lists   [firstFlight + 1][]*Entry // connected, waiting and in a slot; each in the order of Entry.since
+	timer   *time.Timer               // ends a grace period; runs only while entries wait
+}
+
+// New returns a table for a memory budget of size bytes. It applies while required reports that clients must log in.
+func New(size int64, required func() bool) *Table {
+	limit := max(fdlimit.Share(2*entriesPerSlot*int(min(size/budgetPerSlot, maxSlots)))/2, entriesPerSlot)
+	return &Table{
+		required: required, limit: limit, slots: limit / entriesPerSlot, grace: grace, sources: map[sourceKey]*source{},
+		bulk: &Table{slots: bulkSlots, grace: bulkGrace, sources: map[sourceKey]*source{}},
+	}
+}
+
+// Required reports whether clients must log in.
+func (t *Table) Required() bool { return t != nil && t.required() }
+
+// Enter adds a new connection, for which it may close others. The caller must call Leave on the result, which is nil
+// if no login is required.
+func (t *Table) Enter(conn net.Conn) *Entry {
+	if !t.Required() {
+		return nil
+	}
+	from := sockets.AddrPort(conn.RemoteAddr()).Addr()
+	network, _ := from.Prefix(min(from.BitLen(), 64)) // the length is valid
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	keep := t.limit - 1
+	if !fdlimit.AdmitsClient(conn) { // a single free descriptor would go to whoever reconnects fastest
+		keep = t.lenLocked() / 2
+	}
+	for t.lenLocked() > keep {
+		t.surplusLocked().evictLocked()
+	}
+	t.grantLocked()
+	return t.addLocked(sourceKey{network, sockets.AddrPort(conn.LocalAddr()).Port()}, conn)
+}
+
+func (t *Table) lenLocked() int {
+	return len(t.lists[connected]) + len(t.lists[waiting]) + len(t.lists[firstFlight])
+}
+
+func (t *Table) addLocked(key sourceKey, conn net.Conn) *Entry {
+	t.sources[key] = cmp.Or(t.sources[key], &source{key: key})
+	e := &Entry{table: t, source: t.sources[key], conn: conn, granted: make(chan struct{})}
+	e.source.total++
+	e.linkLocked(connected)
+	return e
+}
+
+// surplusLocked returns the entry that yields to a new one: the oldest of the largest class without a slot. If that
+// class is a queue, a slot yields instead where it can, so that new connections still get their chance in a flood.
+func (t *Table) surplusLocked() (victim *Entry) {
+	for _, list := range t.lists[:firstFlight] {
+		for _, e := range list {
+			if victim == nil || e.classSize() > victim.classSize() {
+				victim = e
+			}
+		}
+	}
+	if victim == nil {
+		return t.lists[firstFlight][0]
+	}
+	if victim.stage == waiting {
+		// The older half of the slots keeps its grace, so a fleet behind one address always makes progress.
+		return cmp.Or(t.ofMajorityLocked(t.slots/2), victim)
+	}
+	return victim
+}
+
+// ofMajorityLocked returns the entry after the skip oldest of the class that has over half of the slots, or nil.
+func (t *Table) ofMajorityLocked(skip int) *Entry {
+	for _, e := range t.lists[firstFlight] {
+		if e.classSize() > t.slots/2 {
+			if skip == 0 {
+				return e
+			}
+			skip--
+		}
+	}
+	return nil
+}
+
+// grantLocked gives free and overdue slots to the waiting entries of the smallest source. The newest comes first:
+// in order of arrival, it would wait for the grace of all that stall, and get its slot after its client has given up.
+func (t *Table) grantLocked() {
+	if t.timer != nil {
+		t.timer.Stop()
+	}
+	for len(t.lists[waiting]) > 0 {
+		var next *Entry
+		for _, e := range slices.Backward(t.lists[waiting]) {
+			if next == nil || e.source.total < next.source.total {
+				next = e
+			}
+		}
+		if len(t.lists[firstFlight]) >= t.slots && !t.freeSlotLocked(next) {
+			return
+		}
+		next.moveLocked(firstFlight)
+		close(next.granted)
+	}
+}
+
+// freeSlotLocked evicts an entry whose grace has ended, or else sets the timer and returns false.
+func (t *Table) freeSlotLocked(next *Entry) bool {
+	victim, grace := t.ofMajorityLocked(0), t.grace
+	if victim == nil {
+		victim = t.lists[firstFlight][0]
+	} else if victim.source != next.source {
+		grace /= 3 // applications wait only 3 s for a handshake
+	}
+	if left := grace - time.Since(victim.since); left > 0 {
+		t.timer = time.AfterFunc(left, func() {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.grantLocked()
+		})
+		return false
+	}
+	victim.evictLocked()
+	return true
+}

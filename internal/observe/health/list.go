@@ -1,0 +1,171 @@
+package health
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/sluicemq/sluice/internal/observe/metrics"
+)
+
+const (
+	// maxListed keeps ten thousand routes with one fault from filling a screen or a response.
+	maxListed = 12
+	textWidth = 78
+)
+
+// A List has the problems of a role or of a process. All rules about status and probes are its methods.
+type List []Problem
+
+// Gather returns a new list with the problems of parts in their order, except that leftovers come last.
+func Gather(parts ...Part) List {
+	var current, leftovers List
+	for _, part := range parts {
+		for _, p := range part.Problems() {
+			if p.Leftover {
+				leftovers = append(leftovers, p)
+			} else {
+				current = append(current, p)
+			}
+		}
+	}
+	return append(current, leftovers...)
+}
+
+// Problems implements Part.
+func (l List) Problems() []Problem { return l }
+
+// Addf appends a problem.
+func (l *List) Addf(k Kind, subject, format string, args ...any) {
+	*l = append(*l, k.Problemf(subject, format, args...))
+}
+
+// Has reports whether there is a problem of a kind.
+func (l List) Has(k Kind) bool {
+	return slices.ContainsFunc(l, func(p Problem) bool { return p.Code == k.Code })
+}
+
+// Of returns the problems of a role that is not the main one, for the list of its process.
+func (l List) Of(role string) (named List) {
+	for _, p := range l {
+		if p.Kind != Standby {
+			p.Role = role
+			named = append(named, p)
+		}
+	}
+	return named
+}
+
+// statuses are the values of a status, from the best to the worst.
+var statuses = []string{"ok", "standby", "degraded", "refusing", "stuck"}
+
+// rank returns the index of the status that a problem causes.
+func (p Problem) rank() int {
+	switch {
+	case p.Severity == Notice:
+		return 0
+	case p.Code == Standby.Code:
+		return 1
+	case p.Severity == Degraded, p.Severity == Refusing && p.Role != "":
+		return 2
+	case p.Severity == Refusing:
+		return 3
+	}
+	return 4
+}
+
+// Summarize sorts the list, the worst first. It returns the status, the first line, and a bounded number of lines.
+func (l List) Summarize() (status, reason string, lines []string) {
+	if len(l) == 0 {
+		return statuses[0], "", []string{}
+	}
+	slices.SortStableFunc(l, func(a, b Problem) int { return cmp.Compare(b.rank(), a.rank()) })
+	for _, p := range l[:min(len(l), maxListed)] {
+		lines = append(lines, p.Line())
+	}
+	if more := len(l) - maxListed; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	return statuses[l[0].rank()], lines[0], lines
+}
+
+// Progressing returns why the process should be restarted, or nil.
+func (l List) Progressing() error { return l.find(func(p Problem) bool { return p.Severity == Stuck }) }
+
+// Ready returns why the main role cannot do its job, or nil.
+func (l List) Ready() error {
+	return cmp.Or(
+		l.find(func(p Problem) bool { return p.Role == "" && p.Severity == Stuck }),
+		l.find(func(p Problem) bool { return p.Role == "" && p.Severity == Refusing }))
+}
+
+// Failure returns the first Problem.Failure, or nil.
+func (l List) Failure() error {
+	if i := slices.IndexFunc(l, func(p Problem) bool { return p.Failure != "" }); i >= 0 {
+		return errors.New(l[i].Failure)
+	}
+	return nil
+}
+
+func (l List) find(chosen func(Problem) bool) error {
+	if i := slices.IndexFunc(l, chosen); i >= 0 {
+		return errors.New(l[i].Line())
+	}
+	return nil
+}
+
+// MarshalJSON writes the first problems of each code.
+func (l List) MarshalJSON() ([]byte, error) {
+	listed, count := []Problem{}, map[string]int{}
+	for _, p := range l {
+		count[p.Code]++
+		if count[p.Code] <= maxListed {
+			listed = append(listed, p)
+		}
+	}
+	return json.Marshal(listed)
+}
+
+// Collect writes the results of the probes, and one series for each code that has problems.
+func (l List) Collect(s metrics.Series) {
+	s.Flag("progressing", l.Progressing() == nil, "1 while /healthz passes; 0 when a disk hangs or a part is stuck.")
+	s.Flag("ready", l.Ready() == nil, "1 while /readyz passes.")
+	count := map[Kind]int64{}
+	for _, p := range l {
+		count[Kind{Code: p.Code, Severity: p.Severity}]++
+	}
+	for k, n := range count {
+		s.With("code", k.Code).With("severity", k.Severity.String()).Count("problems", n, "Current problems by their code. A code without any has no series.")
+	}
+}
+
+// Render returns the lines from Summarize for a terminal, and each fix after its first problem. The list is
+// empty if the lines come from an older release.
+func (l List) Render(lines []string) string {
+	var out strings.Builder
+	shown := map[Kind]bool{Standby: true}
+	for i, line := range lines {
+		wrap(&out, "       !", line)
+		if i < min(len(l), maxListed) && !shown[l[i].Kind] {
+			shown[l[i].Kind] = true
+			wrap(&out, "        ", "["+l[i].Code+"] "+l[i].Fix)
+		}
+	}
+	return out.String()
+}
+
+// wrap writes a text, which may be a peer's and must not steer the terminal.
+func wrap(out *strings.Builder, line, text string) {
+	for i, word := range strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) {
+		if i > 0 && len(line)+len(word) >= textWidth {
+			out.WriteString(line + "\n")
+			line = "        "
+		}
+		line += " " + word
+	}
+	out.WriteString(line + "\n")
+}
