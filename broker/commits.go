@@ -3,7 +3,6 @@ package broker
 import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/offsets"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
@@ -21,7 +20,7 @@ type commits struct {
 
 // beyondEnd reports whether committing an offset would make a group skip messages that are not stored yet.
 func (c *commits) beyondEnd(q *spool.Queue, offset int64) bool {
-	return offset > dispatch.End(q) && !c.history.mayReach(q, offset)
+	return offset > q.DispatchedMax() && !c.history.mayReach(q, offset)
 }
 
 // mayBeLost reports whether an offset is beyond the end, but could be one that the queue has had before a loss.

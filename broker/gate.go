@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -61,5 +60,5 @@ func (b *Broker) Consumed(group string, q *spool.Queue, start int64) int64 {
 		b.offsets.Advance(q.Topic(), group, q.ID(), -1, start)
 		return b.pastHidden(q, start, start)
 	}
-	return b.pastHidden(q, start, b.pops.Settled(q.Topic(), group, q.ID(), dispatch.Clamp(q, at)))
+	return b.pastHidden(q, start, b.pops.Settled(q.Topic(), group, q.ID(), q.Clamp(at)))
 }

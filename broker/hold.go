@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -110,7 +109,7 @@ func (h *heldPull) wait() bool {
 	h.limitSkipping()
 	from, at, skipping := h.from, h.from, h.skipping()
 	if h.room.history.mayReach(h.queue, at) {
-		at = min(at, dispatch.End(h.queue)) // a watch waits only at the queue's end
+		at = min(at, h.queue.DispatchedMax()) // a watch waits only at the queue's end
 	}
 	if !h.queue.Watch(at, &h.watch) {
 		return false
@@ -211,7 +210,7 @@ func (h *heldPull) read(ctx context.Context) {
 			}
 			return
 		}
-		result.Min, result.Max, result.Next = h.queue.Min(), dispatch.End(h.queue), h.from
+		result.Min, result.Max, result.Next = h.queue.Min(), h.queue.DispatchedMax(), h.from
 		result.Status = spool.OffsetOverflowOne
 		if h.from > h.offset && !h.limited { // a downlink takes an early NoMatchedMessage for a change of the route
 			result.Status = spool.NoMatchedMessage

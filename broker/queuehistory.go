@@ -4,7 +4,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -38,7 +37,7 @@ func (h *queueHistory) locate(q *spool.Queue, offset int64) (logOffset, stored i
 
 // divergence reports whether q has another history than e, and the first offset at which they may differ.
 func (h *queueHistory) divergence(q *spool.Queue, e queueepoch.Epoch) (at int64, diverged bool) {
-	if e.End > dispatch.Clamp(q, e.End) {
+	if e.End > q.Clamp(e.End) {
 		diverged = !h.mayReach(q, e.End)
 	} else if logOffset, stored, ok := h.locate(q, e.End-1); ok {
 		diverged = !e.Identifies(logOffset, stored)
@@ -58,7 +57,7 @@ func (h *queueHistory) divergence(q *spool.Queue, e queueepoch.Epoch) (at int64,
 
 // epochAt returns the epoch of a position in q. pulled, which may be nil, has records that were read just before it.
 func (h *queueHistory) epochAt(q *spool.Queue, offset int64, pulled *spool.Records) (e queueepoch.Epoch) {
-	if offset = dispatch.Clamp(q, offset); offset <= 0 {
+	if offset = q.Clamp(offset); offset <= 0 {
 		return e
 	}
 	if pulled != nil && !message.IsLightQueue(q.Topic()) { // a record has its offset in the topic's own queue

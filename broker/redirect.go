@@ -2,7 +2,6 @@ package broker
 
 import (
 	"github.com/sluicemq/sluice/broker/offsets"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
@@ -89,7 +88,7 @@ func (p *puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
 
 // advanceEpoch makes the epoch of a pull cover the offsets before next.
 func (p *puller) advanceEpoch(q *pull, next int64, pulled *spool.Records) {
-	if e := &q.epoch.Value; q.epoch.Present && e.End < dispatch.Clamp(q.queue, next) {
+	if e := &q.epoch.Value; q.epoch.Present && e.End < q.queue.Clamp(next) {
 		reset := e.Reset
 		*e = p.history.epochAt(q.queue, next, pulled)
 		e.Reset = reset

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
@@ -116,7 +115,7 @@ func (g *queueGrowth) measure() {
 		for _, c := range q.Cursors() {
 			if !strings.HasPrefix(c.Name(), streams.GroupCursor) {
 				state, at := g.state(q.Topic()), c.Offset()
-				state.forwarded, state.backlog = state.forwarded+at, state.backlog+max(dispatch.End(q)-at, 0)
+				state.forwarded, state.backlog = state.forwarded+at, state.backlog+max(q.DispatchedMax()-at, 0)
 			}
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -46,7 +45,7 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 	delayed := s.engine.Delays().PendingByTopic()
 	for q := range s.spool.Queues() {
 		// Forwarders, orphaned backlogs and retain_for groups all have cursors.
-		if n := dispatch.End(q) - q.Min(); (n > 0 || delayed[q.Topic()] > 0) && len(q.Cursors()) > 0 {
+		if n := q.DispatchedMax() - q.Min(); (n > 0 || delayed[q.Topic()] > 0) && len(q.Cursors()) > 0 {
 			delete(delayed, q.Topic())
 		} else if n > 0 {
 			retained[q.Topic()] += n

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -214,7 +213,7 @@ func powerCutWork(t *testing.T, s *Spool, acks *acked, rng *rand.Rand, steps int
 			acks.bodies[k] = append([]string(nil), v...)
 		}
 		for _, q := range queues {
-			if m := dispatch.End(q); rng.IntN(4) == 0 && m > 0 { // the dispatcher may be in a power cut, which needs the lock
+			if m := q.DispatchedMax(); rng.IntN(4) == 0 && m > 0 { // the dispatcher may be in a power cut, which needs the lock
 				acks.moved[name(q)] = max(acks.moved[name(q)], m)
 				cursors[q].Advance(m)
 			}

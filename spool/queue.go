@@ -6,7 +6,6 @@ import (
 	"iter"
 	"unsafe"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
@@ -39,6 +38,9 @@ type Tail struct {
 // dispatch, so it must only start work, and must not call the queue.
 type Watch consumequeue.Watch
 
+// Postpone makes w go on waiting, without a call of Grown, whenever postpone returns true. Call it before w first waits.
+func (w *Watch) Postpone(postpone func() bool) { (*consumequeue.Watch)(w).Postpone(postpone) }
+
 // Topic returns the name of the queue's topic.
 func (q *Queue) Topic() string { return q.inner().Topic() }
 
@@ -53,17 +55,21 @@ func (q *Queue) Min() int64 { return q.inner().Min() }
 // full or stalled disk, they see only the dispatched messages, without waiting again, until dispatch has caught up.
 func (q *Queue) Max() int64 { return q.inner().CommittedMax() }
 
-func init() {
-	dispatch.End = func(q dispatch.Queue) int64 { return q.(*Queue).inner().Max() }
-	dispatch.Mark = func(s dispatch.Spool, match func([]byte) bool) { s.(*Spool).log.Mark.Store(&match) }
-	dispatch.MarkedEnd = func(q dispatch.Queue) int64 { return q.(*Queue).inner().Target().MarkedEnd.Load() }
-	dispatch.Postpone = func(w any, postpone func() bool) { (*consumequeue.Watch)(w.(*Watch)).Postpone(postpone) }
-	dispatch.CatchUp = func(s dispatch.Spool) {
-		if s, ok := s.(*Spool); ok {
-			s.queues.Barrier.CatchUp()
-		}
+// DispatchedMax returns the offset after the newest dispatched message. Unlike Max it never waits, so on a busy queue
+// it may lack acknowledged messages. It is for sends, watchers of a queue, and loops over all queues; see Spool.CatchUp.
+func (q *Queue) DispatchedMax() int64 { return q.inner().Max() }
+
+// Clamp returns min(offset, q.Max()). It waits only if offset is beyond DispatchedMax.
+func (q *Queue) Clamp(offset int64) int64 {
+	if offset <= q.DispatchedMax() {
+		return offset
 	}
+	return min(offset, q.Max())
 }
+
+// MarkedEnd returns the offset after the newest message in a batch that Spool.MarkBatches has matched.
+// It may be beyond DispatchedMax.
+func (q *Queue) MarkedEnd() int64 { return q.inner().Target().MarkedEnd.Load() }
 
 // Tail returns the queue's end without waiting for a running append.
 func (q *Queue) Tail() Tail { return Tail(q.inner().Target().Tail()) }
@@ -92,10 +98,18 @@ func (s *Spool) LookupQueue(topic []byte, id int32) *Queue {
 	return (*Queue)(s.queues.Lookup(topic, id))
 }
 
+// CatchUp waits as Queue.Max does, but once for all queues. DispatchedMax then includes the messages that were
+// acknowledged before the call.
+func (s *Spool) CatchUp() { s.queues.Barrier.CatchUp() }
+
+// MarkBatches marks each later batch in which the properties of a message match; see Queue.MarkedEnd.
+// It replaces the function of an earlier call.
+func (s *Spool) MarkBatches(match func(properties []byte) bool) { s.log.Mark.Store(&match) }
+
 // Queues iterates over the queues that have had a message since their topic was created. It waits as Queue.Max does.
 func (s *Spool) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
-		s.queues.Barrier.CatchUp()
+		s.CatchUp()
 		for _, q := range s.queues.All() {
 			if q.Max() > 0 && !yield((*Queue)(q)) {
 				return

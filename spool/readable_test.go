@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -36,7 +35,7 @@ func countRead(s *Spool, q *Queue, offset int64, limit int) int64 {
 var endReaders = map[string]func(s *Spool, q *Queue, n int64) bool{
 	"Max":           func(_ *Spool, q *Queue, n int64) bool { return q.Max() == n },
 	"light queue":   func(s *Spool, _ *Queue, n int64) bool { return s.Queue("%LMQ%a", 0).Max() == n },
-	"Clamp":         func(_ *Spool, q *Queue, n int64) bool { return dispatch.Clamp(q, n) == n },
+	"Clamp":         func(_ *Spool, q *Queue, n int64) bool { return q.Clamp(n) == n },
 	"Read the last": func(s *Spool, q *Queue, n int64) bool { return countRead(s, q, n-1, 1) == 1 },
 	"Read all":      func(s *Spool, q *Queue, n int64) bool { return countRead(s, q, 0, 32) == n },
 	"OffsetByTime":  func(s *Spool, q *Queue, n int64) bool { return s.OffsetByTime(q, math.MaxInt64, false) == n },
@@ -44,8 +43,8 @@ var endReaders = map[string]func(s *Spool, q *Queue, n int64) bool{
 	"Earliest":      func(s *Spool, q *Queue, _ int64) bool { return s.EarliestStoreTime(q) > 0 },
 	"Queues":        func(s *Spool, q *Queue, _ int64) bool { return slices.Contains(slices.Collect(s.Queues()), q) },
 	"CatchUp": func(s *Spool, q *Queue, n int64) bool {
-		dispatch.CatchUp(s)
-		return dispatch.End(q) == n
+		s.CatchUp()
+		return q.DispatchedMax() == n
 	},
 	"Entries": func(s *Spool, q *Queue, n int64) bool {
 		entries, err := s.Entries(q, 0, 32)
@@ -78,7 +77,7 @@ func TestAcknowledgedMessageIsReadable(t *testing.T) {
 					}()
 				}
 				synctest.Wait()
-				if dispatch.End(q) == n {
+				if q.DispatchedMax() == n {
 					t.Error("the dispatcher was not held back")
 				}
 				release()
@@ -124,7 +123,7 @@ func TestStuckDispatcherDelaysReadersOnce(t *testing.T) {
 			release := block()
 			put(t, s, q, "stuck")
 			began := time.Now()
-			if dispatch.Clamp(q, 1) != 1 || idle.Max() != 0 || s.Stats().DispatchBehind == 0 {
+			if q.Clamp(1) != 1 || idle.Max() != 0 || s.Stats().DispatchBehind == 0 {
 				t.Error("the backlog, another queue or the statistics are wrong")
 			}
 			if waited := time.Since(began); waited != 0 {

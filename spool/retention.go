@@ -10,10 +10,6 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-func init() {
-	deletion.QueuesOf = func(s deletion.Spool) deletion.Queues { return &s.(*Spool).queues.Deletions }
-}
-
 // Retention is the part of Options that can change while the spool runs.
 type Retention struct {
 	MaxAge  time.Duration // see Options.MaxAge
@@ -56,6 +52,19 @@ type Holder func(before int64) error
 
 // HoldBy adds a Holder.
 func (s *Spool) HoldBy(h Holder) { s.retention.AddHook(retention.Hook(h)) }
+
+// WatchDeletions sets the only function that is told that a queue loses the messages before an offset. The call comes
+// before any read skips one of them, and while the queue still has their tags. Their segment is deleted without waiting
+// for it. Calls may repeat and overlap. The function must not read messages, append, or wait for a save.
+func (s *Spool) WatchDeletions(watcher func(topic string, queue int32, before int64)) {
+	s.queues.Deletions.WatchDeletions(watcher)
+}
+
+// EachTag calls f with the offset and the hash of the tag of each message in [from, to) of a queue. It returns
+// the offset from which that is complete: the queue no longer has the earlier ones, or cannot read them.
+func (s *Spool) EachTag(topic string, queue int32, from, to int64, f func(offset, tag int64)) (completeFrom int64) {
+	return s.queues.Deletions.EachTag(topic, queue, from, to, f)
+}
 
 // SaveState saves a file without which a full disk cannot be emptied. It may use the space that is set aside for that.
 func (s *Spool) SaveState(f *segment.StateFile, data []byte) error {

@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -41,7 +40,7 @@ func (t *timer) takeIn(now int64) (more bool, err error) {
 	t.taken.count.Add(in.messages)
 	t.read, t.newest = r.Next, in.last
 	t.readTo.Store(t.read)
-	return t.read < dispatch.End(t.queue), nil
+	return t.read < t.queue.DispatchedMax(), nil
 }
 
 // arrivals are the units of some messages that follow one another in the queue.

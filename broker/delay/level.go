@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -231,5 +230,5 @@ func (l *level) toTimer(m *message.Message, due int64) {
 
 // free tells whether no message waits before a log offset, and asks for it.
 func (l *level) free(before int64) bool {
-	return l.at.Load() >= dispatch.End(l.queue) || l.room.ask(before)
+	return l.at.Load() >= l.queue.DispatchedMax() || l.room.ask(before)
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -272,5 +271,5 @@ func (t *timer) step(ctx context.Context) (rest time.Duration, err error) {
 
 // free tells whether no message waits before a log offset, and asks for it.
 func (t *timer) free(before int64) bool {
-	return t.waiting.Load() == 0 && t.readTo.Load() >= dispatch.End(t.queue) || t.room.ask(before)
+	return t.waiting.Load() == 0 && t.readTo.Load() >= t.queue.DispatchedMax() || t.room.ask(before)
 }

@@ -4,7 +4,6 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/rocketmq/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -54,7 +53,7 @@ func (s *stream) delivered(h *protocol.AckMessageRequest) (handle protocol.PopHa
 	}
 	queue := s.Spool.Queue(topic.Name, h.QueueID)
 	// A message that was deleted in flight can still be acknowledged, or it would be reported as missed.
-	if h.Offset < 0 || h.Offset >= dispatch.Clamp(queue, h.Offset+1) {
+	if h.Offset < 0 || h.Offset >= queue.Clamp(h.Offset+1) {
 		return handle, p, protocol.Errorf(protocol.NoMessage, "offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
 			h.Topic, h.QueueID, h.Offset, queue.Min(), queue.Max())
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -253,7 +252,7 @@ func (p *parking) length(key lineKey) int {
 
 // watch lets a queue tell of its next growth.
 func (p *parking) watch(g growth) {
-	seen := dispatch.End(g.queue) // whoever finds it armed relies on all growth from now on
+	seen := g.queue.DispatchedMax() // whoever finds it armed relies on all growth from now on
 	p.mu.Lock()
 	armed := p.armed[g]
 	p.armed[g] = true

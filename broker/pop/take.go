@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -139,10 +138,10 @@ func (t *taker) takeFrom(topic string, id int32) {
 	p := place{topic, t.want.group, id}
 	offset, known := t.Offsets.Query(topic, p.group, id)
 	if t.full || t.count >= t.want.messages || t.bytes >= maxBytes {
-		t.rest += max(dispatch.End(queue)-max(offset, 0), 0)
+		t.rest += max(queue.DispatchedMax()-max(offset, 0), 0)
 		return
 	}
-	if end := dispatch.Clamp(queue, max(offset, 0)+1); end == 0 || known && offset == end {
+	if end := queue.Clamp(max(offset, 0) + 1); end == 0 || known && offset == end {
 		return
 	}
 	if t.want.peek {
@@ -181,7 +180,7 @@ func (t *taker) takeFrom(topic string, id int32) {
 	} else {
 		t.keepSlot(k)
 	}
-	t.rest += max(dispatch.End(queue)-next, 0)
+	t.rest += max(queue.DispatchedMax()-next, 0)
 }
 
 // peekAt looks at messages without taking them.
@@ -191,7 +190,7 @@ func (t *taker) peekAt(p place, queue *spool.Queue, offset int64) {
 	if len(k.offsets) > 0 {
 		t.keepSlot(k)
 	}
-	t.rest += max(dispatch.End(queue)-next, 0)
+	t.rest += max(queue.DispatchedMax()-next, 0)
 }
 
 // slot is room for what one more queue gives, from an offset on.
@@ -290,7 +289,7 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64, limit spool.Lim
 		if r.Next == offset || r.Err != nil {
 			return r.Next
 		}
-		if offset = r.Next; offset >= dispatch.End(queue) {
+		if offset = r.Next; offset >= queue.DispatchedMax() {
 			return offset
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -86,7 +85,7 @@ func (s *Service) available(w *want) (any bool) {
 		if !known {
 			offset = queue.Min()
 		}
-		if offset >= dispatch.Clamp(queue, offset+1) || w.ordered && s.awaitsOlder(p, offset) {
+		if offset >= queue.Clamp(offset+1) || w.ordered && s.awaitsOlder(p, offset) {
 			return true
 		}
 		if w.ordered {

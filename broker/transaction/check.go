@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -73,7 +72,7 @@ var errHeld = errors.New("half messages in it are being stored anew")
 // hold is a spool.Holder: it keeps files of the log with open half messages until a round has
 // stored those anew.
 func (c *Coordinator) hold(before int64) error {
-	if c.table.free(before, dispatch.End(c.halves)) {
+	if c.table.free(before, c.halves.DispatchedMax()) {
 		return nil
 	}
 	for at := c.wanted.Load(); at < before && !c.wanted.CompareAndSwap(at, before); at = c.wanted.Load() {

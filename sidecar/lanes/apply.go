@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -67,7 +66,7 @@ func (s *Set) Forecast(to Settings) Forecast {
 	}
 	for q := range s.spool.Queues() {
 		for _, r := range rules.of(q.Topic()) {
-			if n := dispatch.End(q) - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
+			if n := q.DispatchedMax() - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
 				f.Resent[r.Upstream] += n
 			}
 		}
@@ -162,7 +161,7 @@ func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover
 		}
 		for _, p := range u.Profiles {
 			if p.Linger > 0 {
-				dispatch.Mark(s.spool, awaited)
+				s.spool.MarkBatches(awaited)
 			}
 		}
 		next.schedulers[name].apply(u.withDefaults())

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/undelivered"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -84,7 +83,7 @@ func (d *drain) noteEnds(ctx context.Context) error {
 	d.ends = map[*spool.Cursor]int64{}
 	for c := range d.set.cursors() {
 		if c.Name() == d.name {
-			d.ends[c] = dispatch.End(c.Queue())
+			d.ends[c] = c.Queue().DispatchedMax()
 		}
 	}
 	return nil

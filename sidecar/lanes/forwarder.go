@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -79,7 +78,7 @@ type activity struct {
 func newForwarder(l *lane, q *spool.Queue) *forwarder {
 	f := &forwarder{lane: l, queue: q}
 	f.watch.Grown = f.wake
-	dispatch.Postpone(&f.watch, f.awaitTick)
+	f.watch.Postpone(f.awaitTick)
 	return f
 }
 
@@ -183,7 +182,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	if err := f.prepareLocked(ctx); err != nil {
 		return 0, err
 	}
-	policy, end := f.lane.set.o.Policy(f.queue.Topic()), dispatch.End(f.queue)
+	policy, end := f.lane.set.o.Policy(f.queue.Topic()), f.queue.DispatchedMax()
 	ready := end
 	if next := f.nextSpan(mainTrack, end).from; next >= f.due.Load() && next < end && f.openSplit() == nil && f.awaitTick() {
 		ready = next
@@ -323,7 +322,7 @@ func (f *forwarder) prepareLocked(ctx context.Context) (err error) {
 	if err := f.recordLossLocked(ctx); err != nil {
 		return err
 	}
-	f.advance(mainTrack, min(set.o.Streams.Floor(f.queue), dispatch.End(f.queue)))
+	f.advance(mainTrack, min(set.o.Streams.Floor(f.queue), f.queue.DispatchedMax()))
 	for s := f.spanFrom(mainTrack, 0, openEnd); s.in != nil && s.in.whole() && !s.empty(); s = f.spanFrom(mainTrack, 0, openEnd) {
 		f.advance(mainTrack, s.to)
 	}

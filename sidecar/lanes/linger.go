@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
@@ -61,7 +60,7 @@ func (s *Set) SuspendLinger() (resume func()) {
 
 // markDue exempts the messages that the queue has now from the linger.
 func (f *forwarder) markDue() {
-	f.due.Store(dispatch.End(f.queue))
+	f.due.Store(f.queue.DispatchedMax())
 	f.dueBytes.Store(f.queue.Tail().Bytes)
 }
 
@@ -84,10 +83,10 @@ func (f *forwarder) awaitTick() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	linger, due := time.Duration(k.linger.Load()), f.due.Load()
-	before, now := k.waiting[f], amount{dispatch.End(f.queue) - due, f.queue.Tail().Bytes - f.dueBytes.Load()}
+	before, now := k.waiting[f], amount{f.queue.DispatchedMax() - due, f.queue.Tail().Bytes - f.dueBytes.Load()}
 	switch {
 	case now.messages <= 0, f.lane.set.hurried.Load() > 0,
-		p.Priority > 0, p.Ack == protocol.LevelUpstream, dispatch.MarkedEnd(f.queue) > due,
+		p.Priority > 0, p.Ack == protocol.LevelUpstream, f.queue.MarkedEnd() > due,
 		linger > min(cmp.Or(p.TTL, wake.Forever), cmp.Or(p.MaxAge, wake.Forever))/limitParts:
 		return false
 	case k.waiting == nil:

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -94,7 +93,7 @@ func TestDiscardIncludesMessagesThatAreNotDispatchedYet(t *testing.T) {
 		const messages = 5
 		s.accept("t", "", messages)
 		pass(time.Millisecond)
-		if dispatch.End(s.spool.Queue("t", 0)) == messages {
+		if s.spool.Queue("t", 0).DispatchedMax() == messages {
 			t.Fatal("all messages are dispatched")
 		}
 		n, err := s.Discard(t.Context(), "core", false)

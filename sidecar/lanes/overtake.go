@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -77,7 +76,7 @@ func (s *Set) splitsFile(upstream string, q *spool.Queue) *state.File {
 
 // openSplits creates the overtaking state and returns the content of its file.
 func (f *forwarder) openSplits() (splitsFile, error) {
-	end := dispatch.End(f.queue)
+	end := f.queue.DispatchedMax()
 	f.overtaking = &overtaking{file: f.lane.set.splitsFile(f.lane.upstream, f.queue), reach: [2]int64{end, end}}
 	return state.LoadValue[splitsFile](f.overtaking.file)
 }
@@ -88,7 +87,7 @@ func (f *forwarder) loadSplits() error {
 	if err != nil {
 		return err
 	}
-	o, end := f.overtaking, dispatch.End(f.queue)
+	o, end := f.overtaking, f.queue.DispatchedMax()
 	var splits []split
 	for _, s := range saved.Splits {
 		if s.From > end || s.To > end && s.To != openEnd { // the log has lost its tail

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -151,7 +150,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 	for _, f := range forwarders {
 		shown, via, backlog := f.snapshot(), cmp.Or(f.via.Load(), idle), int64(0)
 		if shown.cursor != nil {
-			backlog = shown.backlog(dispatch.End(f.queue))
+			backlog = shown.backlog(f.queue.DispatchedMax())
 		}
 		if backlog > 0 {
 			bytes, oldest := l.set.measure(shown.cursor, backlog)
@@ -177,7 +176,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 
 // Status describes lanes, upstreams and orphans as they are now.
 func (s *Set) Status() Status {
-	dispatch.CatchUp(s.spool)
+	s.spool.CatchUp()
 	lanes, plan, history := s.activeLanes(), s.plan.Load(), s.history.load()
 	status := Status{Lanes: make([]LaneStatus, 0, len(lanes)), Upstreams: []UpstreamStatus{}}
 	overdue, backlog := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter }), map[string]int64{}
@@ -197,7 +196,7 @@ func (s *Set) Status() Status {
 
 // StatusOf describes the lanes of some topics, sorted by upstream. Its cost does not depend on the other topics.
 func (s *Set) StatusOf(topics []string) []LaneStatus {
-	dispatch.CatchUp(s.spool)
+	s.spool.CatchUp()
 	overdue := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter })
 	var list []LaneStatus
 	for l, forwarders := range s.lanesOf(topics) {

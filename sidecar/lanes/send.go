@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -101,13 +100,13 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		f.lock()
 	}
 	if track == mainTrack && t.sender.PacedBacklog && f.current() {
-		t.limit.Messages = min(t.limit.Messages, t.entry.sendable(f.unsent(dispatch.End(f.queue))))
+		t.limit.Messages = min(t.limit.Messages, t.entry.sendable(f.unsent(f.queue.DispatchedMax())))
 	}
 	if t.limit.Messages == 0 || !f.maySend(t, track) || ctx.Err() != nil {
 		t.weigh(0, 0)
 		return nil
 	}
-	t.span, t.route = f.nextSpan(track, f.allowedEnd(dispatch.End(f.queue))), f.route
+	t.span, t.route = f.nextSpan(track, f.allowedEnd(f.queue.DispatchedMax())), f.route
 	f.markDue()
 	if t.entry.scheduler.tick.linger.Load() > 0 { // the next linger may begin while the sender is busy
 		f.queue.Unwatch(&f.watch)
@@ -167,7 +166,7 @@ func (f *forwarder) maySend(t *transmission, track int) bool {
 	if f.paused || f.route == nil || f.route != f.lane.route.Load() || f.route.err != nil || !f.current() || f.owed != nil || f.fault != nil && time.Now().Before(f.notBefore) {
 		return false
 	}
-	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, dispatch.End(f.queue)).empty() {
+	if o := f.overtaking; track == liveTrack && o != nil && o.newest != nil && !o.mainKnown && !f.nextSpan(mainTrack, f.queue.DispatchedMax()).empty() {
 		return false
 	}
 	for i := range f.entries {
@@ -283,7 +282,7 @@ func (f *forwarder) divertLocked(via *entry) func() {
 	}
 	f.sentVia = via
 	all, name, q := f.entries, f.lane.upstream, f.queue
-	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, dispatch.End(q)).from}
+	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, q.DispatchedMax()).from}
 	return func() {
 		for i := range all {
 			if e := &all[i]; e != via && e.scheduler.deliveries != nil {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -266,7 +265,7 @@ func (f *forwarder) pauseLive(took time.Duration) {
 	}
 	share := max(f.settings().FreshShare, 0.01)
 	pause := min(time.Duration(float64(took)*(1-share)/share), maxLivePause)
-	if f.spanFrom(liveTrack, 0, dispatch.End(f.queue)).empty() {
+	if f.spanFrom(liveTrack, 0, f.queue.DispatchedMax()).empty() {
 		pause = max(pause, minLivePause)
 	}
 	f.overtaking.liveDue = time.Now().Add(pause)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -148,7 +147,7 @@ func median(samples [3]map[string]float64) map[string]float64 {
 func (m *Monitor) ends() map[string]int64 {
 	ends := map[string]int64{}
 	for q := range m.from.Spool.Queues() {
-		ends[q.Topic()] += dispatch.End(q)
+		ends[q.Topic()] += q.DispatchedMax()
 	}
 	return ends
 }
@@ -179,7 +178,9 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	// missed. One that is in the log meanwhile shows as its growth beyond dispatched.
 	dispatched := int64(math.MaxInt64)
 	if m.from.Spool != nil {
-		dispatch.CatchUp(m.from.Spool)
+		if s, ok := m.from.Spool.(*spool.Spool); ok { // a substitute has no dispatcher
+			s.CatchUp()
+		}
 		dispatched = m.from.Spool.Dispatched()
 	}
 	delayed, upcoming, table := ask(m.from.Delayed), ask(m.from.Upcoming), ask(m.from.Streams)

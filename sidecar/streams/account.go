@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -157,8 +156,8 @@ func (t *Table) survey(a *account) error {
 	if head != was {
 		first = unplaced
 	}
-	if first == unplaced && head < min(end, dispatch.End(q)) {
-		sample := max(min(counted-head, dispatch.End(q)-head, 256), 1)
+	if first == unplaced && head < min(end, q.DispatchedMax()) {
+		sample := max(min(counted-head, q.DispatchedMax()-head, 256), 1)
 		var bytes, at int64
 		if bytes, at, err = t.spool.Measure(q, head, head+sample); err == nil {
 			first, mean = at, bytes/sample

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -45,7 +44,7 @@ func (t *Table) Acknowledged(upstream string, q *spool.Queue, from, to int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := t.accounts[q]
-	if a == nil || from >= to || to > dispatch.Clamp(q, to) { // or of a topic that was deleted
+	if a == nil || from >= to || to > q.Clamp(to) { // or of a topic that was deleted
 		return
 	}
 	k := a.acksLocked()

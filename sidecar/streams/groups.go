@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -23,7 +22,7 @@ func groupCursors(q *spool.Queue) iter.Seq2[string, *spool.Cursor] {
 // followGroups moves the cursors of local groups to what these have consumed. Called with work held.
 func (t *Table) followGroups(a *account) {
 	for group, c := range groupCursors(a.queue) {
-		if at := c.Offset(); at < dispatch.End(a.queue) {
+		if at := c.Offset(); at < a.queue.DispatchedMax() {
 			c.Advance(t.engine.Consumed(group, a.queue, at))
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"container/heap"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -34,7 +33,7 @@ func (t *Table) oldest(of func(*Stream) bool, more func(next int64, sofar amount
 		}
 		if len(f.entries) == 0 {
 			var err error
-			count := min(int64(ahead), dispatch.End(f.account.queue)-f.at) // a send may be waiting
+			count := min(int64(ahead), f.account.queue.DispatchedMax()-f.at) // a send may be waiting
 			f.entries, err = t.spool.Entries(f.account.queue, f.at, int(count))
 			if failure = cmp.Or(failure, err); len(f.entries) == 0 || f.at < f.account.queue.Min() {
 				heap.Pop(&h)

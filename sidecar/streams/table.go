@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -150,7 +149,7 @@ func (t *Table) Passed(q *spool.Queue) {
 // The bytes are exact for the reader that is furthest behind, and in proportion for others.
 func (t *Table) Backlog(q *spool.Queue, from int64) (messages, bytes int64, oldest time.Duration) {
 	from = max(from, q.Min())
-	if messages = dispatch.End(q) - from; messages <= 0 {
+	if messages = q.DispatchedMax() - from; messages <= 0 {
 		return 0, 0, 0
 	}
 	size, first, err := t.spool.Measure(q, from, from+1)

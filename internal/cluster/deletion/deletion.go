@@ -1,5 +1,4 @@
-// Package deletion has the rules by which the replicas of a store agree on its limits, and lets a
-// Watcher see what they delete.
+// Package deletion has the rules by which the replicas of a store agree on its limits.
 //
 // Replicas exchange limits, not decisions, so a master can apply them inside an append without waiting
 // for a peer. A limit counts only as far as a majority shares it. In a pair that takes both members, so

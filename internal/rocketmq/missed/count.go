@@ -6,11 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// deleted is the table's deletion.Watcher.
+// deleted is the table's function for Spool.WatchDeletions.
 func (t *Table) deleted(topic string, queue int32, before int64) {
 	if subs := t.subscribers(topic); len(subs) > 0 && queue < t.queueCount(topic) {
 		t.count(subs, queue, before, true)
@@ -163,7 +162,7 @@ func (t *Table) countTags(misses []*miss, queue int32, before int64) {
 			atStart = append(atStart, sum(misses[i]))
 		}
 	}
-	completeFrom := deletion.QueuesOf(t.o.Spool).EachTag(misses[0].sub.key.topic, queue, misses[0].from, before, func(offset, tag int64) {
+	completeFrom := t.o.Spool.EachTag(misses[0].sub.key.topic, queue, misses[0].from, before, func(offset, tag int64) {
 		reach(offset)
 		if _, wanted := totals[tag]; wanted {
 			totals[tag]++

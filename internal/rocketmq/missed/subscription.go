@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -68,7 +67,7 @@ func (t *Table) newRecord(k key) record {
 		case retries: // all of them are the group's own
 			r.Queues[id] = place{Counted: q.Min()}
 		default:
-			r.Queues[id] = place{Counted: q.Min(), Start: dispatch.End(q)}
+			r.Queues[id] = place{Counted: q.Min(), Start: q.DispatchedMax()}
 		}
 	}
 	return r

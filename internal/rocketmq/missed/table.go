@@ -26,7 +26,6 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
@@ -95,7 +94,7 @@ func Open(o Options) (*Table, error) {
 	if err := t.load(); err != nil {
 		return nil, err
 	}
-	deletion.QueuesOf(o.Spool).WatchDeletions(t.deleted)
+	o.Spool.WatchDeletions(t.deleted)
 	t.sweep()
 	return t, nil
 }

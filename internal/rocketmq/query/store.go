@@ -11,7 +11,6 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/dispatch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -33,7 +32,7 @@ type Store struct {
 
 // CaughtUp waits once for dispatch, and returns a Store whose lags do not wait again. It is for one pass over all groups.
 func (s *Store) CaughtUp() *Store {
-	dispatch.CatchUp(s.Spool)
+	s.Spool.CatchUp()
 	pass := *s
 	pass.caughtUp = true
 	return &pass
@@ -41,7 +40,7 @@ func (s *Store) CaughtUp() *Store {
 
 func (s *Store) end(q *spool.Queue) int64 {
 	if s.caughtUp {
-		return dispatch.End(q)
+		return q.DispatchedMax()
 	}
 	return q.Max()
 }
@@ -63,7 +62,7 @@ func (s *Store) Ranges(topic *topics.Topic) []protocol.TopicOffset {
 	ranges := make([]protocol.TopicOffset, QueueCount(topic))
 	for id := range ranges {
 		if q := s.Spool.LookupQueue([]byte(topic.Name), int32(id)); q != nil && q.Max() > 0 {
-			first, end := q.Min(), dispatch.End(q)
+			first, end := q.Min(), q.DispatchedMax()
 			ranges[id] = protocol.TopicOffset{MinOffset: first, MaxOffset: end, LastUpdateTimestamp: s.Spool.StoreTime(q, end-1)}
 		}
 	}

@@ -87,7 +87,7 @@ type Log struct {
 	Repairs  Repairs
 	Flusher  Flusher
 	Preparer Preparer
-	Mark     atomic.Pointer[func(properties []byte) bool] // see dispatch.Mark
+	Mark     atomic.Pointer[func(properties []byte) bool] // see Spool.MarkBatches
 
 	o          Options
 	dir        *storedir.Dir

@@ -15,7 +15,7 @@ type Queue interface {
 // A Target assigns the offsets of one queue. The log does this under its append lock, so an offset
 // is taken only by a record that was written.
 type Target struct {
-	MarkedEnd atomic.Int64 // see dispatch.MarkedEnd
+	MarkedEnd atomic.Int64 // see spool.Queue.MarkedEnd
 
 	log   *Log
 	queue Queue

@@ -138,7 +138,7 @@ type Watch struct {
 	next, prev *Watch
 }
 
-// Postpone implements dispatch.Postpone.
+// Postpone implements spool.Watch.Postpone.
 func (w *Watch) Postpone(postpone func() bool) { w.postpone = postpone }
 
 // Watch makes w wait until there is a message at offset or the topic is deleted. If that is already

@@ -1,19 +1,17 @@
 package consumequeue
 
-import (
-	"sync/atomic"
+import "sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/cluster/deletion"
-)
-
-// Deletions tells a watcher which messages the queues lose. It implements deletion.Queues.
+// Deletions tells a watcher which messages the queues lose.
 type Deletions struct {
 	store   *Store
-	watcher atomic.Pointer[deletion.Watcher]
+	watcher atomic.Pointer[func(topic string, queue int32, before int64)]
 }
 
-// WatchDeletions implements deletion.Queues.
-func (d *Deletions) WatchDeletions(w deletion.Watcher) { d.watcher.Store(&w) }
+// WatchDeletions implements Spool.WatchDeletions.
+func (d *Deletions) WatchDeletions(w func(topic string, queue int32, before int64)) {
+	d.watcher.Store(&w)
+}
 
 // Announce tells the watcher that the minimum of q is about to rise. The caller does not hold Store.mu.
 func (d *Deletions) Announce(q *Queue, before int64) {
@@ -33,7 +31,7 @@ func (d *Deletions) announceFrom(q *Queue, at int64) int64 {
 	return before
 }
 
-// EachTag implements deletion.Queues.
+// EachTag implements Spool.EachTag.
 func (d *Deletions) EachTag(topic string, queue int32, from, to int64, f func(offset, tag int64)) (completeFrom int64) {
 	q := d.store.Queue(topic, queue)
 	at := max(from, q.StoredMin())
