@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -113,6 +114,6 @@ func loadAuthority(loader configs.Loader) (*configs.Config, *enroll.Authority, e
 	if c.Gateway.Authority == "" {
 		return nil, nil, usagef("the configuration has no gateway.authority; give -c the file that 'sluice init' has written")
 	}
-	authority, err := node.LoadAuthority(c.Gateway.Authority)
+	authority, err := certs.LoadAuthority(c.Gateway.Authority)
 	return c, authority, err
 }

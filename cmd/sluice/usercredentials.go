@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 )
@@ -84,7 +85,7 @@ func writeCredentials(file string, contact node.Contact, user, password string) 
 	if contact.Authority == "" {
 		return o, usagef("--out needs a core whose certificates come from gateway.authority; give -c the file that 'sluice init' has written")
 	}
-	authority, err := node.LoadAuthority(contact.Authority)
+	authority, err := certs.LoadAuthority(contact.Authority)
 	if err != nil {
 		return o, err
 	}

@@ -27,7 +27,7 @@ func (n *Node) openAdmin(c *configs.Config) error {
 	if c.Admin.Listen == "" {
 		return nil
 	}
-	tlsConfig, err := n.certs.serverConfig(c.Admin.TLS)
+	tlsConfig, err := n.certs.ServerConfig(c.Admin.TLS)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
@@ -14,10 +15,10 @@ func (n *Node) openAuthority(c *configs.Config) error {
 	if c.Gateway.Authority == "" || !c.Has(configs.RoleNamesrv) && !c.Has(configs.RoleBroker) {
 		return nil
 	}
-	f := &authorityFile{path: c.Gateway.Authority, log: n.log, hosts: hostsOf(slices.Concat(c.Gateway.Addresses(), c.Broker.Namesrv, []string{
+	hosts := hostsOf(slices.Concat(c.Gateway.Addresses(), c.Broker.Namesrv, []string{
 		c.Namesrv.Listen, c.Broker.Listen, c.GRPC.Listen, c.Broker.Advertise, n.routeAddress(c.Broker.Advertise, c.Broker.TLS), "localhost:", "127.0.0.1:",
-	}))}
-	_, err := f.load()
+	}))
+	f, err := certs.OpenAuthorityFile(c.Gateway.Authority, hosts, n.log)
 	switch {
 	case err == nil:
 		n.authority = f
@@ -43,12 +44,9 @@ func hostsOf(addresses []string) (hosts []string) {
 // coreTLS returns the TLS configuration of a name server or broker, or nil. The authority replaces a missing certificate.
 func (n *Node) coreTLS(section configs.TLS) (*tls.Config, error) {
 	if section.Cert != "" || n.authority == nil {
-		return n.certs.serverConfig(section)
+		return n.certs.ServerConfig(section)
 	}
-	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return n.authority.certificate.Load(), nil },
-		MinVersion:     tls.VersionTLS12,
-	}, nil
+	return n.authority.ServerConfig(), nil
 }
 
 // publicAddress returns the address at which other hosts reach a listener of the node.

@@ -11,10 +11,10 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/listen"
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -24,7 +24,7 @@ import (
 // running says that the node runs already, so that its ports are taken.
 func Check(c *configs.Config, running bool) []configs.Problem {
 	log := slog.New(slog.DiscardHandler)
-	k := &checker{c: c, log: log, certs: newCertificateCache(log, new(health.Registry), func() {})}
+	k := &checker{c: c, log: log, certs: certs.NewCache(log, func() {})}
 	k.memory(os.LookupEnv, readCgroupLimit(os.DirFS("/")))
 	k.directories()
 	k.secrets()
@@ -41,7 +41,7 @@ func Check(c *configs.Config, running bool) []configs.Problem {
 type checker struct {
 	c        *configs.Config
 	log      *slog.Logger
-	certs    *certificateCache
+	certs    *certs.Cache
 	problems []configs.Problem
 }
 
@@ -57,7 +57,7 @@ func (k *checker) add(key string, err error) {
 
 func (k *checker) listener(l listen.Listener, running bool) {
 	if key := l.Section + ".tls"; l.TLS {
-		_, err := k.certs.serverConfig(*listen.Value[configs.TLS](k.c, key))
+		_, err := k.certs.ServerConfig(*listen.Value[configs.TLS](k.c, key))
 		k.add(key, err)
 	}
 	k.add(l.Key(), probe(l, running))
@@ -87,7 +87,7 @@ func (k *checker) secrets() {
 		k.add("access", k.users())
 	}
 	if c.Gateway.Authority != "" && (c.Has(configs.RoleNamesrv) || c.Has(configs.RoleBroker)) {
-		_, err := LoadAuthority(c.Gateway.Authority)
+		_, err := certs.LoadAuthority(c.Gateway.Authority)
 		k.add("gateway.authority", err)
 	}
 	if replicated || c.Has(configs.RoleController) {
@@ -127,7 +127,7 @@ func (k *checker) sidecar() {
 		k.add("data", k.identity())
 	}
 	for _, in := range inputsOf(&k.c.Sidecar.Doors) { // a start also loads the certificate of an input without a port
-		_, err := k.certs.serverConfig(in.tls)
+		_, err := k.certs.ServerConfig(in.tls)
 		k.add(in.section()+".tls", err)
 	}
 	_, err := ingestSettings(k.c)
@@ -136,9 +136,9 @@ func (k *checker) sidecar() {
 		u, key := k.c.Sidecar.Upstreams[name], "sidecar.upstreams."+name
 		authority, own := u.TLS, u.TLS
 		authority.Cert, own.CA = "", ""
-		_, err := k.certs.clientConfig(authority)
+		_, err := k.certs.ClientConfig(authority)
 		k.add(key+".tls.ca", err)
-		_, err = k.certs.clientConfig(own)
+		_, err = k.certs.ClientConfig(own)
 		k.add(key+".tls.cert", err)
 		_, err = readSecret(u.SecretKey, u.SecretKeyFile)
 		k.add(key+".secret_key_file", err)

@@ -1,29 +1,14 @@
 package node
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
-	"log/slog"
-	"maps"
 	"net"
-	"path/filepath"
-	"slices"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sockets"
 )
 
-// ClusterTLS says how a node, or a command on its host, secures connections within the node's cluster. It assumes that
-// the other hosts are configured alike. A connection has TLS if the listener requires it, and presents that listener's certificate.
-type ClusterTLS struct {
-	ByPort map[string]configs.TLS `json:"by_port"` // of name servers, controllers and sidecars
-	Other  configs.TLS            `json:"other"`   // of brokers, whose addresses come from routes
-}
-
-func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) ClusterTLS {
+func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) certs.ClusterTLS {
 	namesrv, broker, sidecar := c.Namesrv.TLS, c.Broker.TLS, c.Sidecar.Doors.RocketMQ.TLS
 	switch hasNamesrv, hasBroker := c.Has(configs.RoleNamesrv), c.Has(configs.RoleBroker); {
 	case !hasNamesrv && !hasBroker:
@@ -33,7 +18,7 @@ func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) Cluster
 	case !hasBroker:
 		broker = namesrv
 	}
-	t := ClusterTLS{ByPort: map[string]configs.TLS{}, Other: broker}
+	t := certs.ClusterTLS{ByPort: map[string]configs.TLS{}, Other: broker}
 	for _, address := range c.Broker.Namesrv {
 		t.ByPort[portOf(address)] = namesrv
 	}
@@ -45,103 +30,15 @@ func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) Cluster
 	return t
 }
 
-// withAbsolutePaths makes t independent of the working directory.
-func (t ClusterTLS) withAbsolutePaths() ClusterTLS {
-	absolute := func(section configs.TLS) configs.TLS {
-		for _, path := range []*string{&section.Cert, &section.Key, &section.ClientCA} {
-			if abs, err := filepath.Abs(*path); err == nil && *path != "" {
-				*path = abs
-			}
-		}
-		return section
-	}
-	result := ClusterTLS{ByPort: map[string]configs.TLS{}, Other: absolute(t.Other)}
-	for port, section := range t.ByPort {
-		result.ByPort[port] = absolute(section)
-	}
-	return result
-}
-
-// Network returns below with TLS where it is required. If it is nowhere, that is below itself, which may be nil.
-func (t ClusterTLS) Network(below sockets.Network) sockets.Network {
-	return t.network(below, newCertificateCache(slog.New(slog.DiscardHandler), new(health.Registry), func() {}))
-}
-
-func (t ClusterTLS) network(below sockets.Network, certs *certificateCache) sockets.Network {
-	if !t.Other.RejectsPlainText() && !slices.ContainsFunc(slices.Collect(maps.Values(t.ByPort)), configs.TLS.RejectsPlainText) {
-		return below
-	}
-	return clusterNetwork{sockets.OrSystem(below), t, certs}
-}
-
 // clusterNetwork is ClusterTLS.Network for the node's own connections, with its current certificates.
 func (n *Node) clusterNetwork(c *configs.Config, below sockets.Network) sockets.Network {
-	return newClusterTLS(c, map[ListenerName]string{Namesrv: n.Addr(Namesrv)}).network(below, n.certs)
-}
-
-type clusterNetwork struct {
-	sockets.Network
-	tls   ClusterTLS
-	certs *certificateCache
-}
-
-func (n clusterNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	section, ok := n.tls.ByPort[portOf(address)]
-	if !ok {
-		section = n.tls.Other
-	}
-	if _, unix := sockets.UnixPath(address); unix || !section.RejectsPlainText() {
-		return n.Network.Dial(ctx, address)
-	}
-	files, err := n.certs.listenerFiles(section)
-	if err != nil {
-		return nil, err
-	}
-	socket, err := n.Network.Dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	host, _, _ := net.SplitHostPort(address) // valid, because the dial succeeded
-	conn := tls.Client(socket, files.peerConfig(host))
-	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = socket.Close()
-		return nil, fmt.Errorf("this node requires TLS within its cluster, but the handshake with %s failed: %w", address, err)
-	}
-	return abruptConn{conn}, nil
+	return n.certs.ClusterNetwork(newClusterTLS(c, map[ListenerName]string{Namesrv: n.Addr(Namesrv)}), below)
 }
 
 func portOf(address string) string {
 	_, port, _ := net.SplitHostPort(address)
 	return port
 }
-
-// peerConfig returns the configuration for a connection to a server of the same cluster.
-func (l listenerFiles) peerConfig(host string) *tls.Config {
-	return &tls.Config{
-		MinVersion: tls.VersionTLS12, ServerName: host,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.own.current().pair, nil },
-		InsecureSkipVerify:   true, // VerifyConnection does it
-		VerifyConnection:     func(state tls.ConnectionState) error { return l.verifyServer(state.PeerCertificates, host) },
-	}
-}
-
-// verifyServer accepts the listener's own certificate, or one for host from an issuer in the listener's files or
-// from the system's roots.
-func (l listenerFiles) verifyServer(chain []*x509.Certificate, host string) error {
-	o := x509.VerifyOptions{DNSName: host, Intermediates: poolOf(chain[1:])}
-	if l.isOwn(chain[0]) || l.own.current().verify(chain, o) == nil || l.clientCA != nil && l.clientCA.current().verify(chain, o) == nil {
-		return nil
-	}
-	if _, err := chain[0].Verify(o); err != nil {
-		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
-	}
-	return nil
-}
-
-// An abruptConn closes without TLS's alert, which could wait for a peer that does not read.
-type abruptConn struct{ *tls.Conn }
-
-func (c abruptConn) Close() error { return c.NetConn().Close() }
 
 // isOwnNameServer reports whether address certainly leads to this node's name server.
 func (n *Node) isOwnNameServer(address string) bool {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/protocol/signature"
 )
@@ -24,7 +25,7 @@ type Contact struct {
 	Sidecar     bool                  `json:"sidecar"`      // NameServers is a sidecar's RocketMQ input
 	Admin       signature.Credentials `json:"admin"`        // zero without access.admin
 	AdminError  string                `json:"admin_error"`  // why the password cannot be read
-	TLS         ClusterTLS            `json:"tls"`
+	TLS         certs.ClusterTLS      `json:"tls"`
 
 	Authority  string `json:"authority"`   // absolute path of gateway.authority, if the listeners' certificates come from it
 	Public     string `json:"public"`      // the node's name server, as other hosts reach it
@@ -63,7 +64,7 @@ func (n *Node) contact(*http.Request) (_ any, err error) {
 
 func newContact(c *configs.Config, listeners map[ListenerName]string) Contact {
 	contact := ContactAt(listeners)
-	contact.TLS = newClusterTLS(c, listeners).withAbsolutePaths()
+	contact.TLS = newClusterTLS(c, listeners).WithAbsolutePaths()
 	contact.Public, contact.PublicGRPC = publicAddress(c, listeners[Namesrv]), publicAddress(c, listeners[BrokerGRPC])
 	if c.Gateway.Authority != "" && c.Namesrv.TLS.Cert+c.Broker.TLS.Cert == "" {
 		contact.Authority, _ = filepath.Abs(c.Gateway.Authority) // without a working directory, the file cannot be read either

@@ -52,7 +52,7 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 	if section.Listen == "" {
 		return "", nil
 	}
-	tlsConfig, err := n.certs.serverConfig(section.TLS)
+	tlsConfig, err := n.certs.ServerConfig(section.TLS)
 	if err != nil {
 		return "", err
 	}

@@ -3,14 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -18,7 +15,6 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/internal/text/textfile"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
@@ -119,61 +115,3 @@ func joinToken(u configs.Upstream) *enroll.Token {
 }
 
 var errMemberNeedsRestart = errors.New("joining a core sets the edge id, so it needs a restart")
-
-// LoadAuthority reads the file of gateway.authority.
-func LoadAuthority(file string) (*enroll.Authority, error) {
-	text, err := textfile.Read(file)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the authority: %w", err)
-	}
-	authority, err := enroll.ParseAuthority(text)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the authority %s: %w", file, err)
-	}
-	return authority, nil
-}
-
-// An authorityFile keeps a gateway's authority and the certificate for applications the same as its file, and reports when it cannot.
-type authorityFile struct {
-	path        string
-	hosts       []string // of certificate
-	certificate atomic.Pointer[tls.Certificate]
-	server      *gateway.Server // nil if the node has no gateway
-	log         *slog.Logger
-	failure     atomic.Pointer[error]
-}
-
-func (f *authorityFile) watch(ctx context.Context) error {
-	return configs.WatchFiles(ctx, func() []string { return []string{f.path} }, nil, f.reload)
-}
-
-// load reads the file, and replaces the certificate.
-func (f *authorityFile) load() (*enroll.Authority, error) {
-	authority, err := LoadAuthority(f.path)
-	if err != nil {
-		return nil, err
-	}
-	certificate, err := authority.ListenerCertificate(f.hosts)
-	if err == nil {
-		f.certificate.Store(certificate)
-	}
-	return authority, err
-}
-
-func (f *authorityFile) reload() {
-	authority, err := f.load()
-	var changed bool
-	if err == nil && f.server != nil {
-		changed, err = f.server.SetAuthority(authority)
-	}
-	if f.failure.Store(&err); changed {
-		f.log.Info("authority reloaded", "file", f.path, "fingerprint", authority.Fingerprint())
-	}
-}
-
-func (f *authorityFile) Problems() []health.Problem {
-	if err := f.failure.Load(); err != nil && *err != nil {
-		return health.List{configNotInForce.Problemf(f.path, "the gateway keeps its authority until it restarts: %v", *err)}
-	}
-	return nil
-}

@@ -3,6 +3,7 @@ package node
 import (
 	"strings"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
@@ -18,7 +19,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	if c.Gateway.Listen == "" || !c.Has(configs.RoleNamesrv) && !c.Has(configs.RoleBroker) {
 		return nil
 	}
-	tlsConfig, err := n.certs.serverConfig(c.Gateway.TLS)
+	tlsConfig, err := n.certs.ServerConfig(c.Gateway.TLS)
 	if err != nil {
 		return err
 	}
@@ -34,7 +35,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 		o.AllNameServers = c.Broker.Namesrv
 	}
 	if c.Gateway.Authority != "" {
-		if o.Authority, err = LoadAuthority(c.Gateway.Authority); err != nil {
+		if o.Authority, err = certs.LoadAuthority(c.Gateway.Authority); err != nil {
 			return err
 		}
 		o.Hosts = hostsOf(c.Gateway.Addresses())
@@ -45,7 +46,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	}
 	if o.Authority != nil {
 		n.monitor.Health.Add(health.Process, server)
-		n.authority.server = server
+		n.authority.SetGateway(server)
 	}
 	n.supervisor.addDependency(string(Gateway), server.Run)
 	n.monitor.Sources.Gateway = server.Stats

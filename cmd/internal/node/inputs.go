@@ -44,7 +44,7 @@ func inputsOf(d *configs.Doors) []input {
 // setInputOptions fills in the options of the sidecar's inputs and loads their certificates.
 func (n *Node) setInputOptions(o *sidecar.Options, d *configs.Doors) error {
 	for _, in := range inputsOf(d) {
-		tlsConfig, err := n.certs.serverConfig(in.tls)
+		tlsConfig, err := n.certs.ServerConfig(in.tls)
 		if err != nil {
 			return err
 		}

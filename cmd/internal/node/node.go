@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
@@ -71,8 +72,8 @@ type Node struct {
 
 	budget      budgets
 	auth        *auth
-	certs       *certificateCache
-	authority   *authorityFile                // nil unless the gateway has one
+	certs       *certs.Cache
+	authority   *certs.AuthorityFile          // nil unless the gateway has one
 	member      atomic.Pointer[enroll.Member] // nil unless an upstream is an enrolled one
 	stores      map[string]*spool.Spool       // the unreplicated ones, by role
 	states      map[string]*state.Store       // outside the stores, by directory
@@ -135,8 +136,9 @@ func load(o Options) (*Node, error) {
 	n.budget = newBudgets(c, memoryFloor(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
-	n.certs = newCertificateCache(n.log, &n.monitor.Health, n.retryUpstreams)
-	n.certs.setUpstreams(c)
+	n.certs = certs.NewCache(n.log, n.retryUpstreams)
+	n.monitor.Health.Add(health.Process, n.certs)
+	n.certs.SetUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))
 	for _, p := range n.agent.Problems() {
 		n.log.Error("configuration", "problem", p.Cause)
@@ -173,9 +175,9 @@ func (n *Node) open(inputs *sockets.Set) error {
 		n.warnOfPublicStores(c)
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
-		n.supervisor.add("certificates", n.certs.watch)
+		n.supervisor.add("certificates", n.certs.Watch)
 		if n.authority != nil {
-			n.supervisor.add("authority", n.authority.watch)
+			n.supervisor.add("authority", n.authority.Watch)
 		}
 	}
 	n.opened.Store(true)

@@ -107,7 +107,7 @@ func (a *agent) Problems() []health.Problem {
 	if mode, _ := a.State(); err == nil || mode == fleet.Off {
 		return nil
 	}
-	p := configNotInForce.Problemf(overlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
+	p := health.ConfigNotInForce.Problemf(overlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
 	p.Fix = "Apply one that fits with 'sluice edge apply' at the core, or correct the edge's file and restart it."
 	return health.List{p}
 }

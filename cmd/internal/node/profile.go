@@ -22,7 +22,7 @@ func (r *replication) profile() *replica.Profile {
 	c, last := r.config.Load(), r.lastProfile.Load()
 	var authority *enroll.Authority
 	if file := r.node.authority; file != nil {
-		authority = file.server.Authority()
+		authority = file.GatewayAuthority()
 	}
 	if last == nil || last.config != c || last.authority != authority {
 		last = &configProfile{c, authority, newProfile(c)}

@@ -20,12 +20,9 @@ func (n *Node) Reload(ctx context.Context) (reload.Plan, error) {
 	return outcome.Plan, err
 }
 
-var configNotInForce = health.Kind{Code: "config-not-in-force", Severity: health.Degraded,
-	Fix: "Correct or restore the file, and run 'sluice reload'."}
-
 func (n *Node) configProblems() []health.Problem {
 	if err := n.reloader.Trouble(); err != nil {
-		return []health.Problem{configNotInForce.Problemf(n.options.Loader.File, "the configuration file is not in force: %v", err)}
+		return []health.Problem{health.ConfigNotInForce.Problemf(n.options.Loader.File, "the configuration file is not in force: %v", err)}
 	}
 	return nil
 }
@@ -79,10 +76,10 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	}
 	t.agent.config.Store(next)
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
-	t.certs.setUpstreams(next)
-	t.certs.reload()
+	t.certs.SetUpstreams(next)
+	t.certs.Reload()
 	if t.authority != nil {
-		t.authority.reload()
+		t.authority.Reload()
 	}
 	t.retryUpstreams()
 	return nil

@@ -32,7 +32,7 @@ type senderConfig struct {
 
 func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
 	u := c.Sidecar.Upstreams[name]
-	tlsConfig, err := n.certs.clientConfig(u.TLS)
+	tlsConfig, err := n.certs.ClientConfig(u.TLS)
 	if err != nil {
 		return nil, err
 	}

@@ -54,6 +54,10 @@ var (
 		Fix: "Wait for the next day, raise daily_budget, or select another profile."}
 )
 
+// ConfigNotInForce is reported for each file whose content a node could not apply.
+var ConfigNotInForce = Kind{Code: "config-not-in-force", Severity: Degraded,
+	Fix: "Correct or restore the file, and run 'sluice reload'."}
+
 // ErrReported is joined to an error whose cause has its own problem, so that no other part reports it again.
 var ErrReported = errors.New("see the status")
 

@@ -1,4 +1,4 @@
-package node
+package certs
 
 import (
 	"crypto/tls"

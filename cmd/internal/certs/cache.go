@@ -1,4 +1,8 @@
-package node
+// Package certs loads the certificates and certificate authorities (CAs) of a node, reloads them when their files
+// change, reports their problems, and builds the TLS configurations that use them.
+//
+// Lock order: Cache.loading, then Cache.mu. A TLS handshake takes neither.
+package certs
 
 import (
 	"context"
@@ -8,14 +12,13 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
-// A certificateCache holds the certificates and authorities of a node, and reloads them when their files change.
-type certificateCache struct {
+// A Cache holds the certificates and authorities of a node, and reloads them when their files change.
+type Cache struct {
 	log     *slog.Logger
-	added   wake.Signal // notifies watch that other entries may be in use
+	added   wake.Signal // notifies Watch that other entries may be in use
 	renewed func()      // called when a certificate has changed
 
 	upstreams atomic.Pointer[[]pemFiles] // those of the configuration in force
@@ -25,14 +28,13 @@ type certificateCache struct {
 	entries []*certificate
 }
 
-func newCertificateCache(log *slog.Logger, registry *health.Registry, renewed func()) *certificateCache {
-	cache := &certificateCache{log: log, renewed: renewed, added: wake.NewSignal()}
+func NewCache(log *slog.Logger, renewed func()) *Cache {
+	cache := &Cache{log: log, renewed: renewed, added: wake.NewSignal()}
 	cache.upstreams.Store(new([]pemFiles))
-	registry.Add(health.Process, cache)
 	return cache
 }
 
-func (cache *certificateCache) lookup(files pemFiles) *certificate {
+func (cache *Cache) lookup(files pemFiles) *certificate {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if i := slices.IndexFunc(cache.entries, func(c *certificate) bool { return c.pemFiles == files }); i >= 0 {
@@ -42,7 +44,7 @@ func (cache *certificateCache) lookup(files pemFiles) *certificate {
 }
 
 // get returns the certificate in these files, loading it on first use.
-func (cache *certificateCache) get(files pemFiles) (*certificate, error) {
+func (cache *Cache) get(files pemFiles) (*certificate, error) {
 	if c := cache.lookup(files); c != nil {
 		return c, nil
 	}
@@ -50,7 +52,7 @@ func (cache *certificateCache) get(files pemFiles) (*certificate, error) {
 }
 
 // getForListener is get for files that stay in use until the node stops.
-func (cache *certificateCache) getForListener(files pemFiles) (*certificate, error) {
+func (cache *Cache) getForListener(files pemFiles) (*certificate, error) {
 	c, err := cache.get(files)
 	if err == nil && !c.ofListener.Swap(true) {
 		cache.added.Notify()
@@ -59,7 +61,7 @@ func (cache *certificateCache) getForListener(files pemFiles) (*certificate, err
 }
 
 // load is get, but always reads the files.
-func (cache *certificateCache) load(files pemFiles) (*certificate, error) {
+func (cache *Cache) load(files pemFiles) (*certificate, error) {
 	cache.loading.Lock()
 	defer cache.loading.Unlock()
 	if c := cache.lookup(files); c != nil {
@@ -77,8 +79,8 @@ func (cache *certificateCache) load(files pemFiles) (*certificate, error) {
 	return c, nil
 }
 
-// setUpstreams selects the upstreams whose files are watched and reported.
-func (cache *certificateCache) setUpstreams(c *configs.Config) {
+// SetUpstreams selects the upstreams whose files are watched and reported.
+func (cache *Cache) SetUpstreams(c *configs.Config) {
 	var files []pemFiles
 	for _, u := range c.Sidecar.Upstreams {
 		if u.TLS.Enabled {
@@ -90,7 +92,7 @@ func (cache *certificateCache) setUpstreams(c *configs.Config) {
 }
 
 // inUse returns the entries of listeners and of the current upstreams.
-func (cache *certificateCache) inUse() []*certificate {
+func (cache *Cache) inUse() []*certificate {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	upstreams := *cache.upstreams.Load()
@@ -99,8 +101,8 @@ func (cache *certificateCache) inUse() []*certificate {
 	})
 }
 
-// watch reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
-func (cache *certificateCache) watch(ctx context.Context) error {
+// Watch reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
+func (cache *Cache) Watch(ctx context.Context) error {
 	for len(cache.inUse()) == 0 {
 		select {
 		case <-ctx.Done():
@@ -108,10 +110,10 @@ func (cache *certificateCache) watch(ctx context.Context) error {
 		case <-cache.added:
 		}
 	}
-	return configs.WatchFiles(ctx, cache.files, cache.added, cache.reload)
+	return configs.WatchFiles(ctx, cache.files, cache.added, cache.Reload)
 }
 
-func (cache *certificateCache) files() (files []string) {
+func (cache *Cache) files() (files []string) {
 	for _, c := range cache.inUse() {
 		if files = append(files, c.certFile); c.keyFile != "" {
 			files = append(files, c.keyFile)
@@ -120,7 +122,7 @@ func (cache *certificateCache) files() (files []string) {
 	return files
 }
 
-func (cache *certificateCache) reload() {
+func (cache *Cache) Reload() {
 	cache.loading.Lock()
 	renewed := false
 	for _, c := range cache.inUse() {
@@ -134,7 +136,7 @@ func (cache *certificateCache) reload() {
 }
 
 // reloadOne reports whether it has adopted new content. The caller holds cache.loading.
-func (cache *certificateCache) reloadOne(c *certificate) (adopted bool, err error) {
+func (cache *Cache) reloadOne(c *certificate) (adopted bool, err error) {
 	const kept = "certificate not reloaded, the old one is kept"
 	changed, err := c.load()
 	if err != nil {

@@ -1,4 +1,4 @@
-package node
+package certs
 
 import (
 	"crypto/x509"
@@ -27,7 +27,7 @@ var (
 )
 
 // Problems returns the problems of all certificates and authorities in use.
-func (cache *certificateCache) Problems() []health.Problem {
+func (cache *Cache) Problems() []health.Problem {
 	var found health.List
 	for _, c := range cache.inUse() {
 		for _, p := range c.problems(time.Now()) {

@@ -1,12 +1,10 @@
-package node
+package certs
 
 import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"net"
 	"slices"
-	"strings"
 
 	"github.com/sluicemq/sluice/configs"
 )
@@ -17,15 +15,15 @@ type listenerFiles struct {
 	clientCA *certificate // nil: clients need no certificate
 }
 
-func (cache *certificateCache) listenerFiles(o configs.TLS) (l listenerFiles, err error) {
+func (cache *Cache) listenerFiles(o configs.TLS) (l listenerFiles, err error) {
 	if l.own, err = cache.getForListener(pemFiles{o.Cert, o.Key}); err == nil && o.ClientCA != "" {
 		l.clientCA, err = cache.getForListener(pemFiles{certFile: o.ClientCA})
 	}
 	return l, err
 }
 
-// serverConfig returns the TLS configuration of a listener, or nil if it has no certificate.
-func (cache *certificateCache) serverConfig(o configs.TLS) (*tls.Config, error) {
+// ServerConfig returns the TLS configuration of a listener, or nil if it has no certificate.
+func (cache *Cache) ServerConfig(o configs.TLS) (*tls.Config, error) {
 	if o.Cert == "" {
 		return nil, nil
 	}
@@ -42,6 +40,12 @@ func (cache *certificateCache) serverConfig(o configs.TLS) (*tls.Config, error) 
 		config.ClientAuth, config.VerifyConnection = tls.RequireAnyClientCert, l.verifyClient
 	}
 	return config, nil
+}
+
+// Certifies reports whether the certificate of a listener is loaded and names host.
+func (cache *Cache) Certifies(o configs.TLS, host string) bool {
+	c := cache.lookup(pemFiles{o.Cert, o.Key})
+	return c != nil && c.current().certs[0].VerifyHostname(host) == nil
 }
 
 // verifyClient checks the client's certificate, if it has sent one. ClientAuth decides whether it must.
@@ -71,8 +75,8 @@ func (b *bundle) verify(chain []*x509.Certificate, o x509.VerifyOptions) error {
 	return err
 }
 
-// clientConfig returns the TLS configuration for an upstream, or nil if TLS is disabled.
-func (cache *certificateCache) clientConfig(o configs.ClientTLS) (*tls.Config, error) {
+// ClientConfig returns the TLS configuration for an upstream, or nil if TLS is disabled.
+func (cache *Cache) ClientConfig(o configs.ClientTLS) (*tls.Config, error) {
 	if !o.Enabled {
 		return nil, nil
 	}
@@ -105,24 +109,3 @@ func (s *certificateContent) roots() *x509.CertPool {
 	}
 	return poolOf(slices.Concat(s.current.certs, s.waiting.certs))
 }
-
-// routeAddress returns the address for routes: advertise, or its IP address if clients could not use its name.
-func (n *Node) routeAddress(advertise string, o configs.TLS) string {
-	certified := func(host string) bool {
-		c := n.certs.lookup(pemFiles{o.Cert, o.Key})
-		return c != nil && c.current().certs[0].VerifyHostname(host) == nil
-	}
-	host, _, _ := net.SplitHostPort(advertise)
-	if host == "" || net.ParseIP(host) != nil || certified(host) {
-		return advertise
-	}
-	resolved, err := net.ResolveTCPAddr("tcp", advertise)
-	if err != nil || !isLocalName(host) && !certified(resolved.IP.String()) {
-		return advertise
-	}
-	n.log.Info("routes have an IP address, because the advertised name has no domain or is not in the certificate", "advertise", advertise, "address", resolved)
-	return resolved.String()
-}
-
-// isLocalName reports whether other hosts may not know a name, such as that of a container.
-func isLocalName(host string) bool { return host != "localhost" && !strings.Contains(host, ".") }
