@@ -27,14 +27,15 @@ func LoadAuthority(file string) (*enroll.Authority, error) {
 	return authority, nil
 }
 
-// An AuthorityFile keeps a gateway's authority and the certificate for applications the same as its file, and reports when it cannot.
+// An AuthorityFile tracks the file of gateway.authority. When the file changes, it updates the gateway's authority and
+// issues a new certificate for the listeners that applications use.
 type AuthorityFile struct {
 	path        string
-	hosts       []string // of certificate
+	hosts       []string // the names in certificate
 	certificate atomic.Pointer[tls.Certificate]
 	server      *gateway.Server // nil if the node has no gateway
 	log         *slog.Logger
-	failure     atomic.Pointer[error]
+	loadError   atomic.Pointer[error] // of the last reload; it points to nil after a success
 }
 
 // OpenAuthorityFile loads an authority, and issues a certificate for hosts.
@@ -46,7 +47,7 @@ func OpenAuthorityFile(path string, hosts []string, log *slog.Logger) (*Authorit
 	return f, nil
 }
 
-// SetGateway makes each reload pass the authority to a gateway. Call it before Watch and Reload.
+// SetGateway makes each reload pass the authority to a gateway. Call it before Run and Reload.
 func (f *AuthorityFile) SetGateway(server *gateway.Server) { f.server = server }
 
 // GatewayAuthority returns the authority that the gateway uses.
@@ -60,7 +61,8 @@ func (f *AuthorityFile) ServerConfig() *tls.Config {
 	}
 }
 
-func (f *AuthorityFile) Watch(ctx context.Context) error {
+// Run reloads the file whenever it changes, until ctx ends.
+func (f *AuthorityFile) Run(ctx context.Context) error {
 	return configs.WatchFiles(ctx, func() []string { return []string{f.path} }, nil, f.Reload)
 }
 
@@ -77,19 +79,22 @@ func (f *AuthorityFile) load() (*enroll.Authority, error) {
 	return authority, err
 }
 
+// Reload reads the file again. After a failure the previous authority stays in use.
 func (f *AuthorityFile) Reload() {
 	authority, err := f.load()
 	var changed bool
 	if err == nil && f.server != nil {
 		changed, err = f.server.SetAuthority(authority)
 	}
-	if f.failure.Store(&err); changed {
+	f.loadError.Store(&err)
+	if changed {
 		f.log.Info("authority reloaded", "file", f.path, "fingerprint", authority.Fingerprint())
 	}
 }
 
+// Problems returns a problem if the last reload has failed.
 func (f *AuthorityFile) Problems() []health.Problem {
-	if err := f.failure.Load(); err != nil && *err != nil {
+	if err := f.loadError.Load(); err != nil && *err != nil {
 		return health.List{health.ConfigNotInForce.Problemf(f.path, "the gateway keeps its authority until it restarts: %v", *err)}
 	}
 	return nil

@@ -15,25 +15,27 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
-// A Cache holds the certificates and authorities of a node, and reloads them when their files change.
+// A Cache holds the certificates and CAs of a node, and reloads them when their files change. It is safe for concurrent use.
 type Cache struct {
-	log     *slog.Logger
-	added   wake.Signal // notifies Watch that other entries may be in use
-	renewed func()      // called when a certificate has changed
+	log          *slog.Logger
+	inUseChanged wake.Signal // notifies Run that the set of entries in use may have changed
+	renewed      func()      // called when a certificate has changed
 
-	upstreams atomic.Pointer[[]pemFiles] // those of the configuration in force
+	upstreams atomic.Pointer[[]pemFiles] // the files of the current upstreams
 
 	loading sync.Mutex // held while files are read
 	mu      sync.Mutex
 	entries []*certificate
 }
 
+// NewCache returns an empty cache. Reload calls renewed, without a lock, after it has adopted new content.
 func NewCache(log *slog.Logger, renewed func()) *Cache {
-	cache := &Cache{log: log, renewed: renewed, added: wake.NewSignal()}
+	cache := &Cache{log: log, renewed: renewed, inUseChanged: wake.NewSignal()}
 	cache.upstreams.Store(new([]pemFiles))
 	return cache
 }
 
+// lookup returns the entry for files, or nil if they have not been loaded.
 func (cache *Cache) lookup(files pemFiles) *certificate {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
@@ -51,16 +53,16 @@ func (cache *Cache) get(files pemFiles) (*certificate, error) {
 	return cache.load(files)
 }
 
-// getForListener is get for files that stay in use until the node stops.
+// getForListener is like get, and keeps the files in use until the node stops.
 func (cache *Cache) getForListener(files pemFiles) (*certificate, error) {
 	c, err := cache.get(files)
-	if err == nil && !c.ofListener.Swap(true) {
-		cache.added.Notify()
+	if err == nil && !c.usedByListener.Swap(true) {
+		cache.inUseChanged.Notify()
 	}
 	return c, err
 }
 
-// load is get, but always reads the files.
+// load is like get, but always reads the files.
 func (cache *Cache) load(files pemFiles) (*certificate, error) {
 	cache.loading.Lock()
 	defer cache.loading.Unlock()
@@ -75,7 +77,7 @@ func (cache *Cache) load(files pemFiles) (*certificate, error) {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	cache.entries = append(cache.entries, c)
-	cache.added.Notify()
+	cache.inUseChanged.Notify()
 	return c, nil
 }
 
@@ -88,7 +90,7 @@ func (cache *Cache) SetUpstreams(c *configs.Config) {
 		}
 	}
 	cache.upstreams.Store(&files)
-	cache.added.Notify()
+	cache.inUseChanged.Notify()
 }
 
 // inUse returns the entries of listeners and of the current upstreams.
@@ -97,36 +99,38 @@ func (cache *Cache) inUse() []*certificate {
 	defer cache.mu.Unlock()
 	upstreams := *cache.upstreams.Load()
 	return slices.DeleteFunc(slices.Clone(cache.entries), func(c *certificate) bool {
-		return !c.ofListener.Load() && !slices.Contains(upstreams, c.pemFiles)
+		return !c.usedByListener.Load() && !slices.Contains(upstreams, c.pemFiles)
 	})
 }
 
-// Watch reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
-func (cache *Cache) Watch(ctx context.Context) error {
+// Run reloads changed certificates until ctx ends. It uses no inotify instance while there are none.
+func (cache *Cache) Run(ctx context.Context) error {
 	for len(cache.inUse()) == 0 {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-cache.added:
+		case <-cache.inUseChanged:
 		}
 	}
-	return configs.WatchFiles(ctx, cache.files, cache.added, cache.Reload)
+	return configs.WatchFiles(ctx, cache.watchedFiles, cache.inUseChanged, cache.Reload)
 }
 
-func (cache *Cache) files() (files []string) {
+func (cache *Cache) watchedFiles() (files []string) {
 	for _, c := range cache.inUse() {
-		if files = append(files, c.certFile); c.keyFile != "" {
+		files = append(files, c.certFile)
+		if c.keyFile != "" {
 			files = append(files, c.keyFile)
 		}
 	}
 	return files
 }
 
+// Reload reads all files in use again. An entry whose files cannot be loaded keeps its content.
 func (cache *Cache) Reload() {
 	cache.loading.Lock()
 	renewed := false
 	for _, c := range cache.inUse() {
-		adopted, _ := cache.reloadOne(c) // the status has the error
+		adopted, _ := cache.reloadOne(c) // Problems reports the error
 		renewed = renewed || adopted
 	}
 	cache.loading.Unlock()
@@ -135,7 +139,7 @@ func (cache *Cache) Reload() {
 	}
 }
 
-// reloadOne reports whether it has adopted new content. The caller holds cache.loading.
+// reloadOne reads the files of c, and reports whether it has adopted new content. The caller holds cache.loading.
 func (cache *Cache) reloadOne(c *certificate) (adopted bool, err error) {
 	const kept = "certificate not reloaded, the old one is kept"
 	changed, err := c.load()
@@ -147,10 +151,10 @@ func (cache *Cache) reloadOne(c *certificate) (adopted bool, err error) {
 	}
 	c.loadError.Store(nil)
 	s := c.state()
-	if changed && s.waiting != nil {
+	if changed && s.pending != nil {
 		cache.log.Error(kept, "file", c.certFile, "reason", "the new one has expired or is not yet valid")
 	} else if changed {
 		cache.log.Info("certificate reloaded", "file", c.certFile, "valid_until", s.current.certs[0].NotAfter)
 	}
-	return changed && s.waiting == nil, nil
+	return changed && s.pending == nil, nil
 }

@@ -22,7 +22,7 @@ type ClusterTLS struct {
 	Other  configs.TLS            `json:"other"`   // of brokers, whose addresses come from routes
 }
 
-// WithAbsolutePaths makes t independent of the working directory.
+// WithAbsolutePaths returns a copy of t that does not depend on the working directory.
 func (t ClusterTLS) WithAbsolutePaths() ClusterTLS {
 	absolute := func(section configs.TLS) configs.TLS {
 		for _, path := range []*string{&section.Cert, &section.Key, &section.ClientCA} {
@@ -39,12 +39,13 @@ func (t ClusterTLS) WithAbsolutePaths() ClusterTLS {
 	return result
 }
 
-// Network returns below with TLS where it is required. If it is nowhere, that is below itself, which may be nil.
+// Network returns a network that dials through below, and adds TLS for the listeners that require it.
+// If no listener does, it returns below, which may be nil.
 func (t ClusterTLS) Network(below sockets.Network) sockets.Network {
 	return NewCache(slog.New(slog.DiscardHandler), func() {}).ClusterNetwork(t, below)
 }
 
-// ClusterNetwork is ClusterTLS.Network with the current certificates of the cache.
+// ClusterNetwork is like ClusterTLS.Network, but uses the cache's certificates, and so follows their renewal.
 func (cache *Cache) ClusterNetwork(t ClusterTLS, below sockets.Network) sockets.Network {
 	if !t.Other.RejectsPlainText() && !slices.ContainsFunc(slices.Collect(maps.Values(t.ByPort)), configs.TLS.RejectsPlainText) {
 		return below
@@ -55,7 +56,7 @@ func (cache *Cache) ClusterNetwork(t ClusterTLS, below sockets.Network) sockets.
 type clusterNetwork struct {
 	sockets.Network
 	tls   ClusterTLS
-	certs *Cache
+	cache *Cache
 }
 
 func (n clusterNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -67,7 +68,7 @@ func (n clusterNetwork) Dial(ctx context.Context, address string) (net.Conn, err
 	if _, unix := sockets.UnixPath(address); unix || !section.RejectsPlainText() {
 		return n.Network.Dial(ctx, address)
 	}
-	files, err := n.certs.listenerFiles(section)
+	files, err := n.cache.loadListenerFiles(section)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func (l listenerFiles) peerConfig(host string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, ServerName: host,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.own.current().pair, nil },
-		InsecureSkipVerify:   true, // VerifyConnection does it
+		InsecureSkipVerify:   true, // VerifyConnection verifies the server
 		VerifyConnection:     func(state tls.ConnectionState) error { return l.verifyServer(state.PeerCertificates, host) },
 	}
 }

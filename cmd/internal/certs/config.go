@@ -12,11 +12,12 @@ import (
 // listenerFiles are the loaded files of a listener's TLS section.
 type listenerFiles struct {
 	own      *certificate
-	clientCA *certificate // nil: clients need no certificate
+	clientCA *certificate // nil if clients need no certificate
 }
 
-func (cache *Cache) listenerFiles(o configs.TLS) (l listenerFiles, err error) {
-	if l.own, err = cache.getForListener(pemFiles{o.Cert, o.Key}); err == nil && o.ClientCA != "" {
+func (cache *Cache) loadListenerFiles(o configs.TLS) (l listenerFiles, err error) {
+	l.own, err = cache.getForListener(pemFiles{o.Cert, o.Key})
+	if err == nil && o.ClientCA != "" {
 		l.clientCA, err = cache.getForListener(pemFiles{certFile: o.ClientCA})
 	}
 	return l, err
@@ -27,7 +28,7 @@ func (cache *Cache) ServerConfig(o configs.TLS) (*tls.Config, error) {
 	if o.Cert == "" {
 		return nil, nil
 	}
-	l, err := cache.listenerFiles(o)
+	l, err := cache.loadListenerFiles(o)
 	if err != nil {
 		return nil, err
 	}
@@ -64,10 +65,10 @@ func (l listenerFiles) verifyClient(state tls.ConnectionState) error {
 // a copy of its files. It is trusted whatever the certificate's names, purposes and dates.
 func (l listenerFiles) isOwn(peer *x509.Certificate) bool {
 	s := l.own.state()
-	return peer.Equal(s.current.certs[0]) || s.waiting != nil && peer.Equal(s.waiting.certs[0])
+	return peer.Equal(s.current.certs[0]) || s.pending != nil && peer.Equal(s.pending.certs[0])
 }
 
-// verify checks that a peer's chain leads to one of the bundle's authorities.
+// verify checks that a peer's chain leads to one of the bundle's CAs.
 func (b *bundle) verify(chain []*x509.Certificate, o x509.VerifyOptions) error {
 	o.Roots, o.Intermediates = b.pool, poolOf(chain[1:])
 	verified, err := chain[0].Verify(o)
@@ -82,7 +83,7 @@ func (cache *Cache) ClientConfig(o configs.ClientTLS) (*tls.Config, error) {
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CA != "" {
-		ca, err := cache.load(pemFiles{certFile: o.CA}) // new content is a change of the configuration
+		ca, err := cache.load(pemFiles{certFile: o.CA}) // not get: new content counts as a change of the configuration
 		if err != nil {
 			return nil, err
 		}
@@ -102,10 +103,10 @@ func (cache *Cache) ClientConfig(o configs.ClientTLS) (*tls.Config, error) {
 	return config, nil
 }
 
-// roots returns a pool that needs no change when waiting authorities become valid.
-func (s *certificateContent) roots() *x509.CertPool {
-	if s.waiting == nil {
+// roots returns the current and the pending CAs, so that the pool needs no change when the pending ones become valid.
+func (s *versions) roots() *x509.CertPool {
+	if s.pending == nil {
 		return s.current.pool
 	}
-	return poolOf(slices.Concat(s.current.certs, s.waiting.certs))
+	return poolOf(slices.Concat(s.current.certs, s.pending.certs))
 }

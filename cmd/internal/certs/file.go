@@ -13,20 +13,20 @@ import (
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
-// pemFiles name a certificate chain and its key or, without a key, a file of authorities.
+// pemFiles name a certificate chain and its key or, without a key, a file of CAs.
 type pemFiles struct{ certFile, keyFile string }
 
 // A bundle is the content of pemFiles at one time.
 type bundle struct {
 	certs []*x509.Certificate // never empty; a chain has its leaf first
-	pair  *tls.Certificate    // nil for authorities
-	pool  *x509.CertPool      // of the authorities, or of a chain's issuers
-	used  sync.Map            // the authorities in certs that have verified a peer
+	pair  *tls.Certificate    // nil for a CA file
+	pool  *x509.CertPool      // the CAs, or the issuers in a chain
+	used  sync.Map            // the CAs in certs that have verified a peer
 }
 
 func (f pemFiles) read() (*bundle, error) {
 	if f.keyFile == "" {
-		return readAuthorities(f.certFile)
+		return readCAs(f.certFile)
 	}
 	certPEM, err := textfile.Read(f.certFile)
 	if err != nil {
@@ -44,7 +44,7 @@ func (f pemFiles) read() (*bundle, error) {
 	return &bundle{certs: certs, pair: &pair, pool: poolOf(certs[1:])}, nil
 }
 
-func readAuthorities(file string) (*bundle, error) {
+func readCAs(file string) (*bundle, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the CA: %w", err)
@@ -56,7 +56,8 @@ func readAuthorities(file string) (*bundle, error) {
 	return &bundle{certs: certs, pool: poolOf(certs)}, nil
 }
 
-// parseCertificates skips what Go cannot parse, which other programs may understand.
+// parseCertificates returns the certificates in PEM text. It skips blocks that Go cannot parse, because other
+// programs that use the file may understand them.
 func parseCertificates(text []byte) (certs []*x509.Certificate) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
@@ -79,7 +80,7 @@ type validity int
 
 const (
 	invalid   validity = iota
-	validLeaf          // but not all issuers, which peers with another path to a root ignore
+	validLeaf          // an issuer is invalid, which peers with another path to a root ignore
 	valid
 )
 
@@ -102,7 +103,7 @@ func (b *bundle) equal(other *bundle) bool {
 	return slices.EqualFunc(b.certs, other.certs, (*x509.Certificate).Equal)
 }
 
-// markUsed records the authorities at the ends of verified chains.
+// markUsed records the CAs at the ends of verified chains.
 func (b *bundle) markUsed(chains [][]*x509.Certificate) {
 	for _, chain := range chains {
 		if i := slices.IndexFunc(b.certs, chain[len(chain)-1].Equal); i >= 0 {
@@ -111,28 +112,29 @@ func (b *bundle) markUsed(chains [][]*x509.Certificate) {
 	}
 }
 
-// A certificate follows the content of pemFiles. The first content is used whatever its dates, because the clock may
-// be wrong. New content waits as long as the current one has better dates.
+// A certificate is a cache entry, which tracks the content of pemFiles. The first content is used whatever its dates,
+// because the clock may be wrong. New content stays pending while the current content has a higher validity.
 type certificate struct {
 	pemFiles
-	ofListener atomic.Bool
-	content    atomic.Pointer[certificateContent]
-	loadError  atomic.Pointer[error] // of the last reload; nil if it succeeded
+	usedByListener atomic.Bool
+	content        atomic.Pointer[versions]
+	loadError      atomic.Pointer[error] // of the last reload; nil if it succeeded
 }
 
-type certificateContent struct {
+// versions are the contents that a certificate has at one time. They are immutable.
+type versions struct {
 	current *bundle
-	waiting *bundle // nil unless the files have content that is not adopted
+	pending *bundle // nil unless the files have content that is not adopted
 }
 
-// state returns the content as of now.
-func (c *certificate) state() *certificateContent {
+// state returns the versions, after adopting a pending one that has become valid enough.
+func (c *certificate) state() *versions {
 	for {
 		s, now := c.content.Load(), time.Now()
-		if s.waiting == nil || s.waiting.validity(now) < s.current.validity(now) {
+		if s.pending == nil || s.pending.validity(now) < s.current.validity(now) {
 			return s
 		}
-		c.content.CompareAndSwap(s, &certificateContent{current: s.waiting})
+		c.content.CompareAndSwap(s, &versions{current: s.pending})
 	}
 }
 
@@ -144,15 +146,15 @@ func (c *certificate) load() (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if c.content.CompareAndSwap(nil, &certificateContent{current: b}) {
+	if c.content.CompareAndSwap(nil, &versions{current: b}) {
 		return true, nil
 	}
 	old := c.state()
 	if old.current.equal(b) {
-		c.content.Store(&certificateContent{current: old.current})
+		c.content.Store(&versions{current: old.current})
 		return false, nil
 	}
-	c.content.Store(&certificateContent{current: old.current, waiting: b})
-	c.state() // adopts it now if it can, so that a later expiry does not bring the old one back
-	return old.waiting == nil || !old.waiting.equal(b), nil
+	c.content.Store(&versions{current: old.current, pending: b})
+	c.state() // adopt b now if possible, so that its later expiry does not restore the old content
+	return old.pending == nil || !old.pending.equal(b), nil
 }

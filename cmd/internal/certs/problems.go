@@ -26,7 +26,7 @@ var (
 		Fix: "Put a matching certificate and key into the files, or the next start fails."}
 )
 
-// Problems returns the problems of all certificates and authorities in use.
+// Problems returns the problems of all certificates and CAs in use.
 func (cache *Cache) Problems() []health.Problem {
 	var found health.List
 	for _, c := range cache.inUse() {
@@ -43,16 +43,16 @@ func (cache *Cache) Problems() []health.Problem {
 func (c *certificate) problems(now time.Time) (found health.List) {
 	s := c.state()
 	for _, cert := range s.current.needed(now) {
-		if why := whyInvalid(cert, now); why != "" {
-			found.Addf(certificateInvalid, c.certFile, "the certificate %q in %s %s, so handshakes that need it fail", cert.Subject, c.certFile, why)
+		if reason := invalidReason(cert, now); reason != "" {
+			found.Addf(certificateInvalid, c.certFile, "the certificate %q in %s %s, so handshakes that need it fail", cert.Subject, c.certFile, reason)
 		} else if expiresSoon(cert, now) {
 			found.Addf(certificateExpiring, c.certFile, "the certificate %q in %s expires at %s", cert.Subject, c.certFile, timestamp(cert.NotAfter))
 		}
 	}
-	if s.waiting != nil {
-		for _, cert := range s.waiting.needed(now) {
-			if why := whyInvalid(cert, now); why != "" {
-				found.Addf(certificateNotAdopted, c.certFile, "the new certificate %q in %s %s; the previous one stays in use", cert.Subject, c.certFile, why)
+	if s.pending != nil {
+		for _, cert := range s.pending.needed(now) {
+			if reason := invalidReason(cert, now); reason != "" {
+				found.Addf(certificateNotAdopted, c.certFile, "the new certificate %q in %s %s; the previous one stays in use", cert.Subject, c.certFile, reason)
 			}
 		}
 	}
@@ -62,8 +62,8 @@ func (c *certificate) problems(now time.Time) (found health.List) {
 	return found
 }
 
-// needed returns the certificates whose dates matter: a whole chain, or the authorities that have verified a peer.
-// A CA file may also have authorities that nobody needs. Until one is used, only the one that lasts longest counts.
+// needed returns the certificates whose dates matter: a whole chain, or the CAs that have verified a peer.
+// A CA file may also have CAs that no peer needs. Until a CA is used, only the valid CA that expires last counts.
 func (b *bundle) needed(now time.Time) []*x509.Certificate {
 	if b.pair != nil {
 		return b.certs
@@ -84,8 +84,8 @@ func (b *bundle) needed(now time.Time) []*x509.Certificate {
 	return used
 }
 
-// whyInvalid returns "" for a certificate that is valid now.
-func whyInvalid(cert *x509.Certificate, now time.Time) string {
+// invalidReason returns why a certificate is not valid now, or "" if it is.
+func invalidReason(cert *x509.Certificate, now time.Time) string {
 	switch {
 	case now.After(cert.NotAfter):
 		return "expired at " + timestamp(cert.NotAfter)

@@ -175,9 +175,9 @@ func (n *Node) open(inputs *sockets.Set) error {
 		n.warnOfPublicStores(c)
 		n.openControlSocket(c)
 		n.supervisor.add("reload", n.reloader.Run)
-		n.supervisor.add("certificates", n.certs.Watch)
+		n.supervisor.add("certificates", n.certs.Run)
 		if n.authority != nil {
-			n.supervisor.add("authority", n.authority.Watch)
+			n.supervisor.add("authority", n.authority.Run)
 		}
 	}
 	n.opened.Store(true)
