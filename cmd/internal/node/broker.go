@@ -50,7 +50,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 
 // watchBroker adds the broker role to the status. replication is nil unless its store is replicated.
 func (n *Node) watchBroker(c *configs.Config, replication func() replica.Status) {
-	n.monitor.Sources.Broker = monitor.NewBrokerSource(c.Broker.Name, &n.broker, &n.monitor.Health, n.budget.core.Usage, replication)
+	n.monitor.Sources.Broker = monitor.NewBrokerSource(c.Broker.Name, &n.broker, &n.monitor.Health, n.budget.Core.Usage, replication)
 }
 
 // newBrokerService builds a broker and puts it into its slot: once without replication, and else at each promotion.
@@ -93,6 +93,6 @@ func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 			MaxChecks: int(b.Transactions.MaxChecks),
 		},
 		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig, TLSOnly: b.TLS.RejectsPlainText(),
-		Network: n.clusterNetwork(c, n.options.Network), Budget: n.budget.core, Logger: n.log.With("role", configs.RoleBroker),
+		Network: n.clusterNetwork(c, n.options.Network), Budget: n.budget.Core, Logger: n.log.With("role", configs.RoleBroker),
 	}, nil
 }

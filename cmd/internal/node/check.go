@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/cmd/internal/certs"
+	"github.com/sluicemq/sluice/cmd/internal/resources"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/listen"
@@ -25,7 +26,7 @@ import (
 func Check(c *configs.Config, running bool) []configs.Problem {
 	log := slog.New(slog.DiscardHandler)
 	k := &checker{c: c, log: log, certs: certs.NewCache(log, func() {})}
-	k.memory(os.LookupEnv, readCgroupLimit(os.DirFS("/")))
+	k.memory(os.LookupEnv, resources.ReadCgroupLimit(os.DirFS("/")))
 	k.directories()
 	k.secrets()
 	for _, l := range configuredListeners(c) {
@@ -66,11 +67,8 @@ func (k *checker) listener(l listen.Listener, running bool) {
 	}
 }
 
-func (k *checker) memory(lookupEnv func(string) (string, bool), cgroup cgroupLimit) {
-	if !hasOwnMemoryLimit(lookupEnv) {
-		_, err := memoryCeiling(k.c, cgroup)
-		k.add("roles", err)
-	}
+func (k *checker) memory(lookupEnv func(string) (string, bool), cgroup resources.CgroupLimit) {
+	k.add("roles", resources.CheckMemory(workload(k.c), lookupEnv, cgroup))
 }
 
 func (k *checker) secrets() {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/cmd/internal/resources"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -140,7 +141,7 @@ func TestCheckOfMemory(t *testing.T) {
 	}
 	for own, problems := range map[string]int{"": 1, "20MiB": 0} {
 		k := &checker{c: c}
-		if k.memory(func(string) (string, bool) { return own, true }, cgroupLimit{32 << 20, "memory.max"}); len(k.problems) != problems {
+		if k.memory(func(string) (string, bool) { return own, true }, resources.CgroupLimit{Bytes: 32 << 20, File: "memory.max"}); len(k.problems) != problems {
 			t.Errorf("GOMEMLIMIT=%s: %v", own, k.problems)
 		}
 	}

@@ -63,7 +63,7 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 		Elect: func(ctx context.Context, group string, id int64) error {
 			return n.controller.Elector().Elect(ctx, group, id)
 		},
-		Server: remoting.ServerOptions{TLS: tlsConfig, TLSOnly: section.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.core},
+		Server: remoting.ServerOptions{TLS: tlsConfig, TLSOnly: section.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.Core},
 		Logger: n.log.With("role", configs.RoleController),
 	})
 	if err != nil {

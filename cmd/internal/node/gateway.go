@@ -24,7 +24,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 		return err
 	}
 	o := gateway.Options{
-		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster, Logins: n.budget.core.Logins(),
+		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster, Logins: n.budget.Core.Logins(),
 		Signer: n.auth.signer, Network: n.clusterNetwork(c, n.trackedNetwork()), Logger: n.log.With("listener", Gateway),
 	}
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway

@@ -24,7 +24,7 @@ func (n *Node) openGRPC(c *configs.Config, inputs *sockets.Set) error {
 	name, security := BrokerGRPC, c.Broker.TLS
 	o := grpcapi.Options{
 		Engine: brokerEngine{n}, NameServers: c.Broker.Namesrv, Broker: c.Broker.Name, MaxMessage: int(c.Broker.MaxMessage),
-		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Budget: n.budget.grpc,
+		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Budget: n.budget.GRPC,
 	}
 	if role == configs.RoleSidecar {
 		name, security = SidecarGRPC, c.Sidecar.Doors.RocketMQ.TLS

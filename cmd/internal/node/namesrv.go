@@ -28,7 +28,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 		SettingsPath:  filepath.Join(dir, "settings.json"),
 		BrokerTimeout: time.Duration(c.Namesrv.BrokerTimeout),
 		Access:        n.auth.control,
-		Server:        remoting.ServerOptions{TLS: tlsConfig, TLSOnly: c.Namesrv.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.core},
+		Server:        remoting.ServerOptions{TLS: tlsConfig, TLSOnly: c.Namesrv.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.Core},
 		Logger:        n.log.With("role", configs.RoleNamesrv),
 	})
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/cmd/internal/resources"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
@@ -70,7 +71,7 @@ type Node struct {
 	logLevel slog.LevelVar
 	agent    agent
 
-	budget      budgets
+	budget      resources.Budgets
 	auth        *auth
 	certs       *certs.Cache
 	authority   *certs.AuthorityFile          // nil unless the gateway has one
@@ -133,7 +134,7 @@ func load(o Options) (*Node, error) {
 	}
 	n.states = map[string]*state.Store{}
 	n.drainScope = context.WithTimeout
-	n.budget = newBudgets(c, memoryFloor(c))
+	n.budget = resources.DefaultBudgets(workload(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
 	n.certs = certs.NewCache(n.log, n.retryUpstreams)
@@ -152,7 +153,7 @@ func load(o Options) (*Node, error) {
 // open opens every part. The sidecar's inputs take their sockets from inputs.
 func (n *Node) open(inputs *sockets.Set) error {
 	c := n.Config()
-	n.budget.limitLogins(func() bool { return n.auth.control.Authenticates() }) // Config waits for a reload
+	n.budget.LimitLogins(func() bool { return n.auth.control.Authenticates() }) // Config waits for a reload
 	if err := n.openRoles(c, inputs); err != nil {
 		for _, release := range slices.Backward(n.closers) {
 			if err := release(); err != nil {

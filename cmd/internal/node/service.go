@@ -13,6 +13,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/sluicemq/sluice/cmd/internal/resources"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/sockets"
@@ -39,13 +40,13 @@ func RunService(ctx context.Context, o Options, ready func(*Node)) error {
 }
 
 func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <-chan os.Signal) error {
-	starting, endStart := beginStart(os.LookupEnv)
+	starting, endStart := resources.BeginStart(os.LookupEnv)
 	defer endStart()
 	n, err := load(o)
 	if err != nil {
 		return err
 	}
-	budget, restoreLimit, err := limitMemory(n.Config(), os.LookupEnv, readCgroupLimit(os.DirFS("/")), starting)
+	budget, restoreLimit, err := resources.LimitMemory(workload(n.Config()), os.LookupEnv, resources.ReadCgroupLimit(os.DirFS("/")), starting)
 	if err != nil {
 		return ConfigError{err} // a restart would not help
 	}
@@ -86,12 +87,12 @@ func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <
 	}
 	// Other nodes depend on the prompt responses of a core or a replica, so those keep all processors.
 	if n.replication == nil && slices.Equal(n.Config().Roles, []string{configs.RoleSidecar}) {
-		n.supervisor.add("processors", n.onceStarted(adaptProcessors))
+		n.supervisor.add("processors", n.onceStarted(resources.AdaptProcessors))
 	}
 	// An idle process would keep the garbage of recovery and of its first saves for minutes.
 	defer time.AfterFunc(time.Second, func() {
 		debug.FreeOSMemory()
-		unmapStartPages()
+		resources.UnmapStartPages()
 	}).Stop()
 	announce := func() {
 		systemd.send(daemon.SdNotifyReady)

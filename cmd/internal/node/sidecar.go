@@ -86,7 +86,7 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage), Deduplicate: s.Deduplicate,
 		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
 		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
-		Sockets: inputs, Budget: n.budget.sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
+		Sockets: inputs, Budget: n.budget.Sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
 	}
 	if member := n.member.Load(); member != nil {

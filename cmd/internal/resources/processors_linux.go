@@ -1,4 +1,4 @@
-package node
+package resources
 
 import (
 	"context"
@@ -19,9 +19,9 @@ const (
 	calmCPU, calmFor = 100 * time.Millisecond, 2 * time.Second
 )
 
-// adaptProcessors keeps the process on one processor while it is not busy, until ctx ends. The kernel signals
+// AdaptProcessors keeps the process on one processor while it is not busy, until ctx ends. The kernel signals
 // the use of CPU time, so an idle process does not wake for this.
-func adaptProcessors(ctx context.Context) {
+func AdaptProcessors(ctx context.Context) {
 	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}

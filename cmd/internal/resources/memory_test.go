@@ -1,24 +1,29 @@
-package node
+package resources
 
 import (
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
+func workloadOf(roles ...string) Workload {
+	has := func(role string) bool { return slices.Contains(roles, role) }
+	return Workload{Name: strings.Join(roles, " with "), NameServer: has("namesrv"), Controller: has("controller"), Broker: has("broker"), Sidecar: has("sidecar")}
+}
+
 func TestMemoryLimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
-	limit := func(maxMessage configs.Size, inEnvironment bool) int64 {
-		var c configs.Config
-		c.Sidecar.MaxMessage = maxMessage
-		_, restore, err := limitMemory(&c, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit, new(atomic.Bool))
+	limit := func(maxMessage int64, inEnvironment bool) int64 {
+		w := Workload{SidecarMaxMessage: maxMessage}
+		_, restore, err := LimitMemory(w, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit, new(atomic.Bool))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,9 +101,9 @@ func TestOnlyLastingGrowthRaisesTheLimit(t *testing.T) {
 
 func TestRequestThatEndsDuringACollectionGetsNoHeadroom(t *testing.T) {
 	const tables, request = 10 << 20, 56 << 20
-	for _, roles := range [][]string{{configs.RoleBroker}, {configs.RoleBroker, configs.RoleSidecar}} {
-		b := newBudgets(&configs.Config{Roles: roles}, baseMemoryLimit)
-		for _, budget := range []*membudget.Budget{b.core, b.sidecar} {
+	for _, roles := range [][]string{{"broker"}, {"broker", "sidecar"}} {
+		b := newBudgets(workloadOf(roles...), baseMemoryLimit)
+		for _, budget := range []*membudget.Budget{b.Core, b.Sidecar} {
 			lease := budget.Lease(membudget.Staging)
 			if err := lease.Acquire(t.Context(), request); err != nil {
 				t.Fatal(err)
@@ -138,10 +143,10 @@ func TestStacksAreInUse(t *testing.T) {
 }
 
 func TestOnlyALoneControllerHasTheLowFloor(t *testing.T) {
-	if floor := memoryFloor(&configs.Config{Roles: []string{"controller"}, Broker: configs.Broker{MaxMessage: 4 << 20}}); floor != controllerMemoryFloor {
+	if floor := memoryFloor(Workload{Controller: true, BrokerMaxMessage: 4 << 20}); floor != controllerMemoryFloor {
 		t.Errorf("alone: %d", floor)
 	}
-	if floor := memoryFloor(&configs.Config{Roles: []string{"controller", "sidecar"}}); floor != baseMemoryLimit {
+	if floor := memoryFloor(Workload{Controller: true, Sidecar: true}); floor != baseMemoryLimit {
 		t.Errorf("beside a sidecar: %d", floor)
 	}
 }
@@ -165,21 +170,21 @@ func TestBudgetFollowsTheLimitAndTheRoles(t *testing.T) {
 		{[]string{"broker"}, 1 << 20, 24 << 20, true},
 		{[]string{"broker", "sidecar"}, baseMemoryLimit, 24 << 20, false},
 	} {
-		b := newBudgets(&configs.Config{Roles: tt.roles}, tt.limit)
-		if size(b.core) != tt.want || size(b.sidecar) != tt.want || (b.core == b.sidecar) != tt.shared {
-			t.Errorf("%v under %d: budgets of %d and %d bytes, shared: %v", tt.roles, tt.limit, size(b.core), size(b.sidecar), b.core == b.sidecar)
+		b := newBudgets(workloadOf(tt.roles...), tt.limit)
+		if size(b.Core) != tt.want || size(b.Sidecar) != tt.want || (b.Core == b.Sidecar) != tt.shared {
+			t.Errorf("%v under %d: budgets of %d and %d bytes, shared: %v", tt.roles, tt.limit, size(b.Core), size(b.Sidecar), b.Core == b.Sidecar)
 		}
 	}
 }
 
 func TestSlowLinkCompletesLargestMessageInEveryBudget(t *testing.T) {
 	const frame = 4<<20 + 1000
-	for _, roles := range [][]string{{configs.RoleBroker}, {configs.RoleBroker, configs.RoleSidecar}} {
+	for _, roles := range [][]string{{"broker"}, {"broker", "sidecar"}} {
 		for _, limit := range []int64{1 << 20, baseMemoryLimit} {
 			synctest.Test(t, func(t *testing.T) {
-				c := &configs.Config{Roles: roles}
-				c.Broker.MaxMessage = 4 << 20
-				budget := newBudgets(c, limit).core
+				w := workloadOf(roles...)
+				w.BrokerMaxMessage = 4 << 20
+				budget := newBudgets(w, limit).Core
 				slow, other := budget.Lease(membudget.Input), budget.Lease(membudget.Input)
 				slow.TryGrow(membudget.BufferSize(frame))
 				if !other.TryGrow(membudget.BufferSize(frame)) {

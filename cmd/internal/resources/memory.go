@@ -1,17 +1,14 @@
-package node
+package resources
 
 import (
 	"fmt"
-	"maps"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
@@ -23,22 +20,13 @@ const baseMemoryLimit = 84 << 20
 // controllerMemoryFloor takes its place in a process that is only a controller, and handles no messages.
 const controllerMemoryFloor = 32 << 20
 
-func onlyController(c *configs.Config) bool {
-	return slices.Equal(c.Roles, []string{configs.RoleController})
-}
-
-// maxMessage returns the largest message that any role accepts.
-func maxMessage(c *configs.Config) configs.Size {
-	return max(c.Broker.MaxMessage, c.Sidecar.MaxMessage)
-}
-
 // memoryFloor returns the least memory limit of a process. Unless that is only a controller, it has
 // space for 16 messages of the maximum size.
-func memoryFloor(c *configs.Config) int64 {
-	if onlyController(c) {
+func memoryFloor(w Workload) int64 {
+	if w.onlyController() {
 		return controllerMemoryFloor
 	}
-	return max(baseMemoryLimit, 16*int64(maxMessage(c)))
+	return max(baseMemoryLimit, 16*w.maxMessage())
 }
 
 // Sizes for a process in a cgroup, in bytes.
@@ -52,8 +40,8 @@ const (
 )
 
 // tableMemory returns the bytes that the roles take whatever their load.
-func tableMemory(c *configs.Config) int64 {
-	if c.Has(configs.RoleBroker) {
+func tableMemory(w Workload) int64 {
+	if w.Broker {
 		return keyIndexMemory
 	}
 	return 0
@@ -61,28 +49,28 @@ func tableMemory(c *configs.Config) int64 {
 
 // leastMemory returns the lowest Go memory limit under which the roles work. A broker or a sidecar needs
 // four copies of a message: received, staged, read and sent.
-func leastMemory(c *configs.Config) int64 {
-	least := tableMemory(c)
-	if c.Has(configs.RoleSidecar) {
-		least += roleMemory + 4*int64(c.Sidecar.MaxMessage)
+func leastMemory(w Workload) int64 {
+	least := tableMemory(w)
+	if w.Sidecar {
+		least += roleMemory + 4*w.SidecarMaxMessage
 	}
-	if c.Has(configs.RoleBroker) {
-		least += roleMemory + 4*int64(c.Broker.MaxMessage)
+	if w.Broker {
+		least += roleMemory + 4*w.BrokerMaxMessage
 	}
 	return max(least, roleMemory/2)
 }
 
 // memoryCeiling returns the highest Go memory limit that fits a cgroup, or an error if that is too low.
-func memoryCeiling(c *configs.Config, cgroup cgroupLimit) (int64, error) {
-	ceiling := cgroup.bytes - max(cgroupMargin, cgroup.bytes/8)
-	least := leastMemory(c)
+func memoryCeiling(w Workload, cgroup CgroupLimit) (int64, error) {
+	ceiling := cgroup.Bytes - max(cgroupMargin, cgroup.Bytes/8)
+	least := leastMemory(w)
 	if ceiling >= least {
 		return ceiling, nil
 	}
 	needed := least + max(cgroupMargin, least/7)
 	return 0, fmt.Errorf("the cgroup's memory limit of %d MiB (%s) is too small: %s needs %d MiB; "+
 		"raise the limit, lower max_message, or set GOMEMLIMIT to run anyway",
-		cgroup.bytes>>20, cgroup.file, strings.Join(c.Roles, " with "), (needed+1<<20-1)>>20)
+		cgroup.Bytes>>20, cgroup.File, w.Name, (needed+1<<20-1)>>20)
 }
 
 // budgetSize returns the part of a memory limit that requests in flight may take. The rest is for
@@ -92,31 +80,34 @@ func budgetSize(limit int64) int64 {
 	return min(max(limit/7*4, least), most)
 }
 
-// budgets holds the memory budget of each role.
-type budgets struct {
-	core, sidecar *membudget.Budget // core: name server, broker and controller
-	grpc          *membudget.Budget // of calls that wait for a role
-	size          int64             // bytes of core and sidecar together
+// Budgets holds the memory budget of each role.
+type Budgets struct {
+	Core, Sidecar *membudget.Budget // Core: name server, broker and controller
+	GRPC          *membudget.Budget // of calls that wait for a role
+	size          int64             // bytes of Core and Sidecar together
 }
+
+// DefaultBudgets returns the budgets of a node that does not manage the memory limit of its process.
+func DefaultBudgets(w Workload) Budgets { return newBudgets(w, memoryFloor(w)) }
 
 // newBudgets gives all roles one budget, unless a sidecar runs beside a broker. Then each gets half:
 // sends that wait for the sidecar to forward must not hold the memory that the broker needs to
 // receive the forwarded messages.
-func newBudgets(c *configs.Config, limit int64) budgets {
-	size, message := budgetSize(limit), int(maxMessage(c))
+func newBudgets(w Workload, limit int64) Budgets {
+	size, message := budgetSize(limit), int(w.maxMessage())
 	grpc := membudget.New(size / 2).FitMessages(message)
-	if c.Has(configs.RoleSidecar) && c.Has(configs.RoleBroker) {
+	if w.Sidecar && w.Broker {
 		core, sidecar := membudget.Halves(size)
-		return budgets{core.FitMessages(message), sidecar.FitMessages(message), grpc, size}
+		return Budgets{core.FitMessages(message), sidecar.FitMessages(message), grpc, size}
 	}
 	one := membudget.New(size).FitMessages(message)
-	return budgets{one, one, grpc, size}
+	return Budgets{one, one, grpc, size}
 }
 
-// limitLogins makes all roles share one table of the connections that have not logged in.
-func (b budgets) limitLogins(required func() bool) {
+// LimitLogins makes all roles share one table of the connections that have not logged in.
+func (b Budgets) LimitLogins(required func() bool) {
 	table := prelogin.New(b.size, required)
-	for _, budget := range []*membudget.Budget{b.core, b.sidecar, b.grpc} {
+	for _, budget := range []*membudget.Budget{b.Core, b.Sidecar, b.GRPC} {
 		budget.LimitLogins(table)
 	}
 }
@@ -124,10 +115,10 @@ func (b budgets) limitLogins(required func() bool) {
 // lasting returns the part of a collection's live bytes that is not requests in flight. Those are
 // bounded and pass, so they get no headroom. Call it once for each collection: a request that ended
 // after the collector had marked it still counts as live, so it subtracts the peak since the last call.
-func (b budgets) lasting(live int64) int64 {
-	live -= b.core.TakePeak() + b.grpc.TakePeak()
-	if b.sidecar != b.core {
-		live -= b.sidecar.TakePeak()
+func (b Budgets) lasting(live int64) int64 {
+	live -= b.Core.TakePeak() + b.GRPC.TakePeak()
+	if b.Sidecar != b.Core {
+		live -= b.Sidecar.TakePeak()
 	}
 	return max(live, 0)
 }
@@ -137,12 +128,21 @@ func hasOwnMemoryLimit(lookupEnv func(string) (string, bool)) bool {
 	return value != ""
 }
 
+// CheckMemory returns the error that LimitMemory would return, and changes nothing.
+func CheckMemory(w Workload, lookupEnv func(string) (string, bool), cgroup CgroupLimit) error {
+	if hasOwnMemoryLimit(lookupEnv) {
+		return nil
+	}
+	_, err := memoryCeiling(w, cgroup)
+	return err
+}
+
 // startGrowth is the factor by which the heap may grow between two collections of a start. Most of what
 // a start allocates stays live, so collecting at every doubling would cost time and free little.
 const startGrowth = 5
 
-// beginStart applies startGrowth, unless GOGC is set. starting is set until the first call of end.
-func beginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, end func()) {
+// BeginStart applies startGrowth, unless GOGC is set. starting is set until the first call of end.
+func BeginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, end func()) {
 	starting = new(atomic.Bool)
 	if value, _ := lookupEnv("GOGC"); value != "" {
 		return starting, func() {}
@@ -156,32 +156,32 @@ func beginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, e
 	}
 }
 
-// limitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
+// LimitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
 // budget that fits it. Both stay within the cgroup's limit. If GOMEMLIMIT is set, the limit stays
 // and the budget follows it.
-func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgroup cgroupLimit, starting *atomic.Bool) (budget budgets, restore func(), err error) {
+func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup CgroupLimit, starting *atomic.Bool) (budget Budgets, restore func(), err error) {
 	if hasOwnMemoryLimit(lookupEnv) {
-		return newBudgets(c, debug.SetMemoryLimit(-1)), func() {}, nil
+		return newBudgets(w, debug.SetMemoryLimit(-1)), func() {}, nil
 	}
-	ceiling, err := memoryCeiling(c, cgroup)
+	ceiling, err := memoryCeiling(w, cgroup)
 	if err != nil {
-		return budgets{}, nil, err
+		return Budgets{}, nil, err
 	}
-	floor, free := min(memoryFloor(c), ceiling), ceiling-tableMemory(c)
-	budget = newBudgets(c, min(floor, free))
-	budget.core.LimitRequests(free / 8 * 5) // the rest is for its frame, its response and the process
-	budget.sidecar.LimitRequests(free / 8 * 5)
+	floor, free := min(memoryFloor(w), ceiling), ceiling-tableMemory(w)
+	budget = newBudgets(w, min(floor, free))
+	budget.Core.LimitRequests(free / 8 * 5) // the rest is for its frame, its response and the process
+	budget.Sidecar.LimitRequests(free / 8 * 5)
 	previous := debug.SetMemoryLimit(floor)
 	limit := memoryLimit
 	switch {
-	case onlyController(c):
+	case w.onlyController():
 		limit = controllerMemoryLimit
-	case c.Has(configs.RoleSidecar) && !c.Has(configs.RoleBroker) && !c.Has(configs.RoleNamesrv) && !fetchesByPattern(c):
+	case w.Sidecar && !w.Broker && !w.NameServer && !w.ManyDownlinkQueues:
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
 	stop := afterEachGC(func() {
 		live := budget.lasting(liveMemory())
-		if starting.Load() && c.Has(configs.RoleBroker) {
+		if starting.Load() && w.Broker {
 			live *= startGrowth
 		}
 		debug.SetMemoryLimit(min(limit(floor, live), ceiling))
@@ -190,14 +190,6 @@ func limitMemory(c *configs.Config, lookupEnv func(string) (string, bool), cgrou
 		stop()
 		debug.SetMemoryLimit(previous)
 	}, nil
-}
-
-// fetchesByPattern reports whether a downlink may read thousands of queues. With their goroutines, the collector
-// would never rest under sidecarMemoryLimit.
-func fetchesByPattern(c *configs.Config) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(c.Sidecar.Downlinks)), func(d configs.Downlink) bool {
-		return d.To == "" && strings.Contains(d.From, "*")
-	})
 }
 
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000

@@ -1,4 +1,4 @@
-package node
+package resources
 
 import (
 	"runtime/debug"
@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
-
-	"github.com/sluicemq/sluice/configs"
 )
 
 const (
@@ -28,22 +26,22 @@ func TestReadCgroupLimit(t *testing.T) {
 	for name, tt := range map[string]struct {
 		groups, mounts string
 		files          files
-		want           cgroupLimit
+		want           CgroupLimit
 	}{
 		"no cgroups":  {"", "", nil, noCgroupLimit},
 		"no limit":    {"0::/a\n", mountV2, files{"cg/a/memory.max": "max", "cg/a/memory.stat": "anon 5"}, noCgroupLimit},
-		"namespace":   {"0::/\n", mountV2, files{"cg/memory.max": "7"}, cgroupLimit{7, "/cg/memory.max"}},
-		"high":        {"0::/a\n", mountV2, files{"cg/a/memory.max": "7", "cg/a/memory.high": "5"}, cgroupLimit{5, "/cg/a/memory.high"}},
-		"ancestor":    {"0::/a/b:c\n", mountV2, files{"cg/a/b:c/memory.max": "7", "cg/a/memory.max": "6", "cg/z/memory.max": "1"}, cgroupLimit{6, "/cg/a/memory.max"}},
+		"namespace":   {"0::/\n", mountV2, files{"cg/memory.max": "7"}, CgroupLimit{7, "/cg/memory.max"}},
+		"high":        {"0::/a\n", mountV2, files{"cg/a/memory.max": "7", "cg/a/memory.high": "5"}, CgroupLimit{5, "/cg/a/memory.high"}},
+		"ancestor":    {"0::/a/b:c\n", mountV2, files{"cg/a/b:c/memory.max": "7", "cg/a/memory.max": "6", "cg/z/memory.max": "1"}, CgroupLimit{6, "/cg/a/memory.max"}},
 		"outside":     {"0::/../a\n", mountV2, files{"cg/memory.max": "7"}, noCgroupLimit},
-		"version 1":   {"4:memory:/a\n1:cpu:/z\n0::/\n", mountV1, files{"cg/memory/a/memory.limit_in_bytes": "7"}, cgroupLimit{7, "/cg/memory/a/memory.limit_in_bytes"}},
-		"hidden root": {"4:memory:/\n", mountV1, files{"cg/memory/memory.stat": "rss 1\nhierarchical_memory_limit 7"}, cgroupLimit{7, "/cg/memory/memory.stat"}},
+		"version 1":   {"4:memory:/a\n1:cpu:/z\n0::/\n", mountV1, files{"cg/memory/a/memory.limit_in_bytes": "7"}, CgroupLimit{7, "/cg/memory/a/memory.limit_in_bytes"}},
+		"hidden root": {"4:memory:/\n", mountV1, files{"cg/memory/memory.stat": "rss 1\nhierarchical_memory_limit 7"}, CgroupLimit{7, "/cg/memory/memory.stat"}},
 		"mounted part": {
 			"4:cpu,memory:/docker/x\n", `1 2 0:3 /docker/x /c\040g ro - cgroup cgroup rw,cpu,memory`,
-			files{"c g/memory.limit_in_bytes": "7"}, cgroupLimit{7, "/c g/memory.limit_in_bytes"},
+			files{"c g/memory.limit_in_bytes": "7"}, CgroupLimit{7, "/c g/memory.limit_in_bytes"},
 		},
 	} {
-		if got := readCgroupLimit(cgroupFiles(tt.groups, tt.mounts, tt.files)); got != tt.want {
+		if got := ReadCgroupLimit(cgroupFiles(tt.groups, tt.mounts, tt.files)); got != tt.want {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}
@@ -52,8 +50,8 @@ func TestReadCgroupLimit(t *testing.T) {
 func FuzzReadCgroupLimit(f *testing.F) {
 	f.Add("4:memory:/a\n0::/\n", mountV1+mountV2, "7")
 	f.Fuzz(func(t *testing.T, groups, mounts, limit string) {
-		got := readCgroupLimit(cgroupFiles(groups, mounts, map[string]string{"cg/memory.max": limit}))
-		if got != noCgroupLimit && got.file == "" {
+		got := ReadCgroupLimit(cgroupFiles(groups, mounts, map[string]string{"cg/memory.max": limit}))
+		if got != noCgroupLimit && got.File == "" {
 			t.Errorf("%v has no file", got)
 		}
 	})
@@ -74,9 +72,9 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 		{role: "sidecar", cgroup: 63, refusal: "63 MiB (memory.max) is too small: sidecar needs 64 MiB"},
 		{role: "broker", cgroup: 0, refusal: "broker needs 84 MiB"},
 	} {
-		c := &configs.Config{Roles: []string{tt.role}}
-		c.Broker.MaxMessage, c.Sidecar.MaxMessage = 4*mib, 4*mib
-		budget, restore, err := limitMemory(c, unset, cgroupLimit{tt.cgroup * mib, "memory.max"}, new(atomic.Bool))
+		w := workloadOf(tt.role)
+		w.BrokerMaxMessage, w.SidecarMaxMessage = 4*mib, 4*mib
+		budget, restore, err := LimitMemory(w, unset, CgroupLimit{tt.cgroup * mib, "memory.max"}, new(atomic.Bool))
 		if err != nil {
 			if tt.refusal == "" || !strings.Contains(err.Error(), tt.refusal) {
 				t.Errorf("%+v: %v", tt, err)
@@ -88,15 +86,15 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 		if limit < tt.limit*mib || limit > (tt.cgroup-16)*mib || tt.refusal != "" {
 			t.Errorf("%+v: a limit of %d MiB", tt, limit/mib)
 		}
-		if size := int(tt.request * mib); budget.core.CheckRequest(size) != nil || budget.core.CheckRequest(size+1) == nil {
-			t.Errorf("%+v: %v", tt, budget.core.CheckRequest(size))
+		if size := int(tt.request * mib); budget.Core.CheckRequest(size) != nil || budget.Core.CheckRequest(size+1) == nil {
+			t.Errorf("%+v: %v", tt, budget.Core.CheckRequest(size))
 		}
 	}
 }
 
 func TestGOMEMLIMITOverridesTheCgroup(t *testing.T) {
 	set := func(string) (string, bool) { return "20MiB", true }
-	if _, _, err := limitMemory(&configs.Config{Roles: []string{"sidecar"}}, set, cgroupLimit{bytes: 1}, new(atomic.Bool)); err != nil {
+	if _, _, err := LimitMemory(workloadOf("sidecar"), set, CgroupLimit{Bytes: 1}, new(atomic.Bool)); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package resources
 
 import (
 	"context"
@@ -20,7 +20,7 @@ func TestProcessorsFollowTheLoad(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	running.Go(func() { adaptProcessors(ctx) })
+	running.Go(func() { AdaptProcessors(ctx) })
 	single := func(want bool) error {
 		if n := runtime.GOMAXPROCS(0); (n == 1) != want {
 			return fmt.Errorf("%d processors", n)
@@ -39,7 +39,7 @@ func TestExplicitProcessorCountStays(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "2")
 	done := make(chan struct{})
 	go func() {
-		adaptProcessors(t.Context())
+		AdaptProcessors(t.Context())
 		close(done)
 	}()
 	fixture.Receive(t, done, "return")

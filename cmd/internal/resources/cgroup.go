@@ -1,4 +1,4 @@
-package node
+package resources
 
 import (
 	"io/fs"
@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// A cgroupLimit is a memory limit of the process's control group.
-type cgroupLimit struct {
-	bytes int64
-	file  string // that sets it
+// A CgroupLimit is a memory limit of the process's control group.
+type CgroupLimit struct {
+	Bytes int64
+	File  string // that sets it
 }
 
-var noCgroupLimit = cgroupLimit{bytes: math.MaxInt64}
+var noCgroupLimit = CgroupLimit{Bytes: math.MaxInt64}
 
-// readCgroupLimit returns the lowest memory limit of the process's cgroup and its ancestors, in version 1
+// ReadCgroupLimit returns the lowest memory limit of the process's cgroup and its ancestors, in version 1
 // or 2. root is the root directory. A file that cannot be read sets no limit.
-func readCgroupLimit(root fs.FS) cgroupLimit {
+func ReadCgroupLimit(root fs.FS) CgroupLimit {
 	lowest := noCgroupLimit
 	for _, dir := range memoryCgroups(root) {
 		for _, name := range []string{"memory.max", "memory.high", "memory.limit_in_bytes", "memory.stat"} {
@@ -27,8 +27,8 @@ func readCgroupLimit(root fs.FS) cgroupLimit {
 			for _, line := range readLines(root, file) {
 				// In version 1, this line of memory.stat also covers ancestors outside a container.
 				n, err := strconv.ParseInt(strings.TrimPrefix(line, "hierarchical_memory_limit "), 10, 64)
-				if err == nil && n < lowest.bytes {
-					lowest = cgroupLimit{n, file}
+				if err == nil && n < lowest.Bytes {
+					lowest = CgroupLimit{n, file}
 				}
 			}
 		}

@@ -1,4 +1,4 @@
-package node
+package resources
 
 import (
 	"fmt"
@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unmapStartPages removes the binary's unmodified pages from the resident set. A start touches nearly all
+// UnmapStartPages removes the binary's unmodified pages from the resident set. A start touches nearly all
 // of them once, and the kernel reclaims mapped pages last. They stay in the page cache, and those that the
 // process still uses are mapped again on demand. A failure changes nothing, so it is ignored.
-func unmapStartPages() {
+func UnmapStartPages() {
 	smaps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
 		return
 	}
-	for _, m := range cleanMappings(string(smaps), reflect.ValueOf(unmapStartPages).Pointer()) {
+	for _, m := range cleanMappings(string(smaps), reflect.ValueOf(UnmapStartPages).Pointer()) {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.from, m.to-m.from, unix.MADV_DONTNEED)
 	}
 }

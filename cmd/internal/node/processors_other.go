@@ -1,7 +1,0 @@
-//go:build !linux
-
-package node
-
-import "context"
-
-func adaptProcessors(context.Context) {}

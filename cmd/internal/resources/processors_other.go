@@ -1,0 +1,7 @@
+//go:build !linux
+
+package resources
+
+import "context"
+
+func AdaptProcessors(context.Context) {}
