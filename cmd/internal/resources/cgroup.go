@@ -12,7 +12,7 @@ import (
 // A CgroupLimit is a memory limit of the process's control group.
 type CgroupLimit struct {
 	Bytes int64
-	File  string // that sets it
+	File  string // the file that sets the limit
 }
 
 var noCgroupLimit = CgroupLimit{Bytes: math.MaxInt64}

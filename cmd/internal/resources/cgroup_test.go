@@ -63,27 +63,27 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 	for _, tt := range []struct {
 		role                   string
 		cgroup, limit, request int64 // MiB
-		refusal                string
+		wantErr                string
 	}{
 		{role: "sidecar", cgroup: 512, limit: 84, request: 51},
 		{role: "sidecar", cgroup: 64, limit: 48, request: 30},
 		{role: "broker", cgroup: 84, limit: 68, request: 30},
 		{role: "namesrv", cgroup: 32, limit: 16, request: 10},
-		{role: "sidecar", cgroup: 63, refusal: "63 MiB (memory.max) is too small: sidecar needs 64 MiB"},
-		{role: "broker", cgroup: 0, refusal: "broker needs 84 MiB"},
+		{role: "sidecar", cgroup: 63, wantErr: "63 MiB (memory.max) is too small: sidecar needs 64 MiB"},
+		{role: "broker", cgroup: 0, wantErr: "broker needs 84 MiB"},
 	} {
 		w := workloadOf(tt.role)
 		w.BrokerMaxMessage, w.SidecarMaxMessage = 4*mib, 4*mib
 		budget, restore, err := LimitMemory(w, unset, CgroupLimit{tt.cgroup * mib, "memory.max"}, new(atomic.Bool))
 		if err != nil {
-			if tt.refusal == "" || !strings.Contains(err.Error(), tt.refusal) {
+			if tt.wantErr == "" || !strings.Contains(err.Error(), tt.wantErr) {
 				t.Errorf("%+v: %v", tt, err)
 			}
 			continue
 		}
 		limit := debug.SetMemoryLimit(-1) // other tests' live memory may have raised it
 		restore()
-		if limit < tt.limit*mib || limit > (tt.cgroup-16)*mib || tt.refusal != "" {
+		if limit < tt.limit*mib || limit > (tt.cgroup-16)*mib || tt.wantErr != "" {
 			t.Errorf("%+v: a limit of %d MiB", tt, limit/mib)
 		}
 		if size := int(tt.request * mib); budget.Core.CheckRequest(size) != nil || budget.Core.CheckRequest(size+1) == nil {

@@ -108,9 +108,9 @@ func TestRequestThatEndsDuringACollectionGetsNoHeadroom(t *testing.T) {
 			if err := lease.Acquire(t.Context(), request); err != nil {
 				t.Fatal(err)
 			}
-			during := b.lasting(tables + request)
+			during := b.withoutRequests(tables + request)
 			lease.Release()
-			ended, after := b.lasting(tables+request), b.lasting(tables)
+			ended, after := b.withoutRequests(tables+request), b.withoutRequests(tables)
 			if during != tables || ended != tables || after != tables {
 				t.Errorf("%v: %d lasting bytes during the request, %d as it ends and %d after it, want %d", roles, during, ended, after, tables)
 			}

@@ -11,12 +11,12 @@ import (
 )
 
 // With several processors, the Go runtime wakes a second thread whenever one goroutine hands a message to another.
-// A nearly idle process is cheaper on one processor. System calls that block release it, as usual.
+// A nearly idle process is cheaper on one processor. A system call that blocks releases the processor, as usual.
 const (
-	// A process is busy once it has used busyCPU of user time within busyWithin,
+	// A process is busy once it has used busyCPU of user time within busyWithin.
 	busyCPU, busyWithin = 20 * time.Millisecond, 200 * time.Millisecond
-	// and until it uses less than calmCPU in calmFor.
-	calmCPU, calmFor = 100 * time.Millisecond, 2 * time.Second
+	// It is idle again once it uses less than idleCPU in idleFor.
+	idleCPU, idleFor = 100 * time.Millisecond, 2 * time.Second
 )
 
 // AdaptProcessors keeps the process on one processor while it is not busy, until ctx ends. The kernel signals
@@ -30,9 +30,9 @@ func AdaptProcessors(ctx context.Context) {
 	defer signal.Stop(used) // the runtime ignores a later signal
 	defer runtime.SetDefaultGOMAXPROCS()
 	for busy := true; ; {
-		cpu, calm := busyCPU, (<-chan time.Time)(nil)
+		cpu, idle := busyCPU, (<-chan time.Time)(nil)
 		if busy {
-			cpu, calm = calmCPU, time.After(calmFor)
+			cpu, idle = idleCPU, time.After(idleFor)
 		}
 		began, faults := time.Now(), majorFaults()
 		if _, err := unix.Setitimer(unix.ItimerVirtual, unix.MakeItimerval(0, cpu)); err != nil {
@@ -44,7 +44,7 @@ func AdaptProcessors(ctx context.Context) {
 				busy = true
 				runtime.SetDefaultGOMAXPROCS()
 			}
-		case <-calm:
+		case <-idle:
 			if majorFaults() == faults {
 				busy = false
 				runtime.GOMAXPROCS(1)

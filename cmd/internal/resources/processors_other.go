@@ -4,4 +4,5 @@ package resources
 
 import "context"
 
+// AdaptProcessors does nothing on this system.
 func AdaptProcessors(context.Context) {}

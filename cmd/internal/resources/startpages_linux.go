@@ -22,10 +22,11 @@ func UnmapStartPages() {
 	}
 }
 
+// A mapping is one entry of /proc/self/smaps.
 type mapping struct {
 	from, to uintptr
 	file     string // device and inode
-	clean    bool
+	clean    bool   // read-only, and identical to its file
 }
 
 // cleanMappings returns the read-only mappings of the file that contains the address code. It omits those
@@ -39,7 +40,8 @@ func cleanMappings(smaps string, code uintptr) (clean []mapping) {
 		var inode uint64
 		if n, _ := fmt.Sscanf(line, "%x-%x %s %s %s %d", &m.from, &m.to, &permissions, &offset, &device, &inode); n == 6 {
 			m.file, m.clean = fmt.Sprint(device, " ", inode), inode != 0 && !strings.Contains(permissions, "w")
-			if all = append(all, m); m.from <= code && code < m.to {
+			all = append(all, m)
+			if m.from <= code && code < m.to {
 				binary = m.file
 			}
 		} else if f := strings.Fields(line); len(all) > 0 && len(f) > 1 && (f[0] == "Anonymous:" || f[0] == "Swap:") && f[1] != "0" {

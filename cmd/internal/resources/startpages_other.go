@@ -2,4 +2,5 @@
 
 package resources
 
+// UnmapStartPages does nothing on this system.
 func UnmapStartPages() {}
