@@ -23,7 +23,7 @@ var rows = []struct {
 	name     string
 	packages []string
 }{
-	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/certs", "reload", "configs"}},
+	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload", "configs"}},
 	{"console", []string{"cmd/internal/console", "cmd/internal/rescue"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "internal/observe/console/source", "cmd/internal/monitor", "cmd/internal/serving"}},
 	{"roles", []string{"broker"}},
@@ -37,12 +37,13 @@ var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir",
 
 // neighbours are the arrows inside a row.
 var neighbours = map[string][]string{
-	"cmd/sluice":                          {"configs", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/certs", "reload"},
+	"cmd/sluice":                          {"configs", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload"},
 	"cmd/embedded":                        {"configs", "cmd/internal/node"},
 	"sluicetest":                          {"cmd/embedded"},
 	"cmd/internal/demo":                   {"cmd/internal/node"},
 	"cmd/internal/clusteradmin":           {"broker/retry", "client/admin", "internal/rocketmq/query"},
-	"cmd/internal/node":                   {"configs", "cmd/internal/certs", "reload"},
+	"cmd/internal/node":                   {"configs", "cmd/internal/agent", "cmd/internal/certs", "reload"},
+	"cmd/internal/agent":                  {"configs", "reload"},
 	"cmd/internal/certs":                  {"configs"},
 	"internal/fleet/gateway":              {"broker/access", "internal/fleet", "internal/net/httpguard"},
 	"internal/rocketmq/grpcapi":           {"broker/access", "broker/landing", "broker/pop", "broker/retry", "internal/rocketmq/grpcapi/rmqv2"},
@@ -170,7 +171,7 @@ func TestImportsPointDown(t *testing.T) {
 
 // TestOnlyTheWiringKnowsConfigs keeps the roles usable without a configuration file.
 func TestOnlyTheWiringKnowsConfigs(t *testing.T) {
-	allowed := []string{"cmd/sluice", "cmd/embedded", "cmd/internal/node", "cmd/internal/certs", "reload"}
+	allowed := []string{"cmd/sluice", "cmd/embedded", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload"}
 	for _, e := range imports(t) {
 		if e.to == "configs" && !slices.Contains(allowed, e.from) && !matchAny(outside, e.from) {
 			t.Errorf("%s imports configs", e.file)

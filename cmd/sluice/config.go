@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
@@ -127,7 +128,7 @@ func checkConfig(ctx context.Context, l configs.Loader) (configReport, error) {
 	c, err := l.Load()
 	if err == nil {
 		obstacles := configProblems(node.Check(c, isRunning(ctx, c.Data)))
-		_, unfit := node.Overlaid(l, c)
+		_, unfit := agent.Overlaid(l, c, node.StoreDir(c, configs.RoleSidecar))
 		conflicts, _ := errors.AsType[configs.Problems](unfit)
 		obstacles = append(obstacles, configProblems(conflicts)...)
 		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes(), Obstacles: obstacles}, nil
@@ -181,13 +182,13 @@ With --edge, the values are those of the running process.`,
 		for _, note := range shown.Notes {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		return printText(cmd, *asJSON, shown.Settings, func([]node.ShownSetting) string { return shown.Text })
+		return printText(cmd, *asJSON, shown.Settings, func([]agent.ShownSetting) string { return shown.Text })
 	}
 	return cmd
 }
 
 // showConfig returns the running configuration of the edge of --edge, or else the one with which a process would start.
-func showConfig(cmd *cobra.Command, l configs.Loader) (shown node.ShownConfig, err error) {
+func showConfig(cmd *cobra.Command, l configs.Loader) (shown agent.ShownConfig, err error) {
 	if edge := edgeOf(cmd); edge != nil {
 		err = edge.call(cmd.Context(), http.MethodGet, fleet.ConfigRoute, nil, &shown)
 		return shown, err
@@ -197,11 +198,11 @@ func showConfig(cmd *cobra.Command, l configs.Loader) (shown node.ShownConfig, e
 	if err != nil {
 		return shown, usageError{err}
 	}
-	c, err := node.Overlaid(l, own)
+	c, err := agent.Overlaid(l, own, node.StoreDir(own, configs.RoleSidecar))
 	if err != nil {
 		cmd.PrintErrln("the overlay from the core is not shown in full:", err)
 	}
-	return node.Show(c), nil
+	return agent.Show(c), nil
 }
 
 func newConfigDefault() *cobra.Command {

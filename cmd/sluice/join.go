@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -191,7 +192,7 @@ func (j *joining) existingConfig(environ []string) (*configs.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s exists already, and nothing was changed; it would not be valid after the join: %s", j.to.file, err.Error())
 	}
-	if !node.IsEnrolled(c) {
+	if !agent.IsEnrolled(c) {
 		return nil, fmt.Errorf("%s exists already, and nothing was changed; choose another file with -c, or give the token to its upstream with the key token", j.to.file)
 	}
 	if data, err := filepath.Abs(c.Data); j.ownData && (err != nil || data != j.to.data) {
@@ -205,13 +206,13 @@ func (j *joining) openMember(c *configs.Config) (*enroll.Member, error) {
 	if own.Sidecar.EdgeID = cmp.Or(c.Sidecar.EdgeID, j.id); j.id != "" && j.id != own.Sidecar.EdgeID {
 		return nil, usagef("--id is %s, but %s has the edge id %s", j.id, j.to.file, c.Sidecar.EdgeID)
 	}
-	return node.OpenMember(&own, j.token, nil)
+	return agent.OpenMember(&own, node.StoreDir(&own, configs.RoleSidecar), j.token, nil)
 }
 
 func (j *joining) join(ctx context.Context, member *enroll.Member, dir string) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	err := node.Join(ctx, member, j.token)
+	err := agent.Join(ctx, member, j.token)
 	if enroll.IsListed(err) {
 		err = fmt.Errorf("%w; this host keeps its key, so repeat this command after that", err)
 	}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/resources"
 	"github.com/sluicemq/sluice/configs"
@@ -105,23 +105,14 @@ func (k *checker) users() error {
 
 // identity opens a copy of an enrolled edge's identity in memory.
 func (k *checker) identity() error {
-	o := memberOptions(k.c, configuredToken(k.c), k.log)
-	if err := cmp.Or(checkDirectory(o.Dir), checkDiskPresent(k.c)); err != nil {
+	if err := checkDirectory(filepath.Join(k.c.Data, enroll.DirName)); err != nil {
 		return err
 	}
-	o.FS = overlay.New()
-	member, err := enroll.OpenMember(o)
-	if err != nil {
-		return err
-	}
-	if member.Missing() && replicates(k.c, configs.RoleSidecar) { // it starts, and copies its peer
-		return nil
-	}
-	return member.Refusal()
+	return agent.NewIdentity(StoreDir(k.c, configs.RoleSidecar), k.log).Check(k.c)
 }
 
 func (k *checker) sidecar() {
-	if IsEnrolled(k.c) {
+	if agent.IsEnrolled(k.c) {
 		k.add("data", k.identity())
 	}
 	for _, in := range inputsOf(&k.c.Sidecar.Doors) { // a start also loads the certificate of an input without a port

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"errors"
 	"strings"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -54,9 +56,11 @@ func (n *Node) openGateway(c *configs.Config) error {
 	return nil
 }
 
+var errMemberNeedsRestart = errors.New("joining a core sets the edge id, so it needs a restart")
+
 // throughGateways changes the options of a sender so that it reaches its cluster through gateways.
 func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) error {
-	member := n.member.Load()
+	member := n.identity.Member()
 	if member != nil && strings.HasSuffix(u.URL, enroll.UnknownAddress) && len(member.Addresses()) > 0 {
 		u.URL = gateway.EnrolledURLs(member.Addresses())
 	}
@@ -76,7 +80,7 @@ func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) 
 		Network: o.Network,
 		Tunnel: func(below sockets.Network) sockets.Network {
 			if urls[0].Enrolled {
-				return gateway.NewEnrolledNetwork(below, urls, member, joinToken(u))
+				return gateway.NewEnrolledNetwork(below, urls, member, agent.JoinToken(u))
 			}
 			return gateway.NewNetwork(below, urls, tlsConfig)
 		},

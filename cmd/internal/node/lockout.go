@@ -35,7 +35,7 @@ func (h *loginHistory) begin() {
 
 // lockout implements replica.Options.Lockout.
 func (s *replicatedSidecar) lockout(role replica.Role) election.Lockout {
-	h, member, c := &s.logins, s.node.member.Load(), s.config.Load()
+	h, member, c := &s.logins, s.node.identity.Member(), s.config.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch master := s.node.Sidecar(); {

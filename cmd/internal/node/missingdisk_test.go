@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -59,7 +60,7 @@ func TestJoinedEdgeNeedsNoToken(t *testing.T) {
 			}
 			edge.Stop()
 		}
-		if c, err := s.withUpstream(dir, `namesrv: "other:9876"`).Loader.Load(); err != nil || node.IsEnrolled(c) {
+		if c, err := s.withUpstream(dir, `namesrv: "other:9876"`).Loader.Load(); err != nil || agent.IsEnrolled(c) {
 			t.Error("the identity overrides a name server that the operator has chosen")
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
@@ -25,9 +26,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
-	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
@@ -69,18 +68,18 @@ type Node struct {
 	reloader *reload.Reloader
 	log      *slog.Logger
 	logLevel slog.LevelVar
-	agent    agent
+	agent    *agent.Agent
+	identity *agent.Identity
 
 	budget      resources.Budgets
 	auth        *auth
 	certs       *certs.Cache
-	authority   *certs.AuthorityFile          // nil unless the gateway has one
-	member      atomic.Pointer[enroll.Member] // nil unless an upstream is an enrolled one
-	stores      map[string]*spool.Spool       // the unreplicated ones, by role
-	states      map[string]*state.Store       // outside the stores, by directory
-	replication *replication                  // nil unless a store is replicated
-	controller  *controller.Controller        // nil without that role
-	routes      http.ServeMux                 // of the control API
+	authority   *certs.AuthorityFile    // nil unless the gateway has one
+	stores      map[string]*spool.Spool // the unreplicated ones, by role
+	states      map[string]*state.Store // outside the stores, by directory
+	replication *replication            // nil unless a store is replicated
+	controller  *controller.Controller  // nil without that role
+	routes      http.ServeMux           // of the control API
 	listeners   []Listener
 	console     *console.Console
 
@@ -95,8 +94,6 @@ type Node struct {
 	monitor *monitor.Monitor // each role adds its source while it opens
 
 	electionGrace time.Duration // tests change it
-
-	newIdentity wake.Signal // from the member; it ends Run
 
 	drainScope drainScope
 	supervisor supervisor
@@ -123,20 +120,20 @@ func load(o Options) (*Node, error) {
 		return nil, ConfigError{err}
 	}
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace, monitor: monitor.New()}
-	n.agent.node = n
-	if err := n.agent.restoreOverlay(); err != nil {
+	sidecarDir := StoreDir(reloader.Config(), configs.RoleSidecar) // neither an overlay nor a reload changes it
+	if n.agent, err = agent.New(agentProcess{n}, sidecarDir, o.FS); err != nil {
 		return nil, ConfigError{err}
 	}
 	c := reloader.Config()
-	n.agent.config.Store(c)
-	if IsEnrolled(c) {
-		o.Log = io.MultiWriter(&n.agent.recent, cmp.Or(o.Log, io.Discard))
+	if agent.IsEnrolled(c) {
+		o.Log = io.MultiWriter(n.agent.LogWriter(), cmp.Or(o.Log, io.Discard))
 	}
 	n.states = map[string]*state.Store{}
 	n.drainScope = context.WithTimeout
 	n.budget = resources.DefaultBudgets(workload(c))
 	n.logLevel.Set(parseLogLevel(c.Log.Level))
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
+	n.identity = agent.NewIdentity(sidecarDir, n.log)
 	n.certs = certs.NewCache(n.log, n.retryUpstreams)
 	n.monitor.Health.Add(health.Process, n.certs)
 	n.certs.SetUpstreams(c)
@@ -186,7 +183,7 @@ func (n *Node) open(inputs *sockets.Set) error {
 }
 
 func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
-	if err := checkDiskPresent(c); err != nil {
+	if err := n.identity.CheckDiskPresent(c); err != nil {
 		return err
 	}
 	if err := n.openAdmin(c); err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -83,7 +84,7 @@ func (p *securedPair) forwardThroughBoth() {
 func (p *securedPair) join(h *member, token *enroll.Token) {
 	c, err := h.options.Loader.Load()
 	must(p.t, err)
-	m, err := node.OpenMember(c, token, nil)
+	m, err := agent.OpenMember(c, node.StoreDir(c, "sidecar"), token, nil)
 	must(p.t, err)
 	urls, err := gateway.ParseURLs(gateway.EnrolledURLs(token.Addresses))
 	must(p.t, err)
@@ -134,7 +135,7 @@ func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
 					if info, err := os.Stat(filepath.Join(data, "sidecar", enroll.PairFile)); err != nil || info.Mode().Perm() != 0o600 {
 						t.Errorf("the copy of the key: %v, %v", info, err)
 					}
-					if m, err := node.OpenMember(h.Config(), nil, nil); err != nil || !m.JoinedWith(token) {
+					if m, err := agent.OpenMember(h.Config(), node.StoreDir(h.Config(), "sidecar"), nil, nil); err != nil || !m.JoinedWith(token) {
 						t.Errorf("the pair has lost its first enrollment: %v", err)
 					}
 				}

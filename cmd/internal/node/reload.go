@@ -74,7 +74,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		}
 		applySidecar(s, settings)
 	}
-	t.agent.config.Store(next)
+	t.agent.SetConfig(next)
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.SetUpstreams(next)
 	t.certs.Reload()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/reload"
@@ -21,8 +22,6 @@ const (
 	// suspendedStepTimeout takes their place while too few replicas are in sync.
 	suspendedStepTimeout = 2 * time.Second
 )
-
-var errStepWaits = errors.New("the master cannot save its state until enough slaves are in sync")
 
 // replicatedReload is the reload.Process of a node with a replicated store.
 type replicatedReload struct {
@@ -71,7 +70,7 @@ func (t replicatedReload) checkSidecar(old, next *configs.Config) ([]string, err
 		}
 		return nil, t.standby.Check(settings.Ingest)
 	})
-	if errors.Is(err, errStepWaits) {
+	if errors.Is(err, agent.ErrNotInSync) {
 		err = fmt.Errorf("%w; reload again then, or change only the replication keys", err)
 	}
 	return effects, err
@@ -105,7 +104,7 @@ func (t replicatedReload) apply(old, next *configs.Config, applySidecar func(*si
 		}
 	}
 	switch err := catchUp(); {
-	case errors.Is(err, errStepWaits):
+	case errors.Is(err, agent.ErrNotInSync):
 		t.node.log.Warn("the new configuration takes full effect once the slaves have confirmed the master's state")
 	case err != nil && replicaChanged:
 		t.node.log.Error("cannot apply the new configuration; only its replication keys are in force", "err", err)
@@ -133,7 +132,7 @@ func (t replicatedReload) catchUpLocked(applySidecar func(*sidecar.Sidecar, side
 	return err
 }
 
-// step runs f while no service is built or released. If that takes too long it returns errStepWaits, and
+// step runs f while no service is built or released. If that takes too long it returns agent.ErrNotInSync, and
 // f runs or continues in the background.
 func (t replicatedReload) step(f func() (effects []string, err error)) ([]string, error) {
 	type result struct {
@@ -155,7 +154,7 @@ func (t replicatedReload) step(f func() (effects []string, err error)) ([]string
 			return r.effects, r.err
 		case <-time.After(suspendedStepTimeout):
 			if t.status().State == replica.Suspended || time.Now().After(deadline) {
-				return nil, errStepWaits
+				return nil, agent.ErrNotInSync
 			}
 		}
 	}

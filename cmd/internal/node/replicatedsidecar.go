@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
@@ -52,7 +53,7 @@ type replicatedSidecar struct {
 func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) error {
 	s := &replicatedSidecar{
 		replication: n.newReplication(c), sockets: inputs, reserved: map[string]string{}, running: make(chan struct{}),
-		identityChanged: wake.NewSignal(), overlayChanged: wake.NewSignal(), beganUnjoined: !hasJoined(c),
+		identityChanged: wake.NewSignal(), overlayChanged: wake.NewSignal(), beganUnjoined: !n.identity.HasJoined(c),
 	}
 	n.closers = append(n.closers, s.close)
 	socketActivated := inputs.Inherited() // before reserve adds sockets of its own
@@ -68,8 +69,8 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 	if err != nil {
 		return err
 	}
-	if s.beganUnjoined && n.member.Load() != nil { // an id that this host has made up is not the pair's
-		o.EdgeID = cmp.Or(c.Sidecar.EdgeID, cmp.Or(configuredToken(c), new(enroll.Token)).Edge)
+	if s.beganUnjoined && n.identity.Member() != nil { // an id that this host has made up is not the pair's
+		o.EdgeID = cmp.Or(c.Sidecar.EdgeID, cmp.Or(agent.ConfiguredToken(c), new(enroll.Token)).Edge)
 	}
 	if s.standby, err = sidecar.NewStandby(o); err != nil {
 		return err
@@ -85,7 +86,7 @@ func (n *Node) openReplicatedSidecar(c *configs.Config, inputs *sockets.Set) err
 			close(s.running)
 		}
 	}))
-	n.supervisor.add("overlay", func(ctx context.Context) error { n.agent.followOverlay(ctx, s.overlayChanged); return nil })
+	n.supervisor.add("overlay", func(ctx context.Context) error { n.agent.FollowOverlay(ctx, s.overlayChanged); return nil })
 	return s.open(c, store, s)
 }
 
@@ -179,7 +180,7 @@ func (s *replicatedSidecar) closeHTTP() {
 }
 
 func (s *replicatedSidecar) newService(c *configs.Config, store replica.Store) (replica.Service, error) {
-	if err := s.leadIdentity(c, store.FS); err != nil {
+	if err := s.node.identity.OpenAsMaster(c, store.FS); err != nil {
 		return nil, err
 	}
 	s.logins.begin()
@@ -220,7 +221,7 @@ func (s sidecarStandby) StateChanged(name string) {
 	if strings.HasPrefix(name, enroll.PairFile) {
 		s.role.identityChanged.Notify()
 	}
-	if strings.HasPrefix(name, overlayFile) {
+	if strings.HasPrefix(name, agent.OverlayFile) {
 		s.role.overlayChanged.Notify()
 	}
 	s.KeptOffsets.StateChanged(name)

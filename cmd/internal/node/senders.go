@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -57,8 +58,8 @@ func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
 		}
 	}
 	sender, err := upstream.NewRocketMQ(o)
-	if err == nil && isCore(u.Upstream) {
-		upstream.Adapt(sender).Features().UseAgent(&n.agent)
+	if err == nil && agent.IsCore(u.Upstream) {
+		upstream.Adapt(sender).Features().UseAgent(n.agent)
 	}
 	return sender, err
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,7 +11,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -24,10 +23,11 @@ import (
 )
 
 func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
-	if err := n.openMember(c); err != nil {
+	if err := n.openIdentity(c); err != nil {
 		return err
 	}
-	n.agent.mount()
+	n.agent.Attach(n.ControlHandler(), n.log)
+	n.monitor.Health.Add(health.Process, n.agent)
 	n.monitor.Sources.Sidecar = func() *status.Monitor { return n.sidecar.Load().Monitor }
 	n.routes.HandleFunc("/", n.controlSidecar) // the node has its own status, metrics and probes
 	if replicates(c, configs.RoleSidecar) {
@@ -54,7 +54,7 @@ func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
 
 // newSidecarService builds a sidecar and puts it into its slot: once without replication, and else at each promotion.
 func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica.Service, error) {
-	overlays, err := newOverlays(n, state.NewFileWithDir(store.State().On(o.FS), filepath.Join(o.Dir, overlayFile), n.log))
+	overlays, err := n.agent.OpenOverlays(store.State().On(o.FS))
 	if err != nil {
 		return nil, err
 	}
@@ -65,11 +65,10 @@ func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica
 	routes := new(http.ServeMux)
 	s.Mount(routes)
 	part := serving.Sidecar{Master: s, Monitor: s.Monitor(), HTTPInput: s.HTTPInput(), Control: routes}
-	overlays.sidecar = s
-	n.agent.overlays.Store(overlays)
+	overlays.Attach(s)
 	return wrappedService{s, n.sidecar.Hold(part, func(ctx context.Context) error {
 		group, ctx := errgroup.WithContext(ctx)
-		group.Go(func() error { overlays.run(ctx); return nil })
+		group.Go(func() error { overlays.Run(ctx); return nil })
 		group.Go(func() error { return s.Run(ctx) })
 		return group.Wait()
 	})}, nil
@@ -89,7 +88,7 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 		Sockets: inputs, Budget: n.budget.Sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
 	}
-	if member := n.member.Load(); member != nil {
+	if member := n.identity.Member(); member != nil {
 		o.EdgeID = member.Edge()
 	}
 	if o.DelayLevels, err = message.ParseDelayLevels(s.DelayLevels); err == nil {

@@ -1,4 +1,4 @@
-package node
+package agent
 
 import (
 	"cmp"
@@ -17,9 +17,9 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// overlayFile is in the sidecar's store, so that both hosts of a pair have it. Slaves of earlier releases accept an
+// OverlayFile is in the sidecar's store, so that both hosts of a pair have it. Slaves of earlier releases accept an
 // unknown file only in this directory.
-const overlayFile = "lanes/overlay.json"
+const OverlayFile = "lanes/overlay.json"
 
 // A savedOverlay is the content of that file, which is replaced as a whole. An attempt is counted before its
 // overlay is applied, and the text is saved after its health window. So a power cut leaves the last good overlay,
@@ -41,24 +41,20 @@ func overlayOf(v fleet.Version, text string) configs.Overlay {
 	return configs.Overlay{Name: "overlay " + cmp.Or(string(v), "file"), Text: text}
 }
 
-func overlayPath(c *configs.Config) string {
-	return filepath.Join(StoreDir(c, configs.RoleSidecar), overlayFile)
-}
-
 // readOverlay returns the overlay in a sidecar's store, and changes nothing. fsys may be nil.
-func readOverlay(c *configs.Config, fsys segment.FS) (configs.Overlay, error) {
+func readOverlay(c *configs.Config, storeDir string, fsys segment.FS) (configs.Overlay, error) {
 	var saved savedOverlay
 	if !c.Has(configs.RoleSidecar) {
 		return configs.Overlay{}, nil
 	}
-	_, err := state.NewFile(cmp.Or(fsys, segment.OS()), overlayPath(c), nil).Read(func(data []byte) error { return json.Unmarshal(data, &saved) })
+	_, err := state.NewFile(cmp.Or(fsys, segment.OS()), filepath.Join(storeDir, OverlayFile), nil).Read(func(data []byte) error { return json.Unmarshal(data, &saved) })
 	return overlayOf(saved.Version, saved.Text), err
 }
 
 // Overlaid returns own, which l has loaded, with the overlay in its store. If that is out of reach or does not fit,
 // it returns what it can, and the reason.
-func Overlaid(l configs.Loader, own *configs.Config) (c *configs.Config, reason error) {
-	if l.Overlay, reason = readOverlay(own, nil); reason != nil && fleet.Mode(own.Sidecar.Remote) != fleet.Off {
+func Overlaid(l configs.Loader, own *configs.Config, storeDir string) (c *configs.Config, reason error) {
+	if l.Overlay, reason = readOverlay(own, storeDir, nil); reason != nil && fleet.Mode(own.Sidecar.Remote) != fleet.Off {
 		return own, reason
 	} else if l.Overlay.Text == "" {
 		return own, nil
@@ -73,24 +69,24 @@ func Overlaid(l configs.Loader, own *configs.Config) (c *configs.Config, reason 
 
 // restoreOverlay puts the saved overlay into force: at the start, and at a slave whose master has saved another.
 // If a local edit has made it unusable, only its streams count. It fails if not even those can.
-func (a *agent) restoreOverlay() error {
-	overlay, err := readOverlay(a.node.Config(), a.node.options.FS)
+func (a *Agent) restoreOverlay() error {
+	overlay, err := readOverlay(a.process.Config(), a.storeDir, a.fs)
 	if err != nil {
 		return nil //nolint:nilerr // opening the store reports a file that is lost or cannot be read
 	}
-	_, err = a.node.reloader.SetOverlay(reload.OverlayStep{Overlay: overlay})
+	_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: overlay})
 	if err == nil || errors.Is(err, reload.ErrBusy) {
 		a.unusable.Store(nil)
 		return err
 	}
 	a.unusable.Store(new(err))
 	overlay.StreamsOnly = true
-	_, err = a.node.reloader.SetOverlay(reload.OverlayStep{Overlay: overlay})
+	_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: overlay})
 	return err
 }
 
-// followOverlay calls restoreOverlay at each signal.
-func (a *agent) followOverlay(ctx context.Context, changed wake.Signal) {
+// FollowOverlay calls restoreOverlay at each signal.
+func (a *Agent) FollowOverlay(ctx context.Context, changed wake.Signal) {
 	for changed.Wait(ctx) {
 		switch err := a.restoreOverlay(); {
 		case errors.Is(err, reload.ErrBusy):
@@ -102,12 +98,12 @@ func (a *agent) followOverlay(ctx context.Context, changed wake.Signal) {
 	}
 }
 
-func (a *agent) Problems() []health.Problem {
+func (a *Agent) Problems() []health.Problem {
 	err := a.unusable.Load()
 	if mode, _ := a.State(); err == nil || mode == fleet.Off {
 		return nil
 	}
-	p := health.ConfigNotInForce.Problemf(overlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
+	p := health.ConfigNotInForce.Problemf(OverlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
 	p.Fix = "Apply one that fits with 'sluice edge apply' at the core, or correct the edge's file and restart it."
 	return health.List{p}
 }

@@ -1,10 +1,11 @@
-package node
+package agent
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,11 +16,12 @@ import (
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// overlays takes the orders of roll-outs for one sidecar. A promotion makes another. It is safe for concurrent use.
-type overlays struct {
-	node    *Node
+// Overlays takes the orders of roll-outs for one sidecar. A promotion makes another. It is safe for concurrent use.
+type Overlays struct {
+	agent   *Agent
 	sidecar *sidecar.Sidecar
 	saved   atomic.Pointer[savedOverlay]
 	saver   *state.Saver
@@ -28,7 +30,7 @@ type overlays struct {
 
 	ordering sync.Mutex
 
-	// Of the attempts at one roll-out. Only run uses them.
+	// Of the attempts at one roll-out. Only Run uses them.
 	harms  map[int]int   // how often each kind has occurred, by harm.attempts
 	before reload.Vitals // of the first attempt, because a later one may still see the harm of the first
 }
@@ -39,22 +41,30 @@ type attempt struct {
 	over chan struct{}
 }
 
-func newOverlays(n *Node, file *state.File) (*overlays, error) {
+// OpenOverlays reads the saved overlay from the file system of the sidecar's store.
+func (a *Agent) OpenOverlays(store segment.FS) (*Overlays, error) {
+	file := state.NewFileWithDir(store, filepath.Join(a.storeDir, OverlayFile), a.log)
 	saved, err := state.LoadValue[savedOverlay](file)
 	if err != nil {
 		return nil, fmt.Errorf("open the overlay from the core: %w", err)
 	}
-	o := &overlays{node: n, begun: wake.NewSignal(), harms: map[int]int{}}
+	o := &Overlays{agent: a, begun: wake.NewSignal(), harms: map[int]int{}}
 	o.saved.Store(&saved)
 	o.saver = state.NewSaver(state.SaverOptions{
 		Save: func() error { return file.Save(state.JSON(o.saved.Load())) }, Delay: time.Minute, Retry: time.Minute,
-		Logger: n.log, Subject: "the overlay from the core", Effect: "a restart would bring back the previous one until the edge connects",
+		Logger: a.log, Subject: "the overlay from the core", Effect: "a restart would bring back the previous one until the edge connects",
 	})
 	return o, nil
 }
 
-// run makes the attempts until ctx ends. They do not depend on the core's call, whose connection they may cut.
-func (o *overlays) run(ctx context.Context) {
+// Attach makes o the receiver of the core's orders, which it tests on s. Call it once, before Run.
+func (o *Overlays) Attach(s *sidecar.Sidecar) {
+	o.sidecar = s
+	o.agent.overlays.Store(o)
+}
+
+// Run makes the attempts until ctx ends. They do not depend on the core's call, whose connection they may cut.
+func (o *Overlays) Run(ctx context.Context) {
 	var saving sync.WaitGroup
 	defer saving.Wait()
 	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
@@ -64,20 +74,20 @@ func (o *overlays) run(ctx context.Context) {
 		o.try(ctx, a.Order)
 		o.attempt.Store(nil)
 		close(a.over)
-		o.node.retryUpstreams() // and reports the outcome
+		o.agent.process.RetryUpstreams() // and reports the outcome
 	}
 }
 
 // save does not fail, because an overlay may be what cures a full disk.
-func (o *overlays) save(next savedOverlay) {
+func (o *Overlays) save(next savedOverlay) {
 	o.saved.Store(&next)
 	if o.saver.Save() != nil {
 		o.saver.Changed()
 	}
 }
 
-func (o *overlays) try(ctx context.Context, order fleet.Order) {
-	saved, log := *o.saved.Load(), fleet.Audit(o.node.log.With("rollout", order.Rollout))
+func (o *Overlays) try(ctx context.Context, order fleet.Order) {
+	saved, log := *o.saved.Load(), fleet.Audit(o.agent.log.With("rollout", order.Rollout))
 	if saved.Tried != order.Rollout {
 		saved.Tried, saved.Attempts, saved.Failure, o.before = order.Rollout, 0, "", nil
 		clear(o.harms)
@@ -93,12 +103,12 @@ func (o *overlays) try(ctx context.Context, order fleet.Order) {
 	switch {
 	case ctx.Err() != nil:
 		return
-	case errors.Is(err, reload.ErrBusy), errors.Is(err, errStepWaits):
+	case errors.Is(err, reload.ErrBusy), errors.Is(err, ErrNotInSync):
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
 		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version}
-		o.node.agent.unusable.Store(nil)
+		o.agent.unusable.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.harms[limit] >= limit, saved.Attempts >= unclearAttempts:
 		saved.Failure = fmt.Sprintf("%.1000s", err)
@@ -110,11 +120,11 @@ func (o *overlays) try(ctx context.Context, order fleet.Order) {
 }
 
 // apply returns at the end of the health window.
-func (o *overlays) apply(ctx context.Context, order fleet.Order) error {
+func (o *Overlays) apply(ctx context.Context, order fleet.Order) error {
 	if order.To != "" && order.Text == "" {
 		return harm{fmt.Errorf("rejected: the core has dropped the file of version %s; apply it again", order.To), 1}
 	}
-	outcome, err := o.node.reloader.SetOverlay(o.step(ctx, order, false))
+	outcome, err := o.agent.process.SetOverlay(o.step(ctx, order, false))
 	if err != nil {
 		return harm{fmt.Errorf("rejected: %w", err), 1}
 	}
@@ -124,7 +134,7 @@ func (o *overlays) apply(ctx context.Context, order fleet.Order) error {
 	return outcome.Trial.Wait(ctx)
 }
 
-func (o *overlays) outcome() (now fleet.Outcome) {
+func (o *Overlays) outcome() (now fleet.Outcome) {
 	a := o.attempt.Load() // first, because it ends after its result is saved
 	saved := o.saved.Load()
 	// An overlay that a local edit has made unusable counts too: that is the edge's problem, and not its roll-out's.
@@ -138,7 +148,7 @@ func (o *overlays) outcome() (now fleet.Outcome) {
 }
 
 // serveOrder begins an attempt, unless the order is a repeated or an outdated one.
-func (o *overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
+func (o *Overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
 	var order fleet.Order
 	if err := control.Read(r, &order); err != nil {
 		return fleet.Outcome{}, err
@@ -155,19 +165,19 @@ func (o *overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
 	return o.outcome(), nil
 }
 
-func (o *overlays) serveOutcome(r *http.Request) (fleet.Outcome, error) {
+func (o *Overlays) serveOutcome(r *http.Request) (fleet.Outcome, error) {
 	if a := o.attempt.Load(); a != nil {
 		wake.SleepOr(r.Context(), fleet.TrialPoll, a.over)
 	}
 	return o.outcome(), nil
 }
 
-func (o *overlays) serveDiff(r *http.Request) (reload.Plan, error) {
+func (o *Overlays) serveDiff(r *http.Request) (reload.Plan, error) {
 	var order fleet.Order
 	if err := control.Read(r, &order); err != nil {
 		return reload.Plan{}, err
 	}
-	outcome, err := o.node.reloader.SetOverlay(o.step(r.Context(), order, true))
+	outcome, err := o.agent.process.SetOverlay(o.step(r.Context(), order, true))
 	if err != nil {
 		outcome.Refused = err.Error()
 	}
@@ -175,6 +185,6 @@ func (o *overlays) serveDiff(r *http.Request) (reload.Plan, error) {
 }
 
 // withOverlays returns the handler for a method of the agent's current overlays.
-func withOverlays[T any](a *agent, serve func(*overlays, *http.Request) (T, error)) http.Handler {
+func withOverlays[T any](a *Agent, serve func(*Overlays, *http.Request) (T, error)) http.Handler {
 	return control.Handle(func(r *http.Request) (any, error) { return serve(a.overlays.Load(), r) })
 }

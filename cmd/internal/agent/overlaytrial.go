@@ -1,4 +1,4 @@
-package node
+package agent
 
 import (
 	"cmp"
@@ -55,17 +55,19 @@ func attemptsFor(err error) int {
 
 // An overlayTrial judges one attempt.
 type overlayTrial struct {
-	node      *Node
-	sidecar   *sidecar.Sidecar
-	old, next *configs.Config
-	changes   configs.Changes
-	before    reload.Vitals
-	report    *status.Report // at the start of this attempt
+	process                   Process
+	sidecar                   *sidecar.Sidecar
+	old, next                 *configs.Config
+	oldSettings, nextSettings sidecar.Settings
+	changes                   configs.Changes
+	before                    reload.Vitals
+	report                    *status.Report // at the start of this attempt
 }
 
-func (o *overlays) step(ctx context.Context, order fleet.Order, dryRun bool) reload.OverlayStep {
+func (o *Overlays) step(ctx context.Context, order fleet.Order, dryRun bool) reload.OverlayStep {
 	check := func(old, next *configs.Config) (test func(context.Context) error, err error) {
-		t := overlayTrial{node: o.node, sidecar: o.sidecar, old: old, next: next, changes: configs.Diff(old, next), report: o.sidecar.Monitor().Report()}
+		t := overlayTrial{process: o.agent.process, sidecar: o.sidecar, old: old, next: next, changes: configs.Diff(old, next), report: o.sidecar.Monitor().Report()}
+		t.oldSettings, t.nextSettings = t.process.ForwardingSettings(old), t.process.ForwardingSettings(next)
 		if err = t.foresee(ctx, order.AllowDrop); err != nil || dryRun || !t.changes.Touch("sidecar") {
 			return nil, err
 		}
@@ -101,17 +103,17 @@ func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
 	if fleet.Mode(next.Sidecar.Remote) != fleet.Manage {
 		return fmt.Errorf("the edge has sidecar.remote: %s", next.Sidecar.Remote)
 	}
-	toCore := func(name string) bool { return isCore(next.Sidecar.Upstreams[name]) }
+	toCore := func(name string) bool { return IsCore(next.Sidecar.Upstreams[name]) }
 	if !slices.ContainsFunc(next.Sidecar.Lanes, func(l configs.Lane) bool { return toCore(l.Upstream) || slices.ContainsFunc(l.Failover, toCore) }) {
 		return errors.New("no lane would lead to the core, so the edge would not connect to it")
 	}
 	for _, u := range t.report.Upstreams {
-		rate, budget := loweredLimits(&u, t.old, next)
+		rate, budget := t.loweredLimits(&u)
 		if toCore(u.Name) && (budget > 0 && budget < leastDailyBytes || rate > 0 && rate <= leastDailyBytes/secondsPerDay) {
 			return fmt.Errorf("the daily budget or the rate allows less than %s a day, which cuts the edge off from the core", units.Size(leastDailyBytes))
 		}
 	}
-	losses, err := t.sidecar.Foresee(ctx, sidecar.Settings{Streams: next.Sidecar.StreamSettings(), Lanes: laneRules(next), Downlinks: downlinkSettings(next)})
+	losses, err := t.sidecar.Foresee(ctx, t.nextSettings)
 	if err == nil && len(losses) > 0 && !allowDrop {
 		return fmt.Errorf("it would drop messages, which needs --allow-drop: %s", strings.Join(losses[:min(len(losses), shownLosses)], "; "))
 	}
@@ -121,7 +123,7 @@ func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
 // test returns the harm that the overlay may have done, the most certain one first.
 func (t overlayTrial) test(ctx context.Context) error {
 	now := t.sidecar.Vitals(ctx, t.affects)
-	if t.node.Sidecar() != t.sidecar {
+	if t.process.Sidecar() != t.sidecar {
 		return errors.New("the host has stopped being the master")
 	}
 	report := t.sidecar.Monitor().Report()
@@ -152,9 +154,9 @@ func (t overlayTrial) test(ctx context.Context) error {
 func isDenial(err error) bool { return err != nil && strings.Contains(err.Error(), forward.DenialText) }
 
 // loweredLimits returns the rate and the budget that an upstream would get, where they are lower than now, and else 0.
-func loweredLimits(u *status.Upstream, old, next *configs.Config) (rate, budget int64) {
-	was, is, profile := old.Sidecar.Upstreams[u.Name], next.Sidecar.Upstreams[u.Name], u.Profile
-	if _, stays := LinkProfiles(is)[profile]; !stays || is.Profile != was.Profile {
+func (t overlayTrial) loweredLimits(u *status.Upstream) (rate, budget int64) {
+	was, is, profile := t.oldSettings.Upstreams[u.Name], t.nextSettings.Upstreams[u.Name], u.Profile
+	if _, stays := is.Profiles[profile]; !stays || is.Profile != was.Profile {
 		profile = is.Profile
 	}
 	lowered := func(from, to int64) int64 {
@@ -163,7 +165,7 @@ func loweredLimits(u *status.Upstream, old, next *configs.Config) (rate, budget 
 		}
 		return 0
 	}
-	from, to := LinkProfiles(was)[u.Profile], LinkProfiles(is)[profile]
+	from, to := was.Profiles[u.Profile], is.Profiles[profile]
 	return lowered(from.Rate, to.Rate), lowered(from.DailyBudget, to.DailyBudget)
 }
 
@@ -171,7 +173,7 @@ func loweredLimits(u *status.Upstream, old, next *configs.Config) (rate, budget 
 func (t overlayTrial) testBudgets(now *status.Report) error {
 	for _, u := range t.report.Upstreams {
 		usedUp := func(p health.Problem) bool { return p.Code == health.BudgetUsed.Code && p.Subject == u.Name }
-		if _, budget := loweredLimits(&u, t.old, t.next); budget > 0 && slices.ContainsFunc(now.Health, usedUp) {
+		if _, budget := t.loweredLimits(&u); budget > 0 && slices.ContainsFunc(now.Health, usedUp) {
 			return fmt.Errorf("the daily budget of %s is used up, which cuts the edge off from upstream %s", units.Size(budget), u.Name)
 		}
 	}
@@ -205,10 +207,9 @@ func (t overlayTrial) testDeadLetters(now *status.Report) error {
 	for _, l := range t.report.Lanes {
 		before[[2]string{l.Upstream, l.Topic}] = l.Counts
 	}
-	old, next := sidecar.Settings{Lanes: laneRules(t.old)}, sidecar.Settings{Lanes: laneRules(t.next)}
 	for _, l := range now.Lanes {
-		oldRule, _ := old.LaneRule(l.Upstream, l.Topic)
-		nextRule, _ := next.LaneRule(l.Upstream, l.Topic)
+		oldRule, _ := t.oldSettings.LaneRule(l.Upstream, l.Topic)
+		nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
 		was := before[[2]string{l.Upstream, l.Topic}]
 		parked := l.Parked - was.Parked
 		if parked > max(l.Forwarded-was.Forwarded, 0) && !reflect.DeepEqual(oldRule, nextRule) {
