@@ -22,7 +22,7 @@ type Identity struct {
 	storeDir string
 	log      *slog.Logger
 	member   atomic.Pointer[enroll.Member]
-	replaced wake.Signal // from the member or Restart; it ends Run
+	replaced wake.Signal // notified by the member or by Restart; it ends Run
 }
 
 // NewIdentity returns the identity of the sidecar whose store is in storeDir. It has no member before Open.
@@ -52,7 +52,7 @@ func (id *Identity) OpenAsMaster(c *configs.Config, store segment.FS) error {
 	return id.useMember(o)
 }
 
-// Refresh reads the identity of a host that is not serving, and returns why it must not serve with that.
+// Refresh reads the identity of a host that is not serving, and returns why the host must not serve with it, or nil.
 func (id *Identity) Refresh(c *configs.Config) error {
 	o := memberOptions(c, id.storeDir, ConfiguredToken(c), nil)
 	o.FS = overlay.New()
@@ -101,7 +101,7 @@ func (id *Identity) Check(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
-	if member.Missing() && inPair(c) { // it starts, and copies its peer
+	if member.Missing() && inPair(c) { // the host starts, and copies its peer's identity
 		return nil
 	}
 	return member.Refusal()

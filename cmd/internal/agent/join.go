@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// OpenMember returns the identity in a configuration's data directory. The token may be nil.
+// OpenMember opens the identity of the sidecar whose store is in storeDir, for a command. The token may be nil.
 func OpenMember(c *configs.Config, storeDir string, token *enroll.Token, log *slog.Logger) (*enroll.Member, error) {
 	return enroll.OpenMember(memberOptions(c, storeDir, token, log))
 }
@@ -31,7 +31,7 @@ func memberOptions(c *configs.Config, storeDir string, token *enroll.Token, log 
 	}
 }
 
-// Join gets a member its certificate from the gateways of a token.
+// Join requests a member's certificate from the gateways that a token names.
 func Join(ctx context.Context, member *enroll.Member, token *enroll.Token) error {
 	urls, err := gateway.ParseURLs(gateway.EnrolledURLs(token.Addresses))
 	if err != nil {
@@ -43,7 +43,7 @@ func Join(ctx context.Context, member *enroll.Member, token *enroll.Token) error
 // IsEnrolled reports whether a sidecar has an upstream that it joins, or has joined.
 func IsEnrolled(c *configs.Config) bool { return len(enrolledAddresses(c)) > 0 }
 
-// IsCore reports whether an upstream is the core that enrolls the edge. Its certificate proves that.
+// IsCore reports whether an upstream is the core that enrolls the edge. The core's certificate proves that.
 func IsCore(u configs.Upstream) bool {
 	return u.Kind == configs.KindRocketMQ && gateway.IsEnrolled(u.URL)
 }
@@ -70,7 +70,7 @@ func ConfiguredToken(c *configs.Config) (token *enroll.Token) {
 	return token
 }
 
-// JoinToken returns the token of an upstream, or nil. The configuration has checked it.
+// JoinToken returns the token of an upstream, or nil. The loader has validated it.
 func JoinToken(u configs.Upstream) *enroll.Token {
 	if u.Kind != configs.KindRocketMQ {
 		return nil

@@ -10,9 +10,9 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
-// CheckDiskPresent fails for an enrolled edge with neither identity nor token, which would acknowledge messages into
-// a store that its disk hides once it is mounted. It creates nothing. A host of a pair copies its peer instead, and a
-// damaged identity beside a store shows that the disk is there.
+// CheckDiskPresent returns an error for an enrolled edge with neither identity nor token. Its disk is probably not
+// mounted, and mounting it would hide the messages acknowledged until then. It creates nothing. A host of a pair passes,
+// because it copies its peer. So does a damaged identity beside a store, which shows that the disk is present.
 func (id *Identity) CheckDiskPresent(c *configs.Config) error {
 	if !IsEnrolled(c) || ConfiguredToken(c) != nil || inPair(c) {
 		return nil

@@ -17,23 +17,24 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// OverlayFile is in the sidecar's store, so that both hosts of a pair have it. Slaves of earlier releases accept an
-// unknown file only in this directory.
+// OverlayFile is the path of the saved overlay within the sidecar's store, so that both hosts of a pair have it.
+// Slaves of earlier releases accept an unknown file only in this directory.
 const OverlayFile = "lanes/overlay.json"
 
-// A savedOverlay is the content of that file, which is replaced as a whole. An attempt is counted before its
+// A savedOverlay is the content of OverlayFile, which is replaced as a whole. An attempt is counted before its
 // overlay is applied, and the text is saved after its health window. So a power cut leaves the last good overlay,
-// and one that kills the process is not tried forever.
+// and an overlay that kills the process is not tried forever.
 type savedOverlay struct {
 	Version  fleet.Version `json:"version"`
 	Text     string        `json:"text"`
 	Previous fleet.Version `json:"previous"`
 
-	Tried    fleet.Version `json:"tried,omitempty"` // the last roll-out, unless that has passed
+	Tried    fleet.Version `json:"tried,omitempty"` // the last roll-out; empty if it has succeeded
 	Attempts int           `json:"attempts,omitempty"`
 	Failure  string        `json:"failure,omitempty"` // set once no further attempt is made
 }
 
+// overlayOf returns the overlay for the configuration loader. An empty text means no overlay.
 func overlayOf(v fleet.Version, text string) configs.Overlay {
 	if text == "" {
 		return configs.Overlay{}
@@ -51,24 +52,26 @@ func readOverlay(c *configs.Config, storeDir string, fsys segment.FS) (configs.O
 	return overlayOf(saved.Version, saved.Text), err
 }
 
-// Overlaid returns own, which l has loaded, with the overlay in its store. If that is out of reach or does not fit,
-// it returns what it can, and the reason.
+// Overlaid returns the configuration own, which l has loaded, with the overlay that is saved in storeDir. If the overlay
+// cannot be read or applied, it returns the reason, and own with at most the overlay's streams.
 func Overlaid(l configs.Loader, own *configs.Config, storeDir string) (c *configs.Config, reason error) {
-	if l.Overlay, reason = readOverlay(own, storeDir, nil); reason != nil && fleet.Mode(own.Sidecar.Remote) != fleet.Off {
+	l.Overlay, reason = readOverlay(own, storeDir, nil)
+	if reason != nil && fleet.Mode(own.Sidecar.Remote) != fleet.Off {
 		return own, reason
-	} else if l.Overlay.Text == "" {
+	}
+	if l.Overlay.Text == "" {
 		return own, nil
 	}
 	if c, reason = l.Load(); reason == nil {
 		return c, nil
 	}
 	l.Overlay.StreamsOnly = true
-	c, _ = l.Load() // the first reason stands
+	c, _ = l.Load() // the first error is the reason
 	return cmp.Or(c, own), reason
 }
 
-// restoreOverlay puts the saved overlay into force: at the start, and at a slave whose master has saved another.
-// If a local edit has made it unusable, only its streams count. It fails if not even those can.
+// restoreOverlay puts the saved overlay into force: at the start, and on a slave whose master has saved a new one.
+// If a local edit has made the overlay invalid, it applies only the overlay's streams, and fails if those are invalid too.
 func (a *Agent) restoreOverlay() error {
 	overlay, err := readOverlay(a.process.Config(), a.storeDir, a.fs)
 	if err != nil {
@@ -76,16 +79,17 @@ func (a *Agent) restoreOverlay() error {
 	}
 	_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: overlay})
 	if err == nil || errors.Is(err, reload.ErrBusy) {
-		a.unusable.Store(nil)
+		a.overlayError.Store(nil)
 		return err
 	}
-	a.unusable.Store(new(err))
+	a.overlayError.Store(new(err))
 	overlay.StreamsOnly = true
 	_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: overlay})
 	return err
 }
 
-// FollowOverlay calls restoreOverlay at each signal.
+// FollowOverlay puts the saved overlay into force at each notification, until ctx ends. A slave notifies changed
+// when it has received OverlayFile.
 func (a *Agent) FollowOverlay(ctx context.Context, changed wake.Signal) {
 	for changed.Wait(ctx) {
 		switch err := a.restoreOverlay(); {
@@ -93,13 +97,14 @@ func (a *Agent) FollowOverlay(ctx context.Context, changed wake.Signal) {
 			wake.Sleep(ctx, time.Second)
 			changed.Notify()
 		case err != nil:
-			a.unusable.Store(&err)
+			a.overlayError.Store(&err)
 		}
 	}
 }
 
+// Problems returns a problem while the saved overlay is not fully in force.
 func (a *Agent) Problems() []health.Problem {
-	err := a.unusable.Load()
+	err := a.overlayError.Load()
 	if mode, _ := a.State(); err == nil || mode == fleet.Off {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 )
 
 // A Process is the running edge to which an Agent applies configurations. Its methods must be safe for concurrent use.
+// The agent calls ForwardingSettings and Sidecar during a reload, so they must not wait for one.
 type Process interface {
 	// Config returns the configuration in force. It may wait for a reload.
 	Config() *configs.Config

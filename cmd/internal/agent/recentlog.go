@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// The bounds of a recentLog.
-const recentBytes, recentLineBytes = 128 << 10, 4 << 10
+// The size limits of a recentLog and of each of its lines.
+const maxRecentBytes, maxRecentLineBytes = 128 << 10, 4 << 10
 
 // A recentLog keeps the last lines of a log for 'sluice edge logs'. Each Write is one line. It is safe for concurrent use.
 type recentLog struct {
@@ -17,11 +17,11 @@ type recentLog struct {
 }
 
 func (l *recentLog) Write(p []byte) (int, error) {
-	line := string(bytes.TrimSpace(p[:min(len(p), recentLineBytes)]))
+	line := string(bytes.TrimSpace(p[:min(len(p), maxRecentLineBytes)]))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines, l.bytes = append(l.lines, line), l.bytes+len(line)
-	for l.bytes > recentBytes {
+	for l.bytes > maxRecentBytes {
 		l.bytes -= len(l.lines[0])
 		l.lines[0] = ""
 		l.lines = l.lines[1:]
@@ -29,7 +29,7 @@ func (l *recentLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// last returns the newest n lines, oldest first, or all unless n is positive.
+// last returns the newest n lines, oldest first, or all lines if n is not positive.
 func (l *recentLog) last(n int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

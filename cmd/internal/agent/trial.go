@@ -23,65 +23,69 @@ import (
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
-// An overlay is tested more strictly than a local reload, because nobody is there to look: a new lane or downlink
-// must work too. But one failure stops the roll-out for all, and in a fleet some link is always down. So the edge
-// rolls back at each harm, and reports a failure only after as many attempts as that kind of harm deserves.
+// An overlay is tested more strictly than a local reload, because no operator is watching: a new lane or downlink
+// must work too. But one failed edge stops the whole roll-out, and in a fleet some connection is always down. So the edge
+// rolls back after each failed attempt, but reports a failure only when that kind of error has reached its attempt limit.
 
 const (
-	// brokenAttempts is for a lane or downlink that fails while its upstream responds.
-	brokenAttempts = 2
-	// unclearAttempts is for an outage, a restart or a reload in the health window.
-	unclearAttempts = 5
-	// leastDailyBytes is about what an idle connection to the core takes in a day.
-	leastDailyBytes = 256 << 10
-	// shownLosses bounds the losses in a rejection.
-	shownLosses = 3
+	// attemptsAfterFailure is the limit for a lane or downlink that fails while its upstream responds.
+	attemptsAfterFailure = 2
+	// maxAttempts is the limit for all attempts together, and for an error with an unclear cause: an outage,
+	// a restart or a reload in the health window.
+	maxAttempts = 5
+	// minDailyBytes is the approximate daily traffic of an idle connection to the core.
+	minDailyBytes = 256 << 10
+	// maxShownLosses is the number of losses that a rejection lists.
+	maxShownLosses = 3
 )
 
-// A harm is a failed attempt, with the number of attempts after which it is final.
-type harm struct {
+// An attemptError is the cause of a failed attempt.
+type attemptError struct {
 	error
-	attempts int
+	limit int // the number of such attempts after which the failure is final
 }
 
-func (h harm) Unwrap() error { return h.error }
+func (e attemptError) Unwrap() error { return e.error }
 
-func attemptsFor(err error) int {
-	if h, ok := errors.AsType[harm](err); ok {
-		return h.attempts
+// attemptLimit returns the number of attempts with an error like err after which the roll-out has failed.
+func attemptLimit(err error) int {
+	if e, ok := errors.AsType[attemptError](err); ok {
+		return e.limit
 	}
-	return unclearAttempts
+	return maxAttempts
 }
 
-// An overlayTrial judges one attempt.
-type overlayTrial struct {
+// A trial checks one attempt: before its overlay is applied, and at the end of its health window.
+type trial struct {
 	process                   Process
 	sidecar                   *sidecar.Sidecar
 	old, next                 *configs.Config
 	oldSettings, nextSettings sidecar.Settings
 	changes                   configs.Changes
-	before                    reload.Vitals
+	baseline                  reload.Vitals
 	report                    *status.Report // at the start of this attempt
 }
 
+// step returns the reload step for an order, with the checks of a trial.
 func (o *Overlays) step(ctx context.Context, order fleet.Order, dryRun bool) reload.OverlayStep {
 	check := func(old, next *configs.Config) (test func(context.Context) error, err error) {
-		t := overlayTrial{process: o.agent.process, sidecar: o.sidecar, old: old, next: next, changes: configs.Diff(old, next), report: o.sidecar.Monitor().Report()}
+		t := trial{process: o.agent.process, sidecar: o.sidecar, old: old, next: next, changes: configs.Diff(old, next), report: o.sidecar.Monitor().Report()}
 		t.oldSettings, t.nextSettings = t.process.ForwardingSettings(old), t.process.ForwardingSettings(next)
-		if err = t.foresee(ctx, order.AllowDrop); err != nil || dryRun || !t.changes.Touch("sidecar") {
+		if err = t.precheck(ctx, order.AllowDrop); err != nil || dryRun || !t.changes.Touch("sidecar") {
 			return nil, err
 		}
-		if o.before == nil {
-			o.before = o.sidecar.Vitals(ctx, t.affects)
+		if o.baseline == nil {
+			o.baseline = o.sidecar.Vitals(ctx, t.affects)
 		}
-		t.before = o.before
+		t.baseline = o.baseline
 		return t.test, ctx.Err()
 	}
 	return reload.OverlayStep{Overlay: overlayOf(order.To, order.Text), DryRun: dryRun, Check: check}
 }
 
-// affects reports whether the overlay changes an upstream, its lanes or its downlinks. An outage of another is not its fault.
-func (t overlayTrial) affects(upstream string) bool {
+// affects reports whether the overlay changes an upstream, its lanes or its downlinks.
+// An outage of any other upstream does not count against the overlay.
+func (t trial) affects(upstream string) bool {
 	usesOf := func(c *configs.Config) configs.Sidecar {
 		uses := configs.Sidecar{Downlinks: map[string]configs.Downlink{}}
 		for _, l := range c.Sidecar.Lanes {
@@ -96,8 +100,8 @@ func (t overlayTrial) affects(upstream string) bool {
 	return t.changes.Touch("sidecar.upstreams."+upstream) || !reflect.DeepEqual(usesOf(t.old), usesOf(t.next))
 }
 
-// foresee returns why an overlay must not even be tried.
-func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
+// precheck returns why an overlay must not be tried, or nil.
+func (t trial) precheck(ctx context.Context, allowDrop bool) error {
 	const secondsPerDay = 24 * 60 * 60
 	next := t.next
 	if fleet.Mode(next.Sidecar.Remote) != fleet.Manage {
@@ -109,43 +113,43 @@ func (t overlayTrial) foresee(ctx context.Context, allowDrop bool) error {
 	}
 	for _, u := range t.report.Upstreams {
 		rate, budget := t.loweredLimits(&u)
-		if toCore(u.Name) && (budget > 0 && budget < leastDailyBytes || rate > 0 && rate <= leastDailyBytes/secondsPerDay) {
-			return fmt.Errorf("the daily budget or the rate allows less than %s a day, which cuts the edge off from the core", units.Size(leastDailyBytes))
+		if toCore(u.Name) && (budget > 0 && budget < minDailyBytes || rate > 0 && rate <= minDailyBytes/secondsPerDay) {
+			return fmt.Errorf("the daily budget or the rate allows less than %s a day, which cuts the edge off from the core", units.Size(minDailyBytes))
 		}
 	}
 	losses, err := t.sidecar.Foresee(ctx, t.nextSettings)
 	if err == nil && len(losses) > 0 && !allowDrop {
-		return fmt.Errorf("it would drop messages, which needs --allow-drop: %s", strings.Join(losses[:min(len(losses), shownLosses)], "; "))
+		return fmt.Errorf("it would drop messages, which needs --allow-drop: %s", strings.Join(losses[:min(len(losses), maxShownLosses)], "; "))
 	}
 	return err
 }
 
-// test returns the harm that the overlay may have done, the most certain one first.
-func (t overlayTrial) test(ctx context.Context) error {
+// test returns an error if the overlay may have broken something. Of several, it returns the one with the lowest attempt limit.
+func (t trial) test(ctx context.Context) error {
 	now := t.sidecar.Vitals(ctx, t.affects)
 	if t.process.Sidecar() != t.sidecar {
 		return errors.New("the host has stopped being the master")
 	}
 	report := t.sidecar.Monitor().Report()
 	if err := cmp.Or(t.testBudgets(report), t.testStreams(report), t.testDeadLetters(report)); err != nil {
-		return harm{err, 1}
+		return attemptError{err, 1}
 	}
 	var found error
 	for _, name := range slices.Sorted(maps.Keys(now)) {
-		was, existed := t.before[name]
-		h := harm{fmt.Errorf("%s does not work: %w", name, now[name]), brokenAttempts}
+		was, existed := t.baseline[name]
+		failure := attemptError{fmt.Errorf("%s does not work: %w", name, now[name]), attemptsAfterFailure}
 		switch {
 		case now[name] == nil, !existed && !t.changes.Touch("sidecar.lanes", "sidecar.downlinks"): // a producer's new topic
 			continue
 		case isDenial(now[name]) && !isDenial(was):
-			h.attempts = 1
+			failure.limit = 1
 		case was != nil:
 			continue
 		case errors.As(now[name], new(health.ProbeError)):
-			h.attempts = unclearAttempts
+			failure.limit = maxAttempts
 		}
-		if found == nil || h.attempts < attemptsFor(found) {
-			found = h
+		if found == nil || failure.limit < attemptLimit(found) {
+			found = failure
 		}
 	}
 	return found
@@ -153,8 +157,8 @@ func (t overlayTrial) test(ctx context.Context) error {
 
 func isDenial(err error) bool { return err != nil && strings.Contains(err.Error(), forward.DenialText) }
 
-// loweredLimits returns the rate and the budget that an upstream would get, where they are lower than now, and else 0.
-func (t overlayTrial) loweredLimits(u *status.Upstream) (rate, budget int64) {
+// loweredLimits returns the rate and the budget that an upstream would get, each only if it is lower than now, and otherwise 0.
+func (t trial) loweredLimits(u *status.Upstream) (rate, budget int64) {
 	was, is, profile := t.oldSettings.Upstreams[u.Name], t.nextSettings.Upstreams[u.Name], u.Profile
 	if _, stays := is.Profiles[profile]; !stays || is.Profile != was.Profile {
 		profile = is.Profile
@@ -170,10 +174,10 @@ func (t overlayTrial) loweredLimits(u *status.Upstream) (rate, budget int64) {
 }
 
 // testBudgets returns an error if a lower budget has stopped an upstream.
-func (t overlayTrial) testBudgets(now *status.Report) error {
+func (t trial) testBudgets(now *status.Report) error {
 	for _, u := range t.report.Upstreams {
-		usedUp := func(p health.Problem) bool { return p.Code == health.BudgetUsed.Code && p.Subject == u.Name }
-		if _, budget := t.loweredLimits(&u); budget > 0 && slices.ContainsFunc(now.Health, usedUp) {
+		exhausted := func(p health.Problem) bool { return p.Code == health.BudgetUsed.Code && p.Subject == u.Name }
+		if _, budget := t.loweredLimits(&u); budget > 0 && slices.ContainsFunc(now.Health, exhausted) {
 			return fmt.Errorf("the daily budget of %s is used up, which cuts the edge off from upstream %s", units.Size(budget), u.Name)
 		}
 	}
@@ -181,7 +185,7 @@ func (t overlayTrial) testBudgets(now *status.Report) error {
 }
 
 // testStreams returns an error if a changed stream that was not full has rejected most of its messages, or if one blocks a downlink.
-func (t overlayTrial) testStreams(now *status.Report) error {
+func (t trial) testStreams(now *status.Report) error {
 	for _, d := range now.Downlinks {
 		worked := func(was downlink.Status) bool { return was.Name == d.Name && was.State == downlink.Online }
 		if d.State == downlink.Blocked && slices.ContainsFunc(t.report.Downlinks, worked) && t.changes.Touch("sidecar.streams") {
@@ -202,7 +206,7 @@ func (t overlayTrial) testStreams(now *status.Report) error {
 }
 
 // testDeadLetters returns an error if a changed lane has turned most of its messages into dead letters.
-func (t overlayTrial) testDeadLetters(now *status.Report) error {
+func (t trial) testDeadLetters(now *status.Report) error {
 	before := map[[2]string]lanes.Counts{}
 	for _, l := range t.report.Lanes {
 		before[[2]string{l.Upstream, l.Topic}] = l.Counts
