@@ -50,8 +50,13 @@ func OpenAuthorityFile(path string, hosts []string, log *slog.Logger) (*Authorit
 // SetGateway makes each reload pass the authority to a gateway. Call it before Run and Reload.
 func (f *AuthorityFile) SetGateway(server *gateway.Server) { f.server = server }
 
-// GatewayAuthority returns the authority that the gateway uses.
-func (f *AuthorityFile) GatewayAuthority() *enroll.Authority { return f.server.Authority() }
+// GatewayAuthority returns the authority that the gateway uses, or nil if the node has no gateway.
+func (f *AuthorityFile) GatewayAuthority() *enroll.Authority {
+	if f.server == nil {
+		return nil
+	}
+	return f.server.Authority()
+}
 
 // ServerConfig returns the TLS configuration of a listener that presents the issued certificate.
 func (f *AuthorityFile) ServerConfig() *tls.Config {

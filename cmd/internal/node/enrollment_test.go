@@ -367,3 +367,12 @@ func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
 		master.awaitControl("/v1/status", "other values for gateway.authority")
 	})
 }
+
+func TestReplicaWithAnAuthorityNeedsNoGateway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)
+		startDeclared(hosts...)
+		awaitElected(t, hosts...)
+	})
+}
