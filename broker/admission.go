@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -29,7 +30,7 @@ type admission struct {
 	// encoded; the client's own values of these names are dropped.
 	stamps []byte
 	region string
-	live   *live
+	live   *live.Settings
 	// halves takes messages that wait for the end of their transaction, delays those
 	// that ask for later delivery.
 	halves aside
@@ -80,7 +81,7 @@ func (a *admission) admitTo(topic *topics.Topic, queueID int32) (*topics.Topic, 
 	if !topic.Writable {
 		return nil, 0, protocol.Errorf(protocol.NoPermission, "topic[%s] is not writable (perm %d)", name, topic.Perm)
 	}
-	if topic.Order && !a.live.writable() {
+	if topic.Order && !a.live.Writable() {
 		// Others are still taken: their producers leave with the next route.
 		return nil, 0, protocol.Errorf(protocol.NoPermission, "the broker sending message is forbidden (brokerPermission)")
 	}

@@ -40,7 +40,7 @@ func (s *sendStream) answerAll(st *staging, w *remoting.Writer, level protocol.L
 		}
 		if err != nil {
 			s.conn.Observe(nil, err)
-			s.counters.refused.Add(int64(o.count))
+			s.counters.Refused.Add(int64(o.count))
 		}
 		if err != nil || o.count == 0 {
 			continue

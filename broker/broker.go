@@ -64,7 +64,7 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 	if err := b.resume(&o, sp); err != nil {
 		return nil, err
 	}
-	b.registrar.permission = b.live.permission.Load()
+	b.registrar.permission = b.live.Permission.Load()
 	if err := b.openTables(&o, sp); err != nil {
 		return nil, err
 	}
@@ -215,7 +215,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		light: b.light, access: b.access, gate: o.Gate, creation: newCreationGuard(b.routes),
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
-	b.produce = &producePath{admission: admission, spool: sp, counters: b.counters, stats: b.stats, log: o.Logger, budget: o.Budget,
+	b.produce = &producePath{admission: admission, spool: sp, counters: &b.counters.set, stats: b.stats, log: o.Logger, budget: o.Budget,
 		cursors: b.landed, leaders: &leaderSender{routes: b.routes}, deduplicate: o.Deduplicate,
 		replicated: o.Replication != nil, elected: o.Replication != nil && o.Replication.Elected}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
@@ -291,7 +291,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	registered := b.registrar.nextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
-	group.Go(func() error { return b.rates.run(keeping) })
+	group.Go(func() error { return b.rates.Run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })
 	group.Go(func() error { return b.transactions.Run(serving) })
 	group.Go(func() error { return b.delays.Run(keeping) })

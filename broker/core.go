@@ -14,6 +14,8 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/counters"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
@@ -65,24 +67,25 @@ type core struct {
 
 	registrar *registrar
 	routes    *readQueues
-	rates     *rates
+	rates     *counters.Rates
 	counters  *Counters
 	traffic   *brokerstats.TrafficTable
 	missed    *missed.Table // nil in a Standby
 	notices   *routeNotices // likewise
 	pops      *pop.Service  // likewise
-	live      live
+	live      live.Settings
+	now       func() time.Time // Options.Now
 	address   netip.AddrPort
 	route     string // the address that clients are told
 }
 
 // init creates the parts that have no files, and the directory for the others.
 func (c *core) init(o *Options, sp *spool.Spool) error {
-	c.spool, c.counters, c.registrar = sp, &Counters{}, newRegistrar(o)
+	c.spool, c.counters, c.registrar, c.now = sp, &Counters{}, newRegistrar(o), o.Now
 	c.routes = newReadQueues(c.registrar)
-	c.rates = &rates{counters: c.counters, now: o.Now}
+	c.rates = counters.NewRates(&c.counters.set, o.Now)
 	c.traffic = new(brokerstats.TrafficTable)
-	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.storedSoFar, Pulled: c.counters.pulledSoFar, Logger: o.Logger})
+	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.set.StoredTotals, Pulled: c.counters.set.PulledTotals, Logger: o.Logger})
 	if o.LightQueues {
 		c.light = &lightQueues{spool: sp, max: maxLightQueues}
 	}
@@ -119,7 +122,7 @@ func (c *core) modeOptions(o *Options) assignment.Options {
 func (c *core) newClients(o *Options) *clients.Table {
 	return clients.New(clients.Options{Logger: o.Logger, NotifyEnabled: func(group string) bool {
 		g, ok := c.groups.Get(group)
-		return c.live.notify.Load() && (!ok || g.NotifyConsumerIDsChangedEnable)
+		return c.live.NotifyConsumers.Load() && (!ok || g.NotifyConsumerIDsChangedEnable)
 	}})
 }
 
@@ -139,7 +142,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 	commits := &commits{offsets: c.offsets, clients: c.clients, history: history, missed: c.missed}
 	return &parts{
 		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
-			visible: c.visibleOnly, counters: c.counters, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
+			visible: c.visibleOnly, counters: &c.counters.set, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
 			history: history, commits: commits, missed: c.missed, brokers: c.routes, notices: c.notices, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
 		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, brokers: c.routes, nearEnd: memoryShare()},
 		modes:     c.modes,
@@ -151,7 +154,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 		access:    c.access,
 		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
 		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
-		info:      &informant{options: *o, spool: sp, counters: c.counters, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
+		info:      &informant{options: *o, spool: sp, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}
 }
 
@@ -164,7 +167,8 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 	}
 	onDenied := o.OnDenied
 	denied := func() {
-		if c.counters.denied.Add(1); onDenied != nil {
+		c.counters.set.Denied.Add(1)
+		if onDenied != nil {
 			onDenied()
 		}
 	}

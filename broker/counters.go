@@ -1,14 +1,11 @@
 package broker
 
-import "sync/atomic"
+import "github.com/sluicemq/sluice/broker/internal/counters"
 
 // Counters count what an engine has done since it started. Safe for concurrent
 // use.
 type Counters struct {
-	stored, storedBytes, refused, repeated, pulls, pulled, pulledBytes, emptyPulls, denied atomic.Int64
-
-	puts  spread // how long messages took from their arrival until they were stored
-	reads spread // how long pulls took to read the store, without their wait for messages
+	set counters.Set
 }
 
 // Totals is a reading of the Counters.
@@ -24,16 +21,4 @@ type Totals struct {
 }
 
 // Totals reads all counters.
-func (c *Counters) Totals() Totals {
-	return Totals{
-		Stored: c.stored.Load(), StoredBytes: c.storedBytes.Load(), Refused: c.refused.Load(), Repeated: c.repeated.Load(),
-		Pulls: c.pulls.Load(), Pulled: c.pulled.Load(), PulledBytes: c.pulledBytes.Load(), EmptyPulls: c.emptyPulls.Load(),
-	}
-}
-
-func (c *Counters) storedSoFar() (messages, bytes int64) {
-	return c.stored.Load(), c.storedBytes.Load()
-}
-func (c *Counters) pulledSoFar() (messages, bytes int64) {
-	return c.pulled.Load(), c.pulledBytes.Load()
-}
+func (c *Counters) Totals() Totals { return Totals(c.set.Totals()) }

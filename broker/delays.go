@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -21,7 +22,7 @@ type delays struct {
 	scheduler *delay.Scheduler
 	topics    *topics.Table
 	broker    string
-	live      *live
+	live      *live.Settings
 	noRecall  bool
 }
 
@@ -75,7 +76,7 @@ func (d *delays) checkRecall(h *protocol.RecallMessageRequest) (handle message.R
 	if d.noRecall {
 		return handle, protocol.Errorf(protocol.NoPermission, "recall failed, operation is forbidden")
 	}
-	if !d.live.writable() {
+	if !d.live.Writable() {
 		return handle, protocol.Errorf(protocol.ServiceNotAvailable, "recall failed, broker service not available")
 	}
 	if _, ok := d.topics.Get(h.Topic); !ok {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -26,8 +27,8 @@ type informant struct {
 	options  Options
 	address  netip.AddrPort
 	spool    *spool.Spool
-	counters *Counters
-	rates    *rates
+	counters *counters.Set
+	rates    *counters.Rates
 	delays   *delay.Scheduler // nil where nothing waits
 	// transactions tells what became of half messages; nil in a Standby.
 	transactions func() transaction.Stats
@@ -49,10 +50,10 @@ func (i *informant) runtimeInfo(context.Context, *remoting.Conn, *protocol.Comma
 
 func (i *informant) runtimeTable() map[string]string {
 	t, st := i.counters.Totals(), i.spool.Stats()
-	morning, yesterday := i.rates.mornings()
-	puts := i.rates.lastPuts()
+	morning, yesterday := i.rates.Midnights()
+	puts := i.rates.RecentSends()
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
-	longest := func(s *spread) string { return number(time.Duration(s.longest.Load()).Milliseconds()) }
+	longest := func(l *counters.Latency) string { return number(l.Max().Milliseconds()) }
 	info := map[string]string{
 		"brokerVersion":     strconv.Itoa(protocol.CurrentVersion),
 		"brokerVersionDesc": "sluice (V5_3_3)",
@@ -67,9 +68,9 @@ func (i *informant) runtimeTable() map[string]string {
 		"putMessageTimesTotal": number(t.Stored), "putMessageFailedTimes": number(t.Refused),
 		"putMessageSizeTotal":   number(t.StoredBytes),
 		"putMessageAverageSize": strconv.FormatFloat(float64(t.StoredBytes)/float64(max(t.Stored, 1)), 'f', 1, 64),
-		"putLatency99":          millis(puts.within(0.99)), "putLatency999": millis(puts.within(0.999)),
-		"putMessageEntireTimeMax": longest(&i.counters.puts), "getMessageEntireTimeMax": longest(&i.counters.reads),
-		"pageCacheLockTimeMills": number(st.Busy.Milliseconds()), "putMessageDistributeTime": puts.distribution(),
+		"putLatency99":          millis(puts.Quantile(0.99)), "putLatency999": millis(puts.Quantile(0.999)),
+		"putMessageEntireTimeMax": longest(&i.counters.SendLatency), "getMessageEntireTimeMax": longest(&i.counters.ReadLatency),
+		"pageCacheLockTimeMills": number(st.Busy.Milliseconds()), "putMessageDistributeTime": puts.ApacheText(),
 
 		"commitLogMinOffset": number(st.MinOffset), "commitLogMaxOffset": number(st.MaxOffset),
 		"dispatchBehindBytes":             number(max(st.MaxOffset-st.DispatchedOffset, 0)),
@@ -88,15 +89,15 @@ func (i *informant) runtimeTable() map[string]string {
 	warnings := i.clients.Stats().Warnings
 	info["groupSubscriptionConflicts"], info["duplicateClientIds"] = number(warnings.Subscriptions), number(warnings.ClientIDs)
 	info["commitLogDiskRatio_"+filepath.Join(i.options.Dir, "commitlog")] = info["commitLogDiskRatio"]
-	for key, figure := range map[string]func(Totals) int64{
-		"putTps":            func(t Totals) int64 { return t.Stored },
-		"getFoundTps":       func(t Totals) int64 { return t.Pulls },
-		"getMissTps":        func(t Totals) int64 { return t.EmptyPulls },
-		"getTotalTps":       func(t Totals) int64 { return t.Pulls + t.EmptyPulls },
-		"getTransferredTps": func(t Totals) int64 { return t.Pulled },
-		"getTransferedTps":  func(t Totals) int64 { return t.Pulled },
+	for key, figure := range map[string]func(counters.Totals) int64{
+		"putTps":            func(t counters.Totals) int64 { return t.Stored },
+		"getFoundTps":       func(t counters.Totals) int64 { return t.Pulls },
+		"getMissTps":        func(t counters.Totals) int64 { return t.EmptyPulls },
+		"getTotalTps":       func(t counters.Totals) int64 { return t.Pulls + t.EmptyPulls },
+		"getTransferredTps": func(t counters.Totals) int64 { return t.Pulled },
+		"getTransferedTps":  func(t counters.Totals) int64 { return t.Pulled },
 	} {
-		info[key] = i.rates.text(figure)
+		info[key] = i.rates.ApacheText(figure)
 	}
 	// Requests are handled on their connections, so there are no thread-pool
 	// queues to fill; tools still want the figures.

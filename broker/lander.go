@@ -195,14 +195,14 @@ func (l *lander) outcome(began time.Time, landed int, end int64, err error) *pro
 		if flushErr := commit.WaitForResponse(context.Background(), l.spool, end, commit.AsConfigured); flushErr != nil {
 			landed, err = 0, flushErr
 		}
-		l.counters.puts.add(time.Since(began), landed)
+		l.counters.SendLatency.Add(time.Since(began), landed)
 	}
 	h := &protocol.LandMessagesResponse{Landed: int32(landed), RetryAfter: retryAfter(err).Milliseconds()}
 	if err == nil {
 		return protocol.NewResponse(protocol.Success, "", h, nil)
 	}
 	if !errors.Is(err, landing.ErrStale) {
-		l.counters.refused.Add(1)
+		l.counters.Refused.Add(1)
 	}
 	refusal := protocol.AsError(storeError(err))
 	return protocol.NewResponse(refusal.Code, refusal.Remark, h, nil)

@@ -19,7 +19,7 @@ func (b *Broker) openPops(o *Options, sp *spool.Spool) error {
 	b.pops, err = pop.New(pop.Options{
 		Dir: dir, FS: o.FS, Broker: o.Name, Cluster: o.Cluster, Topics: b.topics, Groups: b.groups, Offsets: b.offsets, Spool: sp,
 		Release:  func(ctx context.Context, messages []message.Message) error { return b.produce.release(ctx, messages) },
-		Readable: b.live.readable, Filter: b.filters.For, AtHand: atHand.atHand, Popped: b.popped, Logger: o.Logger, Now: o.Now,
+		Readable: b.live.Readable, Filter: b.filters.For, AtHand: atHand.atHand, Popped: b.popped, Logger: o.Logger, Now: o.Now,
 		MaxWaiting: o.maxHeldPulls, Visible: b.Visible, Access: b.access, Missed: b.missed, Drained: b.routes.drained,
 	})
 	b.modes, modesErr = assignment.Open(o.FS, o.tablePath(modesFile), b.modeOptions(o))
@@ -36,9 +36,9 @@ func (b *Broker) savePopped() error {
 
 // popped counts messages that were given out by pops.
 func (b *Broker) popped(topic, group string, messages, bytes int) {
-	b.counters.pulls.Add(1)
-	b.counters.pulled.Add(int64(messages))
-	b.counters.pulledBytes.Add(int64(bytes))
+	b.counters.set.Pulls.Add(1)
+	b.counters.set.Pulled.Add(int64(messages))
+	b.counters.set.PulledBytes.Add(int64(bytes))
 	counts := b.stats.Group(topic, group)
 	counts.Pulled.Add(int64(messages), int64(bytes), 1)
 	counts.Popped.Add(1, int64(bytes), 1)

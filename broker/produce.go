@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -29,7 +30,7 @@ import (
 type producePath struct {
 	admission
 	spool    *spool.Spool
-	counters *Counters
+	counters *counters.Set
 	stats    *stats.Table
 	log      *slog.Logger
 	budget   *membudget.Budget
@@ -187,7 +188,7 @@ func (s *staging) write(ctx context.Context) {
 // and returns the level that all of them then have. The spool flushes the others in the background.
 func (s *staging) wait(ctx context.Context) (protocol.Level, error) {
 	if s.repeats.len() > 0 { // their first records are anywhere before the end, and are read next
-		s.counters.repeated.Add(int64(s.repeats.len()))
+		s.counters.Repeated.Add(int64(s.repeats.len()))
 		return protocol.LevelFlushed, commit.WaitForResponse(ctx, s.spool, s.spool.End(), commit.Flushed)
 	}
 	rule, waits := s.commitRule()
@@ -252,7 +253,7 @@ type tally struct {
 func (p *producePath) count(t tally) {
 	if t.in != nil {
 		t.in.Stored.Add(t.messages, t.bytes, t.requests)
-		p.counters.stored.Add(t.messages)
-		p.counters.storedBytes.Add(t.bytes)
+		p.counters.Stored.Add(t.messages)
+		p.counters.StoredBytes.Add(t.bytes)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/counters"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -38,11 +40,11 @@ type puller struct {
 	filters  *filter.Filters
 	visible  func(spool.Filter) spool.Filter
 	spool    *spool.Spool
-	counters *Counters
+	counters *counters.Set
 	stats    *stats.Table
 	advisor  *advisor
 	log      *slog.Logger
-	live     *live
+	live     *live.Settings
 	maxHold  time.Duration // longest long poll, whatever a client asks
 	maxHeld  int64         // most pulls that wait
 	held     atomic.Int64  // pulls that wait
@@ -119,7 +121,7 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	}
 	began := time.Now()
 	result := s.read(&p, p.offset, &s.records)
-	s.counters.reads.add(time.Since(began), 1)
+	s.counters.ReadLatency.Add(time.Since(began), 1)
 	p.subscription.Pulled(s.room.conn.Context(), p.queue.ID(), p.offset, result)
 	if result.Status == spool.OffsetTooSmall && p.subscription.HadNothing(p.queue.ID(), p.offset, result.Next) {
 		result.Status = spool.NoMatchedMessage // so that a downlink reports no gap
@@ -186,7 +188,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, err
 	}
 	p.offset = h.QueueOffset
-	if !s.live.readable() {
+	if !s.live.Readable() {
 		return p, protocol.Errorf(protocol.NoPermission, "the broker pulling message is forbidden (brokerPermission)")
 	}
 	group, err := s.groups.EnsureBytes(h.ConsumerGroup)
@@ -223,7 +225,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	}
 	p.group = group
 	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.room.conn, req, group.Name)
-	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.maxMessages.Load())), Bytes: pullMaxBytes}
+	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.MaxPullMessages.Load())), Bytes: pullMaxBytes}
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		p.hold = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxHold.Milliseconds())) * time.Millisecond
 	}
@@ -336,13 +338,13 @@ func (p *puller) appendResult(dst []byte, q *pull, records *spool.Records, resul
 			p.log.Error("cannot read what was pulled", "topic", q.queue.Topic(), "queue", q.queue.ID(), "offset", q.offset, "err", err)
 			return appendPullAnswer(dst, q, int32(protocol.SystemError), err.Error(), spool.ReadResult{Next: q.offset, Min: result.Min, Max: result.Max})
 		}
-		p.counters.pulls.Add(1)
-		p.counters.pulled.Add(int64(records.Len()))
-		p.counters.pulledBytes.Add(int64(records.Bytes()))
+		p.counters.Pulls.Add(1)
+		p.counters.Pulled.Add(int64(records.Len()))
+		p.counters.PulledBytes.Add(int64(records.Bytes()))
 		q.counts.Pulled.Add(int64(records.Len()), int64(records.Bytes()), 1)
 		return answer
 	}
-	p.counters.emptyPulls.Add(1)
+	p.counters.EmptyPulls.Add(1)
 	return appendPullAnswer(dst, q, int32(code), result.Status.String(), result)
 }
 

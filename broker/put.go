@@ -67,11 +67,11 @@ func (p *producePath) put(ctx context.Context, r *putRequest) ([]PutResult, erro
 		err = s.commitPut(ctx, send, began, results)
 	}
 	if err != nil {
-		p.counters.refused.Add(int64(len(r.messages)))
+		p.counters.Refused.Add(int64(len(r.messages)))
 		return nil, storeError(err)
 	}
 	if send.Count > 0 {
-		p.counters.puts.add(time.Since(began), send.Count)
+		p.counters.SendLatency.Add(time.Since(began), send.Count)
 		p.count(tally{in: s.statsOf(r.topic), messages: int64(send.Count), bytes: int64(s.batch.Size()), requests: 1})
 	}
 	return results, nil

@@ -111,11 +111,11 @@ func (s *settingsCopy) load(path string) error {
 		return err
 	}
 	c.groups.SetAutoCreate(o.autoCreateGroups)
-	c.registrar.setPermission(c.live.permission.Load())
+	c.registrar.setPermission(c.live.Permission.Load())
 	t.Serve(
 		fixed(autoCreateTopics, o.AutoCreateTopics), fixed(autoCreateGroups, o.autoCreateGroups), fixed(defaultQueues, int64(o.DefaultQueues)),
-		fixed(maxPullMessages, c.live.maxMessages.Load()), fixed(notifyConsumers, c.live.notify.Load()),
-		fixed(permission, int64(c.live.permission.Load())), fixed(resetHere, c.live.resetHere.Load()),
+		fixed(maxPullMessages, c.live.MaxPullMessages.Load()), fixed(notifyConsumers, c.live.NotifyConsumers.Load()),
+		fixed(permission, int64(c.live.Permission.Load())), fixed(resetHere, c.live.ResetOnBroker.Load()),
 		fixed(reservedHours, int64(kept.MaxAge/time.Hour)), fixed(maxDiskUsed, int64(kept.MaxUsed)),
 		fixed(transactionTimeout, o.Transactions.Timeout.Milliseconds()),
 		fixed(transactionInterval, o.Transactions.CheckInterval.Milliseconds()), fixed(transactionChecks, int64(o.Transactions.MaxChecks)),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -28,9 +29,9 @@ type resetter struct {
 	offsets *offsets.Table
 	pops    *pop.Service
 	spool   *spool.Spool
-	// live.resetHere has the broker set the offsets, and tell them to whoever pulls next.
+	// live.ResetOnBroker has the broker set the offsets, and tell them to whoever pulls next.
 	// Else the consumers are told to move (220), as by brokers before RocketMQ 5.
-	live *live
+	live *live.Settings
 	log  *slog.Logger
 }
 
@@ -48,7 +49,7 @@ func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		return nil, err
 	}
 	members, online := r.clients.Group(h.Group)
-	here := r.live.resetHere.Load() || online && members.ConsumeType == protocol.ConsumePop // pop consumers have no offsets to move
+	here := r.live.ResetOnBroker.Load() || online && members.ConsumeType == protocol.ConsumePop // pop consumers have no offsets to move
 	if here {
 		err = r.set(h.Group, map[string]map[int32]int64{topic.Name: targets})
 	} else {

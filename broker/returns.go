@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/broker/stats"
@@ -28,7 +29,7 @@ type returns struct {
 	groups *groups.Table
 	locks  *locks.Table
 	spool  *spool.Spool
-	live   *live
+	live   *live.Settings
 	// access keeps a group from fetching any message by sending it back.
 	access *access.Control
 	// release stores messages durably, or none of them, and lets them wait.
@@ -43,7 +44,7 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 	if err != nil {
 		return nil, err
 	}
-	if !r.live.writable() { // the consumer then sends a copy to another broker
+	if !r.live.Writable() { // the consumer then sends a copy to another broker
 		return nil, protocol.Errorf(protocol.NoPermission, "the broker sending message is forbidden")
 	}
 	if group.RetryQueueNums <= 0 { // the group wants no message twice

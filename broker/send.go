@@ -110,7 +110,7 @@ func (s *sendStream) Request(req *protocol.Command, w *remoting.Writer) {
 	if err == nil {
 		return
 	}
-	s.counters.refused.Add(1)
+	s.counters.Refused.Add(1)
 	s.drops.rejected(req, protocol.AsError(err).Code)
 	if !req.IsOneWay() {
 		w.Buf = appendSendRefusal(w.Buf, req.Coding, req.Opaque, protocol.AsError(err), s.region)
@@ -150,7 +150,7 @@ func (s *sendStream) appendBurst() *staging {
 func (s *sendStream) complete(st *staging, w *remoting.Writer) {
 	if len(st.burst.owed) > 0 {
 		level, err := st.wait(context.Background()) // also during shutdown: the outcome must be definite
-		s.counters.puts.add(time.Since(st.burst.began), st.batch.Len())
+		s.counters.SendLatency.Add(time.Since(st.burst.began), st.batch.Len())
 		s.answerAll(st, w, level, err)
 	}
 	st.recycle()

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"math"
-	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
@@ -37,17 +36,6 @@ const maxMillis = 10 * 365 * 86400 * 1000
 
 const readWrite = protocol.PermRead | protocol.PermWrite
 
-// live is what requests look at each time because it may change.
-type live struct {
-	maxMessages atomic.Int64 // most messages in one pull answer
-	permission  atomic.Int32 // what clients may do here at most
-	notify      atomic.Bool  // groups are told when their members change
-	resetHere   atomic.Bool  // operators' offsets are set by the broker, not by the members of the group
-}
-
-func (l *live) readable() bool { return l.permission.Load()&protocol.PermRead != 0 }
-func (l *live) writable() bool { return l.permission.Load()&protocol.PermWrite != 0 }
-
 // resume lets what operators have changed take the place of what is configured.
 func (b *Broker) resume(o *Options, sp *spool.Spool) (err error) {
 	b.settings, err = settings.Open(o.FS, o.tablePath(settingsFile), o.Logger, o.Now)
@@ -62,10 +50,10 @@ func (c *core) applySettings(t *settings.Table, o *Options, kept spool.Retention
 	o.AutoCreateTopics = autoCreateTopics.At(t, o.AutoCreateTopics)
 	o.DefaultQueues = int(defaultQueues.At(t, int64(o.DefaultQueues)))
 	o.autoCreateGroups = autoCreateGroups.At(t, true)
-	c.live.maxMessages.Store(maxPullMessages.At(t, int64(o.MaxPullMessages)))
-	c.live.notify.Store(notifyConsumers.At(t, true))
-	c.live.resetHere.Store(resetHere.At(t, true))
-	c.live.permission.Store(int32(permission.At(t, int64(readWrite))))
+	c.live.MaxPullMessages.Store(maxPullMessages.At(t, int64(o.MaxPullMessages)))
+	c.live.NotifyConsumers.Store(notifyConsumers.At(t, true))
+	c.live.ResetOnBroker.Store(resetHere.At(t, true))
+	c.live.Permission.Store(int32(permission.At(t, int64(readWrite))))
 
 	asked := &o.Transactions
 	asked.Timeout = time.Duration(transactionTimeout.At(t, asked.Timeout.Milliseconds())) * time.Millisecond
@@ -115,16 +103,16 @@ func (b *Broker) serveSettings(sp *spool.Spool) {
 			return template(func(t *topics.Template) { t.Queues = int(n) })
 		}),
 		autoCreateGroups.Live(b.groups.AutoCreate, func(on bool) error { b.groups.SetAutoCreate(on); return nil }),
-		maxPullMessages.Live(b.live.maxMessages.Load, func(n int64) error { b.live.maxMessages.Store(n); return nil }),
-		notifyConsumers.Live(b.live.notify.Load, func(on bool) error { b.live.notify.Store(on); return nil }),
-		permission.Live(func() int64 { return int64(b.live.permission.Load()) }, func(n int64) error {
+		maxPullMessages.Live(b.live.MaxPullMessages.Load, func(n int64) error { b.live.MaxPullMessages.Store(n); return nil }),
+		notifyConsumers.Live(b.live.NotifyConsumers.Load, func(on bool) error { b.live.NotifyConsumers.Store(on); return nil }),
+		permission.Live(func() int64 { return int64(b.live.Permission.Load()) }, func(n int64) error {
 			if err := b.registrar.permit(int32(n)); err != nil {
 				return err
 			}
-			b.live.permission.Store(int32(n))
+			b.live.Permission.Store(int32(n))
 			return nil
 		}),
-		resetHere.Live(b.live.resetHere.Load, func(on bool) error { b.live.resetHere.Store(on); return nil }),
+		resetHere.Live(b.live.ResetOnBroker.Load, func(on bool) error { b.live.ResetOnBroker.Store(on); return nil }),
 		reservedHours.Live(func() int64 { return int64(sp.Retention().MaxAge / time.Hour) }, func(hours int64) error {
 			return retention(func(r *spool.Retention) { r.MaxAge = time.Duration(hours) * time.Hour })
 		}),

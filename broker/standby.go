@@ -114,7 +114,7 @@ func (s *Standby) Run(ctx context.Context) error {
 	group.Go(func() error { s.commits.Run(background); return nil })
 	group.Go(func() error { s.reloader.run(background); return nil })
 	group.Go(func() error { return s.clients.Run(background) })
-	group.Go(func() error { return s.rates.run(background) })
+	group.Go(func() error { return s.rates.Run(background) })
 	group.Go(func() error { return s.stats.Run(background) })
 	group.Go(func() error {
 		defer stopBackground()

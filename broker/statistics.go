@@ -42,9 +42,9 @@ func (c *core) statistics(detail brokerstats.Detail) *brokerstats.Reading {
 	r := &brokerstats.Reading{
 		Totals: brokerstats.Totals{
 			MessagesIn: t.Stored, BytesIn: t.StoredBytes, MessagesOut: t.Pulled, BytesOut: t.PulledBytes,
-			Rejected: t.Refused, Repeated: t.Repeated, Denied: c.counters.denied.Load(), Topics: c.topics.View().Len(), Groups: c.groups.Len(),
+			Rejected: t.Refused, Repeated: t.Repeated, Denied: c.counters.set.Denied.Load(), Topics: c.topics.View().Len(), Groups: c.groups.Len(),
 		},
-		Send: c.counters.puts.histogram(), Pull: c.counters.reads.histogram(),
+		Send: c.counters.set.SendLatency.Histogram(), Pull: c.counters.set.ReadLatency.Histogram(),
 	}
 	if c.server != nil {
 		r.Connections = c.server.Conns()
@@ -58,16 +58,6 @@ func (c *core) statistics(detail brokerstats.Detail) *brokerstats.Reading {
 		r.GroupUnacknowledged = brokerstats.Rank(c.Queries().UnacknowledgedByGroup())
 	}
 	return r
-}
-
-func (s *spread) histogram() brokerstats.Histogram {
-	h := brokerstats.Histogram{Seconds: float64(s.sum.Load()) / 1e6, Buckets: map[float64]uint64{}}
-	for i, n := range s.read() {
-		if h.Count += uint64(n); slices.Contains(brokerstats.Buckets, stepEnds[i]) {
-			h.Buckets[stepEnds[i].Seconds()] = h.Count
-		}
-	}
-	return h
 }
 
 // agedQueues is how many queues of a group, those with the most lag, are read to find its oldest message.
@@ -107,7 +97,7 @@ func (c *core) lagAge(store *query.Store, group string, consumed []*topics.Topic
 	slices.SortFunc(queues, func(a, b query.Unconsumed) int { return cmp.Compare(b.Messages, a.Messages) })
 	for _, lag := range queues[:min(len(queues), agedQueues)] {
 		if stored := c.spool.StoreTime(lag.Queue, lag.From); stored >= 0 {
-			age = max(age, c.rates.now().Sub(time.UnixMilli(stored)))
+			age = max(age, c.now().Sub(time.UnixMilli(stored)))
 		}
 	}
 	return age

@@ -140,6 +140,9 @@ var neighbours = map[string][]string{
 	"broker/access":            {"internal/fleet", "broker/statefile"},
 	"internal/rocketmq/query":  {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics"},
 	"broker/locks":             {"broker/statefile"},
+
+	// The internal packages of a broker use its tables, and none imports the broker.
+	"broker/internal/counters": {"internal/observe/brokerstats"},
 }
 
 // keep and talk are the engines that know nothing of each other.

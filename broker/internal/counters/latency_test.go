@@ -1,4 +1,4 @@
-package broker
+package counters
 
 import (
 	"testing"
@@ -9,19 +9,19 @@ const emptyDistribution = "[<=0ms]:0 [0~10ms]:0 [10~50ms]:0 [50~100ms]:0 [100~20
 	"[1~2s]:0 [2~3s]:0 [3~4s]:0 [4~5s]:0 [5~10s]:0 [10s~]:0 "
 
 func TestSpreadTellsHowLongItTook(t *testing.T) {
-	var s spread
-	if c := s.read(); c.within(0.99) != 0 || c.distribution() != emptyDistribution {
-		t.Errorf("of nothing: %v, %s", c.within(0.99), c.distribution())
+	var s Latency
+	if c := s.snapshot(); c.Quantile(0.99) != 0 || c.ApacheText() != emptyDistribution {
+		t.Errorf("of nothing: %v, %s", c.Quantile(0.99), c.ApacheText())
 	}
-	s.add(0, 10)
-	s.add(time.Millisecond-1, 980)
-	s.add(time.Millisecond, 5)
-	s.add(40*time.Millisecond, 4)
-	s.add(time.Hour, 1)
-	c := s.read()
+	s.Add(0, 10)
+	s.Add(time.Millisecond-1, 980)
+	s.Add(time.Millisecond, 5)
+	s.Add(40*time.Millisecond, 4)
+	s.Add(time.Hour, 1)
+	c := s.snapshot()
 	const want = "[<=0ms]:990 [0~10ms]:5 [10~50ms]:4 [50~100ms]:0 [100~200ms]:0 [200~500ms]:0 [500ms~1s]:0 " +
 		"[1~2s]:0 [2~3s]:0 [3~4s]:0 [4~5s]:0 [5~10s]:0 [10s~]:1 "
-	if got := c.distribution(); got != want {
+	if got := c.ApacheText(); got != want {
 		t.Errorf("distribution %s\nwant         %s", got, want)
 	}
 	for part, within := range map[float64][2]time.Duration{
@@ -31,15 +31,15 @@ func TestSpreadTellsHowLongItTook(t *testing.T) {
 		0.999: {30 * time.Millisecond, 50 * time.Millisecond},
 		1:     {10 * time.Second, 10 * time.Second},
 	} {
-		if got := c.within(part); got < within[0] || got > within[1] {
+		if got := c.Quantile(part); got < within[0] || got > within[1] {
 			t.Errorf("%g of them within %v, want %v", part, got, within)
 		}
 	}
-	if longest := time.Duration(s.longest.Load()); longest != time.Hour {
+	if longest := s.Max(); longest != time.Hour {
 		t.Errorf("longest %v", longest)
 	}
-	s.add(time.Second, 2<<31)
-	if got := s.read().minus(c).distribution(); got != "[<=0ms]:0 [0~10ms]:0 [10~50ms]:0 [50~100ms]:0 [100~200ms]:0 [200~500ms]:0 "+
+	s.Add(time.Second, 2<<31)
+	if got := s.snapshot().minus(c).ApacheText(); got != "[<=0ms]:0 [0~10ms]:0 [10~50ms]:0 [50~100ms]:0 [100~200ms]:0 [200~500ms]:0 "+
 		"[500ms~1s]:0 [1~2s]:2147483647 [2~3s]:0 [3~4s]:0 [4~5s]:0 [5~10s]:0 [10s~]:0 " {
 		t.Errorf("of many: %s", got)
 	}

@@ -1,4 +1,4 @@
-package broker
+package counters
 
 import (
 	"context"
@@ -16,8 +16,8 @@ const (
 
 // rates keeps a reading of the counters every five seconds, so that runtime info can tell
 // speeds over the last 10, 60 and 600 seconds, and those of the last two midnights.
-type rates struct {
-	counters *Counters
+type Rates struct {
+	counters *Set
 	now      func() time.Time // wall clock, which says when a day ends
 
 	mu       sync.Mutex
@@ -30,11 +30,16 @@ type rates struct {
 type reading struct {
 	at     time.Time // monotonic
 	totals Totals
-	puts   counts
+	puts   Distribution
+}
+
+// NewRates returns the rates of a Set. now is the wall clock.
+func NewRates(counters *Set, now func() time.Time) *Rates {
+	return &Rates{counters: counters, now: now}
 }
 
 // run takes the readings until ctx ends.
-func (r *rates) run(ctx context.Context) error {
+func (r *Rates) Run(ctx context.Context) error {
 	for {
 		r.note()
 		select {
@@ -45,11 +50,11 @@ func (r *rates) run(ctx context.Context) error {
 	}
 }
 
-func (r *rates) read() reading {
-	return reading{at: time.Now(), totals: r.counters.Totals(), puts: r.counters.puts.read()}
+func (r *Rates) read() reading {
+	return reading{at: time.Now(), totals: r.counters.Totals(), puts: r.counters.SendLatency.snapshot()}
 }
 
-func (r *rates) note() {
+func (r *Rates) note() {
 	now, day := r.read(), r.now().YearDay()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,7 +72,7 @@ func (r *rates) note() {
 }
 
 // before returns the latest reading that is at least so old, else the oldest.
-func (r *rates) before(now reading, age time.Duration) reading {
+func (r *Rates) before(now reading, age time.Duration) reading {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := len(r.readings) - 1; i >= 0; i-- {
@@ -80,7 +85,7 @@ func (r *rates) before(now reading, age time.Duration) reading {
 
 // mornings returns the totals as they were at the last midnight and the one before; zero
 // where this process did not run yet.
-func (r *rates) mornings() (today, yesterday Totals) {
+func (r *Rates) Midnights() (today, yesterday Totals) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.morning, r.yesterday
@@ -88,7 +93,7 @@ func (r *rates) mornings() (today, yesterday Totals) {
 
 // text gives the speeds of one figure a second over 10, 60 and 600 seconds, or since the
 // start, separated by spaces as in the runtime info of Apache's broker.
-func (r *rates) text(figure func(Totals) int64) string {
+func (r *Rates) ApacheText(figure func(Totals) int64) string {
 	now := r.read()
 	text := make([]byte, 0, 48)
 	for _, window := range [...]time.Duration{10 * time.Second, time.Minute, 10 * time.Minute} {
@@ -102,8 +107,8 @@ func (r *rates) text(figure func(Totals) int64) string {
 	return string(text)
 }
 
-// lastPuts is how long the puts of the last minute took.
-func (r *rates) lastPuts() counts {
+// RecentSends is how long the puts of the last minute took.
+func (r *Rates) RecentSends() Distribution {
 	now := r.read()
 	return now.puts.minus(r.before(now, time.Minute).puts)
 }

@@ -1,4 +1,4 @@
-package broker
+package counters
 
 import (
 	"slices"
@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/observe/brokerstats"
 )
 
 // stepEnds are where the steps of a spread end. Those of distributionSteps are among them.
@@ -22,17 +24,17 @@ const forever time.Duration = 1<<63 - 1
 
 // A spread counts how long something took, in steps that are narrow where it is quick.
 // Safe for concurrent use.
-type spread struct {
+type Latency struct {
 	steps   [len(stepEnds)]atomic.Int64
 	longest atomic.Int64 // ns
 	sum     atomic.Int64 // µs; nanoseconds would overflow within months on a busy broker
 }
 
 // counts is a reading of a spread, or the difference of two.
-type counts [len(stepEnds)]int64
+type Distribution [len(stepEnds)]int64
 
 // add notes that n times took so long.
-func (s *spread) add(took time.Duration, n int) {
+func (s *Latency) Add(took time.Duration, n int) {
 	step, _ := slices.BinarySearch(stepEnds[:], took+1)
 	s.steps[step].Add(int64(n))
 	s.sum.Add(int64(took) * int64(n) / int64(time.Microsecond))
@@ -43,14 +45,14 @@ func (s *spread) add(took time.Duration, n int) {
 	}
 }
 
-func (s *spread) read() (c counts) {
+func (s *Latency) snapshot() (c Distribution) {
 	for i := range s.steps {
 		c[i] = s.steps[i].Load()
 	}
 	return c
 }
 
-func (c counts) minus(before counts) counts {
+func (c Distribution) minus(before Distribution) Distribution {
 	for i := range c {
 		c[i] -= before[i]
 	}
@@ -58,7 +60,7 @@ func (c counts) minus(before counts) counts {
 }
 
 // within estimates the time within which a part of them was done; 0 for none.
-func (c counts) within(part float64) time.Duration {
+func (c Distribution) Quantile(part float64) time.Duration {
 	total := int64(0)
 	for _, n := range c {
 		total += n
@@ -91,7 +93,7 @@ var distributionSteps = [...]struct {
 
 // distribution writes the counts in the form that Apache's exporter takes apart. It reads
 // them as 32-bit numbers.
-func (c counts) distribution() string {
+func (c Distribution) ApacheText() string {
 	var text strings.Builder
 	i := 0
 	for _, step := range distributionSteps {
@@ -103,3 +105,16 @@ func (c counts) distribution() string {
 	}
 	return text.String()
 }
+
+func (s *Latency) Histogram() brokerstats.Histogram {
+	h := brokerstats.Histogram{Seconds: float64(s.sum.Load()) / 1e6, Buckets: map[float64]uint64{}}
+	for i, n := range s.snapshot() {
+		if h.Count += uint64(n); slices.Contains(brokerstats.Buckets, stepEnds[i]) {
+			h.Buckets[stepEnds[i].Seconds()] = h.Count
+		}
+	}
+	return h
+}
+
+// Max returns the longest duration that was added.
+func (s *Latency) Max() time.Duration { return time.Duration(s.longest.Load()) }
