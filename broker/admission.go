@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/internal/live"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -22,7 +23,7 @@ type admission struct {
 	gate       Gate // may be nil
 	topics     *topics.Table
 	autoQueues func(topic string) int
-	creation   *creationGuard
+	creation   *routing.CreationGuard
 	storeHost  netip.AddrPort
 	maxMessage int
 	keys       *message.UniqueKeys
@@ -123,10 +124,10 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	if asked <= 0 {
 		asked = defaultTopicQueues
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), routing.CreationTimeout)
 	defer cancel()
 	if a.topics.Template().On {
-		if err := a.creation.check(ctx, name); err != nil {
+		if err := a.creation.Check(ctx, name); err != nil {
 			return nil, err
 		}
 	}
@@ -134,7 +135,7 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	if errors.Is(err, topics.ErrNotCreated) {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "topic[%s] not exist, apply first please!", name)
 	}
-	a.creation.awaitRoute(ctx)
+	a.creation.AwaitRoute(ctx)
 	return topic, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -21,7 +22,7 @@ func TestFirstMessageIsAcknowledgedWhenItsTopicHasARoute(t *testing.T) {
 				t.Fatalf("the name server lacks topic %d", i)
 			}
 		}
-		if took := time.Since(began); took > many/2*newsInterval {
+		if took := time.Since(began); took > many/2*routing.BatchInterval {
 			t.Errorf("%d topics took %v", many, took)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/offsets"
@@ -64,11 +65,11 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 	if err := b.resume(&o, sp); err != nil {
 		return nil, err
 	}
-	b.registrar.permission = b.live.Permission.Load()
+	b.registrar.SetPermission(b.live.Permission.Load())
 	if err := b.openTables(&o, sp); err != nil {
 		return nil, err
 	}
-	b.registrar.topics = b.topics
+	b.registrar.SetTopics(b.topics)
 	if err := b.openDelays(&o, sp); err != nil {
 		return nil, err
 	}
@@ -89,7 +90,7 @@ func New(o Options, sp *spool.Spool) (*Broker, error) {
 		b.Close()
 		return nil, err
 	}
-	b.registrar.announce(b.advertised())
+	b.registrar.SetAddress(b.advertised())
 	b.produce.storeHost = b.address
 	parts.info.address = b.address
 	return b, nil
@@ -138,7 +139,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	}
 	b.edges = fleet.Open(fleet.Options{
 		FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup,
-		Peers: b.routes.otherMasters, Logger: o.Logger,
+		Peers: b.routes.OtherMasters, Logger: o.Logger,
 	})
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
@@ -212,7 +213,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		topics: b.topics, autoQueues: o.AutoQueues, maxMessage: o.MaxMessageBytes,
 		keys:   message.NewUniqueKeys(netip.MustParseAddr("127.0.0.1"), os.Getpid(), o.Now),
 		region: defaultRegion, stamps: stamps(o.Cluster), live: &b.live, halves: transaction.Halves{},
-		light: b.light, access: b.access, gate: o.Gate, creation: newCreationGuard(b.routes),
+		light: b.light, access: b.access, gate: o.Gate, creation: routing.NewCreationGuard(b.routes),
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
 	b.produce = &producePath{admission: admission, spool: sp, counters: &b.counters.set, stats: b.stats, log: o.Logger, budget: o.Budget,
@@ -235,7 +236,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
 	b.notices = newRouteNotices(b.routes)
 	answering := b.readParts(o, remover, b.settings)
-	b.groupSync = &groupSync{routes: b.routes, groups: b.groups, tried: make(chan struct{})}
+	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
 	if len(o.NameServers) > 0 {
 		answering.groups.synced = b.groupSync.tried
 	}
@@ -288,7 +289,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { b.edges.Run(keeping); return nil })
 	group.Go(func() error { b.missed.Run(keeping); return nil })
 	group.Go(func() error { b.notices.run(ctx); return nil })
-	registered := b.registrar.nextAttempt()
+	registered := b.registrar.NextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.Run(keeping) })
@@ -305,7 +306,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	})
 	group.Go(func() error {
 		defer stopServing()
-		return b.registrar.run(ctx)
+		return b.registrar.Run(ctx)
 	})
 	return b.stopError(errors.Join(group.Wait(), b.topics.Settle(), b.groups.Settle(), b.modes.Settle(), b.access.Settle()))
 }

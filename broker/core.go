@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/internal/live"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
@@ -65,8 +66,8 @@ type core struct {
 	visible     *visibleFilter   // nil: no record is hidden
 	server      *remoting.Server // nil without a listener
 
-	registrar *registrar
-	routes    *readQueues
+	registrar *routing.Registrar
+	routes    *routing.Routes
 	rates     *counters.Rates
 	counters  *Counters
 	traffic   *brokerstats.TrafficTable
@@ -82,7 +83,7 @@ type core struct {
 // init creates the parts that have no files, and the directory for the others.
 func (c *core) init(o *Options, sp *spool.Spool) error {
 	c.spool, c.counters, c.registrar, c.now = sp, &Counters{}, newRegistrar(o), o.Now
-	c.routes = newReadQueues(c.registrar)
+	c.routes = routing.NewRoutes(c.registrar)
 	c.rates = counters.NewRates(&c.counters.set, o.Now)
 	c.traffic = new(brokerstats.TrafficTable)
 	c.stats = stats.New(stats.Options{Cluster: o.Cluster, Stored: c.counters.set.StoredTotals, Pulled: c.counters.set.PulledTotals, Logger: o.Logger})
@@ -95,12 +96,23 @@ func (c *core) init(o *Options, sp *spool.Spool) error {
 	return nil
 }
 
+func newRegistrar(o *Options) *routing.Registrar {
+	options := routing.Options{
+		NameServers: o.NameServers, Cluster: o.Cluster, Broker: o.Name, BrokerID: o.ID, Interval: o.registerInterval,
+		Network: o.Network, Signer: o.Signer, Logger: o.Logger,
+	}
+	if o.Replication != nil {
+		options.HAAddress, options.Term = o.Replication.Address, o.Replication.StateVersion
+	}
+	return routing.NewRegistrar(options)
+}
+
 func (c *core) topicOptions(o *Options) topics.Options {
 	options := topics.Options{
 		AutoCreate: o.AutoCreateTopics, DefaultQueues: o.DefaultQueues, Cluster: o.Cluster, Broker: o.Name, Parts: partTopics(o),
 		Stored:   func() map[string]int32 { return storedTopics(c.spool) },
 		Stale:    func(loaded *topics.View) bool { return tableIsStale(c.spool, loaded, o.Logger) },
-		OnChange: c.registrar.topicsChanged, Suspended: o.suspension(c.spool), Logger: o.Logger, Now: o.Now,
+		OnChange: c.registrar.Notify, Suspended: o.suspension(c.spool), Logger: o.Logger, Now: o.Now,
 	}
 	if c.light != nil {
 		options.Light = c.light.known
@@ -116,7 +128,7 @@ func (c *core) offsetOptions(o *Options) offsets.Options {
 }
 
 func (c *core) modeOptions(o *Options) assignment.Options {
-	return assignment.Options{Topics: c.topics, Groups: c.groups, Members: c.clients.Members, Queues: c.routes.of, Logger: o.Logger, Now: o.Now}
+	return assignment.Options{Topics: c.topics, Groups: c.groups, Members: c.clients.Members, Queues: c.routes.ReadQueues, Logger: o.Logger, Now: o.Now}
 }
 
 func (c *core) newClients(o *Options) *clients.Table {
@@ -147,7 +159,7 @@ func (c *core) readParts(o *Options, remover *remover, settings settingValues) *
 		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, brokers: c.routes, nearEnd: memoryShare()},
 		modes:     c.modes,
 		lookup:    &lookup{store: store, access: c.access},
-		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.await},
+		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.Await},
 		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
 		readers:   &readers{store: store, address: c.advertised},
 		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},

@@ -57,7 +57,7 @@ func TestNameServerTellsASlaveItsMasterAndIgnoresADeposedOne(t *testing.T) {
 	want := map[int64]string{0: successor.addr, 1: slave.addr}
 	names.awaitRoute(want)
 	eventually(t, "the slave learns the new master", func() bool { return learned.Load() == successor.addr+" 127.0.0.1:10912" })
-	noError(t, (&listing{registrar: old.broker.registrar, server: names.addr}).update(t.Context()))
+	noError(t, old.broker.registrar.NewSession(names.addr).Update(t.Context()))
 	old.stop()
 	if got := names.routeAddresses(); !maps.Equal(got, want) {
 		t.Errorf("after the deposed master has registered and left: %v", got)

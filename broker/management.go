@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strings"
 
@@ -88,26 +87,4 @@ func (h managementHandlers) start(ctx context.Context, c *remoting.Conn, req *pr
 		return nil, err
 	}
 	return protocol.NewJSONResponse(nil, started)
-}
-
-// otherMasters implements fleet.Options.Peers.
-func (r *readQueues) otherMasters(ctx context.Context) (map[string]fleet.Caller, error) {
-	peers := map[string]fleet.Caller{}
-	if len(r.servers) == 0 {
-		return peers, nil
-	}
-	route, err := r.route(ctx, r.header.ClusterName) // each broker has this topic
-	if err != nil {
-		return nil, err
-	}
-	for _, b := range route.Brokers {
-		peers[b.Name] = func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
-			if b.Address == "" {
-				return nil, errors.New("it has no master")
-			}
-			return r.client.Call(ctx, b.Address, req)
-		}
-	}
-	delete(peers, r.header.BrokerName)
-	return peers, nil
 }

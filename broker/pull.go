@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/internal/live"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -51,7 +52,7 @@ type puller struct {
 	history  *queueHistory
 	commits  *commits
 	missed   *missed.Table
-	brokers  *readQueues
+	brokers  *routing.Routes
 	notices  *routeNotices
 }
 
@@ -206,7 +207,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, protocol.Errorf(protocol.NoPermission, "the topic[%s] pulling message is forbidden", h.Topic)
 	}
 	local := true
-	if topic.Mapping != nil && !isPhysical(req) {
+	if topic.Mapping != nil && !routing.IsPhysical(req) {
 		if p.logical, err = mapPull(topic.Mapping, h); err != nil {
 			return p, err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
@@ -24,7 +25,7 @@ type positions struct {
 	commits *commits
 	spool   *spool.Spool
 	gate    Gate
-	brokers *readQueues
+	brokers *routing.Routes
 	// nearEnd is how many bytes behind the log's end still count as in memory.
 	nearEnd int64
 }

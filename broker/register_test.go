@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
@@ -216,7 +217,7 @@ func testBurstOfTopicsTakesFewRegistrations(t *testing.T) {
 		if err := e.broker.Topics().Update(topics.ReadWrite(fmt.Sprintf("t-%d", i), 1)); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(newsInterval / 30)
+		time.Sleep(routing.BatchInterval / 30)
 	}
 	took, requests := time.Since(began), 0
 	for ; len(told) < many; requests++ {
@@ -228,7 +229,7 @@ func testBurstOfTopicsTakesFewRegistrations(t *testing.T) {
 			told[name] = true
 		}
 	}
-	if most := int(took/newsInterval) + 2; requests > most {
+	if most := int(took/routing.BatchInterval) + 2; requests > most {
 		t.Errorf("%d registrations for %d topics within %v, want at most %d", requests, many, took, most)
 	}
 }

@@ -111,7 +111,7 @@ func (s *settingsCopy) load(path string) error {
 		return err
 	}
 	c.groups.SetAutoCreate(o.autoCreateGroups)
-	c.registrar.setPermission(c.live.Permission.Load())
+	c.registrar.SetPermission(c.live.Permission.Load())
 	t.Serve(
 		fixed(autoCreateTopics, o.AutoCreateTopics), fixed(autoCreateGroups, o.autoCreateGroups), fixed(defaultQueues, int64(o.DefaultQueues)),
 		fixed(maxPullMessages, c.live.MaxPullMessages.Load()), fixed(notifyConsumers, c.live.NotifyConsumers.Load()),

@@ -102,7 +102,7 @@ func (b *Broker) runOffsets(ctx context.Context) error {
 }
 
 func (c *core) offsetStore() offsets.Store {
-	return offsets.Store{Log: c.spool, Term: c.registrar.term, QueueEnd: c.queueEnd}
+	return offsets.Store{Log: c.spool, Term: c.registrar.Term(), QueueEnd: c.queueEnd}
 }
 
 // queueEnd returns the offset after the last readable message of a queue.

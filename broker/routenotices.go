@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -18,7 +19,7 @@ const (
 // routeNotices ends the very long polls of a topic when it gets queues on another broker. A downlink rarely asks for its
 // route, because its link is metered, and would not read an added or returning broker for hours.
 type routeNotices struct {
-	routes *readQueues
+	routes *routing.Routes
 	added  wake.Signal
 
 	mu     sync.Mutex
@@ -31,7 +32,7 @@ type polledTopic struct {
 	known  bool                   // a route has arrived; likewise
 }
 
-func newRouteNotices(routes *readQueues) *routeNotices {
+func newRouteNotices(routes *routing.Routes) *routeNotices {
 	return &routeNotices{routes: routes, added: wake.NewSignal(), topics: map[string]*polledTopic{}}
 }
 
@@ -85,14 +86,14 @@ func (n *routeNotices) polled(prune bool) map[string]*polledTopic {
 }
 
 func (n *routeNotices) check(ctx context.Context, name string, t *polledTopic) {
-	route, err := n.routes.ask(ctx, name)
+	route, err := n.routes.Fetch(ctx, name)
 	if err != nil {
 		return
 	}
 	before, known := t.queues, t.known
 	t.queues, t.known = 0, true
-	for _, q := range route.queues {
-		if q.BrokerName != n.routes.header.BrokerName {
+	for _, q := range route.ReadQueues {
+		if q.BrokerName != n.routes.Broker() {
 			t.queues++
 		}
 	}

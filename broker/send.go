@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -222,7 +223,7 @@ func (s *staging) admitSend(req *protocol.Command, h *protocol.SendMessageReques
 		}
 		s.burst.topic = topic
 	}
-	if topic.Mapping != nil && isPhysical(req) {
+	if topic.Mapping != nil && routing.IsPhysical(req) {
 		topic = topic.Unmapped()
 	}
 	return s.admitTo(topic, h.QueueID)

@@ -106,7 +106,7 @@ func (b *Broker) serveSettings(sp *spool.Spool) {
 		maxPullMessages.Live(b.live.MaxPullMessages.Load, func(n int64) error { b.live.MaxPullMessages.Store(n); return nil }),
 		notifyConsumers.Live(b.live.NotifyConsumers.Load, func(on bool) error { b.live.NotifyConsumers.Store(on); return nil }),
 		permission.Live(func() int64 { return int64(b.live.Permission.Load()) }, func(n int64) error {
-			if err := b.registrar.permit(int32(n)); err != nil {
+			if err := b.registrar.ChangePermission(int32(n)); err != nil {
 				return err
 			}
 			b.live.Permission.Store(int32(n))

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
@@ -49,7 +50,7 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 	if err := s.init(&o, sp); err != nil {
 		return nil, err
 	}
-	s.registrar.asSlave(o.Replication)
+	s.registrar.AsSlave(slaveRegistration(o.Replication))
 	settings := &settingsCopy{configured: o, retention: sp.Retention(), core: &s.core}
 	s.retention = settings.retention
 	if err := s.openCopies(&o, settings); err != nil {
@@ -64,9 +65,21 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 		s.Close()
 		return nil, err
 	}
-	s.registrar.announce(s.advertised())
+	s.registrar.SetAddress(s.advertised())
 	parts.info.address = s.address
 	return s, nil
+}
+
+// slaveRegistration returns how a Standby registers, and learns its master from the name servers.
+func slaveRegistration(r *Replication) routing.Slave {
+	slave := routing.Slave{RegisterAsMaster: r.RegisterAsMaster, OnMaster: r.OnMaster}
+	if r.Status != nil {
+		slave.LacksMaster = func() bool {
+			status := r.Status()
+			return !status.Master && status.MasterAddress == ""
+		}
+	}
+	return slave
 }
 
 // openCopies loads the tables. A damaged one is only logged, because the master's snapshot replaces it.
@@ -78,7 +91,7 @@ func (s *Standby) openCopies(o *Options, settings *settingsCopy) (err error) {
 		}
 	}
 	s.topics = topics.NewCopy(s.topicOptions(o))
-	s.registrar.topics = s.topics
+	s.registrar.SetTopics(s.topics)
 	s.groups = groups.NewCopy(groups.Options{Light: o.LightQueues, Logger: o.Logger, Now: o.Now})
 	s.clients = s.newClients(o)
 	s.modes = assignment.NewCopy(s.modeOptions(o))
@@ -122,7 +135,7 @@ func (s *Standby) Run(ctx context.Context) error {
 	})
 	group.Go(func() error {
 		defer stopServing()
-		return s.registrar.run(ctx)
+		return s.registrar.Run(ctx)
 	})
 	return errors.Join(group.Wait(), s.spool.SetRetention(s.retention))
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
@@ -18,16 +19,7 @@ import (
 // sequence of items, each in a physical queue of some broker. The store, the offsets table and the statistics know
 // only physical queues. This file translates the requests about offsets, and staticpull.go the pulls.
 
-// forwardTimeout bounds a request to the broker of an older item.
-const forwardTimeout = 3 * time.Second
-
 type mappingItem = protocol.LogicQueueMappingItem
-
-// isPhysical reports whether a request names a physical queue even if its topic is static.
-func isPhysical(req *protocol.Command) bool {
-	value, _ := req.Fields.Get(protocol.FieldLogical)
-	return string(value) == "false"
-}
 
 // updateStatic serves 513.
 func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
@@ -106,57 +98,6 @@ func (q *logicalQueue) isLocal(item *mappingItem) bool {
 	return item.BrokerName == q.mapping.BrokerName
 }
 
-// forward sends a request about a physical queue to the master of an item's broker. A slave may lack the item's
-// last messages, and a consumer that found its end there would skip them.
-func (r *readQueues) forward(ctx context.Context, topic string, item *mappingItem, req *protocol.Command) (*protocol.Command, error) {
-	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
-	defer cancel()
-	if !isPhysical(req) {
-		req.AddField(protocol.FieldLogical, "false")
-	}
-	var resp *protocol.Command
-	addr, err := r.masterOf(ctx, topic, item.BrokerName)
-	if err == nil {
-		resp, err = r.client.Call(ctx, addr, req)
-	}
-	if err == nil && resp.ResponseCode() == protocol.GoAway { // the client would take it for this broker's
-		err = resp.Err()
-	}
-	if err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "cannot reach broker %s, which has older messages of static topic %s: %v", item.BrokerName, topic, err)
-	}
-	return resp, nil
-}
-
-// drained reports whether a group is known to have acknowledged the messages of all items but the last.
-func (r *readQueues) drained(ctx context.Context, topic, group string, items []mappingItem) bool {
-	last := len(items) - 1
-	if items[last].LogicOffset < 0 { // the old leader may still accept messages
-		return false
-	}
-	for _, item := range items[:last] {
-		ask := func(code protocol.RequestCode, h protocol.Header) int64 {
-			var found protocol.OffsetResponse
-			resp, err := r.forward(ctx, topic, &item, protocol.NewRequest(code, h, nil))
-			if err != nil || resp.Err() != nil || resp.DecodeHeader(&found) != nil {
-				return -1
-			}
-			return found.Offset
-		}
-		end := item.EndOffset
-		if end <= item.StartOffset {
-			end = ask(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic, QueueID: item.QueueID})
-		}
-		if end < 0 || end > max(
-			ask(protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: item.QueueID}),
-			ask(protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: topic, QueueID: item.QueueID}),
-		) {
-			return false
-		}
-	}
-	return true
-}
-
 // A logicalRequest is a request about the offsets of a logical queue.
 type logicalRequest struct {
 	logicalQueue
@@ -185,7 +126,7 @@ func (p *positions) mapLogical(table remoting.Table) {
 		route.Handler = func(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 			name, _ := req.Fields.Get("topic")
 			topic, ok := p.topics.GetBytes(name)
-			if !ok || topic.Mapping == nil || isPhysical(req) {
+			if !ok || topic.Mapping == nil || routing.IsPhysical(req) {
 				return physical[code].Handler(ctx, conn, req)
 			}
 			r := &logicalRequest{positions: p, conn: conn, req: req, physical: physical, inline: route.Inline}
@@ -234,7 +175,7 @@ func (r *logicalRequest) ask(ctx context.Context, item *mappingItem, code protoc
 	case r.inline:
 		return nil, errMustWait
 	}
-	resp, err := r.brokers.forward(ctx, r.mapping.Topic, item, req)
+	resp, err := r.brokers.Forward(ctx, r.mapping.Topic, item, req)
 	if err != nil {
 		return nil, err
 	}

@@ -132,7 +132,7 @@ func (s *pullStream) relayPull(ctx context.Context, q *pull, req *protocol.Comma
 		return false
 	}
 	found := protocol.PullMessageResponse{NextBeginOffset: q.offset}
-	resp, err := s.brokers.forward(ctx, q.logical.mapping.Topic, q.logical.item, req)
+	resp, err := s.brokers.Forward(ctx, q.logical.mapping.Topic, q.logical.item, req)
 	if err == nil {
 		switch resp.ResponseCode() {
 		case protocol.Success, protocol.PullNotFound, protocol.PullRetryImmediately, protocol.PullOffsetMoved:

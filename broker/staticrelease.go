@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -42,27 +43,27 @@ func (s *staging) placeReleased(mapping *topics.Mapping) (here bool) {
 
 // leaderSender sends messages to the brokers that lead the queues of static topics.
 type leaderSender struct {
-	routes *readQueues
+	routes *routing.Routes
 	// silent is when a leader last timed out. Other releases wait for each attempt, so there is none for a while.
 	silent atomic.Pointer[time.Time]
 }
 
 // send stores m in the logical queue that its physical one was part of, or else in any.
 func (l *leaderSender) send(mapping *topics.Mapping, m *message.Message) error {
-	if at := l.silent.Load(); at != nil && time.Since(*at) < forwardTimeout {
+	if at := l.silent.Load(); at != nil && time.Since(*at) < routing.ForwardTimeout {
 		return errors.New("the leader has not responded a moment ago")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), forwardTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), routing.ForwardTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { l.silent.Store(new(time.Now())) })()
-	route, err := l.routes.route(ctx, m.Topic)
+	route, err := l.routes.Lookup(ctx, m.Topic)
 	if err != nil {
 		return err
 	}
-	if len(route.leaders) == 0 {
+	if len(route.Leaders) == 0 {
 		return errors.New("the route has no leader")
 	}
-	queue := route.leaders[max(0, slices.IndexFunc(route.leaders, func(q protocol.MessageQueue) bool {
+	queue := route.Leaders[max(0, slices.IndexFunc(route.Leaders, func(q protocol.MessageQueue) bool {
 		return slices.ContainsFunc(mapping.HostedQueues[q.QueueID], func(item mappingItem) bool {
 			return item.BrokerName == mapping.BrokerName && item.QueueID == m.QueueID
 		})
@@ -72,7 +73,7 @@ func (l *leaderSender) send(mapping *topics.Mapping, m *message.Message) error {
 		SysFlag: int32(m.SysFlag &^ message.TransactionMask), BornTimestamp: m.BornTimestamp, Flag: m.Flag, Properties: withoutWait(m),
 	}, m.Body)
 	req.Coding = protocol.Binary
-	resp, err := l.routes.client.Call(ctx, route.Broker(queue.BrokerName).Address, req)
+	resp, err := l.routes.Call(ctx, route.Broker(queue.BrokerName).Address, req)
 	if err != nil {
 		return err
 	}

@@ -143,6 +143,7 @@ var neighbours = map[string][]string{
 
 	// The internal packages of a broker use its tables, and none imports the broker.
 	"broker/internal/counters": {"internal/observe/brokerstats"},
+	"broker/internal/routing":  {"broker/topics", "internal/fleet"},
 }
 
 // keep and talk are the engines that know nothing of each other.

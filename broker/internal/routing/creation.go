@@ -1,4 +1,4 @@
-package broker
+package routing
 
 import (
 	"context"
@@ -12,14 +12,14 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// creationTimeout is the longest time for which silent name servers delay a topic's first message.
-const creationTimeout = 500 * time.Millisecond
+// CreationTimeout is the longest time for which silent name servers delay a topic's first message.
+const CreationTimeout = 500 * time.Millisecond
 
-// A creationGuard keeps sends from creating a topic that belongs to a broker which is away. Apache's clients and
+// A CreationGuard keeps sends from creating a topic that belongs to a broker which is away. Apache's clients and
 // earlier releases find no route for such a topic, and take it for a new one.
-type creationGuard struct {
-	routes *readQueues
-	waits  *rate.Limiter // of awaitRoute
+type CreationGuard struct {
+	routes *Routes
+	waits  *rate.Limiter // of AwaitRoute
 
 	mu sync.Mutex
 	// rejected has the topics that stay rejected when their broker is back, because senders go on using the
@@ -27,27 +27,27 @@ type creationGuard struct {
 	rejected map[string]bool
 }
 
-func newCreationGuard(routes *readQueues) *creationGuard {
+func NewCreationGuard(routes *Routes) *CreationGuard {
 	const waitsPerSecond, burst = 1, 10
-	return &creationGuard{routes: routes, waits: rate.NewLimiter(waitsPerSecond, burst)}
+	return &CreationGuard{routes: routes, waits: rate.NewLimiter(waitsPerSecond, burst)}
 }
 
-// awaitRoute waits until a name server has a new topic, because its producer may ask for the queues next.
-// It does not wait while topics come in bulk, which would cost each of them a newsInterval.
-func (g *creationGuard) awaitRoute(ctx context.Context) {
+// AwaitRoute waits until a name server has a new topic, because its producer may ask for the queues next.
+// It does not wait while topics come in bulk, which would cost each of them a BatchInterval.
+func (g *CreationGuard) AwaitRoute(ctx context.Context) {
 	if g.waits.Allow() {
-		g.routes.awaitServers(ctx, false) // the others are told at the same time, and one may be silent
+		g.routes.registrar.awaitServers(ctx, false) // the others are told at the same time, and one may be silent
 	}
 }
 
-// check returns why a send must not create a topic here. It allows that if no name server responds.
-func (g *creationGuard) check(ctx context.Context, topic string) error {
+// Check returns why a send must not create a topic here. It allows that if no name server responds.
+func (g *CreationGuard) Check(ctx context.Context, topic string) error {
 	brokers := g.brokersOf(ctx, topic)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, b := range brokers {
 		switch {
-		case b.Name == g.routes.header.BrokerName: // the topic has just been created or deleted here
+		case b.Name == g.routes.Broker(): // the topic has just been created or deleted here
 		case b.Address == "":
 			if g.rejected == nil || len(g.rejected) >= maxQueuesOf {
 				g.rejected = map[string]bool{}
@@ -63,13 +63,13 @@ func (g *creationGuard) check(ctx context.Context, topic string) error {
 }
 
 // brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
-func (g *creationGuard) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
+func (g *CreationGuard) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
 	route, _, err := g.routes.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
-		if !g.routes.registeredAt(server) {
+		if !g.routes.registrar.registeredAt(server) {
 			return nil, remoting.ErrNotSent
 		}
 		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
-		return g.routes.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
+		return g.routes.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
 	})
 	if err != nil {
 		return nil

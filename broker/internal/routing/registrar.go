@@ -1,4 +1,4 @@
-package broker
+package routing
 
 import (
 	"cmp"
@@ -16,7 +16,9 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 const (
@@ -26,8 +28,8 @@ const (
 	registerTimeout    = 6 * time.Second
 	// unregisterTimeout is how long a silent name server can delay a stop, and so a hand-over.
 	unregisterTimeout = 200 * time.Millisecond
-	// newsInterval is how long changes gather behind one that has been told.
-	newsInterval = 20 * time.Millisecond
+	// BatchInterval is how long changes gather behind one that has been told.
+	BatchInterval = 20 * time.Millisecond
 	// plainTopics is how many are told as JSON. More might not fit a frame: they
 	// go compressed, at the price of flags that name servers do not hand on.
 	plainTopics = 10_000
@@ -46,15 +48,15 @@ var (
 // every 30 seconds, and at once the topics that are new or changed. A name server
 // that is unreachable is tried again sooner and on its own, so that one dead server
 // delays nobody.
-type registrar struct {
+type Registrar struct {
 	servers  []string
 	interval time.Duration // between complete registrations
 	header   protocol.RegisterBrokerRequest
 	topics   *topics.Table
 	client   *remoting.Client
 	log      *slog.Logger
-	term     int64        // Replication.StateVersion
-	slave    *Replication // nil for a master
+	term     int64  // Options.Term
+	slave    *Slave // nil for a master
 
 	mu       sync.Mutex
 	changed  chan struct{}    // closed and replaced when topics change
@@ -78,7 +80,7 @@ type offer struct {
 }
 
 // offer returns what there is now.
-func (r *registrar) offer() offer {
+func (r *Registrar) offer() offer {
 	r.encoding.Lock()
 	defer r.encoding.Unlock()
 	if r.pinned != nil {
@@ -87,9 +89,9 @@ func (r *registrar) offer() offer {
 	return offer{r.topics.View(), r.permission}
 }
 
-// permit bounds what clients may do here, by what name servers tell them. A name server
+// ChangePermission bounds what clients may do here, by what name servers tell them. A name server
 // takes topics that it knows anew only with another version.
-func (r *registrar) permit(permission int32) error {
+func (r *Registrar) ChangePermission(permission int32) error {
 	// The save may wait for a slave. Registrations go on meanwhile, but not with the new version and the old permission.
 	before := r.offer()
 	r.encoding.Lock()
@@ -99,15 +101,15 @@ func (r *registrar) permit(permission int32) error {
 	if err != nil {
 		permission = before.permission
 	}
-	r.setPermission(permission)
+	r.SetPermission(permission)
 	return err
 }
 
-func (r *registrar) setPermission(permission int32) {
+func (r *Registrar) SetPermission(permission int32) {
 	r.encoding.Lock()
 	r.permission, r.pinned = permission, nil
 	r.encoding.Unlock()
-	r.topicsChanged()
+	r.Notify()
 }
 
 // A notice is one registration as it is sent.
@@ -116,42 +118,68 @@ type notice struct {
 	body   []byte
 }
 
-func newRegistrar(o *Options) *registrar {
-	r := &registrar{
-		servers: o.NameServers, interval: o.registerInterval, log: o.Logger, changed: make(chan struct{}), outcomes: map[string]error{},
+// Options configure a Registrar.
+type Options struct {
+	NameServers []string // none for a standalone broker
+	Cluster     string
+	Broker      string
+	BrokerID    int64
+	Interval    time.Duration // between complete registrations
+
+	HAAddress string // of the replication port; the broker's address if empty
+	Term      int64  // the number of promotions; name servers prefer the master with the higher one
+
+	Network sockets.Network
+	Signer  *signature.Signer // nil: requests are not signed
+	Logger  *slog.Logger
+}
+
+// NewRegistrar returns the Registrar of a master. Call SetTopics, SetPermission and SetAddress before Run.
+func NewRegistrar(o Options) *Registrar {
+	r := &Registrar{
+		servers: o.NameServers, interval: o.Interval, term: o.Term, log: o.Logger, changed: make(chan struct{}), outcomes: map[string]error{},
 		attempted: map[string]protocol.DataVersion{}, recorded: make(chan struct{}),
-		header: protocol.RegisterBrokerRequest{BrokerName: o.Name, ClusterName: o.Cluster, BrokerID: o.ID},
+		header: protocol.RegisterBrokerRequest{BrokerName: o.Broker, ClusterName: o.Cluster, BrokerID: o.BrokerID, HAServerAddr: o.HAAddress},
 	}
 	r.client = remoting.NewClient(remoting.ClientOptions{
 		Network: o.Network, Signer: o.Signer, Logger: o.Logger,
-		OnClose: func(*remoting.Conn) { r.topicsChanged() }, // see listing.conn
+		OnClose: func(*remoting.Conn) { r.Notify() }, // see listing.conn
 	})
-	if o.Replication != nil {
-		r.header.HAServerAddr, r.term = o.Replication.Address, o.Replication.StateVersion
-	}
 	return r
 }
 
-// asSlave makes the registrar report the master's addresses. Name servers take a slave's topics when
+// SetTopics sets the table whose topics are registered. The table must call Notify when it changes.
+func (r *Registrar) SetTopics(table *topics.Table) { r.topics = table }
+
+// Term returns Options.Term.
+func (r *Registrar) Term() int64 { return r.term }
+
+// Slave configures the registration of a read-only broker. The functions may be nil, and are called concurrently.
+type Slave struct {
+	// RegisterAsMaster registers the broker with id 0, the only one whose HAAddress name servers pass on.
+	RegisterAsMaster bool
+	// OnMaster receives the master's addresses from each response of a name server that has them.
+	OnMaster func(brokerAddr, haAddr string)
+	// LacksMaster reports whether the slave is not connected to a master. It then polls the name servers for one.
+	LacksMaster func() bool
+}
+
+// AsSlave makes the registrar report the master's addresses. Name servers take a slave's topics when
 // they know no master, but only if its registration has the field enableActingMaster.
-func (r *registrar) asSlave(replication *Replication) {
-	r.slave, r.header.EnableActingMaster = replication, protocol.Some(false)
-	if replication.RegisterAsMaster {
+func (r *Registrar) AsSlave(slave Slave) {
+	r.slave, r.header.EnableActingMaster = &slave, protocol.Some(false)
+	if slave.RegisterAsMaster {
 		r.header.BrokerID = 0
 	}
 }
 
 // seeksMaster reports whether this is a slave that is not connected to a master.
-func (r *registrar) seeksMaster() bool {
-	if r.slave == nil || r.slave.OnMaster == nil || r.slave.Status == nil {
-		return false
-	}
-	status := r.slave.Status()
-	return !status.Master && status.MasterAddress == ""
+func (r *Registrar) seeksMaster() bool {
+	return r.slave != nil && r.slave.OnMaster != nil && r.slave.LacksMaster != nil && r.slave.LacksMaster()
 }
 
 // reportMaster passes on the master that a name server's response names.
-func (r *registrar) reportMaster(response *protocol.Command) {
+func (r *Registrar) reportMaster(response *protocol.Command) {
 	var h protocol.RegisterBrokerResponse
 	if r.slave != nil && r.slave.OnMaster != nil && response.DecodeHeader(&h) == nil && h.HAServerAddr != "" {
 		r.slave.OnMaster(h.MasterAddr, h.HAServerAddr)
@@ -159,20 +187,20 @@ func (r *registrar) reportMaster(response *protocol.Command) {
 }
 
 // version returns the data version to register for a view.
-func (r *registrar) version(view *topics.View) protocol.DataVersion {
+func (r *Registrar) version(view *topics.View) protocol.DataVersion {
 	version := view.Version()
 	version.StateVersion += r.term // a table that comes from Apache's controller mode has a state version already
 	return version
 }
 
-// announce sets the address that name servers are told.
-func (r *registrar) announce(address string) {
+// SetAddress sets the address that name servers are told.
+func (r *Registrar) SetAddress(address string) {
 	r.header.BrokerAddr, r.header.HAServerAddr = address, cmp.Or(r.header.HAServerAddr, address)
 }
 
-// run keeps the broker registered everywhere until ctx ends, and then takes the
+// Run keeps the broker registered everywhere until ctx ends, and then takes the
 // registrations back.
-func (r *registrar) run(ctx context.Context) error {
+func (r *Registrar) Run(ctx context.Context) error {
 	connections, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	var client errgroup.Group
 	client.Go(func() error { return r.client.Run(connections) })
@@ -187,21 +215,21 @@ func (r *registrar) run(ctx context.Context) error {
 	return errors.Join(err, client.Wait())
 }
 
-// topicsChanged makes every name server hear of the change now.
-func (r *registrar) topicsChanged() {
+// Notify makes every name server hear of the change now.
+func (r *Registrar) Notify() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-func (r *registrar) change() <-chan struct{} {
+func (r *Registrar) change() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.changed
 }
 
-func (r *registrar) record(server string, version protocol.DataVersion, err error) {
+func (r *Registrar) record(server string, version protocol.DataVersion, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.outcomes[server], r.attempted[server] = err, version
@@ -209,26 +237,26 @@ func (r *registrar) record(server string, version protocol.DataVersion, err erro
 	r.recorded = make(chan struct{})
 }
 
-// nextAttempt returns a channel that is closed when the next registration ends.
-func (r *registrar) nextAttempt() <-chan struct{} {
+// NextAttempt returns a channel that is closed when the next registration ends.
+func (r *Registrar) NextAttempt() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.recorded
 }
 
 // registeredAt reports whether a server has accepted the last registration.
-func (r *registrar) registeredAt(server string) bool {
+func (r *Registrar) registeredAt(server string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err, tried := r.outcomes[server]
 	return tried && err == nil
 }
 
-// await waits up to a second until the name servers have the current topics. It skips those that fail.
-func (r *registrar) await(ctx context.Context) { r.awaitServers(ctx, true) }
+// Await waits up to a second until the name servers have the current topics. It skips those that fail.
+func (r *Registrar) Await(ctx context.Context) { r.awaitServers(ctx, true) }
 
 // awaitServers is await for all name servers, or for the first one.
-func (r *registrar) awaitServers(ctx context.Context, all bool) {
+func (r *Registrar) awaitServers(ctx context.Context, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	version := r.topics.Version()
@@ -249,7 +277,7 @@ func (r *registrar) awaitServers(ctx context.Context, all bool) {
 }
 
 // Problems returns a problem for each name server that has not accepted the last registration.
-func (r *registrar) Problems() []health.Problem {
+func (r *Registrar) Problems() []health.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var found health.List
@@ -269,15 +297,15 @@ func (r *registrar) Problems() []health.Problem {
 
 // keep registers with one name server until ctx ends, then takes the registration
 // back so that clients leave at once.
-func (r *registrar) keep(ctx context.Context, server string) error {
-	l := listing{registrar: r, server: server}
-	pace := rate.NewLimiter(rate.Every(newsInterval), 1)
+func (r *Registrar) keep(ctx context.Context, server string) error {
+	l := r.NewSession(server)
+	pace := rate.NewLimiter(rate.Every(BatchInterval), 1)
 	failing, retry := false, wake.Backoff{Min: firstRegisterRetry, Max: registerRetry}
 	known := false // the server may have a registration of this broker
 	for pace.Wait(ctx) == nil {
 		changed := r.change() // before the view, so that no change falls between
 		version := r.topics.Version()
-		err := l.update(ctx)
+		err := l.Update(ctx)
 		if ctx.Err() == nil {
 			r.record(server, version, err)
 		}
@@ -305,8 +333,8 @@ func (r *registrar) keep(ctx context.Context, server string) error {
 }
 
 // A listing is this broker's with one name server.
-type listing struct {
-	*registrar
+type Session struct {
+	registrar  *Registrar
 	server     string
 	told       offer     // what the server knows; without topics: nobody is sure
 	completeAt time.Time // when it is told everything, changed or not
@@ -314,24 +342,27 @@ type listing struct {
 	conn *remoting.Conn
 }
 
-// update tells the server what it has to hear now.
-func (l *listing) update(ctx context.Context) error {
+// NewSession returns a Session whose first Update is a complete registration. Run has one for each name server.
+func (r *Registrar) NewSession(server string) *Session { return &Session{registrar: r, server: server} }
+
+// Update tells the server what it has to hear now.
+func (l *Session) Update(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	conn, err := l.client.Conn(ctx, l.server)
+	conn, err := l.registrar.client.Conn(ctx, l.server)
 	if err != nil {
 		return err
 	}
 	if conn != l.conn {
 		l.conn, l.told = conn, offer{}
 	}
-	now := l.offer()
+	now := l.registrar.offer()
 	n, err := l.next(ctx, now)
 	if err != nil || len(n.body) == 0 {
 		return err
 	}
 	l.told = offer{}
-	answer, err := l.client.Call(ctx, l.server, protocol.NewRequest(protocol.RegisterBroker, &n.header, n.body))
+	answer, err := l.registrar.client.Call(ctx, l.server, protocol.NewRequest(protocol.RegisterBroker, &n.header, n.body))
 	if err == nil {
 		err = answer.Err()
 	} else if errors.Is(err, remoting.ErrTimeout) {
@@ -339,37 +370,37 @@ func (l *listing) update(ctx context.Context) error {
 	}
 	if err == nil {
 		l.told = now
-		l.reportMaster(answer)
+		l.registrar.reportMaster(answer)
 	}
 	return err
 }
 
 // next is the topics that are new or changed, if any, or all when that is due: only
 // then does the server hear of those that are gone.
-func (l *listing) next(ctx context.Context, now offer) (notice, error) {
+func (l *Session) next(ctx context.Context, now offer) (notice, error) {
 	if l.told.topics != nil && l.told.permission == now.permission && time.Now().Before(l.completeAt) {
 		news := now.since(l.told.topics)
-		if len(news) == 0 && !l.seeksMaster() {
+		if len(news) == 0 && !l.registrar.seeksMaster() {
 			return notice{}, nil
 		}
-		if l.remembered(ctx, l.version(l.told.topics)) {
-			return l.encode(now.topics, news, false)
+		if l.remembered(ctx, l.registrar.version(l.told.topics)) {
+			return l.registrar.encode(now.topics, news, false)
 		}
 	}
-	l.completeAt = time.Now().Add(l.interval)
-	return l.encodeAll(now)
+	l.completeAt = time.Now().Add(l.registrar.interval)
+	return l.registrar.encodeAll(now)
 }
 
 // remembered asks the server whether it has what it was told last. One that has
 // started again would take a few topics for all that there are.
-func (l *listing) remembered(ctx context.Context, version protocol.DataVersion) bool {
+func (l *Session) remembered(ctx context.Context, version protocol.DataVersion) bool {
 	body, err := protocol.Marshal(version)
 	if err != nil {
 		return false
 	}
-	answer, err := l.client.Call(ctx, l.server, protocol.NewRequest(protocol.QueryDataVersion, &protocol.QueryDataVersionRequest{
-		BrokerName: l.header.BrokerName, BrokerAddr: l.header.BrokerAddr,
-		ClusterName: l.header.ClusterName, BrokerID: l.header.BrokerID,
+	answer, err := l.registrar.client.Call(ctx, l.server, protocol.NewRequest(protocol.QueryDataVersion, &protocol.QueryDataVersionRequest{
+		BrokerName: l.registrar.header.BrokerName, BrokerAddr: l.registrar.header.BrokerAddr,
+		ClusterName: l.registrar.header.ClusterName, BrokerID: l.registrar.header.BrokerID,
 	}, body))
 	var h protocol.QueryDataVersionResponse
 	return err == nil && answer.Err() == nil && answer.DecodeHeader(&h) == nil && !h.Changed
@@ -377,7 +408,7 @@ func (l *listing) remembered(ctx context.Context, version protocol.DataVersion) 
 
 // encodeAll makes a complete registration, or takes the last one: name servers know
 // the same bytes again.
-func (r *registrar) encodeAll(now offer) (notice, error) {
+func (r *Registrar) encodeAll(now offer) (notice, error) {
 	r.encoding.Lock()
 	defer r.encoding.Unlock()
 	if r.of == now {
@@ -403,7 +434,7 @@ func (o offer) since(before *topics.View) map[string]protocol.TopicConfig {
 	return configs
 }
 
-func (r *registrar) encode(view *topics.View, configs map[string]protocol.TopicConfig, complete bool) (notice, error) {
+func (r *Registrar) encode(view *topics.View, configs map[string]protocol.TopicConfig, complete bool) (notice, error) {
 	body := protocol.RegisterBrokerBody{FilterServerList: []string{}}
 	body.TopicConfigSerializeWrapper.DataVersion = r.version(view)
 	mappings := map[string]protocol.TopicQueueMappingInfo{}
@@ -423,7 +454,7 @@ func (r *registrar) encode(view *topics.View, configs map[string]protocol.TopicC
 	return n, err
 }
 
-func (r *registrar) unregister(ctx context.Context, server string) error {
+func (r *Registrar) unregister(ctx context.Context, server string) error {
 	ctx, cancel := context.WithTimeout(ctx, unregisterTimeout)
 	defer cancel()
 	_, err := r.client.Call(ctx, server, protocol.NewRequest(protocol.UnregisterBroker, &protocol.UnregisterBrokerRequest{
