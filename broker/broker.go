@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/locks"
@@ -234,8 +235,9 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		replier.store = b.Put
 	}
 	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
-	b.notices = newRouteNotices(b.routes)
+	b.routeWatcher = consume.NewRouteWatcher(b.routes)
 	answering := b.readParts(o, remover, b.settings)
+	answering.consume = consume.New(b.consumeOptions(o))
 	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
 	if len(o.NameServers) > 0 {
 		answering.groups.synced = b.groupSync.tried
@@ -288,7 +290,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { return b.landed.Run(keeping) })
 	group.Go(func() error { b.edges.Run(keeping); return nil })
 	group.Go(func() error { b.missed.Run(keeping); return nil })
-	group.Go(func() error { b.notices.run(ctx); return nil })
+	group.Go(func() error { b.routeWatcher.Run(ctx); return nil })
 	registered := b.registrar.NextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/internal/routing"
@@ -66,18 +67,18 @@ type core struct {
 	visible     *visibleFilter   // nil: no record is hidden
 	server      *remoting.Server // nil without a listener
 
-	registrar *routing.Registrar
-	routes    *routing.Routes
-	rates     *counters.Rates
-	counters  *Counters
-	traffic   *brokerstats.TrafficTable
-	missed    *missed.Table // nil in a Standby
-	notices   *routeNotices // likewise
-	pops      *pop.Service  // likewise
-	live      live.Settings
-	now       func() time.Time // Options.Now
-	address   netip.AddrPort
-	route     string // the address that clients are told
+	registrar    *routing.Registrar
+	routes       *routing.Routes
+	rates        *counters.Rates
+	counters     *Counters
+	traffic      *brokerstats.TrafficTable
+	missed       *missed.Table         // nil in a Standby
+	routeWatcher *consume.RouteWatcher // likewise
+	pops         *pop.Service          // likewise
+	live         live.Settings
+	now          func() time.Time // Options.Now
+	address      netip.AddrPort
+	route        string // the address that clients are told
 }
 
 // init creates the parts that have no files, and the directory for the others.
@@ -138,6 +139,18 @@ func (c *core) newClients(o *Options) *clients.Table {
 	}})
 }
 
+func (c *core) consumeOptions(o *Options) consume.Options {
+	options := consume.Options{
+		Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Filters: c.expressions, Access: c.access,
+		Stats: c.stats, Counters: &c.counters.set, Live: &c.live, Routes: c.routes, Missed: c.missed, Watcher: c.routeWatcher,
+		Visible: c.visibleOnly, SlaveReads: o.SlaveReads, MaxLongPolls: o.maxHeldPulls, Logger: o.Logger, Now: o.Now,
+	}
+	if gate, ok := o.Gate.(retainingGate); ok {
+		options.RetainedFrom = gate.RetainedFrom
+	}
+	return options
+}
+
 // Queries returns the read-only operations that request handlers and the console share.
 func (c *core) Queries() *query.Store {
 	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats, Pops: c.pops}
@@ -146,27 +159,17 @@ func (c *core) Queries() *query.Store {
 // readParts makes the parts that serve consumers and queries. remover is nil for a Standby.
 func (c *core) readParts(o *Options, remover *remover, settings settingValues) *parts {
 	sp, store := c.spool, c.Queries()
-	var advice *advisor
-	if o.SlaveReads {
-		advice = &advisor{spool: sp, nearEnd: memoryShare()}
-	}
-	history := &queueHistory{spool: sp, opened: sp.End(), now: o.Now}
-	commits := &commits{offsets: c.offsets, clients: c.clients, history: history, missed: c.missed}
 	return &parts{
-		puller: &puller{access: c.access, topics: c.topics, groups: c.groups, clients: c.clients, offsets: c.offsets, filters: c.expressions, spool: sp,
-			visible: c.visibleOnly, counters: &c.counters.set, stats: c.stats, advisor: advice, log: o.Logger, live: &c.live,
-			history: history, commits: commits, missed: c.missed, brokers: c.routes, notices: c.notices, maxHold: maxPullHold, maxHeld: int64(o.maxHeldPulls)},
-		positions: &positions{topics: c.topics, groups: c.groups, offsets: c.offsets, commits: commits, spool: sp, gate: o.Gate, brokers: c.routes, nearEnd: memoryShare()},
-		modes:     c.modes,
-		lookup:    &lookup{store: store, access: c.access},
-		topics:    &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.Await},
-		groups:    &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
-		readers:   &readers{store: store, address: c.advertised},
-		lag:       &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
-		access:    c.access,
-		members:   &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
-		relay:     &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
-		info:      &informant{options: *o, spool: sp, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
+		modes:   c.modes,
+		lookup:  &lookup{store: store, access: c.access},
+		topics:  &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.Await},
+		groups:  &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
+		readers: &readers{store: store, address: c.advertised},
+		lag:     &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
+		access:  c.access,
+		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
+		relay:   &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
+		info:    &informant{options: *o, spool: sp, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -66,7 +67,7 @@ func (l *lookup) byKey(ctx context.Context, conn *remoting.Conn, req *protocol.C
 	if len(body) == 0 {
 		return protocol.NewResponse(protocol.QueryNotFound, "can not find message, maybe time range not correct", header, nil), nil
 	}
-	return protocol.NewResponse(protocol.Success, "", header, recordsFor(req.Peer(), body)), nil
+	return protocol.NewResponse(protocol.Success, "", header, consume.RecordsFor(req.Peer(), body)), nil
 }
 
 // permitted returns those of some records that a permit allows.
@@ -89,5 +90,5 @@ func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.
 	if err != nil {
 		return nil, err
 	}
-	return protocol.NewResponse(protocol.Success, "", nil, recordsFor(req.Peer(), record)), nil
+	return protocol.NewResponse(protocol.Success, "", nil, consume.RecordsFor(req.Peer(), record)), nil
 }

@@ -29,20 +29,3 @@ func (m *membership) subscribe(consumers []protocol.ConsumerData) {
 		}
 	}
 }
-
-// subscribe records the subscription of the current pull, and returns it.
-func (s *pullStream) subscribe(topic, group string) *missed.Subscription {
-	h, sub := &s.header, s.missed.Subscribe(topic, group)
-	kind, expression := h.ExpressionType, h.Subscription
-	if members, ok := s.clients.GroupBytes(h.ConsumerGroup); ok {
-		sub.SetBroadcast(members.MessageModel == protocol.Broadcasting)
-		if members.MessageModel == protocol.Broadcasting {
-			return nil
-		}
-		if declared, ok := members.SubscriptionBytes(h.Topic); ok && h.SysFlag&protocol.PullSubscription == 0 {
-			kind, expression = []byte(declared.ExpressionType), []byte(declared.SubString)
-		}
-	}
-	sub.Reading(kind, expression)
-	return sub
-}

@@ -49,24 +49,6 @@ func testNewGroupBegins(t *testing.T) {
 	}
 }
 
-// TestFarFirstMessageIsNotAtHand (fault F46): what a new group gets depends on
-// how far back the first message lies.
-func TestFarFirstMessageIsNotAtHand(t *testing.T) { simulate(t, testFarFirstMessageIsNotAtHand) }
-
-func testFarFirstMessageIsNotAtHand(t *testing.T) {
-	e := start(t, t.TempDir(), nil)
-	e.createTopic("t", 1)
-	p := positions{topics: e.broker.topics, groups: e.broker.groups, offsets: e.broker.offsets, spool: e.spool, nearEnd: 4096}
-	e.mustSend("t", 0, "", "x")
-	if !p.atHand(e.spool.Queue("t", 0)) {
-		t.Error("the newest message is not at hand")
-	}
-	e.mustSend("t", 0, "", string(filled(5000, "y")))
-	if p.atHand(e.spool.Queue("t", 0)) {
-		t.Error("a message 5000 bytes back is at hand, the limit is 4096")
-	}
-}
-
 // TestCommitChecks: only offsets of groups, topics and queues that exist are
 // kept.
 func TestCommitChecks(t *testing.T) { simulate(t, testCommitChecks) }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/assignment"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -14,12 +15,12 @@ import (
 // openPops opens what serves consumers that pop, and those that ask which queues are theirs.
 func (b *Broker) openPops(o *Options, sp *spool.Spool) error {
 	dir := filepath.Join(o.Dir, "config")
-	atHand := &positions{spool: sp, nearEnd: memoryShare()}
+	window := consume.NewMemoryWindow(sp)
 	var err, modesErr error
 	b.pops, err = pop.New(pop.Options{
 		Dir: dir, FS: o.FS, Broker: o.Name, Cluster: o.Cluster, Topics: b.topics, Groups: b.groups, Offsets: b.offsets, Spool: sp,
 		Release:  func(ctx context.Context, messages []message.Message) error { return b.produce.release(ctx, messages) },
-		Readable: b.live.Readable, Filter: b.filters.For, AtHand: atHand.atHand, Popped: b.popped, Logger: o.Logger, Now: o.Now,
+		Readable: b.live.Readable, Filter: b.filters.For, AtHand: window.HasQueueStart, Popped: b.popped, Logger: o.Logger, Now: o.Now,
 		MaxWaiting: o.maxHeldPulls, Visible: b.Visible, Access: b.access, Missed: b.missed, Drained: b.routes.Drained,
 	})
 	b.modes, modesErr = assignment.Open(o.FS, o.tablePath(modesFile), b.modeOptions(o))

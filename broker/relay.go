@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
@@ -66,7 +67,7 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 		if !r.mayConsume(m.Conn, h.ConsumerGroup, record) {
 			return nil, protocol.Errorf(protocol.NoPermission, "the user of consumer <%s> <%s> may not read this message", h.ConsumerGroup, h.ClientID)
 		}
-		record = recordsFor(protocol.Peer{Language: m.Client.Language, Version: m.Client.Version}, record)
+		record = consume.RecordsFor(protocol.Peer{Language: m.Client.Language, Version: m.Client.Version}, record)
 	}
 	h.BrokerName = r.broker
 	if topic, ok := r.topics.Get(h.Topic); ok {

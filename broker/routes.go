@@ -1,16 +1,11 @@
 package broker
 
 import (
-	"bufio"
-	"bytes"
 	"maps"
-	"os"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/assignment"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
@@ -21,36 +16,34 @@ import (
 
 const (
 	defaultRegion = "DefaultRegion"
-	maxPullHold   = 6 * time.Hour
 	// adminLimit bounds the operator requests of one kind under way at once.
 	adminLimit = 64
 )
 
 // parts are what answers requests.
 type parts struct {
-	sender    *sender
-	returns   *returns
-	locks     *queueLocks
-	replier   *replier
-	puller    *puller
-	pops      *pop.Service
-	modes     *assignment.Table
-	positions *positions
-	lookup    *lookup
-	topics    *topicAdmin
-	groups    *groupAdmin
-	members   *membership
-	access    *access.Control
-	relay     *relay
-	readers   *readers
-	lag       *lag
-	resetter  *resetter
-	info      *informant
-	delays    *delays // nil where an upstream delays messages
-	lander    *lander // nil in a sidecar
-	settings  *operatorSettings
-	upkeep    *upkeep
-	pinger    pinger
+	sender   *sender
+	returns  *returns
+	locks    *queueLocks
+	replier  *replier
+	consume  consume.Handlers
+	pops     *pop.Service
+	modes    *assignment.Table
+	lookup   *lookup
+	topics   *topicAdmin
+	groups   *groupAdmin
+	members  *membership
+	access   *access.Control
+	relay    *relay
+	readers  *readers
+	lag      *lag
+	resetter *resetter
+	info     *informant
+	delays   *delays // nil where an upstream delays messages
+	lander   *lander // nil in a sidecar
+	settings *operatorSettings
+	upkeep   *upkeep
+	pinger   pinger
 
 	transactions *transaction.Coordinator
 }
@@ -59,7 +52,7 @@ type parts struct {
 // whole API on one screen. Inline handlers never wait; those that may touch the
 // disk for long have their own goroutine.
 func (p *parts) table(more remoting.Table) remoting.Table {
-	send, pull, pop := p.sender.streams(), p.puller.streams(), p.pops.Streams()
+	send, pull, pop := p.sender.streams(), p.consume.Pulls.Streams(), p.pops.Streams()
 	table := remoting.Table{
 		protocol.SendMessage:      {Stream: send},
 		protocol.SendMessageV2:    {Stream: send},
@@ -89,12 +82,12 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.SetMessageRequestMode:    {Handler: p.modes.Set, Limit: adminLimit},
 		protocol.GetAllMessageRequestMode: {Handler: p.modes.All, Limit: adminLimit},
 
-		protocol.QueryConsumerOffset:     {Handler: handler.WithHeader(p.positions.committed), Inline: true},
-		protocol.UpdateConsumerOffset:    {Handler: handler.WithHeader(p.positions.commit), Inline: true},
-		protocol.GetMaxOffset:            {Handler: handler.WithHeader(p.positions.last), Inline: true},
-		protocol.GetMinOffset:            {Handler: handler.WithHeader(p.positions.first), Inline: true},
-		protocol.SearchOffsetByTimestamp: {Handler: handler.WithHeader(p.positions.byTime), Limit: adminLimit},
-		protocol.GetEarliestMsgStoreTime: {Handler: handler.WithHeader(p.positions.earliest), Limit: adminLimit},
+		protocol.QueryConsumerOffset:     {Handler: handler.WithHeader(p.consume.Offsets.Committed), Inline: true},
+		protocol.UpdateConsumerOffset:    {Handler: handler.WithHeader(p.consume.Offsets.Commit), Inline: true},
+		protocol.GetMaxOffset:            {Handler: handler.WithHeader(p.consume.Offsets.Max), Inline: true},
+		protocol.GetMinOffset:            {Handler: handler.WithHeader(p.consume.Offsets.Min), Inline: true},
+		protocol.SearchOffsetByTimestamp: {Handler: handler.WithHeader(p.consume.Offsets.Search), Limit: adminLimit},
+		protocol.GetEarliestMsgStoreTime: {Handler: handler.WithHeader(p.consume.Offsets.EarliestStoreTime), Limit: adminLimit},
 
 		protocol.GetAllConsumerOffset: {Handler: p.lag.allOffsets, Limit: adminLimit},
 
@@ -165,7 +158,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
 	}
 	refuse(table)
-	p.positions.mapLogical(table)
+	p.consume.Offsets.TranslateStatic(table)
 	table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Refusal: "a sidecar has no static topics: create them on the upstream brokers"}
 	if p.lander != nil {
 		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: handler.WithHeader(p.topics.updateStatic), Limit: adminLimit}
@@ -182,24 +175,4 @@ func stamps(cluster string) []byte {
 	s := message.AppendProperty(nil, message.PropertyMessageRegion, defaultRegion)
 	s = message.AppendProperty(s, message.PropertyTraceOn, "true")
 	return message.AppendProperty(s, message.PropertyCluster, cluster)
-}
-
-// memoryShare is 40 % of the machine's memory: how far behind the log's end a
-// record still counts as in memory, as in Apache's broker.
-func memoryShare() int64 {
-	const fallback = 1 << 30
-	text, err := os.ReadFile("/proc/meminfo")
-	if err != nil {
-		return fallback
-	}
-	lines := bufio.NewScanner(bytes.NewReader(text))
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text())
-		if len(fields) >= 2 && fields[0] == "MemTotal:" {
-			if kib, err := strconv.ParseInt(fields[1], 10, 64); err == nil {
-				return kib * 1024 / 10 * 4
-			}
-		}
-	}
-	return fallback
 }

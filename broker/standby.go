@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -57,10 +58,9 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 		return nil, err
 	}
 	parts := s.readParts(&o, nil, settings)
-	parts.puller.history.standby, parts.info.standby = true, true
-	if parts.puller.advisor != nil {
-		parts.puller.advisor.standby = true
-	}
+	consuming := s.consumeOptions(&o)
+	consuming.Standby, parts.info.standby = true, true
+	parts.consume = consume.New(consuming)
 	if err := s.open(&o, standbyTable(parts, relayRoutes(&o, relayedCodes), o.Routes)); err != nil {
 		s.Close()
 		return nil, err

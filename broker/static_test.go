@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
@@ -16,10 +17,10 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-type hostedQueues = map[int32][]mappingItem
+type hostedQueues = map[int32][]protocol.LogicQueueMappingItem
 
-func itemAt(gen int32, broker string, queue int32, logicOffset int64) mappingItem {
-	return mappingItem{Gen: gen, BrokerName: broker, QueueID: queue, LogicOffset: logicOffset, EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}
+func itemAt(gen int32, broker string, queue int32, logicOffset int64) protocol.LogicQueueMappingItem {
+	return protocol.LogicQueueMappingItem{Gen: gen, BrokerName: broker, QueueID: queue, LogicOffset: logicOffset, EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}
 }
 
 // mapTopic makes t a static topic with two physical queues on the peer's broker.
@@ -66,7 +67,7 @@ func (p *peer) wantSent(offset int64) {
 type staticCluster struct {
 	names string
 	a, b  *engine
-	items []mappingItem
+	items []protocol.LogicQueueMappingItem
 }
 
 func (c *staticCluster) member(name string) func(*Options, *spool.Options) {
@@ -74,7 +75,7 @@ func (c *staticCluster) member(name string) func(*Options, *spool.Options) {
 }
 
 func startStatic(t *testing.T) *staticCluster {
-	c := &staticCluster{names: startNameServer(t), items: []mappingItem{itemAt(0, "a", 1, 0)}}
+	c := &staticCluster{names: startNameServer(t), items: []protocol.LogicQueueMappingItem{itemAt(0, "a", 1, 0)}}
 	c.a, c.b = start(t, t.TempDir(), c.member("a")), start(t, t.TempDir(), c.member("b"))
 	c.a.mapTopic("a", 0, hostedQueues{5: c.items})
 	c.b.mapTopic("b", 0, nil)
@@ -210,7 +211,7 @@ func TestStaticQueueDuringAMove(t *testing.T) {
 		if got := c.b.pull(pullHeader("t", 5, 1, "*", time.Minute)); got.code != protocol.PullNotFound || got.header.NextBeginOffset != 1 {
 			t.Errorf("a pull at the end got %+v", got)
 		}
-		wantElapsed(t, "a long poll during a move", began, movePoll)
+		wantElapsed(t, "a long poll during a move", began, consume.MaxWaitDuringMove)
 		c.move("b", 10000)
 		c.b.wantPull(1, protocol.PullRetryImmediately, 10000)
 		c.b.wantPull(10000, protocol.Success, 10001, 10000)

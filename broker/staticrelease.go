@@ -64,7 +64,7 @@ func (l *leaderSender) send(mapping *topics.Mapping, m *message.Message) error {
 		return errors.New("the route has no leader")
 	}
 	queue := route.Leaders[max(0, slices.IndexFunc(route.Leaders, func(q protocol.MessageQueue) bool {
-		return slices.ContainsFunc(mapping.HostedQueues[q.QueueID], func(item mappingItem) bool {
+		return slices.ContainsFunc(mapping.HostedQueues[q.QueueID], func(item protocol.LogicQueueMappingItem) bool {
 			return item.BrokerName == mapping.BrokerName && item.QueueID == m.QueueID
 		})
 	}))]

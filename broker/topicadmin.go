@@ -128,3 +128,43 @@ func (a *topicAdmin) system(context.Context, *remoting.Conn, *protocol.Command) 
 	slices.Sort(list.TopicList)
 	return protocol.NewJSONResponse(nil, list)
 }
+
+// updateStatic serves 513.
+func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
+	var detail protocol.TopicQueueMappingDetail
+	if err := protocol.UnmarshalRequest(req.Body, &detail); err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "mapping of a static topic: %v", err)
+	}
+	config, err := configOf(h)
+	if err == nil {
+		err = a.topics.UpdateStatic(config, detail, h.Force)
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.log.Info("static topic updated", "topic", h.Topic, "epoch", detail.Epoch, "force", h.Force)
+	for id := range h.ReadQueueNums { // long polls may wait for a queue that has moved
+		if queue := a.remover.spool.LookupQueue([]byte(h.Topic), id); queue != nil {
+			queue.Call()
+		}
+	}
+	// The next step of a move stops the old leader, so the route must name the new one by then.
+	a.registered(ctx)
+	return handler.Success(), nil
+}
+
+// addMappings adds the mappings of the static topics in a response to 21, for Apache's slaves.
+func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (err error) {
+	mappings := map[string]protocol.RawBody{}
+	for name := range table.TopicConfigTable {
+		if topic, ok := a.topics.Get(name); ok && topic.Mapping != nil {
+			if mappings[name], err = protocol.Marshal(topic.Mapping.Detail()); err != nil {
+				return err
+			}
+		}
+	}
+	if len(mappings) > 0 {
+		table.TopicQueueMappingDetailMap, table.MappingDataVersion = mappings, &table.DataVersion
+	}
+	return nil
+}

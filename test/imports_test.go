@@ -144,6 +144,7 @@ var neighbours = map[string][]string{
 	// The internal packages of a broker use its tables, and none imports the broker.
 	"broker/internal/counters": {"internal/observe/brokerstats"},
 	"broker/internal/routing":  {"broker/topics", "internal/fleet"},
+	"broker/internal/consume":  {"broker/access", "broker/clients", "broker/filter", "broker/groups", "broker/internal/counters", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/stats", "broker/topics", "internal/rocketmq/missed"},
 }
 
 // keep and talk are the engines that know nothing of each other.

@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"context"
@@ -16,9 +16,9 @@ const (
 	topicsPerInterval  = 200
 )
 
-// routeNotices ends the very long polls of a topic when it gets queues on another broker. A downlink rarely asks for its
+// RouteWatcher ends the very long polls of a topic when it gets queues on another broker. A downlink rarely asks for its
 // route, because its link is metered, and would not read an added or returning broker for hours.
-type routeNotices struct {
+type RouteWatcher struct {
 	routes *routing.Routes
 	added  wake.Signal
 
@@ -27,17 +27,17 @@ type routeNotices struct {
 }
 
 type polledTopic struct {
-	pulls  map[*heldPull]struct{} // guarded by routeNotices.mu
+	pulls  map[*heldPull]struct{} // guarded by RouteWatcher.mu
 	queues int                    // of other brokers in the last route; only run uses it
 	known  bool                   // a route has arrived; likewise
 }
 
-func newRouteNotices(routes *routing.Routes) *routeNotices {
-	return &routeNotices{routes: routes, added: wake.NewSignal(), topics: map[string]*polledTopic{}}
+func NewRouteWatcher(routes *routing.Routes) *RouteWatcher {
+	return &RouteWatcher{routes: routes, added: wake.NewSignal(), topics: map[string]*polledTopic{}}
 }
 
-// track adds or removes a pull. A nil routeNotices does nothing.
-func (n *routeNotices) track(h *heldPull, held bool) {
+// track adds or removes a pull. A nil RouteWatcher does nothing.
+func (n *RouteWatcher) track(h *heldPull, held bool) {
 	if n == nil || h.hold <= checkedFor {
 		return
 	}
@@ -54,7 +54,7 @@ func (n *routeNotices) track(h *heldPull, held bool) {
 	}
 }
 
-func (n *routeNotices) run(ctx context.Context) {
+func (n *RouteWatcher) Run(ctx context.Context) {
 	var due <-chan time.Time
 	for {
 		select {
@@ -78,14 +78,14 @@ func (n *routeNotices) run(ctx context.Context) {
 }
 
 // polled returns the topics, and with prune forgets those without a pull.
-func (n *routeNotices) polled(prune bool) map[string]*polledTopic {
+func (n *RouteWatcher) polled(prune bool) map[string]*polledTopic {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.topics, func(_ string, t *polledTopic) bool { return prune && len(t.pulls) == 0 })
 	return maps.Clone(n.topics)
 }
 
-func (n *routeNotices) check(ctx context.Context, name string, t *polledTopic) {
+func (n *RouteWatcher) check(ctx context.Context, name string, t *polledTopic) {
 	route, err := n.routes.Fetch(ctx, name)
 	if err != nil {
 		return

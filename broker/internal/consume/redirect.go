@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"github.com/sluicemq/sluice/broker/offsets"
@@ -16,7 +16,7 @@ type redirect struct {
 
 // redirectOf reports whether a pull must not read from an offset: because the queue has another history than the
 // consumer's, or because an operator has reset the group.
-func (p *puller) redirectOf(q *pull, offset int64) (r redirect, ok bool) {
+func (p *Puller) redirectOf(q *pull, offset int64) (r redirect, ok bool) {
 	topic, group, id := q.queue.Topic(), q.group.Name, q.queue.ID()
 	if q.epoch.Present {
 		// The number is read first, so a later reset has another one and redirects the next pull.
@@ -50,7 +50,7 @@ func (p *puller) redirectOf(q *pull, offset int64) (r redirect, ok bool) {
 
 // afterLostEnd redirects one of Apache's push consumers that has consumed beyond the end of the queue. It has no
 // epoch, but it never seeks, so the queue has lost messages. Continuing at the end would skip the new ones.
-func (p *puller) afterLostEnd(q *pull) (r redirect, ok bool) {
+func (p *Puller) afterLostEnd(q *pull) (r redirect, ok bool) {
 	if !p.commits.beyondEnd(q.queue, min(q.unconsumed, q.offset)) {
 		return r, false
 	}
@@ -60,7 +60,7 @@ func (p *puller) afterLostEnd(q *pull) (r redirect, ok bool) {
 
 // unconsumedOf returns the first offset that one of Apache's Java or Go push consumers has not consumed, or -1 for
 // other clients. These two drop their cached messages when a pull is redirected.
-func (p *puller) unconsumedOf(h *protocol.PullMessageRequest, peer protocol.Peer) int64 {
+func (p *Puller) unconsumedOf(h *protocol.PullMessageRequest, peer protocol.Peer) int64 {
 	java := peer.Language == protocol.LanguageJava
 	if h.SysFlag&protocol.PullCommitOffset != 0 && (java || peer.Language == protocol.LanguageGo) {
 		return h.CommitOffset
@@ -73,7 +73,7 @@ func (p *puller) unconsumedOf(h *protocol.PullMessageRequest, peer protocol.Peer
 	return -1
 }
 
-func (p *puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
+func (p *Puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
 	if r.remark == queueepoch.RemarkDiverged {
 		p.log.Warn("a consumer has read messages that the queue no longer has; it continues with those stored since",
 			"group", q.group.Name, "topic", q.queue.Topic(), "queue", q.queue.ID(), "from", q.offset, "to", r.to)
@@ -87,7 +87,7 @@ func (p *puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
 }
 
 // advanceEpoch makes the epoch of a pull cover the offsets before next.
-func (p *puller) advanceEpoch(q *pull, next int64, pulled *spool.Records) {
+func (p *Puller) advanceEpoch(q *pull, next int64, pulled *spool.Records) {
 	if e := &q.epoch.Value; q.epoch.Present && e.End < q.queue.Clamp(next) {
 		reset := e.Reset
 		*e = p.history.epochAt(q.queue, next, pulled)

@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"github.com/sluicemq/sluice/broker/clients"

@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"log/slog"
@@ -32,7 +32,7 @@ const pullMaxBytes = 256 << 10
 const pullHeaderMax = 512
 
 // puller answers pull requests (11) and holds those that find nothing.
-type puller struct {
+type Puller struct {
 	access   *access.Control
 	topics   *topics.Table
 	groups   *groups.Table
@@ -53,19 +53,19 @@ type puller struct {
 	commits  *commits
 	missed   *missed.Table
 	brokers  *routing.Routes
-	notices  *routeNotices
+	notices  *RouteWatcher
 }
 
-func (p *puller) streams() *remoting.StreamFactory {
+func (p *Puller) Streams() *remoting.StreamFactory {
 	return &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
-		return &pullStream{puller: p, room: &waitingRoom{puller: p, conn: c}}
+		return &pullStream{Puller: p, room: &waitingRoom{Puller: p, conn: c}}
 	}}
 }
 
 // pullStream answers one connection's pulls on its reader, but for those that have to
 // wait.
 type pullStream struct {
-	*puller
+	*Puller
 	room    *waitingRoom
 	header  protocol.PullMessageRequest
 	records spool.Records
@@ -141,14 +141,14 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 
 // renewsEpoch reports whether the position of a pull gets an epoch that the consumer lacks. Such a pull must not
 // wait, because the queue could be replaced meanwhile.
-func (p *puller) renewsEpoch(q *pull, asked queueepoch.Epoch) bool {
+func (p *Puller) renewsEpoch(q *pull, asked queueepoch.Epoch) bool {
 	p.advanceEpoch(q, q.offset, nil)
 	return q.epoch.Value != asked
 }
 
 // read reads for a pull. It treats an offset that the queue has yet to reach as the end, because
 // correcting it would rewind a consumer that has read further on another replica.
-func (p *puller) read(q *pull, offset int64, records *spool.Records) spool.ReadResult {
+func (p *Puller) read(q *pull, offset int64, records *spool.Records) spool.ReadResult {
 	result := p.readPermitted(q, offset, records)
 	if offset >= result.Max && pullCode(result.Status, offset) == protocol.PullOffsetMoved && p.history.mayReach(q.queue, offset) {
 		result.Status, result.Next = spool.OffsetOverflowOne, offset
@@ -158,7 +158,7 @@ func (p *puller) read(q *pull, offset int64, records *spool.Records) spool.ReadR
 
 // readPermitted skips the messages that the consumer's user may not read. It fails instead if that would take a
 // retry from a group that still subscribes to its topic.
-func (p *puller) readPermitted(q *pull, offset int64, records *spool.Records) spool.ReadResult {
+func (p *Puller) readPermitted(q *pull, offset int64, records *spool.Records) spool.ReadResult {
 	topic := q.queue.Topic()
 	group, retries := strings.CutPrefix(topic, message.RetryPrefix)
 	if !retries || group != q.group.Name || !q.permit.Selective(topic) {
@@ -318,7 +318,7 @@ func (s *pullStream) countsOf(topic, group string) *stats.Group {
 }
 
 // appendResult appends the answer that a read's result calls for.
-func (p *puller) appendResult(dst []byte, q *pull, records *spool.Records, result spool.ReadResult) []byte {
+func (p *Puller) appendResult(dst []byte, q *pull, records *spool.Records, result spool.ReadResult) []byte {
 	q.counts.SetPlace(q.queue.ID(), result.Next)
 	code := pullCode(result.Status, q.offset)
 	q.next = p.advisor.next(q.group, records)
@@ -333,7 +333,7 @@ func (p *puller) appendResult(dst []byte, q *pull, records *spool.Records, resul
 		f := beginPullAnswer(dst, q, int32(code), "FOUND", result)
 		head := f.BeginBody()
 		frame := records.AppendTo(head)
-		answer := f.End(frame[:len(head)+len(recordsFor(q.peer, frame[len(head):]))])
+		answer := f.End(frame[:len(head)+len(RecordsFor(q.peer, frame[len(head):]))])
 		if err := records.Err(); err != nil {
 			// The header says that the client may go on behind all of them.
 			p.log.Error("cannot read what was pulled", "topic", q.queue.Topic(), "queue", q.queue.ID(), "offset", q.offset, "err", err)
@@ -390,4 +390,21 @@ func beginPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.Rea
 func appendPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) []byte {
 	f := beginPullAnswer(dst, q, code, remark, r)
 	return f.End(f.BeginBody())
+}
+
+// subscribe records the subscription of the current pull, and returns it.
+func (s *pullStream) subscribe(topic, group string) *missed.Subscription {
+	h, sub := &s.header, s.missed.Subscribe(topic, group)
+	kind, expression := h.ExpressionType, h.Subscription
+	if members, ok := s.clients.GroupBytes(h.ConsumerGroup); ok {
+		sub.SetBroadcast(members.MessageModel == protocol.Broadcasting)
+		if members.MessageModel == protocol.Broadcasting {
+			return nil
+		}
+		if declared, ok := members.SubscriptionBytes(h.Topic); ok && h.SysFlag&protocol.PullSubscription == 0 {
+			kind, expression = []byte(declared.ExpressionType), []byte(declared.SubString)
+		}
+	}
+	sub.Reading(kind, expression)
+	return sub
 }

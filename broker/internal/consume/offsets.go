@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"context"
@@ -18,20 +18,20 @@ import (
 
 // positions answers what is asked about offsets: those of groups (14 and 15)
 // and those of queues (29 to 32).
-type positions struct {
+type Offsets struct {
 	topics  *topics.Table
 	groups  *groups.Table
 	offsets *offsets.Table
 	commits *commits
 	spool   *spool.Spool
-	gate    Gate
 	brokers *routing.Routes
-	// nearEnd is how many bytes behind the log's end still count as in memory.
-	nearEnd int64
+	window  MemoryWindow
+
+	retainedFrom func(group string, q *spool.Queue) (int64, bool) // Options.RetainedFrom
 }
 
 // queue finds a queue that a request names, checked against its topic.
-func (p *positions) queue(topicName string, id int32) (*spool.Queue, error) {
+func (p *Offsets) queue(topicName string, id int32) (*spool.Queue, error) {
 	topic, ok := p.topics.Get(topicName)
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "topic[%s] not exist, apply first please!", topicName)
@@ -46,11 +46,11 @@ func offsetAnswer(offset int64) (*protocol.Command, error) {
 	return protocol.NewResponse(protocol.Success, "", &protocol.OffsetResponse{Offset: offset}, nil), nil
 }
 
-// committed answers 14. A group that has no offset on a queue whose first
+// Committed answers 14. A group that has no offset on a queue whose first
 // message is still at hand begins at 0: a message that arrives while a new
 // consumer starts would else fall between its two questions. When the offsets were lost, a group
 // begins again at the oldest message.
-func (p *positions) committed(_ context.Context, conn *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
+func (p *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
 	if offset, ok := p.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID); ok {
 		return offsetAnswer(offset)
 	}
@@ -63,8 +63,8 @@ func (p *positions) committed(_ context.Context, conn *remoting.Conn, _ *protoco
 		return offsetAnswer(inherited)
 	}
 	queue, err := p.queue(h.Topic, h.QueueID)
-	if gate, ok := p.gate.(retainingGate); ok && err == nil {
-		if offset, retained := gate.RetainedFrom(h.ConsumerGroup, queue); retained {
+	if p.retainedFrom != nil && err == nil {
+		if offset, retained := p.retainedFrom(h.ConsumerGroup, queue); retained {
 			return offsetAnswer(offset)
 		}
 	}
@@ -72,25 +72,14 @@ func (p *positions) committed(_ context.Context, conn *remoting.Conn, _ *protoco
 		// Messages twice are better than messages never.
 		return offsetAnswer(queue.Min())
 	}
-	if err == nil && h.SetZeroIfNotFound.Or(true) && queue.Min() <= 0 && (queue.Max() == 0 || p.atHand(queue)) {
+	if err == nil && h.SetZeroIfNotFound.Or(true) && queue.Min() <= 0 && (queue.Max() == 0 || p.window.HasQueueStart(queue)) {
 		return offsetAnswer(0)
 	}
 	return nil, protocol.Errorf(protocol.QueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
 }
 
-// atHand says whether a queue's first message is near the log's end.
-func (p *positions) atHand(queue *spool.Queue) bool {
-	var records spool.Records
-	defer records.Release()
-	if p.spool.Read(queue, 0, spool.Limit{Messages: 1, Bytes: 1}, nil, &records).Status != spool.Found {
-		return false
-	}
-	first := firstOffset(&records)
-	return first >= 0 && withinEnd(p.spool, first, p.nearEnd)
-}
-
-// commit answers 15.
-func (p *positions) commit(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.UpdateConsumerOffsetRequest) (*protocol.Command, error) {
+// Commit answers 15.
+func (p *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.UpdateConsumerOffsetRequest) (*protocol.Command, error) {
 	if !p.groups.Admits(h.ConsumerGroup) {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "Group %s not exist!", h.ConsumerGroup)
 	}
@@ -117,8 +106,8 @@ func (p *positions) commit(_ context.Context, conn *remoting.Conn, req *protocol
 	return protocol.NewResponse(protocol.Success, remark, nil, nil), nil
 }
 
-// byTime answers 29.
-func (p *positions) byTime(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.SearchOffsetRequest) (*protocol.Command, error) {
+// Search answers 29.
+func (p *Offsets) Search(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.SearchOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -130,8 +119,8 @@ func (p *positions) byTime(_ context.Context, _ *remoting.Conn, _ *protocol.Comm
 	return offsetAnswer(at)
 }
 
-// last answers 30.
-func (p *positions) last(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetMaxOffsetRequest) (*protocol.Command, error) {
+// Max answers 30.
+func (p *Offsets) Max(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetMaxOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -143,8 +132,8 @@ func (p *positions) last(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 	return resp, err
 }
 
-// first answers 31.
-func (p *positions) first(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetMinOffsetRequest) (*protocol.Command, error) {
+// Min answers 31.
+func (p *Offsets) Min(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetMinOffsetRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err
@@ -152,8 +141,8 @@ func (p *positions) first(_ context.Context, _ *remoting.Conn, _ *protocol.Comma
 	return offsetAnswer(queue.Min())
 }
 
-// earliest answers 32.
-func (p *positions) earliest(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetEarliestMsgStoreTimeRequest) (*protocol.Command, error) {
+// EarliestStoreTime answers 32.
+func (p *Offsets) EarliestStoreTime(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetEarliestMsgStoreTimeRequest) (*protocol.Command, error) {
 	queue, err := p.queue(h.Topic, h.QueueID)
 	if err != nil {
 		return nil, err

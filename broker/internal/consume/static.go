@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
-	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -20,46 +19,6 @@ import (
 // only physical queues. This file translates the requests about offsets, and staticpull.go the pulls.
 
 type mappingItem = protocol.LogicQueueMappingItem
-
-// updateStatic serves 513.
-func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
-	var detail protocol.TopicQueueMappingDetail
-	if err := protocol.UnmarshalRequest(req.Body, &detail); err != nil {
-		return nil, protocol.Errorf(protocol.InvalidParameter, "mapping of a static topic: %v", err)
-	}
-	config, err := configOf(h)
-	if err == nil {
-		err = a.topics.UpdateStatic(config, detail, h.Force)
-	}
-	if err != nil {
-		return nil, err
-	}
-	a.log.Info("static topic updated", "topic", h.Topic, "epoch", detail.Epoch, "force", h.Force)
-	for id := range h.ReadQueueNums { // long polls may wait for a queue that has moved
-		if queue := a.remover.spool.LookupQueue([]byte(h.Topic), id); queue != nil {
-			queue.Call()
-		}
-	}
-	// The next step of a move stops the old leader, so the route must name the new one by then.
-	a.registered(ctx)
-	return handler.Success(), nil
-}
-
-// addMappings adds the mappings of the static topics in a response to 21, for Apache's slaves.
-func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (err error) {
-	mappings := map[string]protocol.RawBody{}
-	for name := range table.TopicConfigTable {
-		if topic, ok := a.topics.Get(name); ok && topic.Mapping != nil {
-			if mappings[name], err = protocol.Marshal(topic.Mapping.Detail()); err != nil {
-				return err
-			}
-		}
-	}
-	if len(mappings) > 0 {
-		table.TopicQueueMappingDetailMap, table.MappingDataVersion = mappings, &table.DataVersion
-	}
-	return nil
-}
 
 // A logicalQueue is a queue of a static topic that this broker leads.
 type logicalQueue struct {
@@ -101,7 +60,7 @@ func (q *logicalQueue) isLocal(item *mappingItem) bool {
 // A logicalRequest is a request about the offsets of a logical queue.
 type logicalRequest struct {
 	logicalQueue
-	*positions
+	handlers *Offsets
 	conn     *remoting.Conn
 	req      *protocol.Command
 	physical remoting.Table // serves this broker's items
@@ -110,8 +69,8 @@ type logicalRequest struct {
 
 var errMustWait = errors.New("the request needs another broker")
 
-// mapLogical makes the routes of 14, 15 and 29 to 32 translate requests about static topics.
-func (p *positions) mapLogical(table remoting.Table) {
+// TranslateStatic makes the routes of 14, 15 and 29 to 32 translate requests about static topics.
+func (p *Offsets) TranslateStatic(table remoting.Table) {
 	physical := remoting.Table{}
 	for code, serve := range map[protocol.RequestCode]func(*logicalRequest, context.Context) (*protocol.Command, error){
 		protocol.QueryConsumerOffset:     (*logicalRequest).groupOffset,
@@ -129,7 +88,7 @@ func (p *positions) mapLogical(table remoting.Table) {
 			if !ok || topic.Mapping == nil || routing.IsPhysical(req) {
 				return physical[code].Handler(ctx, conn, req)
 			}
-			r := &logicalRequest{positions: p, conn: conn, req: req, physical: physical, inline: route.Inline}
+			r := &logicalRequest{handlers: p, conn: conn, req: req, physical: physical, inline: route.Inline}
 			return r.run(ctx, topic.Mapping, serve)
 		}
 		table[code] = route
@@ -175,7 +134,7 @@ func (r *logicalRequest) ask(ctx context.Context, item *mappingItem, code protoc
 	case r.inline:
 		return nil, errMustWait
 	}
-	resp, err := r.brokers.Forward(ctx, r.mapping.Topic, item, req)
+	resp, err := r.handlers.brokers.Forward(ctx, r.mapping.Topic, item, req)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +192,7 @@ func (r *logicalRequest) groupOffset(ctx context.Context) (*protocol.Command, er
 	for i := len(r.items) - 1; ; i-- {
 		item := &r.items[i]
 		if i > 0 && r.isLocal(item) {
-			if _, ok := r.offsets.Query(h.Topic, h.ConsumerGroup, item.QueueID); !ok {
+			if _, ok := r.handlers.offsets.Query(h.Topic, h.ConsumerGroup, item.QueueID); !ok {
 				continue // after a loss of the table, the handler would return the item's start
 			}
 		}

@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"context"
@@ -32,14 +32,14 @@ type heldPull struct {
 	next  *heldPull   // in the list of those that are ready
 
 	limited  bool        // limitSkipping has set its time
-	rerouted atomic.Bool // see routeNotices
+	rerouted atomic.Bool // see RouteWatcher
 }
 
 // A waitingRoom has the held pulls of one connection. One goroutine serves all that are
 // ready, and ends with the last of them: a client that takes no answers keeps only that
 // one busy.
 type waitingRoom struct {
-	*puller
+	*Puller
 	conn    *remoting.Conn
 	records spool.Records // of whoever serves
 

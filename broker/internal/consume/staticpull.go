@@ -1,4 +1,4 @@
-package broker
+package consume
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// movePoll is the longest long poll at the end of a queue whose move has not decided the next offset yet.
-	movePoll = time.Second
+	// MaxWaitDuringMove is the longest long poll at the end of a queue whose move has not decided the next offset yet.
+	MaxWaitDuringMove = time.Second
 	// maxForwardedPulls bounds the responses from other brokers that one connection keeps in memory.
 	maxForwardedPulls = 8
 )
@@ -49,7 +49,7 @@ func mapPull(mapping *topics.Mapping, h *protocol.PullMessageRequest) (*logicalP
 		}
 		h.MaxMsgNums, h.SuspendTimeoutMillis = int32(min(int64(h.MaxMsgNums), max(l.end-h.QueueOffset, 1))), 0
 	} else if queue.moving {
-		h.SuspendTimeoutMillis = min(h.SuspendTimeoutMillis, movePoll.Milliseconds())
+		h.SuspendTimeoutMillis = min(h.SuspendTimeoutMillis, MaxWaitDuringMove.Milliseconds())
 	}
 	return l, nil
 }
