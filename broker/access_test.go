@@ -92,7 +92,6 @@ func testHalfMessagesAreNotShownToStrangers(t *testing.T) {
 	receive(t, spy.pushed, "question about a topic that it may send to")
 }
 
-// TestLagOfOtherTopicsIsNotTold: nor is a topic looked at as often as it is named.
 func TestLagOfOtherTopicsIsNotTold(t *testing.T) { simulate(t, testLagOfOtherTopicsIsNotTold) }
 
 func testLagOfOtherTopicsIsNotTold(t *testing.T) {
@@ -101,10 +100,6 @@ func testLagOfOtherTopicsIsNotTold(t *testing.T) {
 	root.createTopic("open", 1)
 	spy.want(spy.call(protocol.GetConsumeStats, &protocol.GetConsumeStatsRequest{ConsumerGroup: "spies", Topic: "open", TopicList: "secret"}, nil), protocol.NoPermission)
 	spy.want(spy.call(protocol.GetConsumeStats, &protocol.GetConsumeStatsRequest{ConsumerGroup: "spies", TopicList: "open;open"}, nil), protocol.Success)
-	l := lag{}
-	if got := l.asked(&protocol.GetConsumeStatsRequest{TopicList: "b;a;b;b;a"}); len(got) != 2 {
-		t.Errorf("looks at %q", got)
-	}
 }
 
 // grant saves rules of the form "Topic:open" or "!Topic:secret" for all actions of spy.

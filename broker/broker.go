@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
@@ -234,22 +235,21 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	if o.StoreReplies {
 		replier.store = b.Put
 	}
-	remover := &remover{topics: b.topics, groups: b.groups, offsets: b.offsets, modes: b.modes, stats: b.stats, spool: sp, produce: b.produce, missed: b.missed}
 	b.routeWatcher = consume.NewRouteWatcher(b.routes)
-	answering := b.readParts(o, remover, b.settings)
+	answering := b.sharedParts(o, b.settings)
 	answering.consume = consume.New(b.consumeOptions(o))
 	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
+	administration := b.adminOptions(o)
+	administration.DeleteMessages = b.produce.deleteMessages
 	if len(o.NameServers) > 0 {
-		answering.groups.synced = b.groupSync.tried
+		administration.GroupsSynced = b.groupSync.tried
 	}
+	answering.admin = admin.New(administration)
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
 		drops: newDropReporter(o, b.topics)}
 	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
 	answering.pops, answering.transactions = b.pops, b.transactions
-	answering.resetter = &resetter{broker: o.Name, topics: b.topics, groups: b.groups, clients: b.clients, offsets: b.offsets, spool: sp,
-		pops: b.pops, live: &b.live, log: o.Logger}
 	answering.settings = &operatorSettings{b.settings}
-	answering.upkeep = &upkeep{produce: b.produce, topics: b.topics, offsets: b.offsets, spool: sp, log: o.Logger}
 	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
 	if b.barrier = new(func() error); o.Replication != nil {
 		*b.barrier = o.Replication.Barrier

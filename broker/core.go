@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/internal/live"
@@ -151,25 +152,25 @@ func (c *core) consumeOptions(o *Options) consume.Options {
 	return options
 }
 
+func (c *core) adminOptions(o *Options) admin.Options {
+	return admin.Options{
+		Broker: o.Name, Store: c.Queries(), Modes: c.modes, Access: c.access, Live: &c.live, Registrar: c.registrar, Missed: c.missed,
+		Address: c.advertised, UpdateTopics: o.UpdateTopics, Logger: o.Logger, Now: o.Now,
+	}
+}
+
 // Queries returns the read-only operations that request handlers and the console share.
 func (c *core) Queries() *query.Store {
 	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats, Pops: c.pops}
 }
 
-// readParts makes the parts that serve consumers and queries. remover is nil for a Standby.
-func (c *core) readParts(o *Options, remover *remover, settings settingValues) *parts {
-	sp, store := c.spool, c.Queries()
+// sharedParts makes the parts that are the same in a Broker and a Standby.
+func (c *core) sharedParts(o *Options, settings settingValues) *parts {
 	return &parts{
 		modes:   c.modes,
-		lookup:  &lookup{store: store, access: c.access},
-		topics:  &topicAdmin{topics: c.topics, remover: remover, address: c.advertised, log: o.Logger, around: o.UpdateTopics, registered: c.registrar.Await},
-		groups:  &groupAdmin{groups: c.groups, offsets: c.offsets, stats: c.stats, remover: remover},
-		readers: &readers{store: store, address: c.advertised},
-		lag:     &lag{broker: o.Name, store: store, mayRead: c.access.MayRead, address: c.advertised, now: o.Now},
 		access:  c.access,
 		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
-		relay:   &relay{broker: o.Name, clients: c.clients, topics: c.topics, groups: c.groups, spool: sp, access: c.access, log: o.Logger},
-		info:    &informant{options: *o, spool: sp, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
+		info:    &informant{options: *o, spool: c.spool, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}
 }
 

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"github.com/sluicemq/sluice/broker/clients"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
 
@@ -21,13 +20,4 @@ func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) {
 // pulled from it during the last day.
 func (b *Broker) HasConsumers(topic string) bool {
 	return b.stats.HasGroups(topic) || len(b.clients.Groups(topic)) > 0 || len(b.offsets.Groups(topic)) > 0
-}
-
-// apply creates or changes topics for an operator, through Options.UpdateTopics if that is set.
-func (a *topicAdmin) apply(configs ...protocol.TopicConfig) error {
-	update := func() error { return a.topics.Update(configs...) }
-	if a.around == nil {
-		return update()
-	}
-	return a.around(configs, update)
 }

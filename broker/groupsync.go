@@ -4,30 +4,16 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"strconv"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
-
-// fieldChangeTimes asks for the ChangeTimeTable in the response to 201. Its value is how many ms the sender has been
-// registered. The response lacks the groups that were changed since: a command that meant the sender too reaches it itself.
-const fieldChangeTimes = "changeTimes"
-
-// omitRecent applies the value of fieldChangeTimes to a table.
-func omitRecent(table *groups.Snapshot, value []byte) {
-	registered, _ := strconv.ParseInt(string(value), 10, 64) // a malformed one omits nothing
-	now := time.Now().UnixMilli()
-	maps.DeleteFunc(table.Groups, func(name string, _ protocol.SubscriptionGroupConfig) bool {
-		changed, known := table.Changed[name]
-		return known && now-registered < changed && changed <= now
-	})
-}
 
 // groupSync fetches the group settings that operators have made while this broker was not in the cluster.
 type groupSync struct {
@@ -76,7 +62,7 @@ func (s *groupSync) pass(ctx context.Context, before map[string]bool) map[string
 // merge reports false if it must be tried again.
 func (s *groupSync) merge(ctx context.Context, address string) bool {
 	req := protocol.NewRequest(protocol.GetAllSubscriptionGroupConfig, nil, nil)
-	req.AddField(fieldChangeTimes, strconv.FormatInt(time.Since(cmp.Or(s.listed, time.Now())).Milliseconds(), 10))
+	req.AddField(admin.FieldChangeTimes, strconv.FormatInt(time.Since(cmp.Or(s.listed, time.Now())).Milliseconds(), 10))
 	var table protocol.SubscriptionGroupWrapper
 	resp, err := s.routes.Call(ctx, address, req)
 	if err == nil {

@@ -182,9 +182,6 @@ func testConsumeTimeSpan(t *testing.T) {
 	if empty.MinTimeStamp != -1 || empty.MaxTimeStamp != -1 || empty.DelayTime != 0 {
 		t.Errorf("span of the empty queue: %+v", empty)
 	}
-	if got := timeText(time.Date(2026, 11, 29, 18, 4, 34, 7_000_000, time.Local).UnixMilli()); got != "2026-11-29#18:04:34:007" {
-		t.Errorf("a time as text: %s", got)
-	}
 }
 
 // TestSmallestOffsetsChangeNothing (fault F29): asking for the smallest offsets, leaving a

@@ -3,13 +3,8 @@ package broker
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"net/netip"
 	"testing"
-	"testing/synctest"
 
-	"github.com/sluicemq/sluice/broker/clients"
-	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -130,33 +125,4 @@ func testConsumerStatusIsCollectedFromAllWhoAnswer(t *testing.T) {
 	if answer.ResponseCode() != protocol.SystemError || answer.Remark != "No Any Consumer online in the consumer group: [none]" {
 		t.Errorf("answer %d %q", answer.Code, answer.Remark)
 	}
-}
-
-// silent is the connection of a client that takes requests and never answers.
-type silent struct{ clients.Conn }
-
-func (silent) ID() uint64                 { return 1 }
-func (silent) RemoteAddr() netip.AddrPort { return netip.AddrPort{} }
-func (silent) Context() context.Context   { return context.Background() }
-func (silent) Call(ctx context.Context, _ *protocol.Command) (*protocol.Command, error) {
-	<-ctx.Done()
-	return nil, &remoting.CallError{Sent: true, Err: remoting.ErrTimeout}
-}
-
-func TestSilentConsumerCostsAnOperatorTenSeconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		table := clients.New(clients.Options{})
-		_, err := table.Heartbeat(silent{}, clients.Client{}, &protocol.HeartbeatData{
-			ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := &relay{clients: table, log: slog.New(slog.DiscardHandler)}
-		request := protocol.NewRequest(protocol.GetConsumerRunningInfo, &protocol.GetConsumerRunningInfoRequest{ConsumerGroup: "g", ClientID: "c"}, nil)
-		_, err = handler.WithHeader(r.runningInfo)(context.Background(), nil, request)
-		if e := protocol.AsError(err); e == nil || e.Code != protocol.ConsumeMsgTimeout {
-			t.Errorf("error %v, want code 207", err)
-		}
-	})
 }

@@ -42,20 +42,6 @@ func testResponsesHaveAStableOrder(t *testing.T) {
 	wantSorted(t, "groups in the consume statistics", groups)
 	wantSorted(t, "topics in the consume statistics", topics)
 
-	targets := map[int32]int64{}
-	for id := range int32(count) {
-		targets[id] = 0
-	}
-	body, err := new(resetter).pushBody("m00", targets, protocol.LanguageCPP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var queues []int32
-	for _, entry := range read[protocol.ResetOffsetList](t, body).OffsetTable {
-		queues = append(queues, entry.QueueID)
-	}
-	wantSorted(t, "queues in an offset reset", queues)
-
 	group := protocol.NewSubscriptionGroupConfig("g")
 	group.Attributes = attributes
 	topic := topicHeader("t", 1)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/assignment"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
@@ -27,22 +28,15 @@ type parts struct {
 	locks    *queueLocks
 	replier  *replier
 	consume  consume.Handlers
+	admin    admin.Handlers
 	pops     *pop.Service
 	modes    *assignment.Table
-	lookup   *lookup
-	topics   *topicAdmin
-	groups   *groupAdmin
 	members  *membership
 	access   *access.Control
-	relay    *relay
-	readers  *readers
-	lag      *lag
-	resetter *resetter
 	info     *informant
 	delays   *delays // nil where an upstream delays messages
 	lander   *lander // nil in a sidecar
 	settings *operatorSettings
-	upkeep   *upkeep
 	pinger   pinger
 
 	transactions *transaction.Coordinator
@@ -89,10 +83,10 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.SearchOffsetByTimestamp: {Handler: handler.WithHeader(p.consume.Offsets.Search), Limit: adminLimit},
 		protocol.GetEarliestMsgStoreTime: {Handler: handler.WithHeader(p.consume.Offsets.EarliestStoreTime), Limit: adminLimit},
 
-		protocol.GetAllConsumerOffset: {Handler: p.lag.allOffsets, Limit: adminLimit},
+		protocol.GetAllConsumerOffset: {Handler: p.admin.Lag.AllOffsets, Limit: adminLimit},
 
-		protocol.QueryMessage:    {Handler: handler.WithHeader(p.lookup.byKey), Limit: adminLimit},
-		protocol.ViewMessageByID: {Handler: handler.WithHeader(p.lookup.byOffset), Limit: adminLimit},
+		protocol.QueryMessage:    {Handler: handler.WithHeader(p.admin.Lookup.ByKey), Limit: adminLimit},
+		protocol.ViewMessageByID: {Handler: handler.WithHeader(p.admin.Lookup.ByOffset), Limit: adminLimit},
 
 		protocol.Heartbeat:              {Handler: p.heartbeat},
 		protocol.UnregisterClient:       {Handler: handler.WithHeader(p.members.unregister)},
@@ -102,46 +96,46 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.GetConsumerConnectionList:       {Handler: handler.WithHeader(p.members.consumers), Limit: adminLimit},
 		protocol.GetProducerConnectionList:       {Handler: handler.WithHeader(p.members.producers), Limit: adminLimit},
 		protocol.GetAllProducerInfo:              {Handler: p.members.allProducers, Limit: adminLimit},
-		protocol.GetConsumerRunningInfo:          {Handler: handler.WithHeader(p.relay.runningInfo), Limit: adminLimit},
-		protocol.ConsumeMessageDirectly:          {Handler: handler.WithHeader(p.relay.consume), Limit: adminLimit},
-		protocol.InvokeBrokerToGetConsumerStatus: {Handler: handler.WithHeader(p.relay.status), Limit: adminLimit},
+		protocol.GetConsumerRunningInfo:          {Handler: handler.WithHeader(p.admin.Relay.RunningInfo), Limit: adminLimit},
+		protocol.ConsumeMessageDirectly:          {Handler: handler.WithHeader(p.admin.Relay.ConsumeDirectly), Limit: adminLimit},
+		protocol.InvokeBrokerToGetConsumerStatus: {Handler: handler.WithHeader(p.admin.Relay.ConsumerStatus), Limit: adminLimit},
 
-		protocol.UpdateAndCreateTopic:         {Handler: handler.WithHeader(p.topics.update), Limit: adminLimit},
-		protocol.UpdateAndCreateTopicList:     {Handler: p.topics.updateAll, Limit: adminLimit},
-		protocol.DeleteTopicInBroker:          {Handler: handler.WithHeader(p.topics.remove), Limit: adminLimit},
-		protocol.GetAllTopicConfig:            {Handler: handler.WithHeader(p.topics.all), Limit: adminLimit},
-		protocol.GetTopicConfig:               {Handler: handler.WithHeader(p.topics.config), Limit: adminLimit},
-		protocol.GetSystemTopicListFromBroker: {Handler: p.topics.system, Limit: adminLimit},
+		protocol.UpdateAndCreateTopic:         {Handler: handler.WithHeader(p.admin.Topics.Update), Limit: adminLimit},
+		protocol.UpdateAndCreateTopicList:     {Handler: p.admin.Topics.UpdateList, Limit: adminLimit},
+		protocol.DeleteTopicInBroker:          {Handler: handler.WithHeader(p.admin.Topics.Delete), Limit: adminLimit},
+		protocol.GetAllTopicConfig:            {Handler: handler.WithHeader(p.admin.Topics.All), Limit: adminLimit},
+		protocol.GetTopicConfig:               {Handler: handler.WithHeader(p.admin.Topics.Config), Limit: adminLimit},
+		protocol.GetSystemTopicListFromBroker: {Handler: p.admin.Topics.System, Limit: adminLimit},
 
-		protocol.UpdateAndCreateSubscriptionGroup:     {Handler: p.groups.update, Limit: adminLimit},
-		protocol.UpdateAndCreateSubscriptionGroupList: {Handler: p.groups.updateAll, Limit: adminLimit},
-		protocol.GetAllSubscriptionGroupConfig:        {Handler: handler.WithHeader(p.groups.all), Limit: adminLimit},
-		protocol.DeleteSubscriptionGroup:              {Handler: handler.WithHeader(p.groups.remove), Limit: adminLimit},
-		protocol.GetSubscriptionGroupConfig:           {Handler: handler.WithHeader(p.groups.config), Limit: adminLimit},
+		protocol.UpdateAndCreateSubscriptionGroup:     {Handler: p.admin.Groups.Update, Limit: adminLimit},
+		protocol.UpdateAndCreateSubscriptionGroupList: {Handler: p.admin.Groups.UpdateList, Limit: adminLimit},
+		protocol.GetAllSubscriptionGroupConfig:        {Handler: handler.WithHeader(p.admin.Groups.All), Limit: adminLimit},
+		protocol.DeleteSubscriptionGroup:              {Handler: handler.WithHeader(p.admin.Groups.Delete), Limit: adminLimit},
+		protocol.GetSubscriptionGroupConfig:           {Handler: handler.WithHeader(p.admin.Groups.Config), Limit: adminLimit},
 
-		protocol.GetTopicStatsInfo:     {Handler: handler.WithHeader(p.lag.reach), Limit: adminLimit},
-		protocol.GetConsumeStats:       {Handler: handler.WithHeader(p.lag.ofGroup), Limit: adminLimit},
-		protocol.GetBrokerConsumeStats: {Handler: handler.WithHeader(p.lag.ofAll), Limit: 1},
-		protocol.QueryConsumeTimeSpan:  {Handler: handler.WithHeader(p.lag.times), Limit: adminLimit},
-		protocol.QueryCorrectionOffset: {Handler: handler.WithHeader(p.lag.smallest), Limit: adminLimit},
-		protocol.ViewBrokerStatsData:   {Handler: handler.WithHeader(p.lag.counted), Limit: adminLimit},
+		protocol.GetTopicStatsInfo:     {Handler: handler.WithHeader(p.admin.Lag.TopicStats), Limit: adminLimit},
+		protocol.GetConsumeStats:       {Handler: handler.WithHeader(p.admin.Lag.OfGroup), Limit: adminLimit},
+		protocol.GetBrokerConsumeStats: {Handler: handler.WithHeader(p.admin.Lag.OfAllGroups), Limit: 1},
+		protocol.QueryConsumeTimeSpan:  {Handler: handler.WithHeader(p.admin.Lag.TimeSpans), Limit: adminLimit},
+		protocol.QueryCorrectionOffset: {Handler: handler.WithHeader(p.admin.Lag.CorrectionOffsets), Limit: adminLimit},
+		protocol.ViewBrokerStatsData:   {Handler: handler.WithHeader(p.admin.Lag.Statistic), Limit: adminLimit},
 
-		protocol.InvokeBrokerToResetOffset: {Handler: handler.WithHeader(p.resetter.reset), Limit: adminLimit},
-		protocol.CloneGroupOffset:          {Handler: handler.WithHeader(p.resetter.clone), Limit: adminLimit},
+		protocol.InvokeBrokerToResetOffset: {Handler: handler.WithHeader(p.admin.Reset.Offsets), Limit: adminLimit},
+		protocol.CloneGroupOffset:          {Handler: handler.WithHeader(p.admin.Reset.Clone), Limit: adminLimit},
 
-		protocol.QueryTopicConsumeByWho:      {Handler: handler.WithHeader(p.readers.ofTopic), Limit: adminLimit},
-		protocol.QueryTopicsByConsumer:       {Handler: handler.WithHeader(p.readers.topics), Limit: adminLimit},
-		protocol.QuerySubscriptionByConsumer: {Handler: handler.WithHeader(p.readers.subscription), Limit: adminLimit},
-		protocol.UpdateAndGetGroupForbidden:  {Handler: handler.WithHeader(p.readers.forbid), Limit: adminLimit},
-		protocol.QueryConsumeQueue:           {Handler: handler.WithHeader(p.readers.entries), Limit: adminLimit},
+		protocol.QueryTopicConsumeByWho:      {Handler: handler.WithHeader(p.admin.Subscriptions.GroupsOfTopic), Limit: adminLimit},
+		protocol.QueryTopicsByConsumer:       {Handler: handler.WithHeader(p.admin.Subscriptions.TopicsOfGroup), Limit: adminLimit},
+		protocol.QuerySubscriptionByConsumer: {Handler: handler.WithHeader(p.admin.Subscriptions.Get), Limit: adminLimit},
+		protocol.UpdateAndGetGroupForbidden:  {Handler: handler.WithHeader(p.admin.Subscriptions.Forbid), Limit: adminLimit},
+		protocol.QueryConsumeQueue:           {Handler: handler.WithHeader(p.admin.Subscriptions.QueueEntries), Limit: adminLimit},
 
 		protocol.GetBrokerRuntimeInfo: {Handler: p.info.runtimeInfo, Limit: adminLimit},
 		protocol.GetBrokerConfig:      {Handler: p.info.config, Limit: adminLimit},
 		protocol.UpdateBrokerConfig:   {Handler: p.settings.update, Limit: adminLimit},
 
-		protocol.CleanExpiredConsumeQueue: {Handler: p.upkeep.expired, Limit: adminLimit},
-		protocol.DeleteExpiredCommitLog:   {Handler: p.upkeep.expired, Limit: adminLimit},
-		protocol.CleanUnusedTopic:         {Handler: p.upkeep.unusedTopics, Limit: adminLimit},
+		protocol.CleanExpiredConsumeQueue: {Handler: p.admin.Cleanup.Expired, Limit: adminLimit},
+		protocol.DeleteExpiredCommitLog:   {Handler: p.admin.Cleanup.Expired, Limit: adminLimit},
+		protocol.CleanUnusedTopic:         {Handler: p.admin.Cleanup.UnusedTopics, Limit: adminLimit},
 	}
 	announced := new(announcements)
 	table[protocol.AnnounceEdge] = remoting.Route{Handler: announced.announce, Inline: true}
@@ -161,7 +155,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	p.consume.Offsets.TranslateStatic(table)
 	table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Refusal: "a sidecar has no static topics: create them on the upstream brokers"}
 	if p.lander != nil {
-		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: handler.WithHeader(p.topics.updateStatic), Limit: adminLimit}
+		table[protocol.UpdateAndCreateStaticTopic] = remoting.Route{Handler: handler.WithHeader(p.admin.Topics.UpdateStatic), Limit: adminLimit}
 	}
 	if p.info != nil && p.info.options.Replication != nil { // 906, 907
 		maps.Copy(table, p.info.replicaRoutes())

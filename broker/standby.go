@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
@@ -57,10 +58,10 @@ func NewStandby(o Options, sp *spool.Spool) (*Standby, error) {
 	if err := s.openCopies(&o, settings); err != nil {
 		return nil, err
 	}
-	parts := s.readParts(&o, nil, settings)
+	parts := s.sharedParts(&o, settings)
 	consuming := s.consumeOptions(&o)
 	consuming.Standby, parts.info.standby = true, true
-	parts.consume = consume.New(consuming)
+	parts.consume, parts.admin = consume.New(consuming), admin.New(s.adminOptions(&o))
 	if err := s.open(&o, standbyTable(parts, relayRoutes(&o, relayedCodes), o.Routes)); err != nil {
 		s.Close()
 		return nil, err

@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -21,14 +21,10 @@ const (
 )
 
 // lookup finds single messages: by key (12) and by log offset (33).
-type lookup struct {
+type Lookup struct {
 	store  *query.Store
 	access *access.Control
 }
-
-// A topicRight decides whether who made a request may read a topic, or send to it, that no rule
-// was asked about before.
-type topicRight func(conn *remoting.Conn, req *protocol.Command, topic []byte) error
 
 // mayReadRecord decides about a record that a request names by its place.
 func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command, record []byte) error {
@@ -39,8 +35,8 @@ func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command
 	return c.MayReadMessage(conn, req, v.Topic(), v.Properties())
 }
 
-// byKey answers 12.
-func (l *lookup) byKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.QueryMessageRequest) (*protocol.Command, error) {
+// ByKey answers 12.
+func (l *Lookup) ByKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.QueryMessageRequest) (*protocol.Command, error) {
 	q := spool.KeyQuery{
 		Topic: h.Topic, Key: h.Key, Begin: h.BeginTimestamp, End: h.EndTimestamp, Max: int(h.MaxNum),
 	}
@@ -81,8 +77,8 @@ func permitted(permit *access.Permit, records []byte) (allowed []byte) {
 	return allowed
 }
 
-// byOffset answers 33.
-func (l *lookup) byOffset(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ViewMessageRequest) (*protocol.Command, error) {
+// ByOffset answers 33.
+func (l *Lookup) ByOffset(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ViewMessageRequest) (*protocol.Command, error) {
 	record, err := query.RecordAt(l.store.Spool, h.Offset)
 	if err == nil {
 		err = mayReadRecord(l.access, conn, req, record)

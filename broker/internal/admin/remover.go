@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -24,8 +24,9 @@ type remover struct {
 	modes   *assignment.Table
 	stats   *stats.Table
 	spool   *spool.Spool
-	produce *producePath
 	missed  *missed.Table
+
+	deleteMessages messageDeleter
 }
 
 // remove deletes a topic, and finishes a deletion that failed or was cut short. The table
@@ -50,7 +51,7 @@ func (r *remover) remove(ctx context.Context, topic string) error {
 		return err
 	}
 	r.stats.ForgetTopic(topic)
-	return r.produce.deleteMessages(ctx, topic, func() error { return r.spool.DeleteTopic(topic) })
+	return r.deleteMessages(ctx, topic, func() error { return r.spool.DeleteTopic(topic) })
 }
 
 // popRetries lists the topics where messages of a topic wait that a group has popped and not

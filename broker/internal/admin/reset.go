@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 )
 
 // resetter moves groups to where operators want them: 222 and 314.
-type resetter struct {
+type Reset struct {
 	broker  string
 	topics  *topics.Table
 	groups  *groups.Table
@@ -35,8 +35,8 @@ type resetter struct {
 	log  *slog.Logger
 }
 
-// reset answers 222.
-func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ResetOffsetRequest) (*protocol.Command, error) {
+// Offsets answers 222.
+func (r *Reset) Offsets(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ResetOffsetRequest) (*protocol.Command, error) {
 	topic, ok := r.topics.Get(h.Topic)
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "Topic %s does not exist", h.Topic)
@@ -63,7 +63,7 @@ func (r *resetter) reset(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 }
 
 // targets finds the offsets that a request means, by queue.
-func (r *resetter) targets(topic *topics.Topic, h *protocol.ResetOffsetRequest) (map[int32]int64, error) {
+func (r *Reset) targets(topic *topics.Topic, h *protocol.ResetOffsetRequest) (map[int32]int64, error) {
 	targets := map[int32]int64{}
 	byTime := func(q *spool.Queue) (err error) {
 		targets[q.ID()] = q.Max()
@@ -96,7 +96,7 @@ func (r *resetter) targets(topic *topics.Topic, h *protocol.ResetOffsetRequest) 
 	return targets, nil
 }
 
-func (r *resetter) table(topic string, targets map[int32]int64) map[protocol.MessageQueue]int64 {
+func (r *Reset) table(topic string, targets map[int32]int64) map[protocol.MessageQueue]int64 {
 	table := make(map[protocol.MessageQueue]int64, len(targets))
 	for id, offset := range targets {
 		table[protocol.MessageQueue{BrokerName: r.broker, QueueID: id, Topic: topic}] = offset
@@ -106,7 +106,7 @@ func (r *resetter) table(topic string, targets map[int32]int64) map[protocol.Mes
 
 // set changes the offsets in some topics here, durably with one save, and has held pulls
 // answered, so that consumers that wait for messages learn of it.
-func (r *resetter) set(group string, targets map[string]map[int32]int64) error {
+func (r *Reset) set(group string, targets map[string]map[int32]int64) error {
 	for topic, queues := range targets {
 		for id, offset := range queues {
 			if old, _ := r.offsets.Query(topic, group, id); offset >= old {
@@ -130,7 +130,7 @@ func (r *resetter) set(group string, targets map[string]map[int32]int64) error {
 
 // tell sends the offsets to every consumer of the group. Unless the request forces it, no
 // queue goes forward.
-func (r *resetter) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, asker protocol.Language) error {
+func (r *Reset) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, asker protocol.Language) error {
 	committed := r.offsets.Queues(h.Topic, h.Group)
 	for _, id := range slices.Sorted(maps.Keys(targets)) {
 		at, ok := committed[id]
@@ -166,7 +166,7 @@ func (r *resetter) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64,
 }
 
 // pushBody is what consumers are sent. Operators of C++ clients ask with a C++ tool.
-func (r *resetter) pushBody(topic string, targets map[int32]int64, asker protocol.Language) ([]byte, error) {
+func (r *Reset) pushBody(topic string, targets map[int32]int64, asker protocol.Language) ([]byte, error) {
 	if asker != protocol.LanguageCPP {
 		return protocol.Marshal(protocol.ResetOffsetBody{OffsetTable: r.table(topic, targets)})
 	}
@@ -177,8 +177,8 @@ func (r *resetter) pushBody(topic string, targets map[int32]int64, asker protoco
 	return protocol.Marshal(list)
 }
 
-// clone answers 314: one group goes on where another is.
-func (r *resetter) clone(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CloneGroupOffsetRequest) (*protocol.Command, error) {
+// Clone answers 314: one group goes on where another is.
+func (r *Reset) Clone(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CloneGroupOffsetRequest) (*protocol.Command, error) {
 	group, err := r.groups.Ensure(h.DestGroup)
 	if err != nil {
 		return nil, err

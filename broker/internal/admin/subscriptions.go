@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -11,33 +11,33 @@ import (
 
 // readers answers operators who reads what, and may: 300, 343, 345 and 353; and with 321
 // what there is to read.
-type readers struct {
+type Subscriptions struct {
 	store   *query.Store
 	address func() string
 }
 
-// ofTopic answers 300: groups that subscribe to a topic now or have read it.
-func (r *readers) ofTopic(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+// GroupsOfTopic answers 300: groups that subscribe to a topic now or have read it.
+func (r *Subscriptions) GroupsOfTopic(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	return protocol.NewJSONResponse(nil, protocol.GroupList{GroupList: r.store.GroupsOf(h.Topic)})
 }
 
-// topics answers 343: what a group has read.
-func (r *readers) topics(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryTopicsByConsumerRequest) (*protocol.Command, error) {
+// TopicsOfGroup answers 343: what a group has read.
+func (r *Subscriptions) TopicsOfGroup(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryTopicsByConsumerRequest) (*protocol.Command, error) {
 	list := r.store.Offsets.Topics(h.Group)
 	slices.Sort(list)
 	return protocol.NewJSONResponse(nil, protocol.TopicList{TopicList: list, BrokerAddr: r.address()})
 }
 
-// subscription answers 345.
-func (r *readers) subscription(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
+// Get answers 345.
+func (r *Subscriptions) Get(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
 	body := protocol.QuerySubscriptionBody{Group: h.Group, Topic: h.Topic}
 	body.SubscriptionData, _ = r.store.Clients.Subscription(h.Group, h.Topic)
 	return protocol.NewJSONResponse(nil, body)
 }
 
-// forbid answers 353: it sets whether a group may read a topic, when the request says so,
+// Forbid answers 353: it sets whether a group may read a topic, when the request says so,
 // and tells how it is.
-func (r *readers) forbid(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.UpdateGroupForbiddenRequest) (*protocol.Command, error) {
+func (r *Subscriptions) Forbid(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.UpdateGroupForbiddenRequest) (*protocol.Command, error) {
 	if h.Readable.Present {
 		if err := r.store.Groups.Forbid(h.Group, h.Topic, !h.Readable.Value); err != nil {
 			return nil, err
@@ -51,8 +51,8 @@ func (r *readers) forbid(_ context.Context, _ *remoting.Conn, _ *protocol.Comman
 // maxEntries bounds the entries in one answer to 321.
 const maxEntries = 10_000
 
-// entries answers 321: a consume queue as it is.
-func (r *readers) entries(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumeQueueRequest) (*protocol.Command, error) {
+// QueueEntries answers 321: a consume queue as it is.
+func (r *Subscriptions) QueueEntries(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumeQueueRequest) (*protocol.Command, error) {
 	q := r.store.Spool.LookupQueue([]byte(h.Topic), h.QueueID)
 	if q == nil || q.Max() == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "%d@%s is not exist!", h.QueueID, h.Topic)

@@ -1,10 +1,11 @@
-package broker
+package admin
 
 import (
 	"context"
 	"log/slog"
 	"slices"
 
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -13,18 +14,18 @@ import (
 )
 
 // topicAdmin answers operators about topics: 17, 18, 21, 215, 305 and 351.
-type topicAdmin struct {
+type Topics struct {
 	topics  *topics.Table
 	remover *remover
 	address func() string
 	log     *slog.Logger
 	around  func([]protocol.TopicConfig, func() error) error // Options.UpdateTopics
 
-	registered func(context.Context) // registrar.await
+	registrar *routing.Registrar
 }
 
-// update answers 17: it creates a topic or changes one.
-func (a *topicAdmin) update(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
+// Update answers 17: it creates a topic or changes one.
+func (a *Topics) Update(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
 	config, err := configOf(h)
 	if err == nil {
 		err = a.apply(config)
@@ -47,14 +48,14 @@ func configOf(h *protocol.CreateTopicRequest) (protocol.TopicConfig, error) {
 
 // showQueues lets who waits for messages of a topic look again, at all queues that it has
 // now.
-func (a *topicAdmin) showQueues(topic string) {
+func (a *Topics) showQueues(topic string) {
 	if queue := a.remover.spool.LookupQueue([]byte(topic), 0); queue != nil {
 		queue.Call()
 	}
 }
 
-// updateAll answers 18: it does the same for several topics, or for none of them.
-func (a *topicAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+// UpdateList answers 18: it does the same for several topics, or for none of them.
+func (a *Topics) UpdateList(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var list protocol.TopicConfigList
 	if err := protocol.UnmarshalRequest(req.Body, &list); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "topic settings: %v", err)
@@ -68,8 +69,8 @@ func (a *topicAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 	return handler.Success(), nil
 }
 
-// remove answers 215.
-func (a *topicAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+// Delete answers 215.
+func (a *Topics) Delete(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	if err := message.ValidateTopic(h.Topic); err != nil {
 		if _, ok := a.topics.Get(h.Topic); !ok {
 			return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
@@ -87,15 +88,15 @@ func (a *topicAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.C
 
 // retries lists the topics where messages of a topic wait that groups have popped and not
 // acknowledged.
-func (a *topicAdmin) retries(topic string) (names []string) {
+func (a *Topics) retries(topic string) (names []string) {
 	for _, group := range a.remover.offsets.Groups(topic) {
 		names = append(names, a.remover.popRetries(group, topic)...)
 	}
 	return names
 }
 
-// all answers 21: the table, or a page of it, and its version.
-func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetAllTopicConfigRequest) (*protocol.Command, error) {
+// All answers 21: the table, or a page of it, and its version.
+func (a *Topics) All(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetAllTopicConfigRequest) (*protocol.Command, error) {
 	configs, version := a.topics.Snapshot()
 	table := protocol.TopicConfigSerializeWrapper{TopicConfigTable: page(pager{h.TopicSeq, h.DataVersion}, configs, version), DataVersion: version}
 	if err := a.addMappings(&table); err != nil {
@@ -104,8 +105,8 @@ func (a *topicAdmin) all(_ context.Context, _ *remoting.Conn, _ *protocol.Comman
 	return protocol.NewJSONResponse(&protocol.GetAllTopicConfigResponse{TotalTopicNum: protocol.Some(int32(len(configs)))}, table)
 }
 
-// config answers 351.
-func (a *topicAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+// Config answers 351.
+func (a *Topics) Config(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	topic, ok := a.topics.Get(h.Topic)
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic in this broker. topic: %s", h.Topic)
@@ -117,8 +118,8 @@ func (a *topicAdmin) config(_ context.Context, _ *remoting.Conn, req *protocol.C
 	return protocol.NewJSONResponse(nil, config)
 }
 
-// system answers 305.
-func (a *topicAdmin) system(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+// System answers 305.
+func (a *Topics) System(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 	list := protocol.TopicList{TopicList: []string{}, BrokerAddr: a.address()}
 	for name, topic := range a.topics.View().All() {
 		if topic.System {
@@ -129,8 +130,8 @@ func (a *topicAdmin) system(context.Context, *remoting.Conn, *protocol.Command) 
 	return protocol.NewJSONResponse(nil, list)
 }
 
-// updateStatic serves 513.
-func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
+// UpdateStatic serves 513.
+func (a *Topics) UpdateStatic(ctx context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.CreateTopicRequest) (*protocol.Command, error) {
 	var detail protocol.TopicQueueMappingDetail
 	if err := protocol.UnmarshalRequest(req.Body, &detail); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "mapping of a static topic: %v", err)
@@ -149,12 +150,12 @@ func (a *topicAdmin) updateStatic(ctx context.Context, _ *remoting.Conn, req *pr
 		}
 	}
 	// The next step of a move stops the old leader, so the route must name the new one by then.
-	a.registered(ctx)
+	a.registrar.Await(ctx)
 	return handler.Success(), nil
 }
 
 // addMappings adds the mappings of the static topics in a response to 21, for Apache's slaves.
-func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (err error) {
+func (a *Topics) addMappings(table *protocol.TopicConfigSerializeWrapper) (err error) {
 	mappings := map[string]protocol.RawBody{}
 	for name := range table.TopicConfigTable {
 		if topic, ok := a.topics.Get(name); ok && topic.Mapping != nil {
@@ -167,4 +168,13 @@ func (a *topicAdmin) addMappings(table *protocol.TopicConfigSerializeWrapper) (e
 		table.TopicQueueMappingDetailMap, table.MappingDataVersion = mappings, &table.DataVersion
 	}
 	return nil
+}
+
+// apply creates or changes topics for an operator, through Options.UpdateTopics if that is set.
+func (a *Topics) apply(configs ...protocol.TopicConfig) error {
+	update := func() error { return a.topics.Update(configs...) }
+	if a.around == nil {
+		return update()
+	}
+	return a.around(configs, update)
 }

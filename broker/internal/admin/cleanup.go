@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -16,24 +16,25 @@ import (
 )
 
 // upkeep deletes on request what may go: 306, 316 and 329.
-type upkeep struct {
+type Cleanup struct {
 	topics  *topics.Table
 	offsets *offsets.Table
 	spool   *spool.Spool
-	produce *producePath
 	log     *slog.Logger
+
+	deleteMessages messageDeleter
 }
 
-// expired answers 306 and 329. Log and queues are cleaned by one round of retention, which
+// Expired answers 306 and 329. Log and queues are cleaned by one round of retention, which
 // otherwise comes every second: what may go is gone with the answer.
-func (u *upkeep) expired(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
+func (u *Cleanup) Expired(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
 	return handler.Result(u.spool.Retain(ctx))
 }
 
-// unusedTopics answers 316: messages go whose topic is not in the table. A power cut
+// UnusedTopics answers 316: messages go whose topic is not in the table. A power cut
 // leaves such when it falls into the deletion of a topic. Queues that the broker keeps
 // without a topic are none of them.
-func (u *upkeep) unusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
+func (u *Cleanup) UnusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
 	unused := map[string]struct{}{}
 	for q := range u.spool.Queues() {
 		name := q.Topic()
@@ -46,7 +47,7 @@ func (u *upkeep) unusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol
 		if inUse() {
 			continue
 		}
-		err := u.produce.deleteMessages(ctx, name, func() error { return u.spool.DeleteUnusedTopic(name, inUse) })
+		err := u.deleteMessages(ctx, name, func() error { return u.spool.DeleteUnusedTopic(name, inUse) })
 		if errors.Is(err, spool.ErrInUse) {
 			continue
 		}

@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -34,7 +34,7 @@ const (
 
 // relay passes on what operators ask of consumers, over the connection that the
 // consumer has made, and hands its answer back: 307, 309 and 223.
-type relay struct {
+type Relay struct {
 	broker  string
 	clients *clients.Table
 	topics  *topics.Table
@@ -44,14 +44,14 @@ type relay struct {
 	log     *slog.Logger
 }
 
-// runningInfo answers 307: how a consumer is doing.
-func (r *relay) runningInfo(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerRunningInfoRequest) (*protocol.Command, error) {
+// RunningInfo answers 307: how a consumer is doing.
+func (r *Relay) RunningInfo(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerRunningInfoRequest) (*protocol.Command, error) {
 	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.GetConsumerRunningInfo, h, nil))
 }
 
-// consume answers 309: a consumer is given one stored message, and says what came
+// ConsumeDirectly answers 309: a consumer is given one stored message, and says what came
 // of it.
-func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ConsumeMessageDirectlyRequest) (*protocol.Command, error) {
+func (r *Relay) ConsumeDirectly(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ConsumeMessageDirectlyRequest) (*protocol.Command, error) {
 	_, offset, err := message.ParseOffsetID(h.MsgID)
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "msgId: %v", err)
@@ -79,14 +79,14 @@ func (r *relay) consume(ctx context.Context, conn *remoting.Conn, req *protocol.
 	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, h, record))
 }
 
-func (r *relay) mayConsume(c clients.Conn, group string, record []byte) bool {
+func (r *Relay) mayConsume(c clients.Conn, group string, record []byte) bool {
 	conn, remote := c.(*remoting.Conn)
 	v, err := message.ViewOf(record)
 	return err == nil && (!remote || r.access.MayConsume(conn, group, v.Topic(), v.Properties()))
 }
 
 // ask sends a request to one consumer and returns its answer, whatever it says.
-func (r *relay) ask(ctx context.Context, group, client string, req *protocol.Command) (*protocol.Command, error) {
+func (r *Relay) ask(ctx context.Context, group, client string, req *protocol.Command) (*protocol.Command, error) {
 	member, ok := r.clients.Member(group, client)
 	if !ok {
 		return nil, protocol.Errorf(protocol.SystemError, "The Consumer <%s> <%s> not online", group, client)
@@ -103,9 +103,9 @@ func (r *relay) ask(ctx context.Context, group, client string, req *protocol.Com
 	return answer, nil
 }
 
-// status answers 223: the offsets that each consumer of a group, or the one that is
+// ConsumerStatus answers 223: the offsets that each consumer of a group, or the one that is
 // named, has in a topic. Those that do not answer are left out.
-func (r *relay) status(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerStatusRequest) (*protocol.Command, error) {
+func (r *Relay) ConsumerStatus(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerStatusRequest) (*protocol.Command, error) {
 	members := r.clients.Connected(h.Group)
 	if len(members) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "No Any Consumer online in the consumer group: [%s]", h.Group)

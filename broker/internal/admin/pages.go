@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"maps"
@@ -7,9 +7,9 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// pageRows is how many topics or groups one answer has room for, whatever their names and
+// PageRows is how many topics or groups one answer has room for, whatever their names and
 // attributes: a frame holds 16 MiB.
-const pageRows = 10_000
+const PageRows = 10_000
 
 // A pager is what a client says that asks for a table in pages. Who does not say where a page
 // begins gets all.
@@ -21,7 +21,7 @@ type pager struct {
 // page returns a part of a table. It begins anew when the table is another one than before: the
 // client sees the version and does the same.
 func page[R any](p pager, table map[string]R, version protocol.DataVersion) map[string]R {
-	if !p.first.Present || len(table) <= pageRows {
+	if !p.first.Present || len(table) <= PageRows {
 		return table
 	}
 	var before protocol.DataVersion
@@ -29,7 +29,7 @@ func page[R any](p pager, table map[string]R, version protocol.DataVersion) map[
 	if protocol.UnmarshalRequest([]byte(p.version), &before) == nil && before == version {
 		first = min(max(int(p.first.Value), 0), len(table))
 	}
-	end := min(first+pageRows, len(table))
+	end := min(first+PageRows, len(table))
 	if end == len(table)-1 {
 		end++ // Java clients stop when they miss one
 	}

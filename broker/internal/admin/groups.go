@@ -1,7 +1,9 @@
-package broker
+package admin
 
 import (
 	"context"
+	"maps"
+	"strconv"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/groups"
@@ -15,7 +17,7 @@ import (
 )
 
 // groupAdmin answers operators about consumer groups: 200, 201, 207, 225 and 352.
-type groupAdmin struct {
+type Groups struct {
 	groups  *groups.Table
 	offsets *offsets.Table
 	stats   *stats.Table
@@ -23,7 +25,7 @@ type groupAdmin struct {
 	synced  <-chan struct{} // groupSync.tried; nil in a Standby, and without name servers
 }
 
-func (a *groupAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (a *Groups) Update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	config := protocol.NewSubscriptionGroupConfig("")
 	if err := protocol.UnmarshalRequest(req.Body, &config); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
@@ -31,8 +33,8 @@ func (a *groupAdmin) update(_ context.Context, _ *remoting.Conn, req *protocol.C
 	return handler.Result(a.groups.Update(config))
 }
 
-// updateAll answers 225: all of the groups, or none.
-func (a *groupAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+// UpdateList answers 225: all of the groups, or none.
+func (a *Groups) UpdateList(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var list protocol.SubscriptionGroupList
 	if err := protocol.UnmarshalRequest(req.Body, &list); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
@@ -40,10 +42,10 @@ func (a *groupAdmin) updateAll(_ context.Context, _ *remoting.Conn, req *protoco
 	return handler.Result(a.groups.Update(list.GroupConfigList...))
 }
 
-// all answers 201: the table, or a page of it.
-func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
+// All answers 201: the table, or a page of it.
+func (a *Groups) All(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
 	table := a.groups.Snapshot()
-	if value, asked := req.Fields.Get(fieldChangeTimes); asked {
+	if value, asked := req.Fields.Get(FieldChangeTimes); asked {
 		omitRecent(&table, value)
 	} else {
 		table.Changed = nil
@@ -56,7 +58,7 @@ func (a *groupAdmin) all(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 		})
 }
 
-func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.DeleteSubscriptionGroupRequest) (*protocol.Command, error) {
+func (a *Groups) Delete(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.DeleteSubscriptionGroupRequest) (*protocol.Command, error) {
 	existed, err := a.groups.Delete(h.GroupName)
 	if err != nil {
 		return nil, err
@@ -84,7 +86,7 @@ func (a *groupAdmin) remove(ctx context.Context, _ *remoting.Conn, _ *protocol.C
 	return handler.Success(), nil
 }
 
-func (a *groupAdmin) config(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
+func (a *Groups) Config(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
 	if a.synced != nil { // the response decides whether the caller pops in order
 		wake.SleepOr(ctx, time.Second, a.synced)
 	}
@@ -93,4 +95,18 @@ func (a *groupAdmin) config(ctx context.Context, _ *remoting.Conn, _ *protocol.C
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "No group in this broker. group: %s", h.Group)
 	}
 	return protocol.NewJSONResponse(nil, group.SubscriptionGroupConfig)
+}
+
+// FieldChangeTimes asks for the ChangeTimeTable in the response to 201. Its value is how many ms the sender has been
+// registered. The response lacks the groups that were changed since: a command that meant the sender too reaches it itself.
+const FieldChangeTimes = "changeTimes"
+
+// omitRecent applies the value of FieldChangeTimes to a table.
+func omitRecent(table *groups.Snapshot, value []byte) {
+	registered, _ := strconv.ParseInt(string(value), 10, 64) // a malformed one omits nothing
+	now := time.Now().UnixMilli()
+	maps.DeleteFunc(table.Groups, func(name string, _ protocol.SubscriptionGroupConfig) bool {
+		changed, known := table.Changed[name]
+		return known && now-registered < changed && changed <= now
+	})
 }

@@ -1,4 +1,4 @@
-package broker
+package admin
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
@@ -17,16 +18,16 @@ import (
 
 // lag answers operators how far queues reach and how far groups have read: 43, 202, 208,
 // 303, 308, 315 and 317. It changes nothing.
-type lag struct {
+type Lag struct {
 	broker  string
 	store   *query.Store
-	mayRead topicRight
+	access  *access.Control
 	address func() string
 	now     func() time.Time
 }
 
-// allOffsets answers 43, for the group commands and for a broker that follows this one.
-func (l *lag) allOffsets(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+// AllOffsets answers 43, for the group commands and for a broker that follows this one.
+func (l *Lag) AllOffsets(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 	table, version := l.store.Offsets.Snapshot()
 	unacknowledged := map[string]map[int32]int64{}
 	for key := range table {
@@ -38,8 +39,8 @@ func (l *lag) allOffsets(context.Context, *remoting.Conn, *protocol.Command) (*p
 	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged})
 }
 
-// reach answers 202.
-func (l *lag) reach(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+// TopicStats answers 202.
+func (l *Lag) TopicStats(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
@@ -51,16 +52,16 @@ func (l *lag) reach(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h 
 	return protocol.NewJSONResponse(nil, table)
 }
 
-func (l *lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {
+func (l *Lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {
 	return protocol.MessageQueue{BrokerName: l.broker, QueueID: id, Topic: topic.Name}
 }
 
-// ofGroup answers 208. A group that is not known has read nothing, which is no error.
-func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.GetConsumeStatsRequest) (*protocol.Command, error) {
+// OfGroup answers 208. A group that is not known has read nothing, which is no error.
+func (l *Lag) OfGroup(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.GetConsumeStatsRequest) (*protocol.Command, error) {
 	total := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 	for _, name := range l.asked(h) {
 		if h.TopicList != "" { // these no rule has been asked about
-			if err := l.mayRead(conn, req, []byte(name)); err != nil {
+			if err := l.access.MayRead(conn, req, []byte(name)); err != nil {
 				return nil, err
 			}
 		}
@@ -74,7 +75,7 @@ func (l *lag) ofGroup(_ context.Context, conn *remoting.Conn, req *protocol.Comm
 
 // markUnread sets the consumer offset to -1 in the physical queues of a static topic in which the group has not
 // committed. Apache's tools then look at the older items.
-func (l *lag) markUnread(total *protocol.ConsumeStats, topic *topics.Topic, group string) {
+func (l *Lag) markUnread(total *protocol.ConsumeStats, topic *topics.Topic, group string) {
 	if topic.Mapping == nil {
 		return
 	}
@@ -89,7 +90,7 @@ func (l *lag) markUnread(total *protocol.ConsumeStats, topic *topics.Topic, grou
 
 // asked lists the topics that a request is about: those in its list, else the one that it
 // names or all that the group has read, as far as it still subscribes to them.
-func (l *lag) asked(h *protocol.GetConsumeStatsRequest) []string {
+func (l *Lag) asked(h *protocol.GetConsumeStatsRequest) []string {
 	if list := strings.FieldsFunc(h.TopicList, func(r rune) bool { return r == ';' }); len(list) > 0 {
 		slices.Sort(list)
 		return slices.Compact(list) // a name costs as much as its topic has queues
@@ -102,7 +103,7 @@ func (l *lag) asked(h *protocol.GetConsumeStatsRequest) []string {
 }
 
 // add adds how far a group is in the queues of a topic.
-func (l *lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group string, queues int32) {
+func (l *Lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group string, queues int32) {
 	total.ConsumeTPS += l.store.Stats.PullRate(topic.Name, group)
 	for id := range queues {
 		total.OffsetTable[l.queue(topic, id)] = l.store.Position(group, topic.Name, id)
@@ -112,8 +113,8 @@ func (l *lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group strin
 // maxLagQueues bounds an answer to 317: more would not fit a frame.
 const maxLagQueues = 80_000
 
-// ofAll answers 317.
-func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetBrokerConsumeStatsRequest) (*protocol.Command, error) {
+// OfAllGroups answers 317.
+func (l *Lag) OfAllGroups(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetBrokerConsumeStatsRequest) (*protocol.Command, error) {
 	list := protocol.ConsumeStatsList{BrokerAddr: l.address()}
 	read, queues := l.store.Offsets.TopicsByGroup(), 0
 	for _, group := range slices.Sorted(maps.Keys(l.store.Groups.Snapshot().Groups)) {
@@ -139,9 +140,9 @@ func (l *lag) ofAll(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h 
 	return protocol.NewJSONResponse(nil, list)
 }
 
-// times answers 303: when the messages of a topic were stored, and how old the one is
+// TimeSpans answers 303: when the messages of a topic were stored, and how old the one is
 // that the group is to read next.
-func (l *lag) times(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
+func (l *Lag) TimeSpans(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
@@ -173,9 +174,9 @@ func timeText(ms int64) string {
 	return text[:19] + ":" + text[20:]
 }
 
-// smallest answers 308: for each queue the smallest offset that any group has committed,
+// CorrectionOffsets answers 308: for each queue the smallest offset that any group has committed,
 // and the largest number there is where the group to compare with is behind all others.
-func (l *lag) smallest(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryCorrectionOffsetRequest) (*protocol.Command, error) {
+func (l *Lag) CorrectionOffsets(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryCorrectionOffsetRequest) (*protocol.Command, error) {
 	left := strings.Split(h.FilterGroups, ",")
 	slices.Sort(left)
 	smallest := map[int32]int64{}
@@ -198,8 +199,8 @@ func (l *lag) smallest(_ context.Context, _ *remoting.Conn, _ *protocol.Command,
 	return protocol.NewJSONResponse(nil, protocol.CorrectionOffsets{CorrectionOffsets: smallest})
 }
 
-// counted answers 315.
-func (l *lag) counted(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ViewBrokerStatsDataRequest) (*protocol.Command, error) {
+// Statistic answers 315.
+func (l *Lag) Statistic(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ViewBrokerStatsDataRequest) (*protocol.Command, error) {
 	sum, ok := l.store.Stats.Lookup(h.StatsName, h.StatsKey)
 	if !ok { // the exporter knows this text
 		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", h.StatsName, h.StatsKey)
