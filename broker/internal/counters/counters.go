@@ -5,38 +5,43 @@ package counters
 
 import "sync/atomic"
 
-// Counters count what an engine has done since it started. Safe for concurrent
-// use.
+// A Set counts what a broker has done since it started. The zero value is ready, and safe for concurrent use.
 type Set struct {
-	Stored, StoredBytes, Refused, Repeated, Pulls, Pulled, PulledBytes, EmptyPulls, Denied atomic.Int64
+	// See Totals.
+	Stored, StoredBytes, Refused, Repeated, Pulls, Pulled, PulledBytes, EmptyPulls atomic.Int64
+	// Denied counts the requests that access control has rejected.
+	Denied atomic.Int64
 
-	SendLatency Latency // how long messages took from their arrival until they were stored
-	ReadLatency Latency // how long pulls took to read the store, without their wait for messages
+	SendLatency Latency // from the arrival of a message until it is stored
+	ReadLatency Latency // of a pull's read of the spool, without its long poll
 }
 
-// Totals is a reading of the Counters.
+// Totals is a snapshot of a Set. broker.Totals is converted from it, and must have the same fields.
 type Totals struct {
 	Stored      int64 // messages acknowledged as stored
 	StoredBytes int64 // bytes of their records
-	Refused     int64 // sends answered with an error
-	Repeated    int64 // messages that were sent again and not stored again
+	Refused     int64 // sends that were rejected
+	Repeated    int64 // duplicate messages, which were not stored again
 	Pulls       int64 // pulls that found messages
-	Pulled      int64 // messages handed to consumers
+	Pulled      int64 // messages delivered to consumers
 	PulledBytes int64 // bytes of their records
 	EmptyPulls  int64 // pulls that found nothing
 }
 
-// Totals reads all counters.
-func (c *Set) Totals() Totals {
+// Totals returns the current values.
+func (s *Set) Totals() Totals {
 	return Totals{
-		Stored: c.Stored.Load(), StoredBytes: c.StoredBytes.Load(), Refused: c.Refused.Load(), Repeated: c.Repeated.Load(),
-		Pulls: c.Pulls.Load(), Pulled: c.Pulled.Load(), PulledBytes: c.PulledBytes.Load(), EmptyPulls: c.EmptyPulls.Load(),
+		Stored: s.Stored.Load(), StoredBytes: s.StoredBytes.Load(), Refused: s.Refused.Load(), Repeated: s.Repeated.Load(),
+		Pulls: s.Pulls.Load(), Pulled: s.Pulled.Load(), PulledBytes: s.PulledBytes.Load(), EmptyPulls: s.EmptyPulls.Load(),
 	}
 }
 
-func (c *Set) StoredTotals() (messages, bytes int64) {
-	return c.Stored.Load(), c.StoredBytes.Load()
+// StoredTotals returns Stored and StoredBytes.
+func (s *Set) StoredTotals() (messages, bytes int64) {
+	return s.Stored.Load(), s.StoredBytes.Load()
 }
-func (c *Set) PulledTotals() (messages, bytes int64) {
-	return c.Pulled.Load(), c.PulledBytes.Load()
+
+// PulledTotals returns Pulled and PulledBytes.
+func (s *Set) PulledTotals() (messages, bytes int64) {
+	return s.Pulled.Load(), s.PulledBytes.Load()
 }

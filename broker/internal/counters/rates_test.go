@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestRates: speeds are over the last 10, 60 and 600 seconds, or since the start.
+// Rates cover the last 10, 60 and 600 seconds, or the time since the start.
 func TestRates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := Rates{counters: &Set{}, now: time.Now}
@@ -30,14 +30,14 @@ func TestRates(t *testing.T) {
 		r.counters.Stored.Add(600)
 		check("after 80 s", "60.00 10.00 7.60")
 		time.Sleep(time.Hour)
-		check("after a silence", "0.00 0.00 0.00")
-		if len(r.readings) != rateReadings {
-			t.Errorf("%d readings", len(r.readings))
+		check("after an idle hour", "0.00 0.00 0.00")
+		if len(r.samples) != maxSamples {
+			t.Errorf("%d samples", len(r.samples))
 		}
 	})
 }
 
-// TestDays: tools subtract what there was at the last midnight, and at the one before.
+// Apache's tools subtract the totals of the last two midnights.
 func TestDays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // begins at midnight UTC
 		r := Rates{counters: &Set{}, now: func() time.Time { return time.Now().UTC() }}
@@ -47,8 +47,8 @@ func TestDays(t *testing.T) {
 		for day, want := range [][2]int64{{0, 0}, {1, 0}, {3, 1}, {6, 3}} {
 			time.Sleep(12 * time.Hour)
 			synctest.Wait()
-			if today, yesterday := r.Midnights(); today.Stored != want[0] || yesterday.Stored != want[1] {
-				t.Errorf("on day %d the mornings had %d and %d, want %d", day, today.Stored, yesterday.Stored, want)
+			if last, previous := r.Midnights(); last.Stored != want[0] || previous.Stored != want[1] {
+				t.Errorf("on day %d the midnights had %d and %d, want %d", day, last.Stored, previous.Stored, want)
 			}
 			r.counters.Stored.Add(int64(day + 1))
 			time.Sleep(12 * time.Hour)

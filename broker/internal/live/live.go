@@ -8,14 +8,16 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// live is what requests look at each time because it may change.
+// Settings are the current values. They are safe for concurrent use, and reading them takes no lock.
 type Settings struct {
-	MaxPullMessages atomic.Int64 // most messages in one pull answer
-	Permission      atomic.Int32 // what clients may do here at most
-	NotifyConsumers atomic.Bool  // groups are told when their members change
-	ResetOnBroker   atomic.Bool  // operators' offsets are set by the broker, not by the members of the group
+	MaxPullMessages atomic.Int64 // per pull response
+	Permission      atomic.Int32 // brokerPermission: protocol.PermRead and protocol.PermWrite
+	NotifyConsumers atomic.Bool  // consumers are notified when the members of their group change
+	ResetOnBroker   atomic.Bool  // the broker resets offsets itself, instead of asking the group's consumers to
 }
 
-func (l *Settings) Readable() bool { return l.Permission.Load()&protocol.PermRead != 0 }
+// Readable reports whether the broker permits consuming.
+func (s *Settings) Readable() bool { return s.Permission.Load()&protocol.PermRead != 0 }
 
-func (l *Settings) Writable() bool { return l.Permission.Load()&protocol.PermWrite != 0 }
+// Writable reports whether the broker permits sending.
+func (s *Settings) Writable() bool { return s.Permission.Load()&protocol.PermWrite != 0 }
