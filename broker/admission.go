@@ -23,7 +23,7 @@ type admission struct {
 	gate       Gate // may be nil
 	topics     *topics.Table
 	autoQueues func(topic string) int
-	creation   *routing.CreationGuard
+	creation   *routing.CreationCheck
 	storeHost  netip.AddrPort
 	maxMessage int
 	keys       *message.UniqueKeys
@@ -127,7 +127,7 @@ func (a *admission) create(name, defaultTopic string, asked int, unit bool) (*to
 	ctx, cancel := context.WithTimeout(context.Background(), routing.CreationTimeout)
 	defer cancel()
 	if a.topics.Template().On {
-		if err := a.creation.Check(ctx, name); err != nil {
+		if err := a.creation.Admit(ctx, name); err != nil {
 			return nil, err
 		}
 	}

@@ -12,64 +12,66 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// CreationTimeout is the longest time for which silent name servers delay a topic's first message.
+// CreationTimeout is the longest time for which unresponsive name servers may delay a topic's first message. The
+// caller applies it to Admit and AwaitRoute together.
 const CreationTimeout = 500 * time.Millisecond
 
-// A CreationGuard keeps sends from creating a topic that belongs to a broker which is away. Apache's clients and
-// earlier releases find no route for such a topic, and take it for a new one.
-type CreationGuard struct {
+// A CreationCheck keeps sends from creating a topic that belongs to an absent broker. Apache's clients and earlier
+// releases find no route for such a topic, and assume that it is new. It is safe for concurrent use.
+type CreationCheck struct {
 	routes *Routes
-	waits  *rate.Limiter // of AwaitRoute
+	waits  *rate.Limiter // limits the waits of AwaitRoute
 
 	mu sync.Mutex
-	// rejected has the topics that stay rejected when their broker is back, because senders go on using the
+	// rejected has the topics that stay rejected when their broker is back, because producers keep using the
 	// template's route for a while. Other topics may spread over the brokers with their first messages.
 	rejected map[string]bool
 }
 
-func NewCreationGuard(routes *Routes) *CreationGuard {
+// NewCreationCheck returns a CreationCheck that consults the name servers of routes.
+func NewCreationCheck(routes *Routes) *CreationCheck {
 	const waitsPerSecond, burst = 1, 10
-	return &CreationGuard{routes: routes, waits: rate.NewLimiter(waitsPerSecond, burst)}
+	return &CreationCheck{routes: routes, waits: rate.NewLimiter(waitsPerSecond, burst)}
 }
 
 // AwaitRoute waits until a name server has a new topic, because its producer may ask for the queues next.
-// It does not wait while topics come in bulk, which would cost each of them a BatchInterval.
-func (g *CreationGuard) AwaitRoute(ctx context.Context) {
-	if g.waits.Allow() {
-		g.routes.registrar.awaitServers(ctx, false) // the others are told at the same time, and one may be silent
+// It does not wait while topics are created in bulk, which would cost each of them a BatchInterval.
+func (c *CreationCheck) AwaitRoute(ctx context.Context) {
+	if c.waits.Allow() {
+		c.routes.registrar.awaitServers(ctx, false) // the others are updated at the same time, and one may not respond
 	}
 }
 
-// Check returns why a send must not create a topic here. It allows that if no name server responds.
-func (g *CreationGuard) Check(ctx context.Context, topic string) error {
-	brokers := g.brokersOf(ctx, topic)
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// Admit returns an error if a send must not create the topic on this broker. It returns nil if no name server responds.
+func (c *CreationCheck) Admit(ctx context.Context, topic string) error {
+	brokers := c.brokersOf(ctx, topic)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, b := range brokers {
 		switch {
-		case b.Name == g.routes.Broker(): // the topic has just been created or deleted here
+		case b.Name == c.routes.Broker(): // the topic has just been created or deleted here
 		case b.Address == "":
-			if g.rejected == nil || len(g.rejected) >= maxQueuesOf {
-				g.rejected = map[string]bool{}
+			if c.rejected == nil || len(c.rejected) >= maxCachedTopics {
+				c.rejected = map[string]bool{}
 			}
-			g.rejected[topic] = true
+			c.rejected[topic] = true
 			return protocol.Errorf(protocol.ServiceNotAvailable, "topic[%s] exists elsewhere: %v", topic, routelookup.AwayError(b.Name))
-		case g.rejected[topic]:
+		case c.rejected[topic]:
 			return protocol.Errorf(protocol.TopicNotExist, "topic[%s] is on broker %s; the sender's route is out of date", topic, b.Name)
 		}
 	}
-	delete(g.rejected, topic)
+	delete(c.rejected, topic)
 	return nil
 }
 
 // brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
-func (g *CreationGuard) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
-	route, _, err := g.routes.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
-		if !g.routes.registrar.registeredAt(server) {
+func (c *CreationCheck) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
+	route, _, err := c.routes.nameServers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
+		if !c.routes.registrar.registeredAt(server) {
 			return nil, remoting.ErrNotSent
 		}
 		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
-		return g.routes.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
+		return c.routes.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
 	})
 	if err != nil {
 		return nil

@@ -22,19 +22,19 @@ import (
 )
 
 const (
-	// The pause after a failed registration doubles from firstRegisterRetry to registerRetry.
+	// The pause after a failed registration doubles from firstRegisterRetry to maxRegisterRetry.
 	firstRegisterRetry = 50 * time.Millisecond
-	registerRetry      = 2 * time.Second
+	maxRegisterRetry   = 2 * time.Second
 	registerTimeout    = 6 * time.Second
-	// unregisterTimeout is how long a silent name server can delay a stop, and so a hand-over.
+	// unregisterTimeout is how long an unresponsive name server can delay a stop, and so a hand-over.
 	unregisterTimeout = 200 * time.Millisecond
-	// BatchInterval is how long changes gather behind one that has been told.
+	// BatchInterval is the shortest time between two registrations with one name server. Changes are batched meanwhile.
 	BatchInterval = 20 * time.Millisecond
-	// plainTopics is how many are told as JSON. More might not fit a frame: they
-	// go compressed, at the price of flags that name servers do not hand on.
-	plainTopics = 10_000
-	// masterPoll is how often a slave without a master asks the name servers for one.
-	masterPoll = time.Second
+	// maxUncompressedTopics is the most topics that are sent as JSON. More might not fit a frame, so they are
+	// compressed. That encoding omits some flags, which name servers do not pass on to clients.
+	maxUncompressedTopics = 10_000
+	// masterPollInterval is how often a slave without a master asks the name servers for one.
+	masterPollInterval = time.Second
 )
 
 var (
@@ -43,80 +43,6 @@ var (
 	namesrvRejects = health.Kind{Code: "namesrv-rejects", Severity: health.Degraded,
 		Fix: "Give access.admin the password that the name server has for that user. A restart does not help."}
 )
-
-// registrar tells every name server what this broker serves: all of it at start and
-// every 30 seconds, and at once the topics that are new or changed. A name server
-// that is unreachable is tried again sooner and on its own, so that one dead server
-// delays nobody.
-type Registrar struct {
-	servers  []string
-	interval time.Duration // between complete registrations
-	header   protocol.RegisterBrokerRequest
-	topics   *topics.Table
-	client   *remoting.Client
-	log      *slog.Logger
-	term     int64  // Options.Term
-	slave    *Slave // nil for a master
-
-	mu       sync.Mutex
-	changed  chan struct{}    // closed and replaced when topics change
-	outcomes map[string]error // of the last registration with each server; no entry before the first
-	// attempted has the topics' version at the start of the last registration with each server.
-	attempted map[string]protocol.DataVersion
-	recorded  chan struct{} // closed and replaced when a registration ends
-
-	encoding   sync.Mutex
-	permission int32  // what clients may do here at most
-	pinned     *offer // replaces the current one while permit saves the topics
-	complete   notice // the last one, for the next server and the next time
-	of         offer  // what it tells of
-}
-
-// An offer is what clients can have of this broker: its topics, each with no more than the
-// broker's own permission.
-type offer struct {
-	topics     *topics.View
-	permission int32
-}
-
-// offer returns what there is now.
-func (r *Registrar) offer() offer {
-	r.encoding.Lock()
-	defer r.encoding.Unlock()
-	if r.pinned != nil {
-		return *r.pinned
-	}
-	return offer{r.topics.View(), r.permission}
-}
-
-// ChangePermission bounds what clients may do here, by what name servers tell them. A name server
-// takes topics that it knows anew only with another version.
-func (r *Registrar) ChangePermission(permission int32) error {
-	// The save may wait for a slave. Registrations go on meanwhile, but not with the new version and the old permission.
-	before := r.offer()
-	r.encoding.Lock()
-	r.pinned = &before
-	r.encoding.Unlock()
-	err := r.topics.Renew()
-	if err != nil {
-		permission = before.permission
-	}
-	r.SetPermission(permission)
-	return err
-}
-
-func (r *Registrar) SetPermission(permission int32) {
-	r.encoding.Lock()
-	r.permission, r.pinned = permission, nil
-	r.encoding.Unlock()
-	r.Notify()
-}
-
-// A notice is one registration as it is sent.
-type notice struct {
-	header protocol.RegisterBrokerRequest
-	body   []byte
-}
 
 // Options configure a Registrar.
 type Options struct {
@@ -134,26 +60,6 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
-// NewRegistrar returns the Registrar of a master. Call SetTopics, SetPermission and SetAddress before Run.
-func NewRegistrar(o Options) *Registrar {
-	r := &Registrar{
-		servers: o.NameServers, interval: o.Interval, term: o.Term, log: o.Logger, changed: make(chan struct{}), outcomes: map[string]error{},
-		attempted: map[string]protocol.DataVersion{}, recorded: make(chan struct{}),
-		header: protocol.RegisterBrokerRequest{BrokerName: o.Broker, ClusterName: o.Cluster, BrokerID: o.BrokerID, HAServerAddr: o.HAAddress},
-	}
-	r.client = remoting.NewClient(remoting.ClientOptions{
-		Network: o.Network, Signer: o.Signer, Logger: o.Logger,
-		OnClose: func(*remoting.Conn) { r.Notify() }, // see listing.conn
-	})
-	return r
-}
-
-// SetTopics sets the table whose topics are registered. The table must call Notify when it changes.
-func (r *Registrar) SetTopics(table *topics.Table) { r.topics = table }
-
-// Term returns Options.Term.
-func (r *Registrar) Term() int64 { return r.term }
-
 // Slave configures the registration of a read-only broker. The functions may be nil, and are called concurrently.
 type Slave struct {
 	// RegisterAsMaster registers the broker with id 0, the only one whose HAAddress name servers pass on.
@@ -164,8 +70,57 @@ type Slave struct {
 	LacksMaster func() bool
 }
 
-// AsSlave makes the registrar report the master's addresses. Name servers take a slave's topics when
-// they know no master, but only if its registration has the field enableActingMaster.
+// A Registrar registers a broker with every name server: with all topics at the start and after each Options.Interval,
+// and at once with the topics that are new or changed. Each name server has its own goroutine and retries, so an
+// unreachable one does not delay the others. It is safe for concurrent use once Run has begun.
+type Registrar struct {
+	servers  []string
+	interval time.Duration // between complete registrations
+	header   protocol.RegisterBrokerRequest
+	topics   *topics.Table
+	client   *remoting.Client
+	log      *slog.Logger
+	term     int64  // Options.Term
+	slave    *Slave // nil for a master
+
+	mu         sync.Mutex
+	changed    chan struct{}    // closed and replaced when topics change
+	lastErrors map[string]error // of the last registration with each server; no entry before the first
+	// attempted has the topics' version at the start of the last registration with each server.
+	attempted    map[string]protocol.DataVersion
+	attemptEnded chan struct{} // closed and replaced when a registration ends
+
+	topicsMu       sync.Mutex
+	permission     int32        // limits that of each topic
+	pinned         *topicSet    // replaces the current topics while ChangePermission saves the table
+	complete       registration // the last complete one, cached for all name servers
+	completeTopics topicSet     // the content of complete
+}
+
+// NewRegistrar returns the Registrar of a master. Call SetTopics, SetPermission and SetAddress before Run.
+func NewRegistrar(o Options) *Registrar {
+	r := &Registrar{
+		servers: o.NameServers, interval: o.Interval, term: o.Term, log: o.Logger, changed: make(chan struct{}), lastErrors: map[string]error{},
+		attempted: map[string]protocol.DataVersion{}, attemptEnded: make(chan struct{}),
+		header: protocol.RegisterBrokerRequest{BrokerName: o.Broker, ClusterName: o.Cluster, BrokerID: o.BrokerID, HAServerAddr: o.HAAddress},
+	}
+	r.client = remoting.NewClient(remoting.ClientOptions{
+		Network: o.Network, Signer: o.Signer, Logger: o.Logger,
+		OnClose: func(*remoting.Conn) { r.Notify() }, // see Session.conn
+	})
+	return r
+}
+
+// SetTopics sets the table whose topics are registered. The table must call Notify when it changes.
+func (r *Registrar) SetTopics(table *topics.Table) { r.topics = table }
+
+// SetAddress sets the broker's advertised address.
+func (r *Registrar) SetAddress(address string) {
+	r.header.BrokerAddr, r.header.HAServerAddr = address, cmp.Or(r.header.HAServerAddr, address)
+}
+
+// AsSlave makes the Registrar a slave's. Call it before Run. Name servers accept a slave's topics when they know no
+// master, but only if its registration has the field enableActingMaster.
 func (r *Registrar) AsSlave(slave Slave) {
 	r.slave, r.header.EnableActingMaster = &slave, protocol.Some(false)
 	if slave.RegisterAsMaster {
@@ -173,12 +128,50 @@ func (r *Registrar) AsSlave(slave Slave) {
 	}
 }
 
+// Term returns Options.Term.
+func (r *Registrar) Term() int64 { return r.term }
+
+// currentTopics returns the topicSet to register now.
+func (r *Registrar) currentTopics() topicSet {
+	r.topicsMu.Lock()
+	defer r.topicsMu.Unlock()
+	if r.pinned != nil {
+		return *r.pinned
+	}
+	return topicSet{r.topics.View(), r.permission}
+}
+
+// ChangePermission limits the permissions of the registered topics. It saves the topic table with a new version,
+// because a name server updates known topics only then. If the save fails, the permission stays as it was.
+func (r *Registrar) ChangePermission(permission int32) error {
+	// The save may wait for a slave. Registrations continue meanwhile, but must not pair the new version with the old permission.
+	before := r.currentTopics()
+	r.topicsMu.Lock()
+	r.pinned = &before
+	r.topicsMu.Unlock()
+	err := r.topics.Renew()
+	if err != nil {
+		permission = before.permission
+	}
+	r.SetPermission(permission)
+	return err
+}
+
+// SetPermission is ChangePermission without a new version of the topic table. It is for the start, and for a slave,
+// which gets the version from its master.
+func (r *Registrar) SetPermission(permission int32) {
+	r.topicsMu.Lock()
+	r.permission, r.pinned = permission, nil
+	r.topicsMu.Unlock()
+	r.Notify()
+}
+
 // seeksMaster reports whether this is a slave that is not connected to a master.
 func (r *Registrar) seeksMaster() bool {
 	return r.slave != nil && r.slave.OnMaster != nil && r.slave.LacksMaster != nil && r.slave.LacksMaster()
 }
 
-// reportMaster passes on the master that a name server's response names.
+// reportMaster passes the master's addresses in a name server's response to Slave.OnMaster.
 func (r *Registrar) reportMaster(response *protocol.Command) {
 	var h protocol.RegisterBrokerResponse
 	if r.slave != nil && r.slave.OnMaster != nil && response.DecodeHeader(&h) == nil && h.HAServerAddr != "" {
@@ -193,29 +186,23 @@ func (r *Registrar) version(view *topics.View) protocol.DataVersion {
 	return version
 }
 
-// SetAddress sets the address that name servers are told.
-func (r *Registrar) SetAddress(address string) {
-	r.header.BrokerAddr, r.header.HAServerAddr = address, cmp.Or(r.header.HAServerAddr, address)
-}
-
-// Run keeps the broker registered everywhere until ctx ends, and then takes the
-// registrations back.
+// Run keeps the broker registered with all name servers until ctx ends, and then unregisters it.
 func (r *Registrar) Run(ctx context.Context) error {
-	connections, hangUp := context.WithCancel(context.WithoutCancel(ctx))
+	connections, disconnect := context.WithCancel(context.WithoutCancel(ctx))
 	var client errgroup.Group
 	client.Go(func() error { return r.client.Run(connections) })
 	var servers errgroup.Group
 	for _, server := range r.servers {
-		servers.Go(func() error { return r.keep(ctx, server) })
+		servers.Go(func() error { return r.maintain(ctx, server) })
 	}
 	<-ctx.Done()
 	err := servers.Wait()
-	r.client.CloseConns() // a silent server would not take what is still queued
-	hangUp()
+	r.client.CloseConns() // an unresponsive server would not accept the queued requests
+	disconnect()
 	return errors.Join(err, client.Wait())
 }
 
-// Notify makes every name server hear of the change now.
+// Notify makes Run update each name server now. It does not block.
 func (r *Registrar) Notify() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -223,54 +210,56 @@ func (r *Registrar) Notify() {
 	r.changed = make(chan struct{})
 }
 
-func (r *Registrar) change() <-chan struct{} {
+func (r *Registrar) nextChange() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.changed
 }
 
-func (r *Registrar) record(server string, version protocol.DataVersion, err error) {
+func (r *Registrar) recordAttempt(server string, version protocol.DataVersion, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.outcomes[server], r.attempted[server] = err, version
-	close(r.recorded)
-	r.recorded = make(chan struct{})
+	r.lastErrors[server], r.attempted[server] = err, version
+	close(r.attemptEnded)
+	r.attemptEnded = make(chan struct{})
 }
 
 // NextAttempt returns a channel that is closed when the next registration ends.
 func (r *Registrar) NextAttempt() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.recorded
+	return r.attemptEnded
 }
 
 // registeredAt reports whether a server has accepted the last registration.
 func (r *Registrar) registeredAt(server string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err, tried := r.outcomes[server]
+	err, tried := r.lastErrors[server]
 	return tried && err == nil
 }
 
-// Await waits up to a second until the name servers have the current topics. It skips those that fail.
+// Await waits up to a second until the name servers have the current topics. It skips those whose last registration failed.
 func (r *Registrar) Await(ctx context.Context) { r.awaitServers(ctx, true) }
 
-// awaitServers is await for all name servers, or for the first one.
+// awaitServers is Await for all name servers, or for any one of them.
 func (r *Registrar) awaitServers(ctx context.Context, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	version := r.topics.Version()
-	behind := func(server string) bool { return r.outcomes[server] == nil && r.attempted[server].Compare(version) < 0 }
-	suffices := func(server string) bool { return !all && r.outcomes[server] == nil && !behind(server) }
+	outdated := func(server string) bool {
+		return r.lastErrors[server] == nil && r.attempted[server].Compare(version) < 0
+	}
+	suffices := func(server string) bool { return !all && r.lastErrors[server] == nil && !outdated(server) }
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		pending, recorded := slices.ContainsFunc(r.servers, behind) && !slices.ContainsFunc(r.servers, suffices), r.recorded
+		pending, attemptEnded := slices.ContainsFunc(r.servers, outdated) && !slices.ContainsFunc(r.servers, suffices), r.attemptEnded
 		r.mu.Unlock()
 		if !pending {
 			return
 		}
 		select {
-		case <-recorded:
+		case <-attemptEnded:
 		case <-ctx.Done():
 		}
 	}
@@ -282,7 +271,7 @@ func (r *Registrar) Problems() []health.Problem {
 	defer r.mu.Unlock()
 	var found health.List
 	for _, server := range r.servers {
-		err, tried := r.outcomes[server]
+		err, tried := r.lastErrors[server]
 		switch _, responded := errors.AsType[*protocol.Error](err); {
 		case !tried:
 			found.Addf(health.Starting, server, "name server %s has not responded yet", server)
@@ -295,24 +284,24 @@ func (r *Registrar) Problems() []health.Problem {
 	return found
 }
 
-// keep registers with one name server until ctx ends, then takes the registration
-// back so that clients leave at once.
-func (r *Registrar) keep(ctx context.Context, server string) error {
-	l := r.NewSession(server)
-	pace := rate.NewLimiter(rate.Every(BatchInterval), 1)
-	failing, retry := false, wake.Backoff{Min: firstRegisterRetry, Max: registerRetry}
-	known := false // the server may have a registration of this broker
-	for pace.Wait(ctx) == nil {
-		changed := r.change() // before the view, so that no change falls between
+// maintain keeps the broker registered with one name server until ctx ends. It then unregisters, so that clients
+// leave at once.
+func (r *Registrar) maintain(ctx context.Context, server string) error {
+	s := r.NewSession(server)
+	limiter := rate.NewLimiter(rate.Every(BatchInterval), 1)
+	failing, retry := false, wake.Backoff{Min: firstRegisterRetry, Max: maxRegisterRetry}
+	sent := false // the server may have a registration of this broker
+	for limiter.Wait(ctx) == nil {
+		changed := r.nextChange() // before the view, so that no change is missed
 		version := r.topics.Version()
-		err := l.Update(ctx)
+		err := s.Update(ctx)
 		if ctx.Err() == nil {
-			r.record(server, version, err)
+			r.recordAttempt(server, version, err)
 		}
-		known = known || !errors.Is(err, remoting.ErrNotSent)
-		pause := time.Until(l.completeAt)
+		sent = sent || !errors.Is(err, remoting.ErrNotSent)
+		pause := time.Until(s.nextComplete)
 		if r.slave != nil {
-			pause = min(pause, masterPoll)
+			pause = min(pause, masterPollInterval)
 		}
 		if err != nil && ctx.Err() == nil {
 			pause, changed = retry.Next(), nil
@@ -326,132 +315,10 @@ func (r *Registrar) keep(ctx context.Context, server string) error {
 		failing = err != nil
 		wake.SleepOr(ctx, pause, changed)
 	}
-	if !known {
+	if !sent {
 		return nil
 	}
 	return r.unregister(context.WithoutCancel(ctx), server)
-}
-
-// A listing is this broker's with one name server.
-type Session struct {
-	registrar  *Registrar
-	server     string
-	told       offer     // what the server knows; without topics: nobody is sure
-	completeAt time.Time // when it is told everything, changed or not
-	// conn carried the last registration. A name server forgets a broker when that connection closes.
-	conn *remoting.Conn
-}
-
-// NewSession returns a Session whose first Update is a complete registration. Run has one for each name server.
-func (r *Registrar) NewSession(server string) *Session { return &Session{registrar: r, server: server} }
-
-// Update tells the server what it has to hear now.
-func (l *Session) Update(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
-	defer cancel()
-	conn, err := l.registrar.client.Conn(ctx, l.server)
-	if err != nil {
-		return err
-	}
-	if conn != l.conn {
-		l.conn, l.told = conn, offer{}
-	}
-	now := l.registrar.offer()
-	n, err := l.next(ctx, now)
-	if err != nil || len(n.body) == 0 {
-		return err
-	}
-	l.told = offer{}
-	answer, err := l.registrar.client.Call(ctx, l.server, protocol.NewRequest(protocol.RegisterBroker, &n.header, n.body))
-	if err == nil {
-		err = answer.Err()
-	} else if errors.Is(err, remoting.ErrTimeout) {
-		conn.Close() // TCP would retransmit at growing intervals long after the host is back
-	}
-	if err == nil {
-		l.told = now
-		l.registrar.reportMaster(answer)
-	}
-	return err
-}
-
-// next is the topics that are new or changed, if any, or all when that is due: only
-// then does the server hear of those that are gone.
-func (l *Session) next(ctx context.Context, now offer) (notice, error) {
-	if l.told.topics != nil && l.told.permission == now.permission && time.Now().Before(l.completeAt) {
-		news := now.since(l.told.topics)
-		if len(news) == 0 && !l.registrar.seeksMaster() {
-			return notice{}, nil
-		}
-		if l.remembered(ctx, l.registrar.version(l.told.topics)) {
-			return l.registrar.encode(now.topics, news, false)
-		}
-	}
-	l.completeAt = time.Now().Add(l.registrar.interval)
-	return l.registrar.encodeAll(now)
-}
-
-// remembered asks the server whether it has what it was told last. One that has
-// started again would take a few topics for all that there are.
-func (l *Session) remembered(ctx context.Context, version protocol.DataVersion) bool {
-	body, err := protocol.Marshal(version)
-	if err != nil {
-		return false
-	}
-	answer, err := l.registrar.client.Call(ctx, l.server, protocol.NewRequest(protocol.QueryDataVersion, &protocol.QueryDataVersionRequest{
-		BrokerName: l.registrar.header.BrokerName, BrokerAddr: l.registrar.header.BrokerAddr,
-		ClusterName: l.registrar.header.ClusterName, BrokerID: l.registrar.header.BrokerID,
-	}, body))
-	var h protocol.QueryDataVersionResponse
-	return err == nil && answer.Err() == nil && answer.DecodeHeader(&h) == nil && !h.Changed
-}
-
-// encodeAll makes a complete registration, or takes the last one: name servers know
-// the same bytes again.
-func (r *Registrar) encodeAll(now offer) (notice, error) {
-	r.encoding.Lock()
-	defer r.encoding.Unlock()
-	if r.of == now {
-		return r.complete, nil
-	}
-	n, err := r.encode(now.topics, now.since(new(topics.View)), true)
-	if err == nil {
-		r.complete, r.of = n, now
-	}
-	return n, err
-}
-
-// since is what was not there before.
-func (o offer) since(before *topics.View) map[string]protocol.TopicConfig {
-	configs := make(map[string]protocol.TopicConfig, max(0, o.topics.Len()-before.Len()))
-	for name, topic := range o.topics.Since(before) {
-		config := topic.TopicConfig
-		if o.permission != protocol.PermRead|protocol.PermWrite {
-			config.Perm &= o.permission
-		}
-		configs[name] = config
-	}
-	return configs
-}
-
-func (r *Registrar) encode(view *topics.View, configs map[string]protocol.TopicConfig, complete bool) (notice, error) {
-	body := protocol.RegisterBrokerBody{FilterServerList: []string{}}
-	body.TopicConfigSerializeWrapper.DataVersion = r.version(view)
-	mappings := map[string]protocol.TopicQueueMappingInfo{}
-	for name := range configs {
-		if mapping := view.Get(name).Mapping; mapping != nil {
-			mappings[name] = mapping.Info()
-		}
-	}
-	body.TopicConfigSerializeWrapper.TopicQueueMappingInfoMap = mappings
-	body.TopicConfigSerializeWrapper.TopicConfigTable = configs
-	n := notice{header: r.header}
-	// A slave's copy may be empty or old, so it must not remove topics from the routes.
-	n.header.Complete, n.header.Compressed = complete && r.slave == nil, len(configs) > plainTopics
-	var err error
-	n.body, err = body.Encode(n.header.Compressed)
-	n.header.BodyCRC32 = protocol.BodyCRC32(n.body)
-	return n, err
 }
 
 func (r *Registrar) unregister(ctx context.Context, server string) error {

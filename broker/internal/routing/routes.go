@@ -14,30 +14,31 @@ import (
 )
 
 const (
-	// MaxRouteAge is how long what name servers say of a topic's queues is taken for true.
-	MaxRouteAge = time.Second
-	maxQueuesOf = 10_000 // topics remembered
-	askTimeout  = 3 * time.Second
+	// MaxRouteAge is how long a cached route is used.
+	MaxRouteAge     = time.Second
+	maxCachedTopics = 10_000
+	lookupTimeout   = 3 * time.Second
 )
 
-// Routes finds the queues of topics that can be read, on all brokers: this one's where
-// there is no name server.
+// Routes looks up the routes of topics at the name servers, and calls the brokers in them. It is safe for concurrent use.
 type Routes struct {
-	registrar *Registrar
-	names     routelookup.Servers
-	mu        sync.Mutex
-	known     map[string]Route
+	registrar   *Registrar
+	nameServers routelookup.Servers
+	mu          sync.Mutex
+	cache       map[string]Route
 }
 
+// A Route is a topic's route with its queues on all brokers. Callers share it, and must not change it.
 type Route struct {
 	*routelookup.Route
 	ReadQueues []protocol.MessageQueue // as Apache's clients name them
-	Leaders    []protocol.MessageQueue // of a static topic: queues, with the names of their brokers
-	until      time.Time
+	Leaders    []protocol.MessageQueue // of a static topic: ReadQueues, with the names of their brokers
+	expires    time.Time
 }
 
+// NewRoutes returns the Routes that use the name servers and the connections of r.
 func NewRoutes(r *Registrar) *Routes {
-	return &Routes{registrar: r, names: routelookup.Servers{Addrs: r.servers, Timeout: askTimeout / 3, LastTimeout: askTimeout}}
+	return &Routes{registrar: r, nameServers: routelookup.Servers{Addrs: r.servers, Timeout: lookupTimeout / 3, LastTimeout: lookupTimeout}}
 }
 
 // Broker returns this broker's name.
@@ -53,11 +54,11 @@ func (r *Routes) Cluster(ctx context.Context) (Route, error) {
 	return r.Lookup(ctx, r.registrar.header.ClusterName) // each broker has this topic
 }
 
-// ReadQueues returns the queues of a topic, none when nobody knows it. While no name server can be
-// reached it says what it said last.
+// ReadQueues returns the readable queues of a topic on all brokers, or none if the topic is unknown. Without name
+// servers it returns this broker's.
 func (r *Routes) ReadQueues(ctx context.Context, topic string) ([]protocol.MessageQueue, error) {
 	if len(r.registrar.servers) == 0 {
-		return r.own(topic), nil
+		return r.localQueues(topic), nil
 	}
 	route, err := r.Lookup(ctx, topic)
 	return route.ReadQueues, err
@@ -72,40 +73,42 @@ func (r *Routes) masterOf(ctx context.Context, topic, broker string) (string, er
 	return route.Broker(broker).Address, nil
 }
 
+// Lookup returns a topic's route, from the cache if it is younger than MaxRouteAge. While no name server is
+// reachable, it returns the cached route whatever its age.
 func (r *Routes) Lookup(ctx context.Context, topic string) (Route, error) {
 	r.mu.Lock()
-	last, known := r.known[topic]
+	last, cached := r.cache[topic]
 	r.mu.Unlock()
-	if known && time.Now().Before(last.until) {
+	if cached && time.Now().Before(last.expires) {
 		return last, nil
 	}
 	route, err := r.Fetch(ctx, topic)
 	if err != nil {
-		if known {
+		if cached {
 			return last, nil
 		}
 		return route, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.known) >= maxQueuesOf || r.known == nil {
-		r.known = map[string]Route{}
+	if len(r.cache) >= maxCachedTopics || r.cache == nil {
+		r.cache = map[string]Route{}
 	}
-	route.until = time.Now().Add(MaxRouteAge)
-	r.known[topic] = route
+	route.expires = time.Now().Add(MaxRouteAge)
+	r.cache[topic] = route
 	return route, nil
 }
 
-func (r *Routes) own(name string) (queues []protocol.MessageQueue) {
+func (r *Routes) localQueues(name string) (queues []protocol.MessageQueue) {
 	if topic, ok := r.registrar.topics.Get(name); ok && topic.Readable {
 		queues = routelookup.Queues{}.Append(name, r.Broker(), topic.ReadQueueNums)
 	}
 	return queues
 }
 
-// Fetch asks the name servers. A topic that none of them knows has an empty route.
+// Fetch is Lookup without the cache. A topic that no name server knows has an empty route.
 func (r *Routes) Fetch(ctx context.Context, topic string) (Route, error) {
-	route, _, err := r.names.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
+	route, _, err := r.nameServers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
 		return r.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic,
 			&protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true}, nil))
 	})
@@ -125,7 +128,7 @@ func (r *Routes) Fetch(ctx context.Context, topic string) (Route, error) {
 	return found, nil
 }
 
-// OtherMasters implements fleet.Options.Peers.
+// OtherMasters returns a caller for each other master of the cluster, by name. It implements fleet.Options.Peers.
 func (r *Routes) OtherMasters(ctx context.Context) (map[string]fleet.Caller, error) {
 	peers := map[string]fleet.Caller{}
 	if len(r.registrar.servers) == 0 {

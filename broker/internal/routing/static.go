@@ -29,7 +29,7 @@ func (r *Routes) Forward(ctx context.Context, topic string, item *protocol.Logic
 	if err == nil {
 		resp, err = r.Call(ctx, addr, req)
 	}
-	if err == nil && resp.ResponseCode() == protocol.GoAway { // the client would take it for this broker's
+	if err == nil && resp.ResponseCode() == protocol.GoAway { // the client would assume that this broker is stopping
 		err = resp.Err()
 	}
 	if err != nil {
@@ -45,7 +45,7 @@ func (r *Routes) Drained(ctx context.Context, topic, group string, items []proto
 		return false
 	}
 	for _, item := range items[:last] {
-		ask := func(code protocol.RequestCode, h protocol.Header) int64 {
+		queryOffset := func(code protocol.RequestCode, h protocol.Header) int64 {
 			var found protocol.OffsetResponse
 			resp, err := r.Forward(ctx, topic, &item, protocol.NewRequest(code, h, nil))
 			if err != nil || resp.Err() != nil || resp.DecodeHeader(&found) != nil {
@@ -55,11 +55,11 @@ func (r *Routes) Drained(ctx context.Context, topic, group string, items []proto
 		}
 		end := item.EndOffset
 		if end <= item.StartOffset {
-			end = ask(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic, QueueID: item.QueueID})
+			end = queryOffset(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: topic, QueueID: item.QueueID})
 		}
 		if end < 0 || end > max(
-			ask(protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: item.QueueID}),
-			ask(protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: topic, QueueID: item.QueueID}),
+			queryOffset(protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: item.QueueID}),
+			queryOffset(protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: topic, QueueID: item.QueueID}),
 		) {
 			return false
 		}
