@@ -27,7 +27,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-const maxPullHold = 6 * time.Hour
+const maxLongPollTime = 6 * time.Hour
 
 // Options are the parts and settings of the broker whose consumers are served.
 type Options struct {
@@ -66,22 +66,22 @@ type Handlers struct {
 // New returns the handlers. Call it before the broker accepts messages, because it records the log's end.
 func New(o Options) Handlers {
 	window := NewMemoryWindow(o.Spool)
-	var advice *advisor
+	var selector *brokerSelector
 	if o.SlaveReads {
-		advice = &advisor{window: window, standby: o.Standby}
+		selector = &brokerSelector{window: window, standby: o.Standby}
 	}
-	history := &queueHistory{spool: o.Spool, opened: o.Spool.End(), standby: o.Standby, now: o.Now}
+	history := &queueHistory{spool: o.Spool, endAtStart: o.Spool.End(), standby: o.Standby, now: o.Now}
 	commits := &commits{offsets: o.Offsets, clients: o.Clients, history: history, missed: o.Missed}
 	return Handlers{
 		Pulls: &Puller{
 			access: o.Access, topics: o.Topics, groups: o.Groups, clients: o.Clients, offsets: o.Offsets, filters: o.Filters, spool: o.Spool,
-			visible: o.Visible, counters: o.Counters, stats: o.Stats, advisor: advice, log: o.Logger, live: o.Live,
-			history: history, commits: commits, missed: o.Missed, brokers: o.Routes, notices: o.Watcher,
-			maxHold: maxPullHold, maxHeld: int64(o.MaxLongPolls),
+			visible: o.Visible, counters: o.Counters, stats: o.Stats, selector: selector, log: o.Logger, live: o.Live,
+			history: history, commits: commits, missed: o.Missed, routes: o.Routes, watcher: o.Watcher,
+			maxWait: maxLongPollTime, maxLongPolls: int64(o.MaxLongPolls),
 		},
 		Offsets: &Offsets{
 			topics: o.Topics, groups: o.Groups, offsets: o.Offsets, commits: commits, spool: o.Spool,
-			brokers: o.Routes, window: window, retainedFrom: o.RetainedFrom,
+			routes: o.Routes, window: window, retainedFrom: o.RetainedFrom,
 		},
 	}
 }

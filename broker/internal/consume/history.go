@@ -11,10 +11,10 @@ import (
 
 // queueHistory compares the epochs of consumers' positions with the queues, and issues new ones.
 type queueHistory struct {
-	spool   *spool.Spool
-	opened  int64 // the log's end when this broker started
-	standby bool  // the log may be behind what consumers have read from the master
-	now     func() time.Time
+	spool      *spool.Spool
+	endAtStart int64 // the log's end when this broker started
+	standby    bool  // the log may be behind what consumers have read from the master
+	now        func() time.Time
 }
 
 // mayReach reports whether an offset after the readable end of q can be a position in this history.
@@ -50,14 +50,15 @@ func (h *queueHistory) divergence(q *spool.Queue, e queueepoch.Epoch) (at int64,
 	low := q.Min()
 	common := sort.Search(int(min(q.Max(), e.End-1)-low), func(i int) bool {
 		logOffset, stored, ok := h.locate(q, low+int64(i))
-		return !ok || logOffset > e.LogOffset || stored > e.Stored || !h.standby && logOffset >= h.opened
+		return !ok || logOffset > e.LogOffset || stored > e.Stored || !h.standby && logOffset >= h.endAtStart
 	})
 	return low + int64(max(common, 0)), true
 }
 
 // epochAt returns the epoch of a position in q. pulled, which may be nil, has records that were read just before it.
 func (h *queueHistory) epochAt(q *spool.Queue, offset int64, pulled *spool.Records) (e queueepoch.Epoch) {
-	if offset = q.Clamp(offset); offset <= 0 {
+	offset = q.Clamp(offset)
+	if offset <= 0 {
 		return e
 	}
 	if pulled != nil && !message.IsLightQueue(q.Topic()) { // a record has its offset in the topic's own queue
@@ -73,9 +74,10 @@ func (h *queueHistory) epochAt(q *spool.Queue, offset int64, pulled *spool.Recor
 
 // epochAfter returns the epoch after the last of some records, or none.
 func epochAfter(records *spool.Records) (e queueepoch.Epoch) {
-	left := records.Len()
+	remaining := records.Len()
 	records.Each(func(record []byte) bool {
-		if left--; left > 0 {
+		remaining--
+		if remaining > 0 {
 			return true
 		}
 		if v, err := message.ViewOf(record); err == nil {

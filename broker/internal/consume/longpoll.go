@@ -13,230 +13,231 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// A heldPull waits until a message matches, its time is over or its topic is deleted. It
-// costs no goroutine:
+// A longPoll is a pull that waits until a message matches, its time expires or its topic is deleted. It has no goroutine:
 //
-//	watches its queue ──grown, or over──▶ ready ──▶ read ──▶ answer
-//	       ▲                                ▲        │
-//	       └───────nothing left to read─────┴──more──┘
+//	watches its queue ──grown, or expired──▶ ready ──▶ read ──▶ response
+//	       ▲                                   ▲        │
+//	       └─────────nothing left to read──────┴──more──┘
 //
-// Whoever takes its watch out of the queue makes it ready, nobody else does.
-type heldPull struct {
+// Only the caller that removes the watch from the queue may schedule the poll.
+type longPoll struct {
 	pull
-	room  *waitingRoom
-	from  int64 // what it scanned without a match it does not scan again
-	since time.Time
-	watch spool.Watch
-	timer *time.Timer
-	over  atomic.Bool // its time is, or its connection
-	next  *heldPull   // in the list of those that are ready
+	polls     *connPolls
+	from      int64 // the next offset to scan; the messages from offset to here did not match
+	began     time.Time
+	watch     spool.Watch
+	timer     *time.Timer
+	expired   atomic.Bool // its time has run out, or its connection has closed
+	nextReady *longPoll   // guarded by connPolls.mu
 
-	limited  bool        // limitSkipping has set its time
+	limited  bool        // limitSkipping has set its timer
 	rerouted atomic.Bool // see RouteWatcher
 }
 
-// A waitingRoom has the held pulls of one connection. One goroutine serves all that are
-// ready, and ends with the last of them: a client that takes no answers keeps only that
-// one busy.
-type waitingRoom struct {
+// connPolls has the long polls of one connection. One goroutine serves those that are ready, and ends after the last
+// of them. A client that does not read its responses therefore blocks only that goroutine.
+type connPolls struct {
 	*Puller
 	conn    *remoting.Conn
-	records spool.Records // of whoever serves
+	records spool.Records // owned by the goroutine of serve
 
-	mu      sync.Mutex
-	pulls   map[*heldPull]struct{}
-	closed  bool
-	first   *heldPull // ready ones
-	last    *heldPull
-	serving bool
+	mu         sync.Mutex
+	active     map[*longPoll]struct{}
+	closed     bool
+	firstReady *longPoll // the ready list
+	lastReady  *longPoll
+	serving    bool
 }
 
-// hold lets a pull wait that has found nothing up to an offset, or returns why not.
-func (r *waitingRoom) hold(p *pull, from int64) *protocol.Error {
-	if r.held.Add(1) > r.maxHeld {
-		r.held.Add(-1)
-		return protocol.Busy("%d pulls wait for messages, as many as may; try again in some seconds", r.maxHeld)
+// start turns a pull that has found nothing before the offset from into a long poll. It fails if there are too many.
+func (c *connPolls) start(p *pull, from int64) *protocol.Error {
+	if c.longPolls.Add(1) > c.maxLongPolls {
+		c.longPolls.Add(-1)
+		return protocol.Busy("%d pulls wait for messages, as many as may; try again in some seconds", c.maxLongPolls)
 	}
-	h := &heldPull{pull: *p, room: r, from: from, since: time.Now()}
-	h.watch.Grown = h.ready
-	if !r.enter(h) {
-		r.held.Add(-1) // nobody is there to be answered
-	} else if !h.wait() {
-		h.ready()
+	l := &longPoll{pull: *p, polls: c, from: from, began: time.Now()}
+	l.watch.Grown = l.schedule
+	if !c.add(l) {
+		c.longPolls.Add(-1) // the connection has closed
+	} else if !l.watchQueue() {
+		l.schedule()
 	}
 	return nil
 }
 
-// enter takes a pull in, until it is answered or the connection ends.
-func (r *waitingRoom) enter(h *heldPull) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+// add registers a poll and starts its timer. It reports false if the connection has closed.
+func (c *connPolls) add(l *longPoll) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
 		return false
 	}
-	if r.pulls == nil {
-		r.pulls = map[*heldPull]struct{}{}
-		context.AfterFunc(r.conn.Context(), r.close)
+	if c.active == nil {
+		c.active = map[*longPoll]struct{}{}
+		context.AfterFunc(c.conn.Context(), c.close)
 	}
-	r.pulls[h] = struct{}{}
-	h.timer = time.AfterFunc(h.pull.hold, h.expire)
-	r.notices.track(h, true)
+	c.active[l] = struct{}{}
+	l.timer = time.AfterFunc(l.wait, l.expire)
+	c.watcher.track(l, true)
 	return true
 }
 
-func (r *waitingRoom) leave(h *heldPull) {
-	h.timer.Stop()
-	r.notices.track(h, false)
-	r.mu.Lock()
-	delete(r.pulls, h)
-	r.mu.Unlock()
-	r.held.Add(-1)
+// remove unregisters a poll that has ended.
+func (c *connPolls) remove(l *longPoll) {
+	l.timer.Stop()
+	c.watcher.track(l, false)
+	c.mu.Lock()
+	delete(c.active, l)
+	c.mu.Unlock()
+	c.longPolls.Add(-1)
 }
 
-func (r *waitingRoom) close() {
-	r.mu.Lock()
-	r.closed = true
-	pulls := slices.Collect(maps.Keys(r.pulls))
-	r.mu.Unlock()
-	for _, h := range pulls {
-		h.expire()
+// close expires all polls, and makes add reject new ones.
+func (c *connPolls) close() {
+	c.mu.Lock()
+	c.closed = true
+	active := slices.Collect(maps.Keys(c.active))
+	c.mu.Unlock()
+	for _, l := range active {
+		l.expire()
 	}
 }
 
-// wait gives the pull away until there is something to read. It reports false when there
-// is, or its wait is over.
-func (h *heldPull) wait() bool {
-	h.limitSkipping()
-	from, at, skipping := h.from, h.from, h.skipping()
-	if h.room.history.mayReach(h.queue, at) {
-		at = min(at, h.queue.DispatchedMax()) // a watch waits only at the queue's end
+// watchQueue makes the poll wait for new messages. After it has reported true, the caller no longer owns the poll. It
+// reports false if there is something to read or the wait has ended, and the caller must then schedule the poll.
+func (l *longPoll) watchQueue() bool {
+	l.limitSkipping()
+	from, at, skipping := l.from, l.from, l.skipping()
+	if l.polls.history.mayReach(l.queue, at) {
+		at = min(at, l.queue.DispatchedMax()) // a watch waits only at the queue's end
 	}
-	if !h.queue.Watch(at, &h.watch) {
+	if !l.queue.Watch(at, &l.watch) {
 		return false
 	}
-	// It may have been over, the topic deleted or the group moved, just before the pull began to wait.
-	deleted := at < from && !h.room.history.mayReach(h.queue, from)
-	over := h.over.Load() || deleted || skipping && h.offset < h.queue.Min() || h.room.offsets.ResetWaits(h.queue.Topic(), h.group.Name, h.queue.ID())
-	return !over || !h.queue.Unwatch(&h.watch)
+	// The poll may have expired, the topic been deleted or the group been reset just before the watch began.
+	deleted := at < from && !l.polls.history.mayReach(l.queue, from)
+	expired := l.expired.Load() || deleted || skipping && l.offset < l.queue.Min() || l.polls.offsets.ResetWaits(l.queue.Topic(), l.group.Name, l.queue.ID())
+	return !expired || !l.queue.Unwatch(&l.watch)
 }
 
-// skipping reports whether a very long poll, such as a downlink's, has passed messages that do not match.
-func (h *heldPull) skipping() bool { return h.pull.hold > checkedFor && h.from > h.offset }
+// skipping reports whether a very long poll, such as a downlink's, has skipped messages that do not match.
+func (l *longPoll) skipping() bool { return l.wait > checkValidity && l.from > l.offset }
 
-// limitSkipping ends such a poll in time. Only the response moves the client's position, and a client that reconnects
-// with a position among deleted messages must assume a gap. The limit is a quarter of the time that the queue reaches
-// back, so it costs no traffic where messages are kept for days. A deletion of the skipped messages ends the poll at once.
-func (h *heldPull) limitSkipping() {
-	if !h.skipping() {
+// limitSkipping shortens a poll that is skipping. Only the response moves the client's position, and a client that
+// reconnects with a position among deleted messages must assume a gap. The limit is a quarter of the age of the queue's
+// oldest message, so it costs no traffic where messages are retained for days. A deletion of the skipped messages ends
+// the poll at once.
+func (l *longPoll) limitSkipping() {
+	if !l.skipping() {
 		return
 	}
-	if h.offset < h.queue.Min() {
-		h.over.Store(true)
-	} else if !h.limited {
-		kept := h.room.history.now().Sub(time.UnixMilli(h.room.spool.EarliestStoreTime(h.queue)))
-		h.timer.Reset(min(max(kept/4, time.Second), h.pull.hold) - time.Since(h.since))
+	if l.offset < l.queue.Min() {
+		l.expired.Store(true)
+	} else if !l.limited {
+		retained := l.polls.history.now().Sub(time.UnixMilli(l.polls.spool.EarliestStoreTime(l.queue)))
+		l.timer.Reset(min(max(retained/4, time.Second), l.wait) - time.Since(l.began))
 	}
-	h.limited = true
+	l.limited = true
 }
 
-// expire ends the wait. A pull that does not wait now notices when it would again.
-func (h *heldPull) expire() {
-	h.over.Store(true)
-	if h.queue.Unwatch(&h.watch) {
-		h.ready()
+// expire ends the wait. A poll that is not watching its queue now notices that in its next watchQueue.
+func (l *longPoll) expire() {
+	l.expired.Store(true)
+	if l.queue.Unwatch(&l.watch) {
+		l.schedule()
 	}
 }
 
-// ready has the pull served.
-func (h *heldPull) ready() {
-	r := h.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.first == nil {
-		r.first = h
+// schedule appends the poll to the ready list, and starts the connection's goroutine if it is not running.
+func (l *longPoll) schedule() {
+	c := l.polls
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.firstReady == nil {
+		c.firstReady = l
 	} else {
-		r.last.next = h
+		c.lastReady.nextReady = l
 	}
-	r.last = h
-	if !r.serving {
-		r.serving = true
-		go r.serve()
+	c.lastReady = l
+	if !c.serving {
+		c.serving = true
+		go c.serve()
 	}
 }
 
-// serve reads for those that are ready, one after the other.
-func (r *waitingRoom) serve() {
+// serve reads for the ready polls in order, until none is left.
+func (c *connPolls) serve() {
 	for {
-		r.mu.Lock()
-		h := r.first
-		if h == nil {
-			r.serving = false
-			r.mu.Unlock()
+		c.mu.Lock()
+		l := c.firstReady
+		if l == nil {
+			c.serving = false
+			c.mu.Unlock()
 			return
 		}
-		r.first, h.next = h.next, nil
-		r.mu.Unlock()
-		if !r.conn.Do(func(ctx context.Context) { h.read(ctx) }) {
-			r.leave(h)
+		c.firstReady, l.nextReady = l.nextReady, nil
+		c.mu.Unlock()
+		if !c.conn.Do(func(ctx context.Context) { l.read(ctx) }) {
+			c.remove(l)
 		}
 	}
 }
 
-// read answers the pull if there is an answer, and else lets it wait on.
-func (h *heldPull) read(ctx context.Context) {
+// read responds to the poll if it has a result, and otherwise lets it wait again.
+func (l *longPoll) read(ctx context.Context) {
 	if ctx.Err() != nil {
-		h.room.leave(h)
+		l.polls.remove(l)
 		return
 	}
-	if r, ok := h.room.redirectOf(&h.pull, h.from); ok {
-		h.room.leave(h)
-		_ = h.room.conn.Write(func(dst []byte) []byte { return h.room.appendRedirect(dst, &h.pull, r) })
+	if to, ok := l.polls.redirectOf(&l.pull, l.from); ok {
+		l.polls.remove(l)
+		_ = l.polls.conn.Write(func(dst []byte) []byte { return l.polls.appendRedirect(dst, &l.pull, to) })
 		return
 	}
-	records := &h.room.records
+	records := &l.polls.records
 	defer records.Release()
-	result := h.room.read(&h.pull, h.from, records)
-	outdated := h.outdated(result.Status)
+	result := l.polls.read(&l.pull, l.from, records)
+	outdated := l.outdated(result.Status)
 	if outdated {
 		records.Release()
-		result.Status, result.Next = spool.NoMatchedMessage, h.from
+		result.Status, result.Next = spool.NoMatchedMessage, l.from
 	}
-	h.subscription.Pulled(h.room.conn.Context(), h.queue.ID(), h.from, result)
-	if !outdated && result.Err == nil && nothingYet(result.Status, h.from) {
-		h.from = max(result.Next, h.from)
-		if !h.over.Load() {
-			if !h.wait() {
-				h.ready()
+	l.subscription.Pulled(l.polls.conn.Context(), l.queue.ID(), l.from, result)
+	if !outdated && result.Err == nil && shouldWait(result.Status, l.from) {
+		l.from = max(result.Next, l.from)
+		if !l.expired.Load() {
+			if !l.watchQueue() {
+				l.schedule()
 			}
 			return
 		}
-		result.Min, result.Max, result.Next = h.queue.Min(), h.queue.DispatchedMax(), h.from
+		result.Min, result.Max, result.Next = l.queue.Min(), l.queue.DispatchedMax(), l.from
 		result.Status = spool.OffsetOverflowOne
-		if h.from > h.offset && !h.limited { // a downlink takes an early NoMatchedMessage for a change of the route
+		if l.from > l.offset && !l.limited { // a downlink treats an early NoMatchedMessage as a change of the route
 			result.Status = spool.NoMatchedMessage
 		}
 	}
-	h.room.leave(h)
-	_ = h.room.conn.WriteSized(records.Bytes()+pullHeaderMax, func(dst []byte) []byte { return h.room.appendResult(dst, &h.pull, records, result) })
+	l.polls.remove(l)
+	_ = l.polls.conn.WriteSized(records.Bytes()+maxPullHeaderBytes, func(dst []byte) []byte { return l.polls.appendResult(dst, &l.pull, records, result) })
 }
 
-// checkedFor is how long the checks of a pull, such as that of its group's settings, remain valid.
-const checkedFor = 5 * time.Minute
+// checkValidity is how long the checks of a pull, such as that of its group's settings, remain valid.
+const checkValidity = 5 * time.Minute
 
 // outdated reports whether the client must ask again: because it may have lost the right to read, or to learn of
 // the topic's new queues during a very long poll.
-func (h *heldPull) outdated(found spool.ReadStatus) bool {
-	if h.permit.Outdated() || h.rerouted.Load() {
+func (l *longPoll) outdated(found spool.ReadStatus) bool {
+	if l.permit.Outdated() || l.rerouted.Load() {
 		return true
 	}
-	if h.logical != nil { // the queue may have moved
-		if topic, ok := h.room.topics.Get(h.queue.Topic()); ok && topic.Mapping != h.logical.mapping {
+	if l.logical != nil { // the queue may have moved
+		if topic, ok := l.polls.topics.Get(l.queue.Topic()); ok && topic.Mapping != l.logical.mapping {
 			return true
 		}
 	}
-	if h.pull.hold <= checkedFor {
+	if l.wait <= checkValidity {
 		return false
 	}
-	topic, ok := h.room.topics.Get(h.queue.Topic())
-	return ok && topic.ReadQueueNums != h.queues || found == spool.Found && time.Since(h.since) > checkedFor
+	topic, ok := l.polls.topics.Get(l.queue.Topic())
+	return ok && topic.ReadQueueNums != l.queues || found == spool.Found && time.Since(l.began) > checkValidity
 }

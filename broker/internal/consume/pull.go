@@ -24,73 +24,73 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// pullMaxBytes is the most that one pull answer holds, but for a first message
-// that is larger; as Apache's for records in memory.
-const pullMaxBytes = 256 << 10
+// maxPullBytes limits the records in one response, unless its first message is larger. Apache's broker has the same
+// limit for records in memory.
+const maxPullBytes = 256 << 10
 
-// pullHeaderMax bounds the bytes of a pull response apart from its records.
-const pullHeaderMax = 512
+// maxPullHeaderBytes bounds the bytes of a pull response apart from its records.
+const maxPullHeaderBytes = 512
 
-// puller answers pull requests (11) and holds those that find nothing.
+// A Puller serves pulls (11) and lite pulls (361), and turns those that find nothing into long polls.
 type Puller struct {
-	access   *access.Control
-	topics   *topics.Table
-	groups   *groups.Table
-	clients  *clients.Table
-	offsets  *offsets.Table
-	filters  *filter.Filters
-	visible  func(spool.Filter) spool.Filter
-	spool    *spool.Spool
-	counters *counters.Set
-	stats    *stats.Table
-	advisor  *advisor
-	log      *slog.Logger
-	live     *live.Settings
-	maxHold  time.Duration // longest long poll, whatever a client asks
-	maxHeld  int64         // most pulls that wait
-	held     atomic.Int64  // pulls that wait
-	history  *queueHistory
-	commits  *commits
-	missed   *missed.Table
-	brokers  *routing.Routes
-	notices  *RouteWatcher
+	access       *access.Control
+	topics       *topics.Table
+	groups       *groups.Table
+	clients      *clients.Table
+	offsets      *offsets.Table
+	filters      *filter.Filters
+	visible      func(spool.Filter) spool.Filter
+	spool        *spool.Spool
+	counters     *counters.Set
+	stats        *stats.Table
+	selector     *brokerSelector
+	log          *slog.Logger
+	live         *live.Settings
+	maxWait      time.Duration // of a long poll, whatever the client requests
+	maxLongPolls int64         // of all connections
+	longPolls    atomic.Int64  // their current number
+	history      *queueHistory
+	commits      *commits
+	missed       *missed.Table
+	routes       *routing.Routes
+	watcher      *RouteWatcher
 }
 
+// Streams returns the factory of the streams that serve the pulls of one connection each.
 func (p *Puller) Streams() *remoting.StreamFactory {
 	return &remoting.StreamFactory{New: func(c *remoting.Conn) remoting.Stream {
-		return &pullStream{Puller: p, room: &waitingRoom{Puller: p, conn: c}}
+		return &pullStream{Puller: p, polls: &connPolls{Puller: p, conn: c}}
 	}}
 }
 
-// pullStream answers one connection's pulls on its reader, but for those that have to
-// wait.
+// A pullStream serves one connection's pulls on its reader goroutine, except those that become long polls.
 type pullStream struct {
 	*Puller
-	room    *waitingRoom
+	polls   *connPolls
 	header  protocol.PullMessageRequest
 	records spool.Records
-	// counts is what the last group did with the last topic.
+	// groupCounts caches the statistics of the last pull, which had this topic and group.
 	topic, group string
-	counts       *stats.Group
+	groupCounts  *stats.Group
 
 	forwarding chan struct{} // has an element for each pull that another broker serves; nil before the first
 }
 
-// pull is a checked request: everything its answer needs.
+// A pull is a validated request, with everything that its response needs.
 type pull struct {
-	counts *stats.Group
-	group  *groups.Group
-	queue  *spool.Queue
-	queues int32 // of the topic, for reading
-	offset int64
-	limit  spool.Limit
-	filter spool.Filter
-	permit access.Permit
-	hold   time.Duration
-	peer   protocol.Peer
-	coding protocol.Coding
-	opaque int32
-	next   int64 // id of the broker to read from next
+	groupCounts *stats.Group
+	group       *groups.Group
+	queue       *spool.Queue
+	queues      int32 // of the topic, for reading
+	offset      int64
+	limit       spool.Limit
+	filter      spool.Filter
+	permit      access.Permit
+	wait        time.Duration // how long it may be a long poll
+	peer        protocol.Peer
+	coding      protocol.Coding
+	opaque      int32
+	nextBroker  int64 // id of the broker to read from next
 
 	subscription *missed.Subscription
 	epoch        protocol.Opt[queueepoch.Epoch] // the request's, until it becomes the response's
@@ -98,10 +98,10 @@ type pull struct {
 	logical      *logicalPull                   // nil unless the topic is static; queue is then nil for another broker's item
 }
 
-// Flush has nothing to do: pulls are answered one by one.
+// Flush implements remoting.Stream. It does nothing, because each pull gets its own response.
 func (s *pullStream) Flush(*remoting.Writer) {}
 
-// Request answers a pull, or holds it.
+// Request implements remoting.Stream. It responds to a pull, or starts a long poll.
 func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	p, err := s.check(req)
 	if req.IsOneWay() {
@@ -109,13 +109,13 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	}
 	if err != nil {
 		e := protocol.AsError(err)
-		w.Buf = appendPullAnswer(w.Buf, &p, int32(e.Code), e.Remark, spool.ReadResult{Next: p.offset})
+		w.Buf = appendPullResponse(w.Buf, &p, int32(e.Code), e.Remark, spool.ReadResult{Next: p.offset})
 		return
 	}
-	if p.logical != nil && s.servesElsewhere(&p, w) {
+	if p.logical != nil && s.respondUnlessLocal(&p, w) {
 		return
 	}
-	asked := p.epoch
+	requested := p.epoch
 	if r, ok := s.redirectOf(&p, p.offset); ok {
 		w.Buf = s.appendRedirect(w.Buf, &p, r)
 		return
@@ -123,30 +123,30 @@ func (s *pullStream) Request(req *protocol.Command, w *remoting.Writer) {
 	began := time.Now()
 	result := s.read(&p, p.offset, &s.records)
 	s.counters.ReadLatency.Add(time.Since(began), 1)
-	p.subscription.Pulled(s.room.conn.Context(), p.queue.ID(), p.offset, result)
+	p.subscription.Pulled(s.polls.conn.Context(), p.queue.ID(), p.offset, result)
 	if result.Status == spool.OffsetTooSmall && p.subscription.HadNothing(p.queue.ID(), p.offset, result.Next) {
 		result.Status = spool.NoMatchedMessage // so that a downlink reports no gap
 	}
-	if p.hold > 0 && result.Err == nil && nothingYet(result.Status, p.offset) && !s.renewsEpoch(&p, asked.Value) {
+	if p.wait > 0 && result.Err == nil && shouldWait(result.Status, p.offset) && !s.renewsEpoch(&p, requested.Value) {
 		s.records.Release()
-		if busy := s.room.hold(&p, max(result.Next, p.offset)); busy != nil {
-			w.Buf = appendPullAnswer(w.Buf, &p, int32(busy.Code), busy.Remark, result)
+		if busy := s.polls.start(&p, max(result.Next, p.offset)); busy != nil {
+			w.Buf = appendPullResponse(w.Buf, &p, int32(busy.Code), busy.Remark, result)
 		}
 		return
 	}
-	w.Reserve(s.records.Bytes() + pullHeaderMax)
+	w.Reserve(s.records.Bytes() + maxPullHeaderBytes)
 	w.Buf = s.appendResult(w.Buf, &p, &s.records, result)
 	s.records.Release()
 }
 
 // renewsEpoch reports whether the position of a pull gets an epoch that the consumer lacks. Such a pull must not
 // wait, because the queue could be replaced meanwhile.
-func (p *Puller) renewsEpoch(q *pull, asked queueepoch.Epoch) bool {
+func (p *Puller) renewsEpoch(q *pull, requested queueepoch.Epoch) bool {
 	p.advanceEpoch(q, q.offset, nil)
-	return q.epoch.Value != asked
+	return q.epoch.Value != requested
 }
 
-// read reads for a pull. It treats an offset that the queue has yet to reach as the end, because
+// read reads the records of a pull. It treats an offset that the queue has yet to reach as the end, because
 // correcting it would rewind a consumer that has read further on another replica.
 func (p *Puller) read(q *pull, offset int64, records *spool.Records) spool.ReadResult {
 	result := p.readPermitted(q, offset, records)
@@ -180,8 +180,7 @@ func (p *Puller) readPermitted(q *pull, offset int64, records *spool.Records) sp
 	return result
 }
 
-// check reads the request into a pull, with the checks and codes of Apache's
-// broker in their order.
+// check decodes and validates a request. The checks have the order and the response codes of Apache's broker.
 func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	h := &s.header
 	p := pull{peer: req.Peer(), coding: req.Coding, opaque: req.Opaque}
@@ -217,7 +216,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, protocol.Errorf(protocol.InvalidParameter, "queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d]",
 			h.QueueID, h.Topic, topic.ReadQueueNums)
 	}
-	if p.filter, err = s.subscription(h, group, topic); err != nil {
+	if p.filter, err = s.filterOf(h, group, topic); err != nil {
 		return p, err
 	}
 	p.filter = s.visible(p.filter)
@@ -225,10 +224,10 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group.Name, topic.Name)
 	}
 	p.group = group
-	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.room.conn, req, group.Name)
-	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.MaxPullMessages.Load())), Bytes: pullMaxBytes}
+	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.polls.conn, req, group.Name)
+	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.MaxPullMessages.Load())), Bytes: maxPullBytes}
 	if h.SysFlag&protocol.PullSuspend != 0 {
-		p.hold = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxHold.Milliseconds())) * time.Millisecond
+		p.wait = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxWait.Milliseconds())) * time.Millisecond
 	}
 	if local {
 		err = s.attach(&p, req, topic.Name)
@@ -239,8 +238,8 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 // attach gives a checked pull its queue, and stores the offset that it commits.
 func (s *pullStream) attach(p *pull, req *protocol.Command, topic string) (err error) {
 	h := &s.header
-	p.queue, p.counts = s.spool.Queue(topic, h.QueueID), s.countsOf(topic, p.group.Name)
-	p.subscription = s.subscribe(topic, p.group.Name)
+	p.queue, p.groupCounts = s.spool.Queue(topic, h.QueueID), s.groupStats(topic, p.group.Name)
+	p.subscription = s.recordSubscription(topic, p.group.Name)
 	p.unconsumed = s.unconsumedOf(h, p.peer)
 	if p.logical == nil { // an epoch describes one physical queue
 		if p.epoch, err = queueepoch.Of(req); err != nil {
@@ -248,58 +247,14 @@ func (s *pullStream) attach(p *pull, req *protocol.Command, topic string) (err e
 		}
 	}
 	if h.SysFlag&protocol.PullCommitOffset != 0 && h.CommitOffset >= 0 && !s.commits.mayBeLost(p.queue, h.CommitOffset) {
-		return s.commits.store(s.room.conn, req, p.epoch, p.group.Name, p.queue, h.CommitOffset)
+		return s.commits.store(s.polls.conn, req, p.epoch, p.group.Name, p.queue, h.CommitOffset)
 	}
 	return nil
 }
 
-// subscription finds what the consumer wants: the expression that the request
-// carries, else the one that the group's heartbeats gave.
-func (s *pullStream) subscription(h *protocol.PullMessageRequest, group *groups.Group, topic *topics.Topic) (spool.Filter, error) {
-	if h.SysFlag&protocol.PullSubscription != 0 {
-		return s.filters.For(topic.Name, h.ExpressionType, h.Subscription)
-	}
-	wanted, err := s.subscribed(h, group, topic.Name)
-	if err != nil {
-		return nil, err
-	}
-	f, err := s.filters.For(topic.Name, []byte(wanted.Type), []byte(wanted.Expression))
-	if e := protocol.AsError(err); err != nil && e.Code == protocol.SubscriptionParseFailed {
-		return nil, protocol.Errorf(protocol.FilterDataNotExist, "the consumer's filter data not exist: %s", e.Remark)
-	}
-	return f, err
-}
-
-// subscribed returns the expression that heartbeats gave.
-func (s *pullStream) subscribed(h *protocol.PullMessageRequest, group *groups.Group, topic string) (clients.Filter, error) {
-	var none clients.Filter
-	members, ok := s.clients.GroupBytes(h.ConsumerGroup)
-	if !ok {
-		return none, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's group info not exist, group: %s", h.ConsumerGroup)
-	}
-	if members.MessageModel == protocol.Broadcasting && !group.ConsumeBroadcastEnable {
-		return none, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way", group.Name)
-	}
-	sub, ok := members.SubscriptionBytes(h.Topic)
-	if !ok {
-		return none, protocol.Errorf(protocol.SubscriptionNotExist, "the consumer's subscription not exist, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
-	}
-	if sub.SubVersion < h.SubVersion {
-		return none, protocol.Errorf(protocol.SubscriptionNotLatest, "the consumer's subscription not latest, group: %s, topic: %s", h.ConsumerGroup, h.Topic)
-	}
-	wanted := clients.Filter{Type: sub.ExpressionType, Expression: sub.SubString}
-	if members.MessageModel == protocol.Broadcasting { // each member reads for itself
-		if own, ok := s.clients.FilterOf(s.room.conn, group.Name, topic); ok {
-			wanted = own
-		}
-	}
-	return wanted, nil
-}
-
-// nothingYet says whether a read at an offset found nothing that a later message
-// could not change, so that it is worth waiting. A queue without messages has
-// no offset but 0 to wait at.
-func nothingYet(status spool.ReadStatus, offset int64) bool {
+// shouldWait reports whether a read at an offset found nothing, and a later message could change that. In a queue
+// without messages, a pull can wait only at offset 0.
+func shouldWait(status spool.ReadStatus, offset int64) bool {
 	switch status {
 	case spool.NoMatchedMessage, spool.OffsetOverflowOne, spool.OffsetFoundNull:
 		return true
@@ -309,56 +264,55 @@ func nothingYet(status spool.ReadStatus, offset int64) bool {
 	return false
 }
 
-// countsOf is at hand while one group goes on reading one topic.
-func (s *pullStream) countsOf(topic, group string) *stats.Group {
-	if s.topic != topic || s.group != group || s.counts.Gone() {
-		s.topic, s.group, s.counts = topic, group, s.stats.Group(topic, group)
+// groupStats returns the statistics of a group in a topic. It looks them up only if the previous pull had others.
+func (s *pullStream) groupStats(topic, group string) *stats.Group {
+	if s.topic != topic || s.group != group || s.groupCounts.Gone() {
+		s.topic, s.group, s.groupCounts = topic, group, s.stats.Group(topic, group)
 	}
-	return s.counts
+	return s.groupCounts
 }
 
-// appendResult appends the answer that a read's result calls for.
+// appendResult appends the response for the result of a read, and counts it.
 func (p *Puller) appendResult(dst []byte, q *pull, records *spool.Records, result spool.ReadResult) []byte {
-	q.counts.SetPlace(q.queue.ID(), result.Next)
+	q.groupCounts.SetPlace(q.queue.ID(), result.Next)
 	code := pullCode(result.Status, q.offset)
-	q.next = p.advisor.next(q.group, records)
+	q.nextBroker = p.selector.nextBroker(q.group, records)
 	if result.Err != nil && code != protocol.Success {
 		e := protocol.AsError(result.Err)
-		return appendPullAnswer(dst, q, int32(e.Code), e.Remark, result)
+		return appendPullResponse(dst, q, int32(e.Code), e.Remark, result)
 	}
 	if code != protocol.PullOffsetMoved {
 		p.advanceEpoch(q, result.Next, records)
 	}
 	if code == protocol.Success {
-		f := beginPullAnswer(dst, q, int32(code), "FOUND", result)
+		f := beginPullResponse(dst, q, int32(code), "FOUND", result)
 		head := f.BeginBody()
 		frame := records.AppendTo(head)
-		answer := f.End(frame[:len(head)+len(RecordsFor(q.peer, frame[len(head):]))])
+		response := f.End(frame[:len(head)+len(RecordsFor(q.peer, frame[len(head):]))])
 		if err := records.Err(); err != nil {
-			// The header says that the client may go on behind all of them.
+			// The header would make the client continue after the unreadable records.
 			p.log.Error("cannot read what was pulled", "topic", q.queue.Topic(), "queue", q.queue.ID(), "offset", q.offset, "err", err)
-			return appendPullAnswer(dst, q, int32(protocol.SystemError), err.Error(), spool.ReadResult{Next: q.offset, Min: result.Min, Max: result.Max})
+			return appendPullResponse(dst, q, int32(protocol.SystemError), err.Error(), spool.ReadResult{Next: q.offset, Min: result.Min, Max: result.Max})
 		}
 		p.counters.Pulls.Add(1)
 		p.counters.Pulled.Add(int64(records.Len()))
 		p.counters.PulledBytes.Add(int64(records.Bytes()))
-		q.counts.Pulled.Add(int64(records.Len()), int64(records.Bytes()), 1)
-		return answer
+		q.groupCounts.Pulled.Add(int64(records.Len()), int64(records.Bytes()), 1)
+		return response
 	}
 	p.counters.EmptyPulls.Add(1)
-	return appendPullAnswer(dst, q, int32(code), result.Status.String(), result)
+	return appendPullResponse(dst, q, int32(code), result.Status.String(), result)
 }
 
-// pullCode maps what a read found to the answer's code (remoting protocol, pull
-// result mapping).
-func pullCode(status spool.ReadStatus, asked int64) protocol.ResponseCode {
+// pullCode returns the response code for the status of a read at the requested offset.
+func pullCode(status spool.ReadStatus, requested int64) protocol.ResponseCode {
 	switch status {
 	case spool.Found:
 		return protocol.Success
 	case spool.NoMatchedMessage, spool.MessageWasRemoving:
 		return protocol.PullRetryImmediately
 	case spool.NoMatchedLogicQueue, spool.NoMessageInQueue:
-		if asked != 0 {
+		if requested != 0 {
 			return protocol.PullOffsetMoved
 		}
 		return protocol.PullNotFound
@@ -368,7 +322,7 @@ func pullCode(status spool.ReadStatus, asked int64) protocol.ResponseCode {
 	return protocol.PullOffsetMoved
 }
 
-func beginPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) protocol.FrameWriter {
+func beginPullResponse(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) protocol.FrameWriter {
 	if q.logical != nil {
 		code, r = q.logical.translate(code, r)
 	}
@@ -376,7 +330,7 @@ func beginPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.Rea
 	if q.logical != nil { // records keep their physical offsets
 		f.Int("offsetDelta", q.logical.item.LogicOffset-q.logical.item.StartOffset)
 	}
-	f.Int("suggestWhichBrokerId", q.next)
+	f.Int("suggestWhichBrokerId", q.nextBroker)
 	f.Int("nextBeginOffset", r.Next)
 	f.Int("minOffset", r.Min)
 	f.Int("maxOffset", r.Max)
@@ -387,24 +341,7 @@ func beginPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.Rea
 	return f
 }
 
-func appendPullAnswer(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) []byte {
-	f := beginPullAnswer(dst, q, code, remark, r)
+func appendPullResponse(dst []byte, q *pull, code int32, remark string, r spool.ReadResult) []byte {
+	f := beginPullResponse(dst, q, code, remark, r)
 	return f.End(f.BeginBody())
-}
-
-// subscribe records the subscription of the current pull, and returns it.
-func (s *pullStream) subscribe(topic, group string) *missed.Subscription {
-	h, sub := &s.header, s.missed.Subscribe(topic, group)
-	kind, expression := h.ExpressionType, h.Subscription
-	if members, ok := s.clients.GroupBytes(h.ConsumerGroup); ok {
-		sub.SetBroadcast(members.MessageModel == protocol.Broadcasting)
-		if members.MessageModel == protocol.Broadcasting {
-			return nil
-		}
-		if declared, ok := members.SubscriptionBytes(h.Topic); ok && h.SysFlag&protocol.PullSubscription == 0 {
-			kind, expression = []byte(declared.ExpressionType), []byte(declared.SubString)
-		}
-	}
-	sub.Reading(kind, expression)
-	return sub
 }

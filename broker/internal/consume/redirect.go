@@ -11,7 +11,7 @@ import (
 type redirect struct {
 	to     int64
 	remark string
-	reset  int64 // the number of the last reset that the consumer knows once it has followed
+	reset  int64 // the number of the last reset that the consumer knows after the redirect
 }
 
 // redirectOf reports whether a pull must not read from an offset: because the queue has another history than the
@@ -29,7 +29,8 @@ func (p *Puller) redirectOf(q *pull, offset int64) (r redirect, ok bool) {
 			known, q.epoch.Value.Reset = last, last
 		}
 		if at, diverged := p.history.divergence(q.queue, q.epoch.Value); diverged {
-			if at = min(at, offset); at == committed { // a start after a crash has set the group back as well
+			at = min(at, offset)
+			if at == committed { // a start after a crash has rewound the group as well
 				known = last
 			}
 			return redirect{at, queueepoch.RemarkDiverged, known}, true
@@ -73,17 +74,18 @@ func (p *Puller) unconsumedOf(h *protocol.PullMessageRequest, peer protocol.Peer
 	return -1
 }
 
+// appendRedirect appends the response that redirects a pull.
 func (p *Puller) appendRedirect(dst []byte, q *pull, r redirect) []byte {
 	if r.remark == queueepoch.RemarkDiverged {
 		p.log.Warn("a consumer has read messages that the queue no longer has; it continues with those stored since",
 			"group", q.group.Name, "topic", q.queue.Topic(), "queue", q.queue.ID(), "from", q.offset, "to", r.to)
 	}
-	q.counts.SetPlace(q.queue.ID(), r.to)
+	q.groupCounts.SetPlace(q.queue.ID(), r.to)
 	if q.epoch.Present {
 		q.epoch.Value = p.history.epochAt(q.queue, r.to, nil)
 		q.epoch.Value.Reset = r.reset
 	}
-	return appendPullAnswer(dst, q, int32(protocol.PullOffsetMoved), r.remark, spool.ReadResult{Next: r.to, Min: q.queue.Min(), Max: q.queue.Max()})
+	return appendPullResponse(dst, q, int32(protocol.PullOffsetMoved), r.remark, spool.ReadResult{Next: r.to, Min: q.queue.Min(), Max: q.queue.Max()})
 }
 
 // advanceEpoch makes the epoch of a pull cover the offsets before next.

@@ -16,8 +16,8 @@ const (
 	topicsPerInterval  = 200
 )
 
-// RouteWatcher ends the very long polls of a topic when it gets queues on another broker. A downlink rarely asks for its
-// route, because its link is metered, and would not read an added or returning broker for hours.
+// A RouteWatcher ends the very long polls of a topic when the topic gets queues on another broker. A downlink rarely
+// requests its route, because its connection is metered, and would not read an added or returning broker for hours.
 type RouteWatcher struct {
 	routes *routing.Routes
 	added  wake.Signal
@@ -27,48 +27,50 @@ type RouteWatcher struct {
 }
 
 type polledTopic struct {
-	pulls  map[*heldPull]struct{} // guarded by RouteWatcher.mu
-	queues int                    // of other brokers in the last route; only run uses it
+	polls  map[*longPoll]struct{} // guarded by RouteWatcher.mu
+	queues int                    // of other brokers in the last route; only Run uses it
 	known  bool                   // a route has arrived; likewise
 }
 
+// NewRouteWatcher returns a RouteWatcher, which does nothing before Run.
 func NewRouteWatcher(routes *routing.Routes) *RouteWatcher {
 	return &RouteWatcher{routes: routes, added: wake.NewSignal(), topics: map[string]*polledTopic{}}
 }
 
-// track adds or removes a pull. A nil RouteWatcher does nothing.
-func (n *RouteWatcher) track(h *heldPull, held bool) {
-	if n == nil || h.hold <= checkedFor {
+// track adds a poll that is active, and removes one that is not. It ignores short polls. A nil RouteWatcher does nothing.
+func (w *RouteWatcher) track(l *longPoll, active bool) {
+	if w == nil || l.wait <= checkValidity {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	switch t := n.topics[h.queue.Topic()]; {
-	case !held:
-		delete(t.pulls, h)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch t := w.topics[l.queue.Topic()]; {
+	case !active:
+		delete(t.polls, l)
 	case t == nil:
-		n.topics[h.queue.Topic()] = &polledTopic{pulls: map[*heldPull]struct{}{h: {}}}
-		n.added.Notify()
+		w.topics[l.queue.Topic()] = &polledTopic{polls: map[*longPoll]struct{}{l: {}}}
+		w.added.Notify()
 	default:
-		t.pulls[h] = struct{}{}
+		t.polls[l] = struct{}{}
 	}
 }
 
-func (n *RouteWatcher) Run(ctx context.Context) {
+// Run checks the routes until ctx ends.
+func (w *RouteWatcher) Run(ctx context.Context) {
 	var due <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.added:
+		case <-w.added:
 			wake.Sleep(ctx, 100*time.Millisecond) // a fleet that connects adds many topics
 		case <-due:
 			due = nil
 		}
-		topics := n.polled(due == nil)
+		topics := w.polled(due == nil)
 		for name, t := range topics {
 			if due == nil || !t.known {
-				n.check(ctx, name, t)
+				w.check(ctx, name, t)
 			}
 		}
 		if due == nil && len(topics) > 0 {
@@ -77,34 +79,35 @@ func (n *RouteWatcher) Run(ctx context.Context) {
 	}
 }
 
-// polled returns the topics, and with prune forgets those without a pull.
-func (n *RouteWatcher) polled(prune bool) map[string]*polledTopic {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	maps.DeleteFunc(n.topics, func(_ string, t *polledTopic) bool { return prune && len(t.pulls) == 0 })
-	return maps.Clone(n.topics)
+// polled returns the tracked topics. With prune it first removes those without a poll.
+func (w *RouteWatcher) polled(prune bool) map[string]*polledTopic {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.topics, func(_ string, t *polledTopic) bool { return prune && len(t.polls) == 0 })
+	return maps.Clone(w.topics)
 }
 
-func (n *RouteWatcher) check(ctx context.Context, name string, t *polledTopic) {
-	route, err := n.routes.Fetch(ctx, name)
+// check fetches a topic's route, and ends its polls if other brokers have more queues than before.
+func (w *RouteWatcher) check(ctx context.Context, name string, t *polledTopic) {
+	route, err := w.routes.Fetch(ctx, name)
 	if err != nil {
 		return
 	}
 	before, known := t.queues, t.known
 	t.queues, t.known = 0, true
 	for _, q := range route.ReadQueues {
-		if q.BrokerName != n.routes.Broker() {
+		if q.BrokerName != w.routes.Broker() {
 			t.queues++
 		}
 	}
 	if !known || t.queues <= before {
 		return
 	}
-	n.mu.Lock()
-	pulls := maps.Clone(t.pulls)
-	n.mu.Unlock()
-	for h := range pulls {
-		h.rerouted.Store(true)
-		h.expire()
+	w.mu.Lock()
+	polls := maps.Clone(t.polls)
+	w.mu.Unlock()
+	for l := range polls {
+		l.rerouted.Store(true)
+		l.expire()
 	}
 }

@@ -69,8 +69,8 @@ type logicalRequest struct {
 
 var errMustWait = errors.New("the request needs another broker")
 
-// TranslateStatic makes the routes of 14, 15 and 29 to 32 translate requests about static topics.
-func (p *Offsets) TranslateStatic(table remoting.Table) {
+// TranslateStatic wraps the routes of 14, 15 and 29 to 32 in table, so that they translate requests about static topics.
+func (o *Offsets) TranslateStatic(table remoting.Table) {
 	physical := remoting.Table{}
 	for code, serve := range map[protocol.RequestCode]func(*logicalRequest, context.Context) (*protocol.Command, error){
 		protocol.QueryConsumerOffset:     (*logicalRequest).groupOffset,
@@ -84,11 +84,11 @@ func (p *Offsets) TranslateStatic(table remoting.Table) {
 		physical[code] = route
 		route.Handler = func(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 			name, _ := req.Fields.Get("topic")
-			topic, ok := p.topics.GetBytes(name)
+			topic, ok := o.topics.GetBytes(name)
 			if !ok || topic.Mapping == nil || routing.IsPhysical(req) {
 				return physical[code].Handler(ctx, conn, req)
 			}
-			r := &logicalRequest{handlers: p, conn: conn, req: req, physical: physical, inline: route.Inline}
+			r := &logicalRequest{handlers: o, conn: conn, req: req, physical: physical, inline: route.Inline}
 			return r.run(ctx, topic.Mapping, serve)
 		}
 		table[code] = route
@@ -125,8 +125,8 @@ func (r *logicalRequest) run(ctx context.Context, mapping *topics.Mapping, serve
 
 var errTooManyForwards = protocol.Busy("too many requests wait for other brokers; try again in a second")
 
-// ask serves a request about an item's physical queue, here or at its broker. A rejection is an error.
-func (r *logicalRequest) ask(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (*protocol.Command, error) {
+// call serves a request about an item's physical queue, here or at its broker. A rejection is an error.
+func (r *logicalRequest) call(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (*protocol.Command, error) {
 	req := protocol.NewRequest(code, h, nil)
 	switch {
 	case r.isLocal(item):
@@ -134,7 +134,7 @@ func (r *logicalRequest) ask(ctx context.Context, item *mappingItem, code protoc
 	case r.inline:
 		return nil, errMustWait
 	}
-	resp, err := r.handlers.brokers.Forward(ctx, r.mapping.Topic, item, req)
+	resp, err := r.handlers.routes.Forward(ctx, r.mapping.Topic, item, req)
 	if err != nil {
 		return nil, err
 	}
@@ -149,9 +149,9 @@ func forwardedError(item *mappingItem, resp *protocol.Command) error {
 	return &protocol.Error{Code: resp.ResponseCode(), Remark: fmt.Sprintf("broker %s: %s", item.BrokerName, resp.Remark)}
 }
 
-// askOffset is ask for a request that returns an offset. The result is logical.
-func (r *logicalRequest) askOffset(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (int64, error) {
-	resp, err := r.ask(ctx, item, code, h)
+// callForOffset is call for a request that returns an offset. The result is logical.
+func (r *logicalRequest) callForOffset(ctx context.Context, item *mappingItem, code protocol.RequestCode, h protocol.Header) (int64, error) {
+	resp, err := r.call(ctx, item, code, h)
 	var found protocol.OffsetResponse
 	if err == nil {
 		err = resp.DecodeHeader(&found)
@@ -160,12 +160,12 @@ func (r *logicalRequest) askOffset(ctx context.Context, item *mappingItem, code 
 }
 
 func (r *logicalRequest) endOf(ctx context.Context, item *mappingItem) (int64, error) {
-	return r.askOffset(ctx, item, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
+	return r.callForOffset(ctx, item, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
 }
 
 // firstTimeOf returns the store time of an item's oldest message in ms, or -1.
 func (r *logicalRequest) firstTimeOf(ctx context.Context, item *mappingItem) (int64, error) {
-	resp, err := r.ask(ctx, item, protocol.GetEarliestMsgStoreTime, &protocol.GetEarliestMsgStoreTimeRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
+	resp, err := r.call(ctx, item, protocol.GetEarliestMsgStoreTime, &protocol.GetEarliestMsgStoreTimeRequest{Topic: r.mapping.Topic, QueueID: item.QueueID})
 	var found protocol.GetEarliestMsgStoreTimeResponse
 	if err == nil {
 		err = resp.DecodeHeader(&found)
@@ -177,7 +177,7 @@ func offsetOrError(offset int64, err error) (*protocol.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return offsetAnswer(offset)
+	return offsetResponse(offset)
 }
 
 // groupOffset serves 14 from the newest item in which the group has committed.
@@ -197,7 +197,7 @@ func (r *logicalRequest) groupOffset(ctx context.Context) (*protocol.Command, er
 			}
 		}
 		h.QueueID = item.QueueID
-		offset, err := r.askOffset(ctx, item, protocol.QueryConsumerOffset, &h)
+		offset, err := r.callForOffset(ctx, item, protocol.QueryConsumerOffset, &h)
 		if i == 0 || !errcode.Is(err, protocol.QueryNotFound) {
 			return offsetOrError(offset, err)
 		}
@@ -219,10 +219,11 @@ func (r *logicalRequest) commitOffset(ctx context.Context) (*protocol.Command, e
 		}
 		offset = min(offset, end)
 	}
-	if h.QueueID = item.QueueID; offset >= 0 { // the handler rejects a negative one
+	h.QueueID = item.QueueID
+	if offset >= 0 { // the handler rejects a negative one
 		h.CommitOffset = item.Physical(offset)
 	}
-	resp, err := r.ask(ctx, item, protocol.UpdateConsumerOffset, &h)
+	resp, err := r.call(ctx, item, protocol.UpdateConsumerOffset, &h)
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +247,7 @@ func (r *logicalRequest) searchOffset(ctx context.Context) (*protocol.Command, e
 			continue
 		}
 		h.QueueID = item.QueueID
-		offset, err := r.askOffset(ctx, item, protocol.SearchOffsetByTimestamp, &h)
+		offset, err := r.callForOffset(ctx, item, protocol.SearchOffsetByTimestamp, &h)
 		switch {
 		case err != nil:
 			return nil, err
@@ -254,7 +255,7 @@ func (r *logicalRequest) searchOffset(ctx context.Context) (*protocol.Command, e
 			later = offset
 			continue
 		case upper || later < 0:
-			return offsetAnswer(offset)
+			return offsetResponse(offset)
 		}
 		end, err := r.endOf(ctx, item)
 		if offset >= end {
@@ -262,13 +263,13 @@ func (r *logicalRequest) searchOffset(ctx context.Context) (*protocol.Command, e
 		}
 		return offsetOrError(offset, err)
 	}
-	return offsetAnswer(later)
+	return offsetResponse(later)
 }
 
 // maxOffset serves 30.
 func (r *logicalRequest) maxOffset(ctx context.Context) (*protocol.Command, error) {
 	resp, err := offsetOrError(r.endOf(ctx, r.newest()))
-	if _, asked := r.req.Fields.Get(protocol.FieldClock); asked && err == nil {
+	if _, requested := r.req.Fields.Get(protocol.FieldClock); requested && err == nil {
 		resp.AddField(protocol.FieldClock, strconv.FormatInt(time.Now().UnixMilli(), 10))
 	}
 	return resp, err
@@ -277,7 +278,7 @@ func (r *logicalRequest) maxOffset(ctx context.Context) (*protocol.Command, erro
 // minOffset serves 31.
 func (r *logicalRequest) minOffset(ctx context.Context) (*protocol.Command, error) {
 	item := &r.items[0]
-	return offsetOrError(r.askOffset(ctx, item, protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID}))
+	return offsetOrError(r.callForOffset(ctx, item, protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: r.mapping.Topic, QueueID: item.QueueID}))
 }
 
 // earliestTime serves 32 from the oldest item that has a message.

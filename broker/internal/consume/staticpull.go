@@ -22,10 +22,10 @@ const (
 // A logicalPull is the position of a pull in a logical queue.
 type logicalPull struct {
 	logicalQueue
-	asked int64 // the logical offset
-	item  *mappingItem
-	next  *mappingItem // nil if item is the newest
-	end   int64        // the physical offset that item cannot pass
+	requested int64 // the logical offset
+	item      *mappingItem
+	next      *mappingItem // nil if item is the newest
+	end       int64        // the physical offset that item cannot pass
 }
 
 // mapPull rewrites the header of a pull from a logical queue for the item that holds its offset.
@@ -35,7 +35,7 @@ func mapPull(mapping *topics.Mapping, h *protocol.PullMessageRequest) (*logicalP
 		return nil, err
 	}
 	i := queue.find(h.QueueOffset)
-	l := &logicalPull{logicalQueue: queue, asked: h.QueueOffset, item: &queue.items[i], end: math.MaxInt64}
+	l := &logicalPull{logicalQueue: queue, requested: h.QueueOffset, item: &queue.items[i], end: math.MaxInt64}
 	h.QueueID, h.QueueOffset = l.item.QueueID, l.item.Physical(h.QueueOffset)
 	if h.CommitOffset >= l.item.LogicOffset && queue.find(h.CommitOffset) == i {
 		h.CommitOffset = l.item.Physical(h.CommitOffset)
@@ -44,7 +44,8 @@ func mapPull(mapping *topics.Mapping, h *protocol.PullMessageRequest) (*logicalP
 	}
 	if i+1 < len(queue.items) {
 		l.next = &queue.items[i+1]
-		if l.end = l.item.Physical(l.next.LogicOffset); l.item.EndOffset > l.item.StartOffset {
+		l.end = l.item.Physical(l.next.LogicOffset)
+		if l.item.EndOffset > l.item.StartOffset {
 			l.end = l.item.EndOffset
 		}
 		h.MaxMsgNums, h.SuspendTimeoutMillis = int32(min(int64(h.MaxMsgNums), max(l.end-h.QueueOffset, 1))), 0
@@ -56,12 +57,12 @@ func mapPull(mapping *topics.Mapping, h *protocol.PullMessageRequest) (*logicalP
 
 // translate returns the code and the logical offsets of the response for a physical result.
 func (l *logicalPull) translate(physicalCode int32, r spool.ReadResult) (int32, spool.ReadResult) {
-	code, from := protocol.ResponseCode(physicalCode), l.item.Physical(l.asked)
+	code, from := protocol.ResponseCode(physicalCode), l.item.Physical(l.requested)
 	logical := spool.ReadResult{
 		Next: l.item.Logical(min(r.Next, l.end)), Min: l.item.Logical(r.Min), Max: max(l.item.Logical(r.Max), l.newest().LogicOffset),
 	}
 	moved := code == protocol.PullOffsetMoved
-	atEnd := l.asked >= l.item.LogicOffset && from >= min(r.Max, l.end) && (code == protocol.PullNotFound || moved && r.Next >= r.Max) // a reset moves to an earlier offset
+	atEnd := l.requested >= l.item.LogicOffset && from >= min(r.Max, l.end) && (code == protocol.PullNotFound || moved && r.Next >= r.Max) // a reset moves to an earlier offset
 	switch {
 	case atEnd && l.next != nil:
 		code, logical.Next = protocol.PullRetryImmediately, l.next.LogicOffset
@@ -71,19 +72,19 @@ func (l *logicalPull) translate(physicalCode int32, r spool.ReadResult) (int32, 
 	return int32(code), logical
 }
 
-// servesElsewhere responds to a logical pull that reads no queue of this broker, and reports whether it was one.
-func (s *pullStream) servesElsewhere(q *pull, w *remoting.Writer) bool {
+// respondUnlessLocal responds to a logical pull that reads no queue of this broker, and reports whether it was one.
+func (s *pullStream) respondUnlessLocal(q *pull, w *remoting.Writer) bool {
 	l, start := q.logical, spool.ReadResult{Next: q.offset, Min: q.offset, Max: q.offset}
 	switch {
-	case l.asked < l.item.LogicOffset:
-		w.Buf = appendPullAnswer(w.Buf, q, int32(protocol.PullOffsetMoved), "OFFSET_TOO_SMALL", start)
+	case l.requested < l.item.LogicOffset:
+		w.Buf = appendPullResponse(w.Buf, q, int32(protocol.PullOffsetMoved), "OFFSET_TOO_SMALL", start)
 	case q.offset >= l.end:
-		w.Buf = appendPullAnswer(w.Buf, q, int32(protocol.PullNotFound), "OFFSET_OVERFLOW_ONE", start)
+		w.Buf = appendPullResponse(w.Buf, q, int32(protocol.PullNotFound), "OFFSET_OVERFLOW_ONE", start)
 	case l.isLocal(l.item):
 		return false
 	default:
 		if err := s.forwardPull(*q); err != nil {
-			w.Buf = appendPullAnswer(w.Buf, q, int32(err.Code), err.Remark, start)
+			w.Buf = appendPullResponse(w.Buf, q, int32(err.Code), err.Remark, start)
 		}
 	}
 	return true
@@ -91,13 +92,13 @@ func (s *pullStream) servesElsewhere(q *pull, w *remoting.Writer) bool {
 
 // forwardPull passes the current pull on to the broker of its item, and responds later.
 func (s *pullStream) forwardPull(q pull) *protocol.Error {
-	topic, conn := q.logical.mapping.Topic, s.room.conn
+	topic, conn := q.logical.mapping.Topic, s.polls.conn
 	if q.permit.Selective(topic) { // the other broker would apply this broker's rights, not the consumer's
 		return protocol.Errorf(protocol.NoPermission, "a client that may read only some messages of static topic %s cannot read those on broker %s", topic, q.logical.item.BrokerName)
 	}
 	h := s.header
 	if h.SysFlag&protocol.PullSubscription == 0 { // the other broker may have had no heartbeat
-		wanted, err := s.subscribed(&h, q.group, topic)
+		wanted, err := s.heartbeatFilter(&h, q.group, topic)
 		if err != nil {
 			return protocol.AsError(err)
 		}
@@ -114,8 +115,8 @@ func (s *pullStream) forwardPull(q pull) *protocol.Error {
 			return
 		}
 		// The move will soon continue the queue. A response at once would make the consumer spin.
-		wake.Sleep(ctx, q.hold)
-		q.hold = 0
+		wake.Sleep(ctx, q.wait)
+		q.wait = 0
 		s.relayPull(ctx, &q, req)
 	}) {
 		return errTooManyForwards
@@ -132,7 +133,7 @@ func (s *pullStream) relayPull(ctx context.Context, q *pull, req *protocol.Comma
 		return false
 	}
 	found := protocol.PullMessageResponse{NextBeginOffset: q.offset}
-	resp, err := s.brokers.Forward(ctx, q.logical.mapping.Topic, q.logical.item, req)
+	resp, err := s.routes.Forward(ctx, q.logical.mapping.Topic, q.logical.item, req)
 	if err == nil {
 		switch resp.ResponseCode() {
 		case protocol.Success, protocol.PullNotFound, protocol.PullRetryImmediately, protocol.PullOffsetMoved:
@@ -145,12 +146,12 @@ func (s *pullStream) relayPull(ctx context.Context, q *pull, req *protocol.Comma
 		e := protocol.AsError(err)
 		resp = protocol.NewResponse(e.Code, e.Remark, nil, nil)
 	}
-	if resp.ResponseCode() == protocol.PullNotFound && q.hold > 0 {
+	if resp.ResponseCode() == protocol.PullNotFound && q.wait > 0 {
 		return true
 	}
 	result := spool.ReadResult{Next: found.NextBeginOffset, Min: found.MinOffset, Max: found.MaxOffset}
-	_ = s.room.conn.WriteSized(len(resp.Body)+pullHeaderMax, func(dst []byte) []byte { // fails only if the client has gone
-		f := beginPullAnswer(dst, q, resp.Code, resp.Remark, result)
+	_ = s.polls.conn.WriteSized(len(resp.Body)+maxPullHeaderBytes, func(dst []byte) []byte { // fails only if the client has gone
+		f := beginPullResponse(dst, q, resp.Code, resp.Remark, result)
 		return f.End(append(f.BeginBody(), resp.Body...))
 	})
 	return false

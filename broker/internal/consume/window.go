@@ -13,35 +13,35 @@ import (
 
 // A MemoryWindow is the end of the log that counts as cached in memory.
 type MemoryWindow struct {
-	spool   *spool.Spool
-	nearEnd int64 // how many bytes behind the log's end still count as in memory
+	spool *spool.Spool
+	size  int64 // bytes of records
 }
 
 // NewMemoryWindow returns the window of a spool, sized by the machine's memory.
 func NewMemoryWindow(sp *spool.Spool) MemoryWindow {
-	return MemoryWindow{spool: sp, nearEnd: memoryShare()}
+	return MemoryWindow{spool: sp, size: windowSize()}
 }
 
-// HasQueueStart says whether a queue's first message is near the log's end.
+// HasQueueStart reports whether the message at offset 0 of a queue is in the window.
 func (w MemoryWindow) HasQueueStart(queue *spool.Queue) bool {
 	var records spool.Records
 	defer records.Release()
 	if w.spool.Read(queue, 0, spool.Limit{Messages: 1, Bytes: 1}, nil, &records).Status != spool.Found {
 		return false
 	}
-	first := firstOffset(&records)
-	return first >= 0 && withinEnd(w.spool, first, w.nearEnd)
+	first := firstLogOffset(&records)
+	return first >= 0 && isNearEnd(w.spool, first, w.size)
 }
 
-// withinEnd reports whether fewer than limit bytes of records follow a log offset. The difference of
+// isNearEnd reports whether fewer than limit bytes of records follow a log offset. The difference of
 // two offsets is only an upper bound, because segments may end early.
-func withinEnd(sp *spool.Spool, offset, limit int64) bool {
+func isNearEnd(sp *spool.Spool, offset, limit int64) bool {
 	end := sp.Durable()
 	return end-offset < limit || sp.RecordBytes(offset, end) < limit
 }
 
-// firstOffset is where the first record is in the log, -1 when there is none.
-func firstOffset(records *spool.Records) int64 {
+// firstLogOffset returns the log offset of the first record, or -1 if there is none.
+func firstLogOffset(records *spool.Records) int64 {
 	first := int64(-1)
 	records.Each(func(record []byte) bool {
 		if v, err := message.ViewOf(record); err == nil {
@@ -52,9 +52,8 @@ func firstOffset(records *spool.Records) int64 {
 	return first
 }
 
-// memoryShare is 40 % of the machine's memory: how far behind the log's end a
-// record still counts as in memory, as in Apache's broker.
-func memoryShare() int64 {
+// windowSize returns 40 % of the machine's memory in bytes, as in Apache's broker.
+func windowSize() int64 {
 	const fallback = 1 << 30
 	text, err := os.ReadFile("/proc/meminfo")
 	if err != nil {

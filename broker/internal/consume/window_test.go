@@ -31,18 +31,17 @@ func store(t *testing.T, sp *spool.Spool, q *spool.Queue, size int) {
 	fixture.Must(t, q.Wait(t.Context(), offset))
 }
 
-// TestFarFirstMessageIsNotAtHand (fault F46): what a new group gets depends on
-// how far back the first message lies.
-func TestFarFirstMessageIsNotAtHand(t *testing.T) {
+// Where a new group starts depends on the distance of the queue's first message from the log's end.
+func TestDistantFirstMessageIsOutsideTheWindow(t *testing.T) {
 	sp := runSpool(t)
-	q, window := sp.Queue("t", 0), MemoryWindow{spool: sp, nearEnd: 4096}
+	q, window := sp.Queue("t", 0), MemoryWindow{spool: sp, size: 4096}
 	store(t, sp, q, 1)
 	if !window.HasQueueStart(q) {
-		t.Error("the newest message is not at hand")
+		t.Error("the newest message is not in the window")
 	}
 	store(t, sp, q, 5000)
 	if window.HasQueueStart(q) {
-		t.Error("a message 5000 bytes back is at hand, the limit is 4096")
+		t.Error("a message 5000 bytes back is in the window, the limit is 4096")
 	}
 }
 
@@ -62,7 +61,7 @@ func TestDistanceToTheEndCountsOnlyRecords(t *testing.T) {
 		if err = errors.Join(err, sp.Append(&b), sp.Flush(t.Context())); err != nil {
 			t.Error(err)
 		}
-		if !withinEnd(sp, 0, 1<<20) || withinEnd(sp, 0, 30<<10) {
+		if !isNearEnd(sp, 0, 1<<20) || isNearEnd(sp, 0, 30<<10) {
 			t.Errorf("segments of %d bytes: the distance is not between 30 KiB and 1 MiB", segmentBytes)
 		}
 		if err := sp.Close(); err != nil {

@@ -17,7 +17,7 @@ func TestGroupFarBehindIsSentToItsBrokerForSlowReads(t *testing.T) {
 	var records spool.Records
 	defer records.Release()
 	sp.Read(q, 0, spool.Limit{}, nil, &records)
-	if got := (&advisor{window: MemoryWindow{spool: sp, nearEnd: 1}}).next(group, &records); got != 3 {
+	if got := (&brokerSelector{window: MemoryWindow{spool: sp, size: 1}}).nextBroker(group, &records); got != 3 {
 		t.Errorf("far behind: sent to broker %d, want 3", got)
 	}
 }
