@@ -14,7 +14,7 @@ func TestTopicsInPages(t *testing.T) { simulate(t, testTopicsInPages) }
 
 func testTopicsInPages(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
-	many := make([]protocol.TopicConfig, admin.PageRows+10)
+	many := make([]protocol.TopicConfig, admin.PageSize+10)
 	for i := range many {
 		many[i] = topics.ReadWrite(fmt.Sprint("t", i), 1)
 	}
@@ -23,7 +23,7 @@ func testTopicsInPages(t *testing.T) {
 	}
 	e.createGroup("g")
 	for request, want := range map[*protocol.GetAllTopicConfigRequest]int{
-		{}: e.broker.topics.View().Len(), {TopicSeq: protocol.Some[int32](0)}: admin.PageRows,
+		{}: e.broker.topics.View().Len(), {TopicSeq: protocol.Some[int32](0)}: admin.PageSize,
 	} {
 		var table protocol.TopicConfigSerializeWrapper
 		if e.unmarshal(e.must(protocol.GetAllTopicConfig, request, nil), &table); len(table.TopicConfigTable) != want {

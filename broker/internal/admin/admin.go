@@ -60,13 +60,13 @@ type Handlers struct {
 // New returns the handlers.
 func New(o Options) Handlers {
 	s := o.Store
-	remover := &remover{
+	deleter := &topicDeleter{
 		topics: s.Topics, groups: s.Groups, offsets: s.Offsets, modes: o.Modes, stats: s.Stats, spool: s.Spool,
 		missed: o.Missed, deleteMessages: o.DeleteMessages,
 	}
 	return Handlers{
-		Topics:        &Topics{topics: s.Topics, remover: remover, address: o.Address, log: o.Logger, around: o.UpdateTopics, registrar: o.Registrar},
-		Groups:        &Groups{groups: s.Groups, offsets: s.Offsets, stats: s.Stats, remover: remover, synced: o.GroupsSynced},
+		Topics:        &Topics{topics: s.Topics, deleter: deleter, address: o.Address, log: o.Logger, wrapUpdate: o.UpdateTopics, registrar: o.Registrar},
+		Groups:        &Groups{groups: s.Groups, offsets: s.Offsets, stats: s.Stats, deleter: deleter, synced: o.GroupsSynced},
 		Subscriptions: &Subscriptions{store: s, address: o.Address},
 		Lag:           &Lag{broker: o.Broker, store: s, access: o.Access, address: o.Address, now: o.Now},
 		Reset: &Reset{

@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// upkeep deletes on request what may go: 306, 316 and 329.
+// Cleanup serves the requests that delete expired and unused data.
 type Cleanup struct {
 	topics  *topics.Table
 	offsets *offsets.Table
@@ -25,39 +25,38 @@ type Cleanup struct {
 	deleteMessages messageDeleter
 }
 
-// Expired answers 306 and 329. Log and queues are cleaned by one round of retention, which
-// otherwise comes every second: what may go is gone with the answer.
-func (u *Cleanup) Expired(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
-	return handler.Result(u.spool.Retain(ctx))
+// Expired runs one retention pass over the log and the queues (306 and 329), and responds when it has ended. Without
+// the request, a pass runs every second.
+func (c *Cleanup) Expired(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
+	return handler.Result(c.spool.Retain(ctx))
 }
 
-// UnusedTopics answers 316: messages go whose topic is not in the table. A power cut
-// leaves such when it falls into the deletion of a topic. Queues that the broker keeps
-// without a topic are none of them.
-func (u *Cleanup) UnusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
+// UnusedTopics deletes the messages whose topic is not in the table (316), as a power cut during the deletion of a
+// topic leaves them. It keeps system topics and light queues, which need no entry in the table.
+func (c *Cleanup) UnusedTopics(ctx context.Context, _ *remoting.Conn, _ *protocol.Command) (*protocol.Command, error) {
 	unused := map[string]struct{}{}
-	for q := range u.spool.Queues() {
+	for q := range c.spool.Queues() {
 		name := q.Topic()
-		if _, ok := u.topics.Get(name); !ok && !message.IsSystemTopic(name) && !strings.HasPrefix(name, message.LightQueuePrefix) {
+		if _, ok := c.topics.Get(name); !ok && !message.IsSystemTopic(name) && !strings.HasPrefix(name, message.LightQueuePrefix) {
 			unused[name] = struct{}{}
 		}
 	}
 	for name := range unused {
-		inUse := func() bool { _, ok := u.topics.Get(name); return ok }
+		inUse := func() bool { _, ok := c.topics.Get(name); return ok }
 		if inUse() {
 			continue
 		}
-		err := u.deleteMessages(ctx, name, func() error { return u.spool.DeleteUnusedTopic(name, inUse) })
+		err := c.deleteMessages(ctx, name, func() error { return c.spool.DeleteUnusedTopic(name, inUse) })
 		if errors.Is(err, spool.ErrInUse) {
 			continue
 		}
 		if err == nil {
-			err = u.offsets.RemoveTopic(name)
+			err = c.offsets.RemoveTopic(name)
 		}
 		if err != nil {
 			return nil, err
 		}
-		u.log.Info("messages deleted that no topic has", "topic", name)
+		c.log.Info("messages deleted that no topic has", "topic", name)
 	}
 	return handler.Success(), nil
 }

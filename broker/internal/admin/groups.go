@@ -16,36 +16,37 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// groupAdmin answers operators about consumer groups: 200, 201, 207, 225 and 352.
+// Groups serves the requests that list, create, change and delete consumer groups.
 type Groups struct {
 	groups  *groups.Table
 	offsets *offsets.Table
 	stats   *stats.Table
-	remover *remover
-	synced  <-chan struct{} // groupSync.tried; nil in a Standby, and without name servers
+	deleter *topicDeleter
+	synced  <-chan struct{} // Options.GroupsSynced
 }
 
-func (a *Groups) Update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+// Update creates or changes a group (200).
+func (g *Groups) Update(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	config := protocol.NewSubscriptionGroupConfig("")
 	if err := protocol.UnmarshalRequest(req.Body, &config); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
 	}
-	return handler.Result(a.groups.Update(config))
+	return handler.Result(g.groups.Update(config))
 }
 
-// UpdateList answers 225: all of the groups, or none.
-func (a *Groups) UpdateList(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+// UpdateList creates or changes several groups (225): all of them, or none.
+func (g *Groups) UpdateList(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	var list protocol.SubscriptionGroupList
 	if err := protocol.UnmarshalRequest(req.Body, &list); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group settings: %v", err)
 	}
-	return handler.Result(a.groups.Update(list.GroupConfigList...))
+	return handler.Result(g.groups.Update(list.GroupConfigList...))
 }
 
-// All answers 201: the table, or a page of it.
-func (a *Groups) All(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
-	table := a.groups.Snapshot()
-	if value, asked := req.Fields.Get(FieldChangeTimes); asked {
+// All returns the group table or a page of it (201).
+func (g *Groups) All(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.GetAllSubscriptionGroupRequest) (*protocol.Command, error) {
+	table := g.groups.Snapshot()
+	if value, requested := req.Fields.Get(FieldChangeTimes); requested {
 		omitRecent(&table, value)
 	} else {
 		table.Changed = nil
@@ -54,51 +55,54 @@ func (a *Groups) All(_ context.Context, _ *remoting.Conn, req *protocol.Command,
 		&protocol.GetAllSubscriptionGroupResponse{TotalGroupNum: protocol.Some(int32(len(table.Groups)))},
 		protocol.SubscriptionGroupWrapper{
 			DataVersion: table.Version, ForbiddenTable: table.Forbidden, ChangeTimeTable: table.Changed,
-			SubscriptionGroupTable: page(pager{h.GroupSeq, h.DataVersion}, table.Groups, table.Version),
+			SubscriptionGroupTable: page(pageRequest{h.GroupSeq, h.DataVersion}, table.Groups, table.Version),
 		})
 }
 
-func (a *Groups) Delete(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.DeleteSubscriptionGroupRequest) (*protocol.Command, error) {
-	existed, err := a.groups.Delete(h.GroupName)
+// Delete deletes a group (207). If requested, it also deletes its offsets, pop retry topics and request modes.
+func (g *Groups) Delete(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.DeleteSubscriptionGroupRequest) (*protocol.Command, error) {
+	existed, err := g.groups.Delete(h.GroupName)
 	if err != nil {
 		return nil, err
 	}
 	if err := message.ValidateGroup(h.GroupName); err != nil && !existed {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	a.stats.ForgetGroup(h.GroupName)
-	a.remover.missed.ForgetGroup(h.GroupName)
+	g.stats.ForgetGroup(h.GroupName)
+	g.deleter.missed.ForgetGroup(h.GroupName)
 	if h.CleanOffset {
-		for _, topic := range a.offsets.Topics(h.GroupName) {
-			for _, name := range a.remover.popRetries(h.GroupName, topic) {
-				if err := a.remover.remove(ctx, name); err != nil {
+		for _, topic := range g.offsets.Topics(h.GroupName) {
+			for _, name := range g.deleter.popRetryTopics(h.GroupName, topic) {
+				if err := g.deleter.deleteTopic(ctx, name); err != nil {
 					return nil, err
 				}
 			}
 		}
-		if err := a.offsets.RemoveGroup(h.GroupName); err != nil {
+		if err := g.offsets.RemoveGroup(h.GroupName); err != nil {
 			return nil, err
 		}
-		if err := a.remover.modes.ForgetGroup(h.GroupName); err != nil {
+		if err := g.deleter.modes.ForgetGroup(h.GroupName); err != nil {
 			return nil, err
 		}
 	}
 	return handler.Success(), nil
 }
 
-func (a *Groups) Config(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
-	if a.synced != nil { // the response decides whether the caller pops in order
-		wake.SleepOr(ctx, time.Second, a.synced)
+// Config returns a group's settings (352). After a start it waits up to a second for Options.GroupsSynced.
+func (g *Groups) Config(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetSubscriptionGroupConfigRequest) (*protocol.Command, error) {
+	if g.synced != nil { // the response decides whether the caller pops in order
+		wake.SleepOr(ctx, time.Second, g.synced)
 	}
-	group, ok := a.groups.Get(h.Group)
+	group, ok := g.groups.Get(h.Group)
 	if !ok {
 		return nil, protocol.Errorf(protocol.SubscriptionGroupNotExist, "No group in this broker. group: %s", h.Group)
 	}
 	return protocol.NewJSONResponse(nil, group.SubscriptionGroupConfig)
 }
 
-// FieldChangeTimes asks for the ChangeTimeTable in the response to 201. Its value is how many ms the sender has been
-// registered. The response lacks the groups that were changed since: a command that meant the sender too reaches it itself.
+// FieldChangeTimes requests the ChangeTimeTable in the response to 201. Its value is for how many ms the requesting
+// broker has been registered. The response omits the groups that were changed in that time, because a command that was
+// also meant for that broker reaches it directly.
 const FieldChangeTimes = "changeTimes"
 
 // omitRecent applies the value of FieldChangeTimes to a table.

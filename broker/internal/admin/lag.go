@@ -16,8 +16,7 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// lag answers operators how far queues reach and how far groups have read: 43, 202, 208,
-// 303, 308, 315 and 317. It changes nothing.
+// Lag serves the requests about the ranges of queues and the progress of groups. It changes nothing.
 type Lag struct {
 	broker  string
 	store   *query.Store
@@ -26,7 +25,7 @@ type Lag struct {
 	now     func() time.Time
 }
 
-// AllOffsets answers 43, for the group commands and for a broker that follows this one.
+// AllOffsets returns the offsets of all groups (43), for the group commands and for a broker that replicates this one.
 func (l *Lag) AllOffsets(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
 	table, version := l.store.Offsets.Snapshot()
 	unacknowledged := map[string]map[int32]int64{}
@@ -39,7 +38,7 @@ func (l *Lag) AllOffsets(context.Context, *remoting.Conn, *protocol.Command) (*p
 	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged})
 }
 
-// TopicStats answers 202.
+// TopicStats returns the offset range of each queue of a topic, and the topic's send rate (202).
 func (l *Lag) TopicStats(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
@@ -56,17 +55,17 @@ func (l *Lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {
 	return protocol.MessageQueue{BrokerName: l.broker, QueueID: id, Topic: topic.Name}
 }
 
-// OfGroup answers 208. A group that is not known has read nothing, which is no error.
+// OfGroup returns a group's progress (208). An unknown group has consumed nothing, which is no error.
 func (l *Lag) OfGroup(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.GetConsumeStatsRequest) (*protocol.Command, error) {
 	total := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-	for _, name := range l.asked(h) {
-		if h.TopicList != "" { // these no rule has been asked about
+	for _, name := range l.requestedTopics(h) {
+		if h.TopicList != "" { // access control has not checked the topics in the list
 			if err := l.access.MayRead(conn, req, []byte(name)); err != nil {
 				return nil, err
 			}
 		}
 		if topic, ok := l.store.Topics.Get(name); ok {
-			l.add(&total, topic, h.ConsumerGroup, topic.ReadQueueNums)
+			l.addPositions(&total, topic, h.ConsumerGroup, topic.ReadQueueNums)
 			l.markUnread(&total, topic, h.ConsumerGroup)
 		}
 	}
@@ -88,12 +87,12 @@ func (l *Lag) markUnread(total *protocol.ConsumeStats, topic *topics.Topic, grou
 	}
 }
 
-// asked lists the topics that a request is about: those in its list, else the one that it
-// names or all that the group has read, as far as it still subscribes to them.
-func (l *Lag) asked(h *protocol.GetConsumeStatsRequest) []string {
+// requestedTopics returns the topics in the list of a request. Without a list it returns the named topic, or else all
+// that the group has consumed, except those to which the group no longer subscribes.
+func (l *Lag) requestedTopics(h *protocol.GetConsumeStatsRequest) []string {
 	if list := strings.FieldsFunc(h.TopicList, func(r rune) bool { return r == ';' }); len(list) > 0 {
 		slices.Sort(list)
-		return slices.Compact(list) // a name costs as much as its topic has queues
+		return slices.Compact(list) // each repeat would cost a pass over the queues of its topic
 	}
 	names := []string{h.Topic}
 	if strings.TrimSpace(h.Topic) == "" {
@@ -102,46 +101,47 @@ func (l *Lag) asked(h *protocol.GetConsumeStatsRequest) []string {
 	return l.store.Subscribed(h.ConsumerGroup, names)
 }
 
-// add adds how far a group is in the queues of a topic.
-func (l *Lag) add(total *protocol.ConsumeStats, topic *topics.Topic, group string, queues int32) {
+// addPositions adds a group's pull rate and its position in each queue of a topic to total.
+func (l *Lag) addPositions(total *protocol.ConsumeStats, topic *topics.Topic, group string, queues int32) {
 	total.ConsumeTPS += l.store.Stats.PullRate(topic.Name, group)
 	for id := range queues {
 		total.OffsetTable[l.queue(topic, id)] = l.store.Position(group, topic.Name, id)
 	}
 }
 
-// maxLagQueues bounds an answer to 317: more would not fit a frame.
+// maxLagQueues limits the queues in a response to 317. More would not fit a frame.
 const maxLagQueues = 80_000
 
-// OfAllGroups answers 317.
+// OfAllGroups returns the progress of all groups (317).
 func (l *Lag) OfAllGroups(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetBrokerConsumeStatsRequest) (*protocol.Command, error) {
 	list := protocol.ConsumeStatsList{BrokerAddr: l.address()}
-	read, queues := l.store.Offsets.TopicsByGroup(), 0
+	consumed, queues := l.store.Offsets.TopicsByGroup(), 0
 	for _, group := range slices.Sorted(maps.Keys(l.store.Groups.Snapshot().Groups)) {
-		behind := []protocol.ConsumeStats{}
-		for _, name := range l.store.Subscribed(group, read[group]) {
+		byTopic := []protocol.ConsumeStats{}
+		for _, name := range l.store.Subscribed(group, consumed[group]) {
 			topic, ok := l.store.Topics.Get(name)
 			if !ok || h.IsOrder && !topic.Order {
 				continue
 			}
-			one := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-			l.add(&one, topic, group, topic.WriteQueueNums)
-			for _, at := range one.OffsetTable {
+			ofTopic := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
+			l.addPositions(&ofTopic, topic, group, topic.WriteQueueNums)
+			for _, at := range ofTopic.OffsetTable {
 				list.TotalDiff += at.BrokerOffset - at.ConsumerOffset
 				list.TotalInflightDiff += at.PullOffset - at.ConsumerOffset
 			}
-			if queues += len(one.OffsetTable); queues > maxLagQueues {
+			queues += len(ofTopic.OffsetTable)
+			if queues > maxLagQueues {
 				return nil, protocol.Errorf(protocol.SystemError, "groups read more than %d queues here: ask for one group at a time (208)", maxLagQueues)
 			}
-			behind = append(behind, one)
+			byTopic = append(byTopic, ofTopic)
 		}
-		list.ConsumeStatsList = append(list.ConsumeStatsList, map[string][]protocol.ConsumeStats{group: behind})
+		list.ConsumeStatsList = append(list.ConsumeStatsList, map[string][]protocol.ConsumeStats{group: byTopic})
 	}
 	return protocol.NewJSONResponse(nil, list)
 }
 
-// TimeSpans answers 303: when the messages of a topic were stored, and how old the one is
-// that the group is to read next.
+// TimeSpans returns the store times of the oldest, the newest and the last consumed message in each queue of a topic,
+// and the age of the group's next message (303).
 func (l *Lag) TimeSpans(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GroupTopicRequest) (*protocol.Command, error) {
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
@@ -161,27 +161,27 @@ func (l *Lag) TimeSpans(_ context.Context, _ *remoting.Conn, _ *protocol.Command
 				span.DelayTime = max(l.now().UnixMilli()-next, 0)
 			}
 		}
-		span.MinTimeStampStr, span.MaxTimeStampStr = timeText(span.MinTimeStamp), timeText(span.MaxTimeStamp)
-		span.ConsumeTimeStampStr = timeText(span.ConsumeTimeStamp)
+		span.MinTimeStampStr, span.MaxTimeStampStr = formatTime(span.MinTimeStamp), formatTime(span.MaxTimeStamp)
+		span.ConsumeTimeStampStr = formatTime(span.ConsumeTimeStamp)
 		spans.ConsumeTimeSpanSet = append(spans.ConsumeTimeSpanSet, span)
 	}
 	return protocol.NewJSONResponse(nil, spans)
 }
 
-// timeText writes a time as Apache's tools do, milliseconds behind a colon.
-func timeText(ms int64) string {
+// formatTime formats a time in ms since 1970 as Apache's tools do, with a colon before the milliseconds.
+func formatTime(ms int64) string {
 	text := time.UnixMilli(ms).Format("2006-01-02#15:04:05.000")
 	return text[:19] + ":" + text[20:]
 }
 
-// CorrectionOffsets answers 308: for each queue the smallest offset that any group has committed,
-// and the largest number there is where the group to compare with is behind all others.
+// CorrectionOffsets returns the smallest offset that any group has committed in each queue (308). It is math.MaxInt64
+// where the group to compare with is behind all others.
 func (l *Lag) CorrectionOffsets(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.QueryCorrectionOffsetRequest) (*protocol.Command, error) {
-	left := strings.Split(h.FilterGroups, ",")
-	slices.Sort(left)
+	excluded := strings.Split(h.FilterGroups, ",")
+	slices.Sort(excluded)
 	smallest := map[int32]int64{}
 	for _, group := range l.store.Offsets.Groups(h.Topic) {
-		if _, out := slices.BinarySearch(left, group); out {
+		if _, isExcluded := slices.BinarySearch(excluded, group); isExcluded {
 			continue
 		}
 		for id, offset := range l.store.Offsets.Queues(h.Topic, group) {
@@ -199,10 +199,10 @@ func (l *Lag) CorrectionOffsets(_ context.Context, _ *remoting.Conn, _ *protocol
 	return protocol.NewJSONResponse(nil, protocol.CorrectionOffsets{CorrectionOffsets: smallest})
 }
 
-// Statistic answers 315.
+// Statistic returns one named statistic over the last minute, hour and day (315).
 func (l *Lag) Statistic(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.ViewBrokerStatsDataRequest) (*protocol.Command, error) {
 	sum, ok := l.store.Stats.Lookup(h.StatsName, h.StatsKey)
-	if !ok { // the exporter knows this text
+	if !ok { // Apache's exporter recognizes this text
 		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", h.StatsName, h.StatsKey)
 	}
 	item := func(f stats.Figure) protocol.BrokerStatsItem {

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// uniqueFound is how many messages with one unique key are looked for,
-	// whatever the client asks, as in Apache's broker.
-	uniqueFound = 32
-	// tagIndex in a query's index type asks for messages by tag.
+	// maxUniqueKeyMatches replaces the client's limit in a query by unique key, as in Apache's broker.
+	maxUniqueKeyMatches = 32
+	// tagIndex is the index type of a query by tag.
 	tagIndex = "T"
 )
 
-// lookup finds single messages: by key (12) and by log offset (33).
+// Lookup serves the requests that find stored messages. It returns only those that the user may read.
 type Lookup struct {
 	store  *query.Store
 	access *access.Control
 }
 
-// mayReadRecord decides about a record that a request names by its place.
+// mayReadRecord returns an error unless the request's user may read a record. It is for requests that name a log
+// offset, whose topic access control cannot check in advance.
 func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command, record []byte) error {
 	v, err := message.ViewOf(record)
 	if err != nil {
@@ -35,14 +35,14 @@ func mayReadRecord(c *access.Control, conn *remoting.Conn, req *protocol.Command
 	return c.MayReadMessage(conn, req, v.Topic(), v.Properties())
 }
 
-// ByKey answers 12.
+// ByKey returns the messages with a key, a unique key or a tag (12).
 func (l *Lookup) ByKey(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.QueryMessageRequest) (*protocol.Command, error) {
 	q := spool.KeyQuery{
 		Topic: h.Topic, Key: h.Key, Begin: h.BeginTimestamp, End: h.EndTimestamp, Max: int(h.MaxNum),
 	}
 	switch {
 	case h.UniqueKey:
-		q.Kind, q.Max = spool.UniqueKey, uniqueFound
+		q.Kind, q.Max = spool.UniqueKey, maxUniqueKeyMatches
 	case h.IndexType == tagIndex:
 		q.Kind = spool.Tag
 	}
@@ -58,7 +58,7 @@ func (l *Lookup) ByKey(ctx context.Context, conn *remoting.Conn, req *protocol.C
 		return nil, err
 	}
 	if permit := l.access.Permit(conn, req, ""); permit.Selective(h.Topic) {
-		body = permitted(&permit, body)
+		body = permittedRecords(&permit, body)
 	}
 	if len(body) == 0 {
 		return protocol.NewResponse(protocol.QueryNotFound, "can not find message, maybe time range not correct", header, nil), nil
@@ -66,8 +66,8 @@ func (l *Lookup) ByKey(ctx context.Context, conn *remoting.Conn, req *protocol.C
 	return protocol.NewResponse(protocol.Success, "", header, consume.RecordsFor(req.Peer(), body)), nil
 }
 
-// permitted returns those of some records that a permit allows.
-func permitted(permit *access.Permit, records []byte) (allowed []byte) {
+// permittedRecords returns the records that a permit allows.
+func permittedRecords(permit *access.Permit, records []byte) (allowed []byte) {
 	_ = message.EachRecord(records, func(record []byte) bool { // the spool has checked their framing
 		if v, err := message.ViewOf(record); err == nil && permit.MayDeliver(v.Topic(), v.Properties()) == nil {
 			allowed = append(allowed, record...)
@@ -77,7 +77,7 @@ func permitted(permit *access.Permit, records []byte) (allowed []byte) {
 	return allowed
 }
 
-// ByOffset answers 33.
+// ByOffset returns the message at a log offset (33).
 func (l *Lookup) ByOffset(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ViewMessageRequest) (*protocol.Command, error) {
 	record, err := query.RecordAt(l.store.Spool, h.Offset)
 	if err == nil {

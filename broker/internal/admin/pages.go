@@ -7,35 +7,34 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// PageRows is how many topics or groups one answer has room for, whatever their names and
-// attributes: a frame holds 16 MiB.
-const PageRows = 10_000
+// PageSize is the number of topics or groups in one page. That many fit a frame of 16 MiB, whatever their names and
+// attributes.
+const PageSize = 10_000
 
-// A pager is what a client says that asks for a table in pages. Who does not say where a page
-// begins gets all.
-type pager struct {
-	first   protocol.Opt[int32] // by name
-	version string              // of the table that the pages before it were of, as JSON
+// A pageRequest selects a page of a table. A request without first gets the whole table.
+type pageRequest struct {
+	first   protocol.Opt[int32] // index of the first entry, in the order of names
+	version string              // of the table in the previous pages, as JSON
 }
 
-// page returns a part of a table. It begins anew when the table is another one than before: the
-// client sees the version and does the same.
-func page[R any](p pager, table map[string]R, version protocol.DataVersion) map[string]R {
-	if !p.first.Present || len(table) <= PageRows {
+// page returns the requested page of a table. It returns the first page if the table has changed since the previous
+// one. The client then sees the new version, and starts again too.
+func page[V any](p pageRequest, table map[string]V, version protocol.DataVersion) map[string]V {
+	if !p.first.Present || len(table) <= PageSize {
 		return table
 	}
-	var before protocol.DataVersion
+	var previous protocol.DataVersion
 	first := 0
-	if protocol.UnmarshalRequest([]byte(p.version), &before) == nil && before == version {
+	if protocol.UnmarshalRequest([]byte(p.version), &previous) == nil && previous == version {
 		first = min(max(int(p.first.Value), 0), len(table))
 	}
-	end := min(first+PageRows, len(table))
+	end := min(first+PageSize, len(table))
 	if end == len(table)-1 {
-		end++ // Java clients stop when they miss one
+		end++ // Java clients stop when only one entry is missing
 	}
-	part := make(map[string]R, end-first)
+	entries := make(map[string]V, end-first)
 	for _, name := range slices.Sorted(maps.Keys(table))[first:end] {
-		part[name] = table[name]
+		entries[name] = table[name]
 	}
-	return part
+	return entries
 }

@@ -7,20 +7,19 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// TestTablesInPages (fault F53): a client that asks for pages, as Java's do, gets every row, though
-// all together are more than a frame holds, and though the table changes meanwhile.
+// A client that requests pages, as Java's does, gets every entry, even if the table exceeds a frame and changes meanwhile.
 func TestTablesInPages(t *testing.T) {
-	for _, rows := range []int{0, 1, PageRows, PageRows + 1, PageRows + 2, 4*PageRows + 1} {
-		table := make(map[string]int, rows)
-		for i := range rows {
+	for _, entries := range []int{0, 1, PageSize, PageSize + 1, PageSize + 2, 4*PageSize + 1} {
+		table := make(map[string]int, entries)
+		for i := range entries {
 			table[fmt.Sprint(i)] = i
 		}
-		version, changed := protocol.DataVersion{Counter: 7}, rows <= PageRows
+		version, changed := protocol.DataVersion{Counter: 7}, entries <= PageSize
 		all, first, seen := map[string]int{}, 0, ""
 		for pages := 0; ; pages++ {
-			got := page(pager{protocol.Some(int32(first)), seen}, table, version)
-			if len(got) > PageRows+1 || pages > 20 {
-				t.Fatalf("of %d: %d rows in page %d", rows, len(got), pages)
+			got := page(pageRequest{protocol.Some(int32(first)), seen}, table, version)
+			if len(got) > PageSize+1 || pages > 20 {
+				t.Fatalf("of %d: %d entries in page %d", entries, len(got), pages)
 			}
 			text, err := protocol.Marshal(version)
 			if err != nil {
@@ -32,10 +31,11 @@ func TestTablesInPages(t *testing.T) {
 				continue
 			}
 			seen = string(text)
-			for name, row := range got {
-				all[name] = row
+			for name, value := range got {
+				all[name] = value
 			}
-			if first += len(got); first >= len(table)-1 { // so do Java clients
+			first += len(got)
+			if first >= len(table)-1 { // as Java clients do
 				break
 			}
 			if !changed {
@@ -45,7 +45,7 @@ func TestTablesInPages(t *testing.T) {
 			}
 		}
 		if len(all) != len(table) {
-			t.Errorf("%d rows of %d", len(all), len(table))
+			t.Errorf("%d entries of %d", len(all), len(table))
 		}
 	}
 }

@@ -22,18 +22,17 @@ import (
 )
 
 const (
-	// relayTimeout is how long a consumer may take for one question, as on Apache's
-	// broker; tools wait for 15 s.
+	// relayTimeout is how long a consumer may take to respond, as on Apache's broker. Tools wait for 15 s.
 	relayTimeout = 10 * time.Second
-	// surveyTimeout and surveyAtOnce are for a question to every consumer of a group.
-	surveyTimeout = 5 * time.Second
-	surveyAtOnce  = 16
-	// surveyBytes bounds what their answers take together: more would not fit a frame.
-	surveyBytes = remoting.DefaultMaxFrame - 64<<10
+	// statusTimeout and maxStatusCalls limit the time and the concurrency of the requests to all consumers of a group.
+	statusTimeout  = 5 * time.Second
+	maxStatusCalls = 16
+	// maxStatusBytes limits the total size of their responses. More would not fit a frame.
+	maxStatusBytes = remoting.DefaultMaxFrame - 64<<10
 )
 
-// relay passes on what operators ask of consumers, over the connection that the
-// consumer has made, and hands its answer back: 307, 309 and 223.
+// Relay passes operators' requests to consumers, over the connections that the consumers have opened, and returns
+// their responses.
 type Relay struct {
 	broker  string
 	clients *clients.Table
@@ -44,13 +43,13 @@ type Relay struct {
 	log     *slog.Logger
 }
 
-// RunningInfo answers 307: how a consumer is doing.
+// RunningInfo returns a consumer's runtime information (307).
 func (r *Relay) RunningInfo(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerRunningInfoRequest) (*protocol.Command, error) {
-	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.GetConsumerRunningInfo, h, nil))
+	return r.call(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.GetConsumerRunningInfo, h, nil))
 }
 
-// ConsumeDirectly answers 309: a consumer is given one stored message, and says what came
-// of it.
+// ConsumeDirectly makes a consumer process one stored message, and returns its result (309). Both the operator and
+// the consumer must have the right to read the message.
 func (r *Relay) ConsumeDirectly(ctx context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.ConsumeMessageDirectlyRequest) (*protocol.Command, error) {
 	_, offset, err := message.ParseOffsetID(h.MsgID)
 	if err != nil {
@@ -76,7 +75,7 @@ func (r *Relay) ConsumeDirectly(ctx context.Context, conn *remoting.Conn, req *p
 	if group, ok := r.groups.Get(h.ConsumerGroup); ok {
 		h.GroupSysFlag = protocol.Some(group.GroupSysFlag)
 	}
-	return r.ask(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, h, record))
+	return r.call(ctx, h.ConsumerGroup, h.ClientID, protocol.NewRequest(protocol.ConsumeMessageDirectly, h, record))
 }
 
 func (r *Relay) mayConsume(c clients.Conn, group string, record []byte) bool {
@@ -85,45 +84,45 @@ func (r *Relay) mayConsume(c clients.Conn, group string, record []byte) bool {
 	return err == nil && (!remote || r.access.MayConsume(conn, group, v.Topic(), v.Properties()))
 }
 
-// ask sends a request to one consumer and returns its answer, whatever it says.
-func (r *Relay) ask(ctx context.Context, group, client string, req *protocol.Command) (*protocol.Command, error) {
+// call sends a request to one consumer and returns its response, whatever its code.
+func (r *Relay) call(ctx context.Context, group, client string, req *protocol.Command) (*protocol.Command, error) {
 	member, ok := r.clients.Member(group, client)
 	if !ok {
 		return nil, protocol.Errorf(protocol.SystemError, "The Consumer <%s> <%s> not online", group, client)
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
-	answer, err := member.Conn.Call(ctx, req)
+	response, err := member.Conn.Call(ctx, req)
 	switch {
 	case errors.Is(err, remoting.ErrTimeout):
 		return nil, protocol.Errorf(protocol.ConsumeMsgTimeout, "consumer <%s> <%s> Timeout: no answer within %v", group, client, relayTimeout)
 	case err != nil:
 		return nil, protocol.Errorf(protocol.SystemError, "invoke consumer <%s> <%s> Exception: %v", group, client, err)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// ConsumerStatus answers 223: the offsets that each consumer of a group, or the one that is
-// named, has in a topic. Those that do not answer are left out.
+// ConsumerStatus returns the offsets that each consumer of a group, or the named one, has in a topic (223). It omits
+// the consumers that do not respond.
 func (r *Relay) ConsumerStatus(ctx context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.GetConsumerStatusRequest) (*protocol.Command, error) {
 	members := r.clients.Connected(h.Group)
 	if len(members) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "No Any Consumer online in the consumer group: [%s]", h.Group)
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s := survey{offsets: map[string]map[protocol.MessageQueue]int64{}}
-	var asking errgroup.Group
-	asking.SetLimit(surveyAtOnce)
+	s := statusCollector{offsets: map[string]map[protocol.MessageQueue]int64{}}
+	var calls errgroup.Group
+	calls.SetLimit(maxStatusCalls)
 	for i, m := range members {
 		if h.ClientAddr != "" && h.ClientAddr != m.ClientID || i > 0 && members[i-1].ClientID == m.ClientID {
 			continue
 		}
-		asking.Go(func() error {
-			question := protocol.GetConsumerStatusRequest{Topic: h.Topic, Group: h.Group}
-			answer, err := m.Conn.Call(ctx, protocol.NewRequest(protocol.GetConsumerStatusFromClient, &question, nil))
+		calls.Go(func() error {
+			request := protocol.GetConsumerStatusRequest{Topic: h.Topic, Group: h.Group}
+			response, err := m.Conn.Call(ctx, protocol.NewRequest(protocol.GetConsumerStatusFromClient, &request, nil))
 			if err == nil {
-				err = s.add(m.ClientID, answer)
+				err = s.add(m.ClientID, response)
 			}
 			if err != nil {
 				r.log.Info("a consumer does not tell its offsets", "group", h.Group, "client", m.ClientID, "err", err)
@@ -131,34 +130,35 @@ func (r *Relay) ConsumerStatus(ctx context.Context, _ *remoting.Conn, _ *protoco
 			return nil
 		})
 	}
-	_ = asking.Wait()
+	_ = calls.Wait()
 	return protocol.NewJSONResponse(nil, protocol.ConsumerStatusBody{
 		ConsumerTable: s.offsets, MessageQueueTable: map[protocol.MessageQueue]int64{},
 	})
 }
 
-// A survey collects the answers of a group's consumers.
-type survey struct {
+// A statusCollector collects the responses of a group's consumers. It is safe for concurrent use.
+type statusCollector struct {
 	mu      sync.Mutex
 	bytes   int
 	offsets map[string]map[protocol.MessageQueue]int64 // by client id
 }
 
-var errSurveyFull = errors.New("the answers of the others fill a frame")
+var errStatusTooLarge = errors.New("the answers of the others fill a frame")
 
-func (s *survey) add(client string, answer *protocol.Command) error {
-	if err := answer.Err(); err != nil {
+func (s *statusCollector) add(client string, response *protocol.Command) error {
+	if err := response.Err(); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes += len(answer.Body); s.bytes > surveyBytes {
-		return errSurveyFull
+	s.bytes += len(response.Body)
+	if s.bytes > maxStatusBytes {
+		return errStatusTooLarge
 	}
-	var told protocol.ConsumerStatusBody
-	if err := protocol.UnmarshalRequest(answer.Body, &told); err != nil {
+	var status protocol.ConsumerStatusBody
+	if err := protocol.UnmarshalRequest(response.Body, &status); err != nil {
 		return err
 	}
-	s.offsets[client] = told.MessageQueueTable
+	s.offsets[client] = status.MessageQueueTable
 	return nil
 }

@@ -13,21 +13,21 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// silent is the connection of a client that takes requests and never answers.
-type silent struct{ clients.Conn }
+// unresponsiveConn is the connection of a client that accepts requests and never responds.
+type unresponsiveConn struct{ clients.Conn }
 
-func (silent) ID() uint64                 { return 1 }
-func (silent) RemoteAddr() netip.AddrPort { return netip.AddrPort{} }
-func (silent) Context() context.Context   { return context.Background() }
-func (silent) Call(ctx context.Context, _ *protocol.Command) (*protocol.Command, error) {
+func (unresponsiveConn) ID() uint64                 { return 1 }
+func (unresponsiveConn) RemoteAddr() netip.AddrPort { return netip.AddrPort{} }
+func (unresponsiveConn) Context() context.Context   { return context.Background() }
+func (unresponsiveConn) Call(ctx context.Context, _ *protocol.Command) (*protocol.Command, error) {
 	<-ctx.Done()
 	return nil, &remoting.CallError{Sent: true, Err: remoting.ErrTimeout}
 }
 
-func TestSilentConsumerCostsAnOperatorTenSeconds(t *testing.T) {
+func TestRequestToAnUnresponsiveConsumerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := clients.New(clients.Options{})
-		_, err := table.Heartbeat(silent{}, clients.Client{}, &protocol.HeartbeatData{
+		_, err := table.Heartbeat(unresponsiveConn{}, clients.Client{}, &protocol.HeartbeatData{
 			ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}},
 		})
 		if err != nil {

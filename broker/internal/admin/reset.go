@@ -20,7 +20,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// resetter moves groups to where operators want them: 222 and 314.
+// Reset serves the requests that move the offsets of a group.
 type Reset struct {
 	broker  string
 	topics  *topics.Table
@@ -29,13 +29,13 @@ type Reset struct {
 	offsets *offsets.Table
 	pops    *pop.Service
 	spool   *spool.Spool
-	// live.ResetOnBroker has the broker set the offsets, and tell them to whoever pulls next.
-	// Else the consumers are told to move (220), as by brokers before RocketMQ 5.
+	// With live.ResetOnBroker, the broker sets the offsets and redirects the next pulls. Without it, the consumers get
+	// request 220, as from brokers before RocketMQ 5.
 	live *live.Settings
 	log  *slog.Logger
 }
 
-// Offsets answers 222.
+// Offsets resets a group's offsets in a topic to a time or an offset (222), and returns the new ones.
 func (r *Reset) Offsets(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.ResetOffsetRequest) (*protocol.Command, error) {
 	topic, ok := r.topics.Get(h.Topic)
 	if !ok {
@@ -49,20 +49,20 @@ func (r *Reset) Offsets(_ context.Context, _ *remoting.Conn, req *protocol.Comma
 		return nil, err
 	}
 	members, online := r.clients.Group(h.Group)
-	here := r.live.ResetOnBroker.Load() || online && members.ConsumeType == protocol.ConsumePop // pop consumers have no offsets to move
-	if here {
-		err = r.set(h.Group, map[string]map[int32]int64{topic.Name: targets})
+	onBroker := r.live.ResetOnBroker.Load() || online && members.ConsumeType == protocol.ConsumePop // pop consumers have no offsets to move
+	if onBroker {
+		err = r.resetOnBroker(h.Group, map[string]map[int32]int64{topic.Name: targets})
 	} else {
-		err = r.tell(h, targets, req.Language)
+		err = r.resetOnConsumers(h, targets, req.Language)
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.log.Info("offsets reset", "topic", h.Topic, "group", h.Group, "timestamp", h.Timestamp, "queues", len(targets), "by members", !here)
-	return protocol.NewJSONResponse(nil, protocol.ResetOffsetBody{OffsetTable: r.table(topic.Name, targets)})
+	r.log.Info("offsets reset", "topic", h.Topic, "group", h.Group, "timestamp", h.Timestamp, "queues", len(targets), "by members", !onBroker)
+	return protocol.NewJSONResponse(nil, protocol.ResetOffsetBody{OffsetTable: r.offsetTable(topic.Name, targets)})
 }
 
-// targets finds the offsets that a request means, by queue.
+// targets returns the new offsets for a request, by queue id.
 func (r *Reset) targets(topic *topics.Topic, h *protocol.ResetOffsetRequest) (map[int32]int64, error) {
 	targets := map[int32]int64{}
 	byTime := func(q *spool.Queue) (err error) {
@@ -96,17 +96,17 @@ func (r *Reset) targets(topic *topics.Topic, h *protocol.ResetOffsetRequest) (ma
 	return targets, nil
 }
 
-func (r *Reset) table(topic string, targets map[int32]int64) map[protocol.MessageQueue]int64 {
-	table := make(map[protocol.MessageQueue]int64, len(targets))
+func (r *Reset) offsetTable(topic string, targets map[int32]int64) map[protocol.MessageQueue]int64 {
+	byQueue := make(map[protocol.MessageQueue]int64, len(targets))
 	for id, offset := range targets {
-		table[protocol.MessageQueue{BrokerName: r.broker, QueueID: id, Topic: topic}] = offset
+		byQueue[protocol.MessageQueue{BrokerName: r.broker, QueueID: id, Topic: topic}] = offset
 	}
-	return table
+	return byQueue
 }
 
-// set changes the offsets in some topics here, durably with one save, and has held pulls
-// answered, so that consumers that wait for messages learn of it.
-func (r *Reset) set(group string, targets map[string]map[int32]int64) error {
+// resetOnBroker sets a group's offsets, given by topic and queue id, durably with one save. It then wakes the long
+// polls, so that waiting consumers are redirected.
+func (r *Reset) resetOnBroker(group string, targets map[string]map[int32]int64) error {
 	for topic, queues := range targets {
 		for id, offset := range queues {
 			if old, _ := r.offsets.Query(topic, group, id); offset >= old {
@@ -128,9 +128,8 @@ func (r *Reset) set(group string, targets map[string]map[int32]int64) error {
 	return nil
 }
 
-// tell sends the offsets to every consumer of the group. Unless the request forces it, no
-// queue goes forward.
-func (r *Reset) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, asker protocol.Language) error {
+// resetOnConsumers sends the offsets to every consumer of the group. Unless the request forces it, no offset moves forward.
+func (r *Reset) resetOnConsumers(h *protocol.ResetOffsetRequest, targets map[int32]int64, toolLanguage protocol.Language) error {
 	committed := r.offsets.Queues(h.Topic, h.Group)
 	for _, id := range slices.Sorted(maps.Keys(targets)) {
 		at, ok := committed[id]
@@ -146,7 +145,7 @@ func (r *Reset) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, as
 		return protocol.Errorf(protocol.ConsumerNotOnline, "Consumer not online, so can not reset offset, Group: %s Topic: %s Timestamp: %d",
 			h.Group, h.Topic, h.Timestamp)
 	}
-	body, err := r.pushBody(h.Topic, targets, asker)
+	body, err := r.clientResetBody(h.Topic, targets, toolLanguage)
 	if err != nil {
 		return err
 	}
@@ -165,10 +164,10 @@ func (r *Reset) tell(h *protocol.ResetOffsetRequest, targets map[int32]int64, as
 	return nil
 }
 
-// pushBody is what consumers are sent. Operators of C++ clients ask with a C++ tool.
-func (r *Reset) pushBody(topic string, targets map[int32]int64, asker protocol.Language) ([]byte, error) {
-	if asker != protocol.LanguageCPP {
-		return protocol.Marshal(protocol.ResetOffsetBody{OffsetTable: r.table(topic, targets)})
+// clientResetBody returns the body of request 220. C++ consumers need their own format, and their operators use a C++ tool.
+func (r *Reset) clientResetBody(topic string, targets map[int32]int64, toolLanguage protocol.Language) ([]byte, error) {
+	if toolLanguage != protocol.LanguageCPP {
+		return protocol.Marshal(protocol.ResetOffsetBody{OffsetTable: r.offsetTable(topic, targets)})
 	}
 	var list protocol.ResetOffsetList
 	for _, id := range slices.Sorted(maps.Keys(targets)) {
@@ -177,7 +176,7 @@ func (r *Reset) pushBody(topic string, targets map[int32]int64, asker protocol.L
 	return protocol.Marshal(list)
 }
 
-// Clone answers 314: one group goes on where another is.
+// Clone copies the offsets of one group to another (314).
 func (r *Reset) Clone(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.CloneGroupOffsetRequest) (*protocol.Command, error) {
 	group, err := r.groups.Ensure(h.DestGroup)
 	if err != nil {
@@ -195,5 +194,5 @@ func (r *Reset) Clone(_ context.Context, _ *remoting.Conn, _ *protocol.Command, 
 		}
 		targets[topic.Name] = r.offsets.Queues(topic.Name, h.SrcGroup)
 	}
-	return handler.Result(r.set(group.Name, targets))
+	return handler.Result(r.resetOnBroker(group.Name, targets))
 }

@@ -14,7 +14,7 @@ func TestResetForCPPListsQueuesInOrder(t *testing.T) {
 	for id := range int32(count) {
 		targets[id] = 0
 	}
-	body, err := new(Reset).pushBody("m00", targets, protocol.LanguageCPP)
+	body, err := new(Reset).clientResetBody("m00", targets, protocol.LanguageCPP)
 	var list protocol.ResetOffsetList
 	fixture.Must(t, err, protocol.Unmarshal(body, &list))
 	var queues []int32
