@@ -29,7 +29,8 @@ SATURATION ?= 10m
 SCALE_GB ?= 50
 # Of binaries and packages: the tag of this commit, or else one that rises with every commit.
 VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(git rev-list --count HEAD 2>/dev/null || echo 0))
-LDFLAGS  = -s -w -X github.com/sluicemq/sluice/internal/observe/version.stamp=$(VERSION)
+MODULE  := github.com/sluicemq/sluice
+LDFLAGS  = -s -w -X $(MODULE)/internal/observe/version.stamp=$(VERSION)
 # Leaves out the gRPC library's tracing pages, which cost 5 MB.
 BUILD_TAGS := grpcnotrace
 PACKAGED := $(filter amd64 arm64 arm,$(ARCHS))
@@ -63,7 +64,7 @@ SHM = $(shell findmnt -bnro AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '{ ok = $$1
 IN_MEMORY = TMPDIR=$(or $(TMPDIR),$(SHM))
 # Most test processes have a small heap, which Go's default would collect many times a second.
 FEW_COLLECTIONS := GOGC=400
-# What test, models, race, vet and lint look at.
+# What test, models, race, stress, vet and lint look at.
 PACKAGES ?= ./...
 TAGS := $(BUILD_TAGS),system,release,interop,conformance,service,faults,failover,mutation,crash,scale,container,soak
 # Modules of their own that vet and lint check too.
@@ -73,6 +74,10 @@ MODULES ?= deploy/image test/console/browser test/release/apidiff
 tagged = $(shell grep -rlE --include='*_test.go' '^//go:build $(1)$$' $(2))
 # $(call declared,FILES): the argument of -run for the tests that the files declare.
 declared = '^($(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(1) | paste -sd'|' -))$$'
+# $(call directories,PACKAGES): their directories, as ./spool.
+directories = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list -find $(1)))
+# $(call declaring,PATTERN,PACKAGES): the directories of those that have a test whose name matches.
+declaring = $(sort $(dir $(shell grep -slE '^func $(1)\(.*\)' $(addsuffix /*_test.go,$(call directories,$(2))) /dev/null)))
 SYSTEM_RACE  = $(call tagged,system,.)
 # test/crash and test/scale run in both modes, because they check less under the race detector.
 SYSTEM_PLAIN = $(call tagged,system && !race,./test) $(call tagged,system,./test/crash ./test/scale)
@@ -81,7 +86,15 @@ SWEEPS       = $(call tagged,system && !race,./spool)
 # The tests of `make models`, which `make test` leaves out: those that go through many seeds, many power cuts or a day of virtual time.
 MODELS := Test(Simulation|Model|ModelOfTwoClones|ReplicationModel|PromotedFollowerEqualsLeader|[A-Za-z]*RandomFaults[A-Za-z]*
 MODELS := $(MODELS)|PowerCutWhile[A-Za-z]*|ADayOfTrafficLeavesNothingBehind|AnIdleDayCostsLittle|IdleJetStreamUpstreamIsQuietForADay)
-MODEL_FILES = $(shell $(GO) list -find -f '{{.Dir}}' $(PACKAGES) | while read -r dir; do grep -slE '^func $(MODELS)\(.*\)' "$$dir"/*_test.go; done)
+
+# To be quick on a fresh machine, `make test` without PACKAGES also leaves the tests of `make long` out. These are of two kinds.
+# The packages whose tests run whole nodes or a NATS server, which take long to compile and to link:
+LONG_PACKAGES := ./cmd/sluice ./cmd/embedded ./cmd/internal/node ./cmd/internal/console ./cmd/internal/demo ./sluicetest \
+	./sidecar ./sidecar/edge ./sidecar/downlink ./upstream/internal/jetstream ./internal/bench ./internal/rocketmq/grpcapi \
+	./test/bench ./test/damage ./test/edgerole ./test/forwarding ./test/relay ./test/reroute ./test/scale ./test/sdk
+QUICK_PACKAGES = $(filter-out $(LONG_PACKAGES),$(call directories,./...))
+# And in the other packages, the tests that have the line //test:long above their declaration, with all of the same name:
+LONG_TESTS = ($(shell grep -rhA1 --include='*_test.go' '^//test:long$$' . | sed -nE 's/^func (Test[A-Za-z0-9_]*).*/\1/p' | sort -u | paste -sd'|' -))
 
 # Go commands that run at the same time compile the same packages twice, and some tests run one to build the binary.
 # So a run of all packages compiles the binary's packages first.
@@ -90,9 +103,10 @@ PRECOMPILE = $(if $(filter ./...,$(PACKAGES)),$(GO) list -export -f '{{""}}' $(1
 # Runs a test in a network namespace that has only loopback.
 ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh"
 
+PLAIN = $(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -timeout 20m
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build dist test models race-build check examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test long models race-build check stress examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -102,16 +116,25 @@ dist: cross packages image
 
 test:
 	@$(call PRECOMPILE)
-	$(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -timeout 20m -skip '^$(MODELS)$$' $(PACKAGES)
+ifeq ($(origin PACKAGES),file)
+	@$(PLAIN) -skip '^($(MODELS)|$(LONG_TESTS))$$' $(QUICK_PACKAGES)
+	@echo 'The quick tests have passed. CONTRIBUTING.md describes `make long` and the other stages.'
+else
+	$(PLAIN) -skip '^$(MODELS)$$' $(PACKAGES)
+endif
+
+long:
+	@$(PLAIN) -skip '^$(MODELS)$$' $(LONG_PACKAGES)
+	@$(PLAIN) -skip '^$(MODELS)$$' -run '^$(LONG_TESTS)$$' $(call declaring,$(LONG_TESTS),$(QUICK_PACKAGES))
 
 models:
-	@echo $(sort $(dir $(MODEL_FILES))) | $(IN_MEMORY) $(FEW_COLLECTIONS) xargs -r $(TEST) -timeout 20m -run '^$(MODELS)$$'
+	@echo $(call declaring,$(MODELS),$(PACKAGES)) | $(IN_MEMORY) $(FEW_COLLECTIONS) xargs -r $(TEST) -timeout 20m -run '^$(MODELS)$$'
 
 # The lock makes a second stage wait for the first one's results.
 race-build:
 	@CGO_ENABLED=1 flock Makefile $(call PRECOMPILE,-race)
 
-# The tests of both test and models, under the race detector. Needs a C compiler.
+# The tests of test, long and models, under the race detector. Needs a C compiler.
 race: race-build
 	$(IN_MEMORY) $(RACE) $(PACKAGES)
 
@@ -119,6 +142,15 @@ race: race-build
 BASE ?= HEAD
 check:
 	@.ci/check '$(BASE)' $(MODULES)
+
+# Repeats the tests of $(PACKAGES) that match $(RUN), $(COUNT) times, with a random pause before one in $(ODDS) locks.
+RUN   ?= .
+COUNT ?= 10
+ODDS  ?= 50
+stress:
+	@test '$(origin PACKAGES)' != file || { echo 'choose the packages, as in: make stress PACKAGES=./sidecar/lanes'; exit 2; }
+	overlay=$$($(GO) run ./test/stress -odds $(ODDS) bin/stress) && \
+		$(IN_MEMORY) $(TEST) -overlay "$$overlay" -count $(COUNT) -timeout 0 -run '$(value RUN)' $(PACKAGES)
 
 # Tests that start processes or mount file systems, and fault sweeps. Mounts need root and /dev/fuse.
 system: system-plain system-race sweeps

@@ -137,6 +137,7 @@ func TestSDKConsumerStartsOnASlaveAndIsNotRewoundByTheMaster(t *testing.T) {
 	got.await(t, 12)
 }
 
+//test:long
 func TestSDKConsumerIsNotRewoundByASlaveThatIsBehind(t *testing.T) {
 	names := connect(t, startNameServer(t))
 	m, slave := startReadPair(t, registeredAt(names.addr, 0))

@@ -11,6 +11,8 @@ import (
 
 // TestManyTopicsRegisterThoughTheirTableExceedsAFrame is the fault of brokers with
 // 60 000 topics, whose registration was dropped for ever.
+//
+//test:long
 func TestManyTopicsRegisterThoughTheirTableExceedsAFrame(t *testing.T) {
 	simulate(t, testManyTopicsRegisterThoughTheirTableExceedsAFrame)
 }

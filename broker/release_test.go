@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
+//test:long
 func TestPowerCutDuringARelease(t *testing.T) {
 	for name, change := range map[string]func(*Options, *spool.Options){
 		"broker": func(o *Options, _ *spool.Options) { o.Deduplicate = true },

@@ -222,6 +222,7 @@ func (m *testMaster) finishWaitingWork(commit *protocol.EndTransactionRequest) (
 	return count
 }
 
+//test:long
 func TestWaitingWorkSurvivesASuspension(t *testing.T) {
 	m, _ := startPair(t)
 	commit := m.startWaitingWork()
@@ -237,6 +238,7 @@ func TestWaitingWorkSurvivesASuspension(t *testing.T) {
 	}
 }
 
+//test:long
 func TestSuspensionDoesNotUseUpTheChecksOfATransaction(t *testing.T) {
 	m, _ := startPair(t, func(o *Options, _ *spool.Options) {
 		o.Transactions = transaction.Limits{Timeout: time.Millisecond, CheckInterval: time.Millisecond, MaxChecks: 127}

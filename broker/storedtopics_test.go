@@ -76,6 +76,7 @@ func (e *engine) wantOrders(t *testing.T) {
 	}
 }
 
+//test:long
 func TestDamagedTopicTableHidesNoMessages(t *testing.T) {
 	for name, damage := range fileDamages {
 		for _, pattern := range []string{"topics.json", "topics.json*"} {

@@ -210,6 +210,8 @@ func TestBadTopicsAreSkipped(t *testing.T) {
 
 // TestManyTopics (fault F53): a table of 100 000 topics arrives in parts, and an
 // answer that no frame can hold is an error, not a dead connection.
+//
+//test:long
 func TestManyTopics(t *testing.T) {
 	n := start(t, Options{})
 	p := connect(t, n)

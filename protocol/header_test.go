@@ -129,6 +129,8 @@ func TestDecodeHeaderNamesTheFault(t *testing.T) {
 }
 
 // The one-pass decoders must agree with the description in bind, whatever comes.
+//
+//test:long
 func TestOnePassDecodersAgreeWithBind(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	values := []string{"", "0", "7", "-1", "x", "true", "TRUE", "4294967296", "1764400000000", "g", "1.0"}

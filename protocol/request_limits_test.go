@@ -69,6 +69,7 @@ func TestMessagesAreNotDecoded(t *testing.T) {
 	}
 }
 
+//test:long
 func TestLargestBrokerRegisters(t *testing.T) {
 	const topics = 250_000
 	parts := []any{`{}`, topics}

@@ -31,6 +31,7 @@ func (s *sizedStore) sendMixed(random int) bool {
 	return true
 }
 
+//test:long
 func TestCompressionStretchesTheStore(t *testing.T) {
 	for name, c := range map[string]struct {
 		disk, limit int64

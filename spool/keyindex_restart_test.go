@@ -3,6 +3,8 @@ package spool
 import "testing"
 
 // An append can delete a segment just before the stop, so the last checkpoint counts index files that are obsolete.
+//
+//test:long
 func TestIndexIsKeptWhenItsOldestFilesAreObsoleteAtTheStart(t *testing.T) {
 	const n = 2000
 	o := testOptions(t, t.TempDir())

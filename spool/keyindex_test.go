@@ -125,6 +125,8 @@ func indexSurvives(t *testing.T, messagesPerCase int) {
 }
 
 // What retention deletes is not found any more, and its index files go.
+//
+//test:long
 func TestIndexFollowsRetention(t *testing.T) { synctest.Test(t, testIndexFollowsRetention) }
 
 func testIndexFollowsRetention(t *testing.T) {

@@ -315,6 +315,8 @@ func (l *lives) run(lives int) {
 // TestManyLives takes stores through starts, stops, kills and power cuts, with calls that fail,
 // and changes flush mode, record CRC and layout of the queues between them. After each start
 // every topic has what was acknowledged since it was deleted, in order.
+//
+//test:long
 func TestManyLives(t *testing.T) {
 	n, err := strconv.Atoi(os.Getenv("SPOOL_LIVES"))
 	if err != nil {

@@ -70,6 +70,7 @@ func (a *acked) options(t testing.TB, dir string) Options {
 	return o
 }
 
+//test:long
 func TestPowerCutSample(t *testing.T) { powerCuts(t, 3) }
 
 // powerCuts cuts the power at points of a run that appends, reads, moves

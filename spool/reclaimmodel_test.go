@@ -241,6 +241,8 @@ func anyCallOfReclaimingFails(t *testing.T, stride int) {
 }
 
 // TestModelOfHeldMessages does random operations. With SPOOL_SWEEP it does many more.
+//
+//test:long
 func TestModelOfHeldMessages(t *testing.T) {
 	seeds := uint64(2)
 	if os.Getenv("SPOOL_SWEEP") != "" {

@@ -114,6 +114,7 @@ func damagedCopy(t *testing.T, rng *rand.Rand, source *Spool, offsets []int64, o
 	return s
 }
 
+//test:long
 func TestEveryOrderOfCopyAndRepairEndsWithAllMessages(t *testing.T) {
 	const n = 400
 	for seed := range uint64(30) {

@@ -28,6 +28,7 @@ func inBothFlushModes(t *testing.T, name string, test func(*testing.T, spool.Flu
 	}
 }
 
+//test:long
 func TestSmallDiskFillsOnlyWithBacklog(t *testing.T) {
 	for name, total := range map[string]int64{"small disk": 20 * mib, "large disk that others have filled": largeDisk} {
 		inBothFlushModes(t, name, func(t *testing.T, mode spool.FlushMode) {
@@ -57,6 +58,8 @@ func TestSmallDiskFillsOnlyWithBacklog(t *testing.T) {
 
 // The first release leaves this state on a small disk: forwarded messages in the active
 // segment, and blocks filled ahead in it and in the next one.
+//
+//test:long
 func TestActiveAndPreparedSegmentsYieldTheirSpace(t *testing.T) {
 	for _, backlog := range []int64{0, 2} {
 		inBothFlushModes(t, fmt.Sprint("backlog ", backlog), func(t *testing.T, mode spool.FlushMode) {
@@ -133,6 +136,7 @@ func TestLoweredLimitKeepsABrokersNewestMessages(t *testing.T) {
 	})
 }
 
+//test:long
 func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
 	inBothFlushModes(t, "20 MiB", func(t *testing.T, mode spool.FlushMode) {
 		s := newSizedStore(t, 20*mib, 20*mib).asBroker()
@@ -172,6 +176,7 @@ func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
 	}
 }
 
+//test:long
 func TestIndexAndQueuesOfDeletedMessagesYieldTheirSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSizedStore(t, 24*mib, 24*mib).asBroker()

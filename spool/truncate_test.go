@@ -145,6 +145,7 @@ func TestTruncationIsNotRepeated(t *testing.T) {
 	}
 }
 
+//test:long
 func TestTruncationSurvivesFaultsSample(t *testing.T) { truncationFaults(t, 17) }
 
 // truncationFaults cuts the power before every stride-th call of a truncation, and makes that call fail in another run.

@@ -135,6 +135,8 @@ func TestFullDiskIsEmptied(t *testing.T) {
 
 // TestStoreFullOfWhatWaits: a log that has nothing but messages that wait refuses others, and
 // does not write all of them anew again and again. They come, and then there is room.
+//
+//test:long
 func TestStoreFullOfWhatWaits(t *testing.T) {
 	for _, kind := range []string{"timer", "level"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -99,6 +99,8 @@ func TestExpressionsInUseAreBounded(t *testing.T) {
 
 // TestExpressionsThatNobodyUsesMakeRoom: a client that asks for one large expression after
 // the other does not keep later ones out.
+//
+//test:long
 func TestExpressionsThatNobodyUsesMakeRoom(t *testing.T) {
 	f := New(true)
 	var list []byte

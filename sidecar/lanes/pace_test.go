@@ -36,6 +36,7 @@ func (q *serverQuota) judge(b upstream.Batch) (int, int, error) {
 	return n, n, &upstream.BusyError{After: time.Second, Err: errRefused}
 }
 
+//test:long
 func TestPaceFollowsAQuota(t *testing.T) {
 	const seconds, backlog = 120, 16_000
 	for name, c := range map[string]struct {

@@ -119,6 +119,7 @@ func (r *refuser) require(s *site, after time.Duration, stored, letters int) {
 	}
 }
 
+//test:long
 func TestLongRunOfRefusalsHoldsUpLaterMessagesForLessThanAMinute(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.put("t", "good", 1)
@@ -140,6 +141,7 @@ func TestLongRunOfRefusalsHoldsUpLaterMessagesForLessThanAMinute(t *testing.T) {
 	})
 }
 
+//test:long
 func TestMessagesThatAreSetAsideAreTriedButNotForEver(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
 		for _, bad := range []int{100, 40, 1, 0} {
@@ -155,6 +157,7 @@ func TestMessagesThatAreSetAsideAreTriedButNotForEver(t *testing.T) {
 	})
 }
 
+//test:long
 func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
 	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
 		s.put("t", "bad", 20)
@@ -169,6 +172,7 @@ func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
 	})
 }
 
+//test:long
 func TestHourOfRefusalsDropsNothing(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.letters.Apply(deadletters.Settings{MaxMessages: 10})

@@ -54,6 +54,8 @@ func TestMoreTasksThanWorkersTakeTurns(t *testing.T) {
 }
 
 // On Linux these connections are idle without a goroutine.
+//
+//test:long
 func TestConnectionsBeyondThePollingThresholdAreServedTimedOutAndStopped(t *testing.T) {
 	s := newSite(t)
 	s.o.MaxConnections = 2 * pollAbove

@@ -171,6 +171,7 @@ func (d smallDisk) Space(dir string) (free, total int64, err error) {
 	return free, total, nil
 }
 
+//test:long
 func TestFullStoreFollowsWhenFull(t *testing.T) {
 	for name, store := range map[string]spool.Options{"limit": {MaxBytes: 1 << 20}, "disk": {FS: smallDisk{segment.OS(), 1 << 20}}} {
 		u := with(Policy{WhenFull: DropOldest})

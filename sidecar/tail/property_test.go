@@ -316,6 +316,7 @@ func (h *history) arrived(name string) (lines []string) {
 	return lines
 }
 
+//test:long
 func TestEveryLineArrivesOnceAndInOrder(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		h := newHistory(t, seed)

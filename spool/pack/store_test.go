@@ -218,6 +218,8 @@ func TestModel(t *testing.T) {
 }
 
 // Before whatever call the power is cut: the queues are as the last checkpoint says.
+//
+//test:long
 func TestPowerCut(t *testing.T) {
 	for seed := range uint64(4) {
 		dir := filepath.Join(t.TempDir(), "live")
@@ -261,6 +263,8 @@ func TestPowerCut(t *testing.T) {
 }
 
 // Calls that fail lose nothing: what a later checkpoint says is true.
+//
+//test:long
 func TestFailingCalls(t *testing.T) {
 	for seed := range uint64(12) {
 		dir := filepath.Join(t.TempDir(), "live")

@@ -43,6 +43,8 @@ func change(rng *rand.Rand, at []Position, step int) []Position {
 }
 
 // Positions are what was saved last, also after a power cut before any call.
+//
+//test:long
 func TestPowerCut(t *testing.T) {
 	for seed := range uint64(8) {
 		dir := filepath.Join(t.TempDir(), "live")

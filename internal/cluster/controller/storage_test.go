@@ -56,6 +56,7 @@ func contents(t *testing.T, s raft.LogStore, limit uint64) (first, last uint64, 
 	return first, last, all
 }
 
+//test:long
 func TestLogBehavesAsRaftsOwnStore(t *testing.T) {
 	dir := t.TempDir()
 	s, model := mustOpen(t, dir), raft.NewInmemStore()

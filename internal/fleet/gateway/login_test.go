@@ -44,6 +44,7 @@ func (s *site) secure() (*Server, *signature.Signer) {
 	return gateway, control.Signer()
 }
 
+//test:long
 func TestStrangersAreBoundedAndCrowdOutNoEdgeAtTheirAddress(t *testing.T) {
 	type dialer func(*site) (net.Conn, error)
 	port := func(address string) dialer {

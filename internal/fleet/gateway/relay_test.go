@@ -306,6 +306,7 @@ func TestReplacementAtAnIsolatedGroupRevokesTheOldHost(t *testing.T) {
 	})
 }
 
+//test:long
 func TestCostOfALargeTable(t *testing.T) {
 	tableTest(t, func(t *testing.T, c *tableCluster) {
 		names, rows := c.run(nameServerAddr, t.TempDir()), make([]string, 5000)

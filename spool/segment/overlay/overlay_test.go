@@ -153,6 +153,8 @@ func mappedWrite(fsys segment.FS, f segment.File, text []byte, at int64) string 
 // TestLooksLikeTheRealThing does the same changes to a real directory and to an
 // overlay over a copy of it: both look the same all the time, and the copy stays
 // as it was.
+//
+//test:long
 func TestLooksLikeTheRealThing(t *testing.T) {
 	for seed := range uint64(30) {
 		real, under := t.TempDir(), t.TempDir()

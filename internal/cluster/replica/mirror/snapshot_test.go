@@ -83,6 +83,8 @@ func largeFiles(prefix string) files {
 }
 
 // The slave keeps its old files until the snapshot is complete, and has the master's after every later chunk.
+//
+//test:long
 func TestFilesChangeDuringASnapshot(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
