@@ -5,6 +5,7 @@ package release
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"go/importer"
 	"go/token"
 	"go/types"
@@ -24,8 +25,16 @@ func TestGoAPI(t *testing.T) {
 		t.Error("apidiff would not report the removal of a method")
 	}
 	eachRelease(t, releases, func(t *testing.T, released *version) {
-		for line := range strings.Lines(apidiff(t, exportData(t, released), now)) {
-			t.Errorf("incompatible change: %s", line)
+		found, known := slices.Collect(strings.Lines(apidiff(t, exportData(t, released), now))), releasedBreaks(t, released)
+		for _, line := range found {
+			if !slices.Contains(known, line) {
+				t.Errorf("incompatible change: %s", line)
+			}
+		}
+		for _, line := range known {
+			if !slices.Contains(found, line) {
+				t.Errorf("%s lists a change that apidiff does not report: %s", breaksFile, line)
+			}
 		}
 		// Comparing with an empty module shows that it has loaded every package.
 		report := apidiff(t, exportData(t, released), nil)
@@ -35,6 +44,18 @@ func TestGoAPI(t *testing.T) {
 			}
 		}
 	})
+}
+
+// breaksFile lists the changes of a release's API that a later release has made already. The comparison with that
+// later release keeps the types from changing again. Never list a change that is not released.
+const breaksFile = "api-breaks.txt"
+
+func releasedBreaks(t *testing.T, released *version) []string {
+	text, err := os.ReadFile(testdata(released.name, breaksFile))
+	if !errors.Is(err, os.ErrNotExist) {
+		check(t, err)
+	}
+	return submatches(string(text), `(?m)^(- .*\n)`)
 }
 
 // apidiff returns a line for each incompatible change between two results of exportData.

@@ -7,6 +7,9 @@
 // release must be unchanged in the working tree; additions pass. Where a test needs written input,
 // it checks against the released source that the input is complete.
 //
+// The Go API includes the exported fields and methods of each internal type that a program can reach.
+// Such a type is identified by its package's name and its own, so its package may move.
+//
 // Stored data keeps working: the current binary continues the stores of each released binary without
 // loss or duplicates. Edges and cores can be upgraded in either order, and the replicas of a group
 // one at a time.

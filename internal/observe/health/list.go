@@ -132,8 +132,7 @@ func (l List) MarshalJSON() ([]byte, error) {
 
 // Collect writes the results of the probes, and one series for each code that has problems.
 func (l List) Collect(s metrics.Series) {
-	s.Flag("progressing", l.Progressing() == nil, "1 while /healthz passes; 0 when a disk hangs or a part is stuck.")
-	s.Flag("ready", l.Ready() == nil, "1 while /readyz passes.")
+	s.Probes(l.Progressing() == nil, l.Ready() == nil)
 	count := map[Kind]int64{}
 	for _, p := range l {
 		count[Kind{Code: p.Code, Severity: p.Severity}]++

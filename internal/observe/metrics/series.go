@@ -58,6 +58,12 @@ func (s Series) Flag(name string, set bool, help string) {
 	s.Put(name, value, help)
 }
 
+// Probes writes the results of /healthz and /readyz.
+func (s Series) Probes(healthy, ready bool) {
+	s.Flag("progressing", healthy, "1 while /healthz passes; 0 when a disk hangs or a part is stuck.")
+	s.Flag("ready", ready, "1 while /readyz passes.")
+}
+
 // Histogram writes a histogram. buckets maps each finite upper bound to the cumulative count.
 func (s Series) Histogram(name string, count uint64, sum float64, buckets map[float64]uint64, help string) {
 	s.add(name, Sample{Help: help, Value: sum, IsHistogram: true, Count: count, Buckets: buckets})
