@@ -72,10 +72,10 @@ func apidiff(t *testing.T, before, after map[string]string) string {
 }
 
 // TestJSONTags compares the JSON names in exported structs, which apidiff ignores. It covers the
-// optional fields that the responses in TestRunningProcess omit.
+// optional fields that the responses in TestRunningProcess omit, also in the internal types of fields.
 func TestJSONTags(t *testing.T) {
 	t.Parallel()
-	compare(t, releases, atLeast{1200, 1400}, func(t *testing.T, v *version) surface {
+	compare(t, releases, atLeast{1200, 1400, 1580, 1610}, func(t *testing.T, v *version) surface {
 		s, files := surface{}, exportData(t, v)
 		packages := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 		for path := range files {
@@ -83,7 +83,7 @@ func TestJSONTags(t *testing.T) {
 			check(t, err)
 			for _, name := range pkg.Scope().Names() {
 				if object, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok && object.Exported() {
-					s.addJSONTags(strings.TrimPrefix(path, module+"/")+"."+name, object.Type())
+					s.addJSONTags(strings.TrimPrefix(path, module+"/")+"."+name, object.Type(), nil)
 				}
 			}
 		}
@@ -91,16 +91,18 @@ func TestJSONTags(t *testing.T) {
 	})
 }
 
-func (s surface) addJSONTags(owner string, typ types.Type) {
+// addJSONTags records the fields of a struct. enclosing has the structs that contain it, which ends a recursive type.
+func (s surface) addJSONTags(owner string, typ types.Type, enclosing []*types.Struct) {
 	fields, ok := typ.Underlying().(*types.Struct)
-	if !ok {
+	if !ok || slices.Contains(enclosing, fields) {
 		return
 	}
+	enclosing = append(slices.Clone(enclosing), fields)
 	for i := range fields.NumFields() {
 		field, tag := fields.Field(i), reflect.StructTag(fields.Tag(i)).Get("json")
 		switch item, parts := owner+"."+field.Name(), strings.Split(tag, ","); {
 		case tag == "" && field.Embedded():
-			s.addJSONTags(owner, field.Type())
+			s.addJSONTags(owner, elementOf(field.Type()), enclosing)
 		case tag != "" && tag != "-":
 			s[item] = cmp.Or(parts[0], field.Name())
 			if slices.Contains(parts[1:], "string") {
@@ -109,6 +111,22 @@ func (s surface) addJSONTags(owner string, typ types.Type) {
 			if !strings.Contains(tag, ",omit") {
 				s[item+" when empty"] = "present"
 			}
+			if element := elementOf(field.Type()); isInternal(element) {
+				s.addJSONTags(item, element, enclosing)
+			}
 		}
 	}
+}
+
+// elementOf returns the type behind all pointers, slices and maps.
+func elementOf(typ types.Type) types.Type {
+	if container, ok := typ.Underlying().(interface{ Elem() types.Type }); ok {
+		return elementOf(container.Elem())
+	}
+	return typ
+}
+
+func isInternal(typ types.Type) bool {
+	named, ok := types.Unalias(typ).(*types.Named)
+	return ok && named.Obj().Pkg() != nil && strings.Contains(named.Obj().Pkg().Path(), "/internal/")
 }

@@ -57,7 +57,7 @@ func TestKafkaCursorUpgrade(t *testing.T) {
 func TestHTTPCursorUpgrade(t *testing.T) {
 	t.Parallel()
 	eachLinkUpgrade(t, since(thirdRelease), func(t *testing.T, released *version, how shutdown, next linkVersions) {
-		hub := newEdge(t, "")
+		hub := newOfflineEdge(t)
 		hub.start(released)
 		link := startProxy(t, hub.http.address, anyBytes, "")
 		e := newForwardingEdge(t, "http", "http://"+link.address+"/v1/topics/{topic}/messages")

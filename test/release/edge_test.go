@@ -60,7 +60,7 @@ func testEdgeUpgrade(t *testing.T, released *version, stop func(*harness.Child),
 	before := e.awaitStatus("two dead letters and a gap record", func(s edgeStatus) bool {
 		return s.DeadLetters.Messages == 2 && s.Backlog == 0 && s.Gaps.Records == 1 && s.Gaps.Waiting == 0
 	})
-	e.awaitStatus("the downlink", func(s edgeStatus) bool { return len(s.Downlinks) == 1 && s.Downlinks[0].State == "online" })
+	e.awaitDownlink()
 	letters := e.deadLetters()
 	e.awaitSavedOffset("sidecar", "display")
 
@@ -134,6 +134,7 @@ func expectForwarded(t *testing.T, edgeID string, local, upstream []message.Mess
 type deadLetter struct {
 	ID, Offset, Bytes                   int64
 	State, Upstream, Topic, Key, Reason string
+	More, Last                          int64 // of a bundle
 }
 
 func (e *edge) deadLetters() []deadLetter {

@@ -22,7 +22,7 @@ func TestEnrolledEdgeUpgrade(t *testing.T) {
 		e.start(released)
 		broker, local := connect(t, c.broker, admin), connect(t, e.rocketmq, admin)
 		local.createTopics(1, "commands")
-		e.awaitStatus("the downlink", func(s edgeStatus) bool { return len(s.Downlinks) == 1 && s.Downlinks[0].State == "online" })
+		e.awaitDownlink()
 		forwarded, unacknowledged, backlog := numbered("forwarded", 10), numbered("unacknowledged", 10), numbered("backlog", 10)
 		e.post("readings", forwarded...)
 		e.awaitBacklog(0)
@@ -88,14 +88,25 @@ type gatewayCore struct {
 }
 
 func startGatewayCore(t *testing.T, v *version) gatewayCore {
+	c := newGatewayCore(t, v)
+	c.startWithTopics(v)
+	return c
+}
+
+// newGatewayCore returns a core whose authority a version has created.
+func newGatewayCore(t *testing.T, v *version) gatewayCore {
 	dir, gateway := t.TempDir(), harness.FreeAddr(t)
 	link := startProxy(t, gateway, anyBytes, "")
 	v.run(t, "init", "--address", link.address, "-c", filepath.Join(dir, "core.yaml"))
 	c := newCore(t, accessConfig+fmt.Sprintf("gateway: {listen: %q, advertise: %q, authority: %q}\n", gateway, link.address, filepath.Join(dir, "authority.pem")))
-	c.start(v)
-	connect(t, c.broker, admin).createTopics(1, "readings", "commands")
-	c.awaitRoutes("readings", "commands")
 	return gatewayCore{c, link}
+}
+
+func (c gatewayCore) startWithTopics(v *version) {
+	c.t.Helper()
+	c.start(v)
+	connect(c.t, c.broker, admin).createTopics(1, "readings", "commands")
+	c.awaitRoutes("readings", "commands")
 }
 
 func (c gatewayCore) token(v *version, flags ...string) string {

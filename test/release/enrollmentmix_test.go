@@ -3,7 +3,6 @@
 package release
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +24,7 @@ func TestTokenKeepsItsRights(t *testing.T) {
 		var sent []string
 		use := func(body string) {
 			sent = append(sent, body)
-			e.awaitStatus("the downlink", func(s edgeStatus) bool { return len(s.Downlinks) == 1 && s.Downlinks[0].State == "online" })
+			e.awaitDownlink()
 			broker := connect(t, c.broker, admin)
 			e.post("readings", body)
 			broker.expect("readings", sent...)
@@ -54,8 +53,7 @@ func TestAddedGroupOfAnotherVersion(t *testing.T) {
 		current.run(t, "edge", "revoke", "stolen", "--yes", "-c", c.config)
 
 		added := newCore(t, "  name: added\n"+accessConfig)
-		added.editConfig("[namesrv, broker]", "[broker]")
-		added.editConfig(fmt.Sprintf("[%q]", added.namesrv), fmt.Sprintf("[%q]", c.namesrv))
+		added.useNameServer(c.namesrv)
 		added.start(second)
 		broker := connect(t, added.broker, admin)
 		broker.createTopics(1, "sales")

@@ -8,8 +8,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/test/harness"
 )
 
 func TestReleasedExportIsImported(t *testing.T) {
@@ -19,7 +17,7 @@ func TestReleasedExportIsImported(t *testing.T) {
 
 func testExportIsImported(t *testing.T, released *version) {
 	const topics, perTopic = 3, 30
-	e := newEdge(t, fmt.Sprintf("  upstreams: {core: {kind: rocketmq, namesrv: [%q]}}", harness.FreeAddr(t)))
+	e := newOfflineEdge(t)
 	e.editConfig("default_queues: 1", "default_queues: 7")
 	e.start(released)
 	for i := range topics {

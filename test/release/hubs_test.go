@@ -87,7 +87,7 @@ func startSluiceHub(t *testing.T, released *version) hub {
 }
 
 func startSidecarHub(t *testing.T, released *version) hub {
-	e := newEdge(t, "")
+	e := newOfflineEdge(t)
 	e.start(released)
 	settings := fmt.Sprintf(`kind: http, url: "http://%s/v1/topics/{topic}/messages"`, e.http.address)
 	return processHub(&e.process, settings, e.rocketmq, func() { e.start(released) })

@@ -17,7 +17,7 @@ import (
 func TestIdempotencyKeyUpgrade(t *testing.T) {
 	t.Parallel()
 	eachUpgrade(t, since(thirdRelease), func(t *testing.T, released *version, how shutdown) {
-		e := newEdge(t, "")
+		e := newOfflineEdge(t)
 		bodies := map[string]string{"early": "early", "late": "late", "batch": `{"body":"one"}` + "\n" + `{"body":"two"}` + "\n"}
 		first := map[string]surface{}
 		store := func(key string) { first[key], _ = e.postWithKey(http.StatusOK, key, bodies[key]) }

@@ -15,7 +15,7 @@ import (
 func TestMQTTUpgrade(t *testing.T) {
 	t.Parallel()
 	eachUpgrade(t, since(secondRelease), func(t *testing.T, released *version, how shutdown) {
-		e := newEdge(t, "")
+		e := newOfflineEdge(t)
 		e.start(released)
 		display, sensor := connectMQTT(t, e.mqtt, "display", persistentSession), connectMQTT(t, e.mqtt, "sensor", cleanSession)
 		display.wait(display.SubscribeMultiple(map[string]byte{"plant/#": 2, "office/#": 1}, nil))

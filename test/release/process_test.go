@@ -148,10 +148,32 @@ broker:
 func (c *core) start(v *version) {
 	c.t.Helper()
 	c.spawn(v, "core", nil)
+	c.awaitListening(c.broker)
+}
+
+// awaitListening waits until the broker or the name server at an address responds.
+func (c *core) awaitListening(address string) {
+	c.t.Helper()
 	c.awaitReady(func(ctx context.Context) error {
-		_, err := harness.Ask(ctx, c.broker, protocol.GetBrokerRuntimeInfo, nil)
-		return err // a rejection of the unsigned request also shows that the broker runs
+		_, err := harness.Ask(ctx, address, protocol.GetBrokerRuntimeInfo, nil)
+		return err // a rejection of the request also shows that the server runs
 	})
+}
+
+// useNameServer configures the core as a broker of another process's name server.
+func (c *core) useNameServer(address string) {
+	c.t.Helper()
+	c.editConfig("[namesrv, broker]", "[broker]")
+	c.editConfig(fmt.Sprintf("[%q]", c.namesrv), fmt.Sprintf("[%q]", address))
+	c.namesrv = address
+}
+
+// newDirectEdge returns an edge that forwards the topic readings to the core, without a gateway.
+func (c *core) newDirectEdge() *edge {
+	return newEdge(c.t, fmt.Sprintf(`
+  upstreams: {core: {kind: rocketmq, namesrv: [%q], timeout: 1m, backoff: {min: 50ms, max: 1s}}}
+  lanes: [{topics: [readings], upstream: core}]
+`, c.namesrv))
 }
 
 func (c *core) control() endpoint {
@@ -190,6 +212,11 @@ sidecar:
 	return e
 }
 
+// newOfflineEdge returns an edge whose upstream is a reserved port. The default port could be that of a real name server.
+func newOfflineEdge(t *testing.T) *edge {
+	return newEdge(t, fmt.Sprintf("  upstreams: {core: {kind: rocketmq, namesrv: [%q]}}", harness.FreeAddr(t)))
+}
+
 func (e *edge) start(v *version, flags ...string) {
 	e.t.Helper()
 	e.spawn(v, "edge", flags)
@@ -209,17 +236,37 @@ func (e *edge) post(topic string, bodies ...string) {
 	e.http.call("POST /v1/topics/"+topic+"/messages", batch.String())
 }
 
+// expectFiles checks that the stopped edge's store has a file for each pattern.
+func (e *edge) expectFiles(patterns ...string) {
+	e.t.Helper()
+	for _, pattern := range patterns {
+		found, err := filepath.Glob(filepath.Join(e.data, "sidecar", pattern))
+		check(e.t, err)
+		if len(found) == 0 {
+			e.t.Fatalf("the store has no file %s", pattern)
+		}
+	}
+}
+
 // edgeStatus is the part of GET /v1/status that the tests wait for.
 type edgeStatus struct {
 	Edge              string
 	Backlog, Unsorted int
 	DeadLetters       struct{ Messages int } `json:"dead_letters"`
 	Gaps              struct{ Records, Waiting int }
-	Upstreams         []struct{ State string }
-	Lanes             []laneStatus
-	Downlinks         []struct{ State string }
-	Orphans           []struct{ Topic string }
-	Health            []problem
+	Upstreams         []upstreamStatus
+	Spool             struct {
+		CompressedBytes int `json:"compressed_bytes"`
+	}
+	Lanes     []laneStatus
+	Downlinks []struct{ State string }
+	Orphans   []struct{ Topic string }
+	Health    []problem
+}
+
+type upstreamStatus struct {
+	State       string
+	DailyBudget int `json:"daily_budget"`
 }
 
 type problem struct{ Code, Subject, Cause string }
@@ -254,6 +301,12 @@ func (e *edge) awaitStatus(what string, reached func(edgeStatus) bool) (status e
 func (e *edge) awaitBacklog(messages int) {
 	e.t.Helper()
 	e.awaitStatus(fmt.Sprint("a backlog of ", messages), func(s edgeStatus) bool { return s.Backlog == messages })
+}
+
+// awaitDownlink waits until the only downlink is online.
+func (e *edge) awaitDownlink() {
+	e.t.Helper()
+	e.awaitStatus("the downlink", func(s edgeStatus) bool { return len(s.Downlinks) == 1 && s.Downlinks[0].State == "online" })
 }
 
 // awaitDelivered waits until the only upstream has all messages, and checks that the edge suspects no loss or duplicate.

@@ -15,10 +15,11 @@ var releases = []*version{
 	release("e2f743b6f8f2b5cb8aeeb4648dd92ad9a0707621"),
 	release("72ff3343e968bab6e127cbe0721bb7d789afafe0"),
 	release("f62e4ffe3527e0670140dd99fa3e77d3dfd9662d"),
+	release("a7914e740e081400095d9b80c9ec1ed48c74ad9c"),
 }
 
 // The names of the releases that tests refer to.
-const firstRelease, secondRelease, thirdRelease = "e2f743b", "72ff334", "f62e4ff"
+const firstRelease, secondRelease, thirdRelease, fourthRelease = "e2f743b", "72ff334", "f62e4ff", "a7914e7"
 
 // current is the working tree.
 var current = &version{name: "current"}

@@ -20,7 +20,7 @@ import (
 // and the JSON fields of responses and of command output.
 func TestRunningProcess(t *testing.T) {
 	t.Parallel()
-	compare(t, releases, atLeast{1000, 5000}, func(t *testing.T, v *version) surface {
+	compare(t, releases, atLeast{1000, 5000, 6400, 7000}, func(t *testing.T, v *version) surface {
 		s := startScenario(t, v)
 		s.produceAndConsume()
 		s.causeProblems()
@@ -38,6 +38,12 @@ func TestRunningProcess(t *testing.T) {
 		if v.includes(thirdRelease) {
 			s.operateGateway()
 		}
+		if v.includes(fourthRelease) {
+			s.relayRequests()
+			s.fillEdge()
+			s.manageEdge()
+			s.forgetBroker()
+		}
 		if v != current {
 			s.checkComplete()
 		}
@@ -48,7 +54,7 @@ func TestRunningProcess(t *testing.T) {
 // checkComplete checks the scenario against the metrics and routes of its release.
 func (s *scenario) checkComplete() {
 	for _, name := range releasedMetrics(s.t, s.version) {
-		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller", "gateway"}, func(listener string) bool {
+		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller", "gateway", "full edge"}, func(listener string) bool {
 			return s.seen[listener+" metric sluice_"+name] != ""
 		}) {
 			s.t.Errorf("the scenario does not produce the metric sluice_%s", name)
@@ -175,10 +181,9 @@ func (s *scenario) causeProblems() {
 	e.editConfig("[waiting, orphaned]", "[waiting]")
 	s.record(e.control, http.StatusOK, "POST /v1/config/diff", "{}")
 	s.record(e.control, http.StatusOK, "POST /v1/reload", `{"window":3600000000000,"no_wait":true}`)
-	offline := struct{ State string }{"offline"}
 	e.awaitStatus("all problems", func(r edgeStatus) bool {
 		return len(r.Orphans) == 1 && slices.Contains(r.Lanes, laneStatus{"waiting", "offline", 1}) &&
-			slices.Contains(r.Upstreams, offline) && slices.Contains(r.Downlinks, offline)
+			slices.Contains(r.Upstreams, upstreamStatus{State: "offline"}) && slices.Contains(r.Downlinks, struct{ State string }{"offline"})
 	})
 }
 

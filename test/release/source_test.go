@@ -135,13 +135,16 @@ func releasedRoutes(t *testing.T, released *version) []string {
 				routes = append(routes, prefix+verb)
 			}
 		}
+		for _, path := range submatches(text, `const path = " (/[^"]+/relay)"`) {
+			routes = append(routes, "POST "+path, "POST "+path+"/", "PUT "+path, "PUT "+path+"/", "GET "+path+"/ping")
+		}
 		for _, role := range submatches(text, `mountRole\(mux, (\w+)\.StatusRoute`) {
 			for _, page := range submatches(text, `"GET "\+path\+"([^"]+)"`) {
 				routes = append(routes, "GET /v1/"+role+page)
 			}
 		}
 	}
-	return requireAtLeast(t, released, atLeast{27, 55}, routes)
+	return requireAtLeast(t, released, atLeast{27, 55, 60, 70}, routes)
 }
 
 // releasedKeys returns all configuration keys, with * for the name or index of an element.
@@ -179,5 +182,5 @@ func releasedKeys(t *testing.T, released *version) []string {
 		}
 	}
 	walk("", ast.NewIdent("Config"))
-	return requireAtLeast(t, released, atLeast{200}, keys)
+	return requireAtLeast(t, released, atLeast{200, 200, 306, 311}, keys)
 }

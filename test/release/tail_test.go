@@ -77,7 +77,7 @@ func TestTailHistoryUpgrade(t *testing.T) {
 }
 
 func newTailingEdge(t *testing.T, log string) *edge {
-	e := newEdge(t, "")
+	e := newOfflineEdge(t)
 	e.editConfig("doors: {", fmt.Sprintf("doors: {tail: {files: [{paths: [%q], topic: logs}]}, ", log))
 	return e
 }
