@@ -77,14 +77,14 @@ type core struct {
 	routeWatcher *consume.RouteWatcher // likewise
 	pops         *pop.Service          // likewise
 	live         live.Settings
-	now          func() time.Time // Options.Now
+	now          *func() time.Time // to Options.Now; a pointer keeps a Broker and a Standby comparable
 	address      netip.AddrPort
 	route        string // the address that clients are told
 }
 
 // init creates the parts that have no files, and the directory for the others.
 func (c *core) init(o *Options, sp *spool.Spool) error {
-	c.spool, c.counters, c.registrar, c.now = sp, &Counters{}, newRegistrar(o), o.Now
+	c.spool, c.counters, c.registrar, c.now = sp, &Counters{}, newRegistrar(o), new(o.Now)
 	c.routes = routing.NewRoutes(c.registrar)
 	c.rates = counters.NewRates(&c.counters.set, o.Now)
 	c.traffic = new(brokerstats.TrafficTable)

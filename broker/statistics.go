@@ -97,7 +97,7 @@ func (c *core) lagAge(store *query.Store, group string, consumed []*topics.Topic
 	slices.SortFunc(queues, func(a, b query.Unconsumed) int { return cmp.Compare(b.Messages, a.Messages) })
 	for _, lag := range queues[:min(len(queues), agedQueues)] {
 		if stored := c.spool.StoreTime(lag.Queue, lag.From); stored >= 0 {
-			age = max(age, c.now().Sub(time.UnixMilli(stored)))
+			age = max(age, (*c.now)().Sub(time.UnixMilli(stored)))
 		}
 	}
 	return age
