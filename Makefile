@@ -176,8 +176,9 @@ console:
 	cd test/console/browser && $(TEST) -timeout 10m . -screenshots '$(SCREENSHOTS)'
 
 # The API, the interfaces and the stored data of each release against this tree. Needs the git history.
+# The time limit includes building every release.
 release-check:
-	$(TEST) -tags $(BUILD_TAGS),release -timeout 15m ./test/release
+	$(TEST) -tags $(BUILD_TAGS),release -timeout 25m ./test/release
 
 # Checks formatting, and type-checks and vets the source with and without build tags. Needs nothing but Go.
 vet:
