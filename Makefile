@@ -124,6 +124,7 @@ else
 endif
 
 long:
+	@test '$(origin PACKAGES)' = file || { echo 'for the quick and long tests of some packages, run: make test PACKAGES=...'; exit 2; }
 	@$(PLAIN) -skip '^$(MODELS)$$' $(LONG_PACKAGES)
 	@$(PLAIN) -skip '^$(MODELS)$$' -run '^$(LONG_TESTS)$$' $(call declaring,$(LONG_TESTS),$(QUICK_PACKAGES))
 
@@ -147,10 +148,11 @@ check:
 RUN   ?= .
 COUNT ?= 10
 ODDS  ?= 50
+STRESS_TIME ?= 1h
 stress:
 	@test '$(origin PACKAGES)' != file || { echo 'choose the packages, as in: make stress PACKAGES=./sidecar/lanes'; exit 2; }
 	overlay=$$($(GO) run ./test/stress -odds $(ODDS) bin/stress) && \
-		$(IN_MEMORY) $(TEST) -overlay "$$overlay" -count $(COUNT) -timeout 0 -run '$(value RUN)' $(PACKAGES)
+		$(IN_MEMORY) $(TEST) -overlay "$$overlay" -count $(COUNT) -timeout $(STRESS_TIME) -run '$(value RUN)' $(PACKAGES)
 
 # Tests that start processes or mount file systems, and fault sweeps. Mounts need root and /dev/fuse.
 system: system-plain system-race sweeps
