@@ -74,8 +74,8 @@ MODULES ?= deploy/image test/console/browser test/release/apidiff
 tagged = $(shell grep -rlE --include='*_test.go' '^//go:build $(1)$$' $(2))
 # $(call declared,FILES): the argument of -run for the tests that the files declare.
 declared = '^($(shell sed -nE 's/^func ((Test|Fuzz)[A-Za-z0-9_]*).*/\1/p' $(1) | paste -sd'|' -))$$'
-# $(call directories,PACKAGES): their directories, as ./spool.
-directories = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list -find $(1)))
+# $(call directories,PACKAGES): the directories of those that have tests, as ./spool.
+directories = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1)))
 # $(call declaring,PATTERN,PACKAGES): the directories of those that have a test whose name matches.
 declaring = $(sort $(dir $(shell grep -slE '^func $(1)\(.*\)' $(addsuffix /*_test.go,$(call directories,$(2))) /dev/null)))
 SYSTEM_RACE  = $(call tagged,system,.)
