@@ -51,7 +51,7 @@ func TestTriagePutsTheMostUrgentEdgeFirst(t *testing.T) {
 
 func TestEachReasonIsInTheManual(t *testing.T) {
 	var manual []byte
-	for _, page := range []string{"fleet.md", "troubleshooting.md"} {
+	for _, page := range []string{"reference/fleet.md", "troubleshooting.md"} {
 		text, err := os.ReadFile("../../docs/" + page)
 		if err != nil {
 			t.Fatal(err)

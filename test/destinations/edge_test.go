@@ -28,7 +28,7 @@ func (r *recipe) startEdge(file string, flags ...string) *edge {
 	e := &edge{url: "http://" + r.input, data: r.t.TempDir()}
 	command := []string{
 		harness.Binary(), "run", "-c", r.write(file, r.block(file)), "--set", "data=" + e.data,
-		"--set", "sidecar.doors.http.listen=" + r.input, "--set", "sidecar.doors.rocketmq.listen=" + harness.FreeAddr(r.t),
+		"--set", "sidecar.inputs.http.listen=" + r.input, "--set", "sidecar.inputs.rocketmq.listen=" + harness.FreeAddr(r.t),
 	}
 	e.server = startServer(r.t, responds(e.url+"/readyz"), append(command, flags...)...)
 	return e

@@ -64,7 +64,7 @@ type influxDB struct {
 func startInfluxDB(t *testing.T) (*recipe, *influxDB) {
 	t.Helper()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "influxdb.example.com:8086", address)
+	r := newRecipe(t, "https://influxdb.example.com:8086", "http://"+address)
 	config := r.write("influxdb.conf", fmt.Sprintf(influxConfig, harness.FreeAddr(t), address, r.dir))
 	db := &influxDB{startServer(t, responds("http://"+address+"/ping"), "influxd", "-config", config), address}
 	db.execute("CREATE USER plant7 WITH PASSWORD '" + secret + "' WITH ALL PRIVILEGES")

@@ -48,7 +48,7 @@ func startKafka(t *testing.T) *kafkaCluster {
 	keystore := issued.Key + ".store"
 	fixture.WriteFile(t, keystore, readFile(t, issued.Key)+readFile(t, issued.Cert))
 
-	k := &kafkaCluster{replacements: []string{"/etc/sluice/kafka-ca.pem", ca.Cert}}
+	k := &kafkaCluster{replacements: []string{"ca.pem", ca.Cert}}
 	var listeners [][]kafka.Listener
 	for _, host := range []string{"k1", "k2", "k3"} {
 		address := harness.FreeAddr(t)

@@ -16,12 +16,12 @@ import (
 func TestMQTT(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "mqtt.example.com:1883", address)
+	r := newRecipe(t, "mqtts://mqtt.example.com:8883", "mqtt://"+address, "127.0.0.1:1883", harness.FreeAddr(t))
 	// Started by root, mosquitto would change to a user that cannot write the test's directory.
 	local := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\nuser root\n", port(address))
 	central := startServer(t, listens(address), "mosquitto", "-c", r.write("mosquitto.conf", r.block("mosquitto.conf")+local))
 	at := " -h 127.0.0.1 -p " + port(address)
-	subscribe := r.inline("mosquitto_sub -") + at
+	subscribe := strings.ReplaceAll(r.inline("mosquitto_sub -"), "'", "") + at // no shell removes the quotes
 	run(t, strings.Fields(subscribe+" -E")...)
 
 	e := r.startEdge("to-mqtt.yaml")

@@ -14,7 +14,7 @@ import (
 func TestOTLP(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "collector.example.com:4318", address)
+	r := newRecipe(t, "https://collector.example.com:4318", "http://"+address)
 	received := r.write("received", "")
 	central := startServer(t, listens(address), python, "python/otlp_receive.py", port(address), secret, received)
 	env := strings.Fields("env " + r.block("otlp.env"))

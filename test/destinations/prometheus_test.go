@@ -26,7 +26,7 @@ import (
 func TestPrometheus(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "prometheus.example.com:9090", address)
+	r := newRecipe(t, "https://prometheus.example.com:9090", "http://"+address)
 	central := r.startPrometheus(address, r.write("central.yml", r.block("central-prometheus.yml")), r.inline("--web.enable"))
 	e := r.startEdge("to-prometheus.yaml")
 	count := e.outage(central, 100, r.startScraper().send)
@@ -41,7 +41,7 @@ func TestPrometheus(t *testing.T) {
 func TestPrometheusTakesOldSamplesOnceItHasAWindow(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "prometheus.example.com:9090", address)
+	r := newRecipe(t, "https://prometheus.example.com:9090", "http://"+address)
 	central := r.startPrometheus(address, r.write("central.yml", ""), r.inline("--web.enable"))
 	e := r.startEdge("to-prometheus.yaml")
 	e.writeSample(0, time.Now())

@@ -18,7 +18,10 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 // secret is the password or key that the destinations require.
 const secret = "correct-horse"
 
-// A recipe is the guide with one test's addresses and paths.
+// pages are the pages of the manual that have the recipes.
+var pages = []string{"docs/logs-and-metrics.md", "docs/site.md", "docs/send.md", "docs/reference/destinations.md"}
+
+// A recipe is the text of the pages with one test's addresses and paths.
 type recipe struct {
 	t     *testing.T
 	text  string
@@ -26,12 +29,15 @@ type recipe struct {
 	input string // address of the sidecar's HTTP input
 }
 
-// newRecipe reads the guide. replacements are pairs of an address or path in the guide and the test's own.
+// newRecipe reads the pages. replacements are pairs of an address or path in them and the test's own.
 func newRecipe(t *testing.T, replacements ...string) *recipe {
 	t.Helper()
 	r := &recipe{t: t, dir: t.TempDir(), input: harness.FreeAddr(t)}
-	replacements = append(replacements, "9801", port(r.input), "/etc/sluice", r.dir, "/var/lib/mosquitto", r.dir)
-	r.text = strings.NewReplacer(replacements...).Replace(readFile(t, "../../docs/destinations.md"))
+	replacements = append(replacements, "9801", port(r.input), "/etc/sluice", r.dir, "/var/lib/mosquitto", r.dir,
+		"password_file: central.secret", "password_file: "+filepath.Join(r.dir, "central.secret"))
+	for _, page := range pages {
+		r.text += strings.NewReplacer(replacements...).Replace(readFile(t, "../../"+page))
+	}
 	r.write("central.secret", secret)
 	return r
 }

@@ -17,7 +17,7 @@ import (
 func TestVictoriaMetrics(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "victoria.example.com:8428", address)
+	r := newRecipe(t, "https://victoria.example.com:8428", "http://"+address)
 	central := r.startVictoriaMetrics(address)
 	e := r.startEdge("to-victoriametrics.yaml")
 	example := r.inline(`{"metric"`)
@@ -30,7 +30,7 @@ func TestVictoriaMetrics(t *testing.T) {
 func TestRemoteWriteToVictoriaMetrics(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
-	r := newRecipe(t, "prometheus.example.com:9090", address)
+	r := newRecipe(t, "https://prometheus.example.com:9090", "http://"+address)
 	central := r.startVictoriaMetrics(address)
 	e := r.startEdge("to-prometheus.yaml")
 	count := e.outage(central, 100, r.startScraper().send)

@@ -73,7 +73,7 @@ func (b block) steps(output string) ([]step, error) {
 	return nil, fmt.Errorf("unknown mark %q before:\n%s", b.mark, b.text)
 }
 
-// readGuides returns the steps of the README and of each guide that has any, by the name of the file.
+// readGuides returns the steps of the README, the fleet procedures and each guide that has any, by the name of the file.
 func readGuides(t *testing.T) map[string][]step {
 	t.Helper()
 	paths, err := filepath.Glob("../../docs/*.md")
@@ -81,7 +81,7 @@ func readGuides(t *testing.T) map[string][]step {
 		t.Fatalf("cannot list the guides: %v", err)
 	}
 	guides := map[string][]step{}
-	for _, path := range append(paths, "../../README.md") {
+	for _, path := range append(paths, "../../README.md", "../../docs/reference/fleet.md") {
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
