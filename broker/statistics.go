@@ -52,12 +52,22 @@ func (c *core) statistics(detail brokerstats.Detail) *brokerstats.Reading {
 	if detail&brokerstats.Lag != 0 {
 		c.addLag(r, detail&brokerstats.Ages != 0)
 		c.addDeadLetters(r)
+		r.SystemTopics, r.SystemGroups = c.systemTopics(), c.groups.SystemLen()
 	}
 	if detail&brokerstats.Traffic != 0 {
 		c.traffic.Update(c.stats.Totals, r)
 		r.GroupUnacknowledged = brokerstats.Rank(c.Queries().UnacknowledgedByGroup())
 	}
 	return r
+}
+
+func (c *core) systemTopics() (count int) {
+	for _, topic := range c.topics.View().All() {
+		if query.IsSystemTopic(topic) {
+			count++
+		}
+	}
+	return count
 }
 
 // agedQueues is how many queues of a group, those with the most lag, are read to find its oldest message.

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -127,6 +128,19 @@ func (n *NameServer) Size() (brokers, topics, connections int) {
 	n.routes.mu.RLock()
 	defer n.routes.mu.RUnlock()
 	return len(n.routes.live), len(n.routes.topics), connections
+}
+
+// SystemTopicCount returns how many of the topics in Size the brokers have made for themselves.
+func (n *NameServer) SystemTopicCount() (count int) {
+	clusters := n.routes.Clusters()
+	n.routes.mu.RLock()
+	defer n.routes.mu.RUnlock()
+	for name := range n.routes.topics {
+		if !lookup.IsUserTopic(name, clusters) {
+			count++
+		}
+	}
+	return count
 }
 
 // Addr is the address that the name server listens on.

@@ -3,6 +3,7 @@ package protocol
 import (
 	"errors"
 	"fmt"
+	"regexp"
 )
 
 // An Error is an outcome that travels as the code and remark of a response.
@@ -11,12 +12,15 @@ type Error struct {
 	Remark string // for people; sent as it is
 }
 
-// Error returns the code's name and the remark.
+// faqLink matches the line with which Apache's servers, and Sluice's name server like them, end some remarks.
+var faqLink = regexp.MustCompile(`\s*See https?://rocketmq\.apache\.org/\S* for further details\.`)
+
+// Error returns the code's name and the remark, without a link to Apache's FAQ.
 func (e *Error) Error() string {
 	if e.Remark == "" {
 		return e.Code.String()
 	}
-	return e.Code.String() + ": " + e.Remark
+	return e.Code.String() + ": " + faqLink.ReplaceAllString(e.Remark, "")
 }
 
 // Errorf returns an Error whose remark is formatted like fmt.Sprintf does.

@@ -22,6 +22,8 @@ type Stats struct {
 	DiskFree  int64 // bytes this process may still allocate, -1 unknown
 	DiskTotal int64 // DiskFree and what is in use
 
+	ReservedBytes int64 // the part of Bytes without records, such as the rest of the last segment
+
 	CompressedBytes  int64   // of the records that are compressed, before compression
 	BacklogCapacity  int64   // estimate of the bytes of records that cursors can hold in all
 	CompressionRatio float64 // estimate of how many bytes of further records fit into a byte; 1 without compression
@@ -87,6 +89,7 @@ func (s *Spool) Stats() Stats {
 		Refusing:         s.Writable(),
 	}
 	st.DispatchBehind = max(0, s.log.Committed()-st.DispatchedOffset)
+	st.ReservedBytes = max(0, st.Bytes-st.HeldBytes-s.filledBytes(st.MaxOffset))
 	outlook := s.retention.Outlook()
 	st.CompressedBytes, st.BacklogCapacity, st.CompressionRatio = s.log.CompressedBytes(0), outlook.Bytes, outlook.Ratio
 	st.Losses, st.LostBytes = s.dir.LossTotals()
@@ -99,6 +102,14 @@ func (s *Spool) Stats() Stats {
 		}
 	}
 	return st
+}
+
+// filledBytes returns the space of the log's segments up to the offset end.
+func (s *Spool) filledBytes(end int64) (filled int64) {
+	for _, file := range s.log.Segments().Segments() {
+		filled += min(file.Bytes(), max(0, end-file.Base()))
+	}
+	return filled
 }
 
 // A Loss is a range of the log or of a queue that damage destroyed. losses.json keeps the last 1000.

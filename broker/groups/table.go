@@ -226,6 +226,16 @@ func newGroup(c protocol.SubscriptionGroupConfig) *Group {
 // Len returns the number of groups.
 func (t *Table) Len() int { return t.rows.View().Len() }
 
+// SystemLen returns the number of groups that belong to brokers or tools.
+func (t *Table) SystemLen() (count int) {
+	for name := range t.rows.View().All() {
+		if message.IsSystemGroup(name) {
+			count++
+		}
+	}
+	return count
+}
+
 // AutoCreate says whether groups come to life by their first consumer.
 func (t *Table) AutoCreate() bool { return t.autoCreate.Load() }
 

@@ -36,7 +36,7 @@ func checkStatus(r *monitor.Report) error {
 	if r.Status == status.OK || r.Status == status.Standby {
 		return nil
 	}
-	return fmt.Errorf("%s: %s", r.Status, printable(r.Reason))
+	return fmt.Errorf("%s: %s", r.Status, printable(r.Health.At(0, r.Reason).Explain().Sentence))
 }
 
 // renderStatus returns the verdict and the problems of a process, and a paragraph for each role.
@@ -55,7 +55,7 @@ func renderStatus(r *monitor.Report, view *status.View) string {
 		out.WriteString(renderReplica(r.BrokerReplication))
 	}
 	if n := r.Namesrv; n != nil {
-		fmt.Fprintf(&out, "\nNamesrv  brokers %d, topics %d, connections %d\n", n.Brokers, n.Topics, n.Connections)
+		fmt.Fprintf(&out, "\nNamesrv  brokers %d, topics %d, connections %d\n", n.Brokers, n.Topics-n.SystemTopics, n.Connections)
 	}
 	if g := r.Gateway; g != nil {
 		fmt.Fprintf(&out, "\nGateway  tunnels %d, opened %d, targets unreachable %d, unknown %d\n",
@@ -73,10 +73,14 @@ func renderStatus(r *monitor.Report, view *status.View) string {
 
 func renderBroker(b *monitor.Broker) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "Broker   %s, %s; topics %d, groups %d, connections %d\n", printable(b.Name), b.Status, b.Topics, b.Groups, b.Connections)
+	fmt.Fprintf(&out, "Broker   %s, %s; topics %d, groups %d, connections %d\n",
+		printable(b.Name), b.Status, b.Topics-b.SystemTopics, b.Groups-b.SystemGroups, b.Connections)
 	fmt.Fprintf(&out, "Traffic  in %d (%s), out %d (%s), rejected %d, denied %d\n",
 		b.MessagesIn, status.Size(b.BytesIn), b.MessagesOut, status.Size(b.BytesOut), b.Rejected, b.Denied)
 	fmt.Fprintf(&out, "Waiting  group lag %d, dead letters %d, delayed %d, half messages %d\n", b.Lag, b.DeadLetters, b.Delayed, b.HalfMessages)
 	fmt.Fprintf(&out, "Store    %s, %s free on its disk\n", status.Size(b.Spool.Bytes), status.Size(b.Spool.DiskFree))
+	if b.Spool.ReservedBytes > 0 {
+		fmt.Fprintf(&out, "         %s of messages; the rest is reserved\n", status.Size(b.Spool.Bytes-b.Spool.ReservedBytes))
+	}
 	return out.String()
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -49,6 +50,7 @@ func newUpstreamList() *cobra.Command {
 func listUpstreams(out io.Writer, status lanes.Status) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "UPSTREAM\tSTATE\tBACKLOG\tPROFILES\tRATE\tBUDGET USED\tLINGER\tWHY")
+	var details strings.Builder
 	for _, u := range status.Upstreams {
 		rate, budget := "-", "-"
 		if u.RateLimit > 0 {
@@ -62,8 +64,13 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 				u.Profiles[i] = "[" + name + "]"
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, u.Linger, cell(u.LastError))
+		why := health.ExplainError(u.LastError)
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", u.Name, u.State, u.Backlog, strings.Join(u.Profiles, " "), rate, budget, u.Linger, cell(why.Sentence))
+		if why.Detail != "" {
+			fmt.Fprintf(&details, "\nDetail of %s: %s\n", u.Name, cell(why.Detail))
+		}
 	}
+	fmt.Fprint(w, details.String())
 	for _, u := range status.Upstreams {
 		if u.TransferTo != "" {
 			fmt.Fprintf(w, "\n%s takes over from %s when that loses its lanes.\n", u.TransferTo, u.Name)

@@ -40,6 +40,9 @@ func (v *View) Render(r *Report) string {
 	}
 	v.delayed(r.Delayed)
 	fmt.Fprintf(&v.out, "Spool    %s, %s free on its disk\n", share(r.Spool.Bytes, r.Spool.MaxBytes), Size(r.Spool.DiskFree))
+	if r.Spool.ReservedBytes > 0 {
+		fmt.Fprintf(&v.out, "         %s of messages, forwarded ones included; the rest is reserved\n", Size(r.Spool.Bytes-r.Spool.ReservedBytes))
+	}
 	if r.Spool.CompressedBytes > 0 {
 		fmt.Fprintf(&v.out, "         with %s of messages in compressed form\n", Size(r.Spool.CompressedBytes))
 	}
@@ -52,6 +55,10 @@ func (v *View) Render(r *Report) string {
 	v.streams(r)
 	v.entrances(r)
 	v.doubts(r)
+	notes := r.Notes()
+	if len(notes) > 0 {
+		fmt.Fprintf(&v.out, "\n%s\n", strings.Join(notes, "\n"))
+	}
 	return v.out.String()
 }
 
@@ -147,7 +154,7 @@ func (v *View) entrances(r *Report) {
 		}
 		downlinks = append(downlinks, []any{d.Name, d.State, d.Pending, d.Stored, d.Expired, d.Looped, d.Refused, d.Missed})
 	}
-	v.table("DOOR,MESSAGES,SIZE,LIMITED,DENIED,DROPPED,REJECTED", doors)
+	v.table("INPUT,MESSAGES,PAYLOAD,LIMITED,DENIED,DROPPED,REJECTED", doors)
 	v.table("DOWNLINK,STATE,PENDING,STORED,EXPIRED,LOOPED,REFUSED,MISSED", downlinks)
 }
 

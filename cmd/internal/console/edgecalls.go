@@ -66,6 +66,7 @@ func showLiveEdge(ctx context.Context, e *remoteEdge) (any, error) {
 	}
 	live := LiveEdge{EdgeStatus: report.EdgeStatus, MayManage: e.request.may(protocol.ManageEdge, "", "")}
 	live.Status = shorten(live.Status)
+	live.explain()
 	letters, err := e.deadLetters(ctx, report.DeadLetters.Upstreams.Items)
 	live.DeadLetters = letters
 	if err != nil {

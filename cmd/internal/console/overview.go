@@ -5,6 +5,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -16,7 +17,7 @@ func (c *Console) overview(r *request) (any, error) {
 }
 
 func (c *Console) describe(ctx context.Context, report *monitor.Report) *Overview {
-	o := &Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: head(report.Problems), Health: report.Health}
+	o := &Overview{Time: report.Time, Uptime: report.Uptime, Status: report.Status, Problems: explainProblems(report)}
 	if report.Sidecar != nil {
 		o.Sidecar = sidecarOverview(report.Sidecar)
 	}
@@ -24,7 +25,7 @@ func (c *Console) describe(ctx context.Context, report *monitor.Report) *Overvie
 		o.Broker = c.brokerOverview(ctx, report.Broker)
 	}
 	if n := report.Namesrv; n != nil {
-		o.Namesrv = &NamesrvOverview{Brokers: n.Brokers, Topics: n.Topics}
+		o.Namesrv = &NamesrvOverview{Brokers: n.Brokers, Topics: n.Topics - n.SystemTopics}
 	}
 	return o
 }
@@ -42,8 +43,8 @@ func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *Broker
 func sidecarOverview(r *status.Report) *SidecarOverview {
 	s := &SidecarOverview{
 		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Backlog: r.Backlog, Outlook: r.Outlook,
-		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Upstreams: []Upstream{}, Downlinks: head(r.Downlinks), Streams: head(r.Streams),
-		Gaps: r.Gaps.Records,
+		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Upstreams: []Upstream{}, Downlinks: explainDownlinks(head(r.Downlinks)),
+		Streams: head(r.Streams), Gaps: r.Gaps.Records, Notes: r.Notes(),
 	}
 	if r.Replication != nil && len(r.Streams) == 0 { // every serving sidecar has the default stream
 		s.Unavailable = status.NotServing(r.Replication).Error()
@@ -53,7 +54,7 @@ func sidecarOverview(r *status.Report) *SidecarOverview {
 		s.Forwarded += u.Forwarded
 		s.Upstreams = append(s.Upstreams, Upstream{
 			Name: u.Name, State: u.State, Since: u.Since, LastError: u.LastError, LastAccepted: u.LastAccepted,
-			Forwarded: u.Forwarded, Backlog: u.Backlog, Outlook: u.Outlook,
+			Forwarded: u.Forwarded, Backlog: u.Backlog, Outlook: u.Outlook, Why: health.ExplainError(u.LastError),
 		})
 	}
 	for _, u := range r.DeadLetters.Upstreams {
@@ -63,5 +64,5 @@ func sidecarOverview(r *status.Report) *SidecarOverview {
 }
 
 func spoolOf(s *status.Spool) Spool {
-	return Spool{Writable: s.Writable, Bytes: s.Bytes, MaxBytes: s.MaxBytes, DiskFree: s.DiskFree}
+	return Spool{Writable: s.Writable, Bytes: s.Bytes, Reserved: s.ReservedBytes, MaxBytes: s.MaxBytes, DiskFree: s.DiskFree}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
@@ -23,7 +22,7 @@ func listTopics(r *request, s store) (any, error) {
 	view := s.Topics.View()
 	var names []string
 	for name, topic := range view.All() {
-		if (p.system || !isSystemTopic(topic)) && p.matches(name) {
+		if (p.system || !query.IsSystemTopic(topic)) && p.matches(name) {
 			names = append(names, name)
 		}
 	}
@@ -42,13 +41,9 @@ func listTopics(r *request, s store) (any, error) {
 	return page, nil
 }
 
-func isSystemTopic(t *topics.Topic) bool {
-	return t.System || strings.HasPrefix(t.Name, message.RetryPrefix) || strings.HasPrefix(t.Name, message.DeadLetterPrefix)
-}
-
 // summarizeTopic sums up a topic's queues, and those of lanes that belong to it.
 func summarizeTopic(topic *topics.Topic, ranges []protocol.TopicOffset, lanes []status.Lane) Topic {
-	t := Topic{Name: topic.Name, System: isSystemTopic(topic), Queues: int(query.QueueCount(topic))}
+	t := Topic{Name: topic.Name, System: query.IsSystemTopic(topic), Queues: int(query.QueueCount(topic))}
 	var lastWrite int64
 	for _, q := range ranges {
 		t.Messages += max(q.MaxOffset-q.MinOffset, 0)
@@ -91,7 +86,7 @@ func showTopic(r *request, s store) (any, error) {
 		return nil, err
 	}
 	ranges, lanes := s.Ranges(topic), s.lanes([]string{topic.Name})
-	d := TopicDetail{Topic: summarizeTopic(topic, ranges, lanes), Offsets: make([]QueueRange, len(ranges)), Forwarding: lanes}
+	d := TopicDetail{Topic: summarizeTopic(topic, ranges, lanes), Offsets: make([]QueueRange, len(ranges)), Forwarding: explainRoutes(lanes)}
 	if topic.Readable {
 		d.Permission = "r"
 	}

@@ -48,8 +48,7 @@ type Overview struct {
 	Time     time.Time        `json:"time"`
 	Uptime   time.Duration    `json:"uptime_ns"`
 	Status   status.Verdict   `json:"status"`   // the worst of all roles: ok, degraded, standby, refusing or stuck
-	Problems []string         `json:"problems"` // the worst first
-	Health   health.List      `json:"health"`   // the same with codes and fixes
+	Problems []Problem        `json:"problems"` // the worst first
 	Sidecar  *SidecarOverview `json:"sidecar,omitempty"`
 	Broker   *BrokerOverview  `json:"broker,omitempty"`
 	Namesrv  *NamesrvOverview `json:"namesrv,omitempty"`
@@ -70,10 +69,11 @@ type SidecarOverview struct {
 	Spool       Spool                  `json:"spool"`
 	Inputs      []ingest.DoorStatus    `json:"inputs"` // name, messages, bytes, limited, denied, figures
 	Upstreams   []Upstream             `json:"upstreams"`
-	Downlinks   []downlink.Status      `json:"downlinks"`
+	Downlinks   []Downlink             `json:"downlinks"`
 	Streams     []streams.StreamStatus `json:"streams"`
-	DeadLetters int                    `json:"dead_letters"` // without messages that only wait for their due time
-	Gaps        int64                  `json:"gaps"`         // records since the store was created
+	DeadLetters int                    `json:"dead_letters"`    // without messages that only wait for their due time
+	Gaps        int64                  `json:"gaps"`            // records since the store was created
+	Notes       []string               `json:"notes,omitempty"` // why statistics differ
 }
 
 // A Sample has the fields of an Overview that its charts show. GET history responds with a list, the oldest first.
@@ -99,20 +99,40 @@ type BrokerSample struct {
 
 // An Upstream is the sum of the forwarders to one upstream.
 type Upstream struct {
-	Name         string      `json:"name"`
-	State        lanes.State `json:"state"` // online, throttled, blocked, offline, stalled or disk-full
-	Since        time.Time   `json:"since,omitzero"`
-	LastError    string      `json:"last_error,omitempty"`
-	LastAccepted time.Time   `json:"last_accepted,omitzero"`
-	Forwarded    int64       `json:"forwarded"`
-	Backlog      int64       `json:"backlog"`
+	Name         string             `json:"name"`
+	State        lanes.State        `json:"state"` // online, throttled, blocked, offline, stalled or disk-full
+	Since        time.Time          `json:"since,omitzero"`
+	LastError    string             `json:"last_error,omitempty"`
+	Why          health.Explanation `json:"why,omitzero"` // of LastError
+	LastAccepted time.Time          `json:"last_accepted,omitzero"`
+	Forwarded    int64              `json:"forwarded"`
+	Backlog      int64              `json:"backlog"`
 	status.Outlook
+}
+
+// A Problem has no code if it only counts further problems.
+type Problem struct {
+	health.Problem
+	health.Explanation
+}
+
+// A Downlink is the status of a downlink, with its last error explained.
+type Downlink struct {
+	downlink.Status
+	Why health.Explanation `json:"why,omitzero"`
+}
+
+// A Route is the status of one topic at one upstream, with its last error explained.
+type Route struct {
+	status.Lane
+	Why health.Explanation `json:"why,omitzero"`
 }
 
 // Spool describes a store's disk usage.
 type Spool struct {
 	Writable bool  `json:"writable"`
 	Bytes    int64 `json:"bytes"`
+	Reserved int64 `json:"reserved_bytes"`  // the part of Bytes without messages
 	MaxBytes int64 `json:"max_bytes"`       // 0: no limit
 	DiskFree int64 `json:"disk_free_bytes"` // -1: unknown
 }
@@ -156,10 +176,10 @@ type Topic struct {
 // TopicDetail is the response to GET STORE/topics/{topic}.
 type TopicDetail struct {
 	Topic
-	Permission string        `json:"permission"` // "rw", "r", "w" or ""
-	Offsets    []QueueRange  `json:"offsets"`    // one for each queue
-	Groups     []TopicGroup  `json:"groups"`     // those that the user may see, at most 500, the largest lag first
-	Forwarding []status.Lane `json:"forwarding"` // upstream, state, last_error, backlog, oldest_age_ns, rate, drain_ns, ...
+	Permission string       `json:"permission"` // "rw", "r", "w" or ""
+	Offsets    []QueueRange `json:"offsets"`    // one for each queue
+	Groups     []TopicGroup `json:"groups"`     // those that the user may see, at most 500, the largest lag first
+	Forwarding []Route      `json:"forwarding"` // upstream, state, last_error, backlog, oldest_age_ns, rate, drain_ns, ...
 }
 
 // A QueueRange says which offsets a queue has: from Min to just before Max.
@@ -326,11 +346,11 @@ type LiveEdge struct {
 
 // EdgeStatus has the fields of an edge's status that its page shows.
 type EdgeStatus struct {
-	Status    string                   `json:"status"`
-	Uptime    time.Duration            `json:"uptime_ns"`
-	Health    Excerpt[health.Problem]  `json:"health"`
-	Upstreams Excerpt[Upstream]        `json:"upstreams"`
-	Downlinks Excerpt[downlink.Status] `json:"downlinks"`
+	Status    string            `json:"status"`
+	Uptime    time.Duration     `json:"uptime_ns"`
+	Health    Excerpt[Problem]  `json:"health"`
+	Upstreams Excerpt[Upstream] `json:"upstreams"`
+	Downlinks Excerpt[Downlink] `json:"downlinks"`
 }
 
 // An Excerpt has the first 50 items of an edge's list, without those that are invalid or exceed 16 KiB.

@@ -51,9 +51,10 @@ type Sections struct {
 
 // Namesrv is the name server's section of a Report.
 type Namesrv struct {
-	Brokers     int `json:"brokers"` // masters and slaves
-	Topics      int `json:"topics"`
-	Connections int `json:"connections"`
+	Brokers      int `json:"brokers"` // masters and slaves
+	Topics       int `json:"topics"`
+	SystemTopics int `json:"system_topics,omitempty"` // the part of Topics that lists leave out
+	Connections  int `json:"connections"`
 }
 
 // Replica returns the status of the process's replicated store, or nil.
@@ -131,9 +132,11 @@ func (m *Monitor) Line() string {
 	if s := r.Replica(); s != nil {
 		line = fmt.Sprintf("%s, %s; %s", s.Role, s.State, line)
 	}
-	if len(r.Problems) > 0 {
-		line += ": " + strings.Join(r.Problems[:min(len(r.Problems), maxProblems)], "; ")
+	var sentences []string
+	for _, p := range r.Health[:min(len(r.Health), maxProblems)] {
+		sentences = append(sentences, p.Explain().Sentence)
 	}
+	line += health.Because(strings.Join(sentences, "; "))
 	return fmt.Sprintf("%.*s", maxRunes, line)
 }
 

@@ -38,6 +38,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 	n.monitor.Health.Add(health.Process, server)
 	n.monitor.Sources.Namesrv = func() (s monitor.Namesrv) {
 		s.Brokers, s.Topics, s.Connections = server.Size()
+		s.SystemTopics = min(server.SystemTopicCount(), s.Topics)
 		return s
 	}
 	n.addListener(Namesrv, server.Addr().String())

@@ -3,10 +3,12 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
@@ -21,10 +23,20 @@ func (n *Node) Reload(ctx context.Context) (reload.Plan, error) {
 }
 
 func (n *Node) configProblems() []health.Problem {
-	if err := n.reloader.Trouble(); err != nil {
-		return []health.Problem{health.ConfigNotInForce.Problemf(n.options.Loader.File, "the configuration file is not in force: %v", err)}
+	err := n.reloader.Trouble()
+	if err == nil {
+		return nil
 	}
-	return nil
+	p := health.ConfigNotInForce.Problemf(n.options.Loader.File, "the configuration file is not in force: %v", err)
+	if needsRestart(err) {
+		p.Fix = "Restart the process to apply the file, or undo the change."
+	}
+	return []health.Problem{p}
+}
+
+// needsRestart reports whether a reload has failed for a change that only a start can apply.
+func needsRestart(err error) bool {
+	return errors.As(err, new(*configs.RefusedError)) || errors.Is(err, errMemberNeedsRestart) || errors.Is(err, replica.ErrAutoNeedsRestart)
 }
 
 // reloadTarget implements reload.Process.

@@ -14,7 +14,8 @@ import (
 // handOverTimeout is how long a slave waits for its master to stop serving.
 const handOverTimeout = serviceStopTimeout + drainTimeout + 5*time.Second
 
-var errAutoNeedsRestart = errors.New("a change of the role to or from auto needs a restart")
+// ErrAutoNeedsRestart rejects a change of the role that a running replica cannot make.
+var ErrAutoNeedsRestart = errors.New("a change of the role to or from auto needs a restart")
 
 type requestKind int
 
@@ -74,7 +75,7 @@ func (r *Replica) Resync(ctx context.Context) error { return r.execute(ctx, requ
 // Check reports whether Configure is likely to accept the settings. It changes nothing.
 func (r *Replica) Check(ctx context.Context, next Settings) error {
 	if (next.Role == Auto) != (r.elections != nil) {
-		return errAutoNeedsRestart
+		return ErrAutoNeedsRestart
 	}
 	s := r.slave.Load()
 	if s == nil || next.Role != Master || r.currentSettings().Role == Master {
@@ -93,7 +94,7 @@ func (r *Replica) Check(ctx context.Context, next Settings) error {
 // error the old settings are in force.
 func (r *Replica) Configure(ctx context.Context, next Settings) (err error) {
 	if (next.Role == Auto) != (r.elections != nil) {
-		return errAutoNeedsRestart
+		return ErrAutoNeedsRestart
 	}
 	old := r.currentSettings()
 	r.setSettings(next)

@@ -47,6 +47,10 @@ type Totals struct {
 	DeadLetters  int64 `json:"dead_letters"` // summed over groups
 	Delayed      int64 `json:"delayed"`
 	HalfMessages int   `json:"half_messages"`
+
+	// The parts of Topics and Groups that lists leave out. They are counted only with the detail Lag.
+	SystemTopics int `json:"system_topics,omitempty"`
+	SystemGroups int `json:"system_groups,omitempty"`
 }
 
 // A Reading is a broker's statistics at one moment.

@@ -142,16 +142,21 @@ func (l List) Collect(s metrics.Series) {
 	}
 }
 
-// Render returns the lines from Summarize for a terminal, and each fix after its first problem. The list is
-// empty if the lines come from an older release.
+// Render returns the lines from Summarize for a terminal: each sentence, its fix unless that was shown, and its
+// detail. The list is empty if the lines come from an older release.
 func (l List) Render(lines []string) string {
 	var out strings.Builder
 	shown := map[Kind]bool{Standby: true}
 	for i, line := range lines {
-		wrap(&out, "       !", line)
-		if i < min(len(l), maxListed) && !shown[l[i].Kind] {
-			shown[l[i].Kind] = true
-			wrap(&out, "        ", "["+l[i].Code+"] "+l[i].Fix)
+		p := l.At(i, line)
+		explained := p.Explain()
+		wrap(&out, "       !", explained.Sentence)
+		if p.Code != "" && !shown[p.Kind] {
+			shown[p.Kind] = true
+			wrap(&out, "        ", "["+p.Code+"] "+p.Fix)
+		}
+		if explained.Detail != "" {
+			wrap(&out, "        ", "Detail: "+explained.Detail)
 		}
 	}
 	return out.String()

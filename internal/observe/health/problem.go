@@ -72,7 +72,8 @@ type Problem struct {
 	Failure string `json:"-"`
 }
 
-// Problemf returns a problem of this kind with a formatted cause.
+// Problemf returns a problem of this kind with a formatted cause. The cause says what has failed, and any error
+// follows after a colon, where Explain looks for it.
 func (k Kind) Problemf(subject, format string, args ...any) Problem {
 	return Problem{Kind: k, Subject: subject, Cause: fmt.Sprintf(format, args...)}
 }

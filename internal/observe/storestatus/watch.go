@@ -53,6 +53,7 @@ type Spool struct {
 	IndexBehind    int64         `json:"index_behind_bytes"`
 	Busy           time.Duration `json:"busy_ns"`
 
+	ReservedBytes    int64   `json:"reserved_bytes,omitempty"`
 	CompressedBytes  int64   `json:"compressed_bytes,omitempty"`
 	BacklogCapacity  int64   `json:"backlog_capacity_bytes,omitempty"`
 	CompressionRatio float64 `json:"compression_ratio,omitempty"`
@@ -83,7 +84,7 @@ func (w *Watch) Report() *Report {
 	r.Spool = Spool{
 		Writable: st.Refusing == nil && serving, Bytes: st.Bytes, MaxBytes: st.MaxBytes, DiskFree: st.DiskFree,
 		UnflushedBytes: max(st.MaxOffset-st.DurableOffset, 0), WrittenBytes: st.WrittenBytes, AppendedBytes: st.AppendedBytes,
-		Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy,
+		Losses: st.Losses, LostBytes: st.LostBytes, IndexBehind: st.IndexBehind, Busy: st.Busy, ReservedBytes: st.ReservedBytes,
 		CompressedBytes: st.CompressedBytes, BacklogCapacity: st.BacklogCapacity, CompressionRatio: st.CompressionRatio,
 	}
 	return r

@@ -4,6 +4,7 @@ package query
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -188,4 +189,9 @@ func (s *Store) DeadLetters(topic *topics.Topic) (messages int64) {
 		messages += lag.Messages
 	}
 	return messages
+}
+
+// IsSystemTopic reports whether a topic is the broker's own, or a group's retry or dead-letter topic.
+func IsSystemTopic(t *topics.Topic) bool {
+	return t.System || strings.HasPrefix(t.Name, message.RetryPrefix) || strings.HasPrefix(t.Name, message.DeadLetterPrefix)
 }

@@ -164,7 +164,7 @@ func TestAnOddLiveStatusStaysText(t *testing.T) {
 	b.until(`(real => window.fetch = async (url, options) => {
 		if (!url.pathname.endsWith("/live")) return real(url, options);
 		const odd = "<img/src=x>\u202e" + "w".repeat(240);
-		const list = {total: 9, items: [{id: 1, code: odd, cause: odd, fix: odd, name: odd, state: odd, topic: odd, upstream: odd}]};
+		const list = {total: 9, items: [{id: 1, code: odd, sentence: odd, detail: odd, why: {sentence: odd, detail: odd}, fix: odd, name: odd, state: odd, topic: odd, upstream: odd}]};
 		return Response.json({status: odd, health: list, upstreams: list, downlinks: list, dead_letters: list, dead_letters_error: odd});
 	})(fetch)`)
 	b.refreshUntil("<img/src=x>.* 8 more: sluice dlq list --edge shop-0001")

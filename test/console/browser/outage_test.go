@@ -36,8 +36,12 @@ func TestOverviewFollowsOutageAndDrain(t *testing.T) {
 	b.seeFigure("Time to drain", "not draining")
 	b.see(upstreamsTable, "core offline 30,000 .*refused")
 	b.see("#node", "degraded$")
-	b.see(`section[aria-label="Problems"]`, "core")
+	b.see(`section[aria-label="Problems"]`, `^upstream core is offline: connection refused by \S+ \[upstream-offline\] .* Detail$`)
 	b.checkLayout("outage")
+	b.until(`document.querySelector(".note details").open = true`)
+	b.until("!performance.clearResourceTimings()")
+	b.until(requests("api/overview") + " >= 2") // a refresh leaves the detail open
+	b.see(".note details", "dial tcp")
 
 	core.start(t)
 	b.seeFigure("Time to drain", `\d+m\d\ds|\d+s`)

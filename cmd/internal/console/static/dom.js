@@ -49,6 +49,7 @@ function patchAttributes(current, wanted) {
     if (current.defaultChecked !== wanted.defaultChecked) current.checked = wanted.defaultChecked;
   }
   for (const name of current.getAttributeNames()) {
+    if (name === "open") continue; // the user has expanded a detail
     if (!wanted.hasAttribute(name)) current.removeAttribute(name);
   }
   for (const { name, value } of wanted.attributes) {

@@ -2,10 +2,11 @@
 
 import { count, decimal, drain, duration, visible } from "../format.js";
 import { badge, column, numberColumn, table, textColumn } from "../widgets.js";
+import { errorDetail } from "./problems.js";
 
-const lastError = (rows) => rows.some((row) => row.last_error) && textColumn("Last error", (row) => visible(row.last_error ?? ""));
+const lastError = (rows) => rows.some((row) => row.why) && textColumn("Last error", ({ why }) => why && [visible(why.sentence), errorDetail(why.detail)]);
 
-// forwardingColumns are shared by upstreams and by the lanes of one topic.
+// forwardingColumns are shared by upstreams and by the routes of one topic.
 export const forwardingColumns = (rows) => [
   column("State", (u) => badge(u.state)),
   numberColumn("Backlog", (u) => count(u.backlog)),

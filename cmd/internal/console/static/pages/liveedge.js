@@ -7,9 +7,9 @@ import { badge, bar, code, column, muted, note, section, table } from "../widget
 import { actionButton, outcomeNote } from "./actions.js";
 import { letterColumns, queued } from "./deadletters.js";
 import { downlinks, upstreams } from "./forwarding.js";
+import { problem } from "./problems.js";
 
 const TIMEOUT_MS = 30_000; // longer than the broker waits for a worker and the edge
-const TONES = { notice: "muted", degraded: "warning", refusing: "bad", stuck: "bad" };
 const REMOTE_COMMAND = /'(sluice (?:status|dlq|gaps|upstream|reconcile|config show)\b[^']*)'( here\b)?/g;
 const CHANGING_COMMAND = /^sluice \w+ (dismiss|replay|drop|drain|transfer|discard)\b/;
 
@@ -80,13 +80,18 @@ export function liveStatus(e, live) {
     status && details(e, live));
 }
 
+function shortcut({ fix }) {
+  if (fix.includes("sluice dlq")) return "You can also replay dead letters below.";
+  return fix.includes("sluice status dismiss") && "You can also dismiss losses below.";
+}
+
 function details(e, live) {
   const { status } = live;
   const readOnly = whyReadOnly(e, status);
   const problems = status.health.items ?? [];
   const question = `Dismiss all losses of edge ${e.id}, including any since the last refresh? This brings no message back.`;
   return [
-    problems.map((p) => note(TONES[p.severity], el("b", {}, forCore(p.cause, e)), el("br"), muted(forCore(`[${p.code}] ${p.fix}`, e)))),
+    problems.map((p) => problem(p, !readOnly && shortcut(p), (text) => forCore(text, e))),
     omitted(status.health, "status", e),
     problems.length > 0 && muted("A command without --edge needs a shell on the edge, unless the text names another host."),
     readOnly && muted(`Read-only: ${readOnly}.`),

@@ -5,14 +5,17 @@ import { samples } from "../samples.js";
 import { badge, column, heading, link, muted, note, numberColumn, section, sideBySide, table, tiles } from "../widgets.js";
 import { fleetSummary } from "./edges.js";
 import { downlinks, upstreams } from "./forwarding.js";
+import { problem } from "./problems.js";
+
+// The pages that do the same as a command.
+const PAGE_OF_COMMAND = { "sluice dlq": "dead-letters", "sluice gaps": "gaps", "sluice replica status": "replicas", "sluice controller status": "replicas" };
 
 const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
 export async function overview({ node, summary }) {
-  const tone = ["refusing", "stuck"].includes(summary.status) ? "bad" : "warning";
   return [
     heading("Overview", muted(`${node.roles.join(", ")} · ${node.version} · up ${duration(summary.uptime_ns)}`)),
-    el("section", { hidden: summary.problems.length === 0, "aria-label": "Problems" }, summary.problems.map((line, i) => note(tone, line, fix(line, summary.health[i])))),
+    el("section", { hidden: summary.problems.length === 0, "aria-label": "Problems" }, summary.problems.map((p) => problem(p, shortcut(p, node)))),
     el("section", { "aria-label": "Edges" }, summary.broker && await fleetSummary()),
     summary.sidecar && sidecar(summary.sidecar),
     summary.broker && broker(summary.broker),
@@ -20,12 +23,16 @@ export async function overview({ node, summary }) {
   ];
 }
 
-// The last line may only count further problems.
-const fix = (line, problem) => problem && line.endsWith(problem.cause) && [el("br"), muted(`[${problem.code}] ${problem.fix}`)];
+function shortcut({ fix }, node) {
+  const command = Object.keys(PAGE_OF_COMMAND).find((name) => fix.includes(name));
+  const page = PAGE_OF_COMMAND[command];
+  return node.pages.includes(page) && link(`Show the ${page.replace("-", " ")}`, page);
+}
 
 function spoolTile(label, spool) {
   const limit = spool.max_bytes > 0 ? `of ${size(spool.max_bytes)}; ` : "";
-  return [label, size(spool.bytes), `${limit}${size(spool.disk_free_bytes)} free`];
+  const reserved = spool.reserved_bytes > 0 ? `${size(spool.reserved_bytes)} more reserved; ` : "";
+  return [label, size(spool.bytes - spool.reserved_bytes), `${limit}${reserved}${size(spool.disk_free_bytes)} free`];
 }
 
 function sidecar(s) {
@@ -45,6 +52,7 @@ function sidecar(s) {
         chart("Backlog", samples, { backlog: "messages" }))),
     section("Upstreams", upstreams(s.upstreams)),
     sideBySide(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
+    el("p", { hidden: !s.notes }, muted(s.notes?.join(" "))),
     s.downlinks.length > 0 && section("Downlinks", downlinks(s.downlinks, (name) => link(name, "topic", { store: "sidecar", name }))),
   ];
 }
@@ -52,7 +60,7 @@ function sidecar(s) {
 const inputs = (rows) => table(rows, [
   column("Input", (i) => i.name),
   numberColumn("Messages", (i) => count(i.messages)),
-  numberColumn("Size", (i) => size(i.bytes)),
+  numberColumn("Payload", (i) => size(i.bytes)),
   numberColumn("Limited", (i) => count(i.limited)),
   numberColumn("Denied", (i) => count(i.denied)),
   numberColumn("Dropped", (i) => count(sum(Object.values(i.figures?.dropped ?? {})))),
@@ -64,7 +72,7 @@ const streams = (rows) => table(rows, [
   numberColumn("Holds", (s) => usage(s.bytes, s.max_bytes)),
   column("When full", (s) => s.when_full),
   numberColumn("Rejected", (s) => count(s.rejected)),
-  numberColumn("Dropped", (s) => count(sum(Object.values(s.lost ?? {}).map((loss) => loss.messages)))),
+  numberColumn("Dropped", (s) => count(sum(Object.values(s.lost ?? {}).map((loss) => loss.messages - (loss.arrived ?? 0))))),
 ]);
 
 function broker(b) {

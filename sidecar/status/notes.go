@@ -1,0 +1,40 @@
+package status
+
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+// Notes returns a sentence for each way in which the report's statistics seem to contradict each other.
+func (r *Report) Notes() (notes []string) {
+	exceedsSpool := func(s streams.StreamStatus) bool {
+		return r.Spool.MaxBytes > 0 && s.MaxBytes > r.Spool.MaxBytes || s.Bytes > r.Spool.Bytes
+	}
+	if slices.ContainsFunc(r.Streams, exceedsSpool) {
+		notes = append(notes, "Streams count bytes before compression. The spool's limit applies after it.")
+	}
+	if r.hasSharedBacklog() {
+		notes = append(notes, "The backlog counts a message once for each upstream that it waits for.")
+	}
+	predatesStart := func(s streams.StreamStatus) bool { return s.Name != streams.GapStream && s.Messages > s.Accepted }
+	if slices.ContainsFunc(r.Streams, predatesStart) {
+		notes = append(notes, "Accepted and forwarded messages are counted since the last start.")
+	}
+	return notes
+}
+
+// hasSharedBacklog reports whether a topic has a backlog for several upstreams.
+func (r *Report) hasSharedBacklog() bool {
+	waiting := map[string]bool{}
+	for _, route := range r.Lanes {
+		if route.Backlog == 0 {
+			continue
+		}
+		if waiting[route.Topic] {
+			return true
+		}
+		waiting[route.Topic] = true
+	}
+	return false
+}
